@@ -83,7 +83,7 @@ ln -s ../local/bin/mc "$root/usr/bin/mc"
 ln -s ../local/bin/entrypoint "$root/usr/bin/docker-entrypoint.sh"
 install -m 0644 -D "$here/../../LICENSE" "$root/usr/share/doc/buckets/copyright"
 # A new volume takes over this mode, so that it works with any `user:`.
-install -d -m 0777 "$root/data"
+install -d -m 0777 "$root/data" "$root/bitnami/minio/data"
 mkdir "$root/disks"
 for folder in etc/buckets var/lib/buckets disks/disk1 disks/disk2 disks/disk3 disks/disk4; do
     install -d -m 0750 "$2/buckets/$folder"

@@ -88,6 +88,11 @@ def test_what_the_image_cannot_do_is_explained(podman):
     assert podman.attempt("run", "buckets", "sh", "-c", "timeout 2 mc ready local; exit $?").returncode == 124
 
 
+def test_minios_variables_do_not_replace_empty_disks_with_a_new_deployment(podman):
+    done = podman.attempt("run", "--volume=empty:/disks/disk1", f"--env=MINIO_ROOT_USER={USER}", "buckets")
+    assert done.returncode == 1 and "bucketsctl format" in done.stdout
+
+
 def test_the_image_takes_the_place_of_that_of_mc(podman, tmp_path):
     node = podman("run", "--detach", f"--env=MINIO_ROOT_USER={USER}", f"--env=MINIO_ROOT_PASSWORD={PASSWORD}", "buckets", "server", "/data")
     job = ["run", f"--network=container:{node}"]
@@ -161,6 +166,7 @@ VARIANTS = {
     "named volume": {},
     "bind mount of root": {"command": "minio server /data --console-address :9001", "volumes": ["./data:/data"]},
     "shell": {"entrypoint": "sh", "command": "-c 'mkdir -p /data && /usr/bin/minio server /data --console-address :9001'"},
+    "bitnami": {"command": None, "user": "1001", "volumes": ["data:/bitnami/minio/data"]},
     "other user": {"user": "1000:1000", "healthcheck": {"test": ["CMD", "mc", "ready", "local"], "retries": 1000}},
 }
 

@@ -34,6 +34,7 @@ policies:
 users:
   - {accessKey: app, existingSecret: passwords, existingSecretKey: app, policy: history}
   - {accessKey: operator, secretKey: 1234567890, policy: "readwrite,diagnostics"}
+  - {accessKey: guest, secretKey: of-the-guest, policy: none}
 svcaccts:
   - accessKey: reader
     existingSecret: passwords

@@ -38,6 +38,7 @@
   {{- include "buckets.checkFields" (list "users" . "accessKey secretKey existingSecret existingSecretKey policy") }}
   {{- $key := include "buckets.key" (list $ "users" $index .) | mustFromJson }}
   {{- $attached := regexSplit "[, ]+" (default "" .policy | join ",") -1 | compact }}
+  {{- if not (hasKey $policies "none") }}{{ $attached = without $attached "none" }}{{ end }}
   {{- /* A user who is listed again gets further policies. */}}
   {{- if not (hasKey $users $key.accessKey) }}{{ $keys = append $keys (set $key "user" $key.accessKey) }}{{ end }}
   {{- $_ := set $users $key.accessKey (dict "policies" (concat $attached (dig $key.accessKey "policies" list $users) | uniq)) }}

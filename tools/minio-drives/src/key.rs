@@ -15,8 +15,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -138,6 +140,18 @@ impl Key {
     /// Whether [`Drives::remove`] was interrupted when it had begun to remove files. Then it has no versions.
     pub fn is_partly_removed(&self) -> bool {
         !self.files.is_empty() && self.files.iter().all(|file| file.is_freed)
+    }
+
+    /// Whether a drive has got its `xl.meta` after this time. A copy can keep the time of a file's last write, but not that of its creation.
+    pub fn has_arrived_after(&self, time: SystemTime) -> io::Result<bool> {
+        for file in self.files.iter().filter(|file| !file.is_freed) {
+            let found = fs::metadata(file.folder.join(META))?;
+            let changed = UNIX_EPOCH + Duration::from_secs(found.ctime().try_into().unwrap_or(0));
+            if found.created().unwrap_or(changed) > time {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Its folder on a drive.

@@ -493,3 +493,84 @@ def test_a_volume_that_is_four_fifths_full_is_converted_while_clients_write(patt
             wait_converted(node)
             assert not keys_on_drives(place) and node.metric(WAITS) == 0
             assert all(body(ours, "full", key) == key.encode() + block for key in keys)
+
+
+@pytest.mark.long
+def test_files_that_arrive_after_the_conversion_are_not_taken_for_deleted(tmp_path):
+    with minio(tmp_path) as theirs:
+        theirs.create_bucket(Bucket="restored")
+        for key in ("deleted", "early", "late"):
+            theirs.put_object(Bucket="restored", Key=key, Body=b"body")
+    (tmp_path / "d1/restored/late").rename(tmp_path / "backup")
+    with node_on(tmp_path) as node:
+        wait_converted(node.start())
+        node.client().delete_object(Bucket="restored", Key="deleted")
+        shutil.copytree(tmp_path / "backup", tmp_path / "d1/restored/late")
+        assert "restored/late: not freed" in volume(node, "free", status=1).stderr
+        assert keys_on_drives(tmp_path) == {"restored/late"}
+
+
+@pytest.mark.long
+def test_a_bucket_on_too_few_drives_is_named_before_its_folder_may_be_removed(tmp_path):
+    with minio(tmp_path, FOUR) as theirs:
+        theirs.create_bucket(Bucket="rest")
+        theirs.put_object(Bucket="rest", Key="key")
+    for folder in tmp_path.glob("d[123]/rest"):
+        shutil.rmtree(folder)
+    with node_on(tmp_path, FOUR) as node:
+        assert "rest: not freed" in volume(node.start(), "free", status=1).stderr
+
+
+@pytest.mark.long
+def test_the_variable_for_origins_counts_for_imported_buckets(tmp_path):
+    with minio(tmp_path) as theirs:
+        theirs.create_bucket(Bucket="web")
+    with node_on(tmp_path) as node:
+
+        def is_allowed():
+            headers = ["-H", "Origin: https://other.example", "-H", "Access-Control-Request-Method: PUT"]
+            return "access-control-allow-origin" in node.tool("curl", "-si", "-X", "OPTIONS", *headers, f"{node.endpoint}/web/key").lower()
+
+        assert "not imported" not in attention(node.start()) and is_allowed() and node.terminate() == 0
+        node.variables["MINIO_API_CORS_ALLOW_ORIGIN"] = "https://own.example"
+        node.start()
+        assert not is_allowed()
+
+
+@pytest.mark.long
+def test_limits_of_mc_admin_config_need_their_variables_and_other_settings_are_named(tmp_path):
+    with minio(tmp_path, MINIO_KMS_SECRET_KEY=STATIC_KEY) as theirs:
+        theirs.create_bucket(Bucket="closed")
+        theirs.put_object(Bucket="closed", Key="key", Body=bytes(MIB))
+        url = theirs.meta.endpoint_url
+        mc(url, tmp_path, "admin user add m admin admin-secret", "admin policy attach m consoleAdmin --user admin")
+        limits = "admin config set m api root_access=off cors_allow_origin=https://own.example"
+        mc(url, tmp_path, "admin config set m compression enable=on", limits)
+    with node_on(tmp_path, MINIO_KMS_SECRET_KEY=STATIC_KEY) as node:
+        for name, value in [("MINIO_API_ROOT_ACCESS", "off"), ("MINIO_API_CORS_ALLOW_ORIGIN", "https://own.example")]:
+            assert f"set {name}" in node.refusal() and not list(tmp_path.glob("d?/.buckets*"))
+            node.variables[name] = value
+        assert "MINIO_API_ROOT_ACCESS" in volume(node.start(), "free", status=1).stderr
+        node.access_key, node.secret_key = "admin", "admin-secret"
+        assert "1 of MinIO's settings were not imported: `mc admin config`: compression enable" in attention(node)
+        volume(node, "free")
+        assert body(node.client("admin", "admin-secret"), "closed", "key") == bytes(MIB)
+
+
+@pytest.mark.long
+def test_users_that_are_imported_late_change_none_that_exist(tmp_path):
+    with minio(tmp_path, MINIO_KMS_SECRET_KEY=STATIC_KEY) as theirs:
+        theirs.create_bucket(Bucket="private")
+        url = theirs.meta.endpoint_url
+        for name in ("alice", "bob"):
+            mc(url, tmp_path, f"admin user add m {name} old-secret", f"admin policy attach m readwrite --user {name}")
+    with node_on(tmp_path) as node:
+        mc(node.start().endpoint, tmp_path, "admin user add m alice new-secret", "admin user disable m alice")
+        freed = volume(node, "free", status=None)
+        assert node.terminate() == 0
+        node.variables["MINIO_KMS_SECRET_KEY"] = STATIC_KEY
+        assert listed(node.start().client("bob", "old-secret"), "private") == []
+        with refused(403):
+            listed(node.client("alice", "new-secret"), "private")
+        assert "stays as it is" in attention(node)
+        assert freed.returncode == 1 and "its users were not imported" in freed.stderr

@@ -7,7 +7,7 @@
 use super::environment::Environment;
 use super::error::ServerError;
 use crate::local_disks;
-use crate::volume::{MINIO_DIR, Record, Volume, bytes_for_clients, last_write, paths_of};
+use crate::volume::{ACCESS_SETTINGS, MINIO_DIR, Record, Volume, bytes_for_clients, last_write, paths_of};
 use buckets_engine::api::REMOTES_MAX;
 use buckets_engine::map::NodeMap;
 use buckets_minio_drives::{Drives, StaticKey};
@@ -45,10 +45,11 @@ pub(super) fn check(
     if !may_format() {
         return Record::find(folders).map(|_| MinioData::Serve).ok_or(ServerError::ForeignMinioData(folder));
     }
-    if Environment::load(&variable)?.switch(VARIABLE)? != Some(true) {
+    let environment = Environment::load(&variable)?.with_presets(Path::new("/"))?;
+    if environment.switch(VARIABLE)? != Some(true) {
         return Err(ServerError::MinioData(folder));
     }
-    check_drives(folders, static_key()?).map_err(|why| {
+    check_drives(folders, &environment, static_key()?).map_err(|why| {
         ServerError::setting(
             VARIABLE,
             format!("{why}. Nothing was changed; docs/minio.md has other ways to migrate"),
@@ -57,7 +58,11 @@ pub(super) fn check(
     Ok(MinioData::Serve)
 }
 
-fn check_drives(folders: &[Endpoint], static_key: Option<StaticKey>) -> Result<(), String> {
+fn check_drives(
+    folders: &[Endpoint],
+    environment: &Environment<'_>,
+    static_key: Option<StaticKey>,
+) -> Result<(), String> {
     let drives = Drives::open(&paths_of(folders), static_key).map_err(|error| error.to_string())?;
     let expected = drives.expected();
     if expected > folders.len() || !drives.has_majorities() {
@@ -68,6 +73,15 @@ fn check_drives(folders: &[Endpoint], static_key: Option<StaticKey>) -> Result<(
     }
     if let Some(gap) = drives.gaps().pop() {
         return Err(gap);
+    }
+    // The import reports settings that cannot be read.
+    let configured = drives.configured().unwrap_or_default();
+    for (setting, name) in ACCESS_SETTINGS {
+        if configured.iter().any(|one| one == setting) && environment.peek(name).is_none() {
+            return Err(format!(
+                "MinIO limits access with `{setting}` of `mc admin config`, which is not imported; set {name}, and keep it set"
+            ));
+        }
     }
     for why in drives.skipped() {
         tracing::warn!("{why}; MinIO's other drives are read without it");

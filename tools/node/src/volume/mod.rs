@@ -37,6 +37,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The folder of MinIO's own files on each drive.
 pub const MINIO_DIR: &str = ".minio.sys";
+/// The settings of `mc admin config` that limit access, each with the variable that the first start demands in its place.
+pub const ACCESS_SETTINGS: [(&str, &str); 2] =
+    [("api root_access", "MINIO_API_ROOT_ACCESS"), ("api cors_allow_origin", "MINIO_API_CORS_ALLOW_ORIGIN")];
 
 /// MinIO's files in the folders of this node.
 pub struct Volume {

@@ -11,7 +11,7 @@ use super::export::{
 };
 use super::minio_users::{Export, file_name};
 use super::notification_targets::{SourceTargets, arns};
-use super::{Bucket, minio_quota, refusals, xml};
+use super::{Bucket, Configuration, minio_quota, refusals, xml};
 use crate::ctl::CtlError;
 use buckets_admin_api::{IdentityRequest, KeyInfo, Quota};
 use buckets_client::{AdminClient, AdminClientError};
@@ -29,6 +29,13 @@ const NEEDED: [&str; 2] = ["versioning", "object-lock"];
 
 /// A change, and why it was refused if it was.
 pub(in crate::ctl) type Outcome = (String, Result<(), AdminClientError>);
+
+/// What happens to users, groups, policies and access keys that exist here, and differ from MinIO's.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::ctl) enum Existing {
+    Update,
+    Keep,
+}
 
 /// A bucket of the other server.
 pub(in crate::ctl) struct SourceBucket {
@@ -191,6 +198,11 @@ impl SourceBucket {
         self.bucket.settings.as_ref()?.get("versioning")?["Status"].as_str()
     }
 
+    /// Leaves it to the destination's default which websites may send requests.
+    pub(in crate::ctl) fn remove_cors(&mut self) {
+        self.bucket.settings.get_or_insert_default().remove("cors");
+    }
+
     /// Whether the source has denied access to some of its settings.
     pub(in crate::ctl) fn has_unread_settings(&self) -> bool {
         !self.unread.is_empty()
@@ -321,7 +333,13 @@ pub(in crate::ctl) fn copy_users(
     client: &AdminClient,
     is_dry_run: bool,
 ) -> Result<Vec<Outcome>, CtlError> {
-    copy_export(&Export::fetch(source)?, &source.credentials().access_key, client, is_dry_run)
+    copy_export(
+        &Export::fetch(source)?,
+        &source.credentials().access_key,
+        client,
+        Existing::Update,
+        is_dry_run,
+    )
 }
 
 /// The same from the drives of MinIO, which do not have the name of its `root` user.
@@ -329,6 +347,7 @@ pub(in crate::ctl) fn copy_stored_users(
     drives: &Drives,
     root: &str,
     client: &AdminClient,
+    existing: Existing,
     is_dry_run: bool,
 ) -> Result<Vec<Outcome>, CtlError> {
     let export = drives.identities().map_err(|error| error.to_string()).and_then(|files| {
@@ -340,7 +359,7 @@ pub(in crate::ctl) fn copy_stored_users(
         )
     });
     let export = export.map_err(|why| CtlError::Other(format!("the users cannot be read: {why}")))?;
-    copy_export(&export, root, client, is_dry_run)
+    copy_export(&export, root, client, existing, is_dry_run)
 }
 
 /// `caller`: as for [`Export::new_keys`].
@@ -348,12 +367,13 @@ fn copy_export(
     export: &Export,
     caller: &str,
     client: &AdminClient,
+    existing: Existing,
     is_dry_run: bool,
 ) -> Result<Vec<Outcome>, CtlError> {
     let keys: Vec<KeyInfo> = client.identities(&IdentityRequest::ListKeys { account: None, user: None })?;
     // An outdated key is removed, and then counts as a new one.
     let (outdated, keys): (Vec<_>, Vec<_>) =
-        keys.into_iter().partition(|key| export.is_outdated(caller, key));
+        keys.into_iter().partition(|key| existing == Existing::Update && export.is_outdated(caller, key));
     let remove = |KeyInfo { access_key, .. }: KeyInfo| {
         let what = format!("access key {access_key}: remove the outdated copy");
         Change { what, action: Action::Identity(IdentityRequest::RemoveKey { access_key }) }
@@ -388,9 +408,25 @@ fn copy_export(
     let present = with_identities(client, None, BTreeMap::new())?;
     // Defining a user whose key was refused would create it with a generated secret.
     wanted.users.retain(|name, _| added.contains(name.as_str()) || present.users.contains_key(name));
+    if existing == Existing::Keep {
+        let kept = Configuration {
+            users: take_out(&mut wanted.users, |name| !added.contains(name)),
+            groups: take_out(&mut wanted.groups, |name| present.groups.contains_key(name)),
+            policies: take_out(&mut wanted.policies, |name| present.policies.contains_key(name)),
+            ..Configuration::default()
+        };
+        let stays = || Err(AdminClientError::Unsuitable("it exists here, and stays as it is".to_owned()));
+        outcomes.extend(differences(None, &kept, &present).into_iter().map(|change| (change.what, stays())));
+    }
     outcomes.extend(make(client, differences(None, &wanted, &present), is_dry_run)?);
     outcomes.extend(make(client, export.new_keys(caller, is_new), is_dry_run)?);
     Ok(outcomes)
+}
+
+fn take_out<T>(all: &mut BTreeMap<String, T>, is_taken: impl Fn(&str) -> bool) -> BTreeMap<String, T> {
+    let (taken, others) = std::mem::take(all).into_iter().partition(|(name, _)| is_taken(name));
+    *all = others;
+    taken
 }
 
 /// Fails if MinIO has a key with this name, but with another user or secret. The secret here stays: programs may use it already.

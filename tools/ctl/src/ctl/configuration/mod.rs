@@ -26,7 +26,7 @@ mod xml;
 pub(super) use apply::{ApplyArgs, apply};
 pub(super) use export::{ExportArgs, export};
 pub(super) use migration::{
-    Outcome, SourceBucket, copy_stored_users, copy_users, source_buckets, stored_buckets,
+    Existing, Outcome, SourceBucket, copy_stored_users, copy_users, source_buckets, stored_buckets,
 };
 
 use buckets_admin_api::{

@@ -3,7 +3,7 @@
 use super::drive_reader::{DriveReader, unreadable};
 use crate::ctl::CtlError;
 use crate::ctl::configuration::{
-    Outcome, SourceBucket, copy_stored_users, copy_users, source_buckets, stored_buckets,
+    Existing, Outcome, SourceBucket, copy_stored_users, copy_users, source_buckets, stored_buckets,
 };
 use crate::ctl::copy_headers::tagging;
 use crate::ctl::listing::Version;
@@ -62,7 +62,7 @@ impl Source {
             Source::Server(client) => copy_users(client, destination, is_dry_run),
             Source::Drives(drives) => {
                 let root = variable("MINIO_ROOT_USER").unwrap_or_default();
-                copy_stored_users(drives, &root, destination, is_dry_run)
+                copy_stored_users(drives, &root, destination, Existing::Update, is_dry_run)
             }
         }
     }

@@ -14,7 +14,7 @@ use buckets_minio_drives::Drives;
 use buckets_tools_node::text::escape::tell;
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
-use buckets_tools_node::volume::Import;
+use buckets_tools_node::volume::{Import, MINIO_DIR};
 use serde::Serialize;
 use std::collections::HashSet;
 use std::fmt::Display;
@@ -97,7 +97,14 @@ impl Freeing<'_> {
     }
 
     fn free_all(&mut self) -> Result<(), CtlError> {
-        let (buckets, _) = self.drives.buckets().map_err(failure)?;
+        let (buckets, others) = self.drives.buckets().map_err(failure)?;
+        // Without a problem, the operator is told to remove what is left.
+        for folder in others.iter().filter(|folder| self.drives.keys(folder, "").next().is_some()) {
+            self.report(folder, "it has keys, but too few drives have this folder for a bucket");
+        }
+        if let Some(why) = &self.import.users_unreadable {
+            self.report(MINIO_DIR, format_args!("its users were not imported: {why}"));
+        }
         let mut last_progress = Instant::now();
         let mut has_looked = false;
         loop {

@@ -8,14 +8,14 @@
 
 use super::failure;
 use crate::ctl::CtlError;
-use crate::ctl::configuration::{Outcome, copy_stored_users, stored_buckets};
+use crate::ctl::configuration::{Existing, Outcome, SourceBucket, copy_stored_users, stored_buckets};
 use crate::ctl::migrate::from_disks::check_stopped;
 use buckets_admin_api::MigrationRequest;
 use buckets_client::{AdminClient, AdminClientError, retry};
 use buckets_minio_drives::Drives;
 use buckets_tools_node::config::NodeConfig;
 use buckets_tools_node::daemon::set_up::{OwnNode, Step};
-use buckets_tools_node::volume::{Import, Volume, last_write};
+use buckets_tools_node::volume::{ACCESS_SETTINGS, Import, Volume, last_write};
 use std::cell::RefCell;
 use std::iter::repeat_n;
 use std::path::Path;
@@ -51,13 +51,16 @@ fn run(volume: &Volume, client: &AdminClient) -> Result<(), CtlError> {
     last_write::record(&drives.roots().map(Path::to_owned).collect::<Vec<_>>()).map_err(failure)?;
     let ask_ready = || client.send("GET", "/minio/health/ready", &[], b"");
     retry(repeat_n(READY_PAUSE, READY_ATTEMPTS), AdminClientError::is_temporary, ask_ready)?;
+    let has_served = volume.import().is_some();
+    let existing = if has_served { Existing::Keep } else { Existing::Update };
     let may_pass = |error: &CtlError| matches!(error, CtlError::Client(error) if is_temporary(error));
     let import = retry(repeat_n(PAUSE, ATTEMPTS), may_pass, || {
         let mut import = volume.import().map_or_else(|| import_buckets(&drives, client), Ok)?;
         import.users_unreadable = drives.identities().err().map(|error| error.to_string());
         if import.users_unreadable.is_none() {
             let root = &client.credentials().access_key;
-            import.problems.extend(problems_of(copy_stored_users(&drives, root, client, false)?)?);
+            import.problems.extend(problems_of(copy_stored_users(&drives, root, client, existing, false)?)?);
+            import.problems.extend(config_problems(&drives, has_served));
         }
         Ok(import)
     })?;
@@ -73,7 +76,7 @@ fn import_buckets(drives: &Drives, client: &AdminClient) -> Result<Import, CtlEr
     let unix_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
     let mut import = Import { unix_ms, buckets: Vec::new(), users_unreadable: None, problems: Vec::new() };
     let reported = RefCell::new(Vec::new());
-    let buckets = stored_buckets(drives, Vec::new(), &|name, why| {
+    let mut buckets = stored_buckets(drives, Vec::new(), &|name, why| {
         reported.borrow_mut().push((name.to_owned(), why.to_string()))
     })?;
     for (name, why) in reported.into_inner() {
@@ -84,6 +87,8 @@ fn import_buckets(drives: &Drives, client: &AdminClient) -> Result<Import, CtlEr
         }
         import.problems.push(problem);
     }
+    // The node allows the same origins as MinIO did. A bucket's rule would override later changes of its variable.
+    buckets.iter_mut().for_each(SourceBucket::remove_cors);
     for (done, bucket) in buckets.iter().enumerate() {
         if done % PROGRESS_BUCKETS == 0 {
             tracing::info!(done, all = buckets.len(), "importing MinIO's buckets");
@@ -111,6 +116,13 @@ fn import_buckets(drives: &Drives, client: &AdminClient) -> Result<Import, CtlEr
         import.buckets.push(name.clone());
     }
     Ok(import)
+}
+
+/// Names what was set with `mc admin config`. A first start has demanded variables for the limits of access.
+fn config_problems(drives: &Drives, has_served: bool) -> Vec<String> {
+    let mut settings = drives.configured().unwrap_or_else(|error| vec![error.to_string()]);
+    settings.retain(|setting| has_served || ACCESS_SETTINGS.iter().all(|(demanded, _)| setting != demanded));
+    settings.iter().map(|setting| format!("`mc admin config`: {setting}")).collect()
 }
 
 fn is_temporary(error: &AdminClientError) -> bool {

@@ -11,6 +11,7 @@ use buckets_tools_node::volume::{headers_of, unix_ms};
 use std::fmt::Display;
 use std::io::Read;
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 pub(super) struct ReadBack<'a, 'c> {
     pub(super) connection: &'a mut S3Connection<'c>,
@@ -35,6 +36,7 @@ impl ReadBack<'_, '_> {
         if key.leftovers > 0 {
             return Err(stays("some drives have a version that was deleted or never completed"));
         }
+        let imported = UNIX_EPOCH + Duration::from_millis(self.imported_unix_ms);
         let mut copied = Vec::new();
         for version in &key.versions {
             match self.state(version)? {
@@ -42,6 +44,12 @@ impl ReadBack<'_, '_> {
                 state if is_copy(state, version) => copied.push(version),
                 _ if unix_ms(version) > self.imported_unix_ms => {
                     return Err(stays("MinIO has written it after Buckets began, and there is no copy"));
+                }
+                // The conversion may have passed its key before, so it only looks deleted.
+                _ if version.object.is_some() && key.has_arrived_after(imported).map_err(stays)? => {
+                    return Err(stays(
+                        "its files were put here after Buckets began, and there is no copy; remove them yourself if it was deleted or replaced",
+                    ));
                 }
                 _ => {}
             }

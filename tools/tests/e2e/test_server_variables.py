@@ -41,6 +41,7 @@ def test_a_region_public_metrics_compression_and_presets_without_files():
 
         sdk().make_bucket("photos")
         assert [bucket.name for bucket in sdk().list_buckets()] == ["photos"]
+        sdk().make_bucket("located", location="home_1")
         for key in ("a.log", "a.png"):
             body = key.encode() * 50_000
             sdk().put_object("photos", key, io.BytesIO(body), len(body))

@@ -31,7 +31,8 @@ pub(crate) async fn create_bucket(call: &Call<'_>, body: &mut RequestBody<'_>) -
     let ownership = ownership.transpose()?.unwrap_or(usual);
     let document = call.read_document(body, SMALL_XML_BYTES_MAX).await?;
     let Configuration { location, tags } = read_configuration(&document)?;
-    if !location.is_empty() && !is_region_name(&location) {
+    // MinIO allows more characters in the region of a server.
+    if !location.is_empty() && location != call.options.region && !is_region_name(&location) {
         return Err(Code::InvalidLocationConstraint.with_detail("LocationConstraint", location));
     }
 
@@ -108,7 +109,7 @@ pub(crate) async fn create_bucket(call: &Call<'_>, body: &mut RequestBody<'_>) -
 
 /// Any region name is accepted: the bucket is on this server all the same.
 fn is_region_name(name: &str) -> bool {
-    name.len() <= 32 && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    name.len() <= 32 && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }
 
 /// What the body asks for.

@@ -50,7 +50,8 @@ async fn advance(store: &Store, bucket: &BucketInfo, open_jobs: &mut usize) -> R
     let job = store.jobs().get(&id).and_then(|record| JobRecord::decode(record));
     match job.map(|job| job.shown.state) {
         None | Some(BatchState::Done) if source.has_all_keys => {
-            if store.left_to_migrate(bucket).await?.bodies == 0 {
+            let left = store.left_to_migrate(bucket).await?;
+            if left.bodies == 0 {
                 store.end_migration(bucket, false).await?;
                 tracing::info!(bucket = bucket.name, "a bucket of MinIO's volume is converted");
             }

@@ -105,6 +105,15 @@ const FOUND: &[(u64, &str)] = &[
         1,
         "sites=1 nodes=1 disks=1 partitions=1 level=6 keys=3 sizes=1 day=30 buckets=plain; open-tier:0.0.0.1 migrate:0.0.0.2 put:0.0.0.1 put:0.0.1.2 put:0.0.2.3 remove-tier:0.0.0.1",
     ),
+    // These two were told to remove an interrupted snapshot, which nobody can list.
+    (
+        1,
+        "sites=1 nodes=1 disks=1 partitions=1 level=6 keys=3 sizes=1 day=3600 buckets=plain; put:0.0.0.1 crash-soon:0.0.0.609 snapshot:0.0.0.1 remove-bucket:0.0.0.1",
+    ),
+    (
+        1,
+        "sites=1 nodes=1 disks=1 partitions=1 level=6 keys=3 sizes=1 day=3600 buckets=plain; put:0.0.0.1 crash-soon:0.0.0.609 snapshot:0.0.0.1 migrate:0.0.0.1",
+    ),
 ];
 
 #[test]

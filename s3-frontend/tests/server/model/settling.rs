@@ -17,6 +17,8 @@ use std::time::Duration;
 pub const GROUP: &str = "team";
 /// Sites that are not equal after this time may be waiting for an operator.
 const HELD_AFTER: Duration = Duration::from_secs(30);
+/// No run fills a queue of this length.
+const ROOMY_QUEUE: usize = 1000;
 /// A bucket that no operation uses.
 const BYSTANDER: &str = "bystander";
 
@@ -44,6 +46,7 @@ impl Run {
             self.wait_for_sites();
             self.compare_identities();
         }
+        let mut has_deleted_key = false;
         for bucket in Vec::from_iter(self.state.buckets.keys().cloned()) {
             let site = self.state.buckets[&bucket].fork.as_ref().map_or(0, |fork| fork.site);
             let target = Target { site, bucket, key: key_name(0) };
@@ -53,10 +56,19 @@ impl Run {
             for (key, history) in self.state.bucket(&target).keys.clone() {
                 match history.known {
                     Known::Everywhere => {}
-                    _ if self.state.is_shared(&target.bucket) => self.compare_key(&target.with_key(&key)),
+                    _ if self.state.is_shared(&target.bucket) => {
+                        let target = target.with_key(&key);
+                        self.compare_key(&target);
+                        has_deleted_key |= self.state.history(&target).versions.is_empty();
+                    }
                     _ => drop(self.check_key(&target.with_key(&key))),
                 }
             }
+        }
+        // A full queue drops a deletion, and no comparison sends it if neither site has the key. By the rule for conflicts, it then beats the
+        // writes of a site that has not seen it, until the clock there has passed it.
+        if has_deleted_key && self.setup.queue < ROOMY_QUEUE && self.setup.skew > 0 {
+            self.wait(1000 * (self.setup.skew * (self.setup.sites - 1)) as u64);
         }
     }
 

@@ -205,12 +205,17 @@ pub(super) async fn leave_at(
     Ok(if let NewLoan::HasEqual(equal) = answer? { Err(equal) } else { Ok(borrowed) })
 }
 
-/// Confirms the chunks of the copies that are used, and removes those of the others.
+/// Confirms the chunks of the copies that are used. Of the others, it removes the chunks or ends the loans.
 async fn settle(core: &Rc<Core>, owner: &ChunkOwner, copies: &[BodyPart], used: &[BodyPart]) {
-    for copy in copies.iter().filter_map(BodyPart::own) {
-        match used.iter().any(|used| used.id() == copy.object) {
-            true => core.confirm_chunks(copy, owner),
-            false => drop(drop_part(core, copy).await),
+    let mut unused_loans = Vec::new();
+    for copy in copies {
+        match (copy.own(), used.iter().any(|used| used.id() == copy.id())) {
+            (Some(own), true) => core.confirm_chunks(own, owner),
+            (Some(own), false) => drop(drop_part(core, own).await),
+            (None, true) => {}
+            (None, false) => unused_loans.push(copy.clone()),
         }
     }
+    // A lender that does not answer finds that out later.
+    borrowing::give_back(core, &unused_loans, &borrowing::Silent::default()).await;
 }

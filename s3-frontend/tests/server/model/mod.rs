@@ -114,6 +114,11 @@ const FOUND: &[(u64, &str)] = &[
         1,
         "sites=1 nodes=1 disks=1 partitions=1 level=6 keys=3 sizes=1 day=3600 buckets=plain; put:0.0.0.1 crash-soon:0.0.0.609 snapshot:0.0.0.1 migrate:0.0.0.1",
     ),
+    // A move that lost the race with a rename kept its loan.
+    (
+        31551,
+        "sites=1 joined=1 nodes=1 disks=3 partitions=1 level=6 keys=24 sizes=19 queue=1000 skew=0 day=30 pack=0 acls=0 buckets=plain,plain; open-tier:0.2.0.852 transition:0.4.14.461 share-across-tier:0.4.13.57",
+    ),
 ];
 
 #[test]

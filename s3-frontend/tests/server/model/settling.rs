@@ -67,7 +67,14 @@ impl Run {
         }
         // A full queue drops a deletion, and no comparison sends it if neither site has the key. By the rule for conflicts, it then beats the
         // writes of a site that has not seen it, until the clock there has passed it.
-        if has_deleted_key && self.setup.queue < ROOMY_QUEUE && self.setup.skew > 0 {
+        if has_deleted_key && self.setup.queue < ROOMY_QUEUE {
+            self.wait_for_slowest_clock();
+        }
+    }
+
+    /// Waits until the clock of each site has passed what any of them shows now.
+    pub fn wait_for_slowest_clock(&mut self) {
+        if self.setup.skew > 0 {
             self.wait(1000 * (self.setup.skew * (self.setup.sites - 1)) as u64);
         }
     }

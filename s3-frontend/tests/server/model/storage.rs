@@ -165,6 +165,8 @@ impl Run {
         if unread.is_empty() {
             return;
         }
+        // The days count from the time of a version, which is never before that of the last one. A site with a fast clock may have written that.
+        self.wait_for_slowest_clock();
         // A read brings an object back, even if it fails. So there is only one attempt.
         self.wait_days(2.5);
         let tier = self.sites[site].stores.named(TIER_STORE);

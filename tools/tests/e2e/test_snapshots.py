@@ -1,12 +1,13 @@
 """Copies by reference, deduplication, snapshots and forks, through boto3 and bucketsctl."""
 
 import json
+import re
 
 import pytest
 from botocore.exceptions import ClientError
 
 from bodies import MIB, assert_same, body, md5
-from bucketsd import wait_until
+from bucketsd import REPOSITORY, wait_until
 from conftest import empty_bucket
 from deployment import Deployment
 from errors import refused
@@ -168,6 +169,101 @@ def test_the_headers_of_tigris(server, s3, source):
     past.delete_bucket(Bucket=source)
     assert sending(server, snapshot=source).list_buckets()["Buckets"] == []
     assert keys(s3, source) == ["added", "changed", "folder/same"]
+
+
+def test_headers_of_tigris_that_are_not_carried_out_are_refused_by_name(s3, wire, bucket):
+    wire.put(bucket, "k", b"x")
+    for method, path, name, value, status in [
+        *(("PUT", bucket, "Merge-Source-Bucket", fork, 501) for fork in ("fork", "global", "")),
+        ("PUT", bucket, "Rebase", "true", 501),
+        ("PUT", bucket, "Regions", "fra", 501),
+        ("GET", "", "Fork", bucket, 501),
+        ("GET", bucket, "Query", "size > 1", 501),
+        ("PUT", f"{bucket}/new", "Rename", "true", 501),
+        ("DELETE", f"{bucket}/k", "Soft-Delete", "true", 501),
+        ("DELETE", f"{bucket}/k", "Not-Invented-Yet", "1", 501),
+        ("DELETE", f"{bucket}/k", "Fork-Source-Bucket", bucket, 400),
+        ("PUT", f"{bucket}/new", "Snapshot", "true", 400),
+        *(("GET", f"{bucket}/k", name, "true", 200) for name in ("Consistent", "CAS", "Prefetch", "Enable-Snapshot")),
+    ]:
+        field = {f"X-Tigris-{name}": value}
+        presigned = wire.signer.presign(method, f"/{path}", wire.host, query=field.items())
+        answers = [wire.request(method, f"/{path}", headers=field), wire.request(method, f"/{path}", field.items())]
+        for answer in [*answers, wire.send(method, f"/{path}?{presigned}")]:
+            assert answer.status == status and (status == 200 or f"x-tigris-{name.lower()}".encode() in answer.body), (name, answer)
+    assert wire.request("PUT", f"/{bucket}", headers={"x-tigris-snapshot": "true", "x-tigris-fork-source-bucket": bucket}).status == 400
+    assert wire.request("PUT", f"/{bucket}", headers={"x-tigris-fork-source-bucket": bucket}).status == 409
+    assert keys(s3, bucket) == ["k"]
+
+
+def test_a_presigned_url_reads_only_the_snapshot_that_it_has_signed(server, ctl, s3, wire, source):
+    ctl("snapshot", "create", source, "past")
+    change(s3, source)
+    path, name = f"/{source}/changed", "x-tigris-snapshot-version"
+    past = f"{path}?{wire.signer.presign('GET', path, wire.host, query=[(name, 'past')])}"
+    assert_same(wire.send("GET", past).body, LARGE)
+    assert wire.send("GET", past, headers={name: "other"}).status == 403
+    for version in ("s3", "s3v4"):
+        url = server.client(signature_version=version).generate_presigned_url("get_object", {"Bucket": source, "Key": "changed"})
+        present = url.removeprefix(server.endpoint)
+        assert wire.send("GET", present).body == b"new"
+        assert wire.send("GET", f"{present}&{name}=past").status == wire.send("GET", present, headers={name: "past"}).status == 403
+
+
+def test_the_header_names_the_snapshot_of_the_source_of_a_copy(server, ctl, s3, source, bucket_name):
+    ctl("snapshot", "create", source, "past")
+    change(s3, source)
+    past = sending(server, snapshot_version="past")
+    s3.create_bucket(Bucket=bucket_name)
+    past.copy_object(Bucket=source, Key="changed", CopySource=f"{source}/changed")
+    past.copy_object(Bucket=bucket_name, Key="whole", CopySource=f"{source}/deleted")
+    part = {"CopySource": f"{source}/deleted", "CopySourceRange": "bytes=5-9"}
+    upload(s3, bucket_name, "part", lambda _, **to: past.upload_part_copy(**part, **to)["CopyPartResult"]["ETag"], 1)
+    assert read(s3, source, "changed") == read(s3, bucket_name, "whole") == LARGE and read(s3, bucket_name, "part") == LARGE[5:10]
+    for target, copied, status, code in [
+        (source, f"{source}/added", 404, "NoSuchKey"),
+        (source, f"{bucket_name}/whole", 404, "NoSuchSnapshot"),
+        (source, f"{source}--snapshot-past/changed", 400, "InvalidArgument"),
+        (f"{source}--snapshot-past", f"{source}/changed", 400, "InvalidRequest"),
+    ]:
+        with refused(status, code):
+            past.copy_object(Bucket=target, Key="copy", CopySource=copied)
+
+    # The tags in the snapshot count, and so do the present ones.
+    s3.put_object(Bucket=source, Key="changed", Tagging="state=new")
+    for state in ("old", "new"):
+        deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{source}/*"}
+        deny["Condition"] = {"StringEquals": {"s3:ExistingObjectTag/state": state}}
+        s3.put_bucket_policy(Bucket=source, Policy=json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
+        with refused(403, "AccessDenied"):
+            past.copy_object(Bucket=bucket_name, Key="copy", CopySource=f"{source}/changed")
+        with refused(403, "AccessDenied"):
+            upload(s3, bucket_name, "copy", lambda _, **to: past.upload_part_copy(CopySource=f"{source}/changed", **to), 1)
+    empty_bucket(s3, bucket_name)
+    s3.delete_bucket(Bucket=bucket_name)
+
+
+def test_the_keys_in_the_manual_reach_only_the_fork(server, ctl, s3, source, tmp_path, monkeypatch):
+    section = (REPOSITORY / "docs/snapshots.md").read_text().split("### Tables in a fork")[1]
+    policy, commands = re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)[:2]
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "only-fork.json").write_text(policy)
+    fork = "photos-test"
+    ctl("bucket", "fork", source, fork)
+    created = json.loads([ctl(*line.split()[1:], "--json") for line in commands.splitlines()][-1])
+    user = server.client(created["accessKey"], created["secretKey"])
+    everybody = {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": f"arn:aws:s3:::{source}/*"}
+    s3.put_bucket_policy(Bucket=source, Policy=json.dumps({"Version": "2012-10-17", "Statement": [everybody]}))
+
+    change(user, fork)
+    assert keys(user, fork) == ["added", "changed", "folder/same"] and read(user, fork, "folder/same") == LARGE
+    for operation in (user.get_object, user.put_object, user.delete_object, user.create_multipart_upload):
+        with refused(403, "AccessDenied"):
+            operation(Bucket=source, Key="changed")
+    assert user.delete_objects(Bucket=source, Delete={"Objects": [{"Key": "changed"}]})["Errors"][0]["Code"] == "AccessDenied"
+    assert keys(s3, source) == ["changed", "deleted", "folder/same"]
+    ctl("user", "remove", "fork-tester")
+    ctl("policy", "remove", "only-fork")
 
 
 def test_a_fork_is_written_and_discarded(server, ctl, s3, source):

@@ -10,6 +10,7 @@ import re
 import signal
 import subprocess
 import urllib.request
+from email.utils import parsedate_to_datetime
 
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
@@ -224,6 +225,32 @@ def test_what_is_damaged_in_the_tier_is_never_returned(tier, damage):
     wait_until(lambda: tier.state()["failure"] is None)
     tier.s3 = tier.node.client(retries=5)
     assert_same(tier.read("object"), LARGE[: 200 * KIB])
+
+
+def test_listings_show_restores_to_those_who_ask(tier):
+    s3, asked = tier.s3, {"OptionalObjectAttributes": ["RestoreStatus"]}
+    s3.put_bucket_versioning(Bucket=tier.bucket, VersioningConfiguration={"Status": "Enabled"})
+    s3.put_object(Bucket=tier.bucket, Key="a/local")
+    with tier.moving(4 * MIB):
+        for key in ("cold", "restored"):
+            s3.put_object(Bucket=tier.bucket, Key=key, Body=LARGE[: 2 * MIB], StorageClass=tier.name)
+
+    def restores(**more):
+        listings = (s3.list_objects, s3.list_objects_v2, s3.list_object_versions)
+        pages = [listing(Bucket=tier.bucket, Delimiter="/", **more) for listing in listings]
+        return [[entry.get("RestoreStatus") for entry in page.get("Contents") or page["Versions"]] for page in pages]
+
+    tier.remote.process.send_signal(signal.SIGSTOP)
+    try:
+        s3.restore_object(Bucket=tier.bucket, Key="restored", RestoreRequest={"Days": 2})
+        assert restores(**asked) == [[None, {"IsRestoreInProgress": True}]] * 3
+    finally:
+        tier.remote.process.send_signal(signal.SIGCONT)
+    wait_until(lambda: "expiry-date" in tier.head("restored")["Restore"])
+    done = {"IsRestoreInProgress": False, "RestoreExpiryDate": parsedate_to_datetime(tier.head("restored")["Restore"].split('"')[3])}
+    assert restores(**asked) == [[None, done]] * 3 and restores() == [[None, None]] * 3
+    s3.put_object(Bucket=tier.bucket, Key="restored")
+    assert restores(**asked) == [[None, None], [None, None], [None, None, done]]
 
 
 def test_a_restored_object_is_read_from_the_disks(tier):

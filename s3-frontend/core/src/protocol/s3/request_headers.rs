@@ -1,4 +1,4 @@
-//! What happens to each header that AWS or MinIO defines for requests.
+//! What happens to each header that AWS, MinIO or Tigris defines for requests.
 //!
 //! What must hold: a header works, is refused by name, or is listed in docs/s3.md as harmless. Otherwise the client would believe that it
 //! took effect. A test holds AWS's model of the API against [`treatment`].
@@ -10,6 +10,7 @@ use crate::protocol::s3::route::Operation;
 
 /// With it, MinIO also deletes everything below a key or in a bucket.
 pub(crate) const FORCE_DELETE: &str = "x-minio-force-delete";
+pub(crate) const TIGRIS_PREFIX: &str = "x-tigris-";
 /// Tigris' headers for snapshots and forks. With CreateBucket this one takes a snapshot, and with ListBuckets it names the bucket whose
 /// snapshots are listed.
 pub(crate) const SNAPSHOT: &str = "x-tigris-snapshot";
@@ -20,6 +21,10 @@ pub(crate) const FORK_SOURCE: &str = "x-tigris-fork-source-bucket";
 pub(crate) const FORK_SNAPSHOT: &str = "x-tigris-fork-source-bucket-snapshot";
 /// Every bucket can have snapshots.
 pub(crate) const ENABLE_SNAPSHOT: &str = "x-tigris-enable-snapshot";
+/// With CreateBucket, Tigris merges the fork that it names.
+const MERGE_SOURCE: &str = "x-tigris-merge-source-bucket";
+/// With ListBuckets, Tigris lists only the forks of the bucket that it names.
+const FORKS_OF: &str = "x-tigris-fork";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Treatment {
@@ -33,12 +38,16 @@ enum Treatment {
     Guard,
     /// Text for which an empty value is an error. If it counted as absent, an object would be replaced or stored unencrypted.
     NeverBlank,
+    /// As `NeverBlank` for this operation. All others refuse it.
+    NeverBlankOnlyFor(Operation),
     /// Whoever reads it also handles empty values and bytes that are not UTF-8.
     Bytes,
     /// The result is the same with it and without it.
     Harmless,
     /// It asks for a feature that this server does not have.
     Refused,
+    /// Refused with any value, because that is the name of a bucket, which may be `global` or `off`.
+    AlwaysRefused,
 }
 
 /// `None` for the headers of HTTP itself, and for those that nobody defines. AWS ignores these, too.
@@ -48,10 +57,8 @@ fn treatment(name: &str) -> Option<Treatment> {
             "if-modified-since" | "if-none-match" | "if-range" | "if-unmodified-since" => Treatment::Text,
             "if-match" => Treatment::Guard,
             FORCE_DELETE => Treatment::OnlyFor(&[Operation::DeleteBucket, Operation::DeleteObject]),
-            SNAPSHOT => Treatment::OnlyFor(&[Operation::CreateBucket, Operation::ListBuckets]),
-            SNAPSHOT_VERSION | FORK_SOURCE => Treatment::NeverBlank,
-            FORK_SNAPSHOT => Treatment::OnlyFor(&[Operation::CreateBucket]),
-            ENABLE_SNAPSHOT => Treatment::Harmless,
+            "tigris-force-delete" => Treatment::Refused,
+            _ if name.starts_with(TIGRIS_PREFIX) => treatment_of_tigris(name),
             // This server never passes a read on to another one.
             "x-minio-source-proxy-request" => Treatment::Harmless,
             _ if name.starts_with("x-minio-") => Treatment::Refused,
@@ -75,6 +82,7 @@ fn treatment(name: &str) -> Option<Treatment> {
         | "object-lock-mode"
         | "object-lock-retain-until-date"
         | "object-ownership"
+        | "optional-object-attributes"
         | "part-number-marker"
         | "rename-source-if-modified-since"
         | "rename-source-if-none-match"
@@ -116,7 +124,6 @@ fn treatment(name: &str) -> Option<Treatment> {
         | "confirm-remove-self-bucket-access"
         | "mfa"
         | "object-annotation-directive"
-        | "optional-object-attributes"
         | "request-payer"
         | "skip-destination-validation" => Treatment::Harmless,
         "bucket-namespace"
@@ -131,6 +138,40 @@ fn treatment(name: &str) -> Option<Treatment> {
     })
 }
 
+/// Tigris makes other operations of S3's requests by headers, so an unknown one cannot be ignored.
+fn treatment_of_tigris(name: &str) -> Treatment {
+    match name {
+        SNAPSHOT => Treatment::OnlyFor(&[Operation::CreateBucket, Operation::ListBuckets]),
+        // `snapshots::select` refuses it for the operations that cannot use a snapshot.
+        SNAPSHOT_VERSION => Treatment::NeverBlank,
+        FORK_SOURCE => Treatment::NeverBlankOnlyFor(Operation::CreateBucket),
+        FORK_SNAPSHOT => Treatment::OnlyFor(&[Operation::CreateBucket]),
+        ENABLE_SNAPSHOT => Treatment::Harmless,
+        // They bypass or fill the caches of Tigris' regions.
+        "x-tigris-cas" | "x-tigris-consistent" | "x-tigris-prefetch" => Treatment::Harmless,
+        MERGE_SOURCE | FORKS_OF => Treatment::AlwaysRefused,
+        _ => Treatment::Refused,
+    }
+}
+
+/// The error for a refused header. It says what to do instead, if there is a way.
+fn refusal(name: &str) -> S3Error {
+    let advice = match name {
+        MERGE_SOURCE | "x-tigris-merge-source-bucket-snapshot" => {
+            "a fork cannot be merged, so copy its changes to the source before you remove it"
+        }
+        "x-tigris-rebase" => "a fork cannot be rebased, so create a new fork and copy the changes to it",
+        "x-tigris-rename" => "use RenameObject",
+        FORKS_OF => "`bucketsctl snapshot list` shows the forks of a bucket",
+        _ => return S3Error::unsupported_header(name),
+    };
+    S3Error::not_implemented(&format!("{name}; {advice}")).with_detail("Header", name)
+}
+
+fn misplaced(name: &str, text: &str, operation: Operation) -> S3Error {
+    S3Error::invalid_argument(format!("{name} is not supported for {}.", operation.name()), name, text)
+}
+
 /// Removes the empty headers that count as absent, so that policies and operations see the same request.
 pub(crate) fn ignore_blank(head: &mut Head, is_as_minio: bool) {
     let ignores_guards = is_as_minio || matches!(head.method(), Method::Get | Method::Head);
@@ -141,7 +182,14 @@ pub(crate) fn ignore_blank(head: &mut Head, is_as_minio: bool) {
                     true
                 }
                 Some(Treatment::Guard) => ignores_guards,
-                Some(Treatment::NeverBlank | Treatment::Bytes | Treatment::Harmless) | None => false,
+                Some(
+                    Treatment::NeverBlank
+                    | Treatment::NeverBlankOnlyFor(_)
+                    | Treatment::AlwaysRefused
+                    | Treatment::Bytes
+                    | Treatment::Harmless,
+                )
+                | None => false,
             }
     });
 }
@@ -162,10 +210,17 @@ pub(crate) fn check(head: &Head, operation: Operation) -> S3Result<()> {
                 return Err(S3Error::invalid_argument("The header must be true or false.", name, text));
             }
             Treatment::OnlyFor(operations) if !operations.contains(&operation) && !is_off(text) => {
-                let message = format!("{name} is not supported for {}.", operation.name());
-                return Err(S3Error::invalid_argument(message, name, text));
+                return Err(misplaced(name, text, operation));
             }
-            Treatment::Refused if !is_off(text) => return Err(S3Error::unsupported_header(name)),
+            Treatment::NeverBlankOnlyFor(only) if only != operation => {
+                return Err(misplaced(name, text, operation));
+            }
+            // The fields of a form do not pass `snapshots::select`.
+            Treatment::NeverBlank if operation == Operation::PostObject && name == SNAPSHOT_VERSION => {
+                return Err(misplaced(name, text, operation));
+            }
+            Treatment::Refused if !is_off(text) => return Err(refusal(name)),
+            Treatment::AlwaysRefused => return Err(refusal(name)),
             _ => {}
         }
     }

@@ -122,6 +122,8 @@ operations! {
     PutObjectTagging: Put Object "tagging",
     DeleteObjectTagging: Delete Object "tagging",
     RenameObject: Put Object "renameObject",
+    ListObjectAnnotations: Get Object "annotation",
+    GetObjectAnnotation: Get,
     Preflight: Options,
     Sts: Post,
     Iam: Post,
@@ -170,7 +172,6 @@ pub const RESYNC: &str = "replication-reset";
 
 /// All other sub-resources of S3, and those of MinIO.
 const OTHER_SUBRESOURCES: &[&str] = &[
-    "annotation",
     "append",
     "lambdaArn",
     "metadataAnnotationTable",
@@ -273,6 +274,9 @@ fn object(method: Method, target: &Target, is_copy: bool) -> S3Result<Operation>
     {
         let message = "This operation does not accept a version-id.";
         return Err(S3Error::invalid_argument(message, "versionId", version));
+    }
+    if operation == Some(Operation::ListObjectAnnotations) && target.has_query("annotationName") {
+        return Ok(Operation::GetObjectAnnotation);
     }
     if let Some(operation) = operation {
         return Ok(operation);

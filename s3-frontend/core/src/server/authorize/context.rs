@@ -76,6 +76,9 @@ fn has_effect(name: KeyName, call: &Call<'_>) -> bool {
         }
         KeyName::S3Delimiter => lists_objects || operation == Operation::ListMultipartUploads,
         KeyName::S3MaxKeys => lists_objects,
+        KeyName::S3AnnotationPrefix | KeyName::S3MaxAnnotationResults => {
+            operation == Operation::ListObjectAnnotations
+        }
         KeyName::S3Prefix => {
             lists_objects
                 || matches!(
@@ -293,6 +296,8 @@ impl<'a> RequestKeys<'a> {
                 call.new_values.listed_key.as_deref().or_else(|| self.parameter(key.name, "prefix"))
             }
             KeyName::S3MaxKeys => self.parameter(key.name, "max-keys"),
+            KeyName::S3AnnotationPrefix => self.parameter(key.name, "annotation-prefix"),
+            KeyName::S3MaxAnnotationResults => self.parameter(key.name, "max-annotation-results"),
             KeyName::S3VersionId => self.version.as_deref(),
             KeyName::S3LocationConstraint => {
                 self.call.new_values.location.as_deref().filter(|location| !location.is_empty())

@@ -180,6 +180,8 @@ fn needed_by_all(operation: Operation, has: &dyn Fn(Feature) -> bool) -> Vec<Act
         Operation::GetObjectTorrent => {
             one(of_version(Action::GetObjectTorrent, Action::GetObjectVersionTorrent))
         }
+        Operation::ListObjectAnnotations => one(of_version(Action::ListObjectAnnotations, Action::ListObjectVersionAnnotations)),
+        Operation::GetObjectAnnotation => one(of_version(Action::GetObjectAnnotation, Action::GetObjectVersionAnnotation)),
         Operation::RestoreObject => one(Action::RestoreObject),
         Operation::GetObjectAcl => one(of_version(Action::GetObjectAcl, Action::GetObjectVersionAcl)),
         Operation::PutObjectAcl => one(of_version(Action::PutObjectAcl, Action::PutObjectVersionAcl)),

@@ -4,6 +4,7 @@ use crate::protocol::http::conditions::{ConditionResult, Conditions};
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::names::{CopySourceSyntax, Resource, check_key, is_bucket_name, split_copy_source};
 use crate::protocol::s3::object_error::error_of_object;
+use crate::protocol::s3::request_headers::SNAPSHOT_VERSION;
 use crate::server::authorize::Subject;
 use crate::server::call::{Call, NewValues, parse_version};
 use crate::server::op::{encryption, snapshots, write_condition};
@@ -12,6 +13,7 @@ use buckets_engine::api::{ObjectError, ObjectInfo, VersionId};
 use buckets_engine::object::get::ObjectReader;
 use buckets_engine::object::store::Store;
 use buckets_policy::Action;
+use serde_json::json;
 
 /// The object that `x-amz-copy-source` names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,11 +30,18 @@ impl CopySource {
         let header = call.header("x-amz-copy-source").unwrap_or_default();
         let source = CopySource::parse(header, call.decisions.copy_source_syntax.get())?;
         snapshots::refuse_ambiguous_name(call, &source.bucket)?;
-        let of_snapshot = snapshot_names::split_name(&call.store, &source.bucket);
-        Ok(match of_snapshot.map(|(bucket, snapshot)| (bucket.to_owned(), Some(snapshot.to_owned()))) {
-            Some((bucket, snapshot)) => CopySource { bucket, snapshot, ..source },
-            None => source,
-        })
+        let of_name = snapshot_names::split_name(&call.store, &source.bucket);
+        let (bucket, snapshot) = match (of_name, snapshots::signed_header(call, SNAPSHOT_VERSION)?) {
+            (None, None) => return Ok(source),
+            (Some(named), None) => named,
+            (None, Some(snapshot)) => (source.bucket.as_str(), snapshot),
+            (Some(_), Some(snapshot)) => {
+                let message = "The copy source names a snapshot already.";
+                return Err(S3Error::invalid_argument(message, SNAPSHOT_VERSION, snapshot));
+            }
+        };
+        call.note_details(|| json!({ "sourceSnapshot": snapshot }));
+        Ok(CopySource { bucket: bucket.to_owned(), snapshot: Some(snapshot.to_owned()), ..source })
     }
 
     /// Parses `bucket/key`, percent-encoded, with or without a leading slash and a version.

@@ -9,12 +9,13 @@ use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::access::acl::Owner;
 use crate::server::call::{Call, parse_version};
 use crate::server::op::list_parts::number;
+use crate::server::op::listed_restores;
 use crate::server::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use buckets_engine::api::{
     ACL, ChecksumAlgorithm, ChecksumKind, ETAG_CHARS_MAX, ListEntry, ListPage, ListRequest, ObjectHeaders,
-    ObjectSummary, STORAGE_CLASS, TAGGING, rolled_up,
+    ObjectSummary, RestoreStatus, STORAGE_CLASS, TAGGING, rolled_up,
 };
 use buckets_policy::Action;
 
@@ -49,7 +50,7 @@ pub(crate) async fn list_objects(call: &Call<'_>) -> S3Result<Response> {
         parameters.keys.write(&mut xml, "NextMarker", next);
     }
     parameters.write_limits(&mut xml, page.next.is_some());
-    parameters.write_entries(&mut xml, &page);
+    parameters.write_entries(&mut xml, &page, &listed_restores::of_page(call, &page).await?);
     with_region(call, xml)
 }
 
@@ -79,7 +80,7 @@ pub(crate) async fn list_objects_v2(call: &Call<'_>) -> S3Result<Response> {
     }
     xml.number("KeyCount", page.entries.len() as u64);
     parameters.write_limits(&mut xml, page.next.is_some());
-    parameters.write_entries(&mut xml, &page);
+    parameters.write_entries(&mut xml, &page, &listed_restores::of_page(call, &page).await?);
     with_region(call, xml)
 }
 
@@ -129,7 +130,7 @@ pub(crate) async fn list_object_versions(call: &Call<'_>) -> S3Result<Response> 
         xml.text("NextVersionIdMarker", &next.marker_text());
     }
     parameters.write_limits(&mut xml, page.next.is_some());
-    parameters.write_entries(&mut xml, &page);
+    parameters.write_entries(&mut xml, &page, &listed_restores::of_page(call, &page).await?);
     Ok(call.document(xml))
 }
 
@@ -243,16 +244,16 @@ impl<'a> ListParameters<'a> {
     }
 
     /// The objects, or versions and delete markers, and then the common prefixes.
-    fn write_entries(&self, xml: &mut XmlWriter, page: &ListPage) {
+    fn write_entries(&self, xml: &mut XmlWriter, page: &ListPage, restores: &[Option<RestoreStatus>]) {
         xml.reserve(page.entries.len() * ENTRY_BYTES);
         // Written again only for an object that has another one than the object before it.
         let mut checksum = (None, XmlWriter::part());
-        for entry in &page.entries {
+        for (at, entry) in page.entries.iter().enumerate() {
             if let ListEntry::Object(object) = entry {
                 if object.checksum != checksum.0 {
                     checksum = (object.checksum, checksum_elements(object.checksum));
                 }
-                self.write_object(xml, object, &checksum.1);
+                self.write_object(xml, object, &checksum.1, restores.get(at).copied().flatten());
             }
         }
         for entry in &page.entries {
@@ -264,7 +265,13 @@ impl<'a> ListParameters<'a> {
         }
     }
 
-    fn write_object(&self, xml: &mut XmlWriter, object: &ObjectSummary, checksum: &XmlWriter) {
+    fn write_object(
+        &self,
+        xml: &mut XmlWriter,
+        object: &ObjectSummary,
+        checksum: &XmlWriter,
+        restore: Option<RestoreStatus>,
+    ) {
         let (start, end, has_body) = match object.version {
             None => ("<Contents><Key>", "</Contents>", true),
             Some(version) if version.is_delete_marker => ("<DeleteMarker><Key>", "</DeleteMarker>", false),
@@ -298,6 +305,9 @@ impl<'a> ListParameters<'a> {
         }
         if has_body {
             xml.markup(["<StorageClass>", storage_class(&object.headers), "</StorageClass>"]);
+            if let Some(restore) = restore {
+                listed_restores::write(xml, restore);
+            }
             if self.with_metadata {
                 write_metadata(xml, &object.headers);
             }

@@ -33,7 +33,9 @@ pub(crate) mod list_buckets;
 pub(crate) mod list_multipart_uploads;
 pub(crate) mod list_objects;
 pub(crate) mod list_parts;
+mod listed_restores;
 pub(crate) mod listen_bucket_notification;
+mod object_annotations;
 pub(crate) mod object_lock;
 pub(crate) mod object_tagging;
 pub(crate) mod post_object;
@@ -143,6 +145,8 @@ async fn perform_other(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<
         Operation::GetObjectAttributes => get_object_attributes::get_object_attributes(call).await,
         Operation::GetObjectAcl => acl::get_object_acl(call).await,
         Operation::PutObjectAcl => acl::put_object_acl(call, body).await,
+        Operation::ListObjectAnnotations => object_annotations::list_object_annotations(call).await,
+        Operation::GetObjectAnnotation => object_annotations::get_object_annotation(call).await,
         Operation::GetObjectTorrent => settings::get_object_torrent(call).await,
         Operation::SelectObjectContent => Box::pin(select_object::select_object(call, body)).await,
         Operation::RestoreObject => restore_object::restore_object(call, body).await,

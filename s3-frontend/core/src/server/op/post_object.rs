@@ -25,7 +25,7 @@ use buckets_engine::api::{Created, PutOutcome};
 use buckets_identity::Caller;
 use std::rc::Rc;
 
-/// Fields that are taken as headers of their own name, beside `x-amz-*` and `x-minio-*`.
+/// Fields that are taken as headers of their own name, beside `x-amz-*`, `x-minio-*` and `x-tigris-*`.
 const HEADER_FIELDS: [&str; 7] = [
     "cache-control",
     "content-disposition",
@@ -193,7 +193,8 @@ fn headers(fields: &[(String, String)]) -> S3Result<Head> {
             "x-amz-signature" | "x-amz-credential" | "x-amz-algorithm" | "x-amz-date" => {}
             name if HEADER_FIELDS.contains(&name)
                 || name.starts_with("x-amz-")
-                || name.starts_with("x-minio-") =>
+                || name.starts_with("x-minio-")
+                || name.starts_with(request_headers::TIGRIS_PREFIX) =>
             {
                 head.add_header(name, value)
             }

@@ -34,12 +34,16 @@ pub(crate) async fn restore_object(call: &Call<'_>, body: &mut RequestBody<'_>) 
     Ok(call.empty(if is_here { 200 } else { 202 }))
 }
 
+/// `None` unless the object is restored, or being restored.
+pub(super) fn restore_state(call: &Call<'_>, info: &ObjectInfo) -> Option<Warm> {
+    info.warm.filter(|warm| {
+        warm.until_unix_ms >= call.context.unix_ms && call.store.is_tier(storage_class(&info.headers))
+    })
+}
+
 /// Adds `x-amz-restore` if the object is restored, or being restored.
 pub(crate) fn add_restore_state(call: &Call<'_>, head: &mut ResponseHead, info: &ObjectInfo) {
-    let is_restored = |warm: &Warm| {
-        warm.until_unix_ms >= call.context.unix_ms && call.store.is_tier(storage_class(&info.headers))
-    };
-    match info.warm.filter(is_restored) {
+    match restore_state(call, info) {
         Some(Warm { is_on_its_way: true, .. }) => head.header("x-amz-restore", "ongoing-request=\"true\""),
         Some(Warm { until_unix_ms, .. }) => {
             let date = date::imf_fixdate(until_unix_ms / 1000);

@@ -1,6 +1,6 @@
 //! Snapshots and forks in the S3 API: Tigris' headers, and the name `BUCKET--snapshot-NAME` for clients that cannot send headers.
 //!
-//! What must hold: a request that names a snapshot changes no object and no setting. It is allowed like the same request to the bucket, with
+//! What must hold: a request to a snapshot changes no object and no setting. It is allowed like the same request to the bucket, with
 //! the tags and the access control list that the object has in the snapshot, and also with those that it has now.
 
 use crate::protocol::http::response::ResponseHead;
@@ -25,11 +25,12 @@ use buckets_policy::Action;
 use serde_json::json;
 use std::rc::Rc;
 
-const READS: [Operation; 16] = [
+const READS: [Operation; 18] = [
     Operation::GetBucketLocation,
     Operation::GetBucketVersioning,
     Operation::GetObject,
     Operation::GetObjectAcl,
+    Operation::GetObjectAnnotation,
     Operation::GetObjectAttributes,
     Operation::GetObjectLegalHold,
     Operation::GetObjectLockConfiguration,
@@ -37,6 +38,7 @@ const READS: [Operation; 16] = [
     Operation::GetObjectTagging,
     Operation::HeadBucket,
     Operation::HeadObject,
+    Operation::ListObjectAnnotations,
     Operation::ListObjectVersions,
     Operation::ListObjects,
     Operation::ListObjectsV2,
@@ -84,7 +86,11 @@ pub(crate) fn may_be_named(call: &Call<'_>) -> bool {
 /// Makes a request that names a snapshot one to its bucket, at that snapshot. Returns the response if it removes the snapshot.
 pub(crate) async fn select(call: &mut Call<'_>) -> S3Result<Option<Response>> {
     request_headers::check(call.head, call.operation)?;
-    let of_header = signed_header(call, SNAPSHOT_VERSION)?;
+    let of_header = match call.operation {
+        // The header is about the source of the copy.
+        Operation::CopyObject | Operation::UploadPartCopy => None,
+        _ => signed_header(call, SNAPSHOT_VERSION)?,
+    };
     if of_header.is_none() && call.store.cached_bucket(call.bucket()).is_none() {
         // This node may not know the first snapshot yet. Whatever it finds, the request fails or goes on below.
         let _ = call.store.bucket(call.bucket()).await;
@@ -121,9 +127,14 @@ pub(crate) async fn select(call: &mut Call<'_>) -> S3Result<Option<Response>> {
 }
 
 /// Otherwise whoever has a presigned URL could make it do something else, and a cache could mistake an old object for the present one.
-fn signed_header<'a>(call: &Call<'a>, name: &str) -> S3Result<Option<&'a str>> {
+pub(super) fn signed_header<'a>(call: &Call<'a>, name: &str) -> S3Result<Option<&'a str>> {
+    let is_signed = || {
+        // Version 4 signs the whole query.
+        let is_from_query = call.head.sent_header(name).is_none();
+        auth::signs_header(call.head, call.target, name).is_some_and(|signs| signs || is_from_query)
+    };
     match call.header(name) {
-        Some(_) if auth::signs_header(call.head, call.target, name) != Some(true) => {
+        Some(_) if !is_signed() => {
             Err(Code::AccessDenied
                 .with_message(format!("{name} must be covered by a signature of version 4.")))
         }
@@ -171,6 +182,10 @@ pub(super) async fn take(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Resul
     let invalid =
         || S3Error::invalid_argument("The header must be `true` or `true; name=NAME`.", SNAPSHOT, text);
     let name = name_in(text).ok_or_else(invalid)?;
+    if [FORK_SOURCE, FORK_SNAPSHOT].iter().any(|name| call.header(name).is_some()) {
+        let message = "One request cannot both take a snapshot and create a fork.";
+        return Err(S3Error::invalid_argument(message, SNAPSHOT, text));
+    }
     // SDKs send their region.
     call.read_document(body, SMALL_XML_BYTES_MAX).await?;
     let call = &call.with_newest_caller()?;

@@ -1,7 +1,7 @@
 //! Headers in the query of a presigned URL.
 //!
 //! SDKs put the `x-amz-*` headers of a presigned request into its query. S3 treats them as if they had been sent as
-//! headers.
+//! headers. Tigris' headers count in any query: without them, a request would be another operation.
 //!
 //! What must hold: nothing is added that could not have been sent as a header. The string to sign of version 2 has a
 //! line for each, and a line feed inside a value would start another one.
@@ -11,16 +11,21 @@ use crate::protocol::http::head::{Head, HeadError};
 use crate::protocol::http::target::Target;
 use crate::protocol::limits::HEADERS_MAX;
 use crate::protocol::s3::error::{S3Error, S3Result};
+use crate::protocol::s3::request_headers::TIGRIS_PREFIX;
 
 /// Adds the headers in the query to `head`. A header that was sent takes precedence: the signature covers it.
 pub(crate) fn add(head: &mut Head, target: &Target) -> S3Result<()> {
     let is_version_2 = version2::is_presigned(target);
-    if !is_version_2 && !target.has_query("X-Amz-Signature") {
-        return Ok(());
-    }
+    let is_presigned = is_version_2 || target.has_query("X-Amz-Signature");
     for (name, value) in target.query_pairs() {
+        let is_of_tigris =
+            name.get(..TIGRIS_PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(TIGRIS_PREFIX));
+        if !is_presigned && !is_of_tigris {
+            continue;
+        }
         let lower = name.to_ascii_lowercase();
-        let is_header = lower.starts_with("x-amz-")
+        let is_header = is_of_tigris
+            || lower.starts_with("x-amz-")
             || (is_version_2 && matches!(lower.as_str(), "content-type" | "content-md5"));
         if !is_header || head.header_bytes(&lower).is_some() {
             continue;

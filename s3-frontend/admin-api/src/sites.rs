@@ -15,6 +15,9 @@ pub struct Sites {
     pub others: Vec<OtherSite>,
     /// Forks, gateway buckets and buckets that are being migrated: they are not copied.
     pub local_buckets: Vec<String>,
+    /// Settings of buckets that name a tier or a bucket which this site lacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ineffective_settings: Vec<String>,
 }
 
 /// A site, and where the others reach it.

@@ -3,7 +3,7 @@
 //! What must hold: a report waits for no other site, and only briefly for the partitions here. What is not known is not shown as well.
 
 use crate::sites;
-use buckets_admin_api::{Concern, OtherSite, ServerInfo, Severity};
+use buckets_admin_api::{Concern, OtherSite, ServerInfo, Severity, Sites};
 use buckets_s3_core::server::Shared;
 use buckets_s3_core::server::telemetry::metrics::metric_header;
 use std::fmt::Write;
@@ -15,24 +15,27 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 const NORMAL_SECONDS: u64 = 60;
 
 /// `None` if the partitions do not answer.
-pub(super) async fn other_sites(shared: &Shared) -> Option<Vec<OtherSite>> {
+pub(super) async fn other_sites(shared: &Shared) -> Option<Sites> {
     if !sites::is_site(shared) {
-        return Some(Vec::new());
+        return Some(Sites::default());
     }
-    Some(shared.env.timeout(STATUS_TIMEOUT, Box::pin(sites::status(shared))).await?.ok()?.others)
+    shared.env.timeout(STATUS_TIMEOUT, Box::pin(sites::status(shared))).await?.ok()
 }
 
 /// Adds the sites to the state of the deployment. Whoever may see that need not be allowed to see their URLs.
-pub(super) fn with_sites(mut info: ServerInfo, others: Option<Vec<OtherSite>>) -> ServerInfo {
-    match &others {
-        Some(others) => info.attention.extend(others.iter().flat_map(concerns)),
+pub(super) fn with_sites(mut info: ServerInfo, sites: Option<Sites>) -> ServerInfo {
+    match &sites {
+        Some(sites) => {
+            info.attention.extend(sites.others.iter().flat_map(concerns));
+            info.attention.extend(sites.ineffective_settings.iter().cloned().map(ineffective));
+        }
         None => info.attention.push(warning(
             "it is not known how far the other sites are behind".to_owned(),
             "some partitions here do not answer".to_owned(),
         )),
     }
     info.attention.sort_by_key(|concern| concern.severity);
-    info.sites = others.unwrap_or_default();
+    info.sites = sites.unwrap_or_default().others;
     info.sites.iter_mut().for_each(|site| site.address.url.clear());
     info
 }
@@ -40,6 +43,11 @@ pub(super) fn with_sites(mut info: ServerInfo, others: Option<Vec<OtherSite>>) -
 fn warning(title: String, detail: String) -> Concern {
     let command = Some("bucketsctl site status".to_owned());
     Concern { severity: Severity::Warning, title, detail, command, node: None, disk: None, is_job: false }
+}
+
+/// Only a note, because a site may be meant to keep everything on its disks.
+fn ineffective(detail: String) -> Concern {
+    Concern { severity: Severity::Note, ..warning("a setting has no effect at this site".to_owned(), detail) }
 }
 
 fn concerns(site: &OtherSite) -> Vec<Concern> {
@@ -109,7 +117,7 @@ const GAUGES: [Gauge; 6] = [
 
 /// In Prometheus' text format.
 pub(super) async fn metrics(shared: &Shared) -> String {
-    let (others, mut out) = (other_sites(shared).await.unwrap_or_default(), String::new());
+    let (others, mut out) = (other_sites(shared).await.unwrap_or_default().others, String::new());
     for (metric, help, value_of) in GAUGES {
         metric_header(&mut out, metric, help, "gauge");
         for site in &others {

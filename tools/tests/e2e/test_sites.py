@@ -274,3 +274,35 @@ def test_an_object_that_has_not_arrived_is_fetched():
         version = put(east, "cat", body)["VersionId"]
         found = west.client().get_object(Bucket=BUCKET, Key="cat")
         assert (found["Body"].read(), found["VersionId"]) == (body, version)
+
+
+@pytest.mark.long
+def test_settings_that_name_what_a_site_lacks_are_shown_and_can_be_changed_there():
+    with deployments("east", "west", "remote") as (east, west, remote):
+
+        def add_tier(site):
+            remote.client().create_bucket(Bucket=site.name)
+            keys = ("--remote-access-key", remote.access_key, "--remote-secret-file", remote.secret_file)
+            site.control("tier", "add", "COLD", "--remote-endpoint", remote.endpoint, "--bucket", site.name, *keys, check=True)
+
+        here, there = east.client(), west.client()
+        create_bucket(east)
+        add_tier(east)
+        east.control("bucket", "fork", BUCKET, "logs", check=True)
+        here.put_bucket_logging(Bucket=BUCKET, BucketLoggingStatus={"LoggingEnabled": {"TargetBucket": "logs", "TargetPrefix": ""}})
+        rules = [{"ID": "move", "Status": "Enabled", "Filter": {"Prefix": ""}, "Transitions": [{"Days": 30, "StorageClass": "COLD"}]}]
+        here.put_bucket_lifecycle_configuration(Bucket=BUCKET, LifecycleConfiguration={"Rules": rules})
+        east.add(west)
+        east.wait_until_sent()
+
+        rules.append({"ID": "expire", "Status": "Enabled", "Filter": {"Prefix": "tmp/"}, "Expiration": {"Days": 9}})
+        there.put_bucket_lifecycle_configuration(Bucket=BUCKET, LifecycleConfiguration={"Rules": rules})
+        wait_until(lambda: here.get_bucket_lifecycle_configuration(Bucket=BUCKET)["Rules"] == rules)
+        for shown in (west.control("site", "status", check=True), west.control("info")):
+            text = " ".join(shown.stdout.split())
+            assert f"{BUCKET} moves nothing to COLD" in text and "no bucket logs" in text, text
+        assert "ineffectiveSettings" not in east.sites()
+
+        add_tier(west)
+        there.put_bucket_logging(Bucket=BUCKET, BucketLoggingStatus={})
+        assert "ineffectiveSettings" not in west.sites()

@@ -20,6 +20,7 @@ mod group;
 mod held;
 mod identities;
 mod identity_push;
+mod ineffective;
 mod join;
 mod known;
 mod link;

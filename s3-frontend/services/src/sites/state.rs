@@ -7,7 +7,7 @@ use buckets_env::{FairLock, Instant};
 use buckets_ring::id::BucketId;
 use buckets_s3_core::server::Shared;
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
@@ -36,6 +36,8 @@ pub(crate) struct SiteState {
     pub(super) dangling: RefCell<(Instant, Vec<String>)>,
     /// By the ids of the documents of buckets: the hash of their rules for notifications, without those for replication.
     pub(super) notification_hashes: RefCell<HashMap<u64, u64>>,
+    /// By the ids of lifecycle documents: the storage classes of their enabled transitions.
+    pub(super) transition_classes: RefCell<HashMap<u64, BTreeSet<String>>>,
 }
 
 impl SiteState {

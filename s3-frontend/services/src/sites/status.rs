@@ -4,7 +4,7 @@ use super::group::Group;
 use super::link::{Link, PROBLEMS_MAX};
 use super::message::Behind;
 use super::survey::fingerprint;
-use super::{denials, held};
+use super::{denials, held, ineffective};
 use buckets_admin_api::{OtherSite, Sites};
 use buckets_engine::api::ObjectError;
 use buckets_s3_core::server::Shared;
@@ -46,6 +46,7 @@ pub(crate) async fn status(shared: &Shared) -> Result<Sites, ObjectError> {
         try_join_all(group.others.iter().map(|site| shared.store.site_backlog(site.number, None))).await?;
     let buckets = shared.store.buckets().await?;
     let (fingerprint, now) = (fingerprint(shared, &buckets).await, shared.env.unix_millis());
+    let ineffective_settings = ineffective::settings(shared, &buckets).await;
     let records = shared.access.callers.records();
     let age = |unix_ms: u64| now.saturating_sub(unix_ms);
     let others = group.others.iter().zip(backlogs).map(|(site, backlog)| {
@@ -115,5 +116,6 @@ pub(crate) async fn status(shared: &Shared) -> Result<Sites, ObjectError> {
         own: Some(group.own.address.clone()),
         others: others.collect(),
         local_buckets: local.collect(),
+        ineffective_settings,
     })
 }

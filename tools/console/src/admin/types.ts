@@ -786,6 +786,8 @@ export interface Sites {
   others: OtherSite[];
   /** Buckets that are not copied. */
   localBuckets: string[];
+  /** Settings that name a tier or a bucket which this site lacks. */
+  ineffectiveSettings?: string[];
 }
 
 export interface SiteAddress {

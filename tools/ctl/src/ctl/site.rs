@@ -281,6 +281,9 @@ fn write_status(out: &mut dyn Write, sites: &Sites) -> io::Result<()> {
             writeln!(out, "{} {name}: {problem}", terminal::alert())?;
         }
     }
+    for setting in &sites.ineffective_settings {
+        writeln!(out, "{} {setting}", terminal::alert())?;
+    }
     if !sites.local_buckets.is_empty() {
         writeln!(out, "these buckets are not copied: {}", sites.local_buckets.join(", "))?;
     }

@@ -113,6 +113,11 @@ pub struct BucketAccess {
 }
 
 impl BucketAccess {
+    /// The bucket that gets its access log.
+    pub fn log_target(&self) -> Option<&str> {
+        self.logging.as_ref().map(|logging| logging.target.as_str())
+    }
+
     /// Whether access control lists count.
     pub fn has_acls(&self) -> bool {
         self.ownership != Ownership::BucketOwnerEnforced

@@ -47,6 +47,11 @@ export default function SitesPage() {
       {data?.others.map(site => (
         <SiteSection key={site.address.name} site={site} />
       ))}
+      {data?.ineffectiveSettings?.map(setting => (
+        <Text key={setting} size="sm" role="note">
+          No effect: {setting}
+        </Text>
+      ))}
       {data?.own && data.localBuckets.length > 0 && (
         <Text size="sm" c="dimmed">
           Forks, gateway buckets and buckets that are being migrated are not copied: {data.localBuckets.join(", ")}

@@ -1,0 +1,67 @@
+//! Finds the settings of buckets that have no effect at this site.
+//!
+//! Tiers, classes of sets, forks and gateway buckets belong to one site, but the settings that name them are copied. Refusing such a setting
+//! would also hold back the rules beside it. So it is stored, and the operator is told.
+
+use super::link::PROBLEMS_MAX;
+use super::state::SiteState;
+use buckets_engine::api::{BucketDocument, BucketInfo, DocumentId};
+use buckets_engine::lifecycle::Lifecycle;
+use buckets_s3_core::server::Shared;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// As many as there can be buckets.
+const DOCUMENTS_MAX: usize = 100_000;
+
+/// A sentence for each of the first few. A setting that is just changing may be left out.
+pub(super) async fn settings(shared: &Shared, buckets: &[Arc<BucketInfo>]) -> Vec<String> {
+    let mut found = Vec::new();
+    for bucket in buckets.iter().filter(|bucket| bucket.settings.may_have_sites()) {
+        let name = &bucket.name;
+        let classes = transition_classes(shared, bucket).await.unwrap_or_default();
+        for class in classes.iter().filter(|class| !shared.store.has_place_for(class)) {
+            found.push(format!(
+                "the bucket {name} moves nothing to {class} here, because this site has no tier or set for that class; see `bucketsctl tier`"
+            ));
+        }
+        if let Some(target) = missing_log_target(shared, bucket).await {
+            found.push(format!(
+                "the bucket {name} has no access log here, because its account has no bucket {target} at this site"
+            ));
+        }
+        shared.env.yield_if_needed().await;
+    }
+    if found.len() > PROBLEMS_MAX {
+        let more = found.split_off(PROBLEMS_MAX).len();
+        found.push(format!("further settings without effect here: {more}"));
+    }
+    found
+}
+
+async fn transition_classes(shared: &Shared, bucket: &BucketInfo) -> Option<BTreeSet<String>> {
+    let DocumentId(id) = bucket.settings.lifecycle?;
+    let cache = &SiteState::of(shared).transition_classes;
+    if let Some(classes) = cache.borrow().get(&id) {
+        return Some(classes.clone());
+    }
+    let text = shared.store.document(&bucket.name, BucketDocument::Lifecycle).await.ok()??;
+    let lifecycle = Lifecycle::of_text(&text).ok()?;
+    let enabled = lifecycle.rules.iter().filter(|rule| rule.is_enabled);
+    let transitions = enabled.flat_map(|rule| rule.transitions.iter().chain(&rule.noncurrent_transitions));
+    let classes: BTreeSet<String> = transitions.map(|transition| transition.class.clone()).collect();
+    let mut cache = cache.borrow_mut();
+    if cache.len() >= DOCUMENTS_MAX {
+        cache.clear();
+    }
+    cache.insert(DocumentId::of(&text).0, classes.clone());
+    Some(classes)
+}
+
+async fn missing_log_target(shared: &Shared, bucket: &BucketInfo) -> Option<String> {
+    bucket.document(BucketDocument::Logging)?;
+    let access = shared.access.buckets.get(&bucket.name).await.ok()?;
+    let target = access.log_target()?;
+    let is_missing = shared.store.cached_bucket(target).is_none_or(|found| found.owner != bucket.owner);
+    is_missing.then(|| target.to_owned())
+}

@@ -58,6 +58,25 @@ def shown(node, name=None, version=None):
             return ssl.DER_cert_to_PEM_cert(encrypted.getpeercert(binary_form=True)).split()
 
 
+def test_odd_handshakes_do_not_fill_the_log(node):
+    outgoing = ssl.MemoryBIO()
+    with pytest.raises(ssl.SSLWantReadError):
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), outgoing, server_hostname="localhost").do_handshake()
+    hello = outgoing.read()
+
+    def answer(sent):
+        with socket.create_connection(("127.0.0.1", node.https_port), 10) as connection:
+            connection.sendall(sent)
+            return connection.recv(1)
+
+    # Python leaves out a server name that is an address. The answer is a handshake record.
+    assert answer(hello.replace(b"localhost", b"127.0.0.1")) == b"\x16"
+    warning_alert, early_data = bytes.fromhex("15030300020164"), bytes.fromhex("170303000100")
+    for sent in (hello.replace(b"localhost", b"host:9000"), warning_alert + hello, early_data):
+        answer(sent)
+    assert node.terminate() == 0 and "rustls" not in node.log()
+
+
 def test_the_load_generator_uses_https_and_checks_the_certificate(node):
     keys = {"BUCKETS_ROOT_ACCESS_KEY": node.access_key, "BUCKETS_ROOT_SECRET_KEY": node.secret_key}
 

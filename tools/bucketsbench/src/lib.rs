@@ -248,14 +248,18 @@ impl Job {
 
     fn create_bucket(&self, store: &Store) -> Result<(), BenchError> {
         let window = Window { measure_from: Instant::now(), until: None };
-        let (outcome, _) = self.phase(store, &self.name, Flow::CreateBucket, 1, (1, 1), window, None)?;
-        match outcome.tally.operations() {
-            0 => {
-                let reason = reasons(&outcome);
-                Err(BenchError::Bucket { bucket: self.endpoint.bucket.clone(), reason })
-            }
-            _ => Ok(()),
+        let once =
+            |flow| self.phase(store, &self.name, flow, 1, (1, 1), window, None).map(|(outcome, _)| outcome);
+        let creation = once(Flow::CreateBucket)?;
+        if creation.tally.operations() > 0 {
+            return Ok(());
         }
+        // SeaweedFS answers 409 BucketAlreadyExists to the owner, too, and keys that are limited to the bucket get 403.
+        let is_refused = creation.tally.errors.keys().any(|error| error.starts_with('4'));
+        if is_refused && once(Flow::FindBucket)?.tally.operations() > 0 {
+            return Ok(());
+        }
+        Err(BenchError::Bucket { bucket: self.endpoint.bucket.clone(), reason: reasons(&creation) })
     }
 
     /// Puts or deletes all objects.

@@ -281,7 +281,7 @@ impl Machine {
 
 fn describe(job: &Job) -> String {
     let what = match job.flow {
-        Flow::CreateBucket | Flow::PutOnce => "prepare".to_owned(),
+        Flow::CreateBucket | Flow::FindBucket | Flow::PutOnce => "prepare".to_owned(),
         Flow::PutNew => "put, new keys".to_owned(),
         Flow::PutAround => format!("put, over {} keys", grouped(job.objects)),
         Flow::DeleteOnce => format!("delete, {} keys", grouped(job.objects)),

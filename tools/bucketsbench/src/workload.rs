@@ -139,6 +139,8 @@ impl Mix {
 pub(crate) enum Flow {
     /// Creates the bucket unless it exists.
     CreateBucket,
+    /// Lists one page with any keys, to see whether the bucket can be used.
+    FindBucket,
     /// Puts a new key each time.
     PutNew,
     /// Puts every key once, and repeats failed requests.
@@ -279,7 +281,7 @@ impl Workload {
 
     /// Whether it is known which keys a listing has: they are sorted by number, and no other connection changes them.
     pub(crate) fn knows_listings(&self) -> bool {
-        !self.is_scattered && !matches!(self.flow, Flow::Mixed { .. })
+        !self.is_scattered && !matches!(self.flow, Flow::Mixed { .. } | Flow::FindBucket)
     }
 
     /// Chooses the operations of the connections `first..first + count`.
@@ -347,6 +349,7 @@ impl Picker<'_> {
             |action, number| Operation { action, number, version: FIRST, range: None, continues: false };
         Some(match workload.flow {
             Flow::CreateBucket => plain(Action::CreateBucket, workload.number(Some(1))?),
+            Flow::FindBucket => plain(Action::List, workload.number(Some(1))?),
             Flow::PutNew => plain(Action::Put, workload.number(None)?),
             Flow::PutOnce => plain(Action::Put, workload.number(Some(*objects))?),
             Flow::PutAround => plain(Action::Put, workload.number(None)? % objects),

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use uuid::Uuid;
-use xxhash_rust::xxh3::xxh3_128;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 pub(crate) const META: &str = "xl.meta";
 /// The name of `xl.meta` while its key is removed.
@@ -136,6 +136,12 @@ impl Drives {
     }
 }
 
+/// When the inode of a file was last changed.
+fn ctime(file: &fs::Metadata) -> SystemTime {
+    UNIX_EPOCH
+        + Duration::new(file.ctime().try_into().unwrap_or(0), file.ctime_nsec().try_into().unwrap_or(0))
+}
+
 impl Key {
     /// Whether [`Drives::remove`] was interrupted when it had begun to remove files. Then it has no versions.
     pub fn is_partly_removed(&self) -> bool {
@@ -146,12 +152,34 @@ impl Key {
     pub fn has_arrived_after(&self, time: SystemTime) -> io::Result<bool> {
         for file in self.files.iter().filter(|file| !file.is_freed) {
             let found = fs::metadata(file.folder.join(META))?;
-            let changed = UNIX_EPOCH + Duration::from_secs(found.ctime().try_into().unwrap_or(0));
-            if found.created().unwrap_or(changed) > time {
+            if found.created().unwrap_or_else(|_| ctime(&found)) > time {
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    /// Whether its `xl.meta`, or a folder above it, may have been moved to its place after this time.
+    ///
+    /// A move sets the ctime of what is moved, and the mtime of the folder that gets it. `chown` only sets the ctime. Removing other keys
+    /// can set both. The folder of the bucket only counts `with_bucket`.
+    pub fn may_be_moved_after(&self, time: SystemTime, with_bucket: bool) -> io::Result<bool> {
+        // The file, the folders of the key, and the bucket.
+        let depth = 1 + path_of(&self.name).split('/').count() + usize::from(with_bucket);
+        for file in self.files.iter().filter(|file| !file.is_freed) {
+            let meta = file.folder.join(META);
+            for (path, parent) in meta.ancestors().zip(file.folder.ancestors()).take(depth) {
+                if ctime(&fs::metadata(path)?) > time && fs::metadata(parent)?.modified()? > time {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Tells one of its versions from all others in the bucket. It is stored, so it must stay the same in later releases.
+    pub fn fingerprint(&self, version: &Version) -> u64 {
+        xxh3_64(format!("{} {} {}", version.id, version.modified_unix_ns, self.name).as_bytes())
     }
 
     /// Its folder on a drive.

@@ -11,6 +11,7 @@ use crate::key::{FREED_META, META, OLD_META, is_absence};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -62,6 +63,14 @@ impl Drives {
         }
         let others = others.difference(&buckets).cloned().collect();
         Ok((buckets.into_iter().collect(), others))
+    }
+
+    /// The inode numbers of a bucket's folders, sorted.
+    pub fn bucket_inodes(&self, bucket: &str) -> Vec<u64> {
+        let folders = self.roots().filter_map(|root| fs::metadata(root.join(bucket)).ok());
+        let mut inodes: Vec<u64> = folders.map(|folder| folder.ino()).collect();
+        inodes.sort_unstable();
+        inodes
     }
 
     /// Whether Buckets keeps its own data in this folder of a drive. A bucket of MinIO may have keys that look like it, but has settings.

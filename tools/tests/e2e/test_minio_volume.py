@@ -23,6 +23,7 @@ from programs import program
 from server_command import Server
 from test_migrate_disks import MIB, SETTINGS, SSE_S3, STATIC_KEY, client_of, mc, rot, write_bodies, write_history, write_settings
 from test_modest import mounted
+from wire import Wire
 
 ONE, FOUR = "d1", "d{1...4}"
 LEFT, WAITS = "buckets_minio_volume_buckets_left", "buckets_minio_volume_waits_for_space"
@@ -508,6 +509,64 @@ def test_files_that_arrive_after_the_conversion_are_not_taken_for_deleted(tmp_pa
         shutil.copytree(tmp_path / "backup", tmp_path / "d1/restored/late")
         assert "restored/late: not freed" in volume(node, "free", status=1).stderr
         assert keys_on_drives(tmp_path) == {"restored/late"}
+
+
+@pytest.mark.long
+def test_files_that_are_moved_in_are_not_taken_for_deleted_by_any_run(tmp_path):
+    folder, moved = tmp_path / "d1/restored", ["key", "tree", "old/key", "later"]
+    with minio(tmp_path) as theirs:
+        theirs.create_bucket(Bucket="restored")
+        for key in ("deleted", "old/kept", "other/deleted", "key", "tree/deep/key", "old/key", "later"):
+            theirs.put_object(Bucket="restored", Key=key, Body=b"body")
+    for number, name in enumerate(moved):
+        (folder / name).rename(tmp_path / f"backup{number}")
+    with node_on(tmp_path) as node:
+        wait_converted(node.start())
+        for key in ("deleted", "other/deleted"):
+            node.client().delete_object(Bucket="restored", Key=key)
+        for names in (moved[:3], moved[3:]):
+            for name in names:
+                (tmp_path / f"backup{moved.index(name)}").rename(folder / name)
+            assert "restored/tree/deep/key: not freed" in volume(node, "free", status=1).stderr
+        assert keys_on_drives(tmp_path) == {f"restored/{key}" for key in ("key", "tree/deep/key", "old/key", "later")}
+
+
+@pytest.mark.long
+def test_a_restart_with_new_owners_is_no_move_but_a_replaced_bucket_folder_is(tmp_path):
+    with minio(tmp_path) as theirs:
+        for bucket in ("owned", "swapped"):
+            theirs.create_bucket(Bucket=bucket)
+            theirs.put_object(Bucket=bucket, Key="folder/key", Body=b"body")
+    (tmp_path / "d1/swapped").rename(tmp_path / "backup")
+    (tmp_path / "d1/swapped").mkdir()
+    with node_on(tmp_path) as node:
+        wait_converted(node.start())
+        node.client().delete_object(Bucket="owned", Key="folder/key")
+        assert node.terminate() == 0
+        # Kubernetes does this at each mount.
+        for path in tmp_path.rglob("*"):
+            os.chown(path, os.getuid(), os.getgid())
+        volume(node.start(), "free")
+        (tmp_path / "backup").rename(tmp_path / "d1/swapped")
+        (tmp_path / "d1/.buckets.sys/minio-inventory-swapped").write_text("damaged")
+        volume(node, "free", status=1)
+        assert keys_on_drives(tmp_path) == {"swapped/folder/key"}
+
+
+@pytest.mark.long
+def test_keys_cannot_be_given_up_so_that_they_look_deleted(tmp_path):
+    with minio(tmp_path, MINIO_KMS_SECRET_KEY=STATIC_KEY) as theirs:
+        theirs.create_bucket(Bucket="sealed")
+        theirs.put_object(Bucket="sealed", Key="key", Body=b"body", **SSE_S3)
+    # The node lacks the static key, and `volume free` has it.
+    with node_on(tmp_path) as node, Wire(node.start()) as wire:
+        wait_until(lambda: "cannot read some keys" in attention(node))
+        finish = json.dumps({"finish": {"bucket": "sealed", "ignoreProblems": True}})
+        answer = wire.request("POST", "/buckets/admin/v1/migrations", body=finish.encode())
+        node.variables["MINIO_KMS_SECRET_KEY"] = STATIC_KEY
+        volume(node, "free", status=1)
+        assert keys_on_drives(tmp_path) == {"sealed/key"}
+        assert answer.status == 400 and b"bucketsctl volume abandon" in answer.body
 
 
 @pytest.mark.long

@@ -38,6 +38,10 @@ pub trait NodeAdmin {
     fn new_disk_settings(&self) -> Option<NewDiskSettings> {
         None
     }
+    /// Whether `bucketsctl volume abandon` has marked this bucket of MinIO's volume, so that its files are never freed.
+    fn is_abandoned_on_volume(&self, _bucket: &str) -> bool {
+        false
+    }
     /// Changes the topology and returns what moves because of that; a dry run changes nothing. Errors: `Conflict` with the reason if the
     /// change is impossible.
     fn change_topology(

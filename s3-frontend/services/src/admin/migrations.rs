@@ -4,7 +4,7 @@
 
 use super::batch_jobs::{self, starter};
 use super::{AdminResult, check_deployment};
-use crate::batch::migration::{job_id, new_record};
+use crate::batch::migration::{is_on_volume, job_id, new_record};
 use crate::batch::record::{JobRecord, add, update};
 use buckets_admin_api::{
     BatchAction, BatchState, FormerServer, LeftToMigrate, LiveMigration, MigratedVersion, MigrationRequest,
@@ -108,6 +108,13 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
             if ignore_problems {
                 // The objects that were not copied vanish from the bucket.
                 call.check_all_objects(Action::DeleteObject, &present)?;
+                // Without the mark, `bucketsctl volume free` would take them for deleted, and remove their only copy.
+                if is_on_volume(&call.store, &present.info)
+                    && !call.node_admin.is_abandoned_on_volume(&bucket)
+                {
+                    let why = "This bucket is on MinIO's volume. Give up its keys with `bucketsctl volume abandon`, which keeps their files.";
+                    return Err(Code::InvalidRequest.with_message(why).into());
+                }
             }
             call.store.end_migration(&present.info, ignore_problems).await?;
             tracing::info!(

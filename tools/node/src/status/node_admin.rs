@@ -253,6 +253,10 @@ impl NodeAdmin for StoreAdmin {
         .boxed_local()
     }
 
+    fn is_abandoned_on_volume(&self, bucket: &str) -> bool {
+        self.options.volume.as_ref().is_some_and(|volume| volume.is_abandoned(bucket))
+    }
+
     fn new_disk_settings(&self) -> Option<NewDiskSettings> {
         let cluster_file = self.options.cluster_text.load().as_deref().cloned();
         Some(NewDiskSettings { block_checksum: self.options.block_checksum, cluster_file })

@@ -22,6 +22,7 @@ mod space;
 pub use objects::{headers_of, unix_ms};
 pub use record::{Import, Record};
 
+use crate::local_disks::system_dir;
 use buckets_admin_api::RemoteLocation;
 use buckets_engine::api::{ReservedSpace, SourceVolume};
 use buckets_engine::map::NodeMap;
@@ -82,6 +83,10 @@ impl Volume {
         Ok(())
     }
 
+    pub(crate) fn is_abandoned(&self, bucket: &str) -> bool {
+        is_abandoned(&self.folders, bucket)
+    }
+
     fn record(&self) -> MutexGuard<'_, Record> {
         self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -118,6 +123,21 @@ impl Eq for Volume {}
 /// The bucket that the address of a remote store names, if it is on the volume.
 fn bucket_at(address: &str) -> Option<String> {
     RemoteLocation::from_address(address).filter(RemoteLocation::is_on_volume).map(|location| location.bucket)
+}
+
+/// The copies of a file of ours, one for each formatted folder.
+pub fn system_files(folders: &[Endpoint], name: &str) -> Vec<PathBuf> {
+    let formatted = folders.iter().map(system_dir).filter(|system| system.is_dir());
+    formatted.map(|system| system.join(name)).collect()
+}
+
+/// The files that say that the conversion of a bucket was ended early.
+pub fn marks_of_abandoned(folders: &[Endpoint], bucket: &str) -> Vec<PathBuf> {
+    system_files(folders, &format!("minio-abandoned-{bucket}"))
+}
+
+pub fn is_abandoned(folders: &[Endpoint], bucket: &str) -> bool {
+    marks_of_abandoned(folders, bucket).iter().any(|mark| mark.exists())
 }
 
 pub fn paths_of(folders: &[Endpoint]) -> Vec<PathBuf> {

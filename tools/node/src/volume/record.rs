@@ -7,6 +7,7 @@ use crate::local_disks::{self, system_dir};
 use buckets_ring::Endpoint;
 use buckets_ring::format::SYSTEM_DIR;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -29,6 +30,9 @@ pub struct Import {
     pub unix_ms: u64,
     /// Those whose migration has begun.
     pub buckets: Vec<String>,
+    /// By bucket: the inode numbers that its folders had. Earlier releases did not record them.
+    #[serde(default)]
+    pub bucket_inodes: BTreeMap<String, Vec<u64>>,
     /// Why no user was imported. Then each start tries again.
     pub users_unreadable: Option<String>,
     /// The settings and users that were refused.

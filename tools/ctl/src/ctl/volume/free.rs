@@ -2,8 +2,9 @@
 //!
 //! What must hold:
 //! - A key that the deployment lacks only counts as deleted in a bucket that was imported and not abandoned. Other buckets are left alone.
-//! - There is no state but the files. The command can be interrupted at any time, and clients may work meanwhile.
+//! - There is no state but the files and their [`Inventory`]. The command can be interrupted at any time, and clients may work meanwhile.
 
+use super::inventory::Inventory;
 use super::read_back::{ReadBack, stays};
 use super::{Folders, failure};
 use crate::ctl::progress::show_progress;
@@ -16,7 +17,7 @@ use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
 use buckets_tools_node::volume::{Import, MINIO_DIR};
 use serde::Serialize;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fmt::Display;
 use std::hash::BuildHasher;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -50,6 +51,8 @@ struct Freeing<'a> {
     import: &'a Import,
     drives: Drives,
     client: &'a AdminClient,
+    /// By bucket.
+    inventories: HashMap<String, Inventory>,
     /// Whether this round reads the bodies of the keys that wait.
     looks_for_damage: bool,
     summary: Mutex<Summary>,
@@ -72,6 +75,7 @@ pub(super) fn run(
         import,
         drives,
         client,
+        inventories: HashMap::new(),
         looks_for_damage: false,
         summary: Mutex::default(),
         reported: Mutex::default(),
@@ -104,6 +108,10 @@ impl Freeing<'_> {
         }
         if let Some(why) = &self.import.users_unreadable {
             self.report(MINIO_DIR, format_args!("its users were not imported: {why}"));
+        }
+        for bucket in &buckets {
+            self.inventories
+                .insert(bucket.clone(), Inventory::of(self.folders, &self.drives, bucket, self.import));
         }
         let mut last_progress = Instant::now();
         let mut has_looked = false;
@@ -195,7 +203,13 @@ impl Freeing<'_> {
         if !has_versioning && key.versions.iter().any(|version| version.id != "null") {
             return Err(stays("it has versions, but its bucket has no versioning"));
         }
-        let mut read_back = ReadBack { connection, bucket, name, imported_unix_ms: self.import.unix_ms };
+        let mut read_back = ReadBack {
+            connection,
+            bucket,
+            name,
+            imported_unix_ms: self.import.unix_ms,
+            inventory: &self.inventories[bucket],
+        };
         let may_pass = |error: &AdminClientError| {
             error.is_temporary() && !matches!(error, AdminClientError::Unsuitable(_))
         };

@@ -17,6 +17,7 @@ use buckets_tools_node::config::NodeConfig;
 use buckets_tools_node::daemon::set_up::{OwnNode, Step};
 use buckets_tools_node::volume::{ACCESS_SETTINGS, Import, Volume, last_write};
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::iter::repeat_n;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
@@ -74,7 +75,13 @@ fn run(volume: &Volume, client: &AdminClient) -> Result<(), CtlError> {
 
 fn import_buckets(drives: &Drives, client: &AdminClient) -> Result<Import, CtlError> {
     let unix_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
-    let mut import = Import { unix_ms, buckets: Vec::new(), users_unreadable: None, problems: Vec::new() };
+    let mut import = Import {
+        unix_ms,
+        buckets: Vec::new(),
+        bucket_inodes: BTreeMap::new(),
+        users_unreadable: None,
+        problems: Vec::new(),
+    };
     let reported = RefCell::new(Vec::new());
     let mut buckets = stored_buckets(drives, Vec::new(), &|name, why| {
         reported.borrow_mut().push((name.to_owned(), why.to_string()))
@@ -114,6 +121,7 @@ fn import_buckets(drives: &Drives, client: &AdminClient) -> Result<Import, CtlEr
         import.problems.extend(problems);
         client.change_migration(&MigrationRequest::BeginOnVolume { bucket: name.clone() })?;
         import.buckets.push(name.clone());
+        import.bucket_inodes.insert(name.clone(), drives.bucket_inodes(name));
     }
     Ok(import)
 }

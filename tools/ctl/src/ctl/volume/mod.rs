@@ -2,6 +2,7 @@
 
 mod free;
 pub(super) mod import;
+mod inventory;
 mod read_back;
 
 use super::migrate::from_disks::check_stopped;
@@ -16,10 +17,9 @@ use buckets_tools_node::keys::credentials::write_secret;
 use buckets_tools_node::local_disks::system_dir;
 use buckets_tools_node::server::static_key;
 use buckets_tools_node::verdict::Exit;
-use buckets_tools_node::volume::{Record, last_write, paths_of};
+use buckets_tools_node::volume::{Record, is_abandoned, last_write, marks_of_abandoned, paths_of};
 use std::fmt::Display;
 use std::fs;
-use std::path::PathBuf;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum VolumeCommand {
@@ -109,7 +109,7 @@ fn abandon(folders: &Folders, client: &AdminClient, bucket: &str, consent: &Cons
         "All keys of {bucket} that its job has not reached, or cannot read, vanish from the bucket."
     ))?;
     // First, because these keys will look as if clients had deleted them.
-    for mark in folders.marks_of_abandoned(bucket) {
+    for mark in marks_of_abandoned(&folders.all, bucket) {
         write_secret(&mark, "").map_err(|error| failure(format!("{}: {error}", mark.display())))?;
     }
     Ok(client
@@ -166,13 +166,7 @@ impl Folders {
         last_write::check(&paths_of(&self.all)).map_err(failure)
     }
 
-    /// The files that say that the conversion of a bucket was ended early.
-    fn marks_of_abandoned(&self, bucket: &str) -> Vec<PathBuf> {
-        let formatted = self.all.iter().map(system_dir).filter(|system| system.is_dir());
-        formatted.map(|system| system.join(format!("minio-abandoned-{bucket}"))).collect()
-    }
-
     fn is_abandoned(&self, bucket: &str) -> bool {
-        self.marks_of_abandoned(bucket).iter().any(|mark| mark.exists())
+        is_abandoned(&self.all, bucket)
     }
 }

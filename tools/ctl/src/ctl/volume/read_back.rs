@@ -3,6 +3,7 @@
 //! What must hold: each version was read back from the deployment's own disks with the same bytes, ETag and metadata, or a client or a rule
 //! has removed it there. Tags and locks are not compared, because clients may have changed them.
 
+use super::inventory::Inventory;
 use buckets_admin_api::{MIGRATED_VERSION_PATH, MigratedVersion};
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClientError, BodyBlocks, S3Connection, S3Request};
@@ -11,7 +12,6 @@ use buckets_tools_node::volume::{headers_of, unix_ms};
 use std::fmt::Display;
 use std::io::Read;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
 
 pub(super) struct ReadBack<'a, 'c> {
     pub(super) connection: &'a mut S3Connection<'c>,
@@ -19,6 +19,7 @@ pub(super) struct ReadBack<'a, 'c> {
     pub(super) name: &'a str,
     /// See [`buckets_tools_node::volume::Import::unix_ms`].
     pub(super) imported_unix_ms: u64,
+    pub(super) inventory: &'a Inventory,
 }
 
 /// Why the files of a key stay. Trying again does not help.
@@ -36,7 +37,6 @@ impl ReadBack<'_, '_> {
         if key.leftovers > 0 {
             return Err(stays("some drives have a version that was deleted or never completed"));
         }
-        let imported = UNIX_EPOCH + Duration::from_millis(self.imported_unix_ms);
         let mut copied = Vec::new();
         for version in &key.versions {
             match self.state(version)? {
@@ -46,9 +46,9 @@ impl ReadBack<'_, '_> {
                     return Err(stays("MinIO has written it after Buckets began, and there is no copy"));
                 }
                 // The conversion may have passed its key before, so it only looks deleted.
-                _ if version.object.is_some() && key.has_arrived_after(imported).map_err(stays)? => {
+                _ if version.object.is_some() && !self.inventory.has(key, version) => {
                     return Err(stays(
-                        "its files were put here after Buckets began, and there is no copy; remove them yourself if it was deleted or replaced",
+                        "its files may have been put here after Buckets began, and there is no copy; remove them yourself if it was deleted or replaced",
                     ));
                 }
                 _ => {}

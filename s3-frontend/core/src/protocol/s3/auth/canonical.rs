@@ -27,6 +27,8 @@ pub(super) enum Variant {
     SortedByName,
     /// The host without its port, as git-annex does it.
     WithoutPort,
+    /// All white space in metadata made one space, such as tabs and no-break spaces, as botocore and MinIO do it.
+    AllWhiteSpace,
 }
 
 /// What may have been signed other than [`Variant::AsSpecified`].
@@ -40,10 +42,14 @@ pub(super) fn other_variants(
     names.sort_unstable();
     let repeats_a_name = names.windows(2).any(|pair| pair[0] == pair[1]);
     let has_port = head.header_bytes(HOST).is_some_and(|host| without_port(host).len() < host.len());
+    let has_other_space = head.headers().any(|(_, value)| {
+        str::from_utf8(value).is_ok_and(|text| text.contains(|one: char| one != ' ' && one.is_whitespace()))
+    });
     [
         (signs_what_proxies_change, Variant::BeforeProxies),
         (repeats_a_name, Variant::SortedByName),
         (has_port, Variant::WithoutPort),
+        (has_other_space, Variant::AllWhiteSpace),
     ]
     .into_iter()
     .filter_map(|(is_possible, variant)| is_possible.then_some(variant))
@@ -132,6 +138,13 @@ fn header(head: &Head, name: &[u8], variant: Variant, out: &mut Vec<u8>) {
         if at > 0 {
             out.push(b',');
         }
+        if variant == Variant::AllWhiteSpace
+            && is_free_text(name)
+            && let Ok(text) = str::from_utf8(value)
+        {
+            out.extend_from_slice(text.split_whitespace().collect::<Vec<_>>().join(" ").as_bytes());
+            continue;
+        }
         let words = value.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
         for (at, word) in words.enumerate() {
             if at > 0 {
@@ -142,6 +155,12 @@ fn header(head: &Head, name: &[u8], variant: Variant, out: &mut Vec<u8>) {
         }
     }
     out.push(b'\n');
+}
+
+/// Whether a header is only stored. In others, such as the source of a copy, another kind of space would change what was signed.
+fn is_free_text(name: &[u8]) -> bool {
+    let name = name.to_ascii_lowercase();
+    name.starts_with(b"x-amz-meta-") || name == b"content-disposition"
 }
 
 /// What the client has signed, if a proxy has changed this header.

@@ -291,6 +291,12 @@ pub(crate) const WRITE_BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const SHARING_INTERVAL: Duration = Duration::from_secs(10);
 /// A request to a remote store has ended long before: its client has timeouts that depend on its length.
 pub(crate) const REMOTE_TIMEOUT: Duration = Duration::from_secs(1800);
+/// The same for a request with a streamed body, whose pace a client sets.
+pub(crate) const REMOTE_STREAM_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
+/// How long the bytes of a slow client are collected before they are passed on. S3 closes a connection that is silent for 20 seconds.
+pub(crate) const REMOTE_PIECE_DELAY: Duration = Duration::from_secs(1);
+/// The pause before a part is sent to a remote store again. It grows by as much with each attempt.
+pub(crate) const REMOTE_PART_PAUSE: Duration = Duration::from_millis(250);
 /// How long a client's request waits for the memory to ask a remote store. SDKs give up after a minute.
 pub(crate) const REMOTE_FIRST_MEMORY_TIMEOUT: Duration = Duration::from_secs(45);
 /// The same for a body that has begun, and for background work.

@@ -119,6 +119,14 @@ pub enum ObjectError {
     /// This bucket cannot do that, or the store behind it cannot (501).
     #[error("{0}")]
     Unsupported(String),
+    /// The store behind a gateway bucket works, and refuses this request. The client gets the same answer.
+    #[error("the remote store refuses the request (HTTP {status} {code})")]
+    RemoteRefusal {
+        /// From 400 to 499.
+        status: u16,
+        /// The store's error code: letters and digits.
+        code: String,
+    },
     /// A bug (500).
     #[error("internal error: {0}")]
     Internal(String),

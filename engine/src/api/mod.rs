@@ -15,6 +15,7 @@ mod listing;
 mod lock;
 mod order;
 mod remote;
+mod remote_s3;
 mod sites;
 mod snapshot;
 mod timestamp;
@@ -46,6 +47,7 @@ pub use remote::{
     RemoteListing, RemoteObject, RemoteReply, RemoteRequest, RemoteStatus, RemoteUsage, RemoteVersion,
     RemoteWrite, Remotes, ReservedSpace, RestoreStatus, SourceVolume,
 };
+pub use remote_s3::{ReadNeeds, RemoteParts, RemoteWritten, S3Body, S3Content, S3Request, StreamedBody};
 pub use sites::{
     BucketSites, ChangeStamps, Heard, LockStamps, NULL_REMOVAL, RemovedVersion, SITE_NUMBER_MAX,
     SITE_NUMBERS_RECORD, SITE_QUEUE, SiteBacklog, SiteChange, SiteChangeKind, heard_record,

@@ -1,6 +1,9 @@
 //! Other stores: tiers, the buckets behind gateway buckets, and the servers that buckets are migrated from.
 
-use super::{ObjectError, ObjectHeaders, ObjectLock};
+use super::{
+    Checksum, ChecksumAlgorithm, ChecksumKind, ObjectError, ObjectHeaders, ObjectLock, RemoteParts,
+    RemoteWritten, S3Content, S3Request,
+};
 use buckets_ring::id::BucketId;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -162,8 +165,13 @@ pub struct RemoteUsage {
 /// Reaches remote stores. Its method returns at once.
 pub trait Remotes: Debug + Send + Sync {
     /// Calls `answer` once, on any thread. Errors are `NoSuchKey`, `DeleteMarker`, `PreconditionFailed`, `Unsupported`, `Conflict` for a request
-    /// that can never succeed, and `Unavailable`. Clients may see their texts.
+    /// that can never succeed, `InvalidPart`, and `Unavailable`. Clients may see their texts.
     fn send(&self, remote: RemoteId, access: RemoteAccess, request: RemoteRequest, answer: RemoteAnswer);
+
+    /// Whether the store at this [`RemoteAccess::address`] takes [`RemoteRequest::S3`].
+    fn is_s3(&self, _address: &str) -> bool {
+        false
+    }
 
     /// The former server's files on the disks of this node, if there are any.
     fn volume(&self) -> Option<&dyn SourceVolume> {
@@ -190,7 +198,7 @@ pub type ReservedSpace = Box<dyn Send>;
 /// See [`Remotes::send`].
 pub type RemoteAnswer = Box<dyn FnOnce(Result<RemoteReply, ObjectError>) + Send>;
 
-/// A request to a remote store. Each has a bounded size, so long bodies take several.
+/// A request to a remote store. Each needs a bounded amount of memory, so long bodies take several, or are streamed.
 #[derive(Clone, Debug)]
 pub enum RemoteRequest {
     /// Answered with [`RemoteReply::Object`].
@@ -243,6 +251,24 @@ pub enum RemoteRequest {
     Delete(String),
     /// Answered with [`RemoteReply::Page`].
     List(RemoteListing),
+    /// Only if [`Remotes::is_s3`]. A read uses only the key of the first field.
+    S3(RemoteWrite, Box<S3Request>),
+}
+
+impl RemoteRequest {
+    /// The body of an [`S3Request`].
+    pub(crate) fn s3_content(&self) -> Option<&S3Content> {
+        let RemoteRequest::S3(_, request) = self else { return None };
+        match &**request {
+            S3Request::Put(body) | S3Request::PutPart { body, .. } => Some(&body.content),
+            _ => None,
+        }
+    }
+
+    /// Whether it lasts as long as its body takes to arrive. Such requests are limited by their memory, of which senders get fair shares.
+    pub fn is_streamed(&self) -> bool {
+        matches!(self.s3_content(), Some(S3Content::Streamed(_)))
+    }
 }
 
 /// An object to be written.
@@ -281,6 +307,8 @@ pub struct RemoteListing {
     pub versions: bool,
     /// Only the key that equals the prefix is wanted. The store may leave out the others.
     pub is_one_key: bool,
+    /// Whether all headers of the objects are wanted. Only stores with MinIO's extension list them.
+    pub with_metadata: bool,
     /// At most so many entries, and at least one unless there are none.
     pub max_keys: usize,
 }
@@ -298,6 +326,19 @@ pub enum RemoteReply {
     Object(Box<RemoteObject>),
     /// Entries in byte order, and whether more may follow.
     Page(Vec<RemoteEntry>, bool),
+    /// A new object or part.
+    Written(RemoteWritten),
+    /// The id of a new upload, and the algorithm of the checksums that its parts need.
+    Upload(String, Option<ChecksumAlgorithm>),
+    /// `None` if the store does not know the parts of objects.
+    Parts(Option<RemoteParts>),
+    /// The store refuses this request, and may take others.
+    Refused {
+        /// An [`ObjectError::RemoteRefusal`], for the client of a gateway bucket.
+        passed_on: ObjectError,
+        /// What it means for requests of the deployment itself.
+        meaning: ObjectError,
+    },
 }
 
 /// An object of a remote store.
@@ -321,6 +362,10 @@ pub struct RemoteObject {
     pub kms_key_id: Option<String>,
     /// If it was uploaded in parts, and this was asked for.
     pub first_part_bytes: Option<u64>,
+    /// If it has one, and this was asked for.
+    pub checksum: Option<Checksum>,
+    /// What a listing says of its checksum.
+    pub listed_checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
     /// The whole body, if that is short enough.
     pub body: Option<Bytes>,
 }

@@ -4,12 +4,13 @@
 //! - Requests to remote stores have memory of their own, and one store gets half of it at most. So none holds up a local request.
 //! - Senders get fair shares of that memory. Long reads only use what their account can spare, so that many slow clients hold little each.
 //! - While a store keeps failing, one request at a time is sent. All others fail at once, with the cause.
+//! - What a single client can cause is no failure of the store: a refusal of its request, or a streamed body that breaks off.
 
 use super::Core;
 use super::budget::{Budget, Reservation};
 use crate::api::{
     IdentityRecords, IntelligentTiering, ObjectError, RemoteAccess, RemoteEntry, RemoteId, RemoteListing,
-    RemoteObject, RemoteReply, RemoteRequest, Remotes, ReservedSpace, SourceVolume,
+    RemoteObject, RemoteReply, RemoteRequest, Remotes, ReservedSpace, S3Content, SourceVolume,
 };
 use crate::records::remote::{RemoteRecord, intelligent_tiering};
 use crate::stats::counters::count;
@@ -59,6 +60,8 @@ impl Known {
 pub(crate) struct Remote {
     pub(crate) record: Rc<RemoteRecord>,
     state: Rc<State>,
+    /// See [`Remote::passing_refusals_on`].
+    passes_refusals_on: bool,
 }
 
 struct State {
@@ -107,7 +110,7 @@ impl Core {
                     .filter(|former| former.record.sealed_keys == record.sealed_keys);
                 let state = same.map(|former| former.state.clone());
                 let remote = self.new_remote(record);
-                (remote.record.id, Remote { state: state.unwrap_or(remote.state), record: remote.record })
+                (remote.record.id, Remote { state: state.unwrap_or(remote.state), ..remote })
             };
             let stores = RemoteRecord::all(&root.identities).map(remote).collect();
             (*of, *known) = (
@@ -131,7 +134,7 @@ impl Core {
             is_being_tried: Cell::new(false),
             lacked_space: Cell::new(false),
         };
-        Remote { record: Rc::new(record), state: Rc::new(state) }
+        Remote { record: Rc::new(record), state: Rc::new(state), passes_refusals_on: false }
     }
 
     /// A store that a record or a setting names.
@@ -155,6 +158,16 @@ impl std::fmt::Display for Remote {
 impl Remote {
     pub(crate) fn id(&self) -> RemoteId {
         self.record.id
+    }
+
+    /// The same store for the client of a gateway bucket. Its requests can fail with `RemoteRefusal`, which must not be sent to another node.
+    pub(crate) fn passing_refusals_on(self) -> Remote {
+        Remote { passes_refusals_on: true, ..self }
+    }
+
+    /// Whether it takes [`RemoteRequest::S3`].
+    pub(crate) fn is_s3(&self, core: &Core) -> bool {
+        core.remotes.client.as_ref().is_some_and(|client| client.is_s3(&self.record.address))
     }
 
     pub(crate) fn unavailable(&self, why: &str) -> ObjectError {
@@ -280,16 +293,20 @@ impl Remote {
         if let RemoteRequest::Write(_, body) | RemoteRequest::WritePart { body, .. } = &request {
             count(&core.counters.remote_bytes_written, body.len() as u64);
         }
-        let is_trial = self.keeps_failing() && !state.is_being_tried.replace(true);
+        if let Some(S3Content::Whole(body)) = request.s3_content() {
+            count(&core.counters.remote_bytes_written, body.len() as u64);
+        }
+        let is_streamed = request.is_streamed();
+        let timeout = if is_streamed { times::REMOTE_STREAM_TIMEOUT } else { times::REMOTE_TIMEOUT };
+        let is_trial = self.keeps_failing() && !is_streamed && !state.is_being_tried.replace(true);
         let reply = match (
             &core.remotes.client,
             core.keys.secrets.decrypt(&record.secret_name(), &record.sealed_keys),
         ) {
             (Some(client), Some(keys)) => {
                 let access = RemoteAccess { address: record.address.clone(), keys };
-                let reply = core.env.called_back(times::REMOTE_TIMEOUT, |answer| {
-                    client.send(record.id, access, request, answer)
-                });
+                let reply =
+                    core.env.called_back(timeout, |answer| client.send(record.id, access, request, answer));
                 reply.await.unwrap_or_else(|| Err(ObjectError::Unavailable("it does not answer".into())))
             }
             (None, _) => Err(ObjectError::Unavailable("this node cannot reach remote stores".into())),
@@ -298,9 +315,21 @@ impl Remote {
             )),
         };
         state.is_being_tried.set(state.is_being_tried.get() && !is_trial);
-        let failure = if let Err(ObjectError::Unavailable(why)) = &reply { Some(why.clone()) } else { None };
         count(&core.counters.remote_requests, 1);
+        let reply = match reply {
+            // The last result stays, so a probe still finds out if the store refuses everything.
+            Ok(RemoteReply::Refused { passed_on, .. }) if self.passes_refusals_on => {
+                state.failures.set(0);
+                return Err(passed_on);
+            }
+            Ok(RemoteReply::Refused { meaning, .. }) => Err(meaning),
+            reply => reply,
+        };
+        let failure = if let Err(ObjectError::Unavailable(why)) = &reply { Some(why.clone()) } else { None };
         count(&core.counters.remote_requests_failed, failure.is_some().into());
+        if is_streamed && let Some(why) = &failure {
+            return Err(self.unavailable(why));
+        }
         state.failures.set(failure.as_ref().map_or(0, |_| state.failures.get().saturating_add(1)));
         core.attempted("reach a remote store", &record.name, failure.as_ref().map_or(Ok(()), Err));
         state.last.replace(Some((core.env.now(), failure.clone())));

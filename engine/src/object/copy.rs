@@ -33,6 +33,11 @@ impl Store {
     /// Writes the whole source as the current version of another key, as [`Store::put`] does. If the source was opened with
     /// [`Store::open_to_copy`], the copy may have its ETag, its checksum and its parts.
     pub async fn copy(&self, request: PutRequest, source: ObjectReader) -> Result<PutOutcome, ObjectError> {
+        if source.at_store.is_some()
+            && let Some(outcome) = Box::pin(self.copy_through(&request, &source)).await?
+        {
+            return Ok(outcome);
+        }
         let owner = self.new_version(&request).await?;
         let lendable = source.lendable.as_deref().filter(|lendable| self.may_share(lendable, &request));
         let data_key = match lendable {

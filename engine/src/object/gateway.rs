@@ -2,36 +2,53 @@
 //!
 //! What must hold:
 //! - A write is acknowledged after the store has confirmed it, and the cache has forgotten the key. So every node reads it afterwards.
+//! - The cache also forgets the key after a write that was refused, or whose result is unknown. So a client that reads and tries again gets on.
 //! - The parts of an upload are stored here, like those of any other. Its completed object is then written to the store, and removed.
 //! - What the store's form of an object cannot hold is refused by name.
 
 mod cache;
+mod put;
 mod read;
+mod stream;
+mod upload;
 
-use super::get::CopySource;
 use super::remote_objects;
 use super::store::Store;
-use super::verified_body::VerifiedBody;
 use crate::api::{
-    ACL, BodySource, CompleteUploadRequest, Deleted, Deletion, ETag, Encryption, Gateway, ListPage,
-    ListRequest, ObjectError, ObjectHeaders, ObjectLock, PutOutcome, PutRequest, RemoteCondition,
-    RemoteRequest, RemoteWrite, TAGGING, VersionId, WriteCondition,
+    ACL, Deleted, Deletion, ETag, Encryption, Gateway, ListPage, ListRequest, ObjectError, ObjectHeaders,
+    ObjectLock, PutOutcome, RemoteCondition, RemoteEntry, RemoteReply, RemoteRequest, RemoteWrite,
+    RemoteWritten, S3Request, TAGGING, VersionId, WriteCondition,
 };
+use crate::core::Core;
 use crate::core::remotes::Remote;
-use buckets_ring::id::{BucketId, ObjectId};
+use buckets_ring::id::BucketId;
 use cache::Cache;
 pub(super) use cache::trim;
-use futures::future::LocalBoxFuture;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt};
+pub(super) use put::SourceAtStore;
 use std::rc::Rc;
 
-/// Keys of one request that are deleted at the same time.
-const DELETED_AT_ONCE: usize = 32;
+/// Keys of one request that are deleted or described at the same time.
+const KEYS_AT_ONCE: usize = 32;
 
 /// A gateway bucket, for one request.
 struct Through {
     remote: Remote,
+    /// Whether the store takes an [`S3Request`].
+    is_s3: bool,
     cache: Cache,
+}
+
+fn s3_request(write: RemoteWrite, request: S3Request) -> RemoteRequest {
+    RemoteRequest::S3(write, Box::new(request))
+}
+
+fn unexpected_reply() -> ObjectError {
+    ObjectError::Internal("unexpected reply of a remote store".into())
+}
+
+fn written_of(reply: RemoteReply) -> Result<RemoteWritten, ObjectError> {
+    if let RemoteReply::Written(written) = reply { Ok(written) } else { Err(unexpected_reply()) }
 }
 
 /// Fails unless a remote store can have an object like this.
@@ -43,8 +60,7 @@ pub(super) fn check_native(
 ) -> Result<(), ObjectError> {
     let has = |wanted: &str| headers.iter().any(|(name, _)| name == wanted);
     Err(ObjectError::not_of_gateways(match () {
-        // Those of the cache begin with one.
-        () if key.contains(char::is_control) => "keys with control characters",
+        () if cache::is_reserved(key) => "keys that begin with the control characters U+0000 to U+0002",
         () if has(TAGGING) => "tags of objects",
         () if has(ACL) => "access control lists of objects",
         () if lock != ObjectLock::default() => "locks",
@@ -60,64 +76,12 @@ impl Store {
         (id, gateway): (BucketId, Gateway),
     ) -> Result<Rc<Through>, ObjectError> {
         let store = Store { is_local: true, ..self.only(id) };
+        let remote = self.core.remote(gateway.remote).await?.passing_refusals_on();
         Ok(Rc::new(Through {
-            remote: self.core.remote(gateway.remote).await?,
+            is_s3: remote.is_s3(&self.core),
+            remote,
             cache: Cache { store, bucket: name.to_owned(), id, gateway },
         }))
-    }
-
-    /// Boxed, because it writes to the cache with the function that calls it.
-    pub(super) fn put_through<'a>(
-        &'a self,
-        bucket: (BucketId, Gateway),
-        request: PutRequest,
-        body: &'a mut dyn BodySource,
-    ) -> LocalBoxFuture<'a, Result<PutOutcome, ObjectError>> {
-        Box::pin(async move {
-            check_native(&request.key, &request.headers, request.lock, request.encryption.as_ref())?;
-            let through = self.through(&request.bucket, bucket).await?;
-            let condition = through.condition(&request.key, &request.condition).await?;
-            let mut body = VerifiedBody::new(&request, body);
-            let write = RemoteWrite { key: request.key, headers: request.headers, condition };
-            through.write(write, (request.length, Vec::new()), &mut body).await
-        })
-    }
-
-    /// Boxed, as above.
-    pub(super) fn complete_through(
-        &self,
-        bucket: (BucketId, Gateway),
-        mut request: CompleteUploadRequest,
-    ) -> LocalBoxFuture<'_, Result<PutOutcome, ObjectError>> {
-        Box::pin(async move {
-            let through = self.through(&request.bucket, bucket).await?;
-            let (local, name, key) = (&through.cache.store, request.bucket.clone(), request.key.clone());
-            let version = ObjectId::of_upload(request.upload);
-            if let Some(outcome) = through.cache.completed(&key, version).await {
-                return Ok(outcome);
-            }
-            let condition = through.condition(&key, &std::mem::take(&mut request.condition)).await?;
-            let completed = local.complete_upload(request).await?;
-            // Otherwise it was written by an earlier request, or another upload to the key was completed in this moment.
-            let object = match local.open(&name, &key, None).await {
-                Ok(object) if object.info().seen.object == version => object,
-                Ok(_) | Err(ObjectError::NoSuchKey) => return Err(ObjectError::NoSuchUpload),
-                Err(error) => return Err(error),
-            };
-            let info = object.info().clone();
-            let sizes = (Some(info.size), info.parts.iter().map(|part| part.size).collect());
-            let write = RemoteWrite { key: key.clone(), headers: info.headers, condition };
-            let written =
-                through.write(write, sizes, &mut CopySource::only_read(object.read(0..info.size))).await;
-            if let Ok(outcome) = &written {
-                through.cache.note_completed(&key, version, outcome).await;
-            }
-            // It stays for a repeated request, or until the cache is trimmed.
-            if !matches!(written, Err(ObjectError::Unavailable(_) | ObjectError::SlowDown)) {
-                let _ = local.delete(&name, &key, None, WriteCondition::IfUnchanged(info.seen)).await;
-            }
-            Ok(PutOutcome { checksum: completed.checksum, ..written? })
-        })
     }
 
     pub(super) async fn delete_through(
@@ -126,18 +90,19 @@ impl Store {
         deletions: Vec<Deletion>,
     ) -> Vec<Result<Deleted, ObjectError>> {
         let through = &self.through(name, (id, gateway)).await;
-        let deleted = stream::iter(deletions).map(async |Deletion { key, version, condition, .. }| {
-            let through = through.as_ref().map_err(Clone::clone)?;
-            if condition != WriteCondition::Always {
-                return Err(ObjectError::not_of_gateways("conditional deletions"));
-            }
-            if version.is_none_or(|version| version == VersionId::Null) {
-                let deleted = through.remote.ask(&self.core, RemoteRequest::Delete(key.clone())).await;
-                through.cache.forget(&key).await.and(deleted)?;
-            }
-            Ok(Deleted::default())
-        });
-        deleted.buffered(DELETED_AT_ONCE).collect().await
+        let deleted =
+            futures::stream::iter(deletions).map(async |Deletion { key, version, condition, .. }| {
+                let through = through.as_ref().map_err(Clone::clone)?;
+                if condition != WriteCondition::Always {
+                    return Err(ObjectError::not_of_gateways("conditional deletions"));
+                }
+                if version.is_none_or(|version| version == VersionId::Null) {
+                    let deleted = through.remote.ask(&self.core, RemoteRequest::Delete(key.clone())).await;
+                    through.cache.forget(&key).await.and(deleted)?;
+                }
+                Ok(Deleted::default())
+            });
+        deleted.buffered(KEYS_AT_ONCE).collect().await
     }
 
     pub(super) async fn list_through(
@@ -145,51 +110,74 @@ impl Store {
         gateway: Gateway,
         request: &ListRequest,
     ) -> Result<ListPage, ObjectError> {
-        let page = self
-            .core
-            .remote(gateway.remote)
-            .await?
-            .list(&self.core, remote_objects::listing_of(request))
-            .await?;
-        Ok(remote_objects::page_of(page, request.versions))
+        let remote = self.core.remote(gateway.remote).await?.passing_refusals_on();
+        let (mut entries, has_more) = remote.list(&self.core, remote_objects::listing_of(request)).await?;
+        if request.with_metadata && !remote.is_s3(&self.core) {
+            let described = futures::stream::iter(&mut entries).map(|entry| self.add_headers(&remote, entry));
+            described.buffer_unordered(KEYS_AT_ONCE).try_collect::<()>().await?;
+        }
+        Ok(remote_objects::page_of((entries, has_more), request.versions))
+    }
+
+    /// An object that has changed since it was listed, or cannot be read, stays without headers.
+    async fn add_headers(&self, remote: &Remote, entry: &mut RemoteEntry) -> Result<(), ObjectError> {
+        let Some(listed) = &mut entry.object else { return Ok(()) };
+        match remote.describe(&self.core, read::describe_request(&entry.text, 0)).await {
+            Ok(object) if object.token == listed.token => listed.headers = object.headers,
+            Err(error @ (ObjectError::Unavailable(_) | ObjectError::SlowDown)) => return Err(error),
+            _ => {}
+        }
+        Ok(())
     }
 }
 
 impl Through {
+    fn core(&self) -> &Rc<Core> {
+        &self.cache.store.core
+    }
+
     /// Checks a condition against what the store has now. The write then has to find the same.
     async fn condition(&self, key: &str, condition: &WriteCondition) -> Result<RemoteCondition, ObjectError> {
         if *condition == WriteCondition::Always {
             return Ok(RemoteCondition::Always);
         }
-        let object = match self.describe(key, 0).await {
-            Err(ObjectError::NoSuchKey) => return condition.check(None).map(|()| RemoteCondition::IfAbsent),
-            object => object?,
+        let checked = match self.describe(key, 0, false).await {
+            Ok(object) => {
+                let info = read::info_of(key, &object);
+                let checked = match *condition == WriteCondition::IfUnchanged(info.seen) {
+                    true => Ok(()),
+                    false => condition.check(Some((&info.etag, info.size, info.modified_unix_ms))),
+                };
+                checked.map(|()| RemoteCondition::IfToken(object.token))
+            }
+            Err(ObjectError::NoSuchKey) => condition.check(None).map(|()| RemoteCondition::IfAbsent),
+            // This condition needs no right to read.
+            Err(ObjectError::RemoteRefusal { status: 403, .. }) if *condition == WriteCondition::IfAbsent => {
+                Ok(RemoteCondition::IfAbsent)
+            }
+            Err(error) => return Err(error),
         };
-        let info = read::info_of(key, &object);
-        if *condition != WriteCondition::IfUnchanged(info.seen) {
-            condition.check(Some((&info.etag, info.size, info.modified_unix_ms)))?;
+        if checked.is_err() {
+            self.cache.forget(key).await?;
         }
-        Ok(RemoteCondition::IfToken(object.token))
+        checked
     }
 
-    async fn write(
+    /// `written`: the store's answer, with the length of the object.
+    async fn finish_write(
         &self,
-        write: RemoteWrite,
-        sizes: (Option<u64>, Vec<u64>),
-        body: &mut dyn BodySource,
+        key: &str,
+        written: Result<(RemoteWritten, u64), ObjectError>,
     ) -> Result<PutOutcome, ObjectError> {
-        let (core, key) = (&self.cache.store.core, write.key.clone());
-        let written = remote_objects::write(core, &self.remote, write, sizes, body).await;
         // Also after a failure: it may have happened.
-        let forgotten = self.cache.forget(&key).await;
-        let (token, size) = written?;
+        let forgotten = self.cache.forget(key).await;
+        let (RemoteWritten { token, checksum }, size) = written?;
         forgotten?;
-        let etag = ETag::of_token(&token).text();
         Ok(PutOutcome {
-            etag,
-            checksum: None,
+            etag: ETag::of_token(&token).text(),
+            checksum,
             size,
-            modified_unix_ms: core.wall_unix_ms(),
+            modified_unix_ms: self.core().wall_unix_ms(),
             version: None,
             encryption: None,
         })

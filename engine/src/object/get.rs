@@ -5,8 +5,11 @@ mod forks;
 mod nearer_node;
 
 use super::decrypt::DecryptedPart;
+use super::gateway::SourceAtStore;
 use super::store::Store;
-use crate::api::{BodyBlock, BodySource, CustomerKey, Filling, ObjectError, ObjectInfo, VersionId};
+use crate::api::{
+    BodyBlock, BodySource, CustomerKey, Filling, ObjectError, ObjectInfo, ReadNeeds, VersionId,
+};
 use crate::body::block_reader::{BlockReader, BlockStream};
 use crate::body::compression::{BLOCK_BYTES, DecompressingStream};
 use crate::body::encryption::DataKey;
@@ -74,7 +77,9 @@ impl Store {
         version: Option<VersionId>,
     ) -> Result<ObjectReader, ObjectError> {
         if let Some(gateway) = self.as_gateway(bucket).await? {
-            return self.open_through((bucket, gateway), key, version, true).await;
+            let store =
+                self.clone().needing(ReadNeeds { checksum: true, current: true, ..ReadNeeds::default() });
+            return store.open_through((bucket, gateway), key, version, true).await;
         }
         let found = self.find(bucket, key, version, Purpose::Body).await?;
         let lendable = Some(Box::new(LendableBody::of(&found, key)));
@@ -86,7 +91,15 @@ impl Store {
         let lock =
             manifest.encryption.clone().map(|sealed| (sealed, Rc::new(manifest.sealed_owner(bucket, key))));
         let source = Source::of(&self.core, manifest, body)?;
-        Ok(ObjectReader { core: self.core.clone(), info, lock, source, customer_key: None, lendable: None })
+        Ok(ObjectReader {
+            core: self.core.clone(),
+            info,
+            lock,
+            source,
+            customer_key: None,
+            lendable: None,
+            at_store: None,
+        })
     }
 }
 
@@ -119,6 +132,8 @@ pub struct ObjectReader {
     customer_key: Option<CustomerKey>,
     /// Only if it was opened to be copied.
     pub(super) lendable: Option<Box<LendableBody>>,
+    /// Only in a gateway bucket.
+    pub(super) at_store: Option<Box<SourceAtStore>>,
 }
 
 enum Source {
@@ -271,6 +286,7 @@ impl ObjectReader {
             source: Source::Other(body),
             customer_key: None,
             lendable: None,
+            at_store: None,
         }
     }
 
@@ -292,7 +308,34 @@ impl ObjectReader {
 
     /// A copy of it gets bytes, an ETag and a checksum of its own.
     pub fn unshared(self) -> ObjectReader {
-        ObjectReader { lendable: None, ..self }
+        ObjectReader { lendable: None, at_store: None, ..self }
+    }
+
+    /// A copy of it gets none of the tags that it has at the store of a gateway bucket. So that store cannot make the copy.
+    pub fn without_remote_tags(self) -> ObjectReader {
+        ObjectReader { at_store: None, ..self }
+    }
+
+    /// As [`ObjectReader::read`], for an object that is stored here and stays open.
+    pub(super) fn read_again(&self, range: Range<u64>) -> Result<BodyStream, ObjectError> {
+        let (manifest, body) = match &self.source {
+            Source::Inline { manifest, body } => (manifest, FoundBody::Inline(body.clone())),
+            Source::Packed { manifest, at, pack, .. } => (manifest, FoundBody::Packed(*at, pack.clone())),
+            Source::Chunked { manifest, owner, .. } => (manifest, FoundBody::Parts(owner.clone())),
+            Source::Remote { .. } | Source::Other(_) => {
+                return Err(ObjectError::Internal("this body can be read only once".into()));
+            }
+        };
+        let again = ObjectReader {
+            core: self.core.clone(),
+            info: self.info.clone(),
+            lock: self.lock.clone(),
+            source: Source::of(&self.core, manifest.clone(), body)?,
+            customer_key: self.customer_key.clone(),
+            lendable: None,
+            at_store: None,
+        };
+        Ok(again.read(range))
     }
 
     /// Reads a range of the body. Panics if `range` exceeds the body.

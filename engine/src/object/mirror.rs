@@ -5,7 +5,7 @@
 //! - An object there is not replaced while a version here still needs its bytes.
 //! - A write that may have arrived after that of a newer leader is followed by another one.
 
-use super::get::{CopySource, Found, Purpose};
+use super::get::{Found, Purpose};
 use super::remote_objects;
 use super::store::Store;
 use crate::api::{
@@ -165,10 +165,7 @@ async fn write(store: &Store, remote: &Remote, key: String, found: Found) -> Res
         None => {}
     }
     let write = RemoteWrite { key, headers: info.headers, condition: RemoteCondition::Always };
-    let sizes = (Some(info.size), info.parts.iter().map(|part| part.size).collect());
-    remote_objects::write(core, remote, write, sizes, &mut CopySource::only_read(object.read(0..info.size)))
-        .await
-        .map(drop)
+    remote_objects::write_stored(core, remote, write, &object).await.map(drop)
 }
 
 impl Store {

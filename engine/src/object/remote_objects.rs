@@ -1,8 +1,9 @@
 //! Objects that a remote store has in their native form: how they are written there, and how they are listed here.
 
+use super::get::{CopySource, ObjectReader};
 use crate::api::{
     BodyError, BodySource, ETag, ListEntry, ListPage, ListRequest, ListedVersion, ObjectError, ObjectSummary,
-    RemoteCondition, RemoteEntry, RemoteListing, RemoteReply, RemoteRequest, RemoteWrite,
+    RemoteCondition, RemoteEntry, RemoteListing, RemoteReply, RemoteRequest, RemoteWrite, StoredPart,
 };
 use crate::core::Core;
 use crate::core::remotes::{Held, Remote, Sent};
@@ -15,16 +16,53 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 /// Longer bodies are written in parts of at least this length: each request is in memory.
 const PART_BYTES: u64 = 8 << 20;
-/// The longest request. Conditional writes are one request up to this length, because not every service has conditions for uploads.
-const REQUEST_BYTES_MAX: u64 = 32 << 20;
+/// Bodies up to this length are one request from memory.
+pub(super) const SINGLE_BYTES_MAX: u64 = 2 * PART_BYTES;
+/// The longest request from memory. Conditional writes are one request up to this length, because not every service has conditions for uploads.
+pub(super) const REQUEST_BYTES_MAX: u64 = 32 << 20;
 /// As in S3.
 const PARTS_MAX: u64 = 10_000;
 /// Parts of one body that are written at the same time.
-const WRITES_MAX: usize = 4;
+pub(super) const WRITES_MAX: usize = 4;
 
 /// Fails unless a body of this length can be written.
 pub(super) fn check_length(length: u64) -> Result<(), ObjectError> {
     if length <= PARTS_MAX * REQUEST_BYTES_MAX { Ok(()) } else { Err(ObjectError::TooLarge) }
+}
+
+/// Whether Cloudflare R2 takes these parts: all but the last have one size, and the last is not longer. It refuses others with `InvalidPart`.
+pub(super) fn are_even(parts: &[StoredPart]) -> bool {
+    let [first, between @ .., last] = parts else { return true };
+    last.size <= first.size && between.iter().all(|part| part.size == first.size)
+}
+
+/// An invalid part at the store is not the fault of a client.
+pub(super) fn lost_parts(remote: &Remote, error: ObjectError) -> ObjectError {
+    match error {
+        ObjectError::InvalidPart { .. } => {
+            remote.unavailable("it has lost the parts of the upload (InvalidPart)")
+        }
+        error => error,
+    }
+}
+
+/// Writes an object that is stored here, and returns its token. If the store refuses its parts, it gets even ones.
+pub(super) async fn write_stored(
+    core: &Rc<Core>,
+    remote: &Remote,
+    target: RemoteWrite,
+    object: &ObjectReader,
+) -> Result<String, ObjectError> {
+    let info = object.info();
+    let mut parts = &info.parts[..];
+    loop {
+        let mut body = CopySource::only_read(object.read_again(0..info.size)?);
+        let sizes = (Some(info.size), parts.iter().map(|part| part.size).collect());
+        match write(core, remote, target.clone(), sizes, &mut body).await {
+            Err(ObjectError::InvalidPart { .. }) if !are_even(parts) => parts = &[],
+            written => return written.map(|(token, _)| token).map_err(|error| lost_parts(remote, error)),
+        }
+    }
 }
 
 /// Writes an object, and returns its token and its length. Nothing changes there unless the body was read to its end. `parts`: the sizes of the parts
@@ -38,7 +76,7 @@ pub(super) async fn write(
 ) -> Result<(String, u64), ObjectError> {
     check_length(length.unwrap_or(0))?;
     let single_max =
-        if write.condition == RemoteCondition::Always { 2 * PART_BYTES } else { REQUEST_BYTES_MAX };
+        if write.condition == RemoteCondition::Always { SINGLE_BYTES_MAX } else { REQUEST_BYTES_MAX };
     let is_single = length.is_some_and(|length| length <= single_max);
     // Appended parts may be shorter than those of an upload can be.
     let is_short = parts.iter().rev().skip(1).any(|size| *size < 5 << 20);
@@ -122,19 +160,25 @@ async fn write_parts(
 }
 
 /// So many bytes, or fewer at the end.
-async fn read(core: &Core, body: &mut dyn BodySource, bytes: u64) -> Result<Bytes, ObjectError> {
+pub(super) async fn read(core: &Core, body: &mut dyn BodySource, bytes: u64) -> Result<Bytes, ObjectError> {
     let (mut buffer, mut filled) = (vec![0; bytes as usize], 0);
     while filled < buffer.len() {
-        match body.fill(&mut buffer[filled..]).await {
-            Ok(0) => break,
-            Ok(count) => filled += count,
-            Err(BodyError::Source(error)) => return Err(*error),
-            Err(error) => return Err(error.into()),
+        match fill(body, &mut buffer[filled..]).await? {
+            0 => break,
+            count => filled += count,
         }
         core.env.yield_if_needed().await;
     }
     buffer.truncate(filled);
     Ok(buffer.into())
+}
+
+/// As [`BodySource::fill`], with the source's own error.
+pub(super) async fn fill(body: &mut dyn BodySource, buffer: &mut [u8]) -> Result<usize, ObjectError> {
+    body.fill(buffer).await.map_err(|error| match error {
+        BodyError::Source(error) => *error,
+        error => error.into(),
+    })
 }
 
 fn text(reply: RemoteReply) -> Result<String, ObjectError> {
@@ -159,6 +203,7 @@ pub(super) fn listing_of(request: &ListRequest) -> RemoteListing {
         after,
         versions: false,
         is_one_key: false,
+        with_metadata: request.with_metadata,
         max_keys,
     }
 }
@@ -174,7 +219,7 @@ pub(super) fn page_of((entries, has_more): (Vec<RemoteEntry>, bool), versions: b
             size: object.size,
             etag: ETag::of_token(&object.token),
             modified_unix_ms: object.modified_unix_ms,
-            checksum: None,
+            checksum: object.listed_checksum,
             version: versions.then_some(ListedVersion {
                 object: id,
                 order: 0,

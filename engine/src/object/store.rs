@@ -1,6 +1,6 @@
 //! The interface of the store for the front end on one core. The other modules of this folder add the operations.
 
-use crate::api::{EventHandler, Gateway, ObjectError};
+use crate::api::{EventHandler, Gateway, ObjectError, ReadNeeds};
 use crate::core::{Core, Next};
 use crate::net::message::Refusal;
 use crate::stats::activity::CountActivity;
@@ -18,6 +18,8 @@ pub struct Store {
     pub(super) epoch: Option<u64>,
     /// Whether gateway buckets are seen as what they store here: their caches, and the objects of completed uploads.
     pub(super) is_local: bool,
+    /// See [`Store::needing`].
+    pub(super) needs: Option<Rc<ReadNeeds>>,
 }
 
 /// Who has the objects of a bucket.
@@ -28,7 +30,7 @@ pub(super) enum Kind {
 
 impl Store {
     pub(crate) fn new(core: Rc<Core>) -> Store {
-        Store { core, only: None, epoch: None, is_local: false }
+        Store { core, only: None, epoch: None, is_local: false, needs: None }
     }
 
     /// The same store for requests that were allowed for this bucket. If another one has its name by now, they fail with `NoSuchBucket`.
@@ -40,6 +42,11 @@ impl Store {
     /// sees, or fail with `NoSuchSnapshot`. Other operations on objects are refused.
     pub fn at(self, epoch: Option<u64>) -> Store {
         Store { epoch, ..self }
+    }
+
+    /// The same store for a read that needs more than the cache of a gateway bucket may have.
+    pub fn needing(self, needs: ReadNeeds) -> Store {
+        Store { needs: Some(Rc::new(needs)), ..self }
     }
 
     /// The id of this node, which is no secret.

@@ -1,7 +1,7 @@
 //! A body that is not stored as it is sent, and whose digests still have to be those of its sender.
 
 use crate::api::{
-    BodyError, BodySource, ChecksumAlgorithm, ChecksumRequest, ETagDigest, Filling, PutRequest,
+    BodyError, BodySource, Checksum, ChecksumAlgorithm, ChecksumRequest, ETagDigest, Filling, PutRequest,
 };
 use crate::digest::BodyDigest;
 
@@ -10,6 +10,7 @@ pub(super) struct VerifiedBody<'a> {
     body: &'a mut dyn BodySource,
     digest: Option<BodyDigest>,
     checksum: Option<ChecksumRequest>,
+    verified: Option<Checksum>,
 }
 
 impl<'a> VerifiedBody<'a> {
@@ -17,7 +18,12 @@ impl<'a> VerifiedBody<'a> {
     pub(super) fn new(request: &PutRequest, body: &'a mut dyn BodySource) -> VerifiedBody<'a> {
         let algorithm = request.checksum.as_ref().map_or(ChecksumAlgorithm::Crc64Nvme, |sent| sent.algorithm);
         let digest = Some(BodyDigest::new(ETagDigest::Crc64Nvme, request.content_md5, algorithm));
-        VerifiedBody { body, digest, checksum: request.checksum.clone() }
+        VerifiedBody { body, digest, checksum: request.checksum.clone(), verified: None }
+    }
+
+    /// The checksum of the body after its end, if the request names an algorithm.
+    pub(super) fn requested_checksum(&self) -> Option<Checksum> {
+        self.checksum.as_ref().and(self.verified.clone())
     }
 }
 
@@ -31,7 +37,7 @@ impl BodySource for VerifiedBody<'_> {
                 && let Some(digest) = self.digest.take()
             {
                 let verified = digest.finish(self.checksum.as_ref(), self.body.trailing_checksum());
-                verified.map_err(|error| BodyError::Source(Box::new(error)))?;
+                self.verified = Some(verified.map_err(|error| BodyError::Source(Box::new(error)))?.checksum);
             }
             Ok(count)
         })

@@ -171,6 +171,8 @@ wire! { enum ObjectError "error" {
     34 => KeyRefused(text),
     35 => NoSuchSnapshot,
     36 => Unsupported(why),
+    // Never sent, so it needs no format level: it arises only on the node that answers the client.
+    37 => RemoteRefusal { status, code },
 } }
 
 /// An error within another one. At the deepest level, a text takes the place of one that contains others.

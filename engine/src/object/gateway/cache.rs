@@ -6,8 +6,9 @@
 //! - A longer body is cached in *blocks*, whose keys depend on the object's token. They never change, so nobody has to remove them.
 
 use crate::api::{
-    Deletion, ETagDigest, Gateway, ListEntry, ListRequest, ObjectError, ObjectHeaders, ObjectInfo,
-    PutOutcome, PutRequest, RemoteObject, WriteCondition,
+    BodySource, Checksum, ChecksumAlgorithm, ChecksumKind, Deletion, ETagDigest, Gateway, ListEntry,
+    ListRequest, ObjectError, ObjectHeaders, ObjectInfo, PutOutcome, PutRequest, RemoteObject,
+    WriteCondition,
 };
 use crate::net::message::partition_op;
 use crate::object::get::ObjectReader;
@@ -20,6 +21,11 @@ use futures::future::LocalBoxFuture;
 
 /// The start of the keys of entries and blocks.
 const START: &str = "\u{1}";
+/// The start of the keys of bodies that wait to be written. Those that a crash leaves are trimmed like the objects of completed uploads.
+const SPOOLED: char = '\u{2}';
+/// The header of an entry with the checksum of its object: the codes of the algorithm and the kind, and the value, in hexadecimal. It is empty
+/// if the object has none, and absent if the store was not asked. Older nodes neither write nor read it.
+const CHECKSUM: &str = "x-buckets-cached-checksum";
 /// The header of an entry with the size, the time and the token of its object.
 const FACTS: &str = "x-buckets-cached";
 /// What the names of the object's own headers begin with in an entry: a storage class must not count here.
@@ -46,6 +52,29 @@ pub(super) struct Entry {
     pub(super) stored: ObjectReader,
     /// Whether it may be served without a question.
     pub(super) is_fresh: bool,
+    /// Whether the store was asked for the object's checksum.
+    pub(super) knows_checksum: bool,
+}
+
+/// Whether a key sorts before or among those of the cache. The object of an upload is stored here under its key, so clients cannot use it.
+pub(super) fn is_reserved(key: &str) -> bool {
+    key.starts_with(|first| first <= SPOOLED)
+}
+
+fn checksum_header(checksum: Option<&Checksum>) -> (String, String) {
+    let bytes = checksum
+        .map(|checksum| [&[checksum.algorithm.code(), checksum.kind.code()], &checksum.value[..]].concat());
+    (CHECKSUM.to_owned(), bytes.iter().flatten().map(|byte| format!("{byte:02x}")).collect())
+}
+
+fn checksum_of(entry: &ObjectInfo) -> Option<Checksum> {
+    let (_, text) = entry.headers.iter().find(|(name, _)| name == CHECKSUM)?;
+    let mut bytes = (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok());
+    Some(Checksum {
+        algorithm: ChecksumAlgorithm::of_code(bytes.next()??)?,
+        kind: ChecksumKind::of_code(bytes.next()??)?,
+        value: bytes.collect::<Option<_>>()?,
+    })
 }
 
 /// Hashed, so that they are not too long, and any range of them is a random sample.
@@ -70,6 +99,7 @@ fn object_of(entry: &ObjectInfo) -> Option<RemoteObject> {
         modified_unix_ms,
         token: facts.next()?.to_owned(),
         headers,
+        checksum: checksum_of(entry),
         ..RemoteObject::default()
     })
 }
@@ -94,7 +124,8 @@ impl Cache {
             .info()
             .warm
             .is_some_and(|warm| (now + 1..=self.fresh_until(now)).contains(&warm.until_unix_ms));
-        Some(Entry { object: object_of(stored.info())?, stored, is_fresh })
+        let knows_checksum = stored.info().headers.iter().any(|(name, _)| name == CHECKSUM);
+        Some(Entry { object: object_of(stored.info())?, stored, is_fresh, knows_checksum })
     }
 
     fn fresh_until(&self, unix_ms: u64) -> u64 {
@@ -118,15 +149,37 @@ impl Cache {
         self.store.put(request, &mut body).await.map(drop)
     }
 
+    /// Keeps a body on the disks until the caller deletes the key that this returns.
+    pub(super) async fn spool(
+        &self,
+        body: &mut dyn BodySource,
+    ) -> Result<(String, ObjectReader), ObjectError> {
+        let key = format!("{SPOOLED}{}", ObjectId::from_random(self.store.core.env.random_id()));
+        let request = PutRequest {
+            bucket: self.bucket.clone(),
+            key: key.clone(),
+            etags: ETagDigest::Md5,
+            ..PutRequest::default()
+        };
+        self.store.put(request, body).await?;
+        self.store.open(&self.bucket, &key, None).await.map(|object| (key, object))
+    }
+
     /// Adds an entry that is not fresh.
-    pub(super) async fn add_entry(&self, key: &str, object: &RemoteObject) -> Result<(), ObjectError> {
+    pub(super) async fn add_entry(
+        &self,
+        key: &str,
+        object: &RemoteObject,
+        knows_checksum: bool,
+    ) -> Result<(), ObjectError> {
         let facts =
             (FACTS.to_owned(), format!("{} {} {}", object.size, object.modified_unix_ms, object.token));
         let headers = object
             .headers
             .iter()
             .map(|(name, value)| (format!("{OF_OBJECT}{name}"), value.clone()))
-            .chain([facts]);
+            .chain([facts])
+            .chain(knows_checksum.then(|| checksum_header(object.checksum.as_ref())));
         self.put(hashed(&[key]), headers.collect(), object.body.as_deref().unwrap_or_default()).await
     }
 
@@ -145,22 +198,21 @@ impl Cache {
         let facts =
             (FACTS.to_owned(), format!("{} {} {}", outcome.size, outcome.modified_unix_ms, outcome.etag));
         // If this fails, that client gets `NoSuchUpload`.
-        let _ = self.put(hashed(&[key, &upload.to_string()]), vec![facts], b"").await;
+        let _ = self
+            .put(
+                hashed(&[key, &upload.to_string()]),
+                vec![facts, checksum_header(outcome.checksum.as_ref())],
+                b"",
+            )
+            .await;
     }
 
     /// That answer, until it is trimmed.
     pub(super) async fn completed(&self, key: &str, upload: ObjectId) -> Option<PutOutcome> {
         let noted =
             Box::pin(self.store.head(&self.bucket, &hashed(&[key, &upload.to_string()]), None)).await.ok()?;
-        let RemoteObject { size, modified_unix_ms, token, .. } = object_of(&noted)?;
-        Some(PutOutcome {
-            etag: token,
-            checksum: None,
-            size,
-            modified_unix_ms,
-            version: None,
-            encryption: None,
-        })
+        let RemoteObject { size, modified_unix_ms, token, checksum, .. } = object_of(&noted)?;
+        Some(PutOutcome { etag: token, checksum, size, modified_unix_ms, version: None, encryption: None })
     }
 
     /// Makes the entry with this id fresh, if it is still there. The store was asked at `asked_unix_ms`, after the entry was read.

@@ -2,11 +2,11 @@
 //!
 //! What must hold: all bytes of a response are of one object. Each read names its token, and fails if the store has another one by now.
 
-use super::Through;
 use super::cache::Entry;
+use super::{SourceAtStore, Through, s3_request, unexpected_reply};
 use crate::api::{
-    BodyBlock, ETag, Gateway, ObjectError, ObjectInfo, ObjectLock, RemoteObject, RemoteRequest, SeenVersion,
-    VersionId,
+    BodyBlock, ETag, Gateway, ObjectError, ObjectInfo, ObjectLock, ReadNeeds, RemoteObject, RemoteParts,
+    RemoteReply, RemoteRequest, RemoteWrite, S3Request, SeenVersion, VersionId,
 };
 use crate::core::remotes::{Held, REQUEST_BYTES_MIN};
 use crate::object::get::{BodyStream, ObjectReader};
@@ -37,7 +37,7 @@ pub(super) fn info_of(key: &str, object: &RemoteObject) -> ObjectInfo {
         headers: object.headers.clone(),
         lock: ObjectLock::default(),
         encryption: None,
-        checksum: None,
+        checksum: object.checksum.clone(),
         parts: Vec::new(),
         seen: SeenVersion { object: id_of(key, &object.token), size: object.size, tagging: 0 },
         warm: None,
@@ -45,8 +45,28 @@ pub(super) fn info_of(key: &str, object: &RemoteObject) -> ObjectInfo {
 }
 
 fn is_same(one: &RemoteObject, other: &RemoteObject) -> bool {
-    (&one.token, one.size, one.modified_unix_ms, &one.headers)
-        == (&other.token, other.size, other.modified_unix_ms, &other.headers)
+    (&one.token, one.size, one.modified_unix_ms, &one.headers, &one.checksum)
+        == (&other.token, other.size, other.modified_unix_ms, &other.headers, &other.checksum)
+}
+
+pub(super) fn describe_request(key: &str, body_bytes_max: u64) -> RemoteRequest {
+    RemoteRequest::Describe { key: key.to_owned(), version: None, body_bytes_max, is_migrated: false }
+}
+
+fn s3_read(key: &str, request: S3Request) -> RemoteRequest {
+    s3_request(RemoteWrite { key: key.to_owned(), ..RemoteWrite::default() }, request)
+}
+
+/// Whether a read may get an entry without a question to the store.
+fn may_serve(entry: &Entry, needs: &ReadNeeds) -> bool {
+    let etag = ETag::of_token(&entry.object.token);
+    let needs_store = needs.current || needs.parts && etag.parts() > 0;
+    entry.is_fresh && !needs_store
+}
+
+/// Whether the client names other ETags than that of an entry.
+fn is_doubted(entry: &Entry, needs: &ReadNeeds) -> bool {
+    needs.etags.as_ref().is_some_and(|etags| !etags.contains(&ETag::of_token(&entry.object.token).text()))
 }
 
 impl Store {
@@ -63,32 +83,115 @@ impl Store {
                 return Err(ObjectError::NoSuchVersion);
             }
             let through = self.through(name, bucket).await?;
-            let entry = through.cache.entry(key).await;
-            let object = match entry {
-                Some(entry) if entry.is_fresh => {
-                    return Ok(through.reader(key, entry.object, Some(entry.stored)));
-                }
-                Some(entry) => match through.check(key, &entry).await? {
-                    None => return Ok(through.reader(key, entry.object, Some(entry.stored))),
-                    Some(other) => other,
-                },
-                None => through.describe(key, if is_read { REQUEST_BYTES_MIN } else { 0 }).await?,
-            };
-            if is_read {
-                through.remember(key, &object);
+            let needs = self.needs.clone().unwrap_or_default();
+            let (object, entry) = through.find(key, &needs, is_read).await?;
+            let at_store =
+                SourceAtStore { bucket: through.cache.id, key: key.to_owned(), token: object.token.clone() };
+            let mut reader = through.reader(key, object, entry);
+            reader.at_store = Some(Box::new(at_store));
+            Ok(reader)
+        })
+    }
+
+    /// Asks the store of a gateway bucket for one part of an object, or for all. `None` in other buckets, and if the store knows no parts of it.
+    pub fn remote_parts<'a>(
+        &'a self,
+        bucket: &'a str,
+        key: &'a str,
+        info: &'a ObjectInfo,
+        number: Option<u16>,
+    ) -> LocalBoxFuture<'a, Result<Option<RemoteParts>, ObjectError>> {
+        Box::pin(async move {
+            let Some(gateway) = self.as_gateway(bucket).await? else { return Ok(None) };
+            let through = self.through(bucket, gateway).await?;
+            // A token of another form than S3's is shown as its hash.
+            let is_token = id_of(key, &info.etag) == info.seen.object;
+            if !through.is_s3 || !is_token || ETag::of_token(&info.etag).parts() == 0 {
+                return Ok(None);
             }
-            Ok(through.reader(key, object, None))
+            let request = s3_read(key, S3Request::Parts { token: info.etag.clone(), number });
+            let found = match through.remote.ask(&self.core, request).await {
+                Ok(RemoteReply::Parts(found)) => found,
+                Ok(_) => return Err(unexpected_reply()),
+                Err(error) => return Err(through.failed_read(key, error).await),
+            };
+            let end = |found: &RemoteParts| {
+                found.parts.iter().map(|part| part.size).fold(found.offset, u64::saturating_add)
+            };
+            if found.as_ref().map(end) > Some(info.size) && number.is_some() {
+                return Err(through.remote.unavailable("it names a part beyond the end of the object"));
+            }
+            Ok(found)
         })
     }
 }
 
 impl Through {
-    pub(super) async fn describe(&self, key: &str, body_bytes_max: u64) -> Result<RemoteObject, ObjectError> {
-        let describe = RemoteRequest::Describe {
-            key: key.to_owned(),
-            version: None,
-            body_bytes_max,
-            is_migrated: false,
+    /// The object, and its entry if the cache has one.
+    async fn find(
+        self: &Rc<Self>,
+        key: &str,
+        needs: &ReadNeeds,
+        is_read: bool,
+    ) -> Result<(RemoteObject, Option<ObjectReader>), ObjectError> {
+        let mut with_checksum = needs.checksum && self.is_s3;
+        let body_bytes_max = if is_read { REQUEST_BYTES_MIN } else { 0 };
+        let object = match self.cache.entry(key).await {
+            None => self.describe(key, body_bytes_max, with_checksum).await?,
+            Some(entry) => {
+                let is_usable = may_serve(&entry, needs);
+                let lacks_checksum = with_checksum && !entry.knows_checksum;
+                with_checksum |= entry.knows_checksum;
+                let newer = if lacks_checksum {
+                    self.describe(key, body_bytes_max, true).await.map(Some)
+                } else if !is_usable || is_doubted(&entry, needs) {
+                    self.check(key, &entry).await
+                } else {
+                    Ok(None)
+                };
+                match newer {
+                    Ok(None) => return Ok((entry.object, Some(entry.stored))),
+                    Err(ObjectError::Unavailable(_)) if is_usable => {
+                        return Ok((entry.object, Some(entry.stored)));
+                    }
+                    Err(error @ ObjectError::Unavailable(_)) => return Err(error),
+                    Err(error) => return self.disprove(key, &entry).await.and(Err(error)),
+                    Ok(Some(object)) => self.disprove(key, &entry).await.map(|()| object)?,
+                }
+            }
+        };
+        if is_read {
+            self.remember(key, &object, with_checksum);
+        }
+        Ok((object, None))
+    }
+
+    /// After one read has seen something newer than an entry, no later read may get that entry.
+    async fn disprove(&self, key: &str, entry: &Entry) -> Result<(), ObjectError> {
+        if entry.is_fresh { self.cache.forget(key).await } else { Ok(()) }
+    }
+
+    /// The error for the client if a request about an object fails after that was found.
+    async fn failed_read(&self, key: &str, error: ObjectError) -> ObjectError {
+        let error = match error {
+            ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. } | ObjectError::PreconditionFailed => {
+                self.remote.unavailable("the object was replaced or deleted while it was read")
+            }
+            ObjectError::RemoteRefusal { .. } => error,
+            _ => return error,
+        };
+        self.cache.forget(key).await.err().unwrap_or(error)
+    }
+
+    pub(super) async fn describe(
+        &self,
+        key: &str,
+        body_bytes_max: u64,
+        with_checksum: bool,
+    ) -> Result<RemoteObject, ObjectError> {
+        let describe = match with_checksum {
+            true => s3_read(key, S3Request::Describe { body_bytes_max }),
+            false => describe_request(key, body_bytes_max),
         };
         match self.remote.describe(&self.cache.store.core, describe).await {
             Err(ObjectError::DeleteMarker { .. }) => Err(ObjectError::NoSuchKey),
@@ -99,7 +202,7 @@ impl Through {
     /// Asks whether the store still has the object of an entry, which is then fresh. Otherwise returns the one that it has.
     async fn check(&self, key: &str, entry: &Entry) -> Result<Option<RemoteObject>, ObjectError> {
         let asked_unix_ms = self.cache.store.core.wall_unix_ms();
-        let object = self.describe(key, 0).await?;
+        let object = self.describe(key, 0, entry.knows_checksum).await?;
         if !is_same(&object, &entry.object) {
             return Ok(Some(object));
         }
@@ -108,12 +211,12 @@ impl Through {
     }
 
     /// Adds an entry in the background, if there is memory for it.
-    fn remember(self: &Rc<Self>, key: &str, object: &RemoteObject) {
+    fn remember(self: &Rc<Self>, key: &str, object: &RemoteObject, knows_checksum: bool) {
         let core = &self.cache.store.core;
         let Some(held) = self.remote.reserve_spare(core, 0).filter(|_| self.cache.is_on()) else { return };
         let (through, key, object) = (self.clone(), key.to_owned(), object.clone());
         core.env.spawn(async move {
-            let added = through.cache.add_entry(&key, &object).await;
+            let added = through.cache.add_entry(&key, &object, knows_checksum).await;
             drop(held);
             if added.is_ok()
                 && through.cache.gateway.cache_seconds > 0
@@ -195,7 +298,7 @@ impl Blocks {
         has_begun: bool,
         may_be_cached: bool,
     ) -> Result<Block, ObjectError> {
-        let Through { remote, cache } = &*self.through;
+        let Through { remote, cache, .. } = &*self.through;
         let (core, number) = (&cache.store.core, wanted.start / BLOCK_BYTES);
         let whole = self.fetched_for(&wanted);
         if self.is_cached
@@ -221,13 +324,8 @@ impl Blocks {
             range,
         };
         let (reply, held) = match remote.send(core, read, held).await {
-            Err(
-                ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. } | ObjectError::PreconditionFailed,
-            ) => {
-                cache.forget(&self.key).await?;
-                return Err(remote.unavailable("the object was replaced or deleted while it was read"));
-            }
-            sent => sent?,
+            Ok(sent) => sent,
+            Err(error) => return Err(self.through.failed_read(&self.key, error).await),
         };
         let (bytes, held) = (remote.bytes_of(reply, len)?, Rc::new(held));
         if self.is_cached && is_whole {

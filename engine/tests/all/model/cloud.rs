@@ -191,6 +191,7 @@ impl State {
                 RemoteReply::Done
             }
             RemoteRequest::List(listing) => self.list(&listing),
+            RemoteRequest::S3(..) => unreachable!("this store does not say that it is S3"),
         })
     }
 

@@ -2,11 +2,26 @@
 //!
 //! What must hold: a key is missing only if the store says so by name. A bare 404 may be about the bucket, or come from a proxy.
 
-use buckets_engine::api::ObjectError;
+use buckets_engine::api::{ObjectError, RemoteReply};
 use std::error::Error;
 
 /// Longer error codes are none.
 const CODE_BYTES_MAX: usize = 64;
+
+/// With these codes of a 403, a store refuses its keys or the account, whatever the request is about.
+const OF_ALL_REQUESTS: [&str; 11] = [
+    "AccountIsDisabled",
+    "AccountProblem",
+    "AllAccessDisabled",
+    "AuthenticationFailed",
+    "ContainerDisabled",
+    "ExpiredToken",
+    "InvalidAccessKeyId",
+    "InvalidSecurity",
+    "InvalidTokenId",
+    "RequestTimeTooSkewed",
+    "SignatureDoesNotMatch",
+];
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Failure {
@@ -65,7 +80,7 @@ impl Failure {
 
     /// A response to HEAD has no body that could say what was not found, or what is wrong.
     pub(super) fn lacks_code(&self) -> bool {
-        matches!(self, Failure::Refused(400 | 404, code) if code.is_empty())
+        matches!(self, Failure::Refused(400 | 403 | 404, code) if code.is_empty())
     }
 
     /// Whether MinIO says that no key can have this name, or this prefix.
@@ -76,6 +91,35 @@ impl Failure {
     /// Whether there is no such key, version or upload.
     pub(super) fn is_missing(&self) -> bool {
         matches!(self, Failure::Refused(_, code) if matches!(&**code, "NoSuchKey" | "NoSuchVersion" | "BlobNotFound" | "NoSuchUpload"))
+    }
+
+    /// Whether stores answer like this to a header that they do not know.
+    pub(super) fn may_be_about_a_header(&self) -> bool {
+        self.has_status(501)
+            || matches!(self, Failure::Refused(400, code) if matches!(&**code, "InvalidArgument" | "InvalidRequest" | "NotImplemented"))
+    }
+
+    /// The answer for the engine. A refusal of this one request is no failure of the store.
+    pub(super) fn into_reply(self) -> Result<RemoteReply, ObjectError> {
+        let Failure::Refused(status @ 400..=499, code) = self else { return Err(self.into()) };
+        let meaning = meaning(status, &code);
+        let is_of_request = match &meaning {
+            ObjectError::Conflict(_) => true,
+            ObjectError::PreconditionFailed => code == "ConditionalRequestConflict",
+            ObjectError::Unavailable(_) => match status {
+                400 => code.is_empty() || code.contains("Quota"),
+                403 => !OF_ALL_REQUESTS.contains(&&*code),
+                409 => code != "ContainerBeingDeleted",
+                status => !matches!(status, 401 | 404 | 407 | 408 | 429),
+            },
+            _ => false,
+        };
+        match is_of_request {
+            true => {
+                Ok(RemoteReply::Refused { passed_on: ObjectError::RemoteRefusal { status, code }, meaning })
+            }
+            false => Err(meaning),
+        }
     }
 
     /// Whether the same request may succeed in a moment.
@@ -119,6 +163,8 @@ fn meaning(status: u16, code: &str) -> ObjectError {
                 "the remote store has archived the object; restore it there ({said})"
             ));
         }
+        // Stores do not say which one.
+        (_, "InvalidPart") => return ObjectError::InvalidPart { number: 0 },
         (501, _) => {
             return ObjectError::Unsupported(format!(
                 "The remote store does not support this request ({said})."
@@ -141,7 +187,7 @@ fn meaning(status: u16, code: &str) -> ObjectError {
             "it refuses the keys"
         }
         // Azure drops the blocks of an upload when another write to the key ends.
-        (_, "NoSuchUpload" | "InvalidBlockList" | "InvalidPart") => "it has lost the parts of the upload",
+        (_, "NoSuchUpload" | "InvalidBlockList") => "it has lost the parts of the upload",
         (_, "BadDigest" | "IncompleteBody" | "RequestTimeout" | "OperationAborted") => {
             "the request did not arrive whole and in time"
         }

@@ -6,10 +6,11 @@
 //! What must hold: a page is in byte order, has only what follows `after`, and has all versions of its keys.
 
 use super::failure::Failure;
+use super::s3::{checksums, is_of_object};
 use super::transport::token_of;
 use super::xml::Element;
 use buckets_engine::api::{
-    RemoteEntry, RemoteListing, RemoteObject, RemoteReply, RemoteVersion, STORAGE_CLASS,
+    RemoteEntry, RemoteListing, RemoteObject, RemoteReply, RemoteVersion, STORAGE_CLASS, TAGGING,
 };
 use percent_encoding::percent_decode_str;
 use std::cmp::Reverse;
@@ -110,6 +111,7 @@ pub(super) fn s3_query(listing: &RemoteListing, from: Option<Query>) -> Query {
     ];
     query.extend(Some(("prefix", listing.prefix.clone())).filter(|(_, prefix)| !prefix.is_empty()));
     query.extend(listing.delimiter.clone().map(|delimiter| ("delimiter", delimiter)));
+    query.extend(listing.with_metadata.then(|| ("metadata", "true".to_owned())));
     query.extend(from.unwrap_or_else(|| listing.after.iter().map(|key| (after, key.clone())).collect()));
     query
 }
@@ -155,7 +157,7 @@ fn s3_entry(text: String, listed: &Element) -> Result<RemoteEntry, Failure> {
     let is_delete_marker = listed.name == "DeleteMarker";
     let modified_unix_ms = unix_ms_of(listed.required("LastModified")?)?;
     let class = listed.text_of("StorageClass").filter(|class| *class != "STANDARD");
-    let object = RemoteObject {
+    let mut object = RemoteObject {
         size: if is_delete_marker {
             0
         } else {
@@ -164,8 +166,16 @@ fn s3_entry(text: String, listed: &Element) -> Result<RemoteEntry, Failure> {
         token: token_of(listed.text_of("ETag").unwrap_or_default()),
         modified_unix_ms,
         headers: class.iter().map(|class| (STORAGE_CLASS.to_owned(), (*class).to_owned())).collect(),
+        listed_checksum: checksums::listed_type(listed),
         ..RemoteObject::default()
     };
+    for header in listed.child("UserMetadata").iter().flat_map(|metadata| &metadata.children) {
+        let name = header.name.to_ascii_lowercase();
+        if is_of_object(&name) && name != STORAGE_CLASS {
+            object.headers.push((name, header.text.clone()));
+        }
+    }
+    object.headers.extend(listed.text_of("UserTags").map(|tags| (TAGGING.to_owned(), tags.to_owned())));
     let id = Some(listed.text_of("VersionId").unwrap_or("null").to_owned());
     let version =
         (listed.name != "Contents").then_some(RemoteVersion { id, is_delete_marker, modified_unix_ms });

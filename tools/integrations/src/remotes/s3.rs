@@ -2,6 +2,10 @@
 //!
 //! `object_store` finds the keys and signs. The requests are our own: its paths cannot express every key, and it has no versions, tags or locks.
 
+pub(super) mod checksums;
+mod gateway;
+mod parts;
+
 use super::failure::Failure;
 use super::listing::{self, Page, Pages, Query, unix_ms_of};
 use super::transport::{self, Response, Transport, etag_of, in_path, token_of};
@@ -11,7 +15,7 @@ use base64::prelude::BASE64_STANDARD;
 use buckets_admin_api::{RemoteKeys, RemoteLocation};
 use buckets_engine::api::{
     ObjectError, ObjectLock, RemoteCondition, RemoteListing, RemoteObject, RemoteReply, RemoteRequest,
-    RemoteWrite, Retention, RetentionMode, STORAGE_CLASS, TAGGING,
+    RemoteWrite, RemoteWritten, Retention, RetentionMode, S3Request, STORAGE_CLASS, TAGGING,
 };
 use buckets_md5::Md5;
 use bytes::Bytes;
@@ -22,6 +26,7 @@ use reqwest::Method;
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 
 /// The headers of an object beside its user metadata.
 const OBJECT_HEADERS: [&str; 8] = [
@@ -48,9 +53,15 @@ pub(super) struct S3 {
     /// `None`: requests are not signed.
     keys: Option<AwsCredentialProvider>,
     storage_class: Option<String>,
+    /// For the source of a copy, as in a path.
+    bucket: String,
+    /// For the source of a copy: all other keys have it already.
+    prefix: String,
+    /// A bit for each algorithm of checksums that the store has refused.
+    refused_algorithms: AtomicU32,
 }
 
-fn is_of_object(header: &str) -> bool {
+pub(super) fn is_of_object(header: &str) -> bool {
     OBJECT_HEADERS.contains(&header) || header.starts_with("x-amz-meta-")
 }
 
@@ -95,12 +106,22 @@ impl S3 {
             }
             _ => return Err(Failure::unusable_keys()),
         };
-        Ok(S3 { transport, url, region, keys, storage_class: location.storage_class.clone() })
+        Ok(S3 {
+            transport,
+            url,
+            region,
+            keys,
+            storage_class: location.storage_class.clone(),
+            bucket,
+            prefix: location.prefix.clone(),
+            refused_algorithms: AtomicU32::new(0),
+        })
     }
 
     pub(super) async fn send(&self, request: RemoteRequest) -> Result<RemoteReply, Failure> {
         self.check_slashes(&request).await?;
         Ok(match request {
+            RemoteRequest::S3(write, request) => Box::pin(self.send_for_gateway(&write, *request)).await?,
             RemoteRequest::Describe { key, version, body_bytes_max, is_migrated } => {
                 let (mut object, has_tags) =
                     match self.describe(&key, version.as_deref(), body_bytes_max).await {
@@ -135,7 +156,9 @@ impl S3 {
                 RemoteReply::Text(self.call(Method::PUT, &key, &query, &[], body).await?.token()?)
             }
             RemoteRequest::CompleteUpload(write, upload, parts) => {
-                RemoteReply::Text(self.complete(&write, &upload, &parts).await?)
+                let parts: Vec<_> =
+                    parts.into_iter().map(|token| RemoteWritten { token, checksum: None }).collect();
+                RemoteReply::Text(self.complete(&write, &upload, &parts).await?.token)
             }
             RemoteRequest::AbortUpload { key, upload } => self
                 .call(Method::DELETE, &key, &[("uploadId", &upload)], &[], Bytes::new())
@@ -150,10 +173,15 @@ impl S3 {
 
     /// MinIO reads the key `/a` as `a`, and `a//b` as `a/b`. So such a key is used only if the store lists exactly that.
     async fn check_slashes(&self, request: &RemoteRequest) -> Result<(), Failure> {
-        let (key, versions) = match request {
-            RemoteRequest::Describe { key, version, .. } => (key, version.is_some()),
-            RemoteRequest::Write(write, _) | RemoteRequest::BeginUpload(write) => (&write.key, false),
-            RemoteRequest::Delete(key) => (key, false),
+        let versions = matches!(request, RemoteRequest::Describe { version: Some(_), .. });
+        let (key, is_write) = match request {
+            RemoteRequest::Describe { key, .. } | RemoteRequest::Delete(key) => (key, false),
+            RemoteRequest::Write(write, _) | RemoteRequest::BeginUpload(write) => (&write.key, true),
+            RemoteRequest::S3(write, request) => match **request {
+                S3Request::Describe { .. } => (&write.key, false),
+                S3Request::Put(_) | S3Request::Copy { .. } | S3Request::BeginUpload(_) => (&write.key, true),
+                _ => return Ok(()),
+            },
             // The others follow one of these.
             _ => return Ok(()),
         };
@@ -166,9 +194,7 @@ impl S3 {
                 Ok(())
             }
             Err(failure) if !failure.is_invalid_name() => Err(failure),
-            _ if matches!(request, RemoteRequest::Describe { .. } | RemoteRequest::Delete(_)) => {
-                Err(Failure::refused(404, "NoSuchKey"))
-            }
+            _ if !is_write => Err(Failure::refused(404, "NoSuchKey")),
             _ => Err(Failure::unsupported("new keys that begin with a slash or have two in a row")),
         }
     }
@@ -182,20 +208,38 @@ impl S3 {
         headers: &Pairs<'_>,
         body: Bytes,
     ) -> Result<Response, Failure> {
+        let md5 = if method == Method::PUT { Some(content_md5(body.clone()).await?) } else { None };
+        let headers: Vec<_> =
+            headers.iter().copied().chain(md5.as_deref().map(|md5| ("content-md5", md5))).collect();
+        let is_ascii = headers.iter().all(|(_, value)| value.is_ascii());
+        match self.transport.send(self.signed(method, key, query, &headers, body).await?).await {
+            // Stores differ in how they sign such values. That says nothing about the keys.
+            Err(Failure::Refused(403, code)) if !is_ascii && code == "SignatureDoesNotMatch" => {
+                Err(Failure::unsupported("the signature of this request, which has headers outside ASCII"))
+            }
+            response => response,
+        }
+    }
+
+    async fn signed(
+        &self,
+        method: Method,
+        key: &str,
+        query: &Pairs<'_>,
+        headers: &Pairs<'_>,
+        body: Bytes,
+    ) -> Result<HttpRequest, Failure> {
         // The HTTP client would resolve them, and reach another key.
         if key.split('/').any(|segment| segment == "." || segment == "..") {
             return Err(Failure::unsupported("keys with . or .. between slashes"));
         }
-        let md5 = if method == Method::PUT { Some(content_md5(body.clone()).await?) } else { None };
-        let headers: Vec<_> =
-            headers.iter().copied().chain(md5.as_deref().map(|md5| ("content-md5", md5))).collect();
         let mut request =
-            transport::request(method, &format!("{}/{}", self.url, in_path(key)), query, &headers, body)?;
+            transport::request(method, &format!("{}/{}", self.url, in_path(key)), query, headers, body)?;
         if let Some(keys) = &self.keys {
             let keys = keys.get_credential().await.map_err(Failure::of_sign_in)?;
             self.sign(&mut request, &keys).ok_or_else(Failure::unusable_keys)?;
         }
-        self.transport.send(request).await
+        Ok(request)
     }
 
     /// `object_store` panics at an access key outside ASCII. The signature does not cover the access key, so that is added afterwards.
@@ -344,11 +388,17 @@ impl S3 {
         own.into_iter().chain(class)
     }
 
-    async fn complete(&self, write: &RemoteWrite, upload: &str, parts: &[String]) -> Result<String, Failure> {
-        let part = |(number, token): (usize, &String)| {
+    async fn complete(
+        &self,
+        write: &RemoteWrite,
+        upload: &str,
+        parts: &[RemoteWritten],
+    ) -> Result<RemoteWritten, Failure> {
+        let part = |(number, part): (usize, &RemoteWritten)| {
             format!(
-                "<Part><PartNumber>{number}</PartNumber><ETag>\"{}\"</ETag></Part>",
-                quick_xml::escape::escape(token)
+                "<Part><PartNumber>{number}</PartNumber><ETag>\"{}\"</ETag>{}</Part>",
+                quick_xml::escape::escape(&part.token),
+                part.checksum.as_ref().map(checksums::to_element).unwrap_or_default()
             )
         };
         let parts: String = (1..).zip(parts).map(part).collect();
@@ -359,7 +409,7 @@ impl S3 {
         let headers: Vec<_> = condition.iter().map(|(name, value)| (*name, &**value)).collect();
         let completed =
             self.call(Method::POST, &write.key, &[("uploadId", upload)], &headers, body.into()).await?;
-        Ok(token_of(Element::of(&completed.body)?.required("ETag")?))
+        written_in(&completed)
     }
 }
 
@@ -369,6 +419,19 @@ impl Pages for S3 {
         let query: Vec<_> = query.iter().map(|(name, value)| (*name, &**value)).collect();
         listing::s3_page(&self.call(Method::GET, "", &query, &[], Bytes::new()).await?.body, wanted.versions)
     }
+}
+
+/// The result of a completion or a copy.
+fn written_in(response: &Response) -> Result<RemoteWritten, Failure> {
+    let result = Element::of(&response.body)?;
+    let token = token_of(result.required("ETag")?);
+    Ok(RemoteWritten { checksum: checksums::in_element(&result, &token), token })
+}
+
+/// A value that is not UTF-8 is Latin-1, as in the requests of clients.
+fn text_of(value: &HeaderValue) -> String {
+    let bytes = value.as_bytes();
+    str::from_utf8(bytes).map_or_else(|_| bytes.iter().copied().map(char::from).collect(), str::to_owned)
 }
 
 /// The header for a condition. Azure has the same.
@@ -402,9 +465,7 @@ fn object_of(response: &Response) -> Result<RemoteObject, Failure> {
     let kept = response.headers.iter().filter(|(name, value)| {
         is_of_object(name.as_str()) && (*name != STORAGE_CLASS || *value != "STANDARD")
     });
-    let mut headers: Vec<_> = kept
-        .map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned()))
-        .collect();
+    let mut headers: Vec<_> = kept.map(|(name, value)| (name.to_string(), text_of(value))).collect();
     // The cache compares them.
     headers.sort();
     let mode = response.header("x-amz-object-lock-mode").map(|mode| match mode {

@@ -77,6 +77,10 @@ impl Remotes for Readers {
         let _ = queue.send(Task { bucket, request, reply });
     }
 
+    fn is_s3(&self, address: &str) -> bool {
+        self.others.is_s3(address)
+    }
+
     fn volume(&self) -> Option<&dyn SourceVolume> {
         Some(&*self.volume)
     }

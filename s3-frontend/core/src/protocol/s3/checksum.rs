@@ -13,7 +13,7 @@ use md5::{Digest, Md5};
 const HASH_SLICE_BYTES: usize = 64 << 10;
 
 pub struct Names {
-    pub(crate) algorithm: ChecksumAlgorithm,
+    pub algorithm: ChecksumAlgorithm,
     /// In `x-amz-checksum-algorithm` and in XML values.
     pub name: &'static str,
     /// The header that carries a value.
@@ -23,7 +23,7 @@ pub struct Names {
 }
 
 /// All algorithms.
-pub(crate) const ALL: &[Names] = &[
+pub const ALL: &[Names] = &[
     Names {
         algorithm: ChecksumAlgorithm::Crc32,
         name: "CRC32",
@@ -130,7 +130,7 @@ pub fn encode(value: &[u8]) -> String {
 }
 
 /// Decodes a value from a client; `None` where it is invalid for this algorithm.
-pub(crate) fn decode(algorithm: ChecksumAlgorithm, text: &str) -> Option<Vec<u8>> {
+pub fn decode(algorithm: ChecksumAlgorithm, text: &str) -> Option<Vec<u8>> {
     let value = BASE64.decode(text.trim()).ok()?;
     (value.len() == algorithm.value_bytes()).then_some(value)
 }

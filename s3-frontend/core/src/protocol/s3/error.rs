@@ -199,6 +199,21 @@ impl S3Error {
         S3Error::not_implemented(name).with_detail("Header", name)
     }
 
+    /// The refusal of the store behind a gateway bucket, with its code. A status that S3 does not use for objects becomes 400.
+    #[cold]
+    pub(crate) fn of_remote_store(status: u16, code: &str) -> S3Error {
+        let general = match status {
+            403 => Code::AccessDenied,
+            405 => Code::MethodNotAllowed,
+            409 => Code::OperationAborted,
+            411 => Code::MissingContentLength,
+            _ => Code::InvalidRequest,
+        };
+        let error = general
+            .with_message(format!("The remote store of this bucket refuses the request (HTTP {status})."));
+        if code.is_empty() { error } else { error.with_detail(CLOSER_CODE, code) }
+    }
+
     pub(crate) fn code_for_client(&self) -> &str {
         self.details.iter().find(|(name, _)| *name == CLOSER_CODE).map_or(self.code.name(), |(_, code)| code)
     }

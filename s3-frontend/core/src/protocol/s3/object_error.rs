@@ -64,6 +64,7 @@ impl From<ObjectError> for S3Error {
             ObjectError::NoSpace => Code::InsufficientStorage.into(),
             ObjectError::Conflict(what) => Code::InvalidRequest.with_message(what),
             ObjectError::Unsupported(what) => Code::NotImplemented.with_message(what),
+            ObjectError::RemoteRefusal { status, code } => S3Error::of_remote_store(status, &code),
             ObjectError::Internal(what) => {
                 tracing::error!(what, "a request has failed because of a bug or damaged metadata (InternalError)");
                 Code::InternalError.into()

@@ -21,6 +21,7 @@ use crate::server::access::acl::{Acl, AclOf};
 use crate::server::access::bucket::BucketAccess;
 use crate::server::access::initiator::Initiator;
 use crate::server::call::{Call, Decided, Grant, NewValues};
+use crate::server::op::gateway::store_for_read;
 use buckets_engine::api::{
     ACL, AccountId, ObjectError, ObjectHeaders, ObjectInfo, ObjectSummary, TAGGING, VersionId,
 };
@@ -120,7 +121,7 @@ impl<'a> Call<'a> {
     /// Reads the object that the request is about. The request is allowed for exactly what was read.
     pub(crate) async fn allowed_object(&self) -> S3Result<ObjectInfo> {
         let version = self.version()?;
-        let found = self.allowed_store()?.head(self.bucket(), self.key(), version).await;
+        let found = store_for_read(self)?.head(self.bucket(), self.key(), version).await;
         let found = found.map_err(|error| error_of_object(self.key(), version, error))?;
         self.authorize_found(&found).await?;
         Ok(found)

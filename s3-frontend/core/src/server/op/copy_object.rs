@@ -110,6 +110,7 @@ pub async fn copy_object_if(
     } else {
         object
     };
+    let object = if replaces_tags { object.without_remote_tags() } else { object };
     let stored = call.allowed_store()?.copy(request, object).await;
     let stored = write_condition::after_write(call, stored).await.map_err(|error| match error {
         // The client has sent no condition, and can repeat the request.
@@ -158,7 +159,7 @@ pub(crate) fn copy_result(xml: &mut XmlWriter, etag: &str, modified_unix_ms: u64
 }
 
 /// The number of parts that an ETag shows. A copy by reference keeps those of its source.
-fn parts_in(etag: &str) -> usize {
+pub(super) fn parts_in(etag: &str) -> usize {
     etag.rsplit_once('-').and_then(|(_, parts)| parts.parse().ok()).unwrap_or(0)
 }
 

@@ -59,7 +59,7 @@ pub(crate) async fn delete_objects(call: &Call<'_>, body: &mut RequestBody<'_>) 
                 if let Some(version) = &object.version {
                     errors.text("VersionId", version);
                 }
-                errors.text("Code", error.code.name());
+                errors.text("Code", error.code_for_client());
                 errors.text("Message", &error.message);
                 errors.close("Error");
             }

@@ -15,7 +15,9 @@ use crate::server::authorize::VisibleDetails;
 use crate::server::call::{Call, last_modified, version_header};
 use crate::server::console;
 use crate::server::op::bucket_lifecycle::add_expiration;
+use crate::server::op::copy_object::parts_in;
 use crate::server::op::encryption;
+use crate::server::op::gateway::{requested_part, store_for_read};
 use crate::server::op::put_object::checksum_headers;
 use crate::server::op::redirect;
 use crate::server::op::restore_object::add_restore_state;
@@ -23,8 +25,8 @@ use crate::server::op::upload_part::part_number;
 use crate::server::response::{Response, ResponseBody};
 use crate::server::services::fetch_missing;
 use buckets_engine::api::{
-    ACL, DEFAULT_CONTENT_TYPE, ObjectError, ObjectInfo, ObjectLock, REPLICATION_TO, StoredPart, TAGGING,
-    VersionId,
+    ACL, DEFAULT_CONTENT_TYPE, ObjectError, ObjectInfo, ObjectLock, REPLICATION_TO, RemoteParts, StoredPart,
+    TAGGING, VersionId,
 };
 use std::ops::Range;
 
@@ -33,7 +35,7 @@ pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
     let requested = call.version()?;
     let key = encryption::key_for_read(call)?;
     let s3_error = |error| error_of_object(call.key(), requested, error);
-    let store = call.allowed_store()?;
+    let store = store_for_read(call)?;
     let mut may_fetch = true;
     loop {
         let object = match store.open(call.bucket(), call.key(), requested).await.map_err(s3_error) {
@@ -48,7 +50,8 @@ pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
         let seen = object.info().seen;
         encryption::check_key(object.info().encryption.as_ref(), key.as_ref())?;
         let visible = call.visible_details(object.info()).await?;
-        let (mut response, range) = describe(call, object.info(), visible)?;
+        let remote = requested_part(call, object.info()).await?;
+        let (mut response, range) = describe(call, object.info(), remote.as_ref(), visible)?;
         add_restore_state(call, &mut response.head, object.info());
         if requested.is_none() {
             add_expiration(call, &mut response.head, object.info()).await;
@@ -81,6 +84,8 @@ pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
             // them.
             Err(error) => match Box::pin(store.head(call.bucket(), call.key(), requested)).await {
                 Ok(info) if info.seen != seen => {}
+                // The cache of a gateway bucket had an object that its store no longer has.
+                Err(gone @ ObjectError::NoSuchKey) => return Err(s3_error(gone)),
                 Err(gone @ (ObjectError::NoSuchBucket | ObjectError::NoSuchSnapshot)) => {
                     return Err(gone.into());
                 }
@@ -150,7 +155,8 @@ pub(crate) async fn head_object(call: &Call<'_>) -> S3Result<Response> {
     };
     encryption::check_key(info.encryption.as_ref(), encryption::key_for_read(call)?.as_ref())?;
     let visible = call.visible_details(&info).await?;
-    let (mut response, range) = describe(call, &info, visible)?;
+    let remote = requested_part(call, &info).await?;
+    let (mut response, range) = describe(call, &info, remote.as_ref(), visible)?;
     add_restore_state(call, &mut response.head, &info);
     if call.version()?.is_none() {
         add_expiration(call, &mut response.head, &info).await;
@@ -161,10 +167,33 @@ pub(crate) async fn head_object(call: &Call<'_>) -> S3Result<Response> {
     Ok(response)
 }
 
+/// The parts of an object. In a gateway bucket, only the requested one is known.
+#[derive(Clone, Copy)]
+struct Parts<'a> {
+    count: usize,
+    known: &'a [StoredPart],
+    /// Where the first known part begins.
+    offset: u64,
+}
+
+impl<'a> Parts<'a> {
+    fn of(info: &'a ObjectInfo, remote: Option<&'a RemoteParts>) -> Parts<'a> {
+        match remote {
+            Some(remote) => Parts { count: remote.count, known: &remote.parts, offset: remote.offset },
+            None => Parts { count: info.parts.len(), known: &info.parts, offset: 0 },
+        }
+    }
+}
+
 type Described = (Response, Option<Range<u64>>);
 
 /// The response without its body, and the range to send; `None` where the client has the object already.
-fn describe(call: &Call<'_>, info: &ObjectInfo, visible: VisibleDetails) -> S3Result<Described> {
+fn describe(
+    call: &Call<'_>,
+    info: &ObjectInfo,
+    remote: Option<&RemoteParts>,
+    visible: VisibleDetails,
+) -> S3Result<Described> {
     let conditions = Conditions::of_request(call.head, call.context.unix_seconds());
     match conditions.evaluate(&info.etag, info.modified_unix_ms) {
         ConditionResult::Met => {}
@@ -187,7 +216,8 @@ fn describe(call: &Call<'_>, info: &ObjectInfo, visible: VisibleDetails) -> S3Re
         }
     }
 
-    let requested = requested_range(call, info)?;
+    let parts = Parts::of(info, remote);
+    let requested = requested_range(call, info, parts)?;
     let is_range = requested.is_some();
     let range = requested.unwrap_or(0..info.size);
     // `Content-Range` cannot express an empty range.
@@ -198,12 +228,12 @@ fn describe(call: &Call<'_>, info: &ObjectInfo, visible: VisibleDetails) -> S3Re
         head.header("Content-Range", &format!("bytes {}-{last}/{}", range.start, info.size));
     }
     object_headers(call, info, visible, &mut head);
-    if call.query("partNumber").is_some() && !info.parts.is_empty() {
-        head.number("x-amz-mp-parts-count", info.parts.len() as u64);
+    if call.query("partNumber").is_some() && parts.count > 0 {
+        head.number("x-amz-mp-parts-count", parts.count as u64);
     }
     if call.header("x-amz-checksum-mode").is_some_and(|mode| mode.eq_ignore_ascii_case("ENABLED")) {
         let part = call.query("partNumber").and_then(|number| number.parse().ok());
-        let part = part.and_then(|number: u16| info.parts.iter().find(|part| part.number == number));
+        let part = part.and_then(|number: u16| parts.known.iter().find(|part| part.number == number));
         match (part, &info.checksum) {
             (Some(StoredPart { checksum: Some(value), .. }), Some(whole)) => {
                 head.header(checksum::names(whole.algorithm).header, &checksum::encode(value));
@@ -211,7 +241,8 @@ fn describe(call: &Call<'_>, info: &ObjectInfo, visible: VisibleDetails) -> S3Re
             }
             // Only for the whole object: a client compares it with the bytes that it gets.
             (None, Some(whole)) if range == (0..info.size) => {
-                checksum_headers(&mut head, Some(whole), info.parts.len());
+                let count = if parts.count == 0 { parts_in(&info.etag) } else { parts.count };
+                checksum_headers(&mut head, Some(whole), count);
             }
             _ => {}
         }
@@ -220,14 +251,14 @@ fn describe(call: &Call<'_>, info: &ObjectInfo, visible: VisibleDetails) -> S3Re
 }
 
 /// The requested range, which is empty for an empty part or object; `None` for the whole object.
-fn requested_range(call: &Call<'_>, info: &ObjectInfo) -> S3Result<Option<Range<u64>>> {
+fn requested_range(call: &Call<'_>, info: &ObjectInfo, parts: Parts<'_>) -> S3Result<Option<Range<u64>>> {
     let range = call.header("range").and_then(ByteRange::parse);
     if call.query("partNumber").is_some() {
         if range.is_some() {
             return Err(Code::InvalidRequest
                 .with_message("Cannot specify both Range header and partNumber query parameter"));
         }
-        return part_range(info, part_number(call)?).map(Some);
+        return part_range(info, parts, part_number(call)?).map(Some);
     }
     let Some(range) = range else { return Ok(None) };
     let has_changed = |value: &str| !if_range_matches(value, &info.etag, info.modified_unix_ms);
@@ -243,12 +274,12 @@ fn requested_range(call: &Call<'_>, info: &ObjectInfo) -> S3Result<Option<Range<
 }
 
 /// The range of one part. An object that was not uploaded in parts is its own part 1.
-fn part_range(info: &ObjectInfo, number: u16) -> S3Result<Range<u64>> {
-    if info.parts.is_empty() && number == 1 {
+fn part_range(info: &ObjectInfo, parts: Parts<'_>, number: u16) -> S3Result<Range<u64>> {
+    if parts.count == 0 && number == 1 {
         return Ok(0..info.size);
     }
-    let mut start = 0;
-    for part in &info.parts {
+    let mut start = parts.offset;
+    for part in parts.known {
         if part.number == number {
             return Ok(start..start + part.size);
         }
@@ -256,7 +287,7 @@ fn part_range(info: &ObjectInfo, number: u16) -> S3Result<Range<u64>> {
     }
     Err(S3Error::from(Code::InvalidPartNumber)
         .with_detail("PartNumberRequested", number.to_string())
-        .with_detail("ActualPartCount", info.parts.len().max(1).to_string()))
+        .with_detail("ActualPartCount", parts.count.max(1).to_string()))
 }
 
 /// Adds the stored headers or the client's overrides, and the headers that every object has.
@@ -335,14 +366,18 @@ mod tests {
             warm: None,
             seen: SeenVersion { object: ObjectId::from_bytes([1; 16]), size: 30, tagging: 0 },
         };
-        assert_eq!(part_range(&info, 1), Ok(0..30));
-        assert_eq!(part_range(&info, 2).unwrap_err().code, Code::InvalidPartNumber);
+        assert_eq!(part_range(&info, Parts::of(&info, None), 1), Ok(0..30));
+        assert_eq!(part_range(&info, Parts::of(&info, None), 2).unwrap_err().code, Code::InvalidPartNumber);
         let part = |(number, size)| StoredPart { number, size, checksum: None };
         info.parts = [(1, 20), (2, 10), (3, 0)].map(part).into();
         for (number, expected) in
             [(1, Ok(0..20)), (2, Ok(20..30)), (3, Ok(30..30)), (4, Err(Code::InvalidPartNumber))]
         {
-            assert_eq!(part_range(&info, number).map_err(|error| error.code), expected, "{number}");
+            assert_eq!(
+                part_range(&info, Parts::of(&info, None), number).map_err(|error| error.code),
+                expected,
+                "{number}"
+            );
         }
     }
 }

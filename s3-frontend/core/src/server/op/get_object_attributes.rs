@@ -8,7 +8,7 @@ use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::{Call, last_modified, version_header};
 use crate::server::op::encryption;
 use crate::server::response::{Response, ResponseBody};
-use buckets_engine::api::ObjectInfo;
+use buckets_engine::api::{ObjectInfo, StoredPart};
 
 const ATTRIBUTES: [&str; 5] = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"];
 /// Parts in one response.
@@ -45,8 +45,14 @@ pub(crate) async fn get_object_attributes(call: &Call<'_>) -> S3Result<Response>
         xml.text("ChecksumType", checksum::kind_name(stored.kind));
         xml.close("Checksum");
     }
-    if requested.contains(&"ObjectParts") && !info.parts.is_empty() {
-        object_parts(call, &info, &mut xml)?;
+    if requested.contains(&"ObjectParts") {
+        if !info.parts.is_empty() {
+            object_parts(call, &info, &info.parts, info.parts.len(), &mut xml)?;
+        } else if let Some(remote) =
+            call.allowed_store()?.remote_parts(call.bucket(), call.key(), &info, None).await?
+        {
+            object_parts(call, &info, &remote.parts, remote.count, &mut xml)?;
+        }
     }
     if requested.contains(&"StorageClass") {
         xml.text("StorageClass", storage_class(&info.headers));
@@ -77,7 +83,14 @@ fn requested(header: &str) -> S3Result<Vec<&str>> {
     Ok(names)
 }
 
-fn object_parts(call: &Call<'_>, info: &ObjectInfo, xml: &mut XmlWriter) -> S3Result<()> {
+/// The store of a gateway bucket may tell only the `count` of the parts.
+fn object_parts(
+    call: &Call<'_>,
+    info: &ObjectInfo,
+    known: &[StoredPart],
+    count: usize,
+    xml: &mut XmlWriter,
+) -> S3Result<()> {
     let number = |name: &str, default: usize| match call.header(name) {
         None => Ok(default),
         Some(text) => text
@@ -86,9 +99,9 @@ fn object_parts(call: &Call<'_>, info: &ObjectInfo, xml: &mut XmlWriter) -> S3Re
     };
     let after = number("x-amz-part-number-marker", 0)?;
     let max = number("x-amz-max-parts", PARTS_MAX)?.min(PARTS_MAX);
-    let mut parts = info.parts.iter().filter(|part| usize::from(part.number) > after);
+    let mut parts = known.iter().filter(|part| usize::from(part.number) > after);
     xml.open("ObjectParts");
-    xml.number("PartsCount", info.parts.len() as u64);
+    xml.number("PartsCount", count as u64);
     xml.number("PartNumberMarker", after as u64);
     xml.number("MaxParts", max as u64);
     let mut last = after;

@@ -9,7 +9,7 @@ use crate::protocol::http::head::Head;
 use crate::protocol::s3::error::{S3Error, S3Result};
 use crate::protocol::s3::object_headers::{IF_NEWEST, NO_VERSION, is_replica};
 use crate::server::call::Call;
-use buckets_engine::api::{BucketInfo, ObjectError, VersionId, Versioning, WriteCondition};
+use buckets_engine::api::{BucketInfo, ObjectError, ReadNeeds, VersionId, Versioning, WriteCondition};
 use buckets_engine::object::store::Store;
 
 /// A header with a condition. Fails if it is not UTF-8: if it counted as absent, the write would have no condition.
@@ -63,6 +63,7 @@ impl<'a> EtagConditions<'a> {
 
     /// Fails unless they hold now. Returns a condition under which they still hold.
     async fn for_current(self, call: &Call<'_>, store: &Store) -> Result<WriteCondition, ObjectError> {
+        let store = store.clone().needing(ReadNeeds { current: true, ..ReadNeeds::default() });
         let current = match store.head(call.bucket(), call.key(), None).await {
             Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => {
                 return self.if_match.map_or(Ok(WriteCondition::IfAbsent), |_| Err(ObjectError::NoSuchKey));

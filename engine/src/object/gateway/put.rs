@@ -1,0 +1,146 @@
+//! PutObject and CopyObject to a gateway bucket.
+//!
+//! What must hold: a store with the API of S3 gets one request of the same kind, so the object has the ETag that it would have without the gateway.
+
+use super::stream::check_ended;
+use super::{Through, check_native, s3_request, written_of};
+use crate::api::{
+    BodyError, BodySource, Checksum, ChecksumKind, ETag, ETagKind, Gateway, ObjectError, PutOutcome,
+    PutRequest, RemoteCondition, RemoteWrite, RemoteWritten, S3Body, S3Content, S3Request, WriteCondition,
+};
+use crate::object::get::{CopySource, ObjectReader};
+use crate::object::remote_objects::{self, REQUEST_BYTES_MAX, SINGLE_BYTES_MAX, lost_parts};
+use crate::object::store::Store;
+use crate::object::verified_body::VerifiedBody;
+use buckets_ring::id::BucketId;
+use futures::future::LocalBoxFuture;
+
+/// Where a store has the source of a copy.
+pub(in crate::object) struct SourceAtStore {
+    pub(super) bucket: BucketId,
+    pub(super) key: String,
+    pub(super) token: String,
+}
+
+impl Store {
+    /// Boxed, because it writes to the cache with the function that calls it.
+    pub(in crate::object) fn put_through<'a>(
+        &'a self,
+        bucket: (BucketId, Gateway),
+        request: PutRequest,
+        body: &'a mut dyn BodySource,
+    ) -> LocalBoxFuture<'a, Result<PutOutcome, ObjectError>> {
+        Box::pin(async move {
+            check_native(&request.key, &request.headers, request.lock, request.encryption.as_ref())?;
+            let through = self.through(&request.bucket, bucket).await?;
+            let condition = through.condition(&request.key, &request.condition).await?;
+            let write = RemoteWrite { key: request.key.clone(), headers: request.headers.clone(), condition };
+            let mut body = VerifiedBody::new(&request, body);
+            let written = through.put(write, &request, &mut body).await;
+            let outcome = through.finish_write(&request.key, written).await?;
+            Ok(PutOutcome { checksum: body.requested_checksum().or(outcome.checksum), ..outcome })
+        })
+    }
+
+    /// Lets the store copy an object within a gateway bucket. `None` if the bytes have to be read and written instead.
+    pub(in crate::object) async fn copy_through(
+        &self,
+        request: &PutRequest,
+        source: &ObjectReader,
+    ) -> Result<Option<PutOutcome>, ObjectError> {
+        let Some(at) = source.at_store.as_deref() else { return Ok(None) };
+        let Some(bucket) = self.as_gateway(&request.bucket).await? else { return Ok(None) };
+        let through = self.through(&request.bucket, bucket).await?;
+        let info = source.info();
+        // Stores ignore conditions on the target of a copy. For a copy onto itself, the condition on the source does the same.
+        let has_condition =
+            ![WriteCondition::Always, WriteCondition::IfUnchanged(info.seen)].contains(&request.condition);
+        if at.bucket != through.cache.id || has_condition || !through.is_s3 {
+            return Ok(None);
+        }
+        check_native(&request.key, &request.headers, request.lock, request.encryption.as_ref())?;
+        let inherited = info.checksum.as_ref().map(|checksum| checksum.algorithm);
+        let algorithm = request
+            .checksum
+            .as_ref()
+            .map(|wanted| wanted.algorithm)
+            .filter(|wanted| Some(*wanted) != inherited);
+        let write = RemoteWrite {
+            key: request.key.clone(),
+            headers: request.headers.clone(),
+            condition: RemoteCondition::Always,
+        };
+        let copy = S3Request::Copy { source: at.key.clone(), token: at.token.clone(), algorithm };
+        let written = match through.remote.ask(&self.core, s3_request(write, copy)).await {
+            // A copy may need more rights than a read and a write, for example to read tags.
+            Err(ObjectError::Unsupported(_) | ObjectError::RemoteRefusal { status: 403, .. }) => {
+                return Ok(None);
+            }
+            // The source was replaced in this moment. The client can repeat its request.
+            Err(ObjectError::PreconditionFailed) => Err(ObjectError::SlowDown),
+            reply => reply.and_then(written_of),
+        };
+        through.finish_write(&request.key, written.map(|written| (written, info.size))).await.map(Some)
+    }
+}
+
+impl Through {
+    /// Also returns the length of the body.
+    async fn put(
+        &self,
+        write: RemoteWrite,
+        request: &PutRequest,
+        body: &mut VerifiedBody<'_>,
+    ) -> Result<(RemoteWritten, u64), ObjectError> {
+        let core = self.core();
+        if !self.is_s3 {
+            let (token, size) =
+                remote_objects::write(core, &self.remote, write, (request.length, Vec::new()), body)
+                    .await
+                    .map_err(|error| lost_parts(&self.remote, error))?;
+            return Ok((RemoteWritten { token, checksum: None }, size));
+        }
+        let put = |content, checksum| s3_request(write, S3Request::Put(S3Body { content, checksum }));
+        let Some(length) = request.length else {
+            // S3 needs the length first.
+            let (key, object) = self.cache.spool(body).await?;
+            let length = object.info().size;
+            let md5 = md5_in(&object.info().etag);
+            let mut spooled = CopySource::only_read(object.read(0..length));
+            let checksum = body.requested_checksum();
+            let reply = self.stream(&mut spooled, length, md5, |content| put(content, checksum)).await;
+            let _ = self.cache.store.delete(&self.cache.bucket, &key, None, WriteCondition::Always).await;
+            return Ok((written_of(reply?)?, length));
+        };
+        let announced = request.checksum.clone().and_then(|sent| {
+            Some(Checksum {
+                algorithm: sent.algorithm,
+                kind: ChecksumKind::FullObject,
+                value: sent.expected?,
+            })
+        });
+        // The store gets the checksum of a trailer only if the body is read first. Some stores would keep a trailer as data.
+        let is_checksum_late = request.checksum.is_some() && announced.is_none();
+        let buffered_bytes_max = if is_checksum_late { REQUEST_BYTES_MAX } else { SINGLE_BYTES_MAX };
+        if length > buffered_bytes_max {
+            let reply =
+                self.stream(body, length, request.content_md5, |content| put(content, announced)).await?;
+            return Ok((written_of(reply)?, length));
+        }
+        let held = self.remote.reserve_for_body(core, length, false).await?;
+        let whole = remote_objects::read(core, body, length).await?;
+        if whole.len() as u64 != length {
+            return Err(BodyError::Incomplete.into());
+        }
+        check_ended(body).await?;
+        let (reply, _) =
+            self.remote.send(core, put(S3Content::Whole(whole), body.requested_checksum()), held).await?;
+        Ok((written_of(reply)?, length))
+    }
+}
+
+/// The MD5 of a body that is stored here with this ETag. Gateway buckets have neither SSE-KMS nor SSE-C, which would change it.
+pub(super) fn md5_in(etag: &str) -> Option<[u8; 16]> {
+    let etag = ETag::of_token(etag);
+    (etag.kind == ETagKind::Md5).then_some(etag.digest)
+}

@@ -1,0 +1,42 @@
+//! Checksums in the requests to a store, and in its answers.
+
+use crate::remotes::transport::Response;
+use crate::remotes::xml::Element;
+use buckets_engine::api::{Checksum, ChecksumAlgorithm, ChecksumKind};
+use buckets_s3_core::protocol::s3::checksum::{ALL, decode, encode, kind_name, names};
+
+pub(super) const ALGORITHM: &str = "x-amz-checksum-algorithm";
+/// Asks for the checksum of an object.
+pub(super) const ENABLED: (&str, &str) = ("x-amz-checksum-mode", "ENABLED");
+
+/// A composite checksum ends with the number of parts. It is left out unless the ETag has the same: MinIO keeps it in a copy without parts.
+fn parse(algorithm: ChecksumAlgorithm, text: &str, token: &str) -> Option<Checksum> {
+    let (value, kind) = match text.split_once('-') {
+        None => (text, ChecksumKind::FullObject),
+        Some((value, parts)) if token.split_once('-')?.1 == parts => (value, ChecksumKind::Composite),
+        Some(_) => return None,
+    };
+    Some(Checksum { algorithm, kind, value: decode(algorithm, value)? })
+}
+
+pub(super) fn in_headers(response: &Response) -> Option<Checksum> {
+    let token = response.token().ok()?;
+    ALL.iter().find_map(|names| parse(names.algorithm, response.header(names.header)?, &token))
+}
+
+/// `token`: that of the object.
+pub(super) fn in_element(element: &Element, token: &str) -> Option<Checksum> {
+    ALL.iter().find_map(|names| parse(names.algorithm, element.text_of(names.element)?, token))
+}
+
+/// What a listing says of an object's checksum.
+pub(in crate::remotes) fn listed_type(object: &Element) -> Option<(ChecksumAlgorithm, ChecksumKind)> {
+    let algorithm =
+        ALL.iter().find(|names| object.text_of("ChecksumAlgorithm") == Some(names.name))?.algorithm;
+    let mut kinds = [ChecksumKind::FullObject, ChecksumKind::Composite].into_iter();
+    Some((algorithm, kinds.find(|kind| object.text_of("ChecksumType") == Some(kind_name(*kind)))?))
+}
+
+pub(super) fn to_element(checksum: &Checksum) -> String {
+    format!("<{0}>{1}</{0}>", names(checksum.algorithm).element, encode(&checksum.value))
+}

@@ -73,7 +73,7 @@ impl Remotes for RemoteClients {
             let work = Box::pin(async { clients.of(remote, access)?.send(request).await });
             // It reads whatever a store sends.
             answer(match buckets_env::panics::contain(work).await {
-                Ok(reply) => reply.map_err(ObjectError::from),
+                Ok(reply) => reply.or_else(Failure::into_reply),
                 Err(panic) => {
                     // The message of a library may quote a key.
                     tracing::error!(
@@ -84,6 +84,10 @@ impl Remotes for RemoteClients {
                 }
             });
         });
+    }
+
+    fn is_s3(&self, address: &str) -> bool {
+        RemoteLocation::from_address(address).is_some_and(|location| location.service == RemoteService::S3)
     }
 }
 
@@ -124,11 +128,14 @@ impl Client {
     }
 
     async fn send(&self, mut request: RemoteRequest) -> Result<RemoteReply, Failure> {
-        let turn = tokio::time::timeout(TURN_TIMEOUT, self.turns.acquire()).await;
+        // Slow clients must not take all turns.
+        let turns = if request.is_streamed() { 0 } else { 1 };
+        let turn = tokio::time::timeout(TURN_TIMEOUT, self.turns.acquire_many(turns)).await;
         let _turn = turn.map_err(|_| Failure::unavailable("too many requests wait for it"))?;
         match &mut request {
             RemoteRequest::Describe { key, .. }
             | RemoteRequest::Read { key, .. }
+            | RemoteRequest::S3(RemoteWrite { key, .. }, _)
             | RemoteRequest::Write(RemoteWrite { key, .. }, _)
             | RemoteRequest::BeginUpload(RemoteWrite { key, .. })
             | RemoteRequest::WritePart { key, .. }

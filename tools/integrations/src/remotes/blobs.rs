@@ -47,6 +47,7 @@ impl<S: ObjectStore + MultipartStore> Blobs<S> {
             RemoteRequest::Describe { version: Some(_), .. }
             | RemoteRequest::Read { version: Some(_), .. }
             | RemoteRequest::List(_) => Err(Failure::unsupported("versions")),
+            RemoteRequest::S3(..) => Err(Failure::unsupported("requests of S3")),
             RemoteRequest::Describe { key, body_bytes_max, .. } => {
                 Ok(RemoteReply::Object(Box::new(self.describe(&path_of(&key)?, body_bytes_max).await?)))
             }

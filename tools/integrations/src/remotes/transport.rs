@@ -4,6 +4,8 @@
 //! - A response is read whole, up to a length and a time that follow from the request.
 //! - A conditional write is never repeated: it would fail because of its own success.
 
+mod streamed;
+
 use super::failure::Failure;
 use super::xml::Element;
 use crate::http;
@@ -41,8 +43,9 @@ const CONDITIONS: [&str; 3] = ["if-match", "if-none-match", "x-goog-if-generatio
 const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
 
+/// The same client twice: the library's form of it cannot stream a body.
 #[derive(Clone, Debug)]
-pub(super) struct Transport(HttpClient);
+pub(super) struct Transport(HttpClient, reqwest::Client);
 
 /// A successful response.
 pub(super) struct Response {
@@ -125,7 +128,8 @@ pub(super) fn request(
     *request.uri_mut() =
         url.parse().map_err(|_| Failure::unsupported("a URL as long as that of this request"))?;
     for (name, value) in headers {
-        let header = HeaderName::from_bytes(name.as_bytes()).ok().zip(HeaderValue::from_str(value).ok());
+        let header =
+            HeaderName::from_bytes(name.as_bytes()).ok().zip(HeaderValue::from_bytes(value.as_bytes()).ok());
         let (name, value) = header.ok_or_else(|| Failure::unsupported(&format!("this value of {name}")))?;
         request.headers_mut().append(name, value);
     }
@@ -155,7 +159,8 @@ impl Transport {
             .pool_idle_timeout(IDLE_TIMEOUT);
         let client = http::build(builder.default_headers(headers.collect()), Vec::new());
         let failed = |why| Failure::Unavailable(format!("this node has no HTTP client: {why}"));
-        Ok(Transport(HttpClient::new(client.map_err(failed)?)))
+        let client = client.map_err(failed)?;
+        Ok(Transport(HttpClient::new(client.clone()), client))
     }
 
     pub(super) async fn send(&self, request: HttpRequest) -> Result<Response, Failure> {
@@ -213,10 +218,11 @@ impl Transport {
     }
 }
 
-/// Whether it is a CompleteMultipartUpload.
+/// Whether it is a CompleteMultipartUpload or a CopyObject. Both take long, and can fail after their status.
 fn is_completion(request: &HttpRequest) -> bool {
     request.method() == Method::POST
         && request.uri().query().is_some_and(|query| query.starts_with("uploadId="))
+        || request.headers().contains_key("x-amz-copy-source")
 }
 
 /// The length of the range that is asked for; 0 without one.

@@ -87,6 +87,11 @@ def test_listings_have_the_exact_keys(s3, cloud, gateway):
     assert listing(s3, gateway, StartAfter="name") == keys[5:]
 
 
+def test_listings_have_metadata_on_request(s3, wire, gateway):
+    s3.put_object(Bucket=gateway, Key="key", Body=b"x", Metadata={"name": "value"})
+    assert b"<X-Amz-Meta-Name>value<" in wire.request("GET", f"/{gateway}", [("list-type", "2"), ("metadata", "true")]).body
+
+
 def test_writes_have_conditions(s3, gateway):
     etag = s3.put_object(Bucket=gateway, Key="key", Body=b"first", IfNoneMatch="*")["ETag"]
     with refused(412, "PreconditionFailed"):

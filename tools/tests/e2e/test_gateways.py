@@ -248,6 +248,7 @@ class Scripted(Service):
 
     def answer(self):
         self.rfile.read(int(self.headers.get("content-length", 0)))
+        self.received.append((self.command, self.headers))
         self.asked.set()
         self.may_answer.wait()
         answers = self.answers[self.command]
@@ -269,7 +270,7 @@ def error(code):
 def scripted(server, bucket_name):
     events = {"asked": threading.Event(), "may_answer": threading.Event()}
     answers = {"GET": [(200, "<ListBucketResult/>")], "HEAD": [(404, "")], "PUT": [(200, "")], "DELETE": [(204, "")]}
-    service = type("Store", (Scripted,), {"answers": answers, **events})
+    service = type("Store", (Scripted,), {"answers": answers, "received": [], **events})
     service.may_answer.set()
     with service.run() as url:
         server.control("gateway", "add", bucket_name, "--remote-endpoint", url, "--bucket", "any", "--anonymous", check=True)
@@ -280,7 +281,13 @@ def scripted(server, bucket_name):
 
 @pytest.mark.parametrize(
     ("http_status", "code", "cause"),
-    [(503, "SlowDown", "throttles"), (507, "", "is full"), (307, "", "another endpoint"), (404, "", "unexpected")],
+    [
+        (503, "SlowDown", "throttles"),
+        (507, "", "is full"),
+        (307, "", "another endpoint"),
+        (404, "", "unexpected"),
+        (403, "InvalidAccessKeyId", "refuses the keys"),
+    ],
 )
 def test_the_cause_of_a_failure_is_named(server, s3, scripted, bucket_name, http_status, code, cause):
     scripted.answers["GET"] = [(http_status, error(code))]
@@ -288,7 +295,7 @@ def test_the_cause_of_a_failure_is_named(server, s3, scripted, bucket_name, http
 
 
 def test_the_keys_of_a_node_go_to_no_endpoint_that_it_does_not_name(server, bucket_name):
-    store = type("Store", (Scripted,), {"asked": threading.Event()})
+    store = type("Store", (Scripted,), {"asked": threading.Event(), "received": []})
     with store.run() as url:
         added = server.control("gateway", "add", bucket_name, "--remote-endpoint", url, "--bucket", "any")
     assert added.returncode != 0 and "AWS_ENDPOINT_URL" in added.stderr, added.stderr
@@ -308,6 +315,29 @@ def test_a_completion_that_fails_after_its_200_is_not_acknowledged(s3, scripted,
     with refused(503) as seen:
         upload(s3, bucket_name, "key", [b"x"])
     assert "InternalError" in seen.answer["Error"]["Message"]
+
+
+def test_uneven_parts_that_the_store_refuses_are_cut_evenly(s3, scripted, bucket_name):
+    """As Cloudflare R2 refuses them."""
+    begun = (200, "<Result><UploadId>1</UploadId></Result>")
+    scripted.answers["POST"] = [begun, (400, error("InvalidPart")), begun, (200, "<Result><ETag>1</ETag></Result>")]
+    upload(s3, bucket_name, "key", [LARGE[: 5 * MIB], LARGE[: 6 * MIB], LARGE[: 2 * MIB]])
+    sizes = [int(headers["content-length"]) / MIB for method, headers in scripted.received if method == "PUT"]
+    assert (sorted(sizes[:3]), sorted(sizes[3:])) == ([2, 5, 6], [1, 6, 6])
+
+
+def test_a_part_is_sent_again_after_a_server_error(s3, scripted, bucket_name):
+    scripted.answers["POST"] = [(200, "<Result><UploadId>1</UploadId><ETag>1</ETag></Result>")]
+    scripted.answers["PUT"] = [(500, error("InternalError")), (200, "")]
+    upload(s3, bucket_name, "key", [b"x"])
+    assert [method for method, _ in scripted.received].count("PUT") == 2
+
+
+def test_a_store_without_checksums_takes_writes(s3, scripted, bucket_name):
+    scripted.answers["PUT"] = [(501, error("NotImplemented")), (200, "")]
+    for _ in range(2):
+        assert s3.put_object(Bucket=bucket_name, Key="key", Body=b"abc", ChecksumAlgorithm="CRC32")["ChecksumCRC32"] == "NSRBwg=="
+    assert ["x-amz-checksum-crc32" in headers for method, headers in scripted.received if method == "PUT"] == [True, False, False]
 
 
 def test_a_remote_that_hangs_holds_up_no_other_bucket(server, remote, s3, there, keys, scripted, bucket_name, bucket):

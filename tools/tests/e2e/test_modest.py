@@ -76,10 +76,10 @@ def taken_bytes(node):
 
 
 @contextlib.contextmanager
-def mounted(kind, options):
+def mounted(kind, options, device=None):
     """A new file system, at a path that any user may reach."""
     with tempfile.TemporaryDirectory() as place:
-        done = subprocess.run(["mount", "-t", kind, "-o", options, kind, place], capture_output=True, text=True)
+        done = subprocess.run(["mount", "-t", kind, "-o", options, device or kind, place], capture_output=True, text=True)
         if done.returncode != 0:
             pytest.skip(f"cannot mount {kind}: {done.stderr.strip()}")
         try:
@@ -206,6 +206,44 @@ def test_a_user_without_privileges_needs_only_one_writable_folder(kind):
                 for lack in ("direct I/O", "fallocate"):
                     assert lack in node.concessions() and lack in node.log()
             assert node.terminate() == 0
+
+
+@contextlib.contextmanager
+def large_sectors(image, sector_bytes):
+    """A file system that opens files with O_DIRECT and refuses writes of 4 KiB, as OpenZFS does on a machine with larger pages."""
+    image.touch()
+    os.truncate(image, 2048 * MIB)
+    done = subprocess.run(["losetup", "--find", "--show", f"--sector-size={sector_bytes}", image], capture_output=True, text=True)
+    if done.returncode != 0:
+        pytest.skip(f"no loop device with such sectors: {done.stderr.strip()}")
+    device = done.stdout.strip()
+    try:
+        subprocess.run(["mkfs.ext4", "-qF", "-b", str(sector_bytes), device], check=True, capture_output=True)
+        with mounted("ext4", "rw", device) as place:
+            yield place
+    finally:
+        subprocess.run(["losetup", "--detach", device], check=True)
+        image.unlink()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("sector_bytes", [16 << 10, 64 << 10])
+def test_direct_io_in_larger_units_falls_back_to_the_page_cache(tmp_path, sector_bytes):
+    with large_sectors(tmp_path / "image", sector_bytes) as place, Server() as node:
+        node.disks = [place]
+        bodies = fill(node.start())
+        node.kill()
+        check(node.start(), bodies)
+        assert "direct I/O in units of 4 KiB" in node.concessions()
+
+
+@pytest.mark.long
+def test_a_disk_with_larger_units_joins_a_running_node(tmp_path):
+    with large_sectors(tmp_path / "image", 16 << 10) as place, Server() as node:
+        bodies = fill(node.start())
+        node.control("disk", "add", place, "--disks", node.disks[0], "--wait", check=True)
+        assert "2 disks ok" in node.first_line()
+        check(node, bodies)
 
 
 @pytest.mark.long

@@ -1,6 +1,7 @@
 //! Files that are read and written through the core's reactor.
 
 use super::core::Core;
+use super::direct_io;
 use super::disk_call::{FileStatus, QueueId, ReadBuffer};
 use super::faults::FaultInjector;
 use super::file_fallbacks::{self, BufferedFlushes};
@@ -12,7 +13,7 @@ use std::collections::BTreeMap;
 use std::ffi::CString;
 use std::io;
 use std::ops::Range;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -276,6 +277,10 @@ async fn open_direct(core: &Rc<Core>, name: &CString, mode: OpenMode) -> io::Res
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {
             let descriptor = core.open(name.clone(), libc::O_RDWR | (create & libc::O_CREAT)).await?;
             Ok((descriptor, false))
+        }
+        Ok(direct) if direct_io::needs_larger_alignment(direct.as_fd()) => {
+            core.reactor.close(direct);
+            Ok((core.open(name.clone(), libc::O_RDWR).await?, false))
         }
         other => Ok((other?, true)),
     }

@@ -38,6 +38,12 @@ pub(super) fn block_signals() {
     }
 }
 
+/// The size of a page of memory.
+pub(super) fn page_bytes() -> usize {
+    // SAFETY: a call without pointers.
+    usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(0)
+}
+
 /// The memory of the machine.
 pub(super) fn memory_bytes() -> u64 {
     // SAFETY: calls without pointers.

@@ -30,6 +30,7 @@
 
 mod backend;
 mod core;
+mod direct_io;
 mod disk_call;
 mod disk_health;
 mod disk_threads;

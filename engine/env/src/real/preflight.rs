@@ -1,11 +1,12 @@
 //! Checks the machine and its disks before any core is started.
 
 use super::start_error::StartError;
-use super::{backend, kernel};
+use super::{backend, direct_io, kernel};
 use crate::{ALIGNMENT, AlignedBuf};
 use rustix::fs::{FallocateFlags, fallocate};
 use std::fs::File;
 use std::io;
+use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -15,9 +16,9 @@ const OPEN_FILES_ADVISED_MIN: u64 = 16_384;
 /// A problem that does not prevent the start.
 #[derive(Debug, thiserror::Error)]
 pub enum Warning {
-    /// The file system does not support O_DIRECT.
+    /// The file system does not support O_DIRECT, or only in larger units than ours.
     #[error(
-        "the disk {} does not support direct I/O: everything goes through the page cache, which is slower and takes memory",
+        "the disk {} does not support direct I/O in units of 4 KiB: everything goes through the page cache, which is slower and takes memory",
         path.display()
     )]
     NoDirectIo {
@@ -94,16 +95,19 @@ fn supports_fallocate(probe: &Path) -> bool {
 fn supports_direct_io(disk: &Path, probe: &Path) -> Result<bool, StartError> {
     let failed = |error| StartError::Disk { path: disk.to_owned(), error };
     let direct = create(probe, libc::O_DIRECT).and_then(|file| {
-        file.write_at(&AlignedBuf::zeroed(ALIGNMENT), 0).map_err(|error| match error.raw_os_error() {
-            Some(libc::EINVAL) => io::ErrorKind::Unsupported.into(),
-            _ => error,
-        })
+        if direct_io::needs_larger_alignment(file.as_fd()) {
+            return Ok(false);
+        }
+        match file.write_at(&AlignedBuf::zeroed(ALIGNMENT), 0) {
+            Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {
+                direct_io::note_refusal(file.as_fd());
+                Ok(false)
+            }
+            written => written.map(|_| true),
+        }
     });
     match direct {
-        Ok(_) => Ok(true),
-        Err(error) if error.kind() == io::ErrorKind::Unsupported && error.raw_os_error().is_none() => {
-            Err(StartError::DirectIoUnit { path: disk.to_owned() })
-        }
+        Ok(is_direct) => Ok(is_direct),
         // A full disk can be read, and what is deleted makes space. Where O_DIRECT is not supported, the file is not even opened.
         Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(true),
         // Either O_DIRECT is not supported, or something else is wrong: an attempt without it shows which.

@@ -66,7 +66,7 @@ pub enum StartError {
         /// The kernel's error.
         error: io::Error,
     },
-    /// Direct I/O needs a larger alignment than ours.
+    /// Direct I/O needs a larger alignment than ours. No start fails with it: such a disk uses the page cache.
     #[error(
         "the disk {} does not support direct I/O in units of 4096 bytes: use a file system with a block size of at most 4096 bytes",
         path.display()

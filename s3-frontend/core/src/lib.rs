@@ -20,6 +20,7 @@ pub mod pem_file;
 pub mod protocol;
 pub mod server;
 pub mod text_file;
+pub mod transcoding;
 
 pub use buckets_policy::Network;
 pub use protocol::s3::auth::outgoing;

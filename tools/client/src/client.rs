@@ -216,7 +216,10 @@ impl AdminClient {
         let AdminClient { authority: host, credentials, region, .. } = self;
         let token = self.session_token.as_deref().map(|token| ("x-amz-security-token", token));
         let mut headers: Vec<_> = headers.iter().copied().chain(token).collect();
-        let request = sigv4::Request { method, host, path, query, headers: &headers, body };
+        // Google and proxies rewrite it.
+        let to_sign: Vec<_> =
+            headers.iter().copied().filter(|(name, _)| *name != "accept-encoding").collect();
+        let request = sigv4::Request { method, host, path, query, headers: &to_sign, body };
         let now = OffsetDateTime::now_utc();
         let (signed, length) = match payload {
             Payload::Signed => (sigv4::sign(&request, credentials, region, now), body.len() as u64),

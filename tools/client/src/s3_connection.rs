@@ -9,6 +9,7 @@ use crate::client::{AdminClient, Payload, S3Request};
 use crate::connection::{Connection, Response};
 use crate::error::AdminClientError;
 use crate::stream::ClientStream;
+use buckets_s3_core::transcoding::{Negotiation, decompress_document};
 use std::io;
 
 /// Shorter bodies are sent together with the head.
@@ -64,6 +65,26 @@ impl<'a> S3Connection<'a> {
                 send_and_begin(connection, head, body).map_err(|error| client.broken(error))
             })
         })
+    }
+
+    /// The same for a GET or HEAD of an object, which arrives as it is stored: neither compressed nor decompressed on its way.
+    /// `expected_bytes`: the length of the body, if that is known.
+    pub fn begin_as_stored(
+        &mut self,
+        request: &S3Request<'_>,
+        expected_bytes: Option<u64>,
+    ) -> Result<Response, AdminClientError> {
+        let mut negotiation = Negotiation::default();
+        loop {
+            let mut headers = request.headers.to_vec();
+            headers.push(("accept-encoding", negotiation.accept_encoding()));
+            let attempt = S3Request { headers: &headers, ..*request };
+            let answer =
+                if request.method == "HEAD" { self.exchange(&attempt)? } else { self.begin(&attempt)? };
+            if negotiation.accepts(|name| answer.header(name), expected_bytes) {
+                return Ok(answer);
+            }
+        }
     }
 
     /// Sends a signed request whose body is the one that `source` has begun to read. The request is only completed if that has `length` bytes.
@@ -158,6 +179,11 @@ fn send_and_begin(
     }
     match connection.head(head.starts_with(b"HEAD "))? {
         answer if answer.status < 300 => Ok(answer),
-        refusal => Ok(Response { body: connection.body(ERROR_BYTES_MAX)?, ..refusal }),
+        refusal => {
+            let body = connection.body(ERROR_BYTES_MAX)?;
+            let document =
+                decompress_document(refusal.header("content-encoding"), &body, ERROR_BYTES_MAX as u64);
+            Ok(Response { body: document.unwrap_or(body), ..refusal })
+        }
     }
 }

@@ -135,6 +135,7 @@ fn read_elements(document: &[u8]) -> Result<(BTreeMap<String, String>, Page), St
     let (mut fields, mut versions, mut version) = (BTreeMap::new(), Vec::new(), Version::default());
     let (mut open, mut text) = (Vec::new(), String::new());
     let mut folders = Vec::new();
+    let mut has_generations = false;
     loop {
         match reader.read_event().map_err(|error| error.to_string())? {
             Event::Start(start) => {
@@ -155,6 +156,14 @@ fn read_elements(document: &[u8]) -> Result<(BTreeMap<String, String>, Page), St
                     ["Version" | "Contents"] if version.size.is_none() => {
                         return Err(format!("it lists no size for {:?}", version.key));
                     }
+                    // Without an ID, each old version would be read as the current one.
+                    ["Version"] if has_generations && version.version_id.is_empty() && !version.is_latest => {
+                        return Err(format!(
+                            "it lists old generations of {:?} without version IDs, so they cannot be read",
+                            version.key
+                        ));
+                    }
+                    ["Version", "Generation"] => has_generations = true,
                     ["Version" | "Contents"] => versions.push(std::mem::take(&mut version)),
                     // MinIO lists a size for it.
                     ["DeleteMarker"] => {
@@ -188,6 +197,16 @@ fn read_elements(document: &[u8]) -> Result<(BTreeMap<String, String>, Page), St
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn old_generations_of_google_are_not_taken_for_the_current_one() {
+        for is_latest in [true, false] {
+            let version = format!("<Key>a</Key><Generation>1</Generation><IsLatest>{is_latest}</IsLatest>");
+            let document =
+                format!("<ListBucketResult><Version>{version}<Size>1</Size></Version></ListBucketResult>");
+            assert_eq!(Page::read(document.as_bytes()).is_ok(), is_latest);
+        }
+    }
 
     #[test]
     fn a_page_of_versions_is_parsed_in_order() {

@@ -99,12 +99,11 @@ impl Reader<'_> {
     /// The headers of a version.
     pub(super) fn head(&mut self, path: &str, version: &Version) -> Result<Response, AdminClientError> {
         match self {
-            Reader::Server(_, connection) => connection.exchange(&S3Request {
-                method: "HEAD",
-                path,
-                query: &version.query(),
-                ..S3Request::default()
-            }),
+            Reader::Server(_, connection) => {
+                let query = version.query();
+                let head = S3Request { method: "HEAD", path, query: &query, ..S3Request::default() };
+                connection.begin_as_stored(&head, version.size)
+            }
             Reader::Drives(drives) => drives.head(version),
         }
     }
@@ -124,9 +123,9 @@ impl Reader<'_> {
         };
         let (mut query, number) = (version.query(), number.to_string());
         query.push(("partNumber", number.as_str()));
-        match connection.exchange(&S3Request { method: "HEAD", path, query: &query, ..S3Request::default() })
-        {
-            Ok(part) => Ok(Some(part.length)),
+        let head = S3Request { method: "HEAD", path, query: &query, ..S3Request::default() };
+        match connection.begin_as_stored(&head, None) {
+            Ok(part) => Ok(part.header("content-range").and_then(range_bytes).or(Some(part.length))),
             Err(AdminClientError::Refused { status: 400 | 416 | 501, .. }) => Ok(None),
             Err(error) => Err(error),
         }
@@ -137,13 +136,14 @@ impl Reader<'_> {
         match self {
             Reader::Server(_, connection) => {
                 let (query, headers) = (version.query(), [("x-amz-checksum-mode", "ENABLED")]);
-                connection.begin(&S3Request {
+                let get = S3Request {
                     method: "GET",
                     path,
                     query: &query,
                     headers: &headers,
                     ..S3Request::default()
-                })
+                };
+                connection.begin_as_stored(&get, version.size)
             }
             Reader::Drives(drives) => {
                 drives.begin(version, 0..version.size.unwrap_or_default())?;
@@ -167,13 +167,8 @@ impl Reader<'_> {
         let (bytes, range) = (range.end - range.start, format!("bytes={}-{}", range.start, range.end - 1));
         let (query, etag) = (version.query(), format!("\"{etag}\""));
         let headers = [("if-match", etag.as_str()), ("range", range.as_str())];
-        let part = connection.begin(&S3Request {
-            method: "GET",
-            path,
-            query: &query,
-            headers: &headers,
-            ..S3Request::default()
-        })?;
+        let get = S3Request { method: "GET", path, query: &query, headers: &headers, ..S3Request::default() };
+        let part = connection.begin_as_stored(&get, Some(bytes))?;
         match part.stated_length() {
             Some(length) if length != bytes => {
                 Err(client.answer(format!("{length} bytes instead of {bytes}")))
@@ -194,6 +189,12 @@ impl Reader<'_> {
             Reader::Drives(drives) => drives.tagging(version),
         }
     }
+}
+
+/// The length that a `Content-Range` names. A compressed object may come without `Content-Length`.
+fn range_bytes(header: &str) -> Option<u64> {
+    let (first, last) = header.strip_prefix("bytes ")?.split_once('/')?.0.split_once('-')?;
+    last.parse::<u64>().ok()?.checked_sub(first.parse().ok()?)?.checked_add(1)
 }
 
 impl BodyBlocks for Reader<'_> {

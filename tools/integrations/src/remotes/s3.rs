@@ -200,7 +200,7 @@ impl S3 {
     }
 
     /// Without a key, the request is about the bucket.
-    async fn call(
+    pub(super) async fn call(
         &self,
         method: Method,
         key: &str,

@@ -146,6 +146,8 @@ pub struct RemoteStatus {
     pub is_draining: bool,
     /// Why it cannot be used at present.
     pub failure: Option<String>,
+    /// See [`Remotes::unfreed_space`].
+    pub unfreed_space: Option<String>,
     /// `None` if a partition does not answer.
     pub usage: Option<RemoteUsage>,
 }
@@ -171,6 +173,16 @@ pub trait Remotes: Debug + Send + Sync {
     /// Whether the store at this [`RemoteAccess::address`] takes [`RemoteRequest::S3`].
     fn is_s3(&self, _address: &str) -> bool {
         false
+    }
+
+    /// Like [`RemoteRequest::Delete`], for a tier: the versions that the store keeps of the key are deleted, too.
+    fn erase(&self, tier: RemoteId, access: RemoteAccess, key: String, answer: RemoteAnswer) {
+        self.send(tier, access, RemoteRequest::Delete(key), answer);
+    }
+
+    /// What is known of deleted data that still takes space in a folder of a tier. Regular calls keep that up to date.
+    fn unfreed_space(&self, _tier: RemoteId, _access: RemoteAccess, _folder: String) -> Option<String> {
+        None
     }
 
     /// The former server's files on the disks of this node, if there are any.

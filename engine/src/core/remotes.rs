@@ -12,6 +12,7 @@ use crate::api::{
     IdentityRecords, IntelligentTiering, ObjectError, RemoteAccess, RemoteEntry, RemoteId, RemoteListing,
     RemoteObject, RemoteReply, RemoteRequest, Remotes, ReservedSpace, S3Content, SourceVolume,
 };
+use crate::records::manifest::tier_folder;
 use crate::records::remote::{RemoteRecord, intelligent_tiering};
 use crate::stats::counters::count;
 use crate::times;
@@ -203,6 +204,17 @@ impl Remote {
         self.state.last.borrow().clone()
     }
 
+    /// See [`Remotes::unfreed_space`].
+    pub(crate) fn unfreed_space(&self, core: &Core) -> Option<String> {
+        let record = &self.record;
+        if !record.is_tier {
+            return None;
+        }
+        let keys = core.keys.secrets.decrypt(&record.secret_name(), &record.sealed_keys)?;
+        let access = RemoteAccess { address: record.address.clone(), keys };
+        core.remotes.client.as_ref()?.unfreed_space(record.id, access, tier_folder(core.map.deployment))
+    }
+
     fn check_may_send(&self) -> Result<(), ObjectError> {
         match self.keeps_failing() && self.state.is_being_tried.get() {
             true => Err(self.unavailable(&self.last_result().and_then(|(_, why)| why).unwrap_or_default())),
@@ -305,8 +317,13 @@ impl Remote {
         ) {
             (Some(client), Some(keys)) => {
                 let access = RemoteAccess { address: record.address.clone(), keys };
-                let reply =
-                    core.env.called_back(timeout, |answer| client.send(record.id, access, request, answer));
+                let reply = core.env.called_back(timeout, |answer| match request {
+                    // The versions in other stores belong to their users.
+                    RemoteRequest::Delete(key) if record.is_tier => {
+                        client.erase(record.id, access, key, answer)
+                    }
+                    request => client.send(record.id, access, request, answer),
+                });
                 reply.await.unwrap_or_else(|| Err(ObjectError::Unavailable("it does not answer".into())))
             }
             (None, _) => Err(ObjectError::Unavailable("this node cannot reach remote stores".into())),

@@ -50,6 +50,10 @@ pub(crate) fn maintain_remotes(core: &Rc<Core>) {
     });
     core.work_every("remote stores", times::REMOTE_INTERVAL, async |core| {
         let (known, store) = (core.known_remotes(), Store::new(core.clone()));
+        for remote in known.stores.values() {
+            // So the answer is ready when an operator asks.
+            remote.unfreed_space(core);
+        }
         // Until they answer again, so that `info` goes on naming them. Those that hang go on in the background.
         let failing = known
             .stores
@@ -499,6 +503,7 @@ impl Store {
                 address,
                 is_draining: record.is_draining,
                 failure,
+                unfreed_space: remote.unfreed_space(core),
                 usage,
             };
             (record.is_tier || of_bucket.is_some()).then_some(status)

@@ -28,6 +28,9 @@ pub struct RemoteInfo {
     pub is_being_emptied: bool,
     /// Why it cannot be used; `null` if it answers.
     pub failure: Option<String>,
+    /// Of a tier: what deleted data stays in its store, and why; `null` if none is known.
+    #[serde(default)]
+    pub unfreed_space: Option<String>,
     /// `null` if a partition does not answer.
     pub usage: Option<RemoteUsage>,
     /// Of a gateway bucket.

@@ -39,6 +39,7 @@ fn describe(status: RemoteStatus) -> RemoteInfo {
         location: RemoteLocation::from_address(&status.address),
         is_being_emptied: status.is_draining,
         failure: status.failure,
+        unfreed_space: status.unfreed_space,
         usage: status.usage.map(|api::RemoteUsage { bodies, bytes, changes }| RemoteUsage {
             bodies,
             bytes,
@@ -58,6 +59,7 @@ pub(super) fn with_remotes(mut info: ServerInfo, remotes: Vec<RemoteInfo>) -> Se
     let is_paused = info.throttle.paused;
     let concern = |remote| of_failure(remote).or_else(|| of_leaving_bodies(remote, is_paused));
     info.attention.extend(remotes.iter().filter_map(concern));
+    info.attention.extend(remotes.iter().filter_map(of_unfreed_space));
     info.attention.sort_by_key(|concern| concern.severity);
     info.remotes = remotes.into_iter().map(|remote| RemoteInfo { location: None, ..remote }).collect();
     info
@@ -101,6 +103,24 @@ fn of_failure(RemoteInfo { name, kind, failure, usage, location, .. }: &RemoteIn
     Some(Concern { severity, title, detail, command: None, node: None, disk: None, is_job: false })
 }
 
+/// A tier whose store keeps versions of what was deleted.
+fn of_unfreed_space(remote: &RemoteInfo) -> Option<Concern> {
+    let finding = remote.unfreed_space.as_ref()?;
+    let title = format!("the tier {} keeps deleted data", remote.name);
+    let detail = format!(
+        "{finding}; to free what is left, give its bucket a lifecycle rule that expires noncurrent versions"
+    );
+    Some(Concern {
+        severity: Severity::Warning,
+        title,
+        detail,
+        command: None,
+        node: None,
+        disk: None,
+        is_job: false,
+    })
+}
+
 /// A store that answers, and whose bodies have yet to come to the disks. `is_paused`: whether moves are.
 fn of_leaving_bodies(remote: &RemoteInfo, is_paused: bool) -> Option<Concern> {
     let name = &remote.name;
@@ -139,7 +159,7 @@ type Gauge = (&'static str, &'static str, fn(&RemoteInfo) -> Option<u64>);
 
 /// In Prometheus' text format.
 pub(super) async fn metrics(store: &Store) -> String {
-    let gauges: [Gauge; 4] = [
+    let gauges: [Gauge; 5] = [
         (
             "buckets_remote_up",
             "1 while this node can use a tier, the store of a gateway bucket, or the source of a live migration.",
@@ -154,6 +174,11 @@ pub(super) async fn metrics(store: &Store) -> String {
             "buckets_remote_bytes",
             "Bytes in a tier, in the cache of a gateway bucket, or that a migration has yet to fetch.",
             |remote| Some(remote.usage?.bytes),
+        ),
+        (
+            "buckets_remote_keeps_deleted_data",
+            "1 while this node knows that the store of a tier keeps versions of deleted data.",
+            |remote| (remote.kind == RemoteKind::Tier).then_some(remote.unfreed_space.is_some().into()),
         ),
         (
             "buckets_remote_changes_waiting",

@@ -5,12 +5,18 @@
 //! - Clients of Buckets see the errors. None has a URL, a secret, or a sentence of the store.
 
 mod azure;
+mod azure_signing;
 mod blobs;
+mod encoding;
 mod failure;
 mod google;
+mod google_credentials;
+mod google_federation;
 mod listing;
 mod s3;
+mod tier_versions;
 mod transport;
+mod unfreed_space;
 mod xml;
 
 use crate::{IntegrationsError, start_thread};
@@ -26,7 +32,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use unfreed_space::UnfreedSpace;
 
 /// Requests of a node to one store at a time. Each has a connection.
 const REQUESTS_MAX: usize = 128;
@@ -40,6 +47,7 @@ const UNUSED_AFTER: Duration = Duration::from_secs(600);
 pub struct RemoteClients {
     runtime: Handle,
     clients: Arc<Clients>,
+    unfreed: Arc<UnfreedSpace>,
 }
 
 /// Each with the time of its last request.
@@ -62,15 +70,21 @@ enum Service {
 impl RemoteClients {
     /// Starts the thread.
     pub fn start() -> Result<RemoteClients, IntegrationsError> {
-        Ok(RemoteClients { runtime: start_thread("remote-stores")?, clients: Arc::default() })
+        Ok(RemoteClients {
+            runtime: start_thread("remote-stores")?,
+            clients: Arc::default(),
+            unfreed: Arc::default(),
+        })
     }
-}
 
-impl Remotes for RemoteClients {
-    fn send(&self, remote: RemoteId, access: RemoteAccess, request: RemoteRequest, answer: RemoteAnswer) {
-        let clients = self.clients.clone();
+    /// Does the work on the thread, and calls `answer` with its result.
+    fn spawn(
+        &self,
+        answer: RemoteAnswer,
+        work: impl Future<Output = Result<RemoteReply, Failure>> + Send + 'static,
+    ) {
+        let work = Box::pin(work);
         self.runtime.spawn(async move {
-            let work = Box::pin(async { clients.of(remote, access)?.send(request).await });
             // It reads whatever a store sends.
             answer(match buckets_env::panics::contain(work).await {
                 Ok(reply) => reply.or_else(Failure::into_reply),
@@ -85,9 +99,38 @@ impl Remotes for RemoteClients {
             });
         });
     }
+}
+
+impl Remotes for RemoteClients {
+    fn send(&self, remote: RemoteId, access: RemoteAccess, request: RemoteRequest, answer: RemoteAnswer) {
+        let clients = self.clients.clone();
+        self.spawn(answer, async move { clients.of(remote, access)?.send(request).await });
+    }
 
     fn is_s3(&self, address: &str) -> bool {
         RemoteLocation::from_address(address).is_some_and(|location| location.service == RemoteService::S3)
+    }
+
+    fn erase(&self, tier: RemoteId, access: RemoteAccess, key: String, answer: RemoteAnswer) {
+        let clients = self.clients.clone();
+        let unfreed = self.unfreed.clone();
+        self.spawn(answer, async move {
+            unfreed.note_deletion(tier, clients.of(tier, access)?.erase(&key).await?);
+            Ok(RemoteReply::Done)
+        });
+    }
+
+    fn unfreed_space(&self, tier: RemoteId, access: RemoteAccess, folder: String) -> Option<String> {
+        if let Some(began) = self.unfreed.begin_sample(tier) {
+            let clients = self.clients.clone();
+            let unfreed = self.unfreed.clone();
+            // If it fails, the former findings stay.
+            self.spawn(Box::new(drop), async move {
+                unfreed.note_sample(tier, began, clients.of(tier, access)?.sample(&folder).await?);
+                Ok(RemoteReply::Done)
+            });
+        }
+        self.unfreed.describe(tier)
     }
 }
 
@@ -127,11 +170,14 @@ impl Client {
         Ok(Client { access, prefix: location.prefix, service, turns: Semaphore::new(REQUESTS_MAX) })
     }
 
+    async fn turn(&self) -> Result<SemaphorePermit<'_>, Failure> {
+        let turn = tokio::time::timeout(TURN_TIMEOUT, self.turns.acquire()).await;
+        turn.ok().and_then(Result::ok).ok_or_else(|| Failure::unavailable("too many requests wait for it"))
+    }
+
     async fn send(&self, mut request: RemoteRequest) -> Result<RemoteReply, Failure> {
         // Slow clients must not take all turns.
-        let turns = if request.is_streamed() { 0 } else { 1 };
-        let turn = tokio::time::timeout(TURN_TIMEOUT, self.turns.acquire_many(turns)).await;
-        let _turn = turn.map_err(|_| Failure::unavailable("too many requests wait for it"))?;
+        let _turn = if request.is_streamed() { None } else { Some(self.turn().await?) };
         match &mut request {
             RemoteRequest::Describe { key, .. }
             | RemoteRequest::Read { key, .. }

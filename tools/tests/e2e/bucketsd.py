@@ -95,7 +95,8 @@ def clean_environment():
     return {
         name: value
         for name, value in os.environ.items()
-        if not name.startswith(("AWS_", "BUCKETS_", "MINIO_", "RCLONE_")) and name.lower() not in ("http_proxy", "https_proxy")
+        if not name.startswith(("AWS_", "AZURE_", "BUCKETS_", "GOOGLE_", "MINIO_", "RCLONE_"))
+        and name.lower() not in ("http_proxy", "https_proxy")
     }
 
 

@@ -128,6 +128,9 @@ class XmlApi(Service):
             return self.refuse(404, "NoSuchKey")
         if is_put and status == 200:
             headers, body = {"ETag": f'"{json.loads(body)["etag"]}"', "Content-Length": "0"}, b""
+        if "versions=true" in self.path:
+            # Google's name for these entries.
+            headers, body = {}, body.replace(b"Contents>", b"Version>")
         return self.answer(status, headers, body)
 
     def refuse(self, status, code):
@@ -146,7 +149,8 @@ class XmlApi(Service):
 
 
 @contextlib.contextmanager
-def run_gcs(directory):
+def run_gcs(directory, has_versions=False):
+    """`listed` names a key once for each of its generations."""
     port = free_port()
     command = [installed(TARGET / "fake-gcs/fake-gcs-server"), "-scheme", "http", "-host", "127.0.0.1", "-port", port]
     command += ["-backend", "memory", "-public-host", "127.0.0.1"]
@@ -156,10 +160,12 @@ def run_gcs(directory):
     account = {"type": "service_account", "private_key": key, "private_key_id": "1", "client_email": "tests@buckets.test"}
 
     def listed(prefix):
-        return [entry["name"] for entry in json.loads(send("GET", f"{url}/storage/v1/b/{BUCKET}/o?prefix={prefix}")).get("items", [])]
+        page = send("GET", f"{url}/storage/v1/b/{BUCKET}/o?versions=true&prefix={prefix}")
+        return [entry["name"] for entry in json.loads(page).get("items", [])]
 
     with running(command, port, cwd=directory, env=clean_environment()), type("Api", (XmlApi,), {"port": port}).run() as endpoint:
-        send("POST", f"{url}/storage/v1/b", json.dumps({"name": BUCKET}).encode(), {"content-type": "application/json"})
+        settings = {"name": BUCKET, "versioning": {"enabled": has_versions}}
+        send("POST", f"{url}/storage/v1/b", json.dumps(settings).encode(), {"content-type": "application/json"})
         yield Cloud(
             "gcs",
             ["--type", "gcs", "--remote-endpoint", endpoint],

@@ -76,6 +76,15 @@ def test_uploads_arrive_with_their_headers(s3, cloud, gateway):
     assert_same(read(s3, gateway, "parts"), 4 * LARGE)
 
 
+def test_names_of_metadata_are_signed_in_the_order_of_the_store(s3, cloud, gateway):
+    metadata = dict.fromkeys(["file", "file1", "file_name", "file_1", "file__", "files", "_a", "a1_", "a_1", "a10"], "a_b:  1")
+    s3.put_object(Bucket=gateway, Key="whole", Body=b"x", Metadata=metadata, ContentType="text/plain")
+    assert s3.head_object(Bucket=gateway, Key="whole")["Metadata"] == metadata
+    if cloud.name != "gcs":
+        upload(s3, gateway, "parts", [LARGE, b"end"], Metadata=metadata)
+        assert s3.head_object(Bucket=gateway, Key="parts")["Metadata"] == metadata
+
+
 def test_listings_have_the_exact_keys(s3, cloud, gateway):
     keys = [" spaces ", "a+b", "dir/one", "dir/two", "name", "name2", "other/one", "z&<ü"]
     for key in keys:

@@ -52,6 +52,7 @@ WITHOUT_SAMPLES = {
     "buckets_minio_volume_buckets_left": [],
     "buckets_minio_volume_waits_for_space": [],
     "buckets_remote_up": ["kind", "name"],
+    "buckets_remote_keeps_deleted_data": ["kind", "name"],
     "buckets_remote_bodies": ["kind", "name"],
     "buckets_remote_bytes": ["kind", "name"],
     "buckets_remote_changes_waiting": ["kind", "name"],

@@ -15,7 +15,7 @@ pub(crate) use loans::{ExpectedLender, SHARED_PARTS};
 pub use loans::{Lending, Loan};
 pub use part::{BodyPart, Borrowed, Gap, Part, Parts, Placement};
 pub use remote::{Extent, RemoteBody, RemoteForm};
-pub(crate) use remote::{PIECE_BYTES, piece_key, piece_prefix};
+pub(crate) use remote::{PIECE_BYTES, piece_key, piece_prefix, tier_folder};
 pub(crate) use v1::{get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme};
 
 // The former name of a public type.

@@ -105,7 +105,12 @@ pub(crate) fn piece_key(deployment: DeploymentId, body: ObjectId, number: u64) -
 
 /// What the keys of all pieces of a body begin with.
 pub(crate) fn piece_prefix(deployment: DeploymentId, body: ObjectId) -> String {
-    format!("{deployment}/{body}/")
+    format!("{}{body}/", tier_folder(deployment))
+}
+
+/// What all keys of a deployment in a tier begin with.
+pub(crate) fn tier_folder(deployment: DeploymentId) -> String {
+    format!("{deployment}/")
 }
 
 impl Manifest {

@@ -140,6 +140,7 @@ pub(super) fn state(remote: &RemoteInfo) -> String {
             "emptied".to_owned()
         }
         None if remote.is_being_emptied => "being emptied".to_owned(),
+        None if remote.unfreed_space.is_some() => "keeps deleted data".to_owned(),
         None => "ok".to_owned(),
     }
 }

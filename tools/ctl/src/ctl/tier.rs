@@ -84,7 +84,13 @@ pub(super) fn run(command: TierCommand, out: &mut Output<'_>) -> Result<Exit, Ct
         TierCommand::Add { tier: TierArgs { name, server }, remote } => {
             let (location, keys) = remote.read()?;
             let shown = location.to_string();
-            server.connect()?.change_remote(&RemoteChange::AddTier { name: name.clone(), location, keys })?;
+            let client = server.connect()?;
+            client.change_remote(&RemoteChange::AddTier { name: name.clone(), location, keys })?;
+            // Whoever may add a tier need not be allowed to list it.
+            let mut tiers = remote::list(&client, RemoteKind::Tier).unwrap_or_default().into_iter();
+            if let Some(finding) = tiers.find(|tier| tier.name == name).and_then(|tier| tier.unfreed_space) {
+                tell(format_args!("bucketsctl: the tier {name} keeps deleted data: {finding}"));
+            }
             out.show(&Confirmation::Created(&name), |out| {
                 writeln!(out, "tier {name} added: {shown}; lifecycle rules can now move objects to the storage class {name}")
             })

@@ -2,6 +2,7 @@
 //!
 //! Two requests beside the listing are our own. The library ends an upload without headers or a condition, and deletes only in batches.
 
+use super::azure_signing::AzureSigning;
 use super::blobs::{Blobs, name_of, path_of};
 use super::failure::Failure;
 use super::listing::{self, Page, Pages, Query, decoded, unix_ms_of};
@@ -84,6 +85,7 @@ impl Azure {
             _ => return Err(Failure::unusable_keys()),
         };
         let builder = builder
+            .with_crypto_provider(Arc::new(AzureSigning))
             .with_account(&account)
             .with_container_name(&location.bucket)
             .with_endpoint(endpoint.clone());
@@ -134,7 +136,7 @@ impl Azure {
     }
 
     /// Without a key, the request is about the container.
-    async fn call(
+    pub(super) async fn call(
         &self,
         method: Method,
         key: &str,
@@ -146,6 +148,7 @@ impl Azure {
         let mut request = transport::request(method, &url, query, headers, body)?;
         if let Some(keys) = self.keys().await? {
             AzureAuthorizer::new(&keys, &self.account)
+                .with_crypto(&AzureSigning)
                 .try_authorize(&mut request)
                 .map_err(|_| Failure::unusable_keys())?;
         }

@@ -2,8 +2,9 @@
 
 use super::blobs::Blobs;
 use super::failure::Failure;
+use super::google_credentials;
 use super::listing::{self, Page, Pages, Query};
-use super::transport::{self, Transport, in_path};
+use super::transport::{self, Response, Transport, in_path};
 use buckets_admin_api::{RemoteKeys, RemoteLocation};
 use buckets_engine::api::{RemoteListing, RemoteReply, RemoteRequest};
 use bytes::Bytes;
@@ -21,8 +22,7 @@ pub(super) struct Google {
 
 impl Google {
     pub(super) fn new(location: &RemoteLocation, keys: RemoteKeys) -> Result<Google, Failure> {
-        // Otherwise Google decompresses an object with this encoding, and ignores the range.
-        let transport = Transport::new(&[("accept-encoding", "gzip")])?;
+        let transport = Transport::new(&[])?;
         let endpoint = transport::endpoint(location, "https://storage.googleapis.com".to_owned())?;
         let builder = match keys {
             // The library asks for a token before each write, even if it is not to sign. Without this one it would ask the machine.
@@ -30,12 +30,10 @@ impl Google {
                 let none = StaticCredentialProvider::new(GcpCredential { bearer: String::new() });
                 GoogleCloudStorageBuilder::new().with_skip_signature(true).with_credentials(Arc::new(none))
             }
-            RemoteKeys::ServiceAccount { json } => {
-                GoogleCloudStorageBuilder::new().with_service_account_key(json)
-            }
+            RemoteKeys::ServiceAccount { json } => google_credentials::given(json)?,
             RemoteKeys::Environment => {
                 transport::check_own_keys(location, "GOOGLE_BASE_URL")?;
-                GoogleCloudStorageBuilder::from_env()
+                google_credentials::of_node(&transport)?
             }
             _ => return Err(Failure::unusable_keys()),
         };
@@ -56,6 +54,20 @@ impl Google {
         }
     }
 
+    /// A request without a body. Without a key, it is about the bucket.
+    pub(super) async fn call(
+        &self,
+        method: Method,
+        key: &str,
+        query: &[(&str, &str)],
+    ) -> Result<Response, Failure> {
+        let token = self.token().await?;
+        let authorization = format!("Bearer {}", token.bearer);
+        let header = (!token.bearer.is_empty()).then_some(("authorization", &*authorization));
+        let url = if key.is_empty() { self.url.clone() } else { format!("{}/{}", self.url, in_path(key)) };
+        self.transport.send(transport::request(method, &url, query, header.as_slice(), Bytes::new())?).await
+    }
+
     async fn token(&self) -> Result<Arc<GcpCredential>, Failure> {
         self.blobs.store.credentials().get_credential().await.map_err(Failure::of_sign_in)
     }
@@ -63,12 +75,9 @@ impl Google {
 
 impl Pages for Google {
     async fn page(&self, wanted: &RemoteListing, from: Option<Query>) -> Result<Page, Failure> {
-        let (query, token) = (listing::s3_query(wanted, from), self.token().await?);
+        let query = listing::s3_query(wanted, from);
         let query: Vec<_> = query.iter().map(|(name, value)| (*name, &**value)).collect();
-        let authorization = format!("Bearer {}", token.bearer);
-        let header = (!token.bearer.is_empty()).then_some(("authorization", &*authorization));
-        let request = transport::request(Method::GET, &self.url, &query, header.as_slice(), Bytes::new())?;
-        let mut page = listing::s3_page(&self.transport.send(request).await?.body, false)?;
+        let mut page = listing::s3_page(&self.call(Method::GET, "", &query).await?.body, false)?;
         // Its storage classes are none of S3.
         page.entries.iter_mut().flat_map(|entry| &mut entry.object).for_each(|object| object.headers.clear());
         Ok(page)

@@ -6,6 +6,7 @@
 
 mod streamed;
 
+use super::encoding;
 use super::failure::Failure;
 use super::xml::Element;
 use crate::http;
@@ -188,7 +189,7 @@ impl Transport {
 
     async fn exchange(&self, request: HttpRequest, range_bytes: u64) -> Result<HttpResponse, Failure> {
         let is_completion = is_completion(&request);
-        let (head, blocks) = self.0.execute(request).await.map_err(broken)?.into_parts();
+        let (head, blocks) = encoding::execute(&self.0, request).await.map_err(broken)?.into_parts();
         let (mut blocks, mut body) = (blocks.bytes_stream(), Vec::new());
         let is_range = head.status.is_success() && range_bytes > 0;
         let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
@@ -204,6 +205,7 @@ impl Transport {
                 return Err(Failure::unavailable("it sends more than was asked for"));
             }
         }
+        let body = encoding::decoded(head.status, &head.headers, body, DOCUMENT_BYTES_MAX);
         let may_be_error = !head.status.is_success() || is_completion;
         let error = may_be_error.then(|| Element::parse(&body)).flatten().filter(|root| root.name == "Error");
         if head.status.is_success() && error.is_none() {

@@ -81,6 +81,14 @@ impl Remotes for Readers {
         self.others.is_s3(address)
     }
 
+    fn erase(&self, tier: RemoteId, access: RemoteAccess, key: String, reply: RemoteAnswer) {
+        self.others.erase(tier, access, key, reply);
+    }
+
+    fn unfreed_space(&self, tier: RemoteId, access: RemoteAccess, folder: String) -> Option<String> {
+        self.others.unfreed_space(tier, access, folder)
+    }
+
     fn volume(&self) -> Option<&dyn SourceVolume> {
         Some(&*self.volume)
     }

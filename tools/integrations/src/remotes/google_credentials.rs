@@ -1,0 +1,86 @@
+//! Chooses how to sign in to Google, by the type of a credentials file.
+//!
+//! What must hold: a file that came through the admin API makes a node read no file and call no URL. An external account names both, so its
+//! sender could have any file of the node posted to any server. Only the node's own credentials may be one.
+
+use super::failure::Failure;
+use super::google_federation::Federation;
+use super::transport::Transport;
+use buckets_s3_core::text_file;
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
+use serde_json::Value;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Credentials and tokens have some KiB.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+const TYPE_BYTES_MAX: usize = 64;
+/// Where `gcloud auth application-default login` writes, below the home folder.
+const FILE_OF_GCLOUD: &str = ".config/gcloud/application_default_credentials.json";
+
+/// With a file that an administrator has sent.
+pub(super) fn given(json: String) -> Result<GoogleCloudStorageBuilder, Failure> {
+    match type_of(&json).as_deref() {
+        None | Some("service_account") => Ok(GoogleCloudStorageBuilder::new().with_service_account_key(json)),
+        Some("external_account") => Err(Failure::unavailable(
+            "credentials for workload identity federation (external_account) name files and URLs of a node, so they cannot be sent to it; \
+             name the file in GOOGLE_APPLICATION_CREDENTIALS on each node, and leave out --credentials-file",
+        )),
+        Some(other) => Err(Failure::Unavailable(format!(
+            "its credentials have the type {other}, but --credentials-file takes the key of a service_account"
+        ))),
+    }
+}
+
+/// With the node's own credentials.
+pub(super) fn of_node(transport: &Transport) -> Result<GoogleCloudStorageBuilder, Failure> {
+    let builder = GoogleCloudStorageBuilder::from_env();
+    let Some(path) = default_file(&builder) else { return Ok(builder) };
+    let json = read_text(&path).map_err(|error| {
+        Failure::Unavailable(format!(
+            "this node cannot read its credentials file (GOOGLE_APPLICATION_CREDENTIALS, or that of gcloud): {}",
+            error.kind()
+        ))
+    })?;
+    match type_of(&json).ok_or_else(Failure::unusable_keys)?.as_str() {
+        "service_account" => Ok(builder.with_service_account_key(json)),
+        "authorized_user" => Ok(builder),
+        "external_account" => {
+            Ok(builder.with_credentials(Arc::new(Federation::new(&json, transport.clone())?)))
+        }
+        other => Err(Failure::Unavailable(format!(
+            "this node's credentials have the type {other}; supported are service_account, authorized_user and external_account"
+        ))),
+    }
+}
+
+/// The file of the application default credentials, unless the library would prefer another of its variables.
+fn default_file(builder: &GoogleCloudStorageBuilder) -> Option<PathBuf> {
+    let preferred =
+        [GoogleConfigKey::ServiceAccount, GoogleConfigKey::ServiceAccountKey, GoogleConfigKey::BearerToken];
+    if preferred.iter().any(|key| builder.get_config_value(key).is_some()) {
+        return None;
+    }
+    match builder.get_config_value(&GoogleConfigKey::ApplicationCredentials) {
+        Some(named) => Some(named.into()),
+        None => Some(Path::new(&std::env::var_os("HOME")?).join(FILE_OF_GCLOUD)).filter(|path| path.exists()),
+    }
+}
+
+/// `None` unless it is a name that an error may quote.
+fn type_of(json: &str) -> Option<String> {
+    let file: Value = serde_json::from_str(json).ok()?;
+    let name = file["type"].as_str()?;
+    let is_name = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
+    (is_name && (1..=TYPE_BYTES_MAX).contains(&name.len())).then(|| name.to_owned())
+}
+
+pub(super) fn read_text(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    if File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    Ok(text_file::decode(&bytes)?)
+}

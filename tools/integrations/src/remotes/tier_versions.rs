@@ -1,0 +1,248 @@
+//! Frees the space of a tier whose bucket has versioning. There, a plain DELETE only hides the bytes.
+//!
+//! The store is asked for the version IDs, so none is recorded. That also finds the versions that a repeated PUT has left.
+//!
+//! What must hold:
+//! - Only versions of exactly the key that the engine erases are deleted. Other hidden versions are only reported: somebody may have
+//!   deleted a piece by mistake, and its version is then the last copy.
+//! - A store that refuses to list or delete versions holds up no deletion. A store that fails does, so that the deletion is repeated.
+
+use super::failure::Failure;
+use super::listing::decoded;
+use super::transport::Response;
+use super::xml::Element;
+use super::{Client, Service};
+use buckets_engine::api::{RemoteListing, RemoteReply, RemoteRequest};
+use bytes::Bytes;
+use reqwest::Method;
+use std::collections::BTreeMap;
+
+/// The versions in one listing for a key, and for a folder.
+const KEY_VERSIONS_MAX: &str = "100";
+const FOLDER_VERSIONS_MAX: &str = "1000";
+/// Listings for one deletion. Then it fails, and goes on when it is repeated.
+const PAGES_MAX: usize = 20;
+
+/// What a deletion has achieved.
+pub(super) enum Erased {
+    AllVersions,
+    /// With the reason why versions stay.
+    OnlyHidden(String),
+}
+
+/// What the first page of a tier's versions shows.
+pub(super) enum Sample {
+    /// The bytes of each key that has versions, but no current one.
+    Hidden { bytes_by_key: BTreeMap<String, u64>, is_complete: bool },
+    /// The bucket has versions, and they cannot be listed for this reason.
+    Refused(String),
+}
+
+struct Version {
+    key: String,
+    /// The query parameter that names the version, and its value.
+    id: (&'static str, String),
+    /// `None` for a delete marker.
+    bytes: Option<u64>,
+    is_current: bool,
+}
+
+#[derive(Default)]
+struct Page {
+    versions: Vec<Version>,
+    is_truncated: bool,
+}
+
+impl Client {
+    /// Deletes a key with all its versions.
+    pub(super) async fn erase(&self, key: &str) -> Result<Erased, Failure> {
+        // Without a key, the request would be one about the bucket.
+        if key.is_empty() {
+            return Err(Failure::unsupported("empty keys"));
+        }
+        let key = format!("{}{key}", self.prefix);
+        // This comes first: it needs no further rights, and Azure deletes no current version by its ID.
+        let has_marker = match self.call(Method::DELETE, &key, &[]).await {
+            Ok(response) => response.header("x-amz-delete-marker") == Some("true"),
+            Err(failure) if failure.is_missing() => false,
+            Err(failure) => return Err(failure),
+        };
+        for _ in 0..PAGES_MAX {
+            let Page { mut versions, is_truncated } = match self.versions_of_key(&key).await {
+                Ok(page) => page,
+                Err(failure) if !is_refusal(&failure) => return Err(failure),
+                Err(failure) if has_marker => return Ok(Erased::OnlyHidden(listing_refused(&failure))),
+                // A store without versioning, such as R2, need not know the request.
+                Err(_) => Page::default(),
+            };
+            // A key is listed before the longer ones that begin with it.
+            let has_more =
+                is_truncated && !versions.is_empty() && versions.iter().all(|version| version.key == key);
+            versions.retain(|version| version.key == key);
+            // Delete markers go last, so that a version that stays is noncurrent, and a lifecycle rule can expire it.
+            versions.sort_by_key(|version| version.bytes.is_none());
+            for Version { id: (parameter, id), bytes, .. } in &versions {
+                match self.call(Method::DELETE, &key, &[(*parameter, id.as_str())]).await {
+                    Ok(_) => {}
+                    Err(failure) if failure.is_missing() => {}
+                    // A delete marker holds no data.
+                    Err(failure) if is_refusal(&failure) && bytes.is_none() => {
+                        return Ok(Erased::AllVersions);
+                    }
+                    Err(failure) if is_refusal(&failure) => {
+                        return Ok(Erased::OnlyHidden(self.deletion_refused(&failure)));
+                    }
+                    Err(failure) => return Err(failure),
+                }
+            }
+            if !has_more {
+                return Ok(Erased::AllVersions);
+            }
+        }
+        Err(Failure::unavailable("it still lists versions of a deleted object"))
+    }
+
+    /// Looks for hidden versions in a folder.
+    pub(super) async fn sample(&self, folder: &str) -> Result<Sample, Failure> {
+        let page = match self.versions(&format!("{}{folder}", self.prefix), FOLDER_VERSIONS_MAX).await {
+            Ok(page) => page,
+            Err(failure) => {
+                let is_refused = failure.has_status(403) && self.first_object_has_version(folder).await?;
+                return if is_refused {
+                    Ok(Sample::Refused(listing_refused(&failure)))
+                } else {
+                    Err(failure)
+                };
+            }
+        };
+        let mut bytes_by_key = BTreeMap::<String, u64>::new();
+        for version in &page.versions {
+            let sum = bytes_by_key.entry(version.key.clone()).or_default();
+            *sum = sum.saturating_add(version.bytes.unwrap_or(0));
+        }
+        if page.is_truncated {
+            // Its current version may be on the next page.
+            bytes_by_key.pop_last();
+        }
+        for version in page.versions.iter().filter(|version| version.is_current && version.bytes.is_some()) {
+            bytes_by_key.remove(&version.key);
+        }
+        bytes_by_key.retain(|_, bytes| *bytes > 0);
+        Ok(Sample::Hidden { bytes_by_key, is_complete: !page.is_truncated })
+    }
+
+    async fn first_object_has_version(&self, folder: &str) -> Result<bool, Failure> {
+        let listing = RemoteListing { prefix: folder.to_owned(), max_keys: 1, ..RemoteListing::default() };
+        let RemoteReply::Page(entries, _) = self.send(RemoteRequest::List(listing)).await? else {
+            return Ok(false);
+        };
+        let Some(first) = entries.first() else { return Ok(false) };
+        let found = self.call(Method::HEAD, &format!("{}{}", self.prefix, first.text), &[]).await?;
+        Ok(found.header("x-amz-version-id").is_some_and(|id| id != "null"))
+    }
+
+    /// A page with the first versions of a key, and perhaps with others.
+    async fn versions_of_key(&self, key: &str) -> Result<Page, Failure> {
+        match (self.versions(key, KEY_VERSIONS_MAX).await, key.rfind('/')) {
+            // Storj has answered so to a prefix without a closing slash. The folder has only the pieces of one body.
+            (Err(failure), Some(slash)) if failure.has_status(500) => {
+                self.versions(&key[..=slash], FOLDER_VERSIONS_MAX).await
+            }
+            (listed, _) => listed,
+        }
+    }
+
+    /// The first versions of the keys with a prefix.
+    async fn versions(&self, prefix: &str, count_max: &str) -> Result<Page, Failure> {
+        let mut query = match self.service {
+            Service::S3(_) => vec![("versions", ""), ("encoding-type", "url"), ("max-keys", count_max)],
+            Service::Google(_) => {
+                vec![("versions", "true"), ("encoding-type", "url"), ("max-keys", count_max)]
+            }
+            Service::Azure(_) => {
+                vec![
+                    ("restype", "container"),
+                    ("comp", "list"),
+                    ("include", "versions"),
+                    ("maxresults", count_max),
+                ]
+            }
+        };
+        query.push(("prefix", prefix));
+        let root = Element::of(&self.call(Method::GET, "", &query).await?.body)?;
+        if matches!(self.service, Service::Azure(_)) { azure_page(&root) } else { s3_page(&root) }
+    }
+
+    async fn call(&self, method: Method, key: &str, query: &[(&str, &str)]) -> Result<Response, Failure> {
+        let _turn = self.turn().await?;
+        match &self.service {
+            Service::S3(s3) => s3.call(method, key, query, &[], Bytes::new()).await,
+            Service::Azure(azure) => azure.call(method, key, query, &[], Bytes::new()).await,
+            Service::Google(google) => google.call(method, key, query).await,
+        }
+    }
+
+    fn deletion_refused(&self, failure: &Failure) -> String {
+        let right = match self.service {
+            Service::S3(_) => "s3:DeleteObjectVersion",
+            Service::Azure(_) => "deleteBlobVersion (the permission x of a shared access signature)",
+            Service::Google(_) => "storage.objects.delete",
+        };
+        let said = failure.to_string();
+        format!(
+            "its store refuses to delete versions (HTTP {}): the keys need {right}, and the objects must not be locked",
+            said.trim_end()
+        )
+    }
+}
+
+fn listing_refused(failure: &Failure) -> String {
+    let said = failure.to_string();
+    format!(
+        "its store refuses to list versions (HTTP {}): the keys need s3:ListBucketVersions",
+        said.trim_end()
+    )
+}
+
+/// Whether the store would answer the same again.
+fn is_refusal(failure: &Failure) -> bool {
+    matches!(failure, Failure::Refused(400..=501, ..)) && !failure.is_transient()
+}
+
+/// Google lists generations, also through its S3 API. A store that ignores `versions` lists no `Version`.
+fn s3_page(root: &Element) -> Result<Page, Failure> {
+    let is_encoded = root.text_of("EncodingType") == Some("url");
+    let mut versions = Vec::new();
+    for listed in root.children.iter().filter(|child| matches!(&*child.name, "Version" | "DeleteMarker")) {
+        let key = listed.required("Key")?;
+        let id = match (listed.text_of("VersionId"), listed.text_of("Generation")) {
+            (None, Some(generation)) => ("generation", generation.to_owned()),
+            (id, _) => ("versionId", id.unwrap_or("null").to_owned()),
+        };
+        versions.push(Version {
+            key: if is_encoded { decoded(&key.replace('+', " "))? } else { key.to_owned() },
+            id,
+            bytes: (listed.name == "Version").then(|| number(listed, "Size")),
+            is_current: listed.text_of("IsLatest") != Some("false"),
+        });
+    }
+    Ok(Page { versions, is_truncated: root.text_of("IsTruncated") == Some("true") })
+}
+
+fn azure_page(root: &Element) -> Result<Page, Failure> {
+    let mut versions = Vec::new();
+    for listed in &root.child("Blobs").ok_or_else(Failure::malformed)?.children {
+        let Some(id) = listed.text_of("VersionId") else { continue };
+        versions.push(Version {
+            key: listed.required("Name")?.to_owned(),
+            id: ("versionid", id.to_owned()),
+            bytes: Some(listed.child("Properties").map_or(0, |facts| number(facts, "Content-Length"))),
+            is_current: listed.text_of("IsCurrentVersion") == Some("true"),
+        });
+    }
+    Ok(Page { versions, is_truncated: root.text_of("NextMarker").is_some() })
+}
+
+fn number(parent: &Element, name: &str) -> u64 {
+    parent.text_of(name).and_then(|text| text.parse().ok()).unwrap_or(0)
+}

@@ -1,6 +1,6 @@
 //! What happens to the objects of buckets with notifications.
 
-use super::{DocumentId, ObjectHeaders, STORAGE_CLASS};
+use super::{DocumentId, ObjectHeaders, REPLICATION_SOURCE, REPLICATION_TO, STORAGE_CLASS, TAGGING};
 use buckets_ring::id::BucketId;
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
@@ -138,6 +138,30 @@ pub struct EventDetails {
     /// Only for [`EventKind::ToReplicate`]: the target of replication that alone gets the event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
+    /// Only for [`EventKind::Removed`] of a version and for [`EventKind::ToReplicate`]. Earlier builds neither write nor read it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former: Option<Box<FormerVersion>>,
+}
+
+/// What replication has to know about a version as it was before an event, and cannot look up afterwards.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct FormerVersion {
+    /// Whether it is a delete marker.
+    pub is_delete_marker: bool,
+    /// Bytes of its body.
+    pub size: u64,
+    /// Without quotes.
+    pub etag: String,
+    /// Its headers that [`FormerVersion::keeps`] accepts.
+    pub headers: ObjectHeaders,
+}
+
+impl FormerVersion {
+    /// Whether a header has the tags of a version, or names its copies or its original.
+    pub fn keeps(name: &str) -> bool {
+        name == TAGGING || name == REPLICATION_SOURCE || name.starts_with(REPLICATION_TO)
+    }
 }
 
 impl EventDetails {
@@ -181,6 +205,10 @@ pub trait EventHandler {
     /// The key of the object that a notification is about. When a partition splits, the notification goes with this key, so that later ones
     /// of the key do not overtake it.
     fn object_key(&self, _target: &str, _notification: &[u8]) -> Option<String> {
+        None
+    }
+    /// The bucket of a change that waits for a target of replication, and the bytes that it will send.
+    fn bucket_and_size(&self, _change: &[u8]) -> Option<(BucketId, u64)> {
         None
     }
     /// When the event of a notification happened, in Unix milliseconds; `None` if the notification does not say it.

@@ -33,7 +33,7 @@ pub use error::ObjectError;
 pub use etag::{ETAG_CHARS_MAX, ETag, ETagKind};
 pub use event::{
     ConfirmLead, Created, Event, EventDetails, EventHandler, EventKind, FeedPage, FeedPosition,
-    Notifications, Requester,
+    FormerVersion, Notifications, Requester,
 };
 pub use listing::{ListEntry, ListPage, ListRequest, ListedVersion, LostKeys, ObjectSummary, rolled_up};
 pub use lock::{
@@ -94,6 +94,9 @@ pub const REPLICATION_TO: &str = "x-amz-replication-to-";
 
 /// The value of these headers while the target lacks the copy.
 pub const REPLICATION_PENDING: &str = "PENDING";
+
+/// The header of a copy with the id that its original has in another deployment.
+pub const REPLICATION_SOURCE: &str = "x-buckets-source-version";
 
 /// The start of the names that targets of replication have in [`Notifications`]. The name of the target follows.
 pub const REPLICATION_QUEUE: &str = "replication/";

@@ -6,6 +6,7 @@
 //! come after those that the leader has seen, and its scans can begin after the rows that it has removed.
 
 use crate::api::{DocumentId, SITE_QUEUE};
+use crate::stats::replication::ReplicationCounters;
 use crate::stats::report::WaitingEvents;
 use crate::times;
 use buckets_env::{Instant, Notify};
@@ -57,6 +58,7 @@ pub(crate) struct EventQueue {
     sending: RefCell<Sending>,
     /// When a failure of a target was logged.
     reported: RefCell<BTreeMap<String, Instant>>,
+    pub(crate) replicated: ReplicationCounters,
 }
 
 /// A notification that is being sent: each may hold some MiB of an object in memory.
@@ -160,6 +162,7 @@ impl GroupEvents {
 impl EventQueue {
     pub(crate) fn new(waiting_max: usize) -> EventQueue {
         EventQueue {
+            replicated: ReplicationCounters::default(),
             waiting_max,
             groups: RefCell::default(),
             changed: Notify::default(),

@@ -8,6 +8,7 @@ use crate::api::{DeploymentKeyStatus, ObjectError};
 use crate::map::{CoreId, DiskIndex, DiskState, NodeIndex, NodeState, Voters};
 use crate::net::message::{Refusal, ScrubChange, request};
 use crate::placement::lost_disks::heal_delays;
+use crate::stats::replication::{Amount, Replicated};
 use crate::stats::report::{DiskLatency, HealDelay, LinkStats, NodeReport, ScrubProgress, shares};
 use buckets_env::{DiskHealth, DiskSpace};
 use buckets_ring::id::{DeploymentId, DiskUuid, GroupId};
@@ -149,6 +150,11 @@ impl Store {
     /// How far this node's wall clock is ahead of that of most nodes, in milliseconds; negative if behind, 0 if they agree.
     pub fn clock_error_ms(&self) -> i64 {
         self.core.map.own_node().clock_error_ms()
+    }
+
+    /// Counts what replication has done for a bucket, for [`NodeReport::replication`].
+    pub fn count_replicated(&self, bucket: buckets_ring::id::BucketId, what: Replicated<'_>, amount: Amount) {
+        self.core.partitions.events.replicated.count(bucket, what, amount, self.core.env.now());
     }
 
     /// Counts an event that is given up, because its target will never accept it.

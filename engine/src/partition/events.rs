@@ -22,6 +22,7 @@ use crate::net::message::results::FeedPart;
 use crate::net::message::{ReadFrom, Refusal};
 use crate::records::rows;
 use crate::stats::counters::count;
+use crate::stats::replication::{Amount, ReplicationReport};
 use crate::stats::report::WaitingEvents;
 use crate::times;
 use buckets_env::Instant;
@@ -39,6 +40,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// Rows that are read and changed together.
 const ROWS_AT_ONCE: usize = 100;
+/// Rows of the queues of replication that a core reads for one report.
+const REPORTED_ROWS_MAX: usize = 1000;
 /// After so many refusals without a success, the target gets nothing for a while.
 const REFUSED_MAX: usize = 64;
 /// Entries of change feeds stay for this part of a day longer, because the clocks of nodes differ.
@@ -669,6 +672,34 @@ pub(crate) async fn waiting_events(core: &Core) -> BTreeMap<String, WaitingEvent
         of_targets.entry(target).or_default().add(waiting);
     }
     of_targets
+}
+
+/// Adds the changes that wait for targets of replication in the partitions that this core leads.
+pub(crate) async fn add_waiting_copies(core: &Core, report: &mut ReplicationReport) {
+    let Some(handler) = core.hooks.event_handler.borrow().clone() else { return };
+    let mut queues = core.partitions.events.waiting(|group, term| core.leader_term(group) == Some(term));
+    queues.retain(|(_, _, waiting)| waiting.count > 0);
+    let rows_max = REPORTED_ROWS_MAX.div_ceil(queues.len().max(1));
+    let deadline = core.env.now().after(times::DISK_QUESTION_TIMEOUT);
+    for (group, work, waiting) in queues {
+        let EventWork::Notify(queue) = &work else { continue };
+        let Some(target) = queue.strip_prefix(REPLICATION_QUEUE) else { continue };
+        let Ok(lead) = core.lead(group) else { continue };
+        let end = rows::notifications(queue).end;
+        let read = read_rows(core, &lead, group, start_of(core, group, lead.term, &work), &end, rows_max);
+        let Some(Ok(found)) = core.env.timeout(deadline.since(core.env.now()), read).await else { continue };
+        let sampled = found.len() as u64;
+        let total = if found.len() < rows_max { sampled } else { waiting.count.max(sampled) };
+        for (number, (_, record)) in (0..).zip(found) {
+            let content = record.get(size_of::<u64>()..).unwrap_or_default();
+            if let Some((bucket, bytes)) = handler.bucket_and_size(content) {
+                // Each row stands for an equal share of the queue.
+                let count = total / sampled + u64::from(number < total % sampled);
+                report.target_mut(bucket, target).waiting.add(Amount { count, bytes: count * bytes });
+            }
+            core.env.yield_if_needed().await;
+        }
+    }
 }
 
 /// How long the first row of a queue has been waiting, in milliseconds.

@@ -51,7 +51,7 @@ use bytes::Bytes;
 pub(crate) use cleanup::bucket_scans::tidy_shared_bodies;
 pub(crate) use cleanup::garbage::{collect_garbage, notice_stops, rescan_garbage};
 pub(crate) use cleanup::stale_uploads::expire_uploads;
-pub(crate) use events::{count_events, deliver_events, maintain_events, waiting_events};
+pub(crate) use events::{add_waiting_copies, count_events, deliver_events, maintain_events, waiting_events};
 pub(crate) use lifecycle::{apply_rules, measure_expirations};
 pub(crate) use lock_clock::maintain_lock_clocks;
 pub(crate) use lost_bodies::list_lost_bodies;

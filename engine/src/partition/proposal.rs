@@ -124,6 +124,8 @@ impl Proposal {
             let details = EventDetails { requester: self.requester.as_deref().cloned(), ..details() };
             let principal = details.requester.as_ref().map_or(0, |requester| requester.principal.len());
             self.event_bytes += ESCAPED_BYTES_MAX * (details.key.len() + principal);
+            let former = details.former.iter().flat_map(|former| &former.headers);
+            self.event_bytes += former.map(|(name, value)| name.len() + value.len()).sum::<usize>();
             let feed = settings.feed.filter(|_| details.target.is_none());
             self.events.push(Event { bucket, details, rules, feed, number: 0 });
         }

@@ -19,7 +19,8 @@ use super::bucket::OpenBucket;
 use super::proposal::Proposal;
 use super::scan::{decoded, is_damage, next_row, read_row, visit_rows};
 use crate::api::{
-    EventDetails, EventKind, ObjectError, Order, TAGGING, VersionId, Versioning, WriteCondition,
+    EventDetails, EventKind, FormerVersion, ObjectError, Order, TAGGING, VersionId, Versioning,
+    WriteCondition,
 };
 use crate::core::groups::Lead;
 use crate::core::{Core, View};
@@ -234,6 +235,7 @@ impl KeyTransaction<'_> {
             unix_ms: self.core.wall_unix_ms(),
             requester: None,
             target: None,
+            former: None,
         }
     }
 
@@ -325,6 +327,16 @@ impl KeyTransaction<'_> {
     fn bytes_in_pack(&self, version: &Manifest) -> u64 {
         version.small_len() + PackEntry::bytes(self.key) as u64
     }
+}
+
+/// See [`EventDetails::former`].
+pub(super) fn former_version(manifest: &Manifest) -> Box<FormerVersion> {
+    Box::new(FormerVersion {
+        is_delete_marker: manifest.is_delete_marker(),
+        size: manifest.size,
+        etag: manifest.etag.text(),
+        headers: manifest.headers.iter().filter(|(name, _)| FormerVersion::keeps(name)).cloned().collect(),
+    })
 }
 
 /// The current objects of keys of one bucket, which ascend. If many objects of a bucket expire, their rows are close together, and one scan reads

@@ -3,6 +3,7 @@
 use crate::map::{DiskIndex, NodeIndex};
 use crate::stats::activity::Activity;
 use crate::stats::counters::{CoreCounters, RefusedConnections};
+use crate::stats::replication::ReplicationReport;
 use buckets_env::{DiskHealth, DiskSpace};
 use buckets_peer::Peer;
 use buckets_ring::plan::Change;
@@ -82,6 +83,9 @@ pub struct NodeReport {
     /// How it uses its machine; `None` if an older version does not report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub machine: Option<Machine>,
+    /// What it has replicated; `None` from an older version, which also copies no removals of versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replication: Option<ReplicationReport>,
 }
 
 /// How a node uses its machine.
@@ -350,7 +354,11 @@ impl NodeReport {
             activity,
             version,
             machine,
+            replication,
         } = other;
+        if let Some(replication) = replication {
+            self.replication.get_or_insert_default().add(replication);
+        }
         self.machine = self.machine.take().or(machine);
         self.secret = self.secret.or(secret);
         self.key_service_failure = self.key_service_failure.take().or(key_service_failure);

@@ -7,7 +7,7 @@ use crate::api::ObjectError;
 use crate::core::Core;
 use crate::map::{CoreId, DiskIndex, NodeIndex, NodeState};
 use crate::net::message::{Refusal, request};
-use crate::partition::{damaged_records, waiting_events};
+use crate::partition::{add_waiting_copies, damaged_records, waiting_events};
 use crate::records::manifest::SHARED_PARTS;
 use crate::stats::counters::RefusedConnections;
 use crate::stats::report::{DiskLatency, FileSystem, Machine, NodeReport};
@@ -85,7 +85,11 @@ impl Core {
             };
             report.unreadable.push(format!("{name}/{what}"));
         }
-        report.events = waiting_events(self).await;
+        let buckets = root.buckets.values().map(|record| record.info.id);
+        let mut replication = self.partitions.events.replicated.report(buckets, now);
+        (report.events, ()) =
+            futures::future::join(waiting_events(self), add_waiting_copies(self, &mut replication)).await;
+        report.replication = Some(replication);
         report.workers = self.workers.report(now);
         report.failing = self.failures.report(now);
         report.scrubs = self.scrub_progress();

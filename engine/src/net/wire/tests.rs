@@ -755,6 +755,7 @@ fn report() -> NodeReport {
             },
         )]
         .into(),
+        replication: None,
         events: [
             (String::new(), WaitingEvents::default()),
             (

@@ -7,12 +7,13 @@ use crate::partition::bucket::open_bucket;
 use crate::partition::latch;
 use crate::partition::proposal::Proposal;
 use crate::partition::transition::{Attribute, Cause, Transition};
-use crate::partition::version::{FoundVersion, KeyTransaction, check_condition, deleted};
+use crate::partition::version::{FoundVersion, KeyTransaction, check_condition, deleted, former_version};
 use crate::records::rows;
 use buckets_ring::id::{BucketId, GroupId};
 use std::rc::Rc;
 
-/// Replaces a header of a version. Fails with `NoSuchKey`, `NoSuchVersion` or `DeleteMarker`.
+/// Replaces a header of a version. Fails with `NoSuchKey`, `NoSuchVersion` or `DeleteMarker`. A delete marker has only headers about its
+/// replication.
 pub(in crate::partition) async fn set_header(
     core: &Rc<Core>,
     group: GroupId,
@@ -27,7 +28,7 @@ pub(in crate::partition) async fn set_header(
     let open = open_bucket(core, &lead, group, bucket).await?;
     let key = KeyTransaction { core, group, view: &lead.view, bucket, key };
     let found = key.version_or_current(version).await?;
-    if found.manifest.is_delete_marker() {
+    if found.manifest.is_delete_marker() && !matches!(header, ChangeableHeader::ReplicationTo(_)) {
         return Err(deleted(&found.manifest).into());
     }
     check_condition(condition, Some(&found.manifest))?;
@@ -44,6 +45,7 @@ pub(in crate::partition) async fn set_header(
             if is_pending {
                 proposal.add_event(&open.settings, bucket, || EventDetails {
                     target: Some(target),
+                    former: Some(former_version(&found.manifest)),
                     ..key.event(EventKind::ToReplicate, &manifest, version)
                 });
             }

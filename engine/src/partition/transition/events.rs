@@ -3,7 +3,7 @@
 use super::{Actor, Attribute, Cause, Step, Transition};
 use crate::api::{BucketSettings, EventDetails, EventKind, TAGGING, Versioning};
 use crate::partition::proposal::Proposal;
-use crate::partition::version::KeyTransaction;
+use crate::partition::version::{KeyTransaction, former_version};
 use crate::records::manifest::Manifest;
 
 pub(super) fn derive(
@@ -15,6 +15,8 @@ pub(super) fn derive(
     if settings.notification.is_none() {
         return;
     }
+    let is_removal =
+        transition.cause == Cause::Remove(Actor::Client) && settings.versioning == Versioning::Enabled;
     for step in &transition.steps {
         let Some(version) = step.after.as_ref().or(step.before.as_ref()) else { continue };
         let has_object = step.after.is_some() && !version.manifest.is_delete_marker();
@@ -29,6 +31,7 @@ pub(super) fn derive(
                         etag: String::new(),
                         tagging: None,
                         headers: Vec::new(),
+                        former: is_removal.then(|| former_version(version)),
                         ..event
                     },
                 }

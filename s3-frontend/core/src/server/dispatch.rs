@@ -382,12 +382,16 @@ async fn authorize_and_perform(
     }
     quota::check_quota(call, body.length()).await?;
     body.set_throttle(permit.throttle());
+    let received = op::bucket_replication::received_copy(call, body.length());
     let mut result = match operation {
         Operation::PutBucketReplication | Operation::DeleteBucketReplication => {
             call.services.change_replication_rules(call, body).await
         }
         _ => op::perform(call, body).await,
     };
+    if let (Some((bucket, amount)), Ok(_)) = (received, &result) {
+        call.store.count_replicated(bucket, buckets_engine::replication::Replicated::Received, amount);
+    }
     if may_compress_answer(call)
         && let Ok(response) = result
     {

@@ -44,13 +44,14 @@ pub const REPLICA: &str = "REPLICA";
 pub const ORIGINAL: &str = "ORIGINAL";
 /// Or the object is to be copied, was copied, or will not be copied. Stored for each target: see [`REPLICATION_TO`].
 pub const PENDING: &str = REPLICATION_PENDING;
+/// In what is stored, a colon and the ids that the target has given to the copies may follow it.
 pub const COMPLETED: &str = "COMPLETED";
 /// A colon and the reason follow it in what is stored for a batch job.
 pub const FAILED: &str = "FAILED";
 /// The start of the names of our own headers. Signatures have to cover them, like those of S3.
 pub(crate) const OWN_HEADERS: &str = "x-buckets-";
 /// Which version of the other deployment the copy is of. Other servers of S3 ignore it.
-pub const SOURCE_VERSION: &str = "x-buckets-source-version";
+pub const SOURCE_VERSION: &str = buckets_engine::api::REPLICATION_SOURCE;
 /// For readers that ask as replication does, if a client has written the object or the delete marker here: when, in Unix milliseconds, then a
 /// space and the [`tie_breaker`] of the bucket.
 pub const WRITTEN: &str = "x-buckets-written";

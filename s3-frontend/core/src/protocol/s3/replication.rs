@@ -17,8 +17,10 @@ const ARN_BEGIN: &str = "arn:aws:s3:::";
 const MINIO_ARN_BEGIN: &str = "arn:minio:replication:";
 
 const EXISTING_OBJECTS: &str = "ExistingObjectReplication";
-/// Deletions of versions, and changes of copies.
-const NOT_COPIED: [&str; 2] = ["DeleteReplication", "SourceSelectionCriteria/ReplicaModifications"];
+/// MinIO's element for removals of versions. Earlier builds have always stored it as disabled.
+const REMOVALS: &str = "DeleteReplication";
+/// Changes of copies.
+const NOT_COPIED: &str = "SourceSelectionCriteria/ReplicaModifications";
 
 /// How MinIO's clients name a target.
 pub fn minio_arn(target: &str, bucket: &str) -> String {
@@ -71,8 +73,18 @@ impl ReplicationRule {
         self.minio_arn.clone().unwrap_or_else(|| format!("{ARN_BEGIN}{}", self.target))
     }
 
-    fn asks_for_existing_objects(&self) -> bool {
-        self.is_enabled && self.statuses.iter().any(|(element, is_on)| element == EXISTING_OBJECTS && *is_on)
+    fn enables(&self, wanted: &str) -> bool {
+        self.is_enabled && self.statuses.iter().any(|(element, is_on)| element == wanted && *is_on)
+    }
+
+    /// Whether versions from before the rule are to be copied.
+    pub fn asks_for_existing_objects(&self) -> bool {
+        self.enables(EXISTING_OBJECTS)
+    }
+
+    /// Whether the copy of a version or delete marker is removed when a client removes the original.
+    pub fn copies_removals(&self) -> bool {
+        self.enables(REMOVALS)
     }
 
     /// Finds the name of the target in MinIO's ARN, and decides about the statuses that only MinIO's rules may enable.
@@ -82,7 +94,7 @@ impl ReplicationRule {
             self.minio_arn = Some(std::mem::replace(&mut self.target, name));
         }
         for (element, is_enabled) in self.statuses.iter_mut().filter(|(_, is_enabled)| *is_enabled) {
-            let is_not_copied = NOT_COPIED.contains(&element.as_str());
+            let is_not_copied = element == NOT_COPIED;
             if self.minio_arn.is_none() && (is_not_copied || element == EXISTING_OBJECTS) {
                 return Err(S3Error::not_implemented(&format!(
                     "ReplicationConfiguration/Rule/{element}/Status"
@@ -104,6 +116,17 @@ impl ReplicationRules {
     pub fn asks_for_more_existing_objects(&self, earlier: &ReplicationRules) -> bool {
         let asks = ReplicationRule::asks_for_existing_objects;
         !self.selections(asks).is_subset(&earlier.selections(asks))
+    }
+
+    /// Whether a rule copies removals that no earlier rule has copied.
+    pub fn copies_more_removals(&self, earlier: &ReplicationRules) -> bool {
+        let copies = ReplicationRule::copies_removals;
+        !self.selections(copies).is_subset(&earlier.selections(copies))
+    }
+
+    /// The names of the targets of all rules.
+    pub fn targets(&self) -> BTreeSet<&str> {
+        self.rules.iter().map(|rule| rule.target.as_str()).collect()
     }
 
     /// Whether an enabled rule has a target or a filter that no enabled rule had earlier.

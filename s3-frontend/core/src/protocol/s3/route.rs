@@ -169,6 +169,10 @@ pub(crate) const BUCKET_SETTINGS: &[&str] = &[
 
 /// With this parameter, MinIO's clients ask to copy the existing objects of a bucket again.
 pub const RESYNC: &str = "replication-reset";
+/// With this one, they ask how far that is.
+pub const RESYNC_STATUS: &str = "replication-reset-status";
+/// With this one, they ask how much was copied, and how much waits.
+pub const REPLICATION_METRICS: &str = "replication-metrics";
 
 /// All other sub-resources of S3, and those of MinIO.
 const OTHER_SUBRESOURCES: &[&str] = &[
@@ -183,10 +187,10 @@ const OTHER_SUBRESOURCES: &[&str] = &[
     "qos",
     "qos-metrics",
     "replication-check",
-    "replication-metrics",
+    REPLICATION_METRICS,
     RESYNC,
     "replication-reset-cancel",
-    "replication-reset-status",
+    RESYNC_STATUS,
     "select-type",
     "session",
 ];
@@ -319,11 +323,8 @@ fn subresource(level: Level, method: Method, target: &Target) -> S3Result<Option
     }
     match subresources().find(|name| target.has_query(name)) {
         Some(RESYNC) if level == Bucket && method == Put => Ok(Some(Operation::PutBucketReplication)),
-        Some("replication-metrics") => Err(S3Error::not_implemented(
-            "replication-metrics; `bucketsctl info` shows the changes that wait",
-        )),
-        Some("replication-reset-status") => {
-            Err(S3Error::not_implemented("replication-reset-status; use `bucketsctl job list`"))
+        Some(REPLICATION_METRICS | RESYNC_STATUS) if level == Bucket && method == Get => {
+            Ok(Some(Operation::GetBucketReplication))
         }
         Some(name) => Err(S3Error::not_implemented(name)),
         None => Ok(None),

@@ -93,7 +93,7 @@ pub(crate) fn needed(operation: Operation, has: &dyn Fn(Feature) -> bool) -> Vec
     // A copy from another server needs more. Otherwise whoever may write could hide it from the copies, or keep others from being copied.
     let marked = actions.iter().find_map(|action| match action {
         Action::PutObject => Some(Action::ReplicateObject),
-        Action::DeleteObject => Some(Action::ReplicateDelete),
+        Action::DeleteObject | Action::DeleteObjectVersion => Some(Action::ReplicateDelete),
         Action::PutObjectTagging
         | Action::PutObjectVersionTagging
         | Action::DeleteObjectTagging

@@ -1,17 +1,29 @@
-//! GetBucketReplication, and what the rules mean for a new object.
+//! GetBucketReplication, what the rules mean for a new object, and what a target notes about the copies that it gets.
 
-use crate::protocol::s3::error::{Code, S3Result};
-use crate::protocol::s3::object_headers::{PENDING, header_of, is_replica};
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::object_headers::{PENDING, SOURCE_VERSION, header_of, is_replica};
+use crate::protocol::s3::route::{Operation, REPLICATION_METRICS, RESYNC_STATUS};
 use crate::server::call::Call;
 use crate::server::op::bucket_notification::present_rules;
 use crate::server::response::Response;
-use buckets_engine::api::{ObjectHeaders, REPLICATION_TO, TAGGING};
+use buckets_engine::api::{
+    ChangeableHeader, ListEntry, ListRequest, ObjectError, ObjectHeaders, REPLICATION_TO, TAGGING, VersionId,
+    WriteCondition,
+};
+use buckets_engine::object::store::Store;
+use buckets_engine::replication::Amount;
+use buckets_ring::id::BucketId;
 use std::time::Duration;
 
 /// How long a write waits for the rules of its bucket. They are known, unless they have changed.
 const RULES_TIMEOUT: Duration = Duration::from_secs(1);
+/// Versions that are listed at once in the search for a delete marker.
+const LISTED_MAX: usize = 100;
 
 pub(crate) async fn get_bucket_replication(call: &Call<'_>) -> S3Result<Response> {
+    if call.target.has_query(REPLICATION_METRICS) || call.target.has_query(RESYNC_STATUS) {
+        return call.services.replication_status(call).await;
+    }
     let (rules, _) = present_rules(call).await?;
     let rules = rules.replication.ok_or(Code::ReplicationConfigurationNotFoundError)?;
     Ok(call.document(rules.to_xml()))
@@ -28,4 +40,90 @@ pub async fn add_targets(call: &Call<'_>, headers: &mut ObjectHeaders) {
     let pending = of_object.map(|rule| (format!("{REPLICATION_TO}{}", rule.target), PENDING.to_owned()));
     let pending: Vec<_> = pending.collect();
     headers.extend(pending);
+}
+
+/// The bucket, and what a request with a body of this length adds to the copies that it has received.
+pub(crate) fn received_copy(call: &Call<'_>, length: Option<u64>) -> Option<(BucketId, Amount)> {
+    let amount = match call.operation {
+        Operation::PutObject => Amount { count: 1, bytes: length? },
+        Operation::UploadPart => Amount { count: 0, bytes: length? },
+        Operation::CompleteMultipartUpload => Amount { count: 1, bytes: 0 },
+        _ => return None,
+    };
+    if is_replica(call.head) { call.look_at_bucket(|bucket| (bucket.id, amount)) } else { None }
+}
+
+/// The id that the original of a copied version or delete marker has in another deployment.
+pub fn source_of(headers: &ObjectHeaders) -> Option<&str> {
+    header_of(headers, SOURCE_VERSION).or_else(|| header_of(headers, REPLICATION_TO))
+}
+
+/// Notes which delete marker a new one is a copy of. It is stored as the status for a target without a name, which all builds of this
+/// format level can send and keep.
+pub(crate) async fn note_source_of_marker(call: &Call<'_>, store: &Store, marker: VersionId) {
+    let Some(source) = call.header(SOURCE_VERSION).and_then(VersionId::parse) else { return };
+    let header = (ChangeableHeader::ReplicationTo(String::new()), Some(source.to_string()));
+    let noted =
+        store.set_header(call.bucket(), call.key(), Some(marker), header, WriteCondition::Always, None);
+    // The deletion has happened, and its sender needs the id in the answer.
+    if let Err(error) = noted.await {
+        tracing::debug!(bucket = call.bucket(), %error, "a copied delete marker does not name its original");
+    }
+}
+
+/// Adds the original of a delete marker to the answer for another deployment that has asked for the marker by its id.
+pub(crate) async fn with_source_of_marker(call: &Call<'_>, error: S3Error) -> S3Result<S3Error> {
+    let Some(marker) = call.version()? else { return Ok(error) };
+    let headers = headers_of_marker(&call.allowed_store()?, call.bucket(), call.key(), marker).await?;
+    Ok(match headers.as_ref().and_then(source_of) {
+        Some(source) => error.with_header(SOURCE_VERSION, source.to_owned()),
+        None => error,
+    })
+}
+
+/// The headers of a delete marker, which only listings return; `None` if it was removed.
+pub async fn headers_of_marker(
+    store: &Store,
+    bucket: &str,
+    key: &str,
+    marker: VersionId,
+) -> Result<Option<ObjectHeaders>, ObjectError> {
+    let id = marker.to_string();
+    // The id `null` and migrated ids do not say where the marker is among the versions.
+    let just_before = match marker {
+        VersionId::Id { object, order } if id == marker.marker_text() => {
+            Some(VersionId::Id { object, order: order.saturating_add(1) })
+        }
+        _ => None,
+    };
+    let mut after_version = just_before;
+    loop {
+        let max_keys = if just_before.is_some() { 1 } else { LISTED_MAX };
+        let page = store.list(bucket, listing_of_versions(key, after_version, max_keys)).await?;
+        for entry in page.entries {
+            if let ListEntry::Object(found) = entry
+                && found.key == key
+                && found.version.is_some_and(|version| version.id().to_string() == id)
+            {
+                return Ok(Some(found.headers));
+            }
+        }
+        after_version = page.next_version;
+        if just_before.is_some() || after_version.is_none() || page.next.as_deref() != Some(key) {
+            return Ok(None);
+        }
+    }
+}
+
+/// Asks for the versions of a key with their headers. Longer keys follow them.
+pub fn listing_of_versions(key: &str, after_version: Option<VersionId>, max_keys: usize) -> ListRequest {
+    ListRequest {
+        prefix: key.to_owned(),
+        after: after_version.map(|_| key.to_owned()),
+        after_version,
+        versions: true,
+        with_metadata: true,
+        max_keys,
+        ..ListRequest::default()
+    }
 }

@@ -2,10 +2,10 @@
 
 use crate::protocol::s3::error::S3Result;
 use crate::protocol::s3::object_error::error_of_object;
-use crate::protocol::s3::object_headers::bypasses_governance;
+use crate::protocol::s3::object_headers::{bypasses_governance, is_replica};
 use crate::server::call::{Call, version_header};
 use crate::server::logs::requester::requester;
-use crate::server::op::{force_delete, write_condition};
+use crate::server::op::{bucket_replication, force_delete, write_condition};
 use crate::server::response::Response;
 use buckets_engine::api::{Deletion, ObjectError};
 
@@ -22,6 +22,11 @@ pub(crate) async fn delete_object(call: &Call<'_>) -> S3Result<Response> {
     let deleted = store.delete_many(call.bucket(), vec![deletion], requester(call)).await.pop();
     let deleted = deleted.unwrap_or_else(|| Err(ObjectError::Internal("nothing was deleted".into())));
     let deleted = deleted.map_err(|error| error_of_object(call.key(), version, error))?;
+    if let (None, Some(marker)) = (version, deleted.marker)
+        && is_replica(call.head)
+    {
+        Box::pin(bucket_replication::note_source_of_marker(call, &store, marker)).await;
+    }
     let mut response = call.empty(204);
     if deleted.marker.is_some() {
         response.head.header("x-amz-delete-marker", "true");

@@ -148,6 +148,9 @@ pub(crate) async fn head_object(call: &Call<'_>) -> S3Result<Response> {
             true => Box::pin(call.allowed_object()).await?,
             false => return Err(error),
         },
+        Err(error) if error.code == Code::MethodNotAllowed && is_replica(call.head) => {
+            return Err(Box::pin(super::bucket_replication::with_source_of_marker(call, error)).await?);
+        }
         Err(error) if error.code == Code::NoSuchKey && is_replica(call.head) => {
             return Err(Box::pin(with_time_of_marker(call, error)).await?);
         }

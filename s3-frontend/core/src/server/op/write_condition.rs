@@ -8,6 +8,7 @@ use crate::protocol::http::conditions::unquoted;
 use crate::protocol::http::head::Head;
 use crate::protocol::s3::error::{S3Error, S3Result};
 use crate::protocol::s3::object_headers::{IF_NEWEST, NO_VERSION, is_replica};
+use crate::protocol::s3::route::Operation;
 use crate::server::call::Call;
 use buckets_engine::api::{BucketInfo, ObjectError, ReadNeeds, VersionId, Versioning, WriteCondition};
 use buckets_engine::object::store::Store;
@@ -112,6 +113,10 @@ pub(crate) fn with_newest(call: &Call<'_>, of_etag: WriteCondition) -> WriteCond
     match of_etag {
         WriteCondition::IfAbsent => WriteCondition::IfNewest { etag: None, newest },
         WriteCondition::IfMatch(etag) => WriteCondition::IfNewest { etag: Some(etag), newest },
+        // A deletion cannot have `If-None-Match`.
+        WriteCondition::Always if call.operation == Operation::DeleteObject => {
+            WriteCondition::IfNewest { etag: None, newest }
+        }
         other => other,
     }
 }

@@ -54,6 +54,11 @@ pub trait Services: Any {
         body: &'a mut RequestBody<'_>,
     ) -> LocalBoxFuture<'a, S3Result<Response>>;
 
+    /// MinIO's requests for the progress of replication. The sender is allowed to read the rules.
+    fn replication_status<'a>(&self, _call: &'a Call<'_>) -> LocalBoxFuture<'a, S3Result<Response>> {
+        Box::pin(async { Err(S3Error::not_implemented("the status of replication")) })
+    }
+
     /// Asks the other sites for the object with this bucket and key. Returns whether one has sent it.
     fn fetch_from_site<'a>(
         &self,

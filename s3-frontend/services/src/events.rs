@@ -3,6 +3,7 @@
 use crate::replication::{self, Change, LARGE_BYTES_MIN};
 use crate::sites;
 use buckets_engine::api::{ConfirmLead, Event, EventHandler, Notifications, SiteChange, site_of_queue};
+use buckets_ring::id::BucketId;
 use buckets_s3_core::protocol::date::parse_iso8601_millis;
 use buckets_s3_core::protocol::s3::notification::target_of;
 use buckets_s3_core::server::Shared;
@@ -61,15 +62,14 @@ async fn replicate(
     let change = Change::read(change)?;
     let known = shared.event_rules(change.bucket(), None).await;
     let known = known.map_err(|()| "the replication rules of the bucket cannot be read")?;
-    match known.filter(|known| change.is_wanted(known.rules.replication.as_ref(), target)) {
-        Some(Known { bucket, .. }) => {
-            replication::replicate(shared, &bucket.name, target, &change, confirm_lead).await
-        }
-        None => {
-            replication::abandon(shared, target, &change).await;
-            Ok(None)
-        }
+    if let Some(Known { bucket, rules }) = &known
+        && let Some(rules) = &rules.replication
+        && let Some(rule) = change.rule(rules, target)
+    {
+        return replication::replicate(shared, &bucket.name, rules, rule, &change, confirm_lead).await;
     }
+    replication::abandon(shared, target, &change).await;
+    Ok(None)
 }
 
 async fn send(shared: &Shared, target: &str, notification: &[u8]) -> Result<(), String> {
@@ -122,6 +122,10 @@ impl EventHandler for EventSender {
         }
         replication::target_of_queue(target).is_some()
             && Change::read(notification).is_ok_and(|change| change.is_large())
+    }
+
+    fn bucket_and_size(&self, change: &[u8]) -> Option<(BucketId, u64)> {
+        Change::read(change).ok().map(|change| (change.bucket(), change.amount().bytes))
     }
 
     fn time_of(&self, target: &str, notification: &[u8]) -> Option<u64> {

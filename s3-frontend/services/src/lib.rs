@@ -44,6 +44,7 @@ struct AllServices {
     query_bodies: ReadingBodies,
     sign_in_bodies: ReadingBodies,
     sites: SiteState,
+    late_copies: replication::removal::LateCopies,
 }
 
 impl AllServices {
@@ -92,6 +93,10 @@ impl Services for AllServices {
         body: &'a mut RequestBody<'_>,
     ) -> LocalBoxFuture<'a, S3Result<Response>> {
         Box::pin(minio::change_replication_rules(call, body))
+    }
+
+    fn replication_status<'a>(&self, call: &'a Call<'_>) -> LocalBoxFuture<'a, S3Result<Response>> {
+        Box::pin(minio::replication_status(call))
     }
 
     fn fetch_from_site<'a>(

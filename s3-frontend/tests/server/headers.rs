@@ -133,7 +133,7 @@ fn what_would_have_no_effect_is_refused_by_name() {
             assert!(reply.text().contains(name), "{}", reply.text());
         }
         for (method, target, name, status) in [
-            ("GET", "/bucket?replication-metrics=2", "replication-metrics", 501),
+            ("GET", "/bucket?replication-check", "replication-check", 501),
             ("PUT", "/bucket?replication-reset-cancel", "replication-reset-cancel", 501),
             ("GET", "/bucket/key?lambdaArn=a", "lambdaArn", 501),
             ("POST", "/bucket/key?uploads&versionId=null", "versionId", 400),

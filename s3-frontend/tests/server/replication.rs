@@ -1,6 +1,7 @@
 //! Copies of objects at other deployments.
 
 mod both_ways;
+mod versions;
 
 use crate::client::{Client, Request};
 use crate::fixture::{DAY, Fixture, Machines, VERSIONED, with_coding, with_options};
@@ -334,7 +335,7 @@ fn a_job_queues_only_the_current_version() {
     let (put, delete) =
         (Request::new("PUT", "/bucket/key").body("22"), Request::new("DELETE", "/bucket/key"));
     for (request, copied, counts) in
-        [(tag, true, [1, 0, 0]), (put, false, [0, 1, 0]), (delete, false, [1, 0, 0])]
+        [(tag, true, [1, 0, 0]), (put, false, [0, 1, 0]), (delete, false, [0, 1, 0])]
     {
         let request = std::cell::Cell::new(Some(request));
         with_other(async |fixture, mut client, other| {

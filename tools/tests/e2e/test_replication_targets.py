@@ -162,7 +162,7 @@ def test_mc_sets_up_changes_and_ends_replication(sides, tmp_path):
     wait_for_keys(other, "logs", ["old", "new"])
     (rule,) = (shown["rule"] for shown in mc("ls", "here/logs"))
     statuses = [rule[name]["Status"] for name in ("DeleteMarkerReplication", "ExistingObjectReplication", "DeleteReplication")]
-    assert statuses == ["Enabled", "Enabled", "Disabled"]
+    assert statuses == ["Enabled", "Enabled", "Enabled"]
 
     remote = url(other, *new_keys(other, "mc-newer"))
     mc("update", "here/logs", "--id", "all", "--remote-bucket", f"{remote}/logs")
@@ -171,8 +171,8 @@ def test_mc_sets_up_changes_and_ends_replication(sides, tmp_path):
     other.client().delete_object(Bucket="logs", Key="old", VersionId=version)
     mc("resync", "start", "here/logs", "--remote-bucket", rule["Destination"]["Bucket"])
     wait_for_keys(other, "logs", ["old", "new"])
-    assert "bucketsctl info" in mc("status", "here/logs", works=False)
-    assert "bucketsctl job list" in mc("resync", "status", "here/logs", works=False)
+    # Each node counts for the partitions that it leads.
+    wait_until(lambda: mc("status", "here/logs")[0]["replicationstats"]["currStats"]["replicationCount"] == 3)
 
     mc("add", "here/logs", "--remote-bucket", f"{remote}/logs-too", "--id", "too", "--priority", "1", "--replicate", "delete-marker")
     assert len(added()) == 2

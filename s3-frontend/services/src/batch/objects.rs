@@ -60,7 +60,8 @@ impl Job<'_> {
         let request = ListRequest {
             prefix: self.task().objects.prefix.clone(),
             after: position.after.clone(),
-            versions: is_restore || matches!(action, BatchAction::Delete { all_versions: true }),
+            versions: is_restore
+                || matches!(action, BatchAction::Delete { all_versions: true } | BatchAction::Replicate {}),
             max_keys: FOUND_MAX,
             ..ListRequest::default()
         };

@@ -6,12 +6,12 @@
 use super::job::{Job, is_of_key, is_temporary, read_full};
 use super::objects::{Item, object, suspicion};
 use super::progress::describe;
-use crate::replication::existing::copy_missing;
-use crate::replication::is_away;
+use crate::replication::copies::history;
+use crate::replication::existing::ExistingKey;
 use buckets_admin_api::{BatchAction, BatchOutcome, BatchResult, Objects};
 use buckets_engine::api::{
     BucketDocument, ChangeableHeader, Deletion, ListRequest, ListedVersion, ObjectError, ObjectInfo,
-    SeenVersion, TAGGING, VersionId, Versioning, WriteCondition,
+    SeenVersion, VersionId, Versioning, WriteCondition,
 };
 use buckets_engine::object::get::{CopySource, ObjectReader};
 use buckets_policy::Action;
@@ -19,7 +19,6 @@ use buckets_s3_core::protocol::http::target::{Slash, encode};
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::protocol::s3::names::{Resource, check_key};
 use buckets_s3_core::protocol::s3::notification::NotificationRules;
-use buckets_s3_core::protocol::s3::object_headers::header_of;
 use buckets_s3_core::protocol::s3::route::Operation;
 use buckets_s3_core::protocol::s3::tags::Tags;
 use buckets_s3_core::server::authorize::Subject;
@@ -28,7 +27,6 @@ use buckets_s3_core::server::logs::requester::requester;
 use buckets_s3_core::server::op::bucket_notification::present_rules;
 use buckets_s3_core::server::op::copy_object::{copy_object_if, is_ever_copied};
 use buckets_s3_core::server::op::encryption::check_key as check_key_of_body;
-use futures::{StreamExt, stream};
 use serde_json::json;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -37,6 +35,8 @@ use std::collections::BTreeMap;
 const VERSIONS_MAX: usize = 100;
 /// Bytes of two objects that are compared at once.
 const COMPARED_BYTES: usize = 256 << 10;
+/// Why an object is skipped.
+const CHANGED: &str = "It, or the object with its new name, was changed after the job had started.";
 
 impl Job<'_> {
     /// Does to an object what the job says. `None` if that was interrupted, so that its turn comes again.
@@ -44,7 +44,8 @@ impl Job<'_> {
         let (result, why) = match self.perform(item).await {
             Ok(()) => (BatchResult::Done, None),
             Err(error) if error.code == Code::PreconditionFailed => {
-                let why = "It, or the object with its new name, was changed after the job had started.";
+                let has_reason = matches!(self.task().action, BatchAction::Replicate {});
+                let why = if has_reason { &*error.message } else { CHANGED };
                 (BatchResult::Skipped, Some(why.to_owned()))
             }
             Err(error) if error.code == Code::NoSuchKey => return Some(self.not_found(&item.key, error)),
@@ -115,7 +116,11 @@ impl Job<'_> {
     }
 
     fn check_age(&self, modified_unix_ms: u64) -> S3Result<()> {
-        if self.is_newer(modified_unix_ms) { Err(Code::PreconditionFailed.into()) } else { Ok(()) }
+        if self.is_newer(modified_unix_ms) {
+            Err(Code::PreconditionFailed.with_message(CHANGED))
+        } else {
+            Ok(())
+        }
     }
 
     /// Deletes an object. `copied`: only this version of it.
@@ -262,21 +267,25 @@ impl Job<'_> {
         self.request("PUT", Operation::PutObjectTagging, self.object(key), &[], tag).await
     }
 
-    /// Copies an object to the other deployments that do not have its key, or only an older version.
+    /// Copies the versions of a key to the other deployments that lack them.
     async fn replicate(&self, key: &str) -> S3Result<()> {
         let replicate = async |call: &Call<'_>| {
             let subject = Subject { bucket: call.bucket(), key, version: None, is_new: false };
             call.check(Action::InitiateReplication, subject).await?;
-            let object = look(call, call.bucket(), key).await?.ok_or(Code::NoSuchKey)?;
-            self.check_age(object.modified_unix_ms)?;
-            let rules = present_rules(call).await?.0.replication.unwrap_or_default();
-            for rule in rules.of_object(key, header_of(&object.headers, TAGGING)) {
-                if !self.task().dry_run {
-                    let name = (call.bucket(), key);
-                    Box::pin(copy_missing(self.shared, name, &object, rule, self.goes_on)).await?;
-                }
+            let history = &history(self.shared, call.bucket(), key).await?;
+            self.check_age(history.last().ok_or(Code::NoSuchKey)?.modified_unix_ms)?;
+            for older in
+                history.iter().filter(|version| !version.listed.is_latest && !version.listed.is_delete_marker)
+            {
+                call.check(Action::GetObjectVersion, Subject { version: Some(older.listed.id()), ..subject })
+                    .await?;
             }
-            Ok(())
+            let rules = &present_rules(call).await?.0.replication.unwrap_or_default();
+            if self.task().dry_run {
+                return Ok(());
+            }
+            let existing = ExistingKey { shared: self.shared, bucket: call.bucket(), key, history, rules };
+            Box::pin(existing.copy_missing(self.goes_on)).await
         };
         self.request("GET", Operation::GetObject, self.object(key), &[], replicate).await
     }
@@ -291,11 +300,9 @@ impl Job<'_> {
             return false;
         };
         let rules = serde_json::from_slice::<NotificationRules>(&text).unwrap_or_default();
-        let Some(replication) = rules.replication else { return false };
-        let object = self.shared.store.head(bucket, key, None).await.ok();
-        let tagging = object.as_ref().and_then(|object| header_of(&object.headers, TAGGING));
-        let targets = stream::iter(replication.of_object(key, tagging));
-        targets.any(async |rule| is_away(self.shared, rule).await).await
+        let Some(rules) = &rules.replication else { return false };
+        let history = &history(self.shared, bucket, key).await.unwrap_or_default();
+        ExistingKey { shared: self.shared, bucket, key, history, rules }.is_target_away().await
     }
 
     /// Copies an object, and returns which version of it.

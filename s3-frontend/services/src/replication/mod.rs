@@ -9,7 +9,7 @@
 //! - What clients have written or deleted there since a change stays: this side may come back after they had to move to the other one. Of
 //!   two changes at two deployments that copy to each other, both take the same one for the later ([`is_newer`]).
 //! - A copy of a newer version stays, too, and an object whose deletion was undone here.
-//! - A deletion only hides the object there. One that would destroy it is skipped.
+//! - A deletion only hides the object there. One that would destroy it is skipped. Only [`removal`] destroys copies.
 //! - An object that cannot be copied does not hold up the others. A target that refuses it holds up its later versions for a day at most.
 //! - A checksum that the target does not know is left out.
 //! - A copy in parts goes on where it was interrupted, also if the partition has another leader: the queue has the id of its upload.
@@ -17,51 +17,49 @@
 //! - A version says that it was copied only if the targets have got it. That is noted before the change leaves the queue, so that it is not made
 //!   again after a crash.
 
+pub(super) mod copies;
 pub(super) mod existing;
 pub(super) mod failure;
+mod older;
+pub(super) mod removal;
 pub(super) mod rules;
+mod send;
 pub(super) mod stored_targets;
 pub(super) mod target;
 
 use buckets_engine::api::{
-    ACL, ChangeableHeader, Checksum, ChecksumKind, ConfirmLead, EncryptionScheme, EventDetails, EventKind,
-    ObjectError, ObjectInfo, REPLICATION_QUEUE, REPLICATION_TO, STORAGE_CLASS, TAGGING, VersionId,
-    WriteCondition,
+    ChangeableHeader, ConfirmLead, EventDetails, EventKind, FormerVersion, ObjectError, ObjectInfo,
+    REPLICATION_QUEUE, TAGGING, VersionId, WriteCondition,
 };
+use buckets_engine::replication::{Amount, Replicated};
 use buckets_ring::id::BucketId;
 use buckets_s3_core::protocol::date;
 use buckets_s3_core::protocol::json::to_json;
-use buckets_s3_core::protocol::limits::{CLOCK_SKEW_SECONDS_MAX, PUT_BYTES_MAX};
 use buckets_s3_core::protocol::s3::object_headers::{
-    COMPLETED, FAILED, IF_NEWEST, MIGRATED_FROM, NO_VERSION, ORIGINAL, REPLICATION_STATUS, SOURCE_VERSION,
-    WRITTEN, header_of, tie_breaker,
+    FAILED, NO_VERSION, ORIGINAL, REPLICA, REPLICATION_STATUS, SOURCE_VERSION, WRITTEN, header_of,
+    tie_breaker,
 };
 use buckets_s3_core::protocol::s3::replication::{ReplicationRule, ReplicationRules};
-use buckets_s3_core::protocol::s3::tags::Tags;
-use buckets_s3_core::protocol::s3::xml::writer::XmlWriter;
-use buckets_s3_core::protocol::s3::{checksum, lock_headers};
 use buckets_s3_core::server::HttpResponse;
 use buckets_s3_core::server::Shared;
 use bytes::Bytes;
-use failure::{Failure, FailureKind, RequestOutcome};
+use copies::{completed, copies_at, has_etag, id_in, is_completed, names, status_at};
+use failure::{Failure, FailureKind};
+use older::{Need, Older};
 use serde::{Deserialize, Serialize};
-use target::{Body, RemoteObject, SentParts, replica};
+use target::{Body, RemoteObject, UNREADABLE};
 
 /// Of these only a few are copied at the same time, so that others do not wait for them.
 pub(super) const LARGE_BYTES_MIN: u64 = 16 << 20;
-/// Of a part of an upload, unless it is the last one.
-const PART_BYTES_MIN: u64 = 5 << 20;
-/// By so much the clock of the other server may be ahead, in milliseconds: it refuses all requests if there is a larger difference.
-const SKEW_MS: u64 = CLOCK_SKEW_SECONDS_MAX.unsigned_abs() * 1000;
 /// For so long a change is repeated that a working target refuses, in milliseconds. Its operators may have to add a permission.
 const REFUSED_MS_MAX: u64 = 24 * 3600 * 1000;
-/// The same for a batch job, which reports the object and goes on.
+/// The same for a batch job, which reports the object and goes on, and for a removal, which the target may forbid on purpose.
 const REFUSED_TO_JOB_MS_MAX: u64 = 15_000;
 /// Of the reason that is stored with the status `FAILED`.
 const WHY_CHARS_MAX: usize = 300;
 
-/// What is to be done at a target.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// What is to be done at a target. Earlier builds read the same rows, and ignore the fields that they do not know.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Change {
     bucket: [u8; 16],
     key: String,
@@ -89,19 +87,42 @@ pub(super) struct Change {
     /// A batch job copies an existing version: it replaces only copies of older ones. Stored from format level 6 on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_of_job: bool,
+    /// Of the version, without quotes.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    etag: String,
+    /// The version before it was removed, or before it was queued again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    former: Option<Box<FormerVersion>>,
+    /// What is sent first. It stays when all of that was sent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    older: Option<Older>,
+    /// It is one of the steps in `older` of another change.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_older: bool,
+    /// The id of the target's newest version before the copy was sent. With it, a copy is recognized whose answer was lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sent_after: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum ChangeKind {
+    #[default]
     Write,
     Delete,
     Tag,
+    /// Stored as `Tag` with [`Change::former`]. An earlier build then finds no version to tag, and its queue goes on.
+    #[serde(rename(serialize = "tag"))]
+    Remove,
 }
 
 impl ChangeKind {
     fn is_copied_by(self, rule: &ReplicationRule) -> bool {
-        self != ChangeKind::Delete || rule.copies_delete_markers
+        match self {
+            ChangeKind::Write | ChangeKind::Tag => true,
+            ChangeKind::Delete => rule.copies_delete_markers,
+            ChangeKind::Remove => rule.copies_removals(),
+        }
     }
 }
 
@@ -111,12 +132,15 @@ pub(super) fn changes(
     bucket: BucketId,
     event: &EventDetails,
 ) -> Vec<(String, Bytes)> {
+    let former = event.former.as_deref();
     let kind = match event.kind {
         EventKind::Put | EventKind::Post | EventKind::Copy | EventKind::Complete => ChangeKind::Write,
+        EventKind::ToReplicate if former.is_some_and(|former| former.is_delete_marker) => ChangeKind::Delete,
         EventKind::ToReplicate => ChangeKind::Write,
         EventKind::DeleteMarker => ChangeKind::Delete,
         EventKind::Tagged | EventKind::Untagged => ChangeKind::Tag,
-        // As at AWS: what lifecycle rules delete, and versions that somebody removes for good, stay at the target.
+        EventKind::Removed if former.is_some() => ChangeKind::Remove,
+        // As at AWS and MinIO: what lifecycle rules delete stays at the target.
         EventKind::Removed | EventKind::Expired | EventKind::ExpiredWithMarker | EventKind::Acl => {
             return Vec::new();
         }
@@ -124,22 +148,23 @@ pub(super) fn changes(
     if event.requester.as_ref().is_some_and(|requester| requester.is_replication) {
         return Vec::new();
     }
+    let tagging = former.map_or(event.tagging.as_deref(), |former| header_of(&former.headers, TAGGING));
     let change = Change {
         bucket: *bucket.as_bytes(),
         key: event.key.clone(),
         version: event.version.clone(),
         kind,
         size: event.size,
-        tagging: event.tagging.clone(),
-        upload: None,
-        omits_checksums: false,
-        refused_unix_ms: None,
+        tagging: tagging.map(str::to_owned),
         unix_ms: event.unix_ms,
         modified_unix_ms: (kind != ChangeKind::Tag).then_some(event.modified_unix_ms),
         is_of_job: event.target.is_some(),
+        etag: event.etag.clone(),
+        former: event.former.clone(),
+        ..Change::default()
     };
     let json = Bytes::from(to_json(&change));
-    let rules = rules.of_object(&event.key, event.tagging.as_deref());
+    let rules = rules.of_object(&event.key, tagging);
     let is_meant = |rule: &ReplicationRule| event.target.as_ref().is_none_or(|target| *target == rule.target);
     let rules = rules.filter(|rule| kind.is_copied_by(rule) && is_meant(rule));
     rules.map(|rule| (format!("{REPLICATION_QUEUE}{}", rule.target), json.clone())).collect()
@@ -152,8 +177,12 @@ pub(super) fn target_of_queue(queue: &str) -> Option<&str> {
 
 impl Change {
     pub(super) fn read(json: &[u8]) -> Result<Change, String> {
-        serde_json::from_slice(json)
-            .map_err(|_| "this version cannot read the change to be copied".to_owned())
+        let mut change: Change = serde_json::from_slice(json)
+            .map_err(|_| "this version cannot read the change to be copied".to_owned())?;
+        if change.kind == ChangeKind::Tag && change.former.is_some() {
+            change.kind = ChangeKind::Remove;
+        }
+        Ok(change)
     }
 
     pub(super) fn bucket(&self) -> BucketId {
@@ -173,10 +202,25 @@ impl Change {
         self.kind == ChangeKind::Write && self.size >= LARGE_BYTES_MIN
     }
 
-    /// Whether the present rules of the bucket still copy it to the target.
-    pub(super) fn is_wanted(&self, rules: Option<&ReplicationRules>, target: &str) -> bool {
-        let copies = |rule: &ReplicationRule| rule.target == target && self.kind.is_copied_by(rule);
-        rules.is_some_and(|rules| rules.of_object(&self.key, self.tagging.as_deref()).any(copies))
+    /// The change itself, and the bytes that it sends.
+    pub(super) fn amount(&self) -> Amount {
+        Amount { count: 1, bytes: if self.kind == ChangeKind::Write { self.size } else { 0 } }
+    }
+
+    /// The rule that copies it to the target, if the bucket still has one.
+    pub(super) fn rule<'a>(
+        &'a self,
+        rules: &'a ReplicationRules,
+        target: &str,
+    ) -> Option<&'a ReplicationRule> {
+        rules
+            .of_object(&self.key, self.tagging.as_deref())
+            .find(|rule| rule.target == target && self.kind.is_copied_by(rule))
+    }
+
+    /// Whether it is one of several versions that are sent together.
+    fn is_in_sequence(&self) -> bool {
+        self.is_older || self.older.is_some()
     }
 }
 
@@ -184,45 +228,23 @@ impl Change {
 pub(super) async fn replicate(
     shared: &Shared,
     bucket: &str,
-    target: &str,
+    rules: &ReplicationRules,
+    rule: &ReplicationRule,
     change: &Change,
     confirm_lead: &ConfirmLead,
 ) -> Result<Option<Bytes>, String> {
-    let replicator = Replicator::new(shared, bucket, target, change)?;
-    if change.kind == ChangeKind::Write
-        && let Ok(object) = shared.store.head(bucket, &change.key, replicator.version).await
-        && status_at(&object, target) == Some(COMPLETED)
-    {
-        // Before a crash. By now something newer may be there, or nothing.
-        replicator.remote.abort(change.upload.as_deref()).await;
-        shared.counters().replicated_total.add(1);
-        return Ok(None);
-    }
-    let attempt = replicator.attempt(change, confirm_lead).await;
-    let status = match attempt.map_err(|why| format!("{}: {why}", change.key))? {
-        Attempt::Rest(rest) => return Ok(Some(to_json(&rest).into())),
-        Attempt::Made => COMPLETED.to_owned(),
-        Attempt::Outdated => FAILED.to_owned(),
-        Attempt::GivenUp(why) => {
-            shared.counters().replication_failures_total.add(1);
-            tracing::warn!(bucket, target, key = change.key, why, "an object is not replicated");
-            match change.is_of_job {
-                true => format!("{FAILED}: {why:.WHY_CHARS_MAX$}"),
-                false => FAILED.to_owned(),
-            }
-        }
-    };
-    if change.kind == ChangeKind::Write {
-        let noted = replicator.note_status(target, &status).await;
-        noted.map_err(|error| format!("{}: {error}", change.key))?;
-    }
-    Ok(None)
+    let replicator = Replicator::new(shared, bucket, rules, rule, change)?;
+    let rest = replicator.advance(change, confirm_lead).await;
+    let rest = rest.map_err(|failure| format!("{}: {}", change.key, failure.why))?;
+    Ok(rest.map(|rest| to_json(&rest).into()))
 }
 
 /// Removes what was begun of a change that is not wanted any more.
 pub(super) async fn abandon(shared: &Shared, target: &str, change: &Change) {
     if let Some(remote) = RemoteObject::of(shared, target, &change.key) {
+        let step = change.older.as_ref().and_then(|older| older.steps.first());
         remote.abort(change.upload.as_deref()).await;
+        remote.abort(step.and_then(|step| step.upload.as_deref())).await;
     }
 }
 
@@ -242,13 +264,27 @@ fn check_path(key: &str) -> Result<(), Failure> {
 
 /// What has become of a change.
 enum Attempt {
-    Made,
+    /// With the id of the copy, if that is proven.
+    Made(Option<String>),
+    /// It is done, and has made no new version there.
+    Done,
     /// This is to be done next.
-    Rest(Change),
+    Rest(Box<Change>),
     /// It is not made, because the target has something newer.
     Outdated,
     /// It is not made for this reason.
     GivenUp(String),
+}
+
+impl Attempt {
+    fn rest(change: Change) -> Attempt {
+        Attempt::Rest(Box::new(change))
+    }
+
+    /// The response is about the copy.
+    fn made(response: &HttpResponse) -> Attempt {
+        Attempt::Made(id_in(response).map(str::to_owned))
+    }
 }
 
 /// Copies an object of a bucket to a target.
@@ -256,6 +292,10 @@ struct Replicator<'a> {
     shared: &'a Shared,
     bucket: &'a str,
     key: &'a str,
+    rules: &'a ReplicationRules,
+    /// The rule that copies the change.
+    rule: &'a ReplicationRule,
+    target: &'a str,
     /// `None` in a bucket without versions.
     version: Option<VersionId>,
     /// What has the key there.
@@ -263,11 +303,134 @@ struct Replicator<'a> {
 }
 
 impl<'a> Replicator<'a> {
-    fn new(shared: &'a Shared, bucket: &'a str, target: &str, change: &'a Change) -> Result<Self, String> {
+    fn new(
+        shared: &'a Shared,
+        bucket: &'a str,
+        rules: &'a ReplicationRules,
+        rule: &'a ReplicationRule,
+        change: &'a Change,
+    ) -> Result<Self, String> {
+        let target = &rule.target;
         let remote = RemoteObject::of(shared, target, &change.key);
         let remote = remote.ok_or("it is missing in the configuration of this node")?;
         let version = change.version.as_deref().and_then(VersionId::parse);
-        Ok(Replicator { shared, bucket, key: &change.key, version, remote })
+        Ok(Replicator { shared, bucket, rules, rule, target, key: &change.key, version, remote })
+    }
+
+    /// Takes the next step of a change, and returns the rest.
+    async fn advance(&self, change: &Change, confirm_lead: &ConfirmLead) -> Result<Option<Change>, Failure> {
+        if self.was_made(change).await? {
+            // Before a crash. By now something newer may be there, or nothing.
+            abandon(self.shared, self.target, change).await;
+            self.shared.counters().replicated_total.add(1);
+            return Ok(None);
+        }
+        let Some(mut older) =
+            change.older.clone().filter(|older| !older.steps.is_empty() || !older.rest.is_empty())
+        else {
+            return self.attempt_and_note(change, confirm_lead).await;
+        };
+        if older.steps.is_empty() {
+            self.add_steps(&mut older, &self.history().await?, change);
+        } else {
+            let step = Change { key: change.key.clone(), ..older.steps.remove(0) };
+            let replicator = Replicator::new(self.shared, self.bucket, self.rules, self.rule, &step)?;
+            if let Some(rest) = Box::pin(replicator.advance(&step, confirm_lead)).await? {
+                older.steps.insert(0, rest);
+            }
+        }
+        Ok(Some(Change { older: Some(older), ..change.clone() }))
+    }
+
+    /// Whether the version says that this change has copied it.
+    async fn was_made(&self, change: &Change) -> Result<bool, ObjectError> {
+        if matches!(change.kind, ChangeKind::Tag | ChangeKind::Remove) {
+            return Ok(false);
+        }
+        // The status of a delete marker takes a listing. Repeating the newest one hides no later version.
+        if change.kind == ChangeKind::Delete
+            && !change.is_of_job
+            && !change.is_in_sequence()
+            && let Err(ObjectError::DeleteMarker { version, .. }) =
+                self.shared.store.head(self.bucket, self.key, None).await
+            && Some(version) == self.version
+        {
+            return Ok(false);
+        }
+        let Some(headers) = self.own_headers().await? else { return Ok(false) };
+        // An older version was not set to pending: its status may be about a copy that the target has lost.
+        let former = change.former.as_ref().and_then(|former| status_at(&former.headers, self.target));
+        let is_stale = change.is_older && former == status_at(&headers, self.target);
+        Ok(is_completed(&headers, self.target) && !is_stale)
+    }
+
+    /// Tries a change once, and returns the rest. If there is none, notes and counts the result.
+    async fn attempt_and_note(
+        &self,
+        change: &Change,
+        confirm_lead: &ConfirmLead,
+    ) -> Result<Option<Change>, Failure> {
+        let Replicator { shared, bucket, key, target, .. } = *self;
+        let count = |what| shared.store.count_replicated(change.bucket(), what, change.amount());
+        let is_write = change.kind == ChangeKind::Write;
+        let former =
+            change.former.as_ref().map(|former| copies_at(&former.headers, target)).unwrap_or_default();
+        match self.attempt(change, confirm_lead).await? {
+            Attempt::Rest(rest) => return Ok(Some(*rest)),
+            Attempt::Done if change.is_of_job => drop(self.note_status(&completed(former)).await?),
+            Attempt::Done => {}
+            Attempt::Made(id) => {
+                let is_noted = self.note_status(&completed(id.as_deref().into_iter().chain(former))).await?;
+                if let Some(id) = id
+                    && !is_noted
+                    && self.rule.copies_removals()
+                {
+                    self.remember_late_copy(change, &id);
+                }
+                if is_write {
+                    count(Replicated::Copied(target));
+                }
+            }
+            Attempt::Outdated if is_write || change.is_of_job => {
+                // An earlier copy is below what is newer there.
+                let status = if former.is_empty() { FAILED.to_owned() } else { completed(former) };
+                if self.note_status(&status).await? && status == FAILED {
+                    count(Replicated::Failed(target));
+                }
+            }
+            Attempt::Outdated => {}
+            Attempt::GivenUp(why) => {
+                if is_write && change.older.as_ref().is_some_and(|older| older.was_absent) {
+                    match self.hide_older(confirm_lead).await {
+                        Err(failure) if failure.kind == FailureKind::Passing => return Err(failure),
+                        Err(Failure { why, .. }) => tracing::warn!(
+                            bucket,
+                            target,
+                            key,
+                            why,
+                            "an older version stays current at the target"
+                        ),
+                        Ok(()) => {}
+                    }
+                }
+                if change.is_of_job || change.is_older {
+                    self.note_status(&format!("{FAILED}: {why:.WHY_CHARS_MAX$}")).await?;
+                } else if is_write {
+                    self.note_status(FAILED).await?;
+                }
+                shared.counters().replication_failures_total.add(1);
+                count(Replicated::Failed(target));
+                tracing::warn!(
+                    bucket,
+                    target,
+                    key,
+                    version = change.version,
+                    why,
+                    "an object is not replicated"
+                );
+            }
+        }
+        Ok(None)
     }
 
     /// Tries a change once. An error means that it is to be tried again later.
@@ -285,19 +448,27 @@ impl<'a> Replicator<'a> {
             // The next attempt does not find it, and begins another one.
             self.remote.abort(upload).await;
         }
-        let refused_ms_max = if change.is_of_job { REFUSED_TO_JOB_MS_MAX } else { REFUSED_MS_MAX };
+        let is_existing = change.is_of_job || change.is_older;
+        let refused_ms_max = if is_existing || change.kind == ChangeKind::Remove {
+            REFUSED_TO_JOB_MS_MAX
+        } else {
+            REFUSED_MS_MAX
+        };
+        // A version that is left out of a sequence cannot be added later.
+        let waits = !is_existing
+            || if change.is_in_sequence() { !why.starts_with(UNREADABLE) } else { upload.is_some() };
         match (kind, change.refused_unix_ms) {
-            (FailureKind::Passing, _) if !change.is_of_job || upload.is_some() => return Err(why),
+            (FailureKind::Passing, _) if waits => return Err(why),
             (FailureKind::NotUnderstood, _)
                 if change.kind == ChangeKind::Write && !change.omits_checksums =>
             {
                 self.remote.abort(upload).await;
-                return Ok(Attempt::Rest(Change { upload: None, omits_checksums: true, ..change.clone() }));
+                return Ok(Attempt::rest(Change { upload: None, omits_checksums: true, ..change.clone() }));
             }
             (FailureKind::NotUnderstood | FailureKind::Lasting, _) => {}
             (_, Some(since)) if now.saturating_sub(since) < refused_ms_max => return Err(why),
             (_, Some(_)) if self.remote.is_bucket_usable().await => {}
-            _ => return Ok(Attempt::Rest(Change { refused_unix_ms: Some(now), ..change.clone() })),
+            _ => return Ok(Attempt::rest(Change { refused_unix_ms: Some(now), ..change.clone() })),
         }
         // Its successor may be at work on the upload.
         if !confirm_lead().await {
@@ -307,65 +478,134 @@ impl<'a> Replicator<'a> {
         Ok(Attempt::GivenUp(why))
     }
 
-    async fn make(&self, change: &Change, confirm_lead: &ConfirmLead) -> Result<Attempt, Failure> {
-        check_path(self.key)?;
-        let upload = change.upload.as_deref();
+    /// What the key has there. No later leader had sent anything at that time.
+    async fn look(&self, confirm_lead: &ConfirmLead) -> Result<HttpResponse, Failure> {
         let newest = self.remote.newest().await?;
         if !confirm_lead().await {
             return Err("this node may not lead the partition any more".to_owned().into());
         }
-        let present = Some(&newest).filter(|newest| newest.status == 200);
-        let done = match present {
-            Some(present) if is_copied(present, change) => Some(Attempt::Made),
-            // It may have been queued twice.
-            Some(present) if change.is_of_job && self.has_same_content(present).await? => Some(Attempt::Made),
-            _ => self.is_outdated(change, &newest).await?.then_some(Attempt::Outdated),
-        };
-        if let Some(done) = done {
-            self.remote.abort(upload).await;
-            return Ok(done);
+        Ok(newest)
+    }
+
+    async fn make(&self, change: &Change, confirm_lead: &ConfirmLead) -> Result<Attempt, Failure> {
+        check_path(self.key)?;
+        if let (ChangeKind::Remove, Some(removed)) = (change.kind, &change.former) {
+            return self.remove(change, removed).await.map(|()| Attempt::Done);
         }
-        match (change.kind, present) {
-            (ChangeKind::Write, _) => {
-                if let Some(begun) = self.write(&newest, upload, change.omits_checksums).await? {
-                    return Ok(Attempt::Rest(Change { upload: Some(begun), ..change.clone() }));
-                }
+        let newest = self.look(confirm_lead).await?;
+        if change.kind == ChangeKind::Tag && self.tag_known_copy().await? {
+            return Ok(Attempt::Done);
+        }
+        if let Some(instead) = self.instead_of_sending(change, &newest).await? {
+            self.remote.abort(change.upload.as_deref()).await;
+            return Ok(instead);
+        }
+        // Then each version needs exactly one copy, and so does a delete marker on top of another one.
+        let is_exact = self.rule.copies_removals() || change.is_in_sequence();
+        let is_sent = match change.kind {
+            ChangeKind::Write => true,
+            ChangeKind::Delete if newest.status != 200 => {
+                let is_due = |headers| change.is_in_sequence() || !is_completed(&headers, self.target);
+                (is_exact || change.is_of_job) && self.own_headers().await?.is_some_and(is_due)
             }
-            (_, None) => self.remote.confirm_absence().await?,
-            (ChangeKind::Delete, Some(present)) => self.delete(present).await?,
-            (ChangeKind::Tag, Some(present)) => self.tag(present).await?,
+            _ => newest.status == 200,
+        };
+        if !is_sent {
+            return self.remote.confirm_absence().await.map(|()| Attempt::Done);
         }
-        Ok(Attempt::Made)
+        if change.kind == ChangeKind::Tag {
+            return self.tag(&newest).await.map(|()| Attempt::Done);
+        }
+        let names_source = change.kind == ChangeKind::Write && newest.header("server") == Some("Buckets");
+        let sent_after = Some(id_in(&newest).unwrap_or(NO_VERSION).to_owned());
+        if is_exact && !names_source && change.sent_after != sent_after {
+            return Ok(Attempt::rest(Change { sent_after, ..change.clone() }));
+        }
+        match change.kind {
+            ChangeKind::Write => self.write(change, &newest).await,
+            _ => self.delete(&newest, change.version.as_deref()).await,
+        }
+    }
+
+    /// What becomes of a change that is not to be sent now.
+    async fn instead_of_sending(
+        &self,
+        change: &Change,
+        newest: &HttpResponse,
+    ) -> Result<Option<Attempt>, Failure> {
+        if let Some(made) = self.find_unanswered(change, newest).await? {
+            return Ok(Some(made));
+        }
+        let older = match self.plan(change, newest).await? {
+            Some((Need::Nothing, _)) => return Ok(Some(Attempt::Done)),
+            Some((Need::Conflict, _)) => return Ok(Some(Attempt::Outdated)),
+            Some((Need::From(_), older)) => older,
+            None => None,
+        };
+        if self.is_outdated(change, newest).await? {
+            return Ok(Some(Attempt::Outdated));
+        }
+        Ok(older.is_some().then(|| {
+            Attempt::rest(Change {
+                older,
+                upload: None,
+                refused_unix_ms: None,
+                sent_after: None,
+                ..change.clone()
+            })
+        }))
+    }
+
+    /// Finds the copy of an earlier attempt whose answer was lost.
+    async fn find_unanswered(
+        &self,
+        change: &Change,
+        newest: &HttpResponse,
+    ) -> Result<Option<Attempt>, Failure> {
+        if newest.status == 200 && is_copied(newest, change) {
+            return Ok(Some(Attempt::made(newest)));
+        }
+        let (Some(before), Some(id)) = (&change.sent_after, id_in(newest)) else { return Ok(None) };
+        let is_alike = match change.kind {
+            ChangeKind::Write => {
+                has_etag(newest, &change.etag)
+                    && newest.header(REPLICATION_STATUS) == Some(REPLICA)
+                    && newest.header(SOURCE_VERSION).is_none()
+            }
+            _ => newest.status != 200 && newest.header(WRITTEN).is_none(),
+        };
+        if id == before || !is_alike || self.history().await?.iter().any(|own| names(&own.headers, id)) {
+            return Ok(None);
+        }
+        // A delete marker looks like that of a client, so its id proves nothing.
+        Ok(Some(if change.kind == ChangeKind::Write { Attempt::made(newest) } else { Attempt::Made(None) }))
     }
 
     /// Whether what the key has there stays instead of a change.
     async fn is_outdated(&self, change: &Change, newest: &HttpResponse) -> Result<bool, Failure> {
+        // A job also copies objects that were restored here, so only a change after it counts.
+        let modified_unix_ms = change.modified_unix_ms.filter(|_| !change.is_of_job);
+        if is_newer(newest, &Change { modified_unix_ms, ..change.clone() }) {
+            return Ok(true);
+        }
         if newest.status != 200 {
-            // A job also copies objects that were restored here, so only a deletion after it counts.
-            let modified_unix_ms = change.modified_unix_ms.filter(|_| !change.is_of_job);
-            let change = Change { modified_unix_ms, ..change.clone() };
-            return Ok(change.kind == ChangeKind::Write && is_newer(newest, &change));
+            return Ok(false);
         }
-        if change.is_of_job {
-            return Ok(!self.is_copy_of_older(change, newest).await?);
-        }
-        Ok(is_newer(newest, change)
-            || self.is_overtaken(newest).await?
+        Ok(self.is_overtaken(newest).await?
             || change.kind == ChangeKind::Delete && self.is_undone(newest).await?)
     }
 
-    /// Notes at the version whether a target has a copy of it.
-    async fn note_status(&self, target: &str, status: &str) -> Result<(), ObjectError> {
-        let header = (ChangeableHeader::ReplicationTo(target.to_owned()), Some(status.to_owned()));
+    /// Notes at the version whether the target has a copy of it. False if it was removed meanwhile.
+    async fn note_status(&self, status: &str) -> Result<bool, ObjectError> {
+        let header = (ChangeableHeader::ReplicationTo(self.target.to_owned()), Some(status.to_owned()));
         let store = &self.shared.store;
         let noted =
             store.set_header(self.bucket, self.key, self.version, header, WriteCondition::Always, None);
         match noted.await {
-            // It was removed meanwhile.
             Err(ObjectError::NoSuchKey | ObjectError::NoSuchVersion | ObjectError::DeleteMarker { .. }) => {
-                Ok(())
+                Ok(false)
             }
-            noted => noted.map(drop),
+            noted => noted.map(|_| true),
         }
     }
 
@@ -379,22 +619,6 @@ impl<'a> Replicator<'a> {
             Err(ObjectError::NoSuchVersion | ObjectError::DeleteMarker { .. }) => Ok(None),
             Err(error) => Err(error.into()),
         }
-    }
-
-    /// Whether a server that does not say where its objects come from has the ETag of the version.
-    async fn has_same_content(&self, present: &HttpResponse) -> Result<bool, Failure> {
-        if is_of_client(present) || present.header(SOURCE_VERSION).is_some() {
-            return Ok(false);
-        }
-        let own = self.shared.store.head(self.bucket, self.key, self.version).await;
-        let etag = present.etag()?;
-        Ok(own.is_ok_and(|own| etag == format!("\"{}\"", own.etag)))
-    }
-
-    /// Whether the object there is a copy of an older version. Rules leave it there if they were disabled when a newer one was written.
-    async fn is_copy_of_older(&self, change: &Change, present: &HttpResponse) -> Result<bool, Failure> {
-        let copied = self.copied(present).await?;
-        Ok(copied.is_some_and(|copied| Some(copied.modified_unix_ms) < change.modified_unix_ms))
     }
 
     /// Whether the object there is a copy of a newer version than the one that the change is about.
@@ -422,198 +646,11 @@ impl<'a> Replicator<'a> {
             Err(error) => Err(error.into()),
         }
     }
-
-    /// Copies a version. For one in parts, begins an upload and returns its id, or continues with such an upload.
-    async fn write(
-        &self,
-        newest: &HttpResponse,
-        upload: Option<&str>,
-        omits_checksums: bool,
-    ) -> Result<Option<String>, Failure> {
-        let object = match self.shared.store.open(self.bucket, self.key, self.version).await {
-            // Another event tells what has happened to it.
-            Err(ObjectError::NoSuchKey | ObjectError::NoSuchVersion | ObjectError::DeleteMarker { .. }) => {
-                self.remote.abort(upload).await;
-                return Ok(None);
-            }
-            object => object?,
-        };
-        let mut info = object.info().clone();
-        if omits_checksums {
-            info.checksum = None;
-        }
-        if matches!(info.encryption, Some(EncryptionScheme::Customer { .. })) {
-            return Err(FailureKind::Lasting.because("it is encrypted with a key of its writer (SSE-C)"));
-        }
-        let conditions = conditions(newest)?;
-        let now = self.shared.env.unix_millis();
-        let mut headers = headers(&info, now);
-        // By the clock there it may have ended, and such a lock is refused. Soon it has ended here, too, and the copy needs none.
-        let lock_ends_soon = info
-            .lock
-            .retention
-            .is_some_and(|retention| (now + 1..=now + SKEW_MS).contains(&retention.until_unix_ms));
-        let failed = |failure: Failure| match failure.kind.is_final() && lock_ends_soon {
-            true => FailureKind::Passing.because(failure.why),
-            false => failure,
-        };
-        // Appends make parts that no upload may have.
-        let has_small_parts = info.parts.iter().rev().skip(1).any(|part| part.size < PART_BYTES_MIN);
-        if info.parts.is_empty() || (has_small_parts && info.size <= PUT_BYTES_MAX) {
-            headers.extend(conditions);
-            if let Some(sum) = info.checksum.as_ref().filter(|sum| sum.kind == ChecksumKind::FullObject) {
-                let names = checksum::names(sum.algorithm);
-                headers.push((names.header.to_owned(), checksum::to_text(sum, 0)));
-            }
-            let body = Body::Object(Box::new(object.read(0..info.size)), info.size);
-            self.remote.request("PUT", vec![], headers, body).await.map_err(failed)?;
-            return Ok(None);
-        }
-        // In the same parts, so that the ETag is the same.
-        drop(object);
-        if let Some(upload) = upload
-            && let Some(sent) = self.remote.parts_of(upload).await?
-        {
-            let is_unseen = sent.is_empty();
-            match self.upload_parts(&info, upload, sent, conditions).await {
-                // Whoever cannot list its parts learns only now that it is gone.
-                Err(Failure { kind: FailureKind::NoUpload, .. }) if is_unseen => {}
-                sent => return sent.map(|()| None),
-            }
-        }
-        let has_sums = info.parts.iter().all(|part| part.checksum.is_some());
-        let sums = info.checksum.as_ref().filter(|_| has_sums);
-        if let Some(Checksum { algorithm, kind, .. }) = sums {
-            headers
-                .push(("x-amz-checksum-algorithm".to_owned(), checksum::names(*algorithm).name.to_owned()));
-            headers.push(("x-amz-checksum-type".to_owned(), checksum::kind_name(*kind).to_owned()));
-        }
-        let created = self.remote.request("POST", vec![("uploads", "")], headers, Body::Empty).await;
-        let created = created.map_err(failed)?;
-        let upload = created.element("InitiateMultipartUploadResult/UploadId");
-        Ok(Some(upload.ok_or(FailureKind::Doubtful.because("its response has no upload id"))?))
-    }
-
-    /// Sends the parts that an upload lacks, and completes it.
-    async fn upload_parts(
-        &self,
-        info: &ObjectInfo,
-        upload: &str,
-        mut sent: SentParts,
-        conditions: Vec<(String, String)>,
-    ) -> Result<(), Failure> {
-        let mut xml = XmlWriter::document();
-        xml.open("CompleteMultipartUpload");
-        let mut start = 0;
-        for part in &info.parts {
-            let range = start..start + part.size;
-            start = range.end;
-            let names = info.checksum.as_ref().map(|sum| checksum::names(sum.algorithm));
-            let sum = names.zip(part.checksum.as_ref().map(|value| checksum::encode(value)));
-            let number = part.number.to_string();
-            let etag = match sent.remove(&part.number) {
-                Some((size, etag)) if size == part.size => etag,
-                _ => {
-                    let object = self.shared.store.open(self.bucket, self.key, self.version).await?;
-                    if object.info().seen.object != info.seen.object {
-                        return Err("it was replaced in the meantime".to_owned().into());
-                    }
-                    let headers =
-                        sum.iter().map(|(names, value)| (names.header.to_owned(), value.clone())).collect();
-                    let parameters = vec![("partNumber", number.as_str()), ("uploadId", upload)];
-                    let body = Body::Object(Box::new(object.read(range)), part.size);
-                    self.remote.request("PUT", parameters, headers, body).await?.etag()?
-                }
-            };
-            xml.open("Part");
-            xml.text("PartNumber", &number);
-            xml.text("ETag", &etag);
-            if let Some((names, value)) = &sum {
-                xml.text(names.element, value);
-            }
-            xml.close("Part");
-        }
-        xml.close("CompleteMultipartUpload");
-        let list = String::from_utf8_lossy(&xml.into_bytes()).into_owned();
-        let headers = [conditions, vec![replica()]].concat();
-        let completed =
-            self.remote.request("POST", vec![("uploadId", upload)], headers, Body::Text(list)).await?;
-        // The status is sent before the work is done, and a proxy may hide that the rest is missing.
-        match completed.element("CompleteMultipartUploadResult/ETag") {
-            Some(_) => Ok(()),
-            None => Err(completed.failure()),
-        }
-    }
-
-    async fn delete(&self, present: &HttpResponse) -> Result<(), Failure> {
-        self.remote.confirm_versioning().await?;
-        let headers = [conditions(present)?, vec![replica()]].concat();
-        self.remote.request("DELETE", vec![], headers, Body::Empty).await?;
-        Ok(())
-    }
-
-    /// Only of the current version: a client can name no other one there.
-    async fn tag(&self, present: &HttpResponse) -> Result<(), Failure> {
-        let info = match self.shared.store.head(self.bucket, self.key, None).await {
-            Ok(info) if self.version.is_none() || info.version == self.version => info,
-            Ok(_) | Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => return Ok(()),
-            Err(error) => return Err(error.into()),
-        };
-        // Rules with tags may not have copied this version. Then an older one is there, or what a client has written.
-        let source = present.header(SOURCE_VERSION);
-        let own = info.version.map(|version| version.to_string());
-        // The object here may be a copy itself: of that one, or of the same version elsewhere. Or another program has copied it.
-        let origin = header_of(&info.headers, SOURCE_VERSION);
-        let is_same = source == own.as_deref()
-            || origin.is_some() && (origin == source || origin == present.header("x-amz-version-id"))
-            || source.is_none() && present.etag()? == format!("\"{}\"", info.etag);
-        if (source.is_some() || is_of_client(present)) && !is_same {
-            return Ok(());
-        }
-        let document = Tags::of_object(&info.headers).to_xml().into_bytes();
-        let headers = vec![("content-md5".to_owned(), checksum::md5_text(&document)), replica()];
-        let body = Body::Text(String::from_utf8_lossy(&document).into_owned());
-        let version = present.header("x-amz-version-id").map(|version| ("versionId", version));
-        let parameters = [("tagging", "")].into_iter().chain(version).collect();
-        self.remote.request("PUT", parameters, headers, body).await?;
-        Ok(())
-    }
-}
-
-/// What the object has besides its body. Encryption is up to the target, and access control lists name accounts of this deployment.
-fn headers(info: &ObjectInfo, now_unix_ms: u64) -> Vec<(String, String)> {
-    let mut headers: Vec<_> = info
-        .headers
-        .iter()
-        // Not every server has the same storage classes.
-        .filter(|(name, _)| {
-            ![ACL, TAGGING, REPLICATION_STATUS, MIGRATED_FROM, SOURCE_VERSION, STORAGE_CLASS]
-                .contains(&name.as_str())
-                && !name.starts_with(REPLICATION_TO)
-        })
-        .cloned()
-        .collect();
-    headers.extend(info.version.map(|version| (SOURCE_VERSION.to_owned(), version.to_string())));
-    headers.extend(Tags::of_object(&info.headers).to_stored().map(|tags| (TAGGING.to_owned(), tags)));
-    let lock = lock_headers::lasting(&info.lock, now_unix_ms);
-    lock_headers::add_lock(&lock, |name, value| headers.push((name.to_owned(), value.to_owned())));
-    headers.push(replica());
-    headers
 }
 
 /// Whether a client has written an object there. Only Buckets says so.
 fn is_of_client(present: &HttpResponse) -> bool {
     present.header(REPLICATION_STATUS) == Some(ORIGINAL)
-}
-
-/// The headers with which a write succeeds only if the key there still has what was found. Other servers know only the first one.
-fn conditions(newest: &HttpResponse) -> Result<Vec<(String, String)>, Failure> {
-    let of_etag = match newest.status {
-        200 => ("if-match".to_owned(), newest.etag()?),
-        _ => ("if-none-match".to_owned(), "*".to_owned()),
-    };
-    let version = newest.header("x-amz-version-id").or((newest.status != 200).then_some(NO_VERSION));
-    Ok([of_etag].into_iter().chain(version.map(|id| (IF_NEWEST.to_owned(), id.to_owned()))).collect())
 }
 
 /// Whether a client has written or deleted an object there after a change was made here. The other side compares the same two times, so
@@ -632,15 +669,12 @@ fn is_newer(newest: &HttpResponse, change: &Change) -> bool {
         && modified.is_some_and(|modified| modified > i64::try_from(own_unix_ms / 1000).unwrap_or(i64::MAX))
 }
 
-/// What an object says about its copy at a target.
-fn status_at<'a>(object: &'a ObjectInfo, target: &str) -> Option<&'a str> {
-    header_of(&object.headers, &format!("{REPLICATION_TO}{target}"))
-}
-
 /// Whether the version is there already, because the answer to an earlier attempt was lost.
 fn is_copied(present: &HttpResponse, change: &Change) -> bool {
     // Several writes may have had the version `null`. A job has found no copy of any of them before it began.
-    let source = present.header(SOURCE_VERSION).filter(|source| change.is_of_job || *source != "null");
+    let source = present
+        .header(SOURCE_VERSION)
+        .filter(|source| change.is_of_job || change.is_older || *source != "null");
     change.kind == ChangeKind::Write && source.is_some() && source == change.version.as_deref()
 }
 
@@ -687,6 +721,7 @@ mod tests {
                 unix_ms: 0,
                 requester: None,
                 target: None,
+                former: None,
             };
             let found = changes(&rules, BucketId::from_bytes([1; 16]), &event);
             let [(_, change)] = &found[..] else { panic!("expected one target: {found:?}") };

@@ -28,6 +28,11 @@ pub(crate) async fn put_bucket_replication(
     if rules.asks_for_more_existing_objects(&earlier) {
         // A batch job copies them.
         call.administered_bucket(Action::StartBatchJob, call.bucket()).await?;
+        let bucket = call.allowed_bucket()?;
+        call.check_all_objects(Action::GetObjectVersion, &bucket)?;
+    }
+    if rules.copies_more_removals(&earlier) {
+        check_nodes_copy_removals(call).await?;
     }
     if call.allowed_bucket()?.info.settings.versioning != Versioning::Enabled {
         return Err(Code::InvalidRequest.with_message(
@@ -36,6 +41,20 @@ pub(crate) async fn put_bucket_replication(
     }
     change_rules(call, |present| present.replication = Some(rules.clone())).await?;
     Ok(call.empty(200))
+}
+
+/// Fails while a node of an earlier build answers. It would drop the removals in its partitions without a word.
+async fn check_nodes_copy_removals(call: &Call<'_>) -> S3Result<()> {
+    for node in call.store.status_of_all().await?.nodes {
+        if node.report.is_some_and(|report| report.replication.is_none()) {
+            return Err(Code::InvalidRequest.with_message(format!(
+                "The node {} runs an earlier version, which does not copy deletions of versions. Upgrade it, or disable \
+                 DeleteReplication (with mc: --replicate delete-marker,existing-objects).",
+                node.name
+            )));
+        }
+    }
+    Ok(())
 }
 
 pub(crate) async fn delete_bucket_replication(call: &Call<'_>) -> S3Result<Response> {

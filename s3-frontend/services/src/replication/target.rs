@@ -1,9 +1,11 @@
 //! Objects of other servers, as S3's protocol shows them.
 
+use super::copies::VERSIONS_MAX;
 use super::failure::{Failure, FailureKind, RequestOutcome};
 use super::stored_targets::StoredTarget;
 use buckets_engine::object::get::BodyStream;
 use buckets_env::{CoreReceiver, Env};
+use buckets_s3_core::protocol::http::target::Target;
 use buckets_s3_core::protocol::s3::auth::outgoing::{
     SignedParts, Signer, UNSIGNED_PAYLOAD, canonical_query, escape_path,
 };
@@ -26,6 +28,9 @@ use std::time::Duration;
 const BLOCKS_AHEAD: usize = 4;
 /// Parts that are listed at the same time. The response must not be longer than what [`HttpClient`] returns of it.
 const LISTED_PARTS_MAX: &str = "100";
+/// Versions that are listed at the same time, and the length of such an answer.
+const LISTED_VERSIONS_MAX: &str = "100";
+const LISTING_BYTES_MAX: usize = 1 << 20;
 /// Of an answer, unless more is asked for: the documents in answers are short.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 /// For the other server to take the next block.
@@ -50,6 +55,16 @@ pub(crate) fn find_target<'a>(shared: &'a Shared, name: &str) -> Option<Cow<'a, 
 
 /// Size and ETag of each part that an upload has.
 pub(crate) type SentParts = BTreeMap<u16, (u64, String)>;
+
+/// A version or delete marker in a listing of the target.
+#[derive(Default)]
+pub(super) struct RemoteVersion {
+    pub(super) id: String,
+    pub(super) is_delete_marker: bool,
+    pub(super) size: u64,
+    /// Without quotes.
+    pub(super) etag: String,
+}
 
 /// The body of a request.
 pub(crate) enum Body {
@@ -145,6 +160,34 @@ impl<'a> RemoteObject<'a> {
             }
             after = last;
         }
+    }
+
+    /// The versions and delete markers of the key.
+    pub(super) async fn versions(&self) -> Result<Vec<RemoteVersion>, Failure> {
+        let bucket = self.bucket().with_answers_up_to(LISTING_BYTES_MAX);
+        let mut versions = Vec::new();
+        let mut after: Option<String> = None;
+        while versions.len() < VERSIONS_MAX {
+            let mut parameters = vec![
+                ("encoding-type", "url"),
+                ("max-keys", LISTED_VERSIONS_MAX),
+                ("prefix", self.key),
+                ("versions", ""),
+            ];
+            if let Some(after) = &after {
+                parameters.extend([("key-marker", self.key), ("version-id-marker", after.as_str())]);
+            }
+            parameters.sort_unstable();
+            let page = bucket.request("GET", parameters, vec![], Body::Empty).await;
+            let page =
+                page.map_err(|Failure { kind, why }| kind.because(format!("ListObjectVersions: {why}")))?;
+            let ends_with_key = read_versions(&page.body, self.key, &mut versions)?;
+            if !ends_with_key || page.element("ListVersionsResult/IsTruncated").as_deref() != Some("true") {
+                return Ok(versions);
+            }
+            after = page.element("ListVersionsResult/NextVersionIdMarker");
+        }
+        Err(FailureKind::Lasting.because(format!("the key has more than {VERSIONS_MAX} versions there")))
     }
 
     /// Fails unless only the object is missing: a bucket, or a server behind a proxy, can come back with it.
@@ -283,6 +326,37 @@ impl<'a> RemoteObject<'a> {
         headers.extend(added);
         url
     }
+}
+
+/// Adds the versions of a key from a page of a listing. Returns whether the page ends with one of them.
+fn read_versions(page: &[u8], key: &str, versions: &mut Vec<RemoteVersion>) -> Result<bool, Failure> {
+    let mut version = RemoteVersion::default();
+    let mut is_of_key = false;
+    let read = reader::read(page, |path, text| {
+        let path = path.strip_prefix("ListVersionsResult").ok_or(MalformedXml)?;
+        let text = text.trim();
+        match path {
+            "/Version/Key" | "/DeleteMarker/Key" => {
+                // It is encoded like the value of a query.
+                let mut query = Target::default();
+                query.parse(format!("/?key={text}").as_bytes()).map_err(|_| MalformedXml)?;
+                is_of_key = query.query_pairs().eq([("key", key)]);
+            }
+            "/Version/VersionId" | "/DeleteMarker/VersionId" => text.clone_into(&mut version.id),
+            "/Version/ETag" => text.trim_matches('"').clone_into(&mut version.etag),
+            "/Version/Size" => version.size = text.parse().map_err(|_| MalformedXml)?,
+            // A request with an empty id would be about the key.
+            "/Version" | "/DeleteMarker" if version.id.is_empty() => return Err(MalformedXml),
+            "/Version" | "/DeleteMarker" => {
+                version.is_delete_marker = path == "/DeleteMarker";
+                versions.extend(is_of_key.then_some(std::mem::take(&mut version)));
+            }
+            _ => {}
+        }
+        Ok(())
+    });
+    read.map_err(|error| FailureKind::Doubtful.because(format!("ListObjectVersions: {error}")))?;
+    Ok(is_of_key)
 }
 
 /// How the failure of a request begins if its body could not be read here.

@@ -8,7 +8,8 @@ use buckets_admin_api::{REPLICATION_TARGETS_PATH, RemoteKeys, RemoteLocation, Re
 use buckets_env::sim::sweep;
 use serde_json::json;
 
-fn two_deployments(seed: u64) -> World {
+/// Each has the bucket of the other one as a target, but no rule.
+pub(super) fn with_targets(seed: u64) -> World {
     let world = World::new(seed, 2, 1000);
     for side in 0..2 {
         world.put(side, "/bucket", "").expect(200);
@@ -24,6 +25,13 @@ fn two_deployments(seed: u64) -> World {
         let added =
             world.send(side, Request::new("POST", REPLICATION_TARGETS_PATH).body(json!(add).to_string()));
         assert!(added.status < 300, "{}", added.text());
+    }
+    world
+}
+
+fn two_deployments(seed: u64) -> World {
+    let world = with_targets(seed);
+    for side in 0..2 {
         world.put(side, "/bucket?replication", RULES).expect(200);
     }
     world
@@ -49,7 +57,7 @@ fn current(world: &World, side: usize, key: &str) -> Option<(usize, String)> {
 }
 
 /// Mends the network, and waits until no change is left.
-fn settle(world: &World) {
+pub(super) fn settle(world: &World) {
     world.simulation.heal_all();
     let waits = |side: usize| {
         let status = world.node(side).run(0, |_| world.fixtures[side].store.status()).unwrap();

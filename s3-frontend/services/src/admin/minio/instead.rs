@@ -15,8 +15,7 @@ const KEYS: &str = "The master keys are in the configuration of bucketsd: see \"
 const LOGS: &str = "Each node writes its log to its standard error: read it with `journalctl -u bucketsd`.";
 const MIGRATE: &str =
     "`bucketsctl migrate` copies buckets, objects, users and policies from MinIO: see docs/minio.md.";
-const REPLICATION: &str =
-    "`bucketsctl info` shows the changes that wait to be replicated: see docs/replication.md.";
+const REPLICATION: &str = "`mc replicate status` and `bucketsctl info` show the changes that wait to be replicated: see docs/replication.md.";
 const STATE: &str = "`bucketsctl info` shows the state of the deployment, and /metrics its counters.";
 
 /// The beginnings of requests, and what to use instead.

@@ -17,6 +17,7 @@ mod owner;
 mod policies;
 mod quota;
 mod replication;
+mod replication_status;
 mod service;
 mod sites;
 mod tiers;
@@ -32,6 +33,7 @@ use buckets_s3_core::server::response::{RequestContext, Response, ResponseBody, 
 use buckets_s3_core::server::services::MINIO_KMS_PREFIX;
 
 pub(crate) use replication::change_rules as change_replication_rules;
+pub(crate) use replication_status::replication_status;
 
 /// The requests of version 3.
 const VERSION_PREFIX: &str = "admin/v3/";

@@ -1,0 +1,154 @@
+//! Which version at a target is the copy of which version here.
+//!
+//! Targets choose the ids of their versions, and equal content proves nothing. Two things do:
+//! - The status of a version has the id that the target has returned for its copy: `COMPLETED: ID`.
+//! - At Buckets, a copy has the id of its original.
+//!
+//! What must hold: the id `null` alone proves nothing, because later writes and other buckets have it, too.
+
+use super::Replicator;
+use buckets_engine::api::{
+    FormerVersion, ListEntry, ListedVersion, ObjectError, ObjectHeaders, REPLICATION_TO, VersionId,
+};
+use buckets_s3_core::protocol::s3::object_headers::{COMPLETED, header_of};
+use buckets_s3_core::server::op::bucket_replication::{headers_of_marker, listing_of_versions, source_of};
+use buckets_s3_core::server::{HttpResponse, Shared};
+
+/// Of one key, only the newest so many versions are looked at.
+pub(super) const VERSIONS_MAX: usize = 100_000;
+/// Versions in the first page of a listing, and in later ones. Most keys have few.
+const FIRST_PAGE: usize = 4;
+const LATER_PAGE: usize = 500;
+/// Ids in one status. A job copies a version again that was deleted at the target.
+const COPIES_MAX: usize = 4;
+/// Longer ids are not stored.
+const ID_BYTES_MAX: usize = 256;
+pub(super) const NULL: &str = "null";
+
+/// A version or delete marker of this deployment.
+pub(crate) struct OwnVersion {
+    pub(crate) listed: ListedVersion,
+    pub(crate) modified_unix_ms: u64,
+    pub(super) size: u64,
+    pub(super) etag: String,
+    /// At least those that [`FormerVersion::keeps`] accepts.
+    pub(super) headers: ObjectHeaders,
+}
+
+/// The versions of a key, the oldest first.
+pub(crate) async fn history(
+    shared: &Shared,
+    bucket: &str,
+    key: &str,
+) -> Result<Vec<OwnVersion>, ObjectError> {
+    // A listing asks all partitions. The first version of a key needs none.
+    if let Ok(only) = shared.store.head(bucket, key, None).await
+        && let Some(VersionId::Id { object, order: 0 }) = only.version
+    {
+        let listed =
+            ListedVersion { object, order: 0, is_null: false, is_latest: true, is_delete_marker: false };
+        return Ok(vec![OwnVersion {
+            listed,
+            modified_unix_ms: only.modified_unix_ms,
+            size: only.size,
+            etag: only.etag,
+            headers: only.headers,
+        }]);
+    }
+    let mut versions = Vec::new();
+    let mut request = listing_of_versions(key, None, FIRST_PAGE);
+    loop {
+        let page = shared.store.list(bucket, request).await?;
+        for entry in page.entries {
+            if let ListEntry::Object(mut found) = entry
+                && found.key == key
+                && let Some(listed) = found.version
+            {
+                found.headers.retain(|(name, _)| FormerVersion::keeps(name));
+                versions.push(OwnVersion {
+                    listed,
+                    modified_unix_ms: found.modified_unix_ms,
+                    size: found.size,
+                    etag: found.etag.text(),
+                    headers: found.headers,
+                });
+            }
+        }
+        if page.next.as_deref() != Some(key) || page.next_version.is_none() || versions.len() >= VERSIONS_MAX
+        {
+            versions.reverse();
+            return Ok(versions);
+        }
+        request = listing_of_versions(key, page.next_version, LATER_PAGE);
+    }
+}
+
+/// What a version says about its copy at a target.
+pub(super) fn status_at<'a>(headers: &'a ObjectHeaders, target: &str) -> Option<&'a str> {
+    header_of(headers, &format!("{REPLICATION_TO}{target}"))
+}
+
+pub(super) fn is_completed(headers: &ObjectHeaders, target: &str) -> bool {
+    status_at(headers, target).is_some_and(|status| status.starts_with(COMPLETED))
+}
+
+/// The status of a version whose copies have these ids, the newest first.
+pub(super) fn completed<'a>(ids: impl IntoIterator<Item = &'a str>) -> String {
+    let mut ids: Vec<&str> = ids.into_iter().collect();
+    ids.dedup();
+    ids.truncate(COPIES_MAX);
+    if ids.is_empty() { COMPLETED.to_owned() } else { format!("{COMPLETED}: {}", ids.join(" ")) }
+}
+
+fn ids_in(status: &str) -> impl Iterator<Item = &str> {
+    let ids = status.strip_prefix(COMPLETED).and_then(|rest| rest.strip_prefix(':'));
+    ids.unwrap_or_default().split_whitespace()
+}
+
+/// The ids of the copies of a version at a target, the newest first.
+pub(super) fn copies_at<'a>(headers: &'a ObjectHeaders, target: &str) -> Vec<&'a str> {
+    ids_in(status_at(headers, target).unwrap_or_default()).collect()
+}
+
+/// The name of the target that has given this id to a copy of the version. The same bucket may have been added under another name since.
+pub(super) fn target_with_copy<'a>(headers: &'a ObjectHeaders, id: &str) -> Option<&'a str> {
+    let mut naming = headers.iter().filter(|(_, status)| ids_in(status).any(|copy| copy == id));
+    naming.find_map(|(name, _)| name.strip_prefix(REPLICATION_TO))
+}
+
+/// Whether a version names this id as that of its copy or of its original.
+pub(super) fn names(headers: &ObjectHeaders, id: &str) -> bool {
+    id != NULL && (source_of(headers) == Some(id) || target_with_copy(headers, id).is_some())
+}
+
+/// The id of the version that a response is about, if it is unique and can be stored.
+pub(super) fn id_in(response: &HttpResponse) -> Option<&str> {
+    let id = response.header("x-amz-version-id")?;
+    let is_storable =
+        (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_graphic());
+    (is_storable && id != NULL).then_some(id)
+}
+
+/// Whether the object in a response has this ETag, which has no quotes.
+pub(super) fn has_etag(response: &HttpResponse, etag: &str) -> bool {
+    response.header("etag").is_some_and(|found| found.trim_matches('"') == etag)
+}
+
+impl Replicator<'_> {
+    pub(super) async fn history(&self) -> Result<Vec<OwnVersion>, ObjectError> {
+        history(self.shared, self.bucket, self.key).await
+    }
+
+    /// The headers of the version or delete marker; `None` if it was removed.
+    pub(super) async fn own_headers(&self) -> Result<Option<ObjectHeaders>, ObjectError> {
+        let store = &self.shared.store;
+        match store.head(self.bucket, self.key, self.version).await {
+            Ok(object) => Ok(Some(object.headers)),
+            Err(ObjectError::DeleteMarker { version, .. }) => {
+                headers_of_marker(store, self.bucket, self.key, version).await
+            }
+            Err(ObjectError::NoSuchKey | ObjectError::NoSuchVersion) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+}

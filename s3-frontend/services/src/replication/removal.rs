@@ -1,0 +1,168 @@
+//! Removes the copy of a version or delete marker that a client has removed here.
+//!
+//! What must hold:
+//! - Each request names the id of one version that is [proven](super::copies) to be the copy, or the original. So it can be repeated or
+//!   arrive late.
+//! - A lock at the target is never bypassed.
+//! - If something stays there that may be the copy, the change counts as failed.
+
+use super::copies::{NULL, copies_at, names};
+use super::failure::{Failure, FailureKind, RequestOutcome};
+use super::target::{Body, RemoteVersion, replica};
+use super::{Change, Replicator, is_of_client};
+use crate::AllServices;
+use buckets_engine::api::{FormerVersion, VersionId};
+use buckets_s3_core::protocol::s3::object_headers::SOURCE_VERSION;
+use buckets_s3_core::server::op::bucket_replication::source_of;
+use std::cell::RefCell;
+use std::collections::VecDeque;
+
+/// Entries of [`LateCopies`].
+const LATE_COPIES_MAX: usize = 1000;
+/// What Buckets, AWS and MinIO say about a locked version. Their codes have other meanings, too.
+const LOCKED: [&str; 2] = ["protected by object lock", "WORM protected"];
+
+/// The copies of versions that were removed before their status could be noted. The removal is a later row of the same queue. If another core
+/// gets that row, it searches the target.
+#[derive(Default)]
+pub(crate) struct LateCopies(RefCell<VecDeque<(CopiedVersion, String)>>);
+
+#[derive(PartialEq)]
+struct CopiedVersion {
+    target: String,
+    bucket: [u8; 16],
+    key: String,
+    version: Option<String>,
+}
+
+/// Whether a version at the target belongs to the removed one.
+enum Proof {
+    Same,
+    Other,
+    Missing,
+}
+
+impl Replicator<'_> {
+    fn copied_version(&self, change: &Change) -> CopiedVersion {
+        CopiedVersion {
+            target: self.target.to_owned(),
+            bucket: change.bucket,
+            key: self.key.to_owned(),
+            version: change.version.clone(),
+        }
+    }
+
+    pub(super) fn remember_late_copy(&self, change: &Change, id: &str) {
+        let mut late = AllServices::of(self.shared).late_copies.0.borrow_mut();
+        late.truncate(LATE_COPIES_MAX - 1);
+        late.push_front((self.copied_version(change), id.to_owned()));
+    }
+
+    pub(super) async fn remove(&self, change: &Change, removed: &FormerVersion) -> Result<(), Failure> {
+        let late = &AllServices::of(self.shared).late_copies.0;
+        let version = self.copied_version(change);
+        let mut ids: Vec<String> =
+            copies_at(&removed.headers, self.target).into_iter().map(str::to_owned).collect();
+        ids.extend(late.borrow().iter().filter(|(of, _)| *of == version).map(|(_, id)| id.clone()));
+        if ids.is_empty() {
+            ids = self.search(change, removed).await?;
+        }
+        for id in &ids {
+            self.remove_version(id).await?;
+        }
+        late.borrow_mut().retain(|(of, _)| *of != version);
+        Ok(())
+    }
+
+    async fn remove_version(&self, id: &str) -> Result<(), Failure> {
+        // MinIO ignores locks if a deletion is marked as that of a replica. Without the mark, the target may send the removal back, which
+        // finds nothing here and ends.
+        let is_id_of_buckets = VersionId::parse(id).is_some_and(|parsed| parsed.marker_text() == id);
+        let headers = is_id_of_buckets.then(replica).into_iter().collect();
+        let response = self.remote.exchange("DELETE", vec![("versionId", id)], headers, Body::Empty).await?;
+        let code = response.element("Error/Code");
+        if (200..300).contains(&response.status)
+            || matches!(code.as_deref(), Some("NoSuchKey" | "NoSuchVersion"))
+        {
+            return Ok(());
+        }
+        let Failure { kind, why } = response.failure();
+        let kind = if LOCKED.iter().any(|locked| why.contains(locked)) { FailureKind::Lasting } else { kind };
+        Err(kind.because(format!("its copy {id} cannot be removed: {why}")))
+    }
+
+    /// The ids of the copies or of the original of a version whose status has none.
+    async fn search(&self, change: &Change, removed: &FormerVersion) -> Result<Vec<String>, Failure> {
+        let mut similar = self.remote.versions().await?;
+        similar
+            .retain(|there| there.is_delete_marker == removed.is_delete_marker && there.size == removed.size);
+        if let Some(named) = similar.iter().find(|there| names(&removed.headers, &there.id)) {
+            return Ok(vec![named.id.clone()]);
+        }
+        if similar.is_empty() {
+            return Ok(Vec::new());
+        }
+        let remaining = self.history().await?;
+        let mut proven = Vec::new();
+        let mut doubtful = None;
+        for there in similar {
+            self.shared.env.yield_if_needed().await;
+            if remaining.iter().any(|own| names(&own.headers, &there.id)) {
+                continue;
+            }
+            match self.proof(change, removed, &there).await? {
+                Proof::Same if there.id != NULL => proven.push(there.id),
+                Proof::Same | Proof::Missing => doubtful = Some(there.id),
+                Proof::Other => {}
+            }
+        }
+        match doubtful {
+            Some(id) if proven.is_empty() => Err(FailureKind::Lasting.because(format!(
+                "the version {id} stays at the target, because nothing proves that it is the copy of the removed version"
+            ))),
+            _ => Ok(proven),
+        }
+    }
+
+    async fn proof(
+        &self,
+        change: &Change,
+        removed: &FormerVersion,
+        there: &RemoteVersion,
+    ) -> Result<Proof, Failure> {
+        let response = self
+            .remote
+            .exchange("HEAD", vec![("versionId", there.id.as_str())], vec![replica()], Body::Empty)
+            .await?;
+        match response.status {
+            200 | 405 => {}
+            // It has SSE-C, which no copy has, or it is gone.
+            400 | 404 => return Ok(Proof::Other),
+            _ => return Err(response.failure()),
+        }
+        let has_content = there.is_delete_marker || there.etag == removed.etag;
+        let original = source_of(&removed.headers);
+        let is_own = |source| change.version.as_deref() == Some(source);
+        let is_marker_of_client = VersionId::parse(&there.id).is_some_and(|id| id.is_marker_of_client());
+        Ok(match response.header(SOURCE_VERSION) {
+            Some(NULL) if is_own(NULL) && has_content => Proof::Same,
+            Some(NULL) if is_own(NULL) || original == Some(NULL) => Proof::Missing,
+            Some(source) if is_own(source) || original == Some(source) => Proof::Same,
+            Some(_) => Proof::Other,
+            None if has_content && there.id == NULL && original == Some(NULL) => Proof::Missing,
+            // The removed marker may be a copy of this one from a build that did not note that.
+            None if is_marker_of_client
+                && original.is_none()
+                && !self.version.is_some_and(|own| own.is_marker_of_client()) =>
+            {
+                Proof::Missing
+            }
+            None if is_of_client(&response) || is_marker_of_client => Proof::Other,
+            // Encryption there changes the ETag.
+            None if has_content || response.header("x-amz-server-side-encryption").is_some() => {
+                Proof::Missing
+            }
+            None => Proof::Other,
+        })
+    }
+}

@@ -1,0 +1,249 @@
+//! The requests that copy a version, a delete marker or tags.
+
+use super::copies::{copies_at, id_in};
+use super::failure::{Failure, FailureKind, RequestOutcome};
+use super::target::{Body, SentParts, replica};
+use super::{Attempt, Change, Replicator, is_of_client};
+use buckets_engine::api::{
+    ACL, Checksum, ChecksumKind, EncryptionScheme, ObjectError, ObjectHeaders, ObjectInfo, REPLICATION_TO,
+    STORAGE_CLASS, TAGGING,
+};
+use buckets_ring::id::ObjectId;
+use buckets_s3_core::protocol::limits::{CLOCK_SKEW_SECONDS_MAX, PUT_BYTES_MAX};
+use buckets_s3_core::protocol::s3::object_headers::{
+    IF_NEWEST, MIGRATED_FROM, NO_VERSION, REPLICATION_STATUS, SOURCE_VERSION, header_of,
+};
+use buckets_s3_core::protocol::s3::tags::Tags;
+use buckets_s3_core::protocol::s3::xml::writer::XmlWriter;
+use buckets_s3_core::protocol::s3::{checksum, lock_headers};
+use buckets_s3_core::server::HttpResponse;
+
+/// Of a part of an upload, unless it is the last one.
+const PART_BYTES_MIN: u64 = 5 << 20;
+/// By so much the clock of the other server may be ahead, in milliseconds: it refuses all requests if there is a larger difference.
+const SKEW_MS: u64 = CLOCK_SKEW_SECONDS_MAX.unsigned_abs() * 1000;
+
+impl Replicator<'_> {
+    /// Copies a version. For one in parts, begins an upload and returns its id in the rest, or continues with such an upload.
+    pub(super) async fn write(&self, change: &Change, newest: &HttpResponse) -> Result<Attempt, Failure> {
+        let upload = change.upload.as_deref();
+        let object = match self.shared.store.open(self.bucket, self.key, self.version).await {
+            // Another event tells what has happened to it.
+            Err(ObjectError::NoSuchKey | ObjectError::NoSuchVersion | ObjectError::DeleteMarker { .. }) => {
+                self.remote.abort(upload).await;
+                return Ok(Attempt::Done);
+            }
+            object => object?,
+        };
+        let mut info = object.info().clone();
+        if change.omits_checksums {
+            info.checksum = None;
+        }
+        if matches!(info.encryption, Some(EncryptionScheme::Customer { .. })) {
+            return Err(FailureKind::Lasting.because("it is encrypted with a key of its writer (SSE-C)"));
+        }
+        let conditions = conditions(newest)?;
+        let now = self.shared.env.unix_millis();
+        let mut headers = headers(&info, now);
+        // By the clock there it may have ended, and such a lock is refused. Soon it has ended here, too, and the copy needs none.
+        let lock_ends_soon = info
+            .lock
+            .retention
+            .is_some_and(|retention| (now + 1..=now + SKEW_MS).contains(&retention.until_unix_ms));
+        let failed = |failure: Failure| match failure.kind.is_final() && lock_ends_soon {
+            true => FailureKind::Passing.because(failure.why),
+            false => failure,
+        };
+        // Appends make parts that no upload may have.
+        let has_small_parts = info.parts.iter().rev().skip(1).any(|part| part.size < PART_BYTES_MIN);
+        if info.parts.is_empty() || (has_small_parts && info.size <= PUT_BYTES_MAX) {
+            headers.extend(conditions);
+            if let Some(sum) = info.checksum.as_ref().filter(|sum| sum.kind == ChecksumKind::FullObject) {
+                let names = checksum::names(sum.algorithm);
+                headers.push((names.header.to_owned(), checksum::to_text(sum, 0)));
+            }
+            let body = Body::Object(Box::new(object.read(0..info.size)), info.size);
+            return Ok(Attempt::made(
+                &self.remote.request("PUT", vec![], headers, body).await.map_err(failed)?,
+            ));
+        }
+        // In the same parts, so that the ETag is the same.
+        drop(object);
+        if let Some(upload) = upload
+            && let Some(sent) = self.remote.parts_of(upload).await?
+        {
+            let is_unseen = sent.is_empty();
+            match self.upload_parts(&info, upload, sent, conditions).await {
+                // Whoever cannot list its parts learns only now that it is gone.
+                Err(Failure { kind: FailureKind::NoUpload, .. }) if is_unseen => {}
+                sent => return sent,
+            }
+        }
+        let has_sums = info.parts.iter().all(|part| part.checksum.is_some());
+        let sums = info.checksum.as_ref().filter(|_| has_sums);
+        if let Some(Checksum { algorithm, kind, .. }) = sums {
+            headers
+                .push(("x-amz-checksum-algorithm".to_owned(), checksum::names(*algorithm).name.to_owned()));
+            headers.push(("x-amz-checksum-type".to_owned(), checksum::kind_name(*kind).to_owned()));
+        }
+        let created = self.remote.request("POST", vec![("uploads", "")], headers, Body::Empty).await;
+        let created = created.map_err(failed)?;
+        let upload = created.element("InitiateMultipartUploadResult/UploadId");
+        let upload = upload.ok_or(FailureKind::Doubtful.because("its response has no upload id"))?;
+        Ok(Attempt::rest(Change { upload: Some(upload), ..change.clone() }))
+    }
+
+    /// Sends the parts that an upload lacks, and completes it.
+    async fn upload_parts(
+        &self,
+        info: &ObjectInfo,
+        upload: &str,
+        mut sent: SentParts,
+        conditions: Vec<(String, String)>,
+    ) -> Result<Attempt, Failure> {
+        let mut xml = XmlWriter::document();
+        xml.open("CompleteMultipartUpload");
+        let mut start = 0;
+        for part in &info.parts {
+            let range = start..start + part.size;
+            start = range.end;
+            let names = info.checksum.as_ref().map(|sum| checksum::names(sum.algorithm));
+            let sum = names.zip(part.checksum.as_ref().map(|value| checksum::encode(value)));
+            let number = part.number.to_string();
+            let etag = match sent.remove(&part.number) {
+                Some((size, etag)) if size == part.size => etag,
+                _ => {
+                    let object = self.shared.store.open(self.bucket, self.key, self.version).await?;
+                    if object.info().seen.object != info.seen.object {
+                        return Err("it was replaced in the meantime".to_owned().into());
+                    }
+                    let headers = sum
+                        .iter()
+                        .map(|(names, value)| (names.header.to_owned(), value.clone()))
+                        .chain([replica()])
+                        .collect();
+                    let parameters = vec![("partNumber", number.as_str()), ("uploadId", upload)];
+                    let body = Body::Object(Box::new(object.read(range)), part.size);
+                    self.remote.request("PUT", parameters, headers, body).await?.etag()?
+                }
+            };
+            xml.open("Part");
+            xml.text("PartNumber", &number);
+            xml.text("ETag", &etag);
+            if let Some((names, value)) = &sum {
+                xml.text(names.element, value);
+            }
+            xml.close("Part");
+        }
+        xml.close("CompleteMultipartUpload");
+        let list = String::from_utf8_lossy(&xml.into_bytes()).into_owned();
+        let headers = [conditions, vec![replica()]].concat();
+        let completed =
+            self.remote.request("POST", vec![("uploadId", upload)], headers, Body::Text(list)).await?;
+        // The status is sent before the work is done, and a proxy may hide that the rest is missing.
+        match completed.element("CompleteMultipartUploadResult/ETag") {
+            Some(_) => Ok(Attempt::made(&completed)),
+            None => Err(completed.failure()),
+        }
+    }
+
+    /// Adds a delete marker there. `source`: the id of the marker here.
+    pub(super) async fn delete(
+        &self,
+        newest: &HttpResponse,
+        source: Option<&str>,
+    ) -> Result<Attempt, Failure> {
+        self.remote.confirm_versioning().await?;
+        let mut headers = [conditions(newest)?, vec![replica()]].concat();
+        headers.retain(|(name, _)| name != "if-none-match");
+        headers.extend(source.map(|id| (SOURCE_VERSION.to_owned(), id.to_owned())));
+        let deleted = self.remote.request("DELETE", vec![], headers, Body::Empty).await?;
+        if id_in(&deleted).is_none() || id_in(&deleted) != id_in(newest) {
+            return Ok(Attempt::made(&deleted));
+        }
+        // MinIO answers with the delete marker that it has, and adds a second one only under an id that its sender chooses.
+        let id = ObjectId::from_random(self.shared.env.random_id()).0.hyphenated().to_string();
+        let headers = vec![("x-minio-source-deletemarker".to_owned(), "true".to_owned()), replica()];
+        Ok(Attempt::made(
+            &self.remote.request("DELETE", vec![("versionId", id.as_str())], headers, Body::Empty).await?,
+        ))
+    }
+
+    /// Sends the tags of a version to the copy that its status names. False if there is none.
+    pub(super) async fn tag_known_copy(&self) -> Result<bool, Failure> {
+        let headers = self.own_headers().await?.unwrap_or_default();
+        let Some(&id) = copies_at(&headers, self.target).first() else { return Ok(false) };
+        match self.send_tags(&headers, Some(id)).await {
+            Err(Failure { why, .. })
+                if ["NoSuchVersion", "NoSuchKey", "InvalidArgument"]
+                    .iter()
+                    .any(|code| why.starts_with(code)) =>
+            {
+                Ok(false)
+            }
+            sent => sent.map(|()| true),
+        }
+    }
+
+    /// Sends the tags of the current version to the current object there.
+    pub(super) async fn tag(&self, present: &HttpResponse) -> Result<(), Failure> {
+        let info = match self.shared.store.head(self.bucket, self.key, None).await {
+            Ok(info) if self.version.is_none() || info.version == self.version => info,
+            Ok(_) | Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => return Ok(()),
+            Err(error) => return Err(error.into()),
+        };
+        // Rules with tags may not have copied this version. Then an older one is there, or what a client has written.
+        let source = present.header(SOURCE_VERSION);
+        let own = info.version.map(|version| version.to_string());
+        // The object here may be a copy itself: of that one, or of the same version elsewhere. Or another program has copied it.
+        let origin = header_of(&info.headers, SOURCE_VERSION);
+        let is_same = source == own.as_deref()
+            || origin.is_some() && (origin == source || origin == present.header("x-amz-version-id"))
+            || source.is_none() && present.etag()? == format!("\"{}\"", info.etag);
+        if (source.is_some() || is_of_client(present)) && !is_same {
+            return Ok(());
+        }
+        self.send_tags(&info.headers, present.header("x-amz-version-id")).await
+    }
+
+    async fn send_tags(&self, of: &ObjectHeaders, version: Option<&str>) -> Result<(), Failure> {
+        let document = Tags::of_object(of).to_xml().into_bytes();
+        let headers = vec![("content-md5".to_owned(), checksum::md5_text(&document)), replica()];
+        let body = Body::Text(String::from_utf8_lossy(&document).into_owned());
+        let version = version.map(|version| ("versionId", version));
+        let parameters = [("tagging", "")].into_iter().chain(version).collect();
+        self.remote.request("PUT", parameters, headers, body).await?;
+        Ok(())
+    }
+}
+
+/// What the object has besides its body. Encryption is up to the target, and access control lists name accounts of this deployment.
+fn headers(info: &ObjectInfo, now_unix_ms: u64) -> Vec<(String, String)> {
+    let mut headers: Vec<_> = info
+        .headers
+        .iter()
+        // Not every server has the same storage classes.
+        .filter(|(name, _)| {
+            ![ACL, TAGGING, REPLICATION_STATUS, MIGRATED_FROM, SOURCE_VERSION, STORAGE_CLASS]
+                .contains(&name.as_str())
+                && !name.starts_with(REPLICATION_TO)
+        })
+        .cloned()
+        .collect();
+    headers.extend(info.version.map(|version| (SOURCE_VERSION.to_owned(), version.to_string())));
+    headers.extend(Tags::of_object(&info.headers).to_stored().map(|tags| (TAGGING.to_owned(), tags)));
+    let lock = lock_headers::lasting(&info.lock, now_unix_ms);
+    lock_headers::add_lock(&lock, |name, value| headers.push((name.to_owned(), value.to_owned())));
+    headers.push(replica());
+    headers
+}
+
+/// The headers with which a write succeeds only if the key there still has what was found. Other servers know only the first one.
+fn conditions(newest: &HttpResponse) -> Result<Vec<(String, String)>, Failure> {
+    let of_etag = match newest.status {
+        200 => ("if-match".to_owned(), newest.etag()?),
+        _ => ("if-none-match".to_owned(), "*".to_owned()),
+    };
+    let version = newest.header("x-amz-version-id").or((newest.status != 200).then_some(NO_VERSION));
+    Ok([of_etag].into_iter().chain(version.map(|id| (IF_NEWEST.to_owned(), id.to_owned()))).collect())
+}

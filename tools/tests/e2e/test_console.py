@@ -713,6 +713,14 @@ def test_replication_rules_keep_what_is_not_shown(page, server, s3, bucket):
     expect(save).to_be_hidden()
     rule |= {"Filter": {"Prefix": ""}, "DeleteMarkerReplication": {"Status": "Disabled"}}
     assert s3.get_bucket_replication(Bucket=bucket)["ReplicationConfiguration"] == {"Role": "any", "Rules": [rule]}
+    removals = page.get_by_role("checkbox", name="Also delete versions there")
+    expect(removals).not_to_be_checked()
+    for change in (removals.check, lambda: page.get_by_label("Objects whose names begin with").fill("a/")):
+        change()
+        save.click()
+        expect(save).to_be_hidden()
+        page.reload()
+        expect(removals).to_be_checked()
 
 
 def test_folders_are_downloaded_and_links_do_not_reach_the_admin_api(page, server, s3, bucket):

@@ -13,6 +13,8 @@ export interface ReplicationRule {
   tags: Tags;
   /** Whether deleted objects are also deleted there. */
   copiesDeletions: boolean;
+  /** Whether permanently deleted versions are also deleted there. Undefined if the rule does not say. */
+  copiesRemovals?: boolean;
   /** A name in the configuration of the nodes. */
   target: string;
   /** What else S3 clients have set. It is kept when the rule changes. */
@@ -27,7 +29,16 @@ export interface Replication {
 }
 
 const ARN = "arn:aws:s3:::";
-const EDITED = ["ID", "Status", "Priority", "Prefix", "Filter", "DeleteMarkerReplication", "Destination"];
+const EDITED = [
+  "ID",
+  "Status",
+  "Priority",
+  "Prefix",
+  "Filter",
+  "DeleteMarkerReplication",
+  "DeleteReplication",
+  "Destination",
+];
 
 export async function getReplication(bucket: string): Promise<Replication> {
   const root = await getDocument(bucket, "replication");
@@ -37,12 +48,14 @@ export async function getReplication(bucket: string): Promise<Replication> {
 function ruleOf(rule: Element): ReplicationRule {
   const isFirstVersion = childOf(rule, "Filter") === undefined;
   const deletions = textAt(rule, "DeleteMarkerReplication/Status");
+  const removals = textAt(rule, "DeleteReplication/Status");
   return {
     id: textAt(rule, "ID"),
     isEnabled: textAt(rule, "Status") === "Enabled",
     priority: numberAt(rule, "Priority") ?? 0,
     ...readFilter(rule),
     copiesDeletions: deletions ? deletions === "Enabled" : isFirstVersion,
+    copiesRemovals: removals ? removals === "Enabled" : undefined,
     target: (textAt(rule, "Destination/Bucket") ?? "").replace(ARN, ""),
     others: othersOf(rule, EDITED),
     othersOfTarget: othersOf(childOf(rule, "Destination"), ["Bucket"]),
@@ -66,6 +79,7 @@ export function setReplication(bucket: string, { role, rules }: Replication): Pr
         ...rule.others,
         ["Destination", [["Bucket", ARN + rule.target], ...rule.othersOfTarget]],
         ["DeleteMarkerReplication", [status(rule.copiesDeletions)]],
+        ["DeleteReplication", rule.copiesRemovals === undefined ? undefined : [status(rule.copiesRemovals)]],
       ],
     ],
   );

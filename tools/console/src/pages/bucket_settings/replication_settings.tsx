@@ -74,7 +74,7 @@ export function ReplicationSettings({ bucket }: { bucket: string }) {
               onClose={() => setCopying(false)}
             >
               <Text size="sm">
-                Objects that the other side does not have yet are copied to it, as far as the saved rules apply to them.
+                Versions that the other side does not have yet are copied, as far as the saved rules apply to them.
                 “Background work” shows the progress.
               </Text>
             </ActionModal>
@@ -132,6 +132,12 @@ function RuleForm({ rule, onChange }: { rule: ReplicationRule; onChange: (change
         checked={rule.copiesDeletions}
         disabled={rule.tags.length > 0}
         onChange={event => onChange({ copiesDeletions: event.currentTarget.checked })}
+      />
+      <Checkbox
+        label="Also delete versions there that are permanently deleted here"
+        description="They cannot be restored there. Locked copies stay."
+        checked={rule.copiesRemovals ?? false}
+        onChange={event => onChange({ copiesRemovals: event.currentTarget.checked })}
       />
       <Accordion variant="default" className="plain-accordion">
         <Accordion.Item value="more">

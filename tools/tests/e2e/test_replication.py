@@ -252,7 +252,8 @@ def test_objects_that_were_there_before_are_copied_by_a_job(tmp_path):
         refusal = first.control("batch", "replicate", BUCKET)
         assert refusal.returncode == 1 and "has no replication rules" in refusal.stderr
         source.put_bucket_replication(Bucket=BUCKET, ReplicationConfiguration=rules())
-        assert "49 replicated, 1 skipped" in first.control("batch", "replicate", BUCKET, check=True).stdout
+        done = first.control("batch", "replicate", BUCKET, check=True)
+        assert "49 replicated" in done.stdout and "old/7: The target has another object" in done.stderr
         wanted, found = versions(source), versions(target)
         assert found.pop("old/7") != wanted.pop("old/7") and found == wanted
 

@@ -2,8 +2,13 @@
 //!
 //! What must hold: one call does a bounded amount of work and counts it, also if its input yields nothing, as empty blocks and streams do.
 
+mod frames;
+mod lz4;
+mod s2;
+
 use crate::request::Compression;
 use bytes::{Buf, Bytes};
+use frames::Frames;
 use std::io::{self, BufRead, ErrorKind, Read};
 use std::ops::Range;
 
@@ -50,6 +55,8 @@ pub(crate) enum Decompressor {
     Gzip(Box<flate2::bufread::MultiGzDecoder<Fed>>),
     Bzip2(bzip2::bufread::MultiBzDecoder<Fed>),
     Zstd(zstd::Decoder<'static, Fed>),
+    Brotli(Box<brotli_decompressor::Decompressor<Fed>>),
+    Framed(Fed, Frames),
 }
 
 impl Decompressor {
@@ -70,12 +77,26 @@ impl Decompressor {
                 decoder.window_log_max(window_log_max)?;
                 Decompressor::Zstd(decoder)
             }
+            Compression::Lz4 => Decompressor::Framed(fed, Frames::new(lz4::Lz4::default())),
+            Compression::S2 => Decompressor::Framed(fed, Frames::new(s2::S2::Start)),
         })
+    }
+
+    /// For a page of Parquet. The window is at most 16 MiB.
+    pub(crate) fn brotli(bytes: Bytes) -> io::Result<Decompressor> {
+        // RFC 7932 reserves this start. The library takes it for an extension with windows of up to 1 GiB.
+        const LARGE_WINDOW: u8 = 0x11;
+        if bytes.first() == Some(&LARGE_WINDOW) {
+            return Err(io::Error::other("the window of Brotli is too large"));
+        }
+        let fed = Fed { bytes, rest: 0..0, allowed: 0 };
+        Ok(Decompressor::Brotli(Box::new(brotli_decompressor::Decompressor::new(fed, 4 << 10))))
     }
 
     pub(crate) fn fed(&mut self) -> &mut Fed {
         match self {
-            Decompressor::Plain(fed) => fed,
+            Decompressor::Plain(fed) | Decompressor::Framed(fed, _) => fed,
+            Decompressor::Brotli(decoder) => decoder.get_mut(),
             Decompressor::Gzip(decoder) => decoder.get_mut(),
             Decompressor::Bzip2(decoder) => decoder.get_mut(),
             Decompressor::Zstd(decoder) => decoder.get_mut(),
@@ -88,7 +109,7 @@ impl Decompressor {
         self.fed().allowed = match self {
             Decompressor::Plain(_) => usize::MAX,
             Decompressor::Bzip2(_) => BZIP2_INPUT_BYTES,
-            Decompressor::Gzip(_) | Decompressor::Zstd(_) => INPUT_BYTES,
+            _ => INPUT_BYTES,
         };
         let before = self.fed().bytes.clone();
         let read = match self {
@@ -96,6 +117,8 @@ impl Decompressor {
             Decompressor::Gzip(decoder) => decoder.read(buffer),
             Decompressor::Bzip2(decoder) => decoder.read(buffer),
             Decompressor::Zstd(decoder) => decoder.read(buffer),
+            Decompressor::Brotli(decoder) => decoder.read(buffer),
+            Decompressor::Framed(fed, frames) => frames.read(fed, buffer),
         };
         let count = match read {
             Err(error) if error.kind() == ErrorKind::WouldBlock => None,
@@ -108,7 +131,7 @@ impl Decompressor {
             Decompressor::Bzip2(_) => {
                 BZIP2_FACTOR * work + WORK_OF_BZIP2_STREAM * memchr::memmem::find_iter(input, b"BZh").count()
             }
-            Decompressor::Gzip(_) | Decompressor::Zstd(_) => work,
+            _ => work,
         };
         Ok((count, work))
     }

@@ -99,8 +99,13 @@ impl Select {
         self.scanned += bytes.len() as u64;
         match &mut self.input {
             Input::Csv(text, _) | Input::Json(text, _) => text.feed(bytes),
-            Input::Parquet(reader) => reader.feed(&bytes),
+            Input::Parquet(reader) => reader.feed(bytes),
         }
+    }
+
+    /// After an error: whether the query would get further with a higher [`Request::memory_bytes_max`].
+    pub fn lacks_memory(&self) -> bool {
+        matches!(&self.input, Input::Parquet(reader) if reader.lacks_memory())
     }
 
     /// So far.

@@ -10,7 +10,7 @@ pub(crate) const OPERATORS_MAX: usize = 1000;
 pub(crate) const DEPTH_MAX: usize = 64;
 /// Of a record in the input or in the result, as at AWS.
 pub(crate) const RECORD_BYTES_MAX: usize = 1 << 20;
-/// Of a record in CSV, and of a Parquet file.
+/// Of a record in CSV.
 pub(crate) const COLUMNS_MAX: usize = 20_000;
 /// The work for one record, and after which a step ends. A unit is about the time that a byte of text takes.
 pub(crate) const RECORD_WORK_MAX: u64 = 64 << 20;
@@ -25,7 +25,15 @@ const EXPANSION_BYTES: u64 = 16 << 20;
 /// The window of Zstandard is at most 2 to the power of this.
 pub(crate) const ZSTD_WINDOW_LOG_MAX: u32 = 25;
 /// Of the footer of a Parquet file.
-pub(crate) const FOOTER_BYTES_MAX: u64 = 8 << 20;
+pub(crate) const FOOTER_BYTES_MAX: u64 = 64 << 20;
+/// The columns and groups in the schema of a Parquet file.
+pub(crate) const SCHEMA_FIELDS_MAX: u64 = 100_000;
+/// Records of a Parquet file for each of its bytes. A column of nulls takes a few bytes for a page of any length.
+pub(crate) const RECORDS_OF_BYTE_MAX: u64 = 1_000_000;
+/// What a query of Parquet may hold: all pages of a row group of 512 MB, which is the limit of AWS, and a compressed one beside them.
+pub(crate) const PARQUET_MEMORY_BYTES: u64 = 672 << 20;
+/// What LZ4 and S2 hold: a compressed block and a plain one.
+pub(crate) const FRAMES_MEMORY_BYTES: u64 = 10 << 20;
 /// What a query of text holds beside the window of its decompression and what its SQL needs.
 pub(crate) const TEXT_MEMORY_BYTES: u64 = 16 << 20;
 
@@ -34,13 +42,7 @@ pub(crate) fn sql_memory_bytes(length: usize) -> u64 {
     (length as u64 * 700).min(TOKENS_MAX as u64 * 1000)
 }
 
-/// What a query of a Parquet file with `size` bytes may hold: its footer, the needed columns of a row group, and the pages that are being
-/// read.
-pub(crate) fn parquet_memory_bytes(size: u64) -> u64 {
-    size.saturating_mul(100).clamp(64 << 20, 256 << 20)
-}
-
-/// How many bytes of text, or records of Parquet, so many stored bytes may stand for.
+/// How many bytes of text so many stored bytes may stand for.
 pub(crate) fn expanded_max(bytes: u64) -> u64 {
     bytes.saturating_mul(EXPANSION_MAX).saturating_add(EXPANSION_BYTES)
 }

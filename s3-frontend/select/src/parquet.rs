@@ -1,277 +1,248 @@
 //! Reads the records of Parquet: the footer, and then of each row group that may have matches only the columns that the query names.
+//!
+//! What must hold:
+//! - A query holds the footer, and of each needed column its dictionary, the pages of one record, and what it has read ahead. All of that
+//!   counts in its [`Budget`] before it is allocated. The size of a row group does not matter.
+//! - A step can end between any two pages and records.
 
 mod budget;
+mod codec;
 mod column;
+mod cursor;
 mod damage;
+mod encoding;
 mod footer;
+mod page_header;
 mod pages;
 mod pruning;
+mod record;
+mod row_group;
 mod shape;
+mod source;
+mod thrift;
+mod times;
 mod types;
+mod variant;
 
 use crate::error::{Code, Result};
 use crate::evaluate::Record;
-use crate::limits::{EXPANSION_MAX, FOOTER_BYTES_MAX, expanded_max};
+use crate::limits::{FOOTER_BYTES_MAX, RECORDS_OF_BYTE_MAX};
 use crate::names::NameIndex;
 use crate::query::Query;
 use crate::run::{Next, Run};
 use crate::value::Value;
-use ::parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
-use budget::{Budget, Held};
+use budget::Budget;
 use bytes::Bytes;
 use column::Column;
 use damage::invalid;
+use footer::Footer;
+use pages::Pages;
+use record::Assembler;
+use row_group::RowGroup;
 use shape::Field;
+use source::{Input, Source};
 use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
 /// The length of the footer, and `PAR1`.
 const TAIL_BYTES: u64 = 8;
-/// Columns with less between them are read together.
-const GAP_BYTES_MAX: u64 = 64 << 10;
-/// The most memory that a byte of the footer becomes: a column of a row group takes 17 bytes there, and over 400 when it is decoded.
-const FOOTER_FACTOR: u64 = 28;
-/// The work for a byte of a record. A value counts only a few bytes.
-const WORK_OF_RECORD_BYTE: usize = 4;
+/// What all columns together read beyond their current pages, and the most for one column.
+const AHEAD_BYTES: usize = 12 << 20;
+const COLUMN_AHEAD_BYTES_MAX: usize = 4 << 20;
+/// The work for a byte of a record, and for each of its columns. A value counts only a few bytes.
+const WORK_OF_RECORD_BYTE: usize = 6;
+const WORK_OF_VALUE: usize = 16;
 /// The work of making the reader of a column.
-const WORK_OF_READER: usize = 2 << 10;
+const WORK_OF_READER: usize = 256;
 
 pub(crate) struct Reader {
     size: u64,
     /// The row groups that begin there are wanted.
     range: Range<u64>,
     budget: Arc<Budget>,
-    /// The ranges that are needed next, with what has arrived of each.
-    wanted: Vec<(Range<u64>, Vec<u8>)>,
-    file: Option<File>,
-    group: Group,
-    /// Of the last record that was begun, in the whole file.
-    number: u64,
+    input: Input,
+    state: State,
+}
+
+/// What is being read.
+enum State {
+    Tail(Source),
+    Footer(Source),
+    Records(Box<File>),
 }
 
 struct File {
-    metadata: ParquetMetaData,
-    /// The fields of a record that the query needs.
+    footer: Footer,
+    /// The fields of a record that the query needs, and the numbers of their columns.
     fields: Vec<Field>,
-    /// For each of [`Query::columns`]: which of these it is.
+    leaves: Vec<usize>,
+    /// For each of [`Query::columns`]: which of the fields it is.
     columns: Vec<Option<usize>>,
-    next_group: usize,
-    _memory: Held,
+    group: Group,
+    /// The records that were read or left out.
+    records: u64,
 }
 
 /// The row group that is being read.
 #[derive(Default)]
 struct Group {
     rows: u64,
-    /// By their numbers in the file; empty until all have arrived.
+    rows_read: u64,
+    /// By their numbers in the file.
     columns: Vec<Option<Box<Column>>>,
-    _memory: Option<Held>,
-}
-
-impl Group {
-    /// Decodes the next record in the columns of these fields. Returns false if the step is over before.
-    fn decode(&mut self, fields: &[Field], budget: &Budget, run: &mut Run) -> Result<bool> {
-        for field in fields {
-            for column in self.columns[field.leaves.clone()].iter_mut().flatten() {
-                while !column.is_ready() {
-                    if run.pause().is_some() {
-                        return Ok(false);
-                    }
-                    let work = column.decode()?;
-                    run.spend(work + budget.take_work());
-                }
-            }
-        }
-        Ok(true)
-    }
+    /// How many of [`File::leaves`] are ready for the next record.
+    prepared: usize,
 }
 
 impl Reader {
     pub(crate) fn new(size: u64, range: Range<u64>, memory_bytes: u64) -> Reader {
-        let wanted = vec![(size.saturating_sub(TAIL_BYTES)..size, Vec::new())];
-        Reader {
-            size,
-            range,
-            budget: Budget::new(memory_bytes),
-            wanted,
-            file: None,
-            group: Group::default(),
-            number: 0,
-        }
+        let state = State::Tail(Source::new(size.saturating_sub(TAIL_BYTES)..size, 0));
+        Reader { size, range, budget: Budget::new(memory_bytes), input: Input::default(), state }
     }
 
     pub(crate) fn processed(&self) -> u64 {
         self.budget.processed()
     }
 
-    fn lacking(&mut self) -> Option<&mut (Range<u64>, Vec<u8>)> {
-        self.wanted.iter_mut().find(|(range, bytes)| range.start + (bytes.len() as u64) < range.end)
+    pub(crate) fn lacks_memory(&self) -> bool {
+        self.budget.is_exceeded()
     }
 
-    pub(crate) fn feed(&mut self, fed: &[u8]) {
-        if let Some((range, bytes)) = self.lacking() {
-            bytes.reserve_exact((range.end - range.start) as usize - bytes.len());
-            bytes.extend_from_slice(fed);
-        }
+    pub(crate) fn feed(&mut self, bytes: Bytes) {
+        self.input.feed(bytes);
     }
 
     pub(crate) fn step(&mut self, run: &mut Run) -> Result<Next> {
-        let query = run.query.clone();
+        let Reader { size, range, budget, input, state } = self;
         loop {
-            if let Some(next) = run.pause() {
+            run.spend(budget.take_work());
+            if let Some(next) = run.pause().or_else(|| input.wanted.clone().map(Next::Read)) {
                 return Ok(next);
             }
-            if let Some((range, bytes)) = self.lacking() {
-                return Ok(Next::Read(range.start + bytes.len() as u64..range.end));
-            }
-            let Some(file) = &mut self.file else {
-                run.spend(self.open(&query)?);
-                continue;
-            };
-            if self.group.rows == 0 {
-                if file.next_group == file.metadata.num_row_groups() {
-                    return Ok(Next::Done);
+            match state {
+                State::Tail(tail) => {
+                    if tail.fill(TAIL_BYTES as usize, input, budget)? {
+                        *state = State::Footer(Source::new(range_of_footer(&tail.bytes, *size)?, 0));
+                    }
                 }
-                run.spend(self.begin_group(&query)?);
-            } else if self.group.columns.is_empty() {
-                self.group.columns = file.open_columns(std::mem::take(&mut self.wanted), &self.budget)?;
-                run.spend(WORK_OF_READER * self.group.columns.iter().flatten().count());
-            } else {
-                let is_decoded = self.group.decode(&file.fields, &self.budget, run);
-                if !is_decoded.map_err(|error| error.in_record(self.number + 1))? {
-                    continue;
+                State::Footer(footer) => {
+                    if footer.fill(FOOTER_BYTES_MAX as usize, input, budget)? {
+                        let footer = Footer::decode(footer.bytes.clone(), budget)?;
+                        *state = State::Records(Box::new(File::new(footer, &run.query)?));
+                    }
                 }
-                (self.group.rows, self.number) = (self.group.rows - 1, self.number + 1);
-                let mut bytes = 0;
-                let values: Result<Vec<_>> =
-                    file.fields.iter().map(|field| field.read(&mut self.group.columns, &mut bytes)).collect();
-                values
-                    .and_then(|values| run.add(&Row { file, values }))
-                    .map_err(|error| error.in_record(self.number))?;
-                run.spend(WORK_OF_RECORD_BYTE * bytes);
+                State::Records(file) if file.group.rows_read < file.group.rows => {
+                    file.read_record(input, budget, run)
+                        .map_err(|error| error.in_record(file.records + 1))?;
+                }
+                State::Records(file) => {
+                    std::mem::take(&mut file.group)
+                        .columns
+                        .iter()
+                        .flatten()
+                        .try_for_each(|column| column.finish())?;
+                    let Some(group) = file.footer.next_group(budget)? else { return Ok(Next::Done) };
+                    let (may_match, work) = pruning::may_match(&run.query, &group, |at| {
+                        file.columns[at].map(|at| &file.fields[at])
+                    });
+                    run.spend(work);
+                    if group.rows > 0 && may_match && range.contains(&group.start().min(*size - 1)) {
+                        file.begin_group(&group, *size, input, budget)?;
+                    } else {
+                        file.records = file.records.saturating_add(group.rows);
+                    }
+                }
             }
         }
     }
+}
 
-    /// Reads the tail, or the footer before it. Returns the work that this took.
-    fn open(&mut self, query: &Query) -> Result<usize> {
-        let (range, bytes) = self.wanted.pop().unwrap_or_default();
-        if range.end == self.size {
-            let length = match bytes.split_first_chunk() {
-                Some((length, b"PAR1")) => u64::from(u32::from_le_bytes(*length)),
-                Some((_, b"PARE")) => {
-                    return Err(
-                        Code::UnsupportedParquetType.because("The file has the encryption of Parquet.")
-                    );
-                }
-                _ => return Err(invalid("it does not end with PAR1.")),
-            };
-            let start = range
-                .start
-                .checked_sub(length)
-                .ok_or_else(|| invalid("its footer is longer than the file."))?;
-            if length > FOOTER_BYTES_MAX {
-                return Err(Code::OverMaxParquetBlockSize
-                    .because(format!("The footer is longer than {} MiB.", FOOTER_BYTES_MAX >> 20)));
-            }
-            self.wanted.push((start..range.start, Vec::new()));
-            return Ok(0);
+fn range_of_footer(tail: &[u8], size: u64) -> Result<Range<u64>> {
+    let length = match tail.split_first_chunk() {
+        Some((length, b"PAR1")) => u64::from(u32::from_le_bytes(*length)),
+        Some((_, b"PARE")) => {
+            return Err(Code::UnsupportedParquetType.because("The file has the encryption of Parquet."));
         }
-        let mut memory = self.budget.take(FOOTER_FACTOR * bytes.len() as u64)?;
-        let metadata = footer::decode(&bytes)?;
-        let all = shape::fields_of(metadata.file_metadata().schema_descr());
-        // The fields repeat the names of the schema.
-        let schema = metadata.file_metadata().schema_descr();
-        let decoded_bytes = metadata.memory_size() + bytes.len() + size_of::<Field>() * schema.num_columns();
-        memory.resize(decoded_bytes as u64)?;
+        _ => return Err(invalid("it does not end with PAR1.")),
+    };
+    let end = size - TAIL_BYTES;
+    let start = end.checked_sub(length).ok_or_else(|| invalid("its footer is longer than the file."))?;
+    if length > FOOTER_BYTES_MAX {
+        return Err(Code::OverMaxParquetBlockSize
+            .because(format!("The footer is longer than {} MiB.", FOOTER_BYTES_MAX >> 20)));
+    }
+    Ok(start..end)
+}
+
+impl File {
+    fn new(footer: Footer, query: &Query) -> Result<File> {
+        let all = shape::fields_of(&footer.schema);
         let found = NameIndex::of(&query.columns)
             .find(&query.columns, all.iter().map(|field| field.name.as_str()))?;
         let needed: Vec<usize> =
             (0..all.len()).filter(|at| query.needs_all || found.contains(&Some(*at))).collect();
         let columns = found.iter().map(|at| needed.binary_search(&(*at)?).ok()).collect();
-        let fields = all
+        let fields: Vec<Field> = all
             .into_iter()
             .enumerate()
             .filter(|(at, _)| needed.binary_search(at).is_ok())
             .map(|(_, field)| field)
             .collect();
-        self.file = Some(File { metadata, fields, columns, next_group: 0, _memory: memory });
-        Ok(decoded_bytes)
+        let leaves = fields.iter().flat_map(|field| field.leaves.clone()).collect();
+        Ok(File { footer, fields, leaves, columns, group: Group::default(), records: 0 })
     }
 
-    /// Asks for the columns of the next row group, unless it is not needed. Returns the work that this took.
-    fn begin_group(&mut self, query: &Query) -> Result<usize> {
-        const WORK_OF_COLUMN: usize = 64;
-        self.group = Group::default();
-        let Some(file) = &mut self.file else { return Ok(0) };
-        let group = file.metadata.row_group(file.next_group);
-        file.next_group += 1;
-        let rows = u64::try_from(group.num_rows()).map_err(invalid)?;
-        let starts = group
-            .columns()
-            .iter()
-            .map(|column| Ok(range_of(column, self.size)?.start))
-            .collect::<Result<Vec<_>>>();
-        let (may_match, work) =
-            pruning::may_match(query, group, |at| file.columns[at].map(|at| &file.fields[at]));
-        if rows == 0 || !may_match || !self.range.contains(&starts?.into_iter().min().unwrap_or(0)) {
-            self.number = self.number.saturating_add(rows);
-            return Ok(work + WORK_OF_COLUMN * group.num_columns());
-        }
-        if self.number.saturating_add(rows) > expanded_max(self.size) {
-            let why = format!("The file claims more than {EXPANSION_MAX} records for each of its bytes.");
+    fn begin_group(
+        &mut self,
+        group: &RowGroup,
+        size: u64,
+        input: &mut Input,
+        budget: &Arc<Budget>,
+    ) -> Result<()> {
+        if self.records.saturating_add(group.rows) / RECORDS_OF_BYTE_MAX > size {
+            let why =
+                format!("The file claims more than {RECORDS_OF_BYTE_MAX} records for each of its bytes.");
             return Err(Code::OverMaxParquetBlockSize.because(why));
         }
-        let needed = file
-            .fields
-            .iter()
-            .flat_map(|field| field.leaves.clone())
-            .map(|at| range_of(group.column(at), self.size));
-        let mut ranges = needed.collect::<Result<Vec<_>>>()?;
-        ranges.sort_by_key(|range| range.start);
-        for range in ranges {
-            match self.wanted.last_mut() {
-                Some((last, _)) if range.start <= last.end + GAP_BYTES_MAX => {
-                    last.end = last.end.max(range.end)
-                }
-                _ => self.wanted.push((range, Vec::new())),
+        let ahead_bytes = (AHEAD_BYTES / self.leaves.len().max(1)).min(COLUMN_AHEAD_BYTES_MAX);
+        let mut columns: Vec<_> = group.chunks.iter().map(|_| None).collect();
+        let mut read_at_once = Vec::new();
+        for &at in &self.leaves {
+            let range = group.chunks[at].range(size)?;
+            if range.end - range.start <= ahead_bytes as u64 {
+                read_at_once.push(range.clone());
             }
+            let pages = Pages::new(Source::new(range, ahead_bytes), group.chunks[at].codec);
+            columns[at] = Some(Box::new(Column::new(&self.footer.schema.column(at), pages, budget)?));
         }
-        let memory = self.budget.take(self.wanted.iter().map(|(range, _)| range.end - range.start).sum())?;
-        self.group = Group { rows, columns: Vec::new(), _memory: Some(memory) };
-        Ok(work + WORK_OF_COLUMN * group.num_columns())
+        input.announce(read_at_once);
+        budget.spend(WORK_OF_READER * self.leaves.len());
+        self.group = Group { rows: group.rows, columns, ..Group::default() };
+        Ok(())
     }
-}
 
-fn range_of(column: &ColumnChunkMetaData, size: u64) -> Result<Range<u64>> {
-    let start = u64::try_from(column.dictionary_page_offset().unwrap_or(column.data_page_offset())).ok();
-    let range =
-        start.zip(u64::try_from(column.compressed_size()).ok()).map(|(start, length)| start..start + length);
-    range
-        .filter(|range| range.end <= size && column.file_path().is_none())
-        .ok_or_else(|| invalid("a column is not within the file."))
-}
-
-impl File {
-    /// One for each column of the last row group that was begun, and never none.
-    fn open_columns(
-        &self,
-        arrived: Vec<(Range<u64>, Vec<u8>)>,
-        budget: &Arc<Budget>,
-    ) -> Result<Vec<Option<Box<Column>>>> {
-        let arrived: Vec<(u64, Bytes)> =
-            arrived.into_iter().map(|(range, bytes)| (range.start, bytes.into())).collect();
-        let group = self.metadata.row_group(self.next_group - 1);
-        let mut columns: Vec<_> = (0..=group.num_columns()).map(|_| None).collect();
-        let count = self.fields.iter().map(|field| field.leaves.len()).sum();
-        for at in self.fields.iter().flat_map(|field| field.leaves.clone()) {
-            let start = range_of(group.column(at), u64::MAX)?.start;
-            let (start, bytes) = arrived[arrived.partition_point(|(first, _)| *first <= start) - 1].clone();
-            let chunk = pages::Chunk::new(start, bytes);
-            columns[at] = Some(Box::new(Column::new(group.column(at), chunk, count, budget)?));
+    /// Reads the next record, or does a part of the work for it.
+    fn read_record(&mut self, input: &mut Input, budget: &Arc<Budget>, run: &mut Run) -> Result<()> {
+        let group = &mut self.group;
+        for &at in &self.leaves[group.prepared..] {
+            let Some(column) = &mut group.columns[at] else { continue };
+            if budget.is_step_over() || !column.prepare(group.rows_read, input, budget)? {
+                return Ok(());
+            }
+            group.prepared += 1;
         }
-        Ok(columns)
+        group.prepared = 0;
+        group.rows_read += 1;
+        let mut record = Assembler::new(&mut group.columns);
+        let mut values = Vec::with_capacity(self.fields.len());
+        for field in &self.fields {
+            values.push(record.read(field)?);
+        }
+        run.spend(WORK_OF_RECORD_BYTE * record.bytes + WORK_OF_VALUE * self.leaves.len());
+        run.add(&Row { file: self, values })?;
+        self.records += 1;
+        Ok(())
     }
 }
 

@@ -1,7 +1,9 @@
 //! What a client asks for: the elements of `SelectObjectContentRequest`.
 
 use crate::error::{Code, Result};
-use crate::limits::{TEXT_MEMORY_BYTES, ZSTD_WINDOW_LOG_MAX, parquet_memory_bytes, sql_memory_bytes};
+use crate::limits::{
+    FRAMES_MEMORY_BYTES, PARQUET_MEMORY_BYTES, TEXT_MEMORY_BYTES, ZSTD_WINDOW_LOG_MAX, sql_memory_bytes,
+};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -33,6 +35,9 @@ pub(crate) enum Compression {
     Gzip,
     Bzip2,
     Zstd,
+    Lz4,
+    /// Also Snappy's framed format, which is a subset of it.
+    S2,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,11 +82,14 @@ impl Request {
         }
     }
 
-    /// About the most memory that the query of an object with `size` bytes holds.
-    pub fn memory_bytes(&self, size: u64) -> u64 {
+    /// About the most memory that the query holds, whatever the size of the object is.
+    pub fn memory_bytes(&self, _size: u64) -> u64 {
         match (&self.input, self.compression) {
-            (Format::Parquet, _) => parquet_memory_bytes(size).min(self.memory_bytes_max),
+            (Format::Parquet, _) => PARQUET_MEMORY_BYTES.min(self.memory_bytes_max),
             (_, Compression::Zstd) => TEXT_MEMORY_BYTES + self.sql_bytes() + (1 << ZSTD_WINDOW_LOG_MAX),
+            (_, Compression::Lz4 | Compression::S2) => {
+                TEXT_MEMORY_BYTES + self.sql_bytes() + FRAMES_MEMORY_BYTES
+            }
             _ => TEXT_MEMORY_BYTES + self.sql_bytes(),
         }
     }
@@ -246,6 +254,9 @@ impl RequestReader {
             ("GZIP", Compression::Gzip),
             ("BZIP2", Compression::Bzip2),
             ("ZSTD", Compression::Zstd),
+            ("LZ4", Compression::Lz4),
+            ("S2", Compression::S2),
+            ("SNAPPY", Compression::S2),
         ];
         let compression =
             self.choice("InputSerialization/CompressionType", Code::InvalidCompressionFormat, &all)?;

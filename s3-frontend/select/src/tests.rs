@@ -1,5 +1,6 @@
 //! Whole queries. The end-to-end tests compare many more with other programs.
 
+mod parquet_writer;
 mod steps;
 
 use super::*;

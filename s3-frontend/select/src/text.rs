@@ -136,6 +136,9 @@ impl Text {
 /// Fails if the text is something else, and says what.
 fn check_start(start: &[u8]) -> Result<()> {
     let what = match start {
+        [0x04, 0x22, 0x4d, 0x18, ..] => "It is compressed with LZ4. Set the CompressionType LZ4.",
+        [0xff, 6, 0, 0, b'S', ..] => "It is compressed with S2. Set the CompressionType S2.",
+        [0xff, 6, 0, 0, b's', ..] => "It is compressed with Snappy. Set the CompressionType SNAPPY.",
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, _, ..] | [_, 0, ..] => {
             "It is UTF-16, UTF-32 or no text. Save the file as UTF-8."
         }

@@ -210,7 +210,7 @@ fn checksum(record: &Record, key: Option<Secret>) -> Option<(String, String)> {
     let stored =
         key.map_or_else(|| Some(stored.clone()), |key| encryption::unseal(&key, b"object-checksum", stored))?;
     let mut value = stored.as_slice();
-    let kind = s2::varint(&mut value)?;
+    let kind = buckets_s2::varint(&mut value)?;
     let (_, name, _) = CHECKSUMS.iter().find(|(bit, _, bytes)| kind & bit != 0 && value.len() == *bytes)?;
     Some((format!("x-amz-checksum-{name}"), STANDARD.encode(value)))
 }

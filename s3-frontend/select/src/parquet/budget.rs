@@ -2,12 +2,14 @@
 
 use crate::error::{Code, Result};
 use crate::limits::STEP_WORK;
+use bytes::Bytes;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 pub(super) struct Budget {
     all: u64,
     left: AtomicU64,
+    is_exceeded: AtomicBool,
     /// The bytes of all pages after decompression.
     processed: AtomicU64,
     work: AtomicU64,
@@ -21,8 +23,9 @@ impl Held {
     pub(super) fn resize(&mut self, bytes: u64) -> Result<()> {
         let Held(budget, held) = self;
         if budget.left.fetch_update(Relaxed, Relaxed, |left| (left + *held).checked_sub(bytes)).is_err() {
+            budget.is_exceeded.store(true, Relaxed);
             return Err(Code::OverMaxParquetBlockSize.because(format!(
-                "The footer and the columns of one row group take more than {} MiB. Name fewer columns, or write smaller row groups.",
+                "The footer and one page of each needed column take more than {} MiB. Name fewer columns, or write smaller pages or row groups.",
                 budget.all.div_ceil(1 << 20)
             )));
         }
@@ -37,9 +40,39 @@ impl Drop for Held {
     }
 }
 
+/// Bytes whose memory counts as long as anything refers to them.
+pub(super) struct Buffer {
+    pub(super) bytes: Vec<u8>,
+    _memory: Held,
+}
+
+impl Buffer {
+    /// An empty one, which must not grow beyond its capacity.
+    pub(super) fn new(capacity: usize, budget: &Arc<Budget>) -> Result<Buffer> {
+        let memory = budget.take((capacity + size_of::<Buffer>()) as u64)?;
+        Ok(Buffer { bytes: Vec::with_capacity(capacity), _memory: memory })
+    }
+
+    pub(super) fn freeze(self) -> Bytes {
+        Bytes::from_owner(self)
+    }
+}
+
+impl AsRef<[u8]> for Buffer {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 impl Budget {
     pub(super) fn new(bytes: u64) -> Arc<Budget> {
-        Arc::new(Budget { all: bytes, left: bytes.into(), processed: 0.into(), work: 0.into() })
+        Arc::new(Budget {
+            all: bytes,
+            left: bytes.into(),
+            is_exceeded: false.into(),
+            processed: 0.into(),
+            work: 0.into(),
+        })
     }
 
     pub(super) fn take(self: &Arc<Self>, bytes: u64) -> Result<Held> {
@@ -57,6 +90,11 @@ impl Budget {
 
     pub(super) fn spend(&self, work: usize) {
         self.work.fetch_add(work as u64, Relaxed);
+    }
+
+    /// Whether memory was refused.
+    pub(super) fn is_exceeded(&self) -> bool {
+        self.is_exceeded.load(Relaxed)
     }
 
     /// Whether a column has to stop, and go on in the next step.

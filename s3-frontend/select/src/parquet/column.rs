@@ -1,147 +1,240 @@
-//! The levels and values of one column, one after the other.
+//! The entries of one column, one after the other. An entry is a value, a null or an empty list, with its two levels.
+//!
+//! What must hold: a record is read only when all its pages are open, so reading it never waits. No other data pages are kept.
 
 use super::budget::{Budget, Held};
-use super::damage::invalid;
-use super::pages::{Chunk, HeldValues, Pages, is_pause, unwrapped};
-use super::types::Stored;
+use super::cursor::Cursor;
+use super::damage::{damaged_page, invalid};
+use super::encoding::{BIT_PACKED, Dictionary, RLE, Runs, Values, Width};
+use super::page_header::{Kind, PageHeader};
+use super::pages::Pages;
+use super::source::Input;
 use crate::error::{Error, Result};
-use ::parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader};
-use ::parquet::data_type::DataType;
-use ::parquet::file::metadata::ColumnChunkMetaData;
+use crate::limits::RECORD_BYTES_MAX;
+use ::parquet::schema::types::ColumnDescriptor;
+use bytes::Bytes;
 use std::collections::VecDeque;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
-/// Records of a column that are decoded at once, and values of all columns together.
-const RECORDS_AT_ONCE: usize = 128;
-const VALUES_AT_ONCE: usize = 32 << 10;
-/// The memory of a column beside its pages and values: its reader, and three decoders. One of these has a buffer of 4 KiB.
-const COLUMN_BYTES: u64 = 7 << 10;
-/// The work of a decoded value.
-const WORK_OF_VALUE: usize = 16;
+/// The work of looking at a repetition level.
+const WORK_OF_LEVEL: usize = 4;
 
-pub(super) struct Column {
-    reader: ColumnReader,
-    records_at_once: usize,
-    held: HeldValues,
-    batch: Batch,
+#[derive(Clone, Copy, Default)]
+pub(super) struct Levels {
+    pub(super) definition: i16,
+    pub(super) repetition: i16,
+}
+
+struct DataPage {
+    definitions: Runs,
+    repetitions: Runs,
+    values: Values,
+    /// How many entries are left, and the levels of the first of them.
+    left: u32,
+    levels: Levels,
     _memory: Held,
 }
 
-#[derive(Default)]
-struct Batch {
-    /// Empty if the column has no such levels.
-    definitions: Vec<i16>,
-    repetitions: Vec<i16>,
-    /// Only those that are not null.
-    values: VecDeque<Stored>,
-    /// The levels that are left.
-    left: std::ops::Range<usize>,
-    /// Whether decoding has paused, perhaps within a record.
-    is_partial: bool,
-}
-
-impl Batch {
-    /// Adds so many records. After a pause, it only completes one.
-    fn fill<T: DataType>(&mut self, reader: &mut ColumnReaderImpl<T>, records: usize) -> Result<()>
-    where
-        Stored: From<T::T>,
-    {
-        let (mut values, records) = (Vec::new(), if self.is_partial { 1 } else { records });
-        let levels = (Some(&mut self.definitions), Some(&mut self.repetitions));
-        let read = || reader.read_records(records, levels.0, levels.1, &mut values);
-        // The library's decoders panic at some damage. The reader is not used after an error.
-        let read = catch_unwind(AssertUnwindSafe(read)).map_err(|_| invalid("a page is damaged."))?;
-        // The library asks for a page only when it has decoded all of the last one, so it can go on after a pause.
-        self.is_partial = match read {
-            Ok(_) => false,
-            Err(error) if is_pause(&error) => true,
-            Err(error) => return Err(unwrapped(error)),
+impl DataPage {
+    fn new(
+        header: &PageHeader,
+        bytes: Bytes,
+        highest: Levels,
+        width: Width,
+        budget: &Arc<Budget>,
+    ) -> Result<DataPage> {
+        let mut rest = Cursor::new(bytes);
+        let mut levels = |highest: i16, encoding, length: u32| {
+            let bits = (i16::BITS - highest.leading_zeros()) as u8;
+            let runs = match encoding {
+                _ if header.kind == Kind::DataV2 || bits == 0 => {
+                    rest.split(length as usize).map(|bytes| Runs::new(bytes, bits))
+                }
+                RLE => Runs::split(&mut rest, bits),
+                // The lowest bit comes first, as Arrow's readers have it.
+                BIT_PACKED => Runs::split_packed(&mut rest, header.values as usize, bits),
+                _ => None,
+            };
+            runs.ok_or_else(damaged_page)
         };
-        self.values.extend(values.into_iter().map(Stored::from));
-        self.left = 0..self.definitions.len().max(self.values.len());
+        Ok(DataPage {
+            repetitions: levels(highest.repetition, header.repetition_encoding, header.repetition_bytes)?,
+            definitions: levels(highest.definition, header.definition_encoding, header.definition_bytes)?,
+            values: Values::new(header.encoding, rest, width, budget)?,
+            left: header.values,
+            levels: Levels::default(),
+            // The queue of pages may have twice the capacity that it needs.
+            _memory: budget.take(2 * size_of::<DataPage>() as u64)?,
+        })
+    }
+
+    fn read_levels(&mut self, highest: Levels) -> Result<()> {
+        let level = |runs: &mut Runs, highest: i16| match runs.read() {
+            Some(level) if level <= highest as u64 => Ok(level as i16),
+            _ => Err(damaged_page()),
+        };
+        self.levels.definition = level(&mut self.definitions, highest.definition)?;
+        self.levels.repetition = level(&mut self.repetitions, highest.repetition)?;
         Ok(())
     }
+}
+
+/// Reads the repetition levels ahead of the values: a record may go on in the next page, and ends only where the next one begins.
+struct Lookahead {
+    /// The rest of the levels of the last open page, and their number.
+    repetitions: Runs,
+    left: u32,
+    /// The records whose first entry it has seen, and the entries of the last one.
+    records: u64,
+    entries: usize,
+}
+
+impl Lookahead {
+    /// Returns whether the open pages have the start of a record after so many.
+    fn finds_end_of(&mut self, records: u64, budget: &Budget) -> Result<bool> {
+        let before = self.left;
+        while self.records <= records && self.left > 0 {
+            self.left -= 1;
+            if self.repetitions.read().ok_or_else(damaged_page)? == 0 {
+                self.records += 1;
+                self.entries = 0;
+            }
+            self.entries += 1;
+            if self.entries > RECORD_BYTES_MAX {
+                return Err(Error::record_too_long(""));
+            }
+        }
+        budget.spend(WORK_OF_LEVEL * (before - self.left) as usize);
+        Ok(self.records > records)
+    }
+}
+
+pub(super) struct Column {
+    pages: Pages,
+    width: Width,
+    highest: Levels,
+    dictionary: Option<Dictionary>,
+    open: VecDeque<DataPage>,
+    lookahead: Lookahead,
+    /// The records that were begun.
+    records: u64,
+    _memory: Held,
 }
 
 fn too_few_values() -> Error {
     invalid("a column has fewer values than its row group.")
 }
 
+fn levels_differ() -> Error {
+    invalid("the levels of its columns do not fit together.")
+}
+
 impl Column {
-    /// `columns`: how many are read side by side.
-    pub(super) fn new(
-        column: &ColumnChunkMetaData,
-        chunk: Chunk,
-        columns: usize,
-        budget: &Arc<Budget>,
-    ) -> Result<Column> {
-        let records_at_once = (VALUES_AT_ONCE / columns).clamp(1, RECORDS_AT_ONCE);
-        let memory = budget.take(COLUMN_BYTES + (records_at_once * size_of::<Stored>()) as u64)?;
-        let held = HeldValues::default();
-        let pages = Box::new(Pages::new(column, chunk, budget, held.clone())?);
+    pub(super) fn new(column: &ColumnDescriptor, pages: Pages, budget: &Arc<Budget>) -> Result<Column> {
         Ok(Column {
-            reader: get_column_reader(column.column_descr_ptr(), pages),
-            records_at_once,
-            held,
-            batch: Batch::default(),
-            _memory: memory,
+            pages,
+            width: Width::of(column),
+            highest: Levels { definition: column.max_def_level(), repetition: column.max_rep_level() },
+            dictionary: None,
+            open: VecDeque::with_capacity(1),
+            lookahead: Lookahead { repetitions: Runs::new(Bytes::new(), 0), left: 0, records: 0, entries: 0 },
+            records: 0,
+            _memory: budget.take(size_of::<Column>() as u64)?,
         })
     }
 
-    /// Whether the next record is decoded.
-    pub(super) fn is_ready(&self) -> bool {
-        !self.batch.left.is_empty() && !self.batch.is_partial
+    /// Returns whether the record after so many can be read. If not, it has done a part of the work for that, or has asked for input.
+    pub(super) fn prepare(&mut self, records: u64, input: &mut Input, budget: &Arc<Budget>) -> Result<bool> {
+        self.close_finished_page();
+        if self.records != records || self.repetition() != 0 {
+            return Err(levels_differ());
+        }
+        let is_whole = match self.highest.repetition {
+            0 => !self.open.is_empty(),
+            _ => self.lookahead.finds_end_of(records + 1, budget)?,
+        };
+        if is_whole || self.pages.is_at_end() {
+            return Ok(true);
+        }
+        if let Some((header, bytes)) = self.pages.advance(input, budget)? {
+            self.open_page(&header, bytes, budget)?;
+        }
+        Ok(false)
     }
 
-    /// Decodes the next records, or does a step's work for them. Returns the work beside that of the pages.
-    pub(super) fn decode(&mut self) -> Result<usize> {
-        let Column { reader, records_at_once, held, batch, .. } = self;
-        if !batch.is_partial {
-            *batch = Batch::default();
-            let mut held = held.lock().unwrap_or_else(PoisonError::into_inner);
-            // The last page may have more.
-            *held = held.pop().into_iter().collect();
+    fn open_page(&mut self, header: &PageHeader, bytes: Bytes, budget: &Arc<Budget>) -> Result<()> {
+        budget.spend(bytes.len());
+        if header.kind == Kind::Dictionary {
+            let dictionary = Dictionary::new(bytes, header.values as usize, self.width, budget)?;
+            return match self.dictionary.replace(dictionary) {
+                Some(_) => Err(invalid("a column has two dictionaries.")),
+                None => Ok(()),
+            };
         }
-        let before = batch.left.end;
-        match reader {
-            ColumnReader::BoolColumnReader(reader) => batch.fill(reader, *records_at_once),
-            ColumnReader::Int32ColumnReader(reader) => batch.fill(reader, *records_at_once),
-            ColumnReader::Int64ColumnReader(reader) => batch.fill(reader, *records_at_once),
-            ColumnReader::Int96ColumnReader(reader) => batch.fill(reader, *records_at_once),
-            ColumnReader::FloatColumnReader(reader) => batch.fill(reader, *records_at_once),
-            ColumnReader::DoubleColumnReader(reader) => batch.fill(reader, *records_at_once),
-            ColumnReader::ByteArrayColumnReader(reader) => batch.fill(reader, *records_at_once),
-            ColumnReader::FixedLenByteArrayColumnReader(reader) => batch.fill(reader, *records_at_once),
-        }?;
-        if batch.left.is_empty() && !batch.is_partial {
-            return Err(too_few_values());
+        let mut page = DataPage::new(header, bytes, self.highest, self.width, budget)?;
+        if self.highest.repetition > 0 {
+            self.lookahead.repetitions = page.repetitions.clone();
+            self.lookahead.left = page.left;
         }
-        Ok(WORK_OF_VALUE * (batch.left.end - before))
+        page.read_levels(self.highest)?;
+        self.open.push_back(page);
+        Ok(())
+    }
+
+    /// A page stays after its last entry, because the value refers to it.
+    fn close_finished_page(&mut self) {
+        if self.open.front().is_some_and(|page| page.left == 0) {
+            self.open.pop_front();
+            if self.open.len() == 1 {
+                self.open.shrink_to(2);
+            }
+        }
+    }
+
+    fn levels(&self) -> Option<Levels> {
+        let page = self.open.front().filter(|page| page.left > 0).or_else(|| self.open.get(1));
+        page.map(|page| page.levels)
+    }
+
+    /// Fails if entries are left after the last record of the row group.
+    pub(super) fn finish(&self) -> Result<()> {
+        self.levels().map_or(Ok(()), |_| Err(invalid("a column has more values than its row group.")))
     }
 
     /// The definition level of what comes next.
     pub(super) fn definition(&self) -> Result<i16> {
-        match self.batch.left.is_empty() {
-            true => Err(too_few_values()),
-            false => Ok(self.batch.definitions.get(self.batch.left.start).copied().unwrap_or(0)),
-        }
+        self.levels().map(|levels| levels.definition).ok_or_else(too_few_values)
     }
 
     /// The repetition level of what comes next; 0 at the end of a record.
     pub(super) fn repetition(&self) -> i16 {
-        self.batch.repetitions.get(self.batch.left.start).copied().unwrap_or(0)
+        self.levels().map_or(0, |levels| levels.repetition)
+    }
+
+    /// Passes over the levels of an entry, and returns whether it has a value.
+    fn pass_levels(&mut self) -> Result<bool> {
+        self.close_finished_page();
+        let page = self.open.front_mut().ok_or_else(too_few_values)?;
+        let levels = page.levels;
+        self.records += u64::from(levels.repetition == 0);
+        page.left -= 1;
+        if page.left > 0 {
+            page.read_levels(self.highest)?;
+        }
+        Ok(levels.definition == self.highest.definition)
     }
 
     /// Passes over a null or an empty list.
     pub(super) fn skip(&mut self) -> Result<()> {
-        self.definition()?;
-        self.batch.left.start += 1;
-        Ok(())
+        if self.pass_levels()? { Err(levels_differ()) } else { Ok(()) }
     }
 
-    pub(super) fn take(&mut self) -> Result<Stored> {
-        self.skip()?;
-        self.batch.values.pop_front().ok_or_else(|| invalid("the levels of a column do not fit its values."))
+    /// The next value, in the plain encoding.
+    pub(super) fn take(&mut self) -> Result<&[u8]> {
+        if self.pass_levels()? {
+            self.open[0].values.read(self.dictionary.as_ref())
+        } else {
+            Err(levels_differ())
+        }
     }
 }

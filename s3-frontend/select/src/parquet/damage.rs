@@ -6,3 +6,8 @@ use std::fmt::Display;
 pub(super) fn invalid(why: impl Display) -> Error {
     Code::ParquetParsingError.because(format!("The object is no valid Parquet file: {why}"))
 }
+
+#[cold]
+pub(super) fn damaged_page() -> Error {
+    invalid("a page is damaged.")
+}

@@ -1,23 +1,26 @@
 //! Decodes the footer. The library follows its schema by recursion and believes its counts, so the schema is checked first,
-//! and decoded from nothing but the checked bytes.
+//! and decoded from nothing but the checked bytes. Row groups are decoded one at a time, when the query reaches them.
 
+use super::budget::{Budget, Held};
+use super::cursor::Cursor;
 use super::damage::invalid;
-use crate::error::{Code, Result};
-use crate::limits::{COLUMNS_MAX, DEPTH_MAX};
-use ::parquet::file::metadata::{ParquetMetaData, ParquetMetaDataOptions, ParquetMetaDataReader};
+use super::row_group::RowGroup;
+use super::thrift::{BINARY, BYTE, FALSE, INT, LIST, NESTING_MAX, STRUCT, TRUE};
+use crate::error::{Code, Error, Result};
+use crate::limits::{DEPTH_MAX, SCHEMA_FIELDS_MAX};
+use ::parquet::file::metadata::ParquetMetaDataReader;
+use ::parquet::schema::types::SchemaDescPtr;
+use bytes::Bytes;
+use std::sync::Arc;
 
-/// The types of Thrift's compact protocol.
-const BYTE: u8 = 3;
-const INT: u8 = 5;
-const BINARY: u8 = 8;
-const LIST: u8 = 9;
-const STRUCT: u8 = 12;
-/// The numbers of `FileMetaData.schema`, and of `name` and `num_children` in its elements.
-const SCHEMA: u8 = 2;
+/// The numbers of fields in `FileMetaData`, and of `name` and `num_children` in the elements of the schema.
+const SCHEMA: i64 = 2;
+const RECORDS: i64 = 3;
+const ROW_GROUPS: i64 = 4;
 const NAME: i64 = 4;
 const CHILDREN: i64 = 5;
-/// Of the structures of Thrift.
-const NESTING_MAX: usize = 16;
+/// The memory for an element of the schema beside its names: in the library, as a field, and in the current row group.
+const ELEMENT_BYTES: u64 = 640;
 /// Of the paths of all fields together: the library keeps a copy of each.
 const PATHS_BYTES_MAX: u64 = 16 << 20;
 
@@ -29,77 +32,12 @@ fn has_its_type(numbers: &[i64], kind: u8) -> bool {
         [1..=9] | [10, 5, 1 | 2] | [10, 18, 2] => kind == INT,
         [10] | [10, _] | [10, 7 | 8, 2] | [10, 7 | 8, 2, _] => kind == STRUCT,
         [10, 10 | 16, 1] => kind == BYTE,
-        [10, 7 | 8, 1] | [10, 10, 2] => kind == 1 || kind == 2,
+        [10, 7 | 8, 1] | [10, 10, 2] => kind == TRUE || kind == FALSE,
         _ => kind != LIST && numbers.len() <= NESTING_MAX,
     }
 }
 
-/// Bytes that are being read from their start.
-pub(super) struct Compact<'a>(pub(super) &'a [u8]);
-
-impl Compact<'_> {
-    pub(super) fn skip(&mut self, count: u64) -> Option<()> {
-        self.0 = self.0.get(usize::try_from(count).ok()?..)?;
-        Some(())
-    }
-
-    fn byte(&mut self) -> Option<u8> {
-        self.0.split_off_first().copied()
-    }
-
-    pub(super) fn unsigned(&mut self) -> Option<u64> {
-        let mut number = 0;
-        for shift in (0..64).step_by(7) {
-            let byte = self.byte()?;
-            number |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Some(number);
-            }
-        }
-        None
-    }
-
-    fn signed(&mut self) -> Option<i64> {
-        self.unsigned().map(|number| (number >> 1) as i64 ^ -((number & 1) as i64))
-    }
-
-    /// The type and the number of its items.
-    fn list(&mut self) -> Option<(u8, u64)> {
-        let head = self.byte()?;
-        Some((head & 15, if head >> 4 == 15 { self.unsigned()? } else { (head >> 4).into() }))
-    }
-
-    /// Calls `read` with the number and the type of each field.
-    fn fields(&mut self, mut read: impl FnMut(&mut Self, i64, u8) -> Option<()>) -> Option<()> {
-        let mut number = 0;
-        loop {
-            let head = self.byte()?;
-            if head & 15 == 0 {
-                return Some(());
-            }
-            number = Some(if head >> 4 == 0 { self.signed()? } else { number + i64::from(head >> 4) })
-                .filter(|number| (0..1 << 15).contains(number))?;
-            read(self, number, head & 15)?;
-        }
-    }
-
-    fn skip_value(&mut self, kind: u8, depth: usize) -> Option<()> {
-        match kind {
-            _ if depth > NESTING_MAX => None,
-            1 | 2 => Some(()),
-            BYTE => self.skip(1),
-            4..=6 => self.unsigned().map(drop),
-            7 => self.skip(8),
-            BINARY => self.unsigned().and_then(|length| self.skip(length)),
-            LIST => match self.list()? {
-                (1 | 2, count) => self.skip(count),
-                (kind, count) => (0..count).try_for_each(|_| self.skip_value(kind, depth + 1)),
-            },
-            STRUCT => self.fields(|this, _, kind| this.skip_value(kind, depth + 1)),
-            _ => None,
-        }
-    }
-
+impl Cursor {
     fn skip_in_schema(&mut self, numbers: &[i64], kind: u8) -> Option<()> {
         match kind {
             _ if !has_its_type(numbers, kind) => None,
@@ -110,8 +48,8 @@ impl Compact<'_> {
         }
     }
 
-    /// Whether the schema is within the limits.
-    fn schema(&mut self) -> Option<bool> {
+    /// The memory for the elements and their paths, if the schema is within the limits.
+    fn schema(&mut self) -> Option<Option<u64>> {
         let (STRUCT, count) = self.list()? else { return None };
         // For each open group: how many of its children are still to come, and the bytes of its path.
         let (mut open, mut paths_bytes) = (Vec::<(u64, u64)>::new(), 0);
@@ -122,9 +60,7 @@ impl Compact<'_> {
                     (CHILDREN, INT) => {
                         children = u64::try_from(this.signed()?).ok().filter(|found| *found < count)?
                     }
-                    (NAME, BINARY) => {
-                        path_bytes += this.unsigned().filter(|length| this.skip(*length).is_some())?
-                    }
+                    (NAME, BINARY) => path_bytes += this.binary()?.len() as u64,
                     _ => this.skip_in_schema(&[number], kind)?,
                 }
                 Some(())
@@ -135,34 +71,75 @@ impl Compact<'_> {
             open.push((children, path_bytes));
             paths_bytes += path_bytes;
             if open.len() > DEPTH_MAX || paths_bytes > PATHS_BYTES_MAX {
-                return Some(false);
+                return Some(None);
             }
             while open.pop_if(|(left, _)| *left == 0).is_some() {}
         }
-        Some(count <= COLUMNS_MAX as u64)
+        Some((count <= SCHEMA_FIELDS_MAX).then_some(count * ELEMENT_BYTES + paths_bytes))
     }
 }
 
-pub(super) fn decode(footer: &[u8]) -> Result<ParquetMetaData> {
-    let mut schema = None;
-    // Ends at the schema.
-    Compact(footer).fields(|this, number, kind| {
-        if (number, kind) != (SCHEMA.into(), LIST) {
-            return this.skip_value(kind, 0);
+fn damaged() -> Error {
+    invalid("its footer is damaged.")
+}
+
+pub(super) struct Footer {
+    pub(super) schema: SchemaDescPtr,
+    /// The row groups that are not decoded yet, their number, and the records that they have at least.
+    groups: Cursor,
+    groups_left: u64,
+    records_left: u64,
+    _memory: Held,
+}
+
+impl Footer {
+    pub(super) fn decode(bytes: Bytes, budget: &Arc<Budget>) -> Result<Footer> {
+        let mut schema = None;
+        let mut groups = None;
+        let mut records_left = 0;
+        // Ends at the row groups, or at a schema that is too large.
+        Cursor::new(bytes).fields(|this, number, kind| match (number, kind) {
+            (SCHEMA, LIST) => {
+                let start = this.rest();
+                let memory_bytes = this.schema()?;
+                schema = Some((start.slice(..start.len() - this.left()), memory_bytes));
+                memory_bytes.map(drop)
+            }
+            (RECORDS, _) => this.natural().map(|records| records_left = records),
+            (ROW_GROUPS, LIST) => {
+                groups = Some(this.clone());
+                if schema.is_some() { None } else { this.skip_value(kind, 0) }
+            }
+            _ => this.skip_value(kind, 0),
+        });
+        let (schema, Some(memory_bytes)) = schema.ok_or_else(damaged)? else {
+            return Err(Code::OverMaxColumn.because(format!(
+                "The file has more than {SCHEMA_FIELDS_MAX} columns, they are nested more than {DEPTH_MAX} times, or their names are too long."
+            )));
+        };
+        // The texts of the schema are copied for the library, by the library, and for the fields.
+        let memory_bytes = memory_bytes + 3 * schema.len() as u64;
+        let memory = budget.take(memory_bytes)?;
+        budget.spend(memory_bytes as usize);
+        let alone = [&[(SCHEMA as u8) << 4 | LIST], &schema[..]].concat();
+        let schema = ParquetMetaDataReader::decode_schema(&alone).map_err(invalid)?;
+        let mut groups = groups.ok_or_else(damaged)?;
+        let (_, groups_left) = groups.list().ok_or_else(damaged)?;
+        Ok(Footer { schema, groups, groups_left, records_left, _memory: memory })
+    }
+
+    pub(super) fn next_group(&mut self, budget: &Budget) -> Result<Option<RowGroup>> {
+        const WORK_OF_BYTE: usize = 8;
+        if self.groups_left == 0 {
+            return if self.records_left == 0 { Ok(None) } else { Err(damaged()) };
         }
-        let start = this.0;
-        schema = this.schema().map(|is_small| is_small.then(|| &start[..start.len() - this.0.len()]));
-        None
-    });
-    let Some(schema) = schema.ok_or_else(|| invalid("its footer is damaged."))? else {
-        return Err(Code::OverMaxColumn.because(format!(
-            "The file has more than {COLUMNS_MAX} columns, they are nested more than {DEPTH_MAX} times, or their names are too long."
-        )));
-    };
-    let schema =
-        ParquetMetaDataReader::decode_schema(&[&[SCHEMA << 4 | LIST], schema].concat()).map_err(invalid)?;
-    let options = ParquetMetaDataOptions::new().with_schema(schema);
-    ParquetMetaDataReader::decode_metadata_with_options(footer, Some(&options)).map_err(invalid)
+        let before = self.groups.left();
+        let group = RowGroup::decode(&mut self.groups, self.schema.num_columns()).ok_or_else(damaged)?;
+        budget.spend(WORK_OF_BYTE * (before - self.groups.left()));
+        self.groups_left -= 1;
+        self.records_left = self.records_left.saturating_sub(group.rows);
+        Ok(Some(group))
+    }
 }
 
 #[cfg(test)]
@@ -193,7 +170,9 @@ mod tests {
 
     #[test]
     fn no_schema_reaches_the_library_unchecked() {
-        let code = |footer: &[&[u8]]| decode(&footer.concat()).err().map(|error| error.code);
+        let code = |footer: &[&[u8]]| {
+            Footer::decode(footer.concat().into(), &Budget::new(64 << 20)).err().map(|error| error.code)
+        };
         let nested = |depth| with_schema(&[vec![element("g", 1); depth], vec![element("a", 0)]].concat());
         assert_eq!(code(&[&[0x15, 2], &nested(3)]), None);
         let deep = nested(100_000);

@@ -1,19 +1,17 @@
 //! Decides by the smallest and the largest value of its columns that a row group has no record that the query wants.
 
+use super::row_group::RowGroup;
 use super::shape::Field;
-use super::types::Stored;
 use crate::cast::order;
 use crate::evaluate::{Evaluator, NoRecord};
 use crate::query::{Comparison, Expr, Query};
 use crate::value::Value;
-use ::parquet::file::metadata::RowGroupMetaData;
-use ::parquet::file::statistics::{Statistics, ValueStatistics};
 
 /// The work of making a value of the smallest or the largest one, beside that for its length.
 const WORK_OF_END: u64 = 64;
 
 struct Pruning<'a, F> {
-    group: &'a RowGroupMetaData,
+    group: &'a RowGroup,
     /// The field of one of [`Query::columns`].
     field: F,
     constants: Evaluator<'a>,
@@ -22,7 +20,7 @@ struct Pruning<'a, F> {
 /// Also returns the work that this took.
 pub(super) fn may_match<'a>(
     query: &'a Query,
-    group: &'a RowGroupMetaData,
+    group: &'a RowGroup,
     field: impl Fn(usize) -> Option<&'a Field>,
 ) -> (bool, usize) {
     let pruning = Pruning { group, field, constants: Evaluator::new(&NoRecord, &[]) };
@@ -30,10 +28,6 @@ pub(super) fn may_match<'a>(
         query.filter.as_ref().is_none_or(|filter| pruning.may_hold(filter)),
         pruning.constants.work.get() as usize,
     )
-}
-
-fn ends<T: Clone + Into<Stored>>(statistics: &ValueStatistics<T>) -> Option<[Stored; 2]> {
-    Some([statistics.min_opt()?.clone().into(), statistics.max_opt()?.clone().into()])
 }
 
 impl<'a, F: Fn(usize) -> Option<&'a Field>> Pruning<'a, F> {
@@ -64,27 +58,16 @@ impl<'a, F: Fn(usize) -> Option<&'a Field>> Pruning<'a, F> {
     fn ends_of(&self, expr: &Expr) -> Option<[Value<'static>; 2]> {
         let Expr::Path(Some(at), steps) = expr else { return None };
         let field = (self.field)(*at).filter(|_| steps.is_empty())?;
-        // Old writers have sorted bytes by their sign.
-        let [least, most] = match self
-            .group
-            .column(field.leaves.start)
-            .statistics()
-            .filter(|known| !known.is_min_max_deprecated())?
-        {
-            Statistics::Int32(statistics) => ends(statistics),
-            Statistics::Int64(statistics) => ends(statistics),
-            Statistics::Float(statistics) => ends(statistics),
-            Statistics::Double(statistics) => ends(statistics),
-            Statistics::ByteArray(statistics) => ends(statistics),
-            Statistics::FixedLenByteArray(statistics) => ends(statistics),
-            Statistics::Boolean(_) | Statistics::Int96(_) => None,
-        }?;
         let meaning = field.meaning()?;
-        let value = |stored: &Stored| {
-            let length = if let Stored::Bytes(bytes) = stored { bytes.len() } else { 0 };
-            self.constants.spend(WORK_OF_END + length as u64).and_then(|()| meaning.value(stored, "")).ok()
+        let chunk = &self.group.chunks[field.leaves.start];
+        let value = |stored: &[u8]| {
+            self.constants.spend(WORK_OF_END + stored.len() as u64).ok()?;
+            meaning.bound(stored)
         };
-        Some([value(&least)?, value(&most)?])
+        let least = value(chunk.least.as_ref()?)?;
+        let most = value(chunk.most.as_ref()?)?;
+        // One of them may be NaN, or the writer may have used another order.
+        order(&least, &most).ok()??.is_le().then_some([least, most])
     }
 
     /// Whether it is certain that no value of a column compares like this with a constant.

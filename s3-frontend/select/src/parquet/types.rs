@@ -1,134 +1,161 @@
-//! The values of SQL for those of Parquet.
+//! The values of SQL for those of Parquet. What SQL has no type for becomes text that loses nothing.
 
-use crate::error::{Code, Result};
+use super::times::{self, NANOS_OF_DAY};
 use crate::number::Number;
-use crate::timestamp::{Timestamp, Unit};
+use crate::timestamp::Unit;
 use crate::value::Value;
-use ::parquet::basic::{ConvertedType, LogicalType, TimeUnit};
-use ::parquet::data_type::{ByteArray, FixedLenByteArray, Int96};
+use ::parquet::basic::{ConvertedType, LogicalType, TimeUnit, Type};
 use ::parquet::schema::types::ColumnDescriptor;
+use num_bigint::BigInt;
+use std::io::Write;
 
-const NANOS_OF_DAY: i128 = 86_400 * 1_000_000_000;
-/// The Julian day of 1970-01-01.
-const UNIX_EPOCH_DAY: i128 = 2_440_588;
+/// Twice what Arrow's widest decimals take. Finding the digits takes quadratic time.
+const DECIMAL_BYTES_MAX: usize = 64;
 
-/// A value as it is stored.
-pub(super) enum Stored {
-    Bool(bool),
-    Int32(i32),
-    Int64(i64),
-    /// Unix nanoseconds.
-    Int96(i128),
-    Float(f32),
-    Double(f64),
-    Bytes(ByteArray),
-}
-
-macro_rules! stored {
-    ($($type:ty => $make:expr;)*) => {$(
-        impl From<$type> for Stored {
-            fn from(value: $type) -> Stored {
-                $make(value)
-            }
-        }
-    )*};
-}
-
-stored! {
-    bool => Stored::Bool;
-    i32 => Stored::Int32;
-    i64 => Stored::Int64;
-    f32 => Stored::Float;
-    f64 => Stored::Double;
-    ByteArray => Stored::Bytes;
-    FixedLenByteArray => |bytes: FixedLenByteArray| Stored::Bytes(bytes.into());
-    Int96 => |time: Int96| {
-        let [low, high, day] = [0, 1, 2].map(|at| i128::from(time.data()[at]));
-        Stored::Int96((day - UNIX_EPOCH_DAY) * NANOS_OF_DAY + (high << 32 | low))
-    };
-}
-
-/// What the stored values of a column mean.
+/// What the plain bytes of a value mean.
 #[derive(Clone, Copy)]
 pub(super) enum Meaning {
-    Plain,
+    Bool,
+    Signed,
     Unsigned,
-    Decimal(u8),
+    Float,
+    /// With its scale. The first is a little-endian integer, the second a big-endian one of any length.
+    IntDecimal(i32),
+    BytesDecimal(i32),
     /// The nanoseconds of its unit, and what is shown of it.
-    Time(i128, Unit),
+    Instant(i128, Unit),
+    Int96,
+    /// The nanoseconds of its unit.
+    TimeOfDay(i128),
+    Interval,
     Uuid,
-    Unknown,
+    Text,
+    /// Text if it is UTF-8, because older writers do not mark their strings.
+    Unmarked,
+    Binary,
 }
 
 impl Meaning {
+    pub(super) const DATE: Meaning = Meaning::Instant(NANOS_OF_DAY, Unit::Day);
+
     pub(super) fn of(column: &ColumnDescriptor) -> Meaning {
-        use ConvertedType::{
-            BSON, DATE, DECIMAL, INTERVAL, TIMESTAMP_MICROS, TIMESTAMP_MILLIS, UINT_8, UINT_16, UINT_32,
-            UINT_64,
+        use ConvertedType as Converted;
+        let nanos = |unit: &TimeUnit| match unit {
+            TimeUnit::MILLIS => 1_000_000,
+            TimeUnit::MICROS => 1000,
+            TimeUnit::NANOS => 1,
         };
-        match (column.logical_type_ref(), column.converted_type()) {
-            (Some(LogicalType::Timestamp(time)), _) if time.unit == TimeUnit::NANOS => {
-                Meaning::Time(1, Unit::Second)
+        match (column.logical_type_ref(), column.converted_type(), column.physical_type()) {
+            (_, _, Type::BOOLEAN) => Meaning::Bool,
+            (_, _, Type::INT96) => Meaning::Int96,
+            (_, _, Type::FLOAT | Type::DOUBLE) | (Some(LogicalType::Float16), ..) => Meaning::Float,
+            (Some(LogicalType::Timestamp(time)), ..) => Meaning::Instant(nanos(&time.unit), Unit::Second),
+            (Some(LogicalType::Time(time)), ..) => Meaning::TimeOfDay(nanos(&time.unit)),
+            (Some(LogicalType::Uuid), ..) => Meaning::Uuid,
+            (Some(LogicalType::Geometry(_) | LogicalType::Geography(_)), ..) | (_, Converted::BSON, _) => {
+                Meaning::Binary
             }
-            (Some(LogicalType::Uuid), _) => Meaning::Uuid,
-            (Some(LogicalType::Float16), _) | (_, BSON | INTERVAL) => Meaning::Unknown,
-            (_, TIMESTAMP_MICROS) => Meaning::Time(1000, Unit::Second),
-            (_, TIMESTAMP_MILLIS) => Meaning::Time(1_000_000, Unit::Second),
-            (_, DATE) => Meaning::Time(NANOS_OF_DAY, Unit::Day),
-            (_, DECIMAL) => u8::try_from(column.type_scale()).map_or(Meaning::Unknown, Meaning::Decimal),
-            (_, UINT_8 | UINT_16 | UINT_32 | UINT_64) => Meaning::Unsigned,
-            _ => Meaning::Plain,
+            (_, Converted::TIMESTAMP_MICROS, _) => Meaning::Instant(1000, Unit::Second),
+            (_, Converted::TIMESTAMP_MILLIS, _) => Meaning::Instant(1_000_000, Unit::Second),
+            (_, Converted::TIME_MICROS, _) => Meaning::TimeOfDay(1000),
+            (_, Converted::TIME_MILLIS, _) => Meaning::TimeOfDay(1_000_000),
+            (_, Converted::DATE, _) => Meaning::DATE,
+            (_, Converted::INTERVAL, _) => Meaning::Interval,
+            (_, Converted::DECIMAL, Type::INT32 | Type::INT64) => Meaning::IntDecimal(column.type_scale()),
+            (_, Converted::DECIMAL, _) => Meaning::BytesDecimal(column.type_scale()),
+            (_, Converted::UINT_8 | Converted::UINT_16 | Converted::UINT_32 | Converted::UINT_64, _) => {
+                Meaning::Unsigned
+            }
+            (_, Converted::UTF8 | Converted::ENUM | Converted::JSON, _) => Meaning::Text,
+            (_, _, Type::INT32 | Type::INT64) => Meaning::Signed,
+            (_, _, Type::BYTE_ARRAY | Type::FIXED_LEN_BYTE_ARRAY) => Meaning::Unmarked,
         }
     }
 
-    fn of_int(self, signed: i64, unsigned: u64) -> Option<Value<'static>> {
+    /// `None` if the type has no such value.
+    pub(super) fn value(self, bytes: &[u8]) -> Option<Value<'static>> {
+        let text = |text: String| Value::Text(text.into());
         Some(match self {
-            Meaning::Time(nanos, precision) => {
-                Value::Timestamp(Timestamp::of_unix_nanos(i128::from(signed) * nanos, precision)?)
+            Meaning::Bool => Value::Bool(*bytes.first()? != 0),
+            Meaning::Signed => Value::int(signed(bytes)?.try_into().ok()?),
+            Meaning::Unsigned => {
+                let int =
+                    signed(bytes)? & if bytes.len() == 4 { u32::MAX.into() } else { i128::from(u64::MAX) };
+                Value::Number(i64::try_from(int).map_or(Number::Decimal(int, 0), Number::Int))
             }
-            Meaning::Decimal(scale) => Value::Number(Number::Decimal(signed.into(), scale)),
-            Meaning::Unsigned => Value::Number(
-                i64::try_from(unsigned).map_or(Number::Decimal(unsigned.into(), 0), Number::Int),
-            ),
-            _ => Value::int(signed),
-        })
-    }
-
-    fn of_bytes(self, bytes: &[u8]) -> Option<Value<'static>> {
-        match self {
-            Meaning::Decimal(scale) => {
-                let sign = if bytes.first().is_some_and(|first| *first >= 0x80) { -1 } else { 0 };
-                let digits = bytes
-                    .iter()
-                    .try_fold(sign, |sum: i128, byte| sum.checked_mul(256)?.checked_add((*byte).into()))?;
-                Some(Value::Number(Number::Decimal(digits, scale)))
+            Meaning::Float => Value::Number(Number::Float(float(bytes)?)),
+            Meaning::IntDecimal(scale) => {
+                Value::Number(Number::Decimal(signed(bytes)?, scale.try_into().ok()?))
             }
+            Meaning::BytesDecimal(scale) => decimal(bytes, scale.try_into().ok()?)?,
+            Meaning::Instant(nanos, precision) => {
+                let count = signed(bytes)?;
+                // DuckDB writes its infinities so. In nanoseconds, these numbers are the ordinary years 1677 and 2262.
+                if nanos > 1 && count.unsigned_abs() == (1 << (8 * bytes.len() - 1)) - 1 {
+                    return Some(Value::Text(if count < 0 { "-infinity" } else { "infinity" }.into()));
+                }
+                times::instant(count.checked_mul(nanos)?, precision)?
+            }
+            Meaning::Int96 => times::int96(bytes.try_into().ok()?)?,
+            Meaning::TimeOfDay(nanos) => text(times::time_of_day(signed(bytes)?.checked_mul(nanos)?)?),
+            Meaning::Interval => text(times::interval(bytes.try_into().ok()?)),
             Meaning::Uuid => {
                 let hex = format!("{:032x}", u128::from_be_bytes(bytes.try_into().ok()?));
-                Some(Value::Text(
-                    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-").into(),
-                ))
+                text([&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-"))
             }
-            Meaning::Unknown => None,
-            _ => str::from_utf8(bytes).ok().map(|text| Value::Text(text.to_owned().into())),
-        }
-    }
-
-    pub(super) fn value(self, stored: &Stored, name: &str) -> Result<Value<'static>> {
-        let value = match stored {
-            Stored::Bool(value) => Some(Value::Bool(*value)),
-            Stored::Int32(int) => self.of_int((*int).into(), int.cast_unsigned().into()),
-            Stored::Int64(int) => self.of_int(*int, int.cast_unsigned()),
-            Stored::Int96(nanos) => Timestamp::of_unix_nanos(*nanos, Unit::Second).map(Value::Timestamp),
-            // So that 1.1 does not become 1.100000023841858.
-            Stored::Float(float) => {
-                float.to_string().parse().ok().map(|float| Value::Number(Number::Float(float)))
-            }
-            Stored::Double(float) => Some(Value::Number(Number::Float(*float))),
-            Stored::Bytes(bytes) => self.of_bytes(bytes.data()),
-        };
-        value.ok_or_else(|| {
-            Code::UnsupportedParquetType.because(format!("The field {name} is neither text in UTF-8, a number of up to 38 digits, nor a time in the years 1 to 9999."))
+            Meaning::Text => text(str::from_utf8(bytes).ok()?.to_owned()),
+            Meaning::Unmarked => Meaning::Text.value(bytes).or_else(|| Meaning::Binary.value(bytes))?,
+            Meaning::Binary => text(format!("\\x{}", hex::encode(bytes))),
         })
     }
+
+    /// The value of a bound in the statistics, if SQL has the values between two such bounds in the same order as Parquet.
+    pub(super) fn bound(self, bytes: &[u8]) -> Option<Value<'static>> {
+        match self {
+            Meaning::Bool | Meaning::Int96 | Meaning::Interval | Meaning::Unmarked | Meaning::Binary => None,
+            Meaning::Text | Meaning::Uuid | Meaning::TimeOfDay(_) => self.value(bytes),
+            _ => self.value(bytes).filter(|value| !matches!(value, Value::Text(_))),
+        }
+    }
+}
+
+fn signed(bytes: &[u8]) -> Option<i128> {
+    Some(match bytes.len() {
+        1 => bytes[0].cast_signed().into(),
+        2 => i16::from_le_bytes(bytes.try_into().ok()?).into(),
+        4 => i32::from_le_bytes(bytes.try_into().ok()?).into(),
+        8 => i64::from_le_bytes(bytes.try_into().ok()?).into(),
+        _ => i128::from_le_bytes(bytes.try_into().ok()?),
+    })
+}
+
+fn float(bytes: &[u8]) -> Option<f64> {
+    let single = match bytes.len() {
+        2 => half::f16::from_le_bytes(bytes.try_into().ok()?).to_f32(),
+        4 => f32::from_le_bytes(bytes.try_into().ok()?),
+        _ => return Some(f64::from_le_bytes(bytes.try_into().ok()?)),
+    };
+    // Through its shortest text, so that 1.1 does not become 1.100000023841858.
+    let mut text = std::io::Cursor::new([0; 24]);
+    write!(text, "{single:e}").ok()?;
+    str::from_utf8(&text.get_ref()[..text.position() as usize]).ok()?.parse().ok()
+}
+
+/// A number, or its text if it needs more than 128 bits.
+fn decimal(bytes: &[u8], scale: u8) -> Option<Value<'static>> {
+    let is_negative = *bytes.first()? >= 0x80;
+    let append = |sum: i128, byte: &u8| sum.checked_mul(256)?.checked_add((*byte).into());
+    if let Some(digits) = bytes.iter().try_fold(-i128::from(is_negative), append) {
+        return Some(Value::Number(Number::Decimal(digits, scale)));
+    }
+    if bytes.len() > DECIMAL_BYTES_MAX {
+        return None;
+    }
+    let scale = usize::from(scale);
+    let width = usize::from(is_negative) + scale + 1;
+    let mut text = format!("{:0width$}", BigInt::from_signed_bytes_be(bytes));
+    if scale > 0 {
+        text.insert(text.len() - scale, '.');
+    }
+    Some(Value::Text(text.into()))
 }

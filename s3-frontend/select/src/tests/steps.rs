@@ -4,7 +4,7 @@ use super::{CSV, LINES, run, run_counting_steps};
 use crate::Code;
 use std::io::Write;
 
-const PARQUET: &[(&str, &str)] = &[("InputSerialization/Parquet", "")];
+pub(super) const PARQUET: &[(&str, &str)] = &[("InputSerialization/Parquet", "")];
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
@@ -117,12 +117,17 @@ const REQUIRED: usize = 0;
 const REPEATED: usize = 2;
 const UNCOMPRESSED: usize = 0;
 const GZIP: usize = 2;
+const LZ4: usize = 5;
 const ZSTD: usize = 6;
 
 /// A data page with plain values.
 fn page(values: usize, bytes: &[u8]) -> Vec<u8> {
+    compressed_page(values, bytes.len(), bytes)
+}
+
+fn compressed_page(values: usize, plain_bytes: usize, bytes: &[u8]) -> Vec<u8> {
     let of_data = Struct(vec![(1, Int(values)), (2, Int(0)), (3, Int(3)), (4, Int(3))]);
-    let header = Struct(vec![(1, Int(0)), (2, Int(bytes.len())), (3, Int(bytes.len())), (5, of_data)]);
+    let header = Struct(vec![(1, Int(0)), (2, Int(plain_bytes)), (3, Int(bytes.len())), (5, of_data)]);
     [&header.encoded().1, bytes].concat()
 }
 
@@ -143,10 +148,12 @@ fn parquet(columns: usize, repetition: usize, codec: usize, rows: usize, pages: 
 fn empty_and_large_pages_take_many_steps() {
     let seven = 7_i32.to_le_bytes();
     let padded = [&seven[..], &vec![0; 24 << 20]].concat();
+    let index_page = Struct(vec![(1, Int(1)), (2, Int(0)), (3, Int(0))]).encoded().1;
     for (codec, first) in [
+        (UNCOMPRESSED, [index_page.repeat(2000), page(1, &seven)].concat()),
         (UNCOMPRESSED, [page(0, b"").repeat(2000), page(1, &seven)].concat()),
-        (GZIP, page(1, &[gzip(b"").repeat(100_000), gzip(&seven)].concat())),
-        (ZSTD, page(1, &zstd(&padded))),
+        (GZIP, compressed_page(1, 4, &[gzip(b"").repeat(100_000), gzip(&seven)].concat())),
+        (ZSTD, compressed_page(1, padded.len(), &zstd(&padded))),
     ] {
         let file = parquet(1, REQUIRED, codec, 2, &first.repeat(2));
         let (result, steps) = run_counting_steps("SELECT * FROM S3Object", PARQUET, &file, usize::MAX);
@@ -170,18 +177,28 @@ fn a_list_is_whole_although_steps_end_between_its_pages() {
 }
 
 #[test]
-fn the_readers_of_many_columns_count_as_memory() {
-    let file = parquet(15_000, REQUIRED, UNCOMPRESSED, 1, &page(1, &7_i32.to_le_bytes()));
-    let query = |sql| run_counting_steps(sql, PARQUET, &file, usize::MAX).0.map_err(|error| error.code);
-    assert_eq!(query("SELECT c14999 FROM S3Object").unwrap(), "7\n");
-    assert_eq!(query("SELECT * FROM S3Object"), Err(Code::OverMaxParquetBlockSize));
+fn what_a_file_claims_has_limits() {
+    let code = |file: Vec<u8>| run("SELECT * FROM S3Object", PARQUET, &file).unwrap_err();
+    let seven = 7_i32.to_le_bytes();
+    let claiming = |bytes| parquet(1, REQUIRED, ZSTD, 1, &compressed_page(1, bytes, &zstd(&seven)));
+    assert_eq!(code(claiming(1 << 30)), Code::OverMaxParquetBlockSize);
+    assert_eq!([3, 5].map(claiming).map(code), [Code::ParquetParsingError; 2]);
+    let with_rows = |rows| parquet(1, REQUIRED, UNCOMPRESSED, rows, &page(2, &seven.repeat(2)));
+    assert_eq!(code(with_rows(1 << 40)), Code::OverMaxParquetBlockSize);
+    assert_eq!([1, 3].map(with_rows).map(code), [Code::ParquetParsingError; 2]);
 }
 
 #[test]
-fn pages_that_the_library_skips_have_a_limit() {
-    let index_page = Struct(vec![(1, Int(1)), (2, Int(0)), (3, Int(0))]).encoded().1;
-    let pages = [index_page.repeat(700_000), page(1, &7_i32.to_le_bytes())].concat();
-    let file = parquet(1, REQUIRED, UNCOMPRESSED, 1, &pages);
-    let result = run_counting_steps("SELECT * FROM S3Object", PARQUET, &file, usize::MAX).0;
-    assert_eq!(result.unwrap_err().code, Code::ParquetParsingError);
+fn lz4_is_read_with_and_without_the_framing_of_hadoop() {
+    let plain = [1_i32, 2, 3].map(i32::to_le_bytes).concat();
+    let length = |length: usize| (length as u32).to_be_bytes().to_vec();
+    let block = |at: usize| {
+        let block = lz4_flex::block::compress(&plain[at..at + 4]);
+        [length(block.len()), block].concat()
+    };
+    let framed = [length(8), block(0), block(4), length(4), block(8), length(0)].concat();
+    for stored in [framed, lz4_flex::block::compress(&plain)] {
+        let file = parquet(2, REQUIRED, LZ4, 3, &compressed_page(3, plain.len(), &stored));
+        assert_eq!(run("SELECT * FROM S3Object", PARQUET, &file).unwrap(), "1,1\n2,2\n3,3\n");
+    }
 }

@@ -1,0 +1,48 @@
+//! Points in time, and the texts of ISO 8601 for what SQL has no type for: far years, times of day, and intervals.
+
+use super::cursor::little_endian;
+use crate::timestamp::{Timestamp, Unit};
+use crate::value::Value;
+
+const NANOS_OF_SECOND: i128 = 1_000_000_000;
+pub(super) const NANOS_OF_DAY: i128 = 86_400 * NANOS_OF_SECOND;
+/// The calendar repeats itself after this time.
+const NANOS_OF_400_YEARS: i128 = 146_097 * NANOS_OF_DAY;
+/// The Julian day of 1970-01-01.
+const UNIX_EPOCH_DAY: i128 = 2_440_588;
+
+/// A timestamp, or text outside of the years 1 to 9999.
+pub(super) fn instant(unix_nanos: i128, precision: Unit) -> Option<Value<'static>> {
+    if let Some(timestamp) = Timestamp::of_unix_nanos(unix_nanos, precision) {
+        return Some(Value::Timestamp(timestamp));
+    }
+    let near = Timestamp::of_unix_nanos(unix_nanos.rem_euclid(NANOS_OF_400_YEARS), precision)?;
+    let year = i128::from(near.part(Unit::Year)) + 400 * unix_nanos.div_euclid(NANOS_OF_400_YEARS);
+    let year = if year == 0 { "0000".to_owned() } else { format!("{year:+05}") };
+    Some(Value::Text((year + near.to_string().get(4..)?).into()))
+}
+
+/// The nanoseconds of the day, and the Julian day.
+pub(super) fn int96(bytes: &[u8; 12]) -> Option<Value<'static>> {
+    let nanos = i128::from(little_endian(&bytes[..8]) as i64);
+    let day = i128::from(little_endian(&bytes[8..]) as i32);
+    instant((day - UNIX_EPOCH_DAY) * NANOS_OF_DAY + nanos, Unit::Second)
+}
+
+/// With no, 3, 6 or 9 digits, as timestamps have it.
+fn fraction(nanos: i128) -> String {
+    format!(".{:09}", nanos % NANOS_OF_SECOND).trim_end_matches("000").trim_end_matches('.').to_owned()
+}
+
+/// These texts are in the order of their times.
+pub(super) fn time_of_day(nanos: i128) -> Option<String> {
+    let seconds = nanos / NANOS_OF_SECOND;
+    (0..=NANOS_OF_DAY).contains(&nanos).then(|| {
+        format!("{:02}:{:02}:{:02}{}", seconds / 3600, seconds / 60 % 60, seconds % 60, fraction(nanos))
+    })
+}
+
+pub(super) fn interval(bytes: &[u8; 12]) -> String {
+    let [months, days, millis] = [0, 4, 8].map(|at| little_endian(&bytes[at..at + 4]));
+    format!("P{months}M{days}DT{}{}S", millis / 1000, fraction(i128::from(millis) * 1_000_000))
+}

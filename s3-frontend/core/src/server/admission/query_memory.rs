@@ -7,11 +7,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 /// Queries of a node at a time. A user gets half of them.
 const QUERIES_MAX: usize = 24;
-/// An account leaves one part in so many to others. With the usual limit, that is enough for the largest query.
+/// An account leaves one part in so many to others. With the usual limit, that is enough for all queries but those of very large pages of Parquet.
 const KEPT_DIVISOR: usize = 3;
 /// One query leaves one part in so many, unless it would get less than a small Parquet file may need.
 const LEFT_BY_QUERY_DIVISOR: usize = 8;
 const SMALL_QUERY_BYTES: usize = 64 << 20;
+/// The limit of a query grows in large steps, because the query begins again each time.
+const GROWTH_BYTES: u64 = 256 << 20;
 
 /// Wakes a query on its core. The query has given up if the second part is gone.
 type Waker = (CoreSender<Reserved>, Weak<()>);
@@ -51,6 +53,17 @@ impl QueryMemory {
     pub(crate) fn query_bytes_max(&self) -> u64 {
         let most = self.bytes_max - self.bytes_max / LEFT_BY_QUERY_DIVISOR;
         most.max(self.bytes_max.min(SMALL_QUERY_BYTES)) as u64
+    }
+
+    /// The limit with which a query of Parquet begins.
+    pub(crate) fn first_limit_bytes(&self) -> u64 {
+        self.query_bytes_max().min(SMALL_QUERY_BYTES as u64)
+    }
+
+    /// The limit for a query that has run out of so many bytes; `None` if the node has no more.
+    pub(crate) fn next_limit_bytes(&self, bytes: u64) -> Option<u64> {
+        let next = (bytes + 1).next_multiple_of(GROWTH_BYTES).min(self.query_bytes_max());
+        (next > bytes).then_some(next)
     }
 
     /// Reserves memory for a query, or gives it a place in the queue.

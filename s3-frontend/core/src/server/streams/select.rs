@@ -3,6 +3,8 @@
 //! What must hold:
 //! - The core only moves bytes. The steps of the query run on the thread for computations, where senders take turns.
 //! - The queries of a node together have a bounded amount of memory. One that waits for it sends keep-alives, and is never refused.
+//! - A query never waits for memory while it holds some. One that needs more gives back what it has, and begins again. It then yields the
+//!   same bytes, because the object and the time are the same, and those that were sent already are dropped.
 //! - The response ends with `End` only if the result is whole.
 
 use super::object_ranges::ObjectRanges;
@@ -12,7 +14,7 @@ use crate::server::Shared;
 use crate::server::admission::{Reserved, Turn};
 use buckets_engine::api::BodyBlock;
 use buckets_env::{Overloaded, panics};
-use buckets_select::{Next, Request, Select};
+use buckets_select::{Next, Request, Select, Stats};
 use futures::FutureExt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -76,10 +78,23 @@ impl Plan {
         let query = |select| Box::new(Query { select, records: Vec::new(), _memory: memory });
         Ok(compute(shared, move || self.into_select().map(query)).await??)
     }
+
+    fn reserve(&self, shared: &Shared) -> Result<Reserved, Turn> {
+        let memory = shared.options.usage.query_memory(shared.options.limits.query_bytes_max);
+        memory.reserve(&shared.env, shared.store.sender(), self.request.memory_bytes(self.size))
+    }
+
+    /// Returns false if the query cannot get more memory.
+    fn raise_limit(&mut self, shared: &Shared) -> bool {
+        let memory = shared.options.usage.query_memory(shared.options.limits.query_bytes_max);
+        let before = self.request.memory_bytes(self.size);
+        self.request.memory_bytes_max = memory.next_limit_bytes(before).unwrap_or(before);
+        self.request.memory_bytes(self.size) > before
+    }
 }
 
 enum State {
-    Waiting(Box<Plan>, Turn),
+    Waiting(Turn),
     Running(Box<Query>),
     Ended,
 }
@@ -87,7 +102,10 @@ enum State {
 pub struct SelectStream {
     state: State,
     object: ObjectRanges,
-    has_progress: bool,
+    plan: Plan,
+    /// The bytes of records that were sent, and the most that any attempt has counted.
+    sent_bytes: u64,
+    stats: Stats,
 }
 
 impl SelectStream {
@@ -98,27 +116,25 @@ impl SelectStream {
         object: ObjectRanges,
     ) -> S3Result<SelectStream> {
         let memory = shared.options.usage.query_memory(shared.options.limits.query_bytes_max);
-        request.memory_bytes_max = memory.query_bytes_max();
-        let has_progress = request.has_progress;
-        let reserved = memory.reserve(&shared.env, shared.store.sender(), request.memory_bytes(object.size));
+        request.memory_bytes_max = memory.first_limit_bytes();
         let plan = Plan { request, size: object.size, unix_ms: shared.env.unix_millis() };
-        let state = match reserved {
-            Ok(memory) => State::Running(plan.start(shared, memory).await?),
+        let state = match plan.reserve(shared) {
+            Ok(memory) => State::Running(plan.clone().start(shared, memory).await?),
             Err(turn) => {
                 // A fault in the SQL must get its status before the first keep-alive is sent.
                 let checked = plan.clone();
                 compute(shared, move || checked.into_select().map(drop)).await??;
-                State::Waiting(Box::new(plan), turn)
+                State::Waiting(turn)
             }
         };
-        Ok(SelectStream { state, object, has_progress })
+        Ok(SelectStream { state, object, plan, sent_bytes: 0, stats: Stats::default() })
     }
 
     /// The next messages; `None` at the end.
     pub(crate) async fn next(&mut self, shared: &Shared) -> Option<BodyBlock> {
         let mut out = Vec::new();
         let result = match std::mem::replace(&mut self.state, State::Ended) {
-            State::Waiting(plan, turn) => self.wait(shared, plan, turn, &mut out).await,
+            State::Waiting(turn) => self.wait(shared, turn, &mut out).await,
             State::Running(query) => self.advance(shared, query, &mut out).await,
             State::Ended => return None,
         };
@@ -130,21 +146,28 @@ impl SelectStream {
     }
 
     /// Starts the query when it has its memory, or sends a keep-alive.
-    async fn wait(
-        &mut self,
-        shared: &Shared,
-        plan: Box<Plan>,
-        turn: Turn,
-        out: &mut Vec<u8>,
-    ) -> S3Result<()> {
+    async fn wait(&mut self, shared: &Shared, turn: Turn, out: &mut Vec<u8>) -> S3Result<()> {
         match shared.env.timeout(MESSAGE_INTERVAL, turn.wait()).await {
-            Some(memory) => self.advance(shared, plan.start(shared, memory).await?, out).await,
+            Some(memory) => {
+                let query = self.plan.clone().start(shared, memory).await?;
+                self.advance(shared, query, out).await
+            }
             None => {
                 events::continuation(out);
-                self.state = State::Waiting(plan, turn);
+                self.state = State::Waiting(turn);
                 Ok(())
             }
         }
+    }
+
+    /// Begins the query again, or lets it wait for its memory.
+    async fn restart(&mut self, shared: &Shared, out: &mut Vec<u8>) -> S3Result<()> {
+        self.state = match self.plan.reserve(shared) {
+            Ok(memory) => State::Running(self.plan.clone().start(shared, memory).await?),
+            Err(turn) => State::Waiting(turn),
+        };
+        events::continuation(out);
+        Ok(())
     }
 
     /// Runs the query until there is something to send, and keeps it if it goes on.
@@ -154,6 +177,9 @@ impl SelectStream {
             let step = move || (query.select.step(&mut query.records), query);
             let next;
             (next, query) = compute(shared, step).await?;
+            let unsent_bytes = query.select.stats().returned.saturating_sub(self.sent_bytes) as usize;
+            let repeated_bytes = query.records.len() - unsent_bytes;
+            query.records.drain(..repeated_bytes);
             match next {
                 Ok(Next::Read(range)) => {
                     let bytes = self.object.start_of(range).await?;
@@ -162,6 +188,10 @@ impl SelectStream {
                 }
                 Ok(Next::Step) => {}
                 Ok(Next::Done) => break Ok(true),
+                Err(_) if query.select.lacks_memory() && self.plan.raise_limit(shared) => {
+                    compute(shared, move || drop(query)).await?;
+                    return self.restart(shared, out).await;
+                }
                 Err(error) => break Err(error),
             }
             if query.records.len() >= RECORDS_BYTES || shared.env.now() >= due {
@@ -170,14 +200,20 @@ impl SelectStream {
         };
         if !query.records.is_empty() {
             events::records(out, &query.records);
+            self.sent_bytes += query.records.len() as u64;
             query.records.clear();
         }
         let (is_done, stats) = (is_done?, query.select.stats());
-        if self.has_progress {
-            events::progress(out, stats);
+        self.stats = Stats {
+            scanned: stats.scanned.max(self.stats.scanned),
+            processed: stats.processed.max(self.stats.processed),
+            returned: self.sent_bytes,
+        };
+        if self.plan.request.has_progress {
+            events::progress(out, self.stats);
         }
         if is_done {
-            events::end(out, stats);
+            events::end(out, self.stats);
             return Ok(());
         }
         if out.is_empty() {

@@ -6,6 +6,8 @@ import itertools
 import json
 import random
 
+import cramjam
+import lz4.frame
 import pytest
 import zstandard
 
@@ -16,7 +18,8 @@ PEOPLE = [{"name": "Ada", "city": "Zürich", "age": 36}, {"name": "Bob", "city":
 CLEAN_LINES = "".join(json.dumps(person, ensure_ascii=False) + "\n" for person in PEOPLE)
 QUERY = "SELECT s.name, s.city, CAST(s.age AS INT) AS age FROM S3Object s"
 BOM = "\ufeff"
-COMPRESSIONS = {"GZIP": gzip.compress, "BZIP2": bz2.compress, "ZSTD": zstandard.compress}
+COMPRESSIONS = {"GZIP": gzip.compress, "BZIP2": bz2.compress, "ZSTD": zstandard.compress, "LZ4": lz4.frame.compress}
+COMPRESSIONS["SNAPPY"] = lambda data: bytes(cramjam.snappy.compress(data))
 
 READABLE = {
     "clean": (CLEAN, CSV),

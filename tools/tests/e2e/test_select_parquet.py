@@ -1,6 +1,7 @@
 """S3 Select of Parquet: its types, what is read of a file, and files that are damaged or too large."""
 
 import itertools
+import json
 import random
 import struct
 
@@ -21,7 +22,19 @@ TYPES = {
     "(-0.5)::DECIMAL(4,3)": "-0.500",
     "(-12345678901234.5678)::DECIMAL(18,4)": "-12345678901234.5678",
     f"'-{'9' * 36}.99'::DECIMAL(38,2)": f"-{'9' * 36}.99",
-    "DATE '1969-12-31'": "1969-12-31T",
+    "DATE '1969-12-31'": "1969-12-31",
+    "DATE '12345-06-07'": "+12345-06-07",
+    "DATE '0044-03-15 (BC)'": "-0043-03-15",
+    "DATE '-infinity'": "-infinity",
+    "TIMESTAMP 'infinity'": "infinity",
+    "TIMESTAMP '10000-02-29 01:02:03'": "+10000-02-29T01:02:03Z",
+    "TIME '24:00:00'": "24:00:00",
+    "TIMETZ '12:00:00.25+00'": "12:00:00.250",
+    "INTERVAL '14 months 2 days 3.5 seconds'": "P14M2DT3.500S",
+    r"'\xFF\x80'::BLOB": r"\xff80",
+    "'POINT(0 1)'::GEOMETRY": r"\x0101" + "00" * 17 + "f03f",
+    "'NaN'::FLOAT": "NaN",
+    "'-inf'::DOUBLE": "-inf",
     "TIMESTAMP_MS '1969-12-31 23:59:59.999'": "1969-12-31T23:59:59.999Z",
     "TIMESTAMP_NS '2024-02-29 01:02:03.123456789'": "2024-02-29T01:02:03.123456789Z",
     "TIMESTAMPTZ '2024-02-29 01:02:03+02'": "2024-02-28T23:02:03Z",
@@ -46,6 +59,16 @@ def wide():
 def test_types(written):
     queried = written("SELECT " + ", ".join(f"{value} AS c{at}" for at, value in enumerate(TYPES)))
     assert queried.select().text[:-1].split(",") == list(TYPES.values())
+
+
+@pytest.mark.parametrize("version", ["v1", "v2"])
+def test_the_extremes_of_all_types_of_duckdb(written, version):
+    query = "SELECT t.* EXCLUDE (empty_struct) FROM range(2), test_all_types() t ORDER BY range, int"
+    records = written(query, f"PARQUET_VERSION {version}").records()
+    assert records[:3] == records[3:] and set(records[2].values()) == {None}
+    # Arrays of fixed size have unusual levels where they are null.
+    arrays = database().sql(f"SELECT COLUMNS('fixed') FROM ({query})").to_arrow_table().to_pylist()
+    assert [{name: record[name] for name in arrays[0]} for record in records] == arrays
 
 
 def test_a_file_without_rows(written):
@@ -84,28 +107,42 @@ def test_scan_ranges_add_up(s3, bucket, wide):
     assert {len(piece) for piece in pieces} == {0, GROUP_ROWS}
 
 
-@pytest.mark.parametrize("codec", ["brotli", "lz4"])
-def test_other_codecs_are_refused(written, codec):
-    written("SELECT 1 AS a", f"COMPRESSION {codec}").select().assert_failed("ParquetUnsupportedCompressionCodec")
+@pytest.mark.parametrize("codec", ["snappy", "gzip", "zstd", "brotli", "lz4"])
+def test_codecs(written, codec):
+    assert written("FROM range(40000)", f"COMPRESSION {codec}").select().text.split() == list(map(str, range(40_000)))
 
 
-def test_a_column_of_another_type_matters_only_if_it_is_named(written):
-    queried = written("SELECT 1 AS a, INTERVAL 1 DAY AS pause, '\\xFF'::BLOB AS bytes")
+def test_a_date_is_compared_and_computed_as_a_timestamp(written):
+    sql = "SELECT DATE_ADD(day, 1, a), EXTRACT(MONTH FROM a) FROM S3Object WHERE a = '2021-05-04' AND a = '2021-05-04T'"
+    assert written("SELECT DATE '2021-05-04' AS a").select(sql).text == "2021-05-05,5\n"
+
+
+@pytest.mark.parametrize("shredding", [None, "BOOLEAN", "STRUCT(a VARCHAR, b STRUCT(value BIGINT)[])", "VARCHAR[]"])
+def test_variants(written, shredding):
+    values = [{"a": "x", "b": [{"value": -1}, None, {}], "c": 2.5}, {"a": None}, {}, ["é" * 70, -7, []], True, None, list(range(300))]
+    values.append({f"key {at}": at for at in range(300)})
+    rows = ", ".join(f"('{json.dumps(value)}'::JSON::VARIANT)" for value in values)
+    queried = written(f"FROM (VALUES {rows}) AS t(v)", f"SHREDDING {{v: '{shredding}'}}" if shredding else "")
+    assert queried.records() == [{"v": value} for value in values]
+
+
+def test_types_in_variants(written):
+    types = {
+        value: text for value, text in TYPES.items() if not any(word in value for word in ("UBIG", "TIMETZ", "INTERVAL", "GEOM", "_MS"))
+    }
+    queried = written("FROM (VALUES " + ", ".join(f"(({value})::VARIANT)" for value in types) + ") AS t(v)", "SHREDDING {v: 'BOOLEAN'}")
+    assert queried.select().text.split() == list(types.values())
+
+
+def test_a_damaged_column_matters_only_if_it_is_named(s3, bucket):
+    data = parquet_of(database(), "SELECT 1 AS a, 'lamp' AS item").replace(b"lamp", b"l\xffmp")
+    queried = stored(s3, bucket, data, PARQUET)
     assert queried.select("SELECT a FROM S3Object").text == "1\n"
-    for name in ("pause", "bytes"):
-        queried.select(f"SELECT {name} FROM S3Object").assert_failed("UnsupportedParquetType", name)
-
-
-def test_delta_byte_array_is_refused(s3, bucket):
-    data = parquet_of(database(), "SELECT 'text' || range AS a FROM range(50)", "PARQUET_VERSION v2, COMPRESSION uncompressed")
-    # DuckDB cannot write it. In the header of the page, 50 values of DELTA_LENGTH_BYTE_ARRAY (6) become those of the encoding 7.
-    changed = data.replace(b"\x15\x64\x15\x0c", b"\x15\x64\x15\x0e", 1)
-    stored(s3, bucket, changed, PARQUET).select().assert_failed("UnsupportedParquetType", "DELTA_BYTE_ARRAY")
+    queried.select().assert_failed("ParquetParsingError", "item", "UTF-8")
 
 
 def test_a_page_that_ends_within_the_length_of_a_text_is_refused(s3, bucket):
     data = parquet_of(database(), "SELECT 'abc' || range AS a FROM range(2)", "COMPRESSION uncompressed")
-    # The decoder of the library does not check this.
     changed = data.replace(b"\4\0\0\0abc0", b"\x09\0\0\0abc0", 1)
     stored(s3, bucket, changed, PARQUET).select().assert_failed("ParquetParsingError")
 
@@ -120,30 +157,35 @@ def test_limits(s3, bucket, written):
         return stored(s3, bucket, b"PAR1" + footer + struct.pack("<I", len(footer)) + b"PAR1", PARQUET)
 
     def schema(*elements):
-        """In Thrift: a version, and a list of 20,001 elements."""
-        return b"\x15\x02\x19\xfc\xa1\x9c\x01" + b"".join(elements) + b"\0"
+        """In Thrift: a version, and a list of 100,001 elements."""
+        return b"\x15\x02\x19\xfc\xa1\x8d\x06" + b"".join(elements) + b"\0"
 
     group, leaf = b"\x48\x01g\x15\x02\0", b"\x15\x02\x25\x00\x18\x01a\0"
-    with_footer(bytes(8 * MIB + 1)).select().assert_failed("OverMaxParquetBlockSize", "footer")
-    with_footer(schema(group * 20_000, leaf)).select().assert_failed("OverMaxColumn", "nested")
-    with_footer(schema(b"\x48\x01g\x15\xc0\xb8\x02\0", leaf * 20_000)).select().assert_failed("OverMaxColumn", "columns")
+    with_footer(bytes(64 * MIB + 1)).select().assert_failed("OverMaxParquetBlockSize", "footer")
+    with_footer(schema(group * 100_000, leaf)).select().assert_failed("OverMaxColumn", "nested")
+    with_footer(schema(b"\x48\x01g\x15\xc0\x9a\x0c\0", leaf * 100_000)).select().assert_failed("OverMaxColumn", "columns")
     written(f"SELECT {'{a: ' * 70}1{'}' * 70} AS a").select().assert_failed("OverMaxColumn", "nested")
     written(f"SELECT repeat('x', {MIB + 1}) AS a").select().assert_failed("OverMaxRecordSize")
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("codec", ["zstd", "gzip"])
-def test_small_files_that_need_much_memory_are_refused(written, codec):
-    written(f"SELECT repeat('x', {70 * MIB}) AS a", f"COMPRESSION {codec}").select().assert_failed("OverMaxParquetBlockSize")
-    result = written("SELECT list(NULL::INT) AS a FROM range(5000000)", f"COMPRESSION {codec}").select()
-    assert result.code in ("OverMaxParquetBlockSize", "OverMaxRecordSize"), result
+def test_small_files_with_very_long_records_are_refused(written, codec):
+    written(f"SELECT repeat('x', {70 * MIB}) AS a", f"COMPRESSION {codec}").select().assert_failed("OverMaxRecordSize")
+    written("SELECT list(NULL::INT) AS a FROM range(5000000)", f"COMPRESSION {codec}").select().assert_failed("OverMaxRecordSize")
 
 
 @pytest.mark.parametrize("count", [10, pytest.param(700, marks=[pytest.mark.long, pytest.mark.seconds(900)])])
 def test_damaged_bytes_give_an_error_or_records(s3, bucket, count):
     """Pages have no checksums here, so damage may also give other values. The fixture checks that nothing has panicked."""
     table, chance, codes = Table(count, 50), random.Random(count), []
-    for options in ("COMPRESSION uncompressed", "COMPRESSION uncompressed, PARQUET_VERSION v2", "COMPRESSION snappy"):
+    for options in (
+        "COMPRESSION uncompressed",
+        "COMPRESSION uncompressed, PARQUET_VERSION v2",
+        "COMPRESSION snappy",
+        "COMPRESSION brotli",
+        "COMPRESSION lz4",
+    ):
         whole = table.parquet(options)
         for _ in range(count):
             data = bytearray(whole)

@@ -9,7 +9,7 @@ import pyarrow
 import pyarrow.parquet
 import pytest
 
-from select_requests import ALL, COUNT, PARQUET, stored
+from select_requests import PARQUET, stored
 
 ROWS = 700
 SMALL_PAGES = {"data_page_size": 300, "write_batch_size": 16, "row_group_size": 250}
@@ -89,14 +89,7 @@ def test_all_values_come_back(s3, bucket, name):
         assert found == [{"id": record["id"]} for record in rows if holds(record)], condition
 
 
-def test_a_map_with_nested_keys_is_refused(s3, bucket):
-    maps = pyarrow.array([[([1], 2)]], pyarrow.map_(pyarrow.list_(pyarrow.int8()), pyarrow.int8()))
-    written(s3, bucket, pyarrow.table({"a": maps})).select().assert_failed("UnsupportedParquetType", "keys of a map")
-
-
-def test_far_more_records_than_bytes_are_refused(s3, bucket):
-    count = 20_000_000
-    table = pyarrow.table({"a": pyarrow.nulls(count)})
-    queried = written(s3, bucket, table, row_group_size=count, max_rows_per_page=count)
-    for query in (ALL, COUNT):
-        queried.select(query).assert_failed("OverMaxParquetBlockSize", "records for each of its bytes")
+def test_a_wrong_checksum_of_a_page_is_noticed(s3, bucket):
+    file = io.BytesIO()
+    pyarrow.parquet.write_table(pyarrow.table({"a": ["lamp"]}), file, write_page_checksum=True)
+    stored(s3, bucket, file.getvalue().replace(b"lamp", b"lump"), PARQUET).select().assert_failed("ParquetParsingError", "checksum")

@@ -192,7 +192,7 @@ impl Display for Timestamp {
         let pattern = match (self.precision, self.time.nanosecond()) {
             (Unit::Year, _) => "yyyy'T'",
             (Unit::Month, _) => "yyyy-MM'T'",
-            (Unit::Day, _) => "yyyy-MM-dd'T'",
+            (Unit::Day, _) => "yyyy-MM-dd",
             (Unit::Hour | Unit::Minute, _) => "yyyy-MM-dd'T'HH:mmXXX",
             (_, 0) => "yyyy-MM-dd'T'HH:mm:ssXXX",
             (_, nanos) if nanos.is_multiple_of(1_000_000) => "yyyy-MM-dd'T'HH:mm:ss.SSSXXX",

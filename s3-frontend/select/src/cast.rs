@@ -1,9 +1,12 @@
 //! Conversions between types: those of `CAST`, and those that a comparison makes by itself.
 
 use crate::error::{Code, Result};
+use crate::minio;
 use crate::number::Number;
+use crate::request::Dialect;
 use crate::value::Value;
 use std::cmp::Ordering;
+use std::iter::zip;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Type {
@@ -17,12 +20,16 @@ pub(crate) enum Type {
 }
 
 /// An empty text becomes null, because that is how CSV says it.
-pub(crate) fn cast(value: Value<'_>, to: Type) -> Result<Value<'_>> {
+pub(crate) fn cast(mut value: Value<'_>, to: Type, dialect: Dialect) -> Result<Value<'_>> {
     // The most frequent cast needs no arithmetic in 128 bits.
     if let (Value::Text(text), Type::Int) = (&value, to)
         && let Ok(int) = text.parse()
     {
         return Ok(Value::int(int));
+    }
+    let is_minio = dialect == Dialect::Minio;
+    if is_minio && to == Type::Text {
+        minio::shorten(&mut value);
     }
     let number = || match value {
         Value::Bool(value) => Ok(Some(Number::Int(value.into()))),
@@ -36,16 +43,23 @@ pub(crate) fn cast(value: Value<'_>, to: Type) -> Result<Value<'_>> {
             Value::Number(number) => Some(Value::Bool(number.to_f64() != 0.0)),
             _ => value.truth()?.map(Value::Bool),
         },
-        Type::Float => number()?.map(|number| Value::Number(Number::Float(number.to_f64()))),
+        Type::Float => match number() {
+            Err(error) if is_minio => Some(Value::Number(Number::Float(minio::float(&value).ok_or(error)?))),
+            number => number?.map(|number| Value::Number(Number::Float(number.to_f64()))),
+        },
         Type::Int | Type::Decimal(_) => {
             let Some(number) = number()? else { return Ok(Value::Null) };
-            let (exact, what) = match (to, number) {
-                (Type::Decimal(scale), _) => (number.to_decimal(scale), "decimal of 38 digits"),
-                // Only a number loses its fraction.
-                (_, Number::Decimal(..) | Number::Float(_)) if matches!(value, Value::Text(_)) => {
-                    (None, "integer of 64 bits")
+            let (exact, what) = match to {
+                Type::Decimal(scale) => (number.to_decimal(scale), "decimal of 38 digits"),
+                _ => {
+                    // At AWS, only a number loses its fraction.
+                    let may_truncate = is_minio || !matches!(value, Value::Text(_));
+                    let int = number.to_i64().map(Number::Int);
+                    (
+                        int.filter(|int| may_truncate || int.compare(number) == Some(Ordering::Equal)),
+                        "integer of 64 bits",
+                    )
                 }
-                _ => (number.to_i64().map(Number::Int), "integer of 64 bits"),
             };
             Some(Value::Number(
                 exact.ok_or_else(|| Code::CastFailed.because(format!("{} is no {what}.", value.quoted())))?,
@@ -82,6 +96,36 @@ pub(crate) fn are_equal(left: &Value<'_>, right: &Value<'_>) -> Option<bool> {
     match order(left, right) {
         Ok(Some(order)) => Some(order.is_eq()),
         _ if left.is_blank() || right.is_blank() => None,
-        _ => Some(left == right),
+        _ => Some(have_same_content(left, right)),
     }
+}
+
+/// The order of the members of an object does not count.
+fn have_same_content(left: &Value<'_>, right: &Value<'_>) -> bool {
+    match (left, right) {
+        (Value::List(left), Value::List(right)) => {
+            left.len() == right.len() && zip(left, right).all(|(left, right)| are_same_item(left, right))
+        }
+        (Value::Object(left), Value::Object(right)) => {
+            let [left, right] = [left, right].map(|fields| {
+                let mut sorted = Vec::from_iter(fields);
+                sorted.sort_by(|one, other| one.0.cmp(&other.0));
+                sorted
+            });
+            left.len() == right.len()
+                && zip(left, right).all(|(left, right)| left.0 == right.0 && are_same_item(&left.1, &right.1))
+        }
+        _ => left == right,
+    }
+}
+
+/// Within a list or an object, null equals null.
+fn are_same_item(left: &Value<'_>, right: &Value<'_>) -> bool {
+    are_equal(left, right).unwrap_or_else(|| left == right)
+}
+
+/// Whether one is a text, and the other a number or a truth value.
+pub(crate) fn differ_in_type(left: &Value<'_>, right: &Value<'_>) -> bool {
+    use Value::{Bool, Number, Text};
+    matches!((left, right), (Text(_), Number(_) | Bool(_)) | (Number(_) | Bool(_), Text(_)))
 }

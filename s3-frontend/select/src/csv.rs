@@ -1,5 +1,11 @@
 //! Reads the records of CSV. Empty lines and comments are none, and the fields that a short record lacks are missing.
 
+mod parser;
+mod signs;
+mod split;
+
+pub(crate) use signs::Signs;
+
 use crate::error::{Code, Error, Result};
 use crate::evaluate::Record;
 use crate::limits::{COLUMNS_MAX, RECORD_BYTES_MAX};
@@ -9,10 +15,10 @@ use crate::request::{CsvInput, Header};
 use crate::run::{Next, Run, WORK_OF_LINE};
 use crate::text::Text;
 use crate::value::Value;
-use csv_core::{ReadRecordResult, ReaderBuilder, Terminator};
+use parser::{Parser, Style};
+use signs::leading;
+use split::{Splitter, unquoted};
 use std::borrow::Cow;
-
-const UNCLOSED: &str = "A quote is not closed.";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
@@ -23,18 +29,20 @@ enum Place {
 }
 
 pub(crate) struct Reader {
-    parser: csv_core::Reader,
-    options: CsvInput,
+    parser: Parser,
+    /// `None` if every record needs the parser.
+    splitter: Option<Splitter>,
+    /// So many bytes must follow the first byte of a sign before it is clear which sign that is.
+    lookahead: usize,
+    header: Header,
+    /// The header as the file has it, while it is being read.
+    header_text: Vec<u8>,
     place: Place,
     expects_header: bool,
     /// From the header.
     names: Vec<String>,
     columns: Columns,
-    /// The fields of the record without their quotes, and where each ends. `filled`: how much of both is in use.
-    bytes: Vec<u8>,
-    ends: Vec<usize>,
-    filled: (usize, usize),
-    /// Where the needed fields of a record without quotes end.
+    /// Where the needed fields end in a record that needs no parser.
     delimiters: Vec<usize>,
     /// Of the last record that was begun.
     number: u64,
@@ -66,6 +74,8 @@ struct Columns {
     positions: Vec<usize>,
     /// The query looks at no field after so many.
     fields_needed: usize,
+    /// Whether a field that a record lacks is null, as at MinIO, rather than missing.
+    fills_with_null: bool,
 }
 
 impl Columns {
@@ -76,22 +86,26 @@ impl Columns {
             .map(|(name, found)| found.map_or_else(|| position_of(name, names), Ok))
             .collect::<Result<Vec<_>>>()?;
         let named = positions.iter().max().map_or(0, |last| last + 1);
-        Ok(Columns { positions, fields_needed: if query.needs_all { usize::MAX } else { named } })
+        Ok(Columns {
+            positions,
+            fields_needed: if query.needs_all { usize::MAX } else { named },
+            fills_with_null: query.is_minio(),
+        })
     }
 }
 
 impl Reader {
     pub(crate) fn new(options: &CsvInput, query: &Query) -> Result<Reader> {
-        let parser = ReaderBuilder::new()
-            .delimiter(options.field_delimiter)
-            .terminator(options.record_delimiter.map_or(Terminator::CRLF, Terminator::Any))
-            .quoting(options.quote.is_some())
-            .quote(options.quote.unwrap_or(b'"'))
-            .escape(options.escape)
-            .build();
+        let signs = &options.signs;
         Ok(Reader {
-            parser,
-            options: options.clone(),
+            parser: Parser::new(
+                signs.clone(),
+                if query.is_minio() { Style::LazyQuotes } else { Style::Plain },
+            ),
+            splitter: Splitter::of(signs),
+            lookahead: signs.all().iter().fold(1, |longest, sign| sign.len().max(longest)) - 1,
+            header: options.header,
+            header_text: Vec::new(),
             place: Place::BetweenRecords,
             expects_header: options.header != Header::None,
             names: Vec::new(),
@@ -100,16 +114,9 @@ impl Reader {
             } else {
                 Columns::of(query, None)?
             },
-            bytes: vec![0; 4 << 10],
-            ends: vec![0; 64],
-            filled: (0, 0),
             delimiters: Vec::new(),
             number: 0,
         })
-    }
-
-    fn ends_record(&self, byte: u8) -> bool {
-        self.options.record_delimiter.map_or(byte == b'\n' || byte == b'\r', |end| byte == end)
     }
 
     pub(crate) fn step(&mut self, text: &mut Text, run: &mut Run) -> Result<Next> {
@@ -118,122 +125,173 @@ impl Reader {
                 return Ok(next);
             }
             if self.place == Place::BetweenRecords && !self.expects_header {
-                if text.go_to_range() {
+                if text.go_to_range(self.parser.signs.record_delimiter.len().max(1)) {
                     self.place = Place::InSkippedLine;
                 } else if text.is_past_range() {
                     return Ok(Next::Done);
                 }
             }
             let unread = text.unread();
-            match (self.place, unread.first()) {
-                (_, None) if !text.is_at_end() => {
+            let decidable = unread.len().saturating_sub(if text.is_at_end() { 0 } else { self.lookahead });
+            match (self.place, decidable) {
+                (_, 0) if !text.is_at_end() => {
                     if let Some(next) = text.read_more(run)? {
                         return Ok(next);
                     }
                 }
-                (Place::InRecord, None) => {
-                    // The last line has no end.
-                    let end = [self.options.record_delimiter.unwrap_or(b'\n')];
-                    while self.place == Place::InRecord {
-                        if self.parse(&end, run)? > 0 && self.place == Place::InRecord {
-                            return Err(Code::CSVParsingError.because(UNCLOSED).in_record(self.number));
-                        }
-                    }
+                (Place::InRecord, 0) => {
+                    self.parser
+                        .finish()
+                        .and_then(|()| self.add(run))
+                        .map_err(|error| error.in_record(self.number))?;
                 }
-                (_, None) => return Ok(Next::Done),
+                (_, 0) => return Ok(Next::Done),
                 (Place::InRecord, _) => {
-                    let count = self.parse(unread, run)?;
+                    let count =
+                        self.parse(unread, decidable, run).map_err(|error| error.in_record(self.number))?;
                     text.consume(count);
                 }
-                (Place::InSkippedLine, _) => match unread.iter().position(|byte| self.ends_record(*byte)) {
-                    Some(end) => {
-                        run.spend(WORK_OF_LINE);
-                        text.consume(end + 1);
+                (Place::InSkippedLine, _) => {
+                    let end =
+                        (0..decidable).find_map(|at| Some(at + self.parser.signs.record_end(&unread[at..])?));
+                    run.spend(WORK_OF_LINE);
+                    text.consume(end.unwrap_or(decidable));
+                    if end.is_some() && (self.expects_header || !text.is_before_range()) {
                         self.place = Place::BetweenRecords;
                     }
-                    None => text.consume(unread.len()),
-                },
-                (Place::BetweenRecords, Some(first)) if self.ends_record(*first) => {
-                    run.spend(WORK_OF_LINE);
-                    text.consume(1);
-                }
-                (Place::BetweenRecords, Some(first)) if Some(*first) == self.options.comment => {
-                    self.place = Place::InSkippedLine
                 }
                 (Place::BetweenRecords, _) => {
-                    self.number += 1;
-                    match self.add_plain(unread, run).map_err(|error| error.in_record(self.number))? {
-                        Some(count) => text.consume(count),
-                        None => self.place = Place::InRecord,
-                    }
+                    let count = self.begin_line(unread, run).map_err(|error| error.in_record(self.number))?;
+                    text.consume(count);
                 }
             }
         }
     }
 
-    /// Adds the record at the start of `input` if it is all there and has no quote, which is faster than the parser. Returns its length.
+    /// Returns how much of the line is done with.
+    #[inline]
+    fn begin_line(&mut self, input: &[u8], run: &mut Run) -> Result<usize> {
+        if let Some(length) = self.parser.signs.record_end(input) {
+            run.spend(WORK_OF_LINE);
+            return Ok(length);
+        }
+        if leading(&self.parser.signs.comment, input).is_some() {
+            self.place = Place::InSkippedLine;
+            return Ok(0);
+        }
+        self.number += 1;
+        if let Some(length) = self.add_plain(input, run)? {
+            return Ok(length);
+        }
+        self.place = Place::InRecord;
+        self.parser.begin_record();
+        Ok(0)
+    }
+
+    /// Adds the record at the start of `input` if it needs no parser. Returns its length.
     fn add_plain(&mut self, input: &[u8], run: &mut Run) -> Result<Option<usize>> {
-        let (one, other) = self.options.record_delimiter.map_or((b'\n', b'\r'), |end| (end, end));
-        let found = memchr::memchr3(one, other, self.options.quote.unwrap_or(one), input);
-        // So short a record is within all limits.
-        let Some(end) =
-            found.filter(|end| *end < COLUMNS_MAX && self.ends_record(input[*end]) && !self.expects_header)
-        else {
+        let (Some(splitter), false) = (self.splitter, self.expects_header) else { return Ok(None) };
+        let Some(end) = splitter.split(input, self.columns.fields_needed, &mut self.delimiters) else {
             return Ok(None);
         };
-        self.delimiters.clear();
-        let delimiters = memchr::memchr_iter(self.options.field_delimiter, &input[..end]);
-        self.delimiters.extend(delimiters.take(self.columns.fields_needed));
-        self.delimiters.push(end);
         let text = str::from_utf8(&input[..end]).map_err(|_| Error::not_utf8())?;
-        run.add(&Row { text, ends: &self.delimiters, gap: 1, names: &self.names, columns: &self.columns })?;
+        run.add(&Row {
+            text,
+            ends: &self.delimiters,
+            gap: 1,
+            quote: splitter.quote,
+            names: &self.names,
+            columns: &self.columns,
+        })?;
         Ok(Some(end + 1))
     }
 
     /// Parses up to the end of the record, and returns how much that was.
-    fn parse(&mut self, input: &[u8], run: &mut Run) -> Result<usize> {
-        let (result, read, bytes, ends) =
-            self.parser.read_record(input, &mut self.bytes[self.filled.0..], &mut self.ends[self.filled.1..]);
-        self.filled = (self.filled.0 + bytes, self.filled.1 + ends);
-        let number = self.number;
-        match result {
-            _ if self.filled.0 > RECORD_BYTES_MAX => {
-                return Err(Error::record_too_long(
-                    " A quote may not be closed, or the RecordDelimiter may be wrong.",
-                )
-                .in_record(number));
-            }
-            _ if self.filled.1 > COLUMNS_MAX => {
-                return Err(Code::OverMaxColumn
-                    .because(format!("It has more than {COLUMNS_MAX} fields."))
-                    .in_record(number));
-            }
-            ReadRecordResult::OutputFull => {
-                self.bytes.resize((2 * self.bytes.len()).min(RECORD_BYTES_MAX + 1), 0)
-            }
-            ReadRecordResult::OutputEndsFull => self.ends.resize(2 * self.ends.len(), 0),
-            ReadRecordResult::InputEmpty | ReadRecordResult::End => {}
-            ReadRecordResult::Record => self.add(run).map_err(|error| error.in_record(number))?,
+    fn parse(&mut self, input: &[u8], decidable: usize, run: &mut Run) -> Result<usize> {
+        let (count, has_ended) = self.parser.read(input, decidable)?;
+        if self.expects_header {
+            self.header_text.extend_from_slice(&input[..count]);
         }
-        Ok(read)
+        let (bytes, bytes_max) = match self.expects_header {
+            true => (self.header_text.len(), RECORD_BYTES_MAX),
+            false => (self.parser.bytes.len(), run.query.dialect.record_bytes_max()),
+        };
+        if bytes > bytes_max {
+            return Err(Error::longer_than(
+                bytes_max,
+                " A quote may not be closed, or the RecordDelimiter may be wrong.",
+            ));
+        }
+        if has_ended { self.add(run) } else { self.check_width() }.map(|()| count)
+    }
+
+    fn check_width(&self) -> Result<()> {
+        if self.parser.ends.len() > COLUMNS_MAX {
+            return Err(Code::OverMaxColumn.because(format!("It has more than {COLUMNS_MAX} fields.")));
+        }
+        Ok(())
+    }
+
+    /// The record that the parser has read.
+    fn row(&self) -> Result<Row<'_>> {
+        self.check_width()?;
+        let text = str::from_utf8(&self.parser.bytes).map_err(|_| Error::not_utf8())?;
+        Ok(Row {
+            text,
+            ends: &self.parser.ends,
+            gap: 0,
+            quote: None,
+            names: &self.names,
+            columns: &self.columns,
+        })
     }
 
     fn add(&mut self, run: &mut Run) -> Result<()> {
-        let (bytes, ends) = std::mem::take(&mut self.filled);
         self.place = Place::BetweenRecords;
-        let is_header = std::mem::take(&mut self.expects_header);
-        if is_header && self.options.header == Header::Ignore {
+        if !std::mem::take(&mut self.expects_header) {
+            return run.add(&self.row()?);
+        }
+        let text = std::mem::take(&mut self.header_text);
+        // Files for Excel may name their delimiter in a line before the header.
+        let hint = text.trim_ascii_end().strip_prefix(b"sep=");
+        if self.header == Header::Use
+            && hint == Some(self.parser.signs.field_delimiter.as_bytes().trim_ascii_end())
+        {
+            self.expects_header = true;
+            run.spend(WORK_OF_LINE);
             return Ok(());
         }
-        let text = str::from_utf8(&self.bytes[..bytes]).map_err(|_| Error::not_utf8())?;
-        let row = Row { text, ends: &self.ends[..ends], gap: 0, names: &self.names, columns: &self.columns };
-        if !is_header {
-            return run.add(&row);
+        if self.header == Header::Ignore {
+            return Ok(());
         }
-        self.names =
-            (0..ends).map(|at| Ok(row.field(at)?.into_text().into_owned())).collect::<Result<_>>()?;
-        self.columns = Columns::of(&run.query, Some(&self.names))?;
+        match self.use_header(&run.query) {
+            Err(error) if error.code == Code::MissingHeaders => self.use_padded_header(&text, &run.query),
+            result => result,
+        }
+    }
+
+    fn use_header(&mut self, query: &Query) -> Result<()> {
+        let row = self.row()?;
+        let name = |at| {
+            let name = row.field(at)?.into_text();
+            Ok(if self.parser.style == Style::Padded { name.trim() } else { &name }.to_owned())
+        };
+        self.names = (0..row.ends.len()).map(name).collect::<Result<_>>()?;
+        self.columns = Columns::of(query, Some(&self.names))?;
         Ok(())
+    }
+
+    /// Reads the header again, and then all records, without the spaces around fields. AWS and MinIO keep these spaces, so this is only
+    /// for queries that would fail otherwise.
+    fn use_padded_header(&mut self, text: &[u8], query: &Query) -> Result<()> {
+        self.splitter = None;
+        self.parser.style = Style::Padded;
+        self.parser.begin_record();
+        let (_, has_ended) = self.parser.read(text, text.len())?;
+        if !has_ended {
+            self.parser.finish()?;
+        }
+        self.use_header(query)
     }
 }
 
@@ -242,15 +300,21 @@ struct Row<'a> {
     ends: &'a [usize],
     /// The bytes between two fields.
     gap: usize,
+    /// The quote, if fields still have it around them.
+    quote: Option<u8>,
     names: &'a [String],
     columns: &'a Columns,
 }
 
 impl Row<'_> {
     fn field(&self, at: usize) -> Result<Value<'_>> {
-        let Some(end) = self.ends.get(at) else { return Ok(Value::Missing) };
+        let Some(end) = self.ends.get(at) else {
+            return Ok(if self.columns.fills_with_null { Value::Null } else { Value::Missing });
+        };
         let start = at.checked_sub(1).map_or(0, |before| self.ends[before] + self.gap);
-        self.text.get(start..*end).map(|text| Value::Text(Cow::Borrowed(text))).ok_or_else(Error::not_utf8)
+        let text = self.text.get(start..*end).ok_or_else(Error::not_utf8)?;
+        let is_quoted = matches!(text.as_bytes(), [first, ..] if Some(*first) == self.quote);
+        Ok(Value::Text(if is_quoted { unquoted(text) } else { Cow::Borrowed(text) }))
     }
 }
 

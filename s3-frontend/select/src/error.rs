@@ -1,5 +1,7 @@
 //! Why a query fails.
 
+use crate::limits::RECORD_BYTES_MAX;
+
 macro_rules! codes {
     ($($code:ident)*) => {
         /// The error codes of AWS.
@@ -56,7 +58,11 @@ impl Error {
     }
 
     pub(crate) fn record_too_long(hint: &str) -> Error {
-        Code::OverMaxRecordSize.because(format!("It is longer than 1 MiB.{hint}"))
+        Error::longer_than(RECORD_BYTES_MAX, hint)
+    }
+
+    pub(crate) fn longer_than(bytes: usize, hint: &str) -> Error {
+        Code::OverMaxRecordSize.because(format!("It is longer than {} MiB.{hint}", bytes >> 20))
     }
 
     pub(crate) fn not_utf8() -> Error {

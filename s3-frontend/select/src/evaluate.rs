@@ -1,11 +1,13 @@
 //! The value of an expression for one record, with the three truth values of SQL.
 
 use crate::cast::{are_equal, cast, order};
-use crate::error::{Code, Result};
+use crate::error::{Code, Error, Result};
 use crate::functions::{self, Function};
-use crate::limits::RECORD_WORK_MAX;
+use crate::limits::{RECORD_BYTES_MAX, RECORD_WORK_MAX};
+use crate::minio::{self, Operands};
 use crate::number::Arithmetic;
-use crate::query::{Comparison, Expr, Step};
+use crate::path::follow;
+use crate::query::{Comparison, Expr, Query, Source, Step};
 use crate::value::Value;
 use std::cell::Cell;
 
@@ -17,6 +19,13 @@ pub(crate) trait Record {
     /// One of [`crate::query::Query::columns`].
     fn column(&self, at: usize) -> Result<Value<'_>>;
     fn whole(&self) -> Result<Value<'_>>;
+    fn has(&self, at: usize) -> bool {
+        !matches!(self.column(at), Ok(Value::Missing))
+    }
+    /// A column or the whole record, after those of the `steps` that can be taken without making values. Also returns the other steps.
+    fn descend<'s>(&self, column: Option<usize>, steps: &'s [Step]) -> Result<(Value<'_>, &'s [Step])> {
+        Ok((column.map_or_else(|| self.whole(), |at| self.column(at))?, steps))
+    }
     /// The bytes that were parsed for these since the last call.
     fn take_work(&self) -> u64 {
         0
@@ -37,17 +46,19 @@ impl Record for NoRecord {
 }
 
 pub(crate) struct Evaluator<'a> {
+    query: &'a Query,
     record: &'a dyn Record,
     aggregates: &'a [Value<'static>],
     pub(crate) work: Cell<u64>,
 }
 
-fn compare(comparison: Comparison, left: &Value<'_>, right: &Value<'_>) -> Result<Option<bool>> {
-    Ok(match comparison {
-        Comparison::Equal => are_equal(left, right),
-        Comparison::NotEqual => are_equal(left, right).map(|are_equal| !are_equal),
-        _ => order(left, right)?.map(|order| comparison.holds(order)),
-    })
+/// Fails if this is too much work for one record.
+#[inline]
+pub(crate) fn check_work(work: u64) -> Result<()> {
+    if work > RECORD_WORK_MAX {
+        return Err(Code::UnsupportedSqlOperation.because("The query takes too much work for one record."));
+    }
+    Ok(())
 }
 
 /// `decisive` if one of them is that; otherwise unknown if one is; otherwise the opposite.
@@ -63,30 +74,54 @@ fn decide(decisive: bool, all: impl Iterator<Item = Result<Option<bool>>>) -> Re
     Ok(result)
 }
 
-fn follow<'a>(value: Value<'a>, step: &Step) -> Result<Value<'a>> {
-    Ok(match (value, step) {
-        (Value::Object(mut fields), Step::Field(name)) => name
-            .find(fields.iter().map(|(field, _)| &**field))?
-            .map_or(Value::Missing, |at| fields.swap_remove(at).1),
-        (Value::List(mut items), Step::Index(at)) if *at < items.len() => items.swap_remove(*at),
-        _ => Value::Missing,
-    })
-}
-
 impl<'a> Evaluator<'a> {
-    pub(crate) fn new(record: &'a dyn Record, aggregates: &'a [Value<'static>]) -> Evaluator<'a> {
-        Evaluator { record, aggregates, work: Cell::new(0) }
+    pub(crate) fn new(
+        query: &'a Query,
+        record: &'a dyn Record,
+        aggregates: &'a [Value<'static>],
+    ) -> Evaluator<'a> {
+        Evaluator { query, record, aggregates, work: Cell::new(0) }
     }
 
     /// Fails once the work for this record is too much.
     pub(crate) fn spend(&self, work: u64) -> Result<()> {
         self.work.set(self.work.get() + work);
-        match self.work.get() > RECORD_WORK_MAX {
-            true => {
-                Err(Code::UnsupportedSqlOperation.because("The query takes too much work for one record."))
-            }
-            false => Ok(()),
+        check_work(self.work.get())
+    }
+
+    /// `exprs`: what the two values come from.
+    #[inline]
+    fn compare(
+        &self,
+        comparison: Comparison,
+        left: &Value<'_>,
+        right: &Value<'_>,
+        exprs: [&Expr; 2],
+    ) -> Result<Option<bool>> {
+        if self.query.is_minio() {
+            let operands = match (self.query.source, exprs) {
+                (Source::Csv, [Expr::Path(..), Expr::Path(..)]) => Operands::TwoCsvFields,
+                (Source::Csv, _) => Operands::Csv,
+                _ => Operands::Typed,
+            };
+            return minio::compare(comparison, left, right, operands);
         }
+        Ok(match comparison {
+            Comparison::Equal => are_equal(left, right),
+            Comparison::NotEqual => are_equal(left, right).map(|are_equal| !are_equal),
+            _ => order(left, right)?.map(|order| comparison.holds(order)),
+        })
+    }
+
+    /// A value that is no list counts as a list of one.
+    fn is_in_value(&self, both: &'a [Expr; 2]) -> Result<Option<bool>> {
+        let value = self.value(&both[0])?;
+        let items = match self.value(&both[1])? {
+            Value::List(items) => items,
+            other => vec![other],
+        };
+        self.spend(value.weight() * items.len() as u64)?;
+        decide(true, items.iter().map(|item| self.compare(Comparison::Equal, &value, item, both.each_ref())))
     }
 
     /// `None` if it is unknown.
@@ -95,22 +130,30 @@ impl<'a> Evaluator<'a> {
             Expr::Not(inner) => Ok(self.truth(inner)?.map(|truth| !truth)),
             Expr::And(all) => decide(false, all.iter().map(|one| self.truth(one))),
             Expr::Or(all) => decide(true, all.iter().map(|one| self.truth(one))),
-            Expr::Compare(comparison, both) => {
-                compare(*comparison, &self.value(&both[0])?, &self.value(&both[1])?)
-            }
+            Expr::Compare(comparison, both) => self.compare(
+                *comparison,
+                &self.value(&both[0])?,
+                &self.value(&both[1])?,
+                [&both[0], &both[1]],
+            ),
             Expr::Between(all) => {
                 let value = self.value(&all[0])?;
                 let ends = [(Comparison::GreaterOrEqual, &all[1]), (Comparison::LessOrEqual, &all[2])];
                 decide(
                     false,
-                    ends.into_iter().map(|(comparison, end)| compare(comparison, &value, &self.value(end)?)),
+                    ends.into_iter().map(|(comparison, end)| {
+                        self.compare(comparison, &value, &self.value(end)?, [&all[0], end])
+                    }),
                 )
             }
-            Expr::In(value, list) => {
-                let value = self.value(value)?;
+            Expr::In(sought, list) => {
+                let value = self.value(sought)?;
                 self.spend(value.weight() * list.len() as u64)?;
-                decide(true, list.iter().map(|item| Ok(are_equal(&value, &self.value(item)?))))
+                let is_it =
+                    |item| self.compare(Comparison::Equal, &value, &self.value(item)?, [sought, item]);
+                decide(true, list.iter().map(is_it))
             }
+            Expr::InValue(both) => self.is_in_value(both),
             Expr::IsNull(value) => Ok(Some(self.value(value)?.is_absent())),
             Expr::IsMissing(value) => Ok(Some(matches!(self.value(value)?, Value::Missing))),
             other => self.value(other)?.truth(),
@@ -125,7 +168,7 @@ impl<'a> Evaluator<'a> {
             Expr::Path(Some(at), steps) if steps.is_empty() => self.record.column(*at),
             Expr::Path(column, steps) => self.path(*column, steps),
             Expr::Arithmetic(operation, both) => self.arithmetic(*operation, both),
-            Expr::Cast(to, value) => self.value(value).and_then(|value| cast(value, *to)),
+            Expr::Cast(to, value) => self.value(value).and_then(|value| cast(value, *to, self.query.dialect)),
             Expr::Case(compared, cases, otherwise) => {
                 self.case(compared.as_deref(), cases, otherwise.as_deref())
             }
@@ -133,6 +176,7 @@ impl<'a> Evaluator<'a> {
                 let mut values = all.iter().map(|one| self.value(one));
                 values.find(|value| !value.as_ref().is_ok_and(Value::is_absent)).unwrap_or(Ok(Value::Null))
             }
+            Expr::List(items) => self.list(items),
             Expr::Call(function, arguments) => self.call(*function, arguments),
             Expr::Not(_)
             | Expr::And(_)
@@ -140,6 +184,7 @@ impl<'a> Evaluator<'a> {
             | Expr::Compare(..)
             | Expr::Between(_)
             | Expr::In(..)
+            | Expr::InValue(_)
             | Expr::IsNull(_)
             | Expr::IsMissing(_) => self.truth(expr).map(|truth| truth.map_or(Value::Null, Value::Bool)),
         };
@@ -150,13 +195,26 @@ impl<'a> Evaluator<'a> {
     }
 
     fn path(&self, column: Option<usize>, steps: &[Step]) -> Result<Value<'a>> {
-        let value = column.map_or_else(|| self.record.whole(), |at| self.record.column(at))?;
+        let (value, steps) = self.record.descend(column, steps)?;
         let work_of_byte =
             |step: &Step| if let Step::Field(name) = step { name.spelling.work_of_byte() } else { 1 };
         if let Some(work_of_byte) = steps.iter().map(work_of_byte).max() {
             self.spend(value.weight() * work_of_byte as u64)?;
         }
-        steps.iter().try_fold(value, follow)
+        follow(value, steps, self.query.dialect)
+    }
+
+    fn list(&self, items: &'a [Expr]) -> Result<Value<'a>> {
+        let mut weight = 0;
+        let values = items.iter().map(|item| {
+            let value = self.value(item)?;
+            weight += value.weight();
+            if weight > RECORD_BYTES_MAX as u64 {
+                return Err(Error::record_too_long(" A list in the SQL makes it so long."));
+            }
+            Ok(value)
+        });
+        values.collect::<Result<_>>().map(Value::List)
     }
 
     fn arithmetic(&self, operation: Arithmetic, [left, right]: &'a [Expr; 2]) -> Result<Value<'a>> {
@@ -169,7 +227,7 @@ impl<'a> Evaluator<'a> {
     fn call(&self, function: Function, arguments: &'a [Expr]) -> Result<Value<'a>> {
         let argument = |at: usize| arguments.get(at).map(|argument| self.value(argument)).transpose();
         let arguments = (argument(0)?.unwrap_or(Value::Null), argument(1)?, argument(2)?);
-        functions::call(function, arguments, &|work| self.spend(work))
+        functions::call(function, arguments, self.query.dialect, &|work| self.spend(work))
     }
 
     fn case(

@@ -1,9 +1,10 @@
 //! The functions of SQL that take values and return one. If an argument is absent, so is the result.
 
-use crate::cast::are_equal;
+use crate::cast::{Type, are_equal, cast, differ_in_type};
 use crate::error::{Code, Error, Result};
 use crate::limits::{RECORD_BYTES_MAX, WORK_OF_CASE};
 use crate::number::Number;
+use crate::request::Dialect;
 use crate::timestamp::{self, Unit};
 use crate::value::Value;
 use std::borrow::Cow;
@@ -18,7 +19,10 @@ pub(crate) enum Function {
     /// Its arguments are the text, the pattern, and perhaps the escape character.
     Like,
     Lower,
-    NullIf,
+    NullIf {
+        /// Whether its texts may be fields of CSV, which stand for any type.
+        is_untyped: bool,
+    },
     Substring,
     ToString,
     /// Its arguments are the text, and perhaps the characters.
@@ -68,21 +72,35 @@ fn work_of(function: Function, first: &Value<'_>, second: &Value<'_>) -> u64 {
 /// `arguments`: those that a function lacks are `None`. `spend` counts work, and fails if it is too much.
 pub(crate) fn call<'a>(
     function: Function,
-    (first, second, third): (Value<'a>, Option<Value<'a>>, Option<Value<'a>>),
+    (mut first, second, third): (Value<'a>, Option<Value<'a>>, Option<Value<'a>>),
+    dialect: Dialect,
     spend: &dyn Fn(u64) -> Result<()>,
 ) -> Result<Value<'a>> {
+    let is_minio = dialect == Dialect::Minio;
+    // MinIO holds an object as its text.
+    if is_minio && matches!(first, Value::Object(_)) && !matches!(function, Function::NullIf { .. }) {
+        first = Value::Text(first.into_text());
+    }
     let other = second.as_ref().unwrap_or(&Value::Null);
     let out_of_range = || Code::EvaluatorInvalidArguments.because("The time is not in the years 1 to 9999.");
+    if is_minio && matches!(function, Function::DateAdd(_)) {
+        first = cast(first, Type::Int, dialect)?;
+    }
     spend(work_of(function, &first, other))?;
     let result = match function {
-        Function::NullIf => (are_equal(&first, other) != Some(true)).then_some(first),
+        Function::NullIf { is_untyped } => {
+            let is_equal =
+                (is_untyped || !differ_in_type(&first, other)) && are_equal(&first, other) == Some(true);
+            (!is_equal && !first.is_absent()).then_some(first)
+        }
         _ if first.is_absent() || second.iter().chain(&third).any(Value::is_absent) => None,
         Function::CharLength => Some(Value::int(text(&first)?.chars().count() as i64)),
         Function::Lower => owned(text(&first)?.to_lowercase()),
         Function::Upper => owned(text(&first)?.to_uppercase()),
         Function::Concat => owned(first.into_text().into_owned() + &other.borrowed().into_text()),
         Function::Like => {
-            let escape = third.as_ref().map(text).transpose()?;
+            let escape =
+                third.as_ref().map(text).transpose()?.filter(|escape| !(is_minio && escape.is_empty()));
             Some(Value::Bool(is_like(&first.into_text(), text(other)?, escape, spend)?))
         }
         Function::Substring => match (int(other)?, third.as_ref().map(int).transpose()?) {
@@ -91,6 +109,7 @@ pub(crate) fn call<'a>(
             }
             (None, _) | (_, Some(None)) => None,
             (Some(start), length) => {
+                let start = if is_minio { start.max(1) } else { start };
                 let before = |position: i64| position.saturating_sub(1).max(0) as usize;
                 let end = length.flatten().map_or(usize::MAX, |length| before(start.saturating_add(length)));
                 owned(text(&first)?.chars().take(end).skip(before(start)).collect::<String>())
@@ -98,6 +117,7 @@ pub(crate) fn call<'a>(
         },
         Function::Trim { start, end } => {
             let (mut rest, trimmed) = (text(&first)?, second.as_ref().map_or(Ok(" "), text)?);
+            let trimmed = if is_minio && trimmed.is_empty() { " " } else { trimmed };
             spend(rest.len() as u64 * (trimmed.len() as u64 / 16))?;
             if start {
                 rest = rest.trim_start_matches(|letter| trimmed.contains(letter));
@@ -115,6 +135,9 @@ pub(crate) fn call<'a>(
             None => None,
         },
         Function::DateDiff(unit) => match first.timestamp()?.zip(other.timestamp()?) {
+            Some((from, to)) if is_minio && unit <= Unit::Month => {
+                Some(Value::int(from.until_by_date(to, unit)))
+            }
             Some((from, to)) => Some(Value::int(from.until(to, unit).ok_or_else(out_of_range)?)),
             None => None,
         },

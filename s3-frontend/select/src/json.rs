@@ -4,7 +4,8 @@ mod record;
 mod walk;
 
 use crate::error::{Error, Result};
-use crate::limits::{RECORD_BYTES_MAX, WORK_OF_CASE};
+use crate::limits::WORK_OF_CASE;
+use crate::query::Query;
 use crate::run::{Next, Run, WORK_OF_LINE};
 use crate::text::Text;
 use record::Members;
@@ -25,13 +26,13 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    pub(crate) fn new(is_lines: bool) -> Reader {
+    pub(crate) fn new(is_lines: bool, query: &Query) -> Reader {
         Reader {
             is_lines,
             skips_line: false,
             searched: 0,
             line_bytes: None,
-            walk: Walk::default(),
+            walk: Walk::new(query),
             members: Members::default(),
             number: 0,
         }
@@ -47,7 +48,7 @@ impl Reader {
             }
             let needs_more = match (self.is_lines, self.line_bytes) {
                 (true, None) => {
-                    self.skips_line = self.skips_line || text.go_to_range();
+                    self.skips_line = self.skips_line || text.go_to_range(1);
                     if !self.skips_line && text.is_past_range()
                         || text.is_at_end() && text.unread().is_empty()
                     {
@@ -91,8 +92,10 @@ impl Reader {
             text.consume(end.unwrap_or(unread.len()));
             return Ok(end.is_some());
         }
-        if end.unwrap_or(unread.len()) > RECORD_BYTES_MAX + b"\r\n".len() {
-            return Err(Error::record_too_long(
+        let bytes_max = run.query.dialect.record_bytes_max();
+        if end.unwrap_or(unread.len()) > bytes_max + b"\r\n".len() {
+            return Err(Error::longer_than(
+                bytes_max,
                 " If the file has not one value on each line, its Type is DOCUMENT.",
             )
             .in_record(self.number + 1));

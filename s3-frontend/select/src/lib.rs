@@ -14,10 +14,12 @@ mod evaluate;
 mod functions;
 mod json;
 pub mod limits;
+mod minio;
 mod names;
 mod number;
 mod output;
 mod parquet;
+mod path;
 mod query;
 mod request;
 mod run;
@@ -29,7 +31,7 @@ mod timestamp;
 mod value;
 
 pub use error::{Code, Error};
-pub use request::{Request, RequestReader};
+pub use request::{Dialect, Request, RequestReader};
 pub use run::Next;
 
 use bytes::Bytes;
@@ -64,19 +66,18 @@ enum Input {
 impl Select {
     /// Begins the query of an object with `size` bytes. `unix_ms` is what `UTCNOW()` returns.
     pub fn new(request: Request, size: u64, unix_ms: u64) -> Result<Select, Error> {
-        let query = sql::parse(&request.expression, matches!(request.input, Format::Json { .. }), unix_ms)?;
+        let query = sql::parse(&request, unix_ms)?;
         let range = request.range(size);
         let text = || Text::new(request.compression, size, range.clone()).map(Box::new);
         let input = match &request.input {
             Format::Csv(options) => Input::Csv(text()?, Box::new(csv::Reader::new(options, &query)?)),
-            Format::Json { is_lines } => Input::Json(text()?, json::Reader::new(*is_lines)),
+            Format::Json { is_lines } => Input::Json(text()?, json::Reader::new(*is_lines, &query)),
             Format::Parquet => {
                 let memory_bytes = request.memory_bytes(size).saturating_sub(request.sql_bytes());
                 Input::Parquet(Box::new(parquet::Reader::new(size, range, memory_bytes)))
             }
         };
-        let is_csv = matches!(input, Input::Csv(..));
-        Ok(Select { run: Run::new(query, request.output, is_csv), input, scanned: 0 })
+        Ok(Select { run: Run::new(query, request.output), input, scanned: 0 })
     }
 
     /// Does some milliseconds of work, and adds its results to `out`. After an error, `out` has the whole records before it.

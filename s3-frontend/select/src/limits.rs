@@ -10,6 +10,8 @@ pub(crate) const OPERATORS_MAX: usize = 1000;
 pub(crate) const DEPTH_MAX: usize = 64;
 /// Of a record in the input or in the result, as at AWS.
 pub(crate) const RECORD_BYTES_MAX: usize = 1 << 20;
+/// Of a record in the input with MinIO's behaviour, which reads a document of this size as one record.
+pub(crate) const MINIO_RECORD_BYTES_MAX: usize = 10 << 20;
 /// Of a record in CSV.
 pub(crate) const COLUMNS_MAX: usize = 20_000;
 /// The work for one record, and after which a step ends. A unit is about the time that a byte of text takes.

@@ -3,7 +3,7 @@
 //! What must hold: the work for a field depends on its length, and not on how many names the query has.
 
 use crate::error::Result;
-use crate::query::{Name, Spelling};
+use crate::query::{Fitting, Name, Spelling};
 use std::collections::HashMap;
 
 /// So many names are compared one by one, which is faster than hashing. Letters outside of ASCII always take long to compare.
@@ -40,8 +40,9 @@ impl NameIndex {
         }
         let mut work = 0;
         for (spelling, places) in &self.0 {
-            places.get(&*spelling.key(field)).into_iter().flatten().copied().for_each(&mut found);
-            work += WORK_OF_LOOKUP + spelling.work_of_byte() * field.len();
+            let fitting = places.get(&*spelling.key(field)).map_or(&[][..], Vec::as_slice);
+            fitting.iter().copied().for_each(&mut found);
+            work += WORK_OF_LOOKUP + fitting.len() * field.len() + spelling.work_of_byte() * field.len();
         }
         work
     }
@@ -52,15 +53,11 @@ impl NameIndex {
         names: &[Name],
         fields: impl Iterator<Item = &'a str>,
     ) -> Result<Vec<Option<usize>>> {
-        let (mut positions, mut twice) = (vec![None; names.len()], None);
-        for (position, field) in fields.enumerate() {
-            self.each_fitting(names, field, |at| {
-                twice = positions[at].replace(position).map(|_| at).or(twice)
-            });
-            if let Some(at) = twice {
-                return Err(names[at].is_ambiguous());
-            }
+        let mut all = vec![Fitting::None; names.len()];
+        // Of two columns with one name, MinIO takes the last.
+        for (position, field) in Vec::from_iter(fields).into_iter().enumerate().rev() {
+            self.each_fitting(names, field, |at| all[at].add(&names[at], field, position));
         }
-        Ok(positions)
+        std::iter::zip(all, names).map(|(fitting, name)| fitting.chosen(name)).collect()
     }
 }

@@ -2,7 +2,8 @@
 
 use crate::error::{Error, Result};
 use crate::limits::RECORD_BYTES_MAX;
-use crate::request::{CsvOutput, Output};
+use crate::minio;
+use crate::request::{CsvOutput, Dialect, Output};
 use crate::value::{Value, write_json_text};
 
 /// One that is dropped before its end leaves nothing.
@@ -20,7 +21,11 @@ impl<'a> RecordWriter<'a> {
         RecordWriter { output, out, start, fields: 0 }
     }
 
-    pub(crate) fn field(&mut self, name: &str, value: Value<'_>) -> Result<()> {
+    pub(crate) fn field(&mut self, name: &str, mut value: Value<'_>) -> Result<()> {
+        let too_long = || Error::record_too_long(" That is its length in the result.");
+        if self.output.dialect == Dialect::Minio {
+            minio::shorten(&mut value);
+        }
         match &self.output.csv {
             None if matches!(value, Value::Missing) => return Ok(()),
             None => {
@@ -33,15 +38,16 @@ impl<'a> RecordWriter<'a> {
                 if self.fields > 0 {
                     self.out.extend_from_slice(csv.field_delimiter.as_bytes());
                 }
-                write_csv(csv, &self.output.record_delimiter, &value.into_text(), self.out);
+                let text = value.into_text();
+                // Escaping could make it many times as long.
+                if text.len() > RECORD_BYTES_MAX {
+                    return Err(too_long());
+                }
+                write_csv(csv, self.output, &text, self.out);
             }
         }
         self.fields += 1;
-        if self.out.len() - self.start > RECORD_BYTES_MAX {
-            Err(Error::record_too_long(" That is its length in the result."))
-        } else {
-            Ok(())
-        }
+        if self.out.len() - self.start > RECORD_BYTES_MAX { Err(too_long()) } else { Ok(()) }
     }
 
     pub(crate) fn end(mut self) {
@@ -57,12 +63,18 @@ impl Drop for RecordWriter<'_> {
     }
 }
 
-fn write_csv(csv: &CsvOutput, record_delimiter: &str, text: &str, out: &mut Vec<u8>) {
-    let signs = [&*csv.field_delimiter, &csv.quote, record_delimiter];
+/// Whether the text has the sign, or ends with its beginning: `a|` before the delimiter `||` needs quotes, too.
+fn has_or_begins(text: &str, sign: &str) -> bool {
+    text.contains(sign) || sign.char_indices().skip(1).any(|(at, _)| text.ends_with(&sign[..at]))
+}
+
+fn write_csv(csv: &CsvOutput, output: &Output, text: &str, out: &mut Vec<u8>) {
+    let signs = [&*csv.field_delimiter, &csv.quote, &output.record_delimiter];
     let starts = signs.map(|sign| sign.bytes().next().unwrap_or(b'\n'));
     let is_plain = !text.bytes().any(|byte| byte == b'\n' || byte == b'\r' || starts.contains(&byte))
-        || !text.contains(['\n', '\r']) && !signs.iter().any(|sign| text.contains(sign));
-    if is_plain && !csv.quotes_always {
+        || !text.contains(['\n', '\r']) && !signs.iter().any(|sign| has_or_begins(text, sign));
+    let keeps_space = output.dialect == Dialect::Minio && text.starts_with(char::is_whitespace);
+    if is_plain && !keeps_space && !csv.quotes_always {
         return out.extend_from_slice(text.as_bytes());
     }
     let escaped = match csv.escape == csv.quote {

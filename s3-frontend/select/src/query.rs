@@ -5,12 +5,16 @@ use crate::error::{Code, Error};
 use crate::functions::Function;
 use crate::limits::WORK_OF_CASE;
 use crate::number::Arithmetic;
+use crate::request::Dialect;
 use crate::value::Value;
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
 pub(crate) struct Query {
+    pub(crate) dialect: Dialect,
+    pub(crate) source: Source,
     pub(crate) results: Vec<Selected>,
     /// The path after `S3Object[*]`.
     pub(crate) from: Vec<Step>,
@@ -18,10 +22,34 @@ pub(crate) struct Query {
     pub(crate) limit: Option<u64>,
     /// The fields of a record that paths begin with.
     pub(crate) columns: Vec<Name>,
+    /// The columns that stand where an alias would. If no record has one, it is taken for a wrong alias.
+    pub(crate) required: BTreeSet<usize>,
     /// Whether something needs all fields.
     pub(crate) needs_all: bool,
     /// If there are any, the result is one record. Each has its argument, or none for `COUNT(*)`.
     pub(crate) aggregates: Vec<(Aggregate, Option<Expr>)>,
+}
+
+impl Query {
+    pub(crate) fn is_minio(&self) -> bool {
+        self.dialect == Dialect::Minio
+    }
+}
+
+/// The format of the object.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Source {
+    #[default]
+    Csv,
+    JsonLines,
+    JsonDocument,
+    Parquet,
+}
+
+impl Source {
+    pub(crate) fn is_json(self) -> bool {
+        matches!(self, Source::JsonLines | Source::JsonDocument)
+    }
 }
 
 #[derive(Debug)]
@@ -45,6 +73,41 @@ pub(crate) enum Aggregate {
 pub(crate) struct Name {
     pub(crate) text: String,
     pub(crate) spelling: Spelling,
+    /// Whether it takes a field with its exact spelling if several fit, as at MinIO. Otherwise that is an error.
+    pub(crate) prefers_exact: bool,
+}
+
+/// The fields of one object that fit a name.
+#[derive(Clone, Copy)]
+pub(crate) enum Fitting<T> {
+    None,
+    One(T),
+    /// The first that has the spelling which the name prefers.
+    Preferred(T),
+    Several,
+}
+
+impl<T> Fitting<T> {
+    /// Notes a field that fits.
+    #[inline]
+    pub(crate) fn add(&mut self, name: &Name, field: &str, found: T) {
+        *self = match self {
+            Fitting::Preferred(_) => return,
+            _ if name.prefers(field) => Fitting::Preferred(found),
+            Fitting::None => Fitting::One(found),
+            Fitting::One(_) | Fitting::Several => Fitting::Several,
+        }
+    }
+
+    /// Fails if it is not clear which field is meant.
+    #[inline]
+    pub(crate) fn chosen(self, name: &Name) -> Result<Option<T>, Error> {
+        match self {
+            Fitting::None => Ok(None),
+            Fitting::One(found) | Fitting::Preferred(found) => Ok(Some(found)),
+            Fitting::Several => Err(name.is_ambiguous()),
+        }
+    }
 }
 
 /// Which spellings of a field a name fits.
@@ -85,7 +148,17 @@ impl Name {
             false if text.is_ascii() => Spelling::AnyAsciiCase,
             false => Spelling::AnyCase,
         };
-        Name { text, spelling }
+        Name { text, spelling, prefers_exact: false }
+    }
+
+    #[inline]
+    pub(crate) fn prefers(&self, field: &str) -> bool {
+        self.prefers_exact && self.text == field
+    }
+
+    /// Whether it is `_1`, which also names a record of JSON that is no object.
+    pub(crate) fn is_first_position(&self) -> bool {
+        self.text == "_1"
     }
 
     /// This is asked for each member of each record of JSON, and the length mostly decides.
@@ -105,11 +178,11 @@ impl Name {
 
     /// Which of these fields it names. Fails if that is not clear.
     pub(crate) fn find<'a>(&self, fields: impl Iterator<Item = &'a str>) -> Result<Option<usize>, Error> {
-        let mut found = fields.enumerate().filter(|(_, field)| self.fits(field)).map(|(at, _)| at);
-        match (found.next(), found.next()) {
-            (first, None) => Ok(first),
-            _ => Err(self.is_ambiguous()),
+        let mut fitting = Fitting::None;
+        for (at, field) in fields.enumerate().filter(|(_, field)| self.fits(field)) {
+            fitting.add(self, field, at);
         }
+        fitting.chosen(self)
     }
 
     pub(crate) fn is_ambiguous(&self) -> Error {
@@ -131,6 +204,12 @@ pub(crate) enum Step {
     Index(usize),
     AllFields,
     AllItems,
+}
+
+impl Step {
+    pub(crate) fn is_wildcard(&self) -> bool {
+        matches!(self, Step::AllFields | Step::AllItems)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -170,6 +249,9 @@ pub(crate) enum Expr {
     /// The value, and both ends.
     Between(Box<[Expr; 3]>),
     In(Box<Expr>, Vec<Expr>),
+    /// `IN` with a value whose items are not known before the record is.
+    InValue(Box<[Expr; 2]>),
+    List(Vec<Expr>),
     IsNull(Box<Expr>),
     IsMissing(Box<Expr>),
     Arithmetic(Arithmetic, Box<[Expr; 2]>),

@@ -1,16 +1,39 @@
 //! What a client asks for: the elements of `SelectObjectContentRequest`.
 
+use crate::csv::Signs;
 use crate::error::{Code, Result};
 use crate::limits::{
-    FRAMES_MEMORY_BYTES, PARQUET_MEMORY_BYTES, TEXT_MEMORY_BYTES, ZSTD_WINDOW_LOG_MAX, sql_memory_bytes,
+    FRAMES_MEMORY_BYTES, MINIO_RECORD_BYTES_MAX, PARQUET_MEMORY_BYTES, RECORD_BYTES_MAX, TEXT_MEMORY_BYTES,
+    ZSTD_WINDOW_LOG_MAX, sql_memory_bytes,
 };
 use std::collections::BTreeMap;
 use std::ops::Range;
+
+/// Whose answers a query gets where AWS and MinIO differ.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Dialect {
+    /// As AWS documents it.
+    #[default]
+    Aws,
+    /// As MinIO answers, unless that answer is wrong.
+    Minio,
+}
+
+impl Dialect {
+    /// Of a record of CSV or JSON in the object.
+    pub(crate) fn record_bytes_max(self) -> usize {
+        match self {
+            Dialect::Aws => RECORD_BYTES_MAX,
+            Dialect::Minio => MINIO_RECORD_BYTES_MAX,
+        }
+    }
+}
 
 /// A request that is valid but for its SQL.
 #[derive(Clone, Debug)]
 pub struct Request {
     pub(crate) expression: String,
+    pub(crate) dialect: Dialect,
     pub(crate) input: Format,
     pub(crate) compression: Compression,
     pub(crate) output: Output,
@@ -50,16 +73,12 @@ pub(crate) enum Header {
 #[derive(Clone, Debug)]
 pub(crate) struct CsvInput {
     pub(crate) header: Header,
-    pub(crate) field_delimiter: u8,
-    /// `None`: LF, CR or both.
-    pub(crate) record_delimiter: Option<u8>,
-    pub(crate) quote: Option<u8>,
-    pub(crate) escape: Option<u8>,
-    pub(crate) comment: Option<u8>,
+    pub(crate) signs: Signs,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Output {
+    pub(crate) dialect: Dialect,
     pub(crate) record_delimiter: String,
     /// `None`: JSON.
     pub(crate) csv: Option<CsvOutput>,
@@ -86,12 +105,17 @@ impl Request {
     pub fn memory_bytes(&self, _size: u64) -> u64 {
         match (&self.input, self.compression) {
             (Format::Parquet, _) => PARQUET_MEMORY_BYTES.min(self.memory_bytes_max),
-            (_, Compression::Zstd) => TEXT_MEMORY_BYTES + self.sql_bytes() + (1 << ZSTD_WINDOW_LOG_MAX),
+            (_, Compression::Zstd) => self.text_bytes() + self.sql_bytes() + (1 << ZSTD_WINDOW_LOG_MAX),
             (_, Compression::Lz4 | Compression::S2) => {
-                TEXT_MEMORY_BYTES + self.sql_bytes() + FRAMES_MEMORY_BYTES
+                self.text_bytes() + self.sql_bytes() + FRAMES_MEMORY_BYTES
             }
-            _ => TEXT_MEMORY_BYTES + self.sql_bytes(),
+            _ => self.text_bytes() + self.sql_bytes(),
         }
+    }
+
+    /// The part of that for the text of CSV or JSON.
+    fn text_bytes(&self) -> u64 {
+        TEXT_MEMORY_BYTES + (self.dialect.record_bytes_max() - RECORD_BYTES_MAX) as u64
     }
 
     /// The part of that for its SQL.
@@ -106,7 +130,7 @@ pub struct RequestReader(BTreeMap<String, String>);
 
 const CSV_IN: &str = "InputSerialization/CSV";
 const CSV_OUT: &str = "OutputSerialization/CSV";
-/// Of a delimiter or a quote in the result.
+/// Of a delimiter or a quote.
 const SIGN_BYTES_MAX: usize = 8;
 
 impl RequestReader {
@@ -132,19 +156,16 @@ impl RequestReader {
     }
 
     fn is_on(&self, path: &str) -> Result<bool> {
-        self.choice(path, Code::InvalidRequestParameter, &[("FALSE", false), ("TRUE", true)])
+        self.choice(
+            path,
+            Code::InvalidRequestParameter,
+            &[("FALSE", false), ("TRUE", true), ("0", false), ("1", true)],
+        )
     }
 
-    /// `None` if the element is empty.
-    fn byte(&self, name: &str, default: u8) -> Result<Option<u8>> {
-        match self.0.get(&format!("{CSV_IN}/{name}")).map(String::as_bytes) {
-            None => Ok(Some(default)),
-            Some([]) => Ok(None),
-            Some([byte]) => Ok(Some(*byte)),
-            Some(b"\r\n") if name == "RecordDelimiter" => Ok(None),
-            Some(_) => Err(Code::InvalidRequestParameter
-                .because(format!("{CSV_IN}/{name} must be one ASCII character."))),
-        }
+    /// A sign that an empty element turns off.
+    fn optional_sign(&self, path: &str, default: &str) -> Result<String> {
+        self.sign(path, if self.has(path) { "" } else { default })
     }
 
     fn sign(&self, path: &str, default: &str) -> Result<String> {
@@ -167,55 +188,43 @@ impl RequestReader {
         }
     }
 
-    fn csv_input(&self) -> Result<CsvInput> {
+    fn csv_input(&self, dialect: Dialect) -> Result<CsvInput> {
+        let path = |name: &str| format!("{CSV_IN}/{name}");
         let headers = [("NONE", Header::None), ("IGNORE", Header::Ignore), ("USE", Header::Use)];
-        let quote = self.byte("QuoteCharacter", b'"')?;
-        let options = CsvInput {
-            header: self.choice(
-                &format!("{CSV_IN}/FileHeaderInfo"),
-                Code::InvalidFileHeaderInfo,
-                &headers,
-            )?,
-            field_delimiter: self.byte("FieldDelimiter", b',')?.unwrap_or(b','),
-            record_delimiter: self.byte("RecordDelimiter", b'\n')?.filter(|byte| !b"\r\n".contains(byte)),
-            quote,
-            // Two quotes always stand for one.
-            escape: self
-                .byte("QuoteEscapeCharacter", b'"')?
-                .filter(|escape| *escape != b'"' && Some(*escape) != quote),
-            comment: self.byte("Comments", b'#')?,
+        let header = self.choice(&path("FileHeaderInfo"), Code::InvalidFileHeaderInfo, &headers)?;
+        let record_delimiter = self.sign(&path("RecordDelimiter"), "\n")?;
+        let is_line_break = ["\n", "\r", "\r\n"].contains(&record_delimiter.as_str());
+        let signs = Signs {
+            field_delimiter: self.sign(&path("FieldDelimiter"), ",")?,
+            record_delimiter: if is_line_break { String::new() } else { record_delimiter },
+            has_lines: is_line_break || dialect == Dialect::Minio,
+            quote: self.optional_sign(&path("QuoteCharacter"), "\"")?,
+            escape: self.sign(&path("QuoteEscapeCharacter"), "")?,
+            comment: match dialect {
+                Dialect::Aws => self.optional_sign(&path("Comments"), "#")?,
+                Dialect::Minio => self.sign(&path("Comments"), "#")?,
+            },
         };
-        let CsvInput { field_delimiter, record_delimiter, .. } = options;
-        let ends_record = |byte: u8| record_delimiter.map_or(b"\r\n".contains(&byte), |end| end == byte);
-        if ends_record(field_delimiter)
-            || quote.is_some_and(|quote| quote == field_delimiter || ends_record(quote))
-        {
-            return Err(
-                Code::InvalidRequestParameter.because("The two delimiters and the quote must differ.")
-            );
-        }
-        // A line that begins with it has an empty first field.
-        Ok(CsvInput {
-            comment: options.comment.filter(|comment| *comment != field_delimiter && Some(*comment) != quote),
-            ..options
-        })
+        Ok(CsvInput { header, signs: signs.checked()? })
     }
 
-    fn output(&self) -> Result<Output> {
+    fn output(&self, dialect: Dialect) -> Result<Output> {
         let format = self.format("OutputSerialization", &["CSV", "JSON"])?;
         let quote = self.sign(&format!("{CSV_OUT}/QuoteCharacter"), "\"")?;
         let csv = CsvOutput {
             field_delimiter: self.sign(&format!("{CSV_OUT}/FieldDelimiter"), ",")?,
             escape: self.sign(&format!("{CSV_OUT}/QuoteEscapeCharacter"), &quote)?,
-            quotes_always: self.choice(
-                &format!("{CSV_OUT}/QuoteFields"),
-                Code::InvalidQuoteFields,
-                &[("ASNEEDED", false), ("ALWAYS", true)],
-            )?,
+            quotes_always: self
+                .choice(
+                    &format!("{CSV_OUT}/QuoteFields"),
+                    Code::InvalidQuoteFields,
+                    &[("ASNEEDED", false), ("ALWAYS", true)],
+                )
+                .or_else(|error| if dialect == Dialect::Minio { Ok(false) } else { Err(error) })?,
             quote,
         };
         let record_delimiter = self.sign(&format!("OutputSerialization/{format}/RecordDelimiter"), "\n")?;
-        Ok(Output { record_delimiter, csv: (format == "CSV").then_some(csv) })
+        Ok(Output { dialect, record_delimiter, csv: (format == "CSV").then_some(csv) })
     }
 
     fn scan_range(&self) -> Result<(Option<u64>, Option<u64>)> {
@@ -233,13 +242,18 @@ impl RequestReader {
     }
 
     /// Fails if something is missing, or does not fit together.
-    pub fn finish(mut self) -> Result<Request> {
+    pub fn finish(self) -> Result<Request> {
+        self.finish_as(Dialect::Aws)
+    }
+
+    /// [`RequestReader::finish`] for either dialect.
+    pub fn finish_as(mut self, dialect: Dialect) -> Result<Request> {
         let missing = |name| Code::MissingRequiredParameter.because(format!("The request has no {name}."));
         let expression = self.0.remove("Expression").ok_or_else(|| missing("Expression"))?;
         self.has("ExpressionType").then_some(()).ok_or_else(|| missing("ExpressionType"))?;
         self.choice("ExpressionType", Code::InvalidExpressionType, &[("SQL", ())])?;
         let input = match self.format("InputSerialization", &["CSV", "JSON", "Parquet"])? {
-            "CSV" => Format::Csv(self.csv_input()?),
+            "CSV" => Format::Csv(self.csv_input(dialect)?),
             "JSON" => Format::Json {
                 is_lines: self.choice(
                     "InputSerialization/JSON/Type",
@@ -271,11 +285,17 @@ impl RequestReader {
             let why = "A ScanRange needs Parquet, or JSON lines or CSV that is not compressed and has no quoted record delimiters.";
             return Err(Code::UnsupportedScanRangeInput.because(why));
         }
+        if scan_range != (None, None) && matches!(&input, Format::Csv(csv) if !csv.signs.allow_scan_range()) {
+            return Err(Code::UnsupportedScanRangeInput.because(
+                "With this RecordDelimiter, a ScanRange cannot tell where its first record begins.",
+            ));
+        }
         Ok(Request {
             expression,
+            dialect,
             input,
             compression,
-            output: self.output()?,
+            output: self.output(dialect)?,
             scan_range,
             has_progress: self.is_on("RequestProgress/Enabled")?,
             memory_bytes_max: u64::MAX,

@@ -1,12 +1,12 @@
 //! What happens to each record, whatever its format: the filter, the aggregates or the result, and the limit.
 
 use crate::aggregate::Accumulator;
-use crate::error::Result;
+use crate::error::{Code, Result};
 use crate::evaluate::{Evaluator, NoRecord, Record};
 use crate::limits::{STEP_OUTPUT_BYTES, STEP_WORK};
 use crate::names::NameIndex;
 use crate::output::RecordWriter;
-use crate::query::{Expr, Query, Selected};
+use crate::query::{Expr, Query, Selected, Source};
 use crate::request::Output;
 use crate::value::Value;
 use std::ops::Range;
@@ -34,6 +34,9 @@ pub(crate) struct Run {
     pub(crate) index: NameIndex,
     output: Output,
     accumulators: Vec<Accumulator>,
+    /// Those of [`Query::required`] that no record has had so far.
+    unseen: Vec<usize>,
+    has_seen_record: bool,
     out: Vec<u8>,
     /// In the result.
     records: u64,
@@ -43,13 +46,16 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    pub(crate) fn new(query: Query, output: Output, is_csv: bool) -> Run {
+    pub(crate) fn new(query: Query, output: Output) -> Run {
+        let is_csv = query.source == Source::Csv;
         let accumulator = |(aggregate, of): &(_, _)| {
             Accumulator::new(*aggregate, is_csv && matches!(of, Some(Expr::Path(..))))
         };
         let accumulators = query.aggregates.iter().map(accumulator).collect();
         Run {
             index: NameIndex::of(&query.columns),
+            unseen: query.required.iter().copied().collect(),
+            has_seen_record: false,
             query: Arc::new(query),
             output,
             accumulators,
@@ -78,7 +84,13 @@ impl Run {
     }
 
     pub(crate) fn add(&mut self, record: &dyn Record) -> Result<()> {
-        let (query, evaluator) = (&*self.query, Evaluator::new(record, &[]));
+        if !self.unseen.is_empty() {
+            self.has_seen_record = true;
+            self.work += WORK_OF_RECORD * self.unseen.len() as u64;
+            self.unseen.retain(|at| !record.has(*at));
+        }
+        let query = &*self.query;
+        let evaluator = Evaluator::new(query, record, &[]);
         if query.filter.as_ref().map_or(Ok(Some(true)), |filter| evaluator.truth(filter))? == Some(true) {
             for ((_, argument), accumulator) in query.aggregates.iter().zip(&mut self.accumulators) {
                 accumulator.add(match argument {
@@ -97,13 +109,19 @@ impl Run {
 
     /// After the last record.
     pub(crate) fn finish(&mut self) -> Result<()> {
+        if let (Some(at), true) = (self.unseen.first(), self.has_seen_record) {
+            let name = &self.query.columns[*at].text;
+            return Err(Code::InvalidKeyPath.because(format!(
+                "No record has a field {name}. A path is an alias and a field, as in SELECT s.city FROM S3Object s."
+            )));
+        }
         let results: Vec<_> = self.accumulators.drain(..).map(|accumulator| accumulator.result()).collect();
         if results.is_empty() || self.query.limit == Some(0) {
             return Ok(());
         }
         write(
             &self.query,
-            &Evaluator::new(&NoRecord, &results),
+            &Evaluator::new(&self.query, &NoRecord, &results),
             RecordWriter::new(&self.output, &mut self.out),
         )
     }

@@ -2,11 +2,13 @@
 
 mod dialect;
 mod lower;
+mod paths;
 mod tokens;
 
 use crate::error::{Code, Error, Result};
 use crate::limits::{DEPTH_MAX, EXPRESSION_BYTES_MAX};
-use crate::query::{Expr, Name, Query, Selected, Step};
+use crate::query::{Expr, Name, Query, Selected, Source, Step};
+use crate::request::{Dialect, Format, Request};
 use dialect::{AwsDialect, is_reserved};
 use lower::Lowering;
 use sqlparser::ast;
@@ -31,6 +33,10 @@ fn alias(parser: &mut Parser<'_>) -> Result<Option<Name>, ParserError> {
         Token::Word(word) if !is_reserved(&word) => {
             parser.next_token();
             Ok(Some(Name::new(word.value, word.quote_style.is_some())))
+        }
+        Token::SingleQuotedString(text) if has_as => {
+            parser.next_token();
+            Ok(Some(Name::new(text, true)))
         }
         _ if has_as => parser.expected("a name", parser.peek_token()),
         _ => Ok(None),
@@ -68,8 +74,8 @@ fn syntax_error(error: ParserError) -> Error {
 }
 
 /// The path after `S3Object[*]`.
-fn path_of_table(table: &ast::Expr, is_json: bool) -> Result<Vec<Step>> {
-    let path = lower::steps(table)?.unwrap_or_default();
+fn path_of_table(table: &ast::Expr, is_json: bool, dialect: Dialect) -> Result<Vec<Step>> {
+    let path = lower::steps(table, dialect)?.unwrap_or_default();
     let rest = match path.split_first() {
         Some((Step::Field(name), rest)) if name.text.eq_ignore_ascii_case(TABLE) => rest,
         _ => return Err(Code::InvalidDataSource.because("FROM must name S3Object.")),
@@ -82,22 +88,32 @@ fn path_of_table(table: &ast::Expr, is_json: bool) -> Result<Vec<Step>> {
     }
 }
 
-pub(crate) fn parse(sql: &str, is_json: bool, unix_ms: u64) -> Result<Query> {
+pub(crate) fn parse(request: &Request, unix_ms: u64) -> Result<Query> {
+    let sql = &request.expression;
+    let dialect = request.dialect;
+    let source = match request.input {
+        Format::Csv(_) => Source::Csv,
+        Format::Json { is_lines: true } => Source::JsonLines,
+        Format::Json { is_lines: false } => Source::JsonDocument,
+        Format::Parquet => Source::Parquet,
+    };
     if sql.len() > EXPRESSION_BYTES_MAX {
         return Err(Code::ExpressionTooLong.because("The SQL is longer than 256 KiB."));
     }
-    let mut parser =
-        Parser::new(&AwsDialect).with_recursion_limit(DEPTH_MAX).with_tokens_with_locations(tokens::of(sql)?);
+    let mut parser = Parser::new(&AwsDialect)
+        .with_recursion_limit(DEPTH_MAX)
+        .with_tokens_with_locations(tokens::of(sql, dialect)?);
     let Statement { list, from: (table, alias), filter, limit } =
         statement(&mut parser).map_err(syntax_error)?;
-    let from = path_of_table(&table, is_json)?;
+    let from = path_of_table(&table, source.is_json(), dialect)?;
     let unquoted = |text: &str| Name::new(text.to_owned(), false);
-    let aliases = match (alias, from.last()) {
-        (Some(alias), _) => vec![alias],
-        (None, Some(Step::Field(last))) => vec![last.clone()],
-        (None, _) => [unquoted(TABLE)].into_iter().chain(is_json.then(|| unquoted("_1"))).collect(),
-    };
-    let mut lowering = Lowering::new(Query { from, limit, ..Query::default() }, aliases, is_json, unix_ms);
+    let alias = alias.or_else(|| match from.last() {
+        Some(Step::Field(last)) => Some(last.clone()),
+        _ => source.is_json().then(|| unquoted("_1")),
+    });
+    let aliases = alias.into_iter().chain([unquoted(TABLE)]).collect();
+    let mut lowering =
+        Lowering::new(Query { dialect, source, from, limit, ..Query::default() }, aliases, unix_ms);
     for (at, item) in list.iter().enumerate() {
         let selected = match item {
             Some((expr, alias)) => lowering.selected(expr, alias.as_ref(), at + 1)?,

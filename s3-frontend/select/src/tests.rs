@@ -104,6 +104,34 @@ fn saved_files_give_the_answer_of_the_clean_one() {
 }
 
 #[test]
+fn signs_of_several_bytes_may_arrive_in_pieces() {
+    let options = [
+        CSV[0],
+        ("InputSerialization/CSV/FieldDelimiter", "§§"),
+        ("InputSerialization/CSV/RecordDelimiter", "~|"),
+        ("InputSerialization/CSV/QuoteCharacter", "°"),
+        ("InputSerialization/CSV/QuoteEscapeCharacter", "¬"),
+        ("InputSerialization/CSV/Comments", "//"),
+    ];
+    let object = "a§§ °b°~|//c~|/§~§§ °§§~|°°¬°°~|x§§y~";
+    assert_eq!(run("SELECT a, b FROM S3Object", &options, object.as_bytes()).unwrap(), "/§~,§§~|°°\nx,y~\n");
+}
+
+/// Whole records go to the splitter, and those in pieces to the parser.
+#[test]
+fn the_splitter_and_the_parser_agree() {
+    let options = [CSV[0], ("InputSerialization/CSV/QuoteEscapeCharacter", "!")];
+    for number in 0..5_usize.pow(5) {
+        let line =
+            String::from_iter((0..5).map(|at| ['a', ',', '"', '!', '\n'][number / 5_usize.pow(at) % 5]));
+        let object = format!("one,other\n{line}\n");
+        let [whole, pieces] = [usize::MAX, 1]
+            .map(|piece| run_in_pieces("SELECT * FROM S3Object", &options, object.as_bytes(), piece));
+        assert_eq!(whole, pieces, "{line:?}");
+    }
+}
+
+#[test]
 fn fields_are_the_same_whatever_follows_them() {
     let object = b"a,b,c,d\n1,2,3,4,5\n6,7\n8\n";
     assert_eq!(run("SELECT b, a FROM S3Object", CSV, object).unwrap(), "2,1\n7,6\n,8\n");
@@ -157,6 +185,7 @@ fn only_fields_of_csv_are_taken_for_numbers_by_max() {
 fn scan_ranges_have_each_record_once() {
     for (options, object) in [
         (CSV, "\u{feff}a\r\n1\r\n22\r\n\r\n333"),
+        (&[CSV[0], ("InputSerialization/CSV/RecordDelimiter", "~¶")], "\u{feff}#~~¶a~¶1~¶22~¶~¶#c~¶333"),
         (LINES, "\u{feff}{\"a\":1}\r\n\n{\"a\":22}\n{\"a\":333}\n"),
     ] {
         for cut in 0..object.len() {

@@ -85,13 +85,19 @@ impl Text {
         self.position >= self.range.end
     }
 
-    /// Goes to the last byte before the scan range, unless that is read already. If so, the rest of its line has to be skipped.
-    pub(crate) fn go_to_range(&mut self) -> bool {
-        if self.position >= self.range.start {
+    pub(crate) fn is_before_range(&self) -> bool {
+        self.position < self.range.start
+    }
+
+    /// Goes to where a record delimiter right before the scan range would begin, unless the range is reached. If so, the text up to the
+    /// first record in the range has to be skipped.
+    pub(crate) fn go_to_range(&mut self, delimiter_bytes: usize) -> bool {
+        if !self.is_before_range() {
             return false;
         }
         let fed = self.decoder.fed();
-        self.position = (self.range.start - 1).min(fed.rest.end);
+        self.position =
+            self.range.start.saturating_sub(delimiter_bytes as u64).max(self.position).min(fed.rest.end);
         (fed.bytes, fed.rest.start) = (Bytes::new(), self.position);
         (self.unread, self.is_start_checked, self.is_at_end) = (0..0, true, false);
         true

@@ -52,6 +52,8 @@ pub(crate) struct Timestamp {
     pub(crate) time: OffsetDateTime,
     /// The smallest unit that its text has.
     precision: Unit,
+    /// A date has no offset. A time that is computed from it has the unknown offset, `-00:00`.
+    has_offset: bool,
 }
 
 /// Text that is being read from its start.
@@ -117,6 +119,7 @@ impl Timestamp {
         is_whole.then_some(Timestamp {
             time: PrimitiveDateTime::new(date, time).assume_offset(offset),
             precision,
+            has_offset: precision > Unit::Day,
         })
     }
 
@@ -125,7 +128,7 @@ impl Timestamp {
         OffsetDateTime::from_unix_timestamp_nanos(nanos)
             .ok()
             .filter(|time| time.year() > 0)
-            .map(|time| Timestamp { time, precision })
+            .map(|time| Timestamp { time, precision, has_offset: precision > Unit::Day })
     }
 
     pub(crate) fn unix_nanos(self) -> i128 {
@@ -169,7 +172,7 @@ impl Timestamp {
                 )
             }
         };
-        (time.year() > 0).then_some(Timestamp { time, precision: self.precision.max(unit) })
+        (time.year() > 0).then_some(Timestamp { time, precision: self.precision.max(unit), ..self })
     }
 
     /// How many whole units `later` is after it.
@@ -185,6 +188,39 @@ impl Timestamp {
         let is_short = within(later).cmp(&within(self)) as i64 == -months.signum();
         Some((months - if is_short { months.signum() } else { 0 }) / if unit == Unit::Year { 12 } else { 1 })
     }
+
+    /// Years or months until `later` as MinIO counts them: years by the date alone, and months without regard to the day.
+    pub(crate) fn until_by_date(self, later: Timestamp, unit: Unit) -> i64 {
+        if later.time < self.time {
+            return -later.until_by_date(self, unit);
+        }
+        let months = later.months() - self.months();
+        if unit == Unit::Month {
+            months
+        } else {
+            (months - i64::from(later.time.day() < self.time.day())) / 12
+        }
+    }
+
+    /// As MinIO writes it: without the parts at its end that say nothing.
+    pub(crate) fn shortest_text(self) -> String {
+        let time = self.time;
+        let pattern = if time.nanosecond() > 0 {
+            let digits = format!("{:09}", time.nanosecond()).trim_end_matches('0').len();
+            &format!("yyyy-MM-dd'T'HH:mm:ss.{}XXX", "S".repeat(digits))
+        } else if time.second() > 0 {
+            "yyyy-MM-dd'T'HH:mm:ssXXX"
+        } else if time.time() != Time::MIDNIGHT || !time.offset().is_utc() {
+            "yyyy-MM-dd'T'HH:mmXXX"
+        } else if time.day() > 1 {
+            "yyyy-MM-dd'T'"
+        } else if time.month() != Month::January {
+            "yyyy-MM'T'"
+        } else {
+            "yyyy'T'"
+        };
+        format(time, pattern).unwrap_or_else(|_| self.to_string())
+    }
 }
 
 impl Display for Timestamp {
@@ -193,6 +229,8 @@ impl Display for Timestamp {
             (Unit::Year, _) => "yyyy'T'",
             (Unit::Month, _) => "yyyy-MM'T'",
             (Unit::Day, _) => "yyyy-MM-dd",
+            (Unit::Hour | Unit::Minute, _) if !self.has_offset => "yyyy-MM-dd'T'HH:mm-00:00",
+            _ if !self.has_offset => "yyyy-MM-dd'T'HH:mm:ss-00:00",
             (Unit::Hour | Unit::Minute, _) => "yyyy-MM-dd'T'HH:mmXXX",
             (_, 0) => "yyyy-MM-dd'T'HH:mm:ssXXX",
             (_, nanos) if nanos.is_multiple_of(1_000_000) => "yyyy-MM-dd'T'HH:mm:ss.SSSXXX",

@@ -194,7 +194,9 @@ def is_same(got, expected):
     """`got` is from JSON."""
     if isinstance(expected, datetime.date):
         time = datetime.datetime.fromisoformat(expected.isoformat())
-        return isinstance(got, str) and datetime.datetime.fromisoformat(got.removesuffix("T").removesuffix("Z")) == time
+        return (
+            isinstance(got, str) and datetime.datetime.fromisoformat(got.removesuffix("T").removesuffix("-00:00").removesuffix("Z")) == time
+        )
     if isinstance(expected, float):
         return type(got) in (int, Decimal) and math.isclose(got, expected, rel_tol=1e-11, abs_tol=1e-20)
     if isinstance(expected, dict):

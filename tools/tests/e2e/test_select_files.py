@@ -41,6 +41,14 @@ READABLE = {
     "other comments": ("% title\n" + CLEAN, csv_with(Comments="%")),
     "delimiter at the end of lines": (CLEAN.replace("\n", ",\n"), CSV),
     "capital header": (CLEAN.replace("name,city,age", "Name,CITY,Age"), CSV),
+    "spaces after commas": (CLEAN.replace(",", ", "), CSV),
+    "spaces in the header": (CLEAN.replace("name,city,age", " name , city,\tage "), CSV),
+    "spaces around quotes": ('"name", "a, b", "city" , age\nAda, "c, d", "Zürich" , 36\nBob  , , Oslo, "7"', CSV),
+    "no-break space in the header": (CLEAN.replace("city", '"city\u00a0"'), CSV),
+    "two characters between records": (CLEAN.replace("\n", "~|"), csv_with(RecordDelimiter="~|")),
+    "signs outside of ASCII": (CLEAN.replace(",", "¦").replace("Zürich", "þZürichþ"), csv_with(FieldDelimiter="¦", QuoteCharacter="þ")),
+    "delimiter named for Excel": ("sep=,\r\n" + CLEAN, CSV),
+    "whole numbers as floats": (CLEAN.replace("36", "3.6E+01").replace("7", "7.0"), CSV),
     "other order": ("age,name,city\n36,Ada,Zürich\n7,Bob,Oslo\n", CSV),
     "padded numbers": (CLEAN.replace("36", " 36 ").replace("7", "+007"), CSV),
     "lines": (CLEAN_LINES, LINES),
@@ -63,7 +71,6 @@ UNREADABLE = {
     "workbook": (b"PK\3\4" + bytes(40), CSV, "InvalidTextEncoding", "Excel"),
     "semicolons": (CLEAN.replace(",", ";"), CSV, "MissingHeaders", "FieldDelimiter", "name;city;age"),
     "title": ("Our people\n" + CLEAN, CSV, "MissingHeaders", "Our people"),
-    "spaces in the header": (CLEAN.replace(",", ", "), CSV, "MissingHeaders", "city"),
     "one name twice": (CLEAN.replace("age", "age,AGE"), CSV, "AmbiguousFieldName", "age"),
     "open quote": (CLEAN.replace("Oslo", '"Oslo'), CSV, "CSVParsingError", "Record 3", "quote"),
     "decimal comma": (CLEAN.replace("36", '"3,6"'), CSV, "CastFailed", "Record 2", "'3,6'"),
@@ -108,6 +115,22 @@ def test_quotes_hold_delimiters_and_line_breaks(s3, bucket):
     for form in (CSV, csv_with(AllowQuotedRecordDelimiter=True)):
         assert stored(s3, bucket, data, form).records() == [{"a": "one\r\n#two\n\n", "b": 'x,"y"'}, {"a": '5" nail', "b": ""}]
     assert stored(s3, bucket, 'a\n"x\\"y"\n', csv_with(QuoteEscapeCharacter="\\")).records() == [{"a": 'x"y'}]
+
+
+def test_spaces_stay_unless_the_names_need_them_dropped(s3, bucket):
+    queried = stored(s3, bucket, 'a, b\n1, x\n2, " y "\n')
+    assert queried.records('SELECT s." b", _2 FROM S3Object s LIMIT 1') == [{" b": " x", "_2": " x"}]
+    assert queried.records("SELECT * FROM S3Object WHERE b IN ('x', ' y ')") == [{"a": "1", "b": "x"}, {"a": "2", "b": " y "}]
+
+
+@pytest.mark.parametrize("signs", [(",", "\n", '"'), ("||", "~|", "'"), ("§", "¶", "°"), ("|", "|\n", '"')], ids=range(4))
+def test_what_is_written_with_some_signs_is_read_with_them(s3, bucket, signs):
+    chance = random.Random(1)
+    letters = "".join(signs) + "a ¬\r\n"
+    rows = [{f"_{at}": "".join(chance.choices(letters, k=chance.randrange(5))) for at in (1, 2, 3)} for _ in range(2000)]
+    form = {"CSV": dict(zip(("FieldDelimiter", "RecordDelimiter", "QuoteCharacter"), signs, strict=True))}
+    written = stored(s3, bucket, "\n".join(map(json.dumps, rows)), LINES).select(ALL, form).text
+    assert stored(s3, bucket, written, form).records() == rows
 
 
 def test_short_long_and_empty_rows(s3, bucket):

@@ -19,6 +19,8 @@ SHAPES = {
     "CAST": lambda count: "CAST(" * count + "1" + " AS INT)" * count,
     "CASE": lambda count: "CASE WHEN TRUE THEN " * count + "1" + " END" * count,
     "IN": lambda count: "TRUE IN (" * count + "TRUE" + ")" * count,
+    "IN brackets": lambda count: "TRUE IN [" * (count * 2 // 3) + "TRUE" + "]" * (count * 2 // 3),
+    "lists": lambda count: "[" * count + "]" * count + " IS NOT NULL",
     "sum": lambda count: "1" + " + 0" * count,
     "concatenation": lambda count: "'a'" + " || ''" * count,
     "IS": lambda count: "1" + " IS NOT NULL" * count,
@@ -66,7 +68,7 @@ def test_size_of_records(s3, bucket):
         data = around.format("x") + around.format("x" * (MIB + 1))
         stored(s3, bucket, data, form).select(COUNT).assert_failed("OverMaxRecordSize", "Record 2")
     half = stored(s3, bucket, "x" * (MIB // 2 + 1), NO_HEADER)
-    for items in ("_1, _1", "CHAR_LENGTH(_1 || _1)"):
+    for items in ("_1, _1", "CHAR_LENGTH(_1 || _1)", "[_1, _1] IS NULL"):
         half.select(f"SELECT {items} FROM S3Object").assert_failed("OverMaxRecordSize")
 
 

@@ -1,23 +1,26 @@
 """S3 Select beside a real MinIO's: the answers are the same but for the listed differences, and `mc sql` prints the same."""
 
 import gzip
+import itertools
+import json
 import subprocess
 import sys
 
 import pytest
 from botocore.exceptions import ClientError
 
-from bucketsd import ACCESS_KEY, BINARIES, DATA, REPOSITORY, SECRET_KEY, clean_environment
+from bucketsd import ACCESS_KEY, BINARIES, DATA, REPOSITORY, SECRET_KEY, Bucketsd, clean_environment
 from other_stores import run_minio
 from programs import program
-from select_requests import AS_JSON, CSV, LINES, PARQUET, stored
+from select_constructs import DIFFERENT, REFUSED, SAME
+from select_requests import AS_JSON, COUNT, CSV, DOCUMENT, LINES, PARQUET, stored
 from select_tables import Table
 from test_select_files import CLEAN, CLEAN_LINES, PEOPLE, QUERY, READABLE
 
 pytestmark = pytest.mark.long
 
 FORMS = {"csv": CSV, "json": LINES, "parquet": PARQUET}
-# Of a table without nulls, with which MinIO has rules of its own.
+# Of a table without nulls, on which MinIO fails in most operations.
 QUERIES = [
     "SELECT s.id, s.name, s.city FROM S3Object s",
     "SELECT s.id FROM S3Object s LIMIT 5",
@@ -37,7 +40,7 @@ QUERIES = [
     "SELECT TRIM(s.name), TRIM(LEADING 'a' FROM s.name), SUBSTRING(s.city, 2, 3), SUBSTRING(s.city FROM 2) FROM S3Object s",
     "SELECT COALESCE(s.city, 'none') FROM S3Object s",
     "SELECT COUNT(*), COUNT(s.city), SUM(s.amount), MIN(s.amount), MAX(s.amount), AVG(s.amount) FROM S3Object s",
-    "SELECT COUNT(*) FROM S3Object s WHERE s.id > 1000",
+    "SELECT COUNT(*), SUM(s.amount) FROM S3Object s WHERE s.id > 1000",
 ]
 TIME = "CAST(s.seen AS TIMESTAMP)"
 # What MinIO does instead, and in which formats. For all of these, test_select_answers.py compares our answers with DuckDB's.
@@ -48,7 +51,6 @@ DIFFERENCES = {
     "SELECT s.price FROM S3Object s": ("drops the point of decimals", ["parquet"]),
     "SELECT s.big FROM S3Object s": ("rounds large integers", ["json", "parquet"]),
     "SELECT SUM(s.price) FROM S3Object s": ("adds decimals as floats", FORMS),
-    "SELECT SUM(s.amount) FROM S3Object s WHERE s.id > 1000": ("says 0 rather than null", FORMS),
     "SELECT NULLIF(s.city, 'Oslo') FROM S3Object s": ("keeps the equal text", FORMS),
     "SELECT s.id FROM S3Object s WHERE s.name LIKE '%!%%' ESCAPE '!'": ("finds nothing", FORMS),
     "SELECT MIN(s.city) FROM S3Object s": ("refuses", FORMS),
@@ -68,6 +70,11 @@ UNREADABLE_FOR_MINIO = {
     "comments",
     "other comments",
     "capital header",
+    "delimiter named for Excel",
+    "spaces after commas",
+    "spaces in the header",
+    "spaces around quotes",
+    "no-break space in the header",
     "lines with a byte order mark",
     "indented values",
 }
@@ -77,6 +84,12 @@ UNREADABLE_FOR_MINIO = {
 def minio_url(tmp_path_factory):
     with run_minio(program("minio"), tmp_path_factory.mktemp("minio"), MINIO_API_SELECT_PARQUET="on") as (url, _):
         yield url
+
+
+@pytest.fixture(scope="module")
+def shared_server():
+    with Bucketsd(arguments=["--compatibility", "minio"]) as node:
+        yield node.format().start()
 
 
 @pytest.fixture
@@ -104,6 +117,54 @@ def test_queries(both, form):
     assert differing == {sql for sql, (_, forms) in DIFFERENCES.items() if form in forms}
 
 
+def text_of(queried, case):
+    try:
+        result = queried.select(case.sql, case.output)
+    except ClientError:
+        return None
+    return None if result.code else result.text
+
+
+def texts(both, cases):
+    """Each case with our answer and MinIO's."""
+    for (data, form), group in itertools.groupby(cases, lambda case: (case.data, case.form)):
+        ours, theirs = both(data, form)
+        yield from ((case, text_of(ours, case), text_of(theirs, case)) for case in group)
+
+
+@pytest.mark.parametrize("kind", SAME)
+def test_constructs_get_the_same_bytes(both, kind):
+    differing = [
+        f"{case.data[:40]!r} {case.form} {case.sql} {case.output}: {ours!r}, MinIO: {theirs!r}"
+        for case, ours, theirs in texts(both, SAME[kind])
+        if ours is None or ours != theirs
+    ]
+    assert not differing, "\n".join(differing)
+
+
+def test_mistakes_are_refused_by_both(both):
+    assert [(case.sql, *answers) for case, *answers in texts(both, REFUSED) if answers != [None, None]] == []
+
+
+def test_wrong_answers_are_not_copied(both):
+    found = [(case, theirs, ours) for case, ours, theirs in texts(both, [case for case, _, _ in DIFFERENT])]
+    assert [one for one in found if one not in DIFFERENT] == []
+
+
+def test_large_records_have_limits(s3, bucket):
+    for form, around in [(CSV, "a\n{}\n"), (LINES, '"{}"\n'), (DOCUMENT, '"{}"')]:
+        within = stored(s3, bucket, around.format("x" * ((10 << 20) - 2)), form)
+        assert within.select(COUNT).text == "1\n"
+        within.select().assert_failed("OverMaxRecordSize", "in the result")
+        stored(s3, bucket, around.format("x" * ((10 << 20) + 1)), form).select(COUNT).assert_failed("OverMaxRecordSize", "10 MiB")
+    many = stored(s3, bucket, '{"a":[' + "0," * 600_000 + "7]}", DOCUMENT)
+    assert many.select("SELECT s.a[600000] FROM S3Object s").text == "7\n"
+    many.select("SELECT 7 IN s.a FROM S3Object s").assert_failed("OverMaxRecordSize", "parts")
+    deep = stored(s3, bucket, "[" * 50 + f'"{"x" * 5_000_000}"' + "]" * 50, DOCUMENT)
+    for item in ("*", "s" + "[0]" * 50):
+        deep.select(f"SELECT {item} FROM S3Object s").assert_failed("UnsupportedSqlOperation", "too much work")
+
+
 def test_saved_files(both):
     answers = {name: [answer(queried, QUERY) for queried in both(text, form)] for name, (text, form) in READABLE.items()}
     assert answers == {name: [PEOPLE, None if name in UNREADABLE_FOR_MINIO else PEOPLE] for name in READABLE}
@@ -112,6 +173,7 @@ def test_saved_files(both):
 def test_mc_sql(server, bucket, both, minio_url, tmp_path):
     files = {"people.csv": CLEAN, "people.csv.gz": gzip.compress(CLEAN.encode()), "people.json": CLEAN_LINES}
     files |= {"semicolons.csv": CLEAN.replace(",", ";"), "table.parquet": Table(0, nulls=0).parquet("COMPRESSION snappy")}
+    files |= {"signs.csv": CLEAN.replace(",", "§").replace("\n", "~|"), "array.json": json.dumps(PEOPLE, indent=2)}
     for key, data in files.items():
         both(data, None, key)
     environment = clean_environment() | {"HOME": str(tmp_path), "MC_HOST_minio": minio_url.replace("//", f"//{ACCESS_KEY}:{SECRET_KEY}@")}
@@ -129,6 +191,9 @@ def test_mc_sql(server, bucket, both, minio_url, tmp_path):
         (("people.csv", adults, "--json-output", "rd=\\n"), '{"name":"Ada","city":"Zürich"}\n'),
         (("semicolons.csv", adults, "--csv-input", "fd=;,fh=USE", "--csv-output", "fd=|"), "Ada|Zürich\n"),
         (("people.json", adults), '{"name":"Ada","city":"Zürich"}\n'),
+        (("signs.csv", adults, "--csv-input", "fd=§,rd=~|,fh=USE", "--csv-output", "qf=ALWAYS,qc=',rd=;"), "'Ada','Zürich';"),
+        (("people.csv", adults, "--csv-output", "fd=\\t", "--csv-output-header", "who,where"), "who,where\nAda\tZürich\n"),
+        (("array.json", "SELECT s.age FROM S3Object[*]._1[*] s", "--json-input", "type=document"), '{"age":36}\n{"age":7}\n'),
         (("table.parquet", "SELECT COUNT(*) FROM S3Object"), "120\n"),
     ]:
         assert [sql(alias, *arguments) for alias in ("ours", "minio")] == [printed] * 2, arguments

@@ -23,10 +23,21 @@ VALUES = {
     "TO_TIMESTAMP('2020-01-01T01:00+01:00') = TO_TIMESTAMP('2020T')": "true",
     "EXTRACT(TIMEZONE_HOUR FROM `2010-01-01T04:00-08:30`), EXTRACT(TIMEZONE_MINUTE FROM `2010-01-01T04:00-08:30`)": "-8,-30",
     "DATE_DIFF(year, `2010T`, `2011T`), DATE_DIFF(month, `2010-01-15T`, `2010-05-14T`), DATE_DIFF(month, `2011T`, `2010T`)": "1,3,-12",
-    "DATE_ADD(month, 1, `2024-01-31T`), DATE_ADD(hour, 1, `2017T`)": "2024-02-29T,2017-01-01T01:00Z",
+    "DATE_ADD(month, 1, `2024-01-31T`), DATE_ADD(hour, 1, `2017T`)": "2024-02-29,2017-01-01T01:00-00:00",
     "TO_STRING(`1969-07-20T20:18+08:00`, 'MMMM d y h:mm a XXX')": "July 20 1969 8:18 PM +08:00",
+    "1 IN s.list, 1.0 IN s.list[*], 2 IN s.list, 2 IN s.list[*].a, 3 NOT IN s.list[*].a, 1 IN s.absent": "true,true,false,true,true,",
+    "s.n IN [1, 7], s.n IN [], (1, 2) IN [[1.0, 2]], s.list[*].a, s.list[*].*, 7 IN s.*, 7 IN s.n": "true,false,true,[2],[2],true,true",
+    "TRUE = 1 IN (1), 1 < 2 = 3 < 4, TRUE = 'a' LIKE 'a', TRUE = 2 BETWEEN 1 AND 3, NOT 1 + 1 IN (2)": "true,true,true,true,false",
+    "NULLIF([4], [4]), NULLIF(4, '4'), NULLIF(4.0, 4), NULLIF(4, NULL), NULLIF(MISSING, NULL) IS MISSING": ",4,,4,false",
+    "S3Object.n, list[1].a, s.list[1]._a IS MISSING, '[0]._a', CAST(s.n AS VARCHAR(20))": "7,2,true,[0]._a,7",
 }
 WRONG_SQL = {
+    "SELECT s._1.a FROM S3Object s": "InvalidKeyPath",
+    "SELECT s[0] FROM S3Object s": "InvalidKeyPath",
+    "SELECT t._1 FROM S3Object s": "InvalidKeyPath",
+    "SELECT _1 IS NUL FROM S3Object": "ParseUnexpectedToken",
+    "SELECT _1 IN FROM S3Object": "ParseUnexpectedToken",
+    "SELECT [1, FROM S3Object": "ParseUnexpectedToken",
     "SELEC * FROM S3Object": "ParseUnexpectedToken",
     "SELECT * FROM S3Object WHERE": "ParseUnexpectedToken",
     "SELECT * FROM S3Object LIMIT -1": "ParseUnexpectedToken",
@@ -53,8 +64,8 @@ WRONG_REQUESTS = [
     ({"InputSerialization": compressed(CSV, "RAR")}, "InvalidCompressionFormat"),
     ({"InputSerialization": compressed(PARQUET, "GZIP")}, "InvalidCompressionFormat"),
     ({"InputSerialization": csv_with(FileHeaderInfo="YES")}, "InvalidFileHeaderInfo"),
-    ({"InputSerialization": csv_with(FieldDelimiter="||")}, "InvalidRequestParameter"),
-    ({"InputSerialization": csv_with(FieldDelimiter="§")}, "InvalidRequestParameter"),
+    ({"InputSerialization": csv_with(FieldDelimiter="\\t")}, "InvalidRequestParameter"),
+    ({"InputSerialization": csv_with(QuoteCharacter="<>")}, "InvalidRequestParameter"),
     ({"InputSerialization": csv_with(FieldDelimiter='"')}, "InvalidRequestParameter"),
     ({"InputSerialization": {"JSON": {"Type": "ARRAY"}}}, "InvalidJsonType"),
     ({"OutputSerialization": {"CSV": {"QuoteFields": "NEVER"}}}, "InvalidQuoteFields"),
@@ -63,6 +74,7 @@ WRONG_REQUESTS = [
     ({"ScanRange": {"Start": 1}, "InputSerialization": DOCUMENT}, "UnsupportedScanRangeInput"),
     ({"ScanRange": {"Start": 1}, "InputSerialization": compressed(CSV, "GZIP")}, "UnsupportedScanRangeInput"),
     ({"ScanRange": {"Start": 1}, "InputSerialization": csv_with(AllowQuotedRecordDelimiter=True)}, "UnsupportedScanRangeInput"),
+    ({"ScanRange": {"Start": 1}, "InputSerialization": csv_with(RecordDelimiter="||")}, "UnsupportedScanRangeInput"),
 ]
 WRONG_VALUES = {
     "s.n / 0": "EvaluatorInvalidArguments",
@@ -94,6 +106,13 @@ def test_names_in_the_result(record):
     assert record.records("select s.* from s3object as s;") == [json.loads(RECORD)]
 
 
+def test_a_wrong_alias_is_an_error(s3, bucket):
+    queried = stored(s3, bucket, '{"n": 1}\n{"to": {"n": 2}}\n', LINES)
+    for sql in ("SELECT t.n FROM S3Object s", "SELECT t.* FROM S3Object", "SELECT COUNT(*) FROM S3Object WHERE t.n = 1"):
+        queried.select(sql).assert_failed("InvalidKeyPath", "field t")
+    assert queried.records("SELECT to.n FROM S3Object") == [{}, {"n": 2}]
+
+
 def test_the_time_of_the_query(record):
     before = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
     now = datetime.datetime.fromisoformat(record.select("SELECT UTCNOW() FROM S3Object").text.strip())
@@ -114,6 +133,7 @@ def test_a_document_may_be_larger_than_a_record(s3, bucket):
     items = [{"id": number, "text": "x" * 1000} for number in range(3000)]
     queried = stored(s3, bucket, json.dumps(items, indent=1), DOCUMENT)
     assert queried.select("SELECT COUNT(*), MAX(s.id) FROM S3Object[*][*] s").text == "3000,2999\n"
+    assert queried.select("SELECT COUNT(*), MAX(s.id) FROM S3Object[*]._1[*] s").text == "3000,2999\n"
 
 
 def test_only_csv_has_numbers_in_its_texts_for_min_and_max(s3, bucket):

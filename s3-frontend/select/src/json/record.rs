@@ -1,23 +1,27 @@
 //! One record of JSON. All of it is checked, but only the members that the query names become values. Numbers keep their digits.
 
 use crate::error::{Code, Error, Result};
-use crate::evaluate::Record;
-use crate::limits::DEPTH_MAX;
+use crate::evaluate::{Record, check_work};
+use crate::limits::{DEPTH_MAX, RECORD_BYTES_MAX, RECORD_WORK_MAX};
 use crate::number::Number;
-use crate::query::Name;
+use crate::query::{Fitting, Query, Step};
 use crate::run::Run;
 use crate::value::Value;
 use serde::Deserializer;
-use serde::de::{DeserializeSeed, IgnoredAny, MapAccess, Visitor};
+use serde::de::{DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::fmt::{self, Formatter};
 use std::ops::Range;
 
+/// The items and members within one value that a query uses: as many as a record of 1 MiB can have. Longer records take no more memory.
+const PARTS_MAX: usize = RECORD_BYTES_MAX / 2;
+const WORK_OF_VALUE: usize = 16;
+
 /// Where the columns of the query are in the last record.
 #[derive(Default)]
-pub(super) struct Members(Vec<Option<Range<usize>>>);
+pub(super) struct Members(Vec<Fitting<Range<usize>>>);
 
 fn invalid(error: &serde_json::Error) -> Error {
     Code::JSONParsingError.because(format!("It is not valid JSON: {error} of the record."))
@@ -43,6 +47,12 @@ impl<'a> Visitor<'a> for Key {
 
     fn visit_borrowed_str<E>(self, text: &'a str) -> Result<Cow<'a, str>, E> {
         Ok(Cow::Borrowed(text))
+    }
+
+    /// The bytes are UTF-8 but for halves of surrogate pairs, each of which begins with `ED`.
+    fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Cow<'a, str>, E> {
+        let replacement = |invalid: &[u8]| if invalid == [0xed] { "\u{fffd}" } else { "" };
+        Ok(bytes.utf8_chunks().flat_map(|chunk| [chunk.valid(), replacement(chunk.invalid())]).collect())
     }
 
     fn visit_str<E>(self, text: &str) -> Result<Cow<'a, str>, E> {
@@ -74,15 +84,68 @@ fn each_member<'a>(json: &'a str, visit: impl FnMut(Cow<'a, str>, &'a str)) -> s
     deserializer.end()
 }
 
-/// The text of a string in JSON.
-pub(super) fn text_of(json: &str) -> Result<Cow<'_, str>> {
-    Key.deserialize(&mut serde_json::Deserializer::from_str(json)).map_err(|error| invalid(&error))
+/// Calls a function with the text of each item of an array.
+struct EachItem<F>(F);
+
+impl<'a, F: FnMut(&'a str)> Visitor<'a> for EachItem<F> {
+    type Value = ();
+
+    fn expecting(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        out.write_str("an array")
+    }
+
+    fn visit_seq<A: SeqAccess<'a>>(mut self, mut items: A) -> Result<(), A::Error> {
+        while let Some(item) = items.next_element::<&RawValue>()? {
+            (self.0)(item.get());
+        }
+        Ok(())
+    }
 }
 
-/// `json` is valid, and has no spaces around it.
-fn value_of<'a>(json: &'a str, depth: usize, work: &Cell<u64>) -> Result<Value<'a>> {
-    const WORK_OF_VALUE: u64 = 16;
-    work.set(work.get() + WORK_OF_VALUE + json.len() as u64);
+fn each_item<'a>(json: &'a str, visit: impl FnMut(&'a str)) -> serde_json::Result<()> {
+    serde_json::Deserializer::from_str(json).deserialize_seq(EachItem(visit))
+}
+
+/// The text of a string in JSON.
+pub(super) fn text_of(json: &str) -> Result<Cow<'_, str>> {
+    Key.deserialize(&mut serde_json::Deserializer::from_str(json))
+        // JavaScript writes half of a surrogate pair where a text was cut within an emoji.
+        .or_else(|_| serde_json::Deserializer::from_str(json).deserialize_bytes(Key))
+        .map_err(|error| invalid(&error))
+}
+
+fn spend(work: &Cell<u64>, more: usize) -> Result<()> {
+    work.set(work.get() + more as u64);
+    check_work(work.get())
+}
+
+/// Adds a part, unless an earlier one has failed.
+fn push<T>(all: &mut Result<Vec<T>>, part: impl FnOnce() -> Result<T>) {
+    if let Ok(parts) = all {
+        match part() {
+            Ok(part) => parts.push(part),
+            Err(error) => *all = Err(error),
+        }
+    }
+}
+
+/// A vector begins with room for four parts, which would multiply the memory of many small arrays.
+fn without_spare_room<T>(mut parts: Vec<T>) -> Vec<T> {
+    if parts.len() < 3 {
+        parts.shrink_to_fit();
+    }
+    parts
+}
+
+/// `json` is valid, and has no spaces around it. `parts` counts the values that are made.
+fn value_of<'a>(json: &'a str, depth: usize, work: &Cell<u64>, parts: &mut usize) -> Result<Value<'a>> {
+    spend(work, WORK_OF_VALUE + json.len())?;
+    *parts += 1;
+    if *parts > PARTS_MAX {
+        return Err(Code::OverMaxRecordSize.because(format!(
+            "The query uses a value with more than {PARTS_MAX} parts. A path after FROM can make its items records."
+        )));
+    }
     if depth > DEPTH_MAX {
         return Err(Code::JSONParsingError.because(format!("It is nested more than {DEPTH_MAX} times.")));
     }
@@ -91,20 +154,18 @@ fn value_of<'a>(json: &'a str, depth: usize, work: &Cell<u64>) -> Result<Value<'
         Some(b'n') => Value::Null,
         Some(first @ (b't' | b'f')) => Value::Bool(*first == b't'),
         Some(b'[') => {
-            let items: Vec<&RawValue> = serde_json::from_str(json).map_err(|error| invalid(&error))?;
-            Value::List(
-                items.into_iter().map(|item| value_of(item.get(), depth + 1, work)).collect::<Result<_>>()?,
-            )
+            let mut items = Ok(Vec::new());
+            each_item(json, |text| push(&mut items, || value_of(text, depth + 1, work, parts)))
+                .map_err(|error| invalid(&error))?;
+            Value::List(without_spare_room(items?))
         }
         Some(b'{') => {
-            let mut members = Vec::new();
-            each_member(json, |name, text| members.push((name, text))).map_err(|error| invalid(&error))?;
-            Value::Object(
-                members
-                    .into_iter()
-                    .map(|(name, text)| Ok((name, value_of(text, depth + 1, work)?)))
-                    .collect::<Result<_>>()?,
-            )
+            let mut members = Ok(Vec::new());
+            each_member(json, |name, text| {
+                push(&mut members, || Ok((name, value_of(text, depth + 1, work, parts)?)))
+            })
+            .map_err(|error| invalid(&error))?;
+            Value::Object(without_spare_room(members?))
         }
         _ => Value::Number(
             Number::parse(json)
@@ -113,24 +174,39 @@ fn value_of<'a>(json: &'a str, depth: usize, work: &Cell<u64>) -> Result<Value<'
     })
 }
 
+/// MinIO refuses lines that are arrays. They are refused here only if the query asks for their fields.
+fn expects_objects(query: &Query) -> bool {
+    query.is_minio() && !query.needs_all && query.columns.iter().any(|name| !name.is_first_position())
+}
+
 impl Members {
     /// Adds a record; `None` is a missing one. `is_line`: it may be a part of a value with several lines instead.
     pub(super) fn add(&mut self, json: Option<&[u8]>, run: &mut Run, is_line: bool) -> Result<()> {
         let json = json.map(|json| str::from_utf8(json).map_err(|_| Error::not_utf8())).transpose()?;
         let (names, index) = (&run.query.columns, &run.index);
-        let (mut twice, mut work) = (None::<&Name>, names.len());
+        let mut work = names.len();
         self.0.clear();
-        self.0.resize(names.len(), None);
+        self.0.resize(names.len(), Fitting::None);
         let checked = match json {
             Some(json) if json.starts_with('{') => each_member(json, |field, text| {
-                if twice.is_none() {
+                if work as u64 <= RECORD_WORK_MAX {
                     work += index.each_fitting(names, &field, |at| {
                         let start = text.as_ptr().addr() - json.as_ptr().addr();
-                        twice = self.0[at].replace(start..start + text.len()).map(|_| &names[at]).or(twice);
+                        self.0[at].add(&names[at], &field, start..start + text.len());
                     });
                 }
             }),
-            Some(json) => serde_json::from_str(json).map(|IgnoredAny| ()),
+            Some(json) if is_line && json.starts_with('[') && expects_objects(&run.query) => {
+                return Err(Code::JSONParsingError.because(
+                    "It is an array, which has no fields. With the Type DOCUMENT, FROM S3Object[*][*] finds its items.",
+                ));
+            }
+            Some(json) => {
+                for (member, _) in self.0.iter_mut().zip(names).filter(|(_, name)| name.is_first_position()) {
+                    *member = Fitting::One(0..json.len());
+                }
+                serde_json::from_str(json).map(|IgnoredAny| ())
+            }
             None => Ok(()),
         };
         checked.map_err(|error| match error.is_eof() && is_line {
@@ -138,9 +214,10 @@ impl Members {
                 .because("Its line ends within a value. If values have several lines, the Type is DOCUMENT."),
             false => invalid(&error),
         })?;
-        if let Some(name) = twice {
-            return Err(name.is_ambiguous());
+        if let Some(at) = self.0.iter().position(|member| matches!(member, Fitting::Several)) {
+            return Err(names[at].is_ambiguous());
         }
+        check_work(work as u64)?;
         run.spend(work);
         run.add(&Row { json, members: &self.0, work: Cell::new(0) })
     }
@@ -148,19 +225,71 @@ impl Members {
 
 struct Row<'a> {
     json: Option<&'a str>,
-    members: &'a [Option<Range<usize>>],
+    members: &'a [Fitting<Range<usize>>],
     work: Cell<u64>,
+}
+
+impl<'a> Row<'a> {
+    fn member(&self, at: usize) -> Option<&'a str> {
+        let (Fitting::One(range) | Fitting::Preferred(range)) = &self.members[at] else { return None };
+        Some(&self.json?[range.clone()])
+    }
+
+    fn value(&self, json: Option<&'a str>, depth: usize) -> Result<Value<'a>> {
+        json.map_or(Ok(Value::Missing), |json| value_of(json, depth, &self.work, &mut 0))
+    }
 }
 
 impl Record for Row<'_> {
     fn column(&self, at: usize) -> Result<Value<'_>> {
-        self.json
-            .zip(self.members[at].clone())
-            .map_or(Ok(Value::Missing), |(json, range)| value_of(&json[range], 1, &self.work))
+        self.value(self.member(at), 1)
     }
 
     fn whole(&self) -> Result<Value<'_>> {
-        self.json.map_or(Ok(Value::Missing), |json| value_of(json, 0, &self.work))
+        self.value(self.json, 0)
+    }
+
+    fn has(&self, at: usize) -> bool {
+        self.member(at).is_some()
+    }
+
+    fn descend<'s>(&self, column: Option<usize>, mut steps: &'s [Step]) -> Result<(Value<'_>, &'s [Step])> {
+        let mut found = column.map_or(self.json, |at| self.member(at));
+        while let (Some(json), [step, rest @ ..]) = (found, steps) {
+            let mut work = json.len();
+            match step {
+                Step::Field(name) if json.starts_with('{') => {
+                    let mut fitting = Fitting::None;
+                    each_member(json, |field, text| {
+                        work += WORK_OF_VALUE + name.spelling.work_of_byte() * field.len();
+                        if name.fits(&field) {
+                            fitting.add(name, &field, text);
+                        }
+                    })
+                    .map_err(|error| invalid(&error))?;
+                    found = fitting.chosen(name)?;
+                }
+                Step::Index(wanted) if json.starts_with('[') => {
+                    let mut count = 0;
+                    each_item(json, |text| {
+                        if count == *wanted {
+                            found = Some(text);
+                        }
+                        count += 1;
+                    })
+                    .map_err(|error| invalid(&error))?;
+                    work += WORK_OF_VALUE * count;
+                    if count <= *wanted {
+                        // An empty list lacks this item, too.
+                        return spend(&self.work, work).map(|()| (Value::List(Vec::new()), steps));
+                    }
+                }
+                _ => break,
+            }
+            spend(&self.work, work)?;
+            steps = rest;
+        }
+        Ok((self.value(found, 0)?, steps))
     }
 
     fn take_work(&self) -> u64 {

@@ -4,8 +4,9 @@
 
 use super::record::text_of;
 use crate::error::{Code, Error, Result};
-use crate::limits::RECORD_BYTES_MAX;
-use crate::query::Step;
+use crate::path::wrong_type;
+use crate::query::{Query, Step};
+use crate::request::Dialect;
 use std::ops::Range;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -23,6 +24,8 @@ struct Frame {
     is_object: bool,
     items: usize,
     has_match: bool,
+    /// Whether the match has the spelling that its name prefers.
+    is_settled: bool,
 }
 
 /// What comes next, after any spaces.
@@ -83,6 +86,11 @@ impl Scanner {
 
 #[derive(Default)]
 pub(super) struct Walk {
+    dialect: Dialect,
+    /// Whether the items of an array at the end of the path are the records, as at MinIO.
+    opens_last_array: bool,
+    /// Whether the path begins with `_1` and the value at the top is no object, so that `_1` names this value.
+    skips_first_step: bool,
     frames: Vec<Frame>,
     expected: Expected,
     scanner: Scanner,
@@ -93,6 +101,16 @@ fn invalid(why: &str) -> Error {
 }
 
 impl Walk {
+    pub(super) fn new(query: &Query) -> Walk {
+        let names_one_value =
+            matches!(query.from[..], [Step::Field(_), ..]) && !query.from.iter().any(Step::is_wildcard);
+        Walk {
+            dialect: query.dialect,
+            opens_last_array: query.is_minio() && names_one_value,
+            ..Walk::default()
+        }
+    }
+
     /// Returns how much of `text` is done with, and what was found in that. `is_all`: no text follows.
     pub(super) fn next(&mut self, path: &[Step], text: &[u8], is_all: bool) -> Result<(usize, Found)> {
         let mut at = 0;
@@ -126,8 +144,10 @@ impl Walk {
     }
 
     fn scan_whole(&mut self, text: &[u8], is_all: bool) -> Result<Option<usize>> {
+        let bytes_max = self.dialect.record_bytes_max();
         match self.scan(text, is_all)? {
-            end if end.unwrap_or(text.len()) > RECORD_BYTES_MAX => Err(Error::record_too_long(
+            end if end.unwrap_or(text.len()) > bytes_max => Err(Error::longer_than(
+                bytes_max,
                 " The items of a long array are records with a path, such as FROM S3Object[*][*] or S3Object[*].items[*].",
             )),
             end => Ok(end),
@@ -143,6 +163,10 @@ impl Walk {
         let (first, depth) = (text.first().copied().unwrap_or_default(), self.frames.len());
         let closes =
             self.frames.last().is_some_and(|frame| first == if frame.is_object { b'}' } else { b']' });
+        if let (0, Expected::Value, [Step::Field(name), ..]) = (depth, self.expected, path) {
+            self.skips_first_step = first != b'{' && name.is_first_position();
+        }
+        let path = &path[usize::from(self.skips_first_step)..];
         match self.expected {
             Expected::Value | Expected::Skipped
                 if !self.scanner.has_begun && !b"{[\"-0123456789tfn".contains(&first) =>
@@ -150,7 +174,13 @@ impl Walk {
                 Err(invalid(&format!("a value cannot begin with {:?}", char::from(first))))
             }
             Expected::Value => {
-                let Some(step) = path.get(depth) else {
+                let step = match first {
+                    b'[' if self.opens_last_array && depth == path.len() => Some(&Step::AllItems),
+                    // At MinIO, a path through null finds null.
+                    b'n' if self.dialect == Dialect::Minio => None,
+                    _ => path.get(depth),
+                };
+                let Some(step) = step else {
                     let Some(end) = self.scan_whole(text, is_all)? else {
                         return Ok((0, Some(Found::NeedsMore)));
                     };
@@ -159,10 +189,14 @@ impl Walk {
                 };
                 let is_object = matches!(step, Step::Field(_) | Step::AllFields);
                 if first != if is_object { b'{' } else { b'[' } {
+                    // MinIO takes every value at the top for an object.
+                    if self.dialect == Dialect::Minio && (depth > 0 || !is_object) {
+                        return Err(wrong_type(step));
+                    }
                     self.expected = Expected::Skipped;
                     return Ok((0, Some(Found::Missing)));
                 }
-                self.frames.push(Frame { is_object, items: 0, has_match: false });
+                self.frames.push(Frame { is_object, items: 0, has_match: false, is_settled: false });
                 self.expected = Expected::FirstItem;
                 Ok((1, None))
             }
@@ -176,10 +210,15 @@ impl Walk {
             }
             Expected::FirstItem | Expected::CommaOrEnd if closes => {
                 let has_match = self.frames.pop().is_some_and(|frame| frame.has_match);
+                // At MinIO, an empty array has no record.
+                let may_be_empty = self.dialect == Dialect::Minio
+                    && matches!(path.get(depth - 1), None | Some(Step::AllItems));
                 self.end_value();
-                Ok((1, (!has_match).then_some(Found::Missing)))
+                Ok((1, (!has_match && !may_be_empty).then_some(Found::Missing)))
             }
-            Expected::FirstItem | Expected::Item => self.item(&path[depth - 1], text, is_all),
+            Expected::FirstItem | Expected::Item => {
+                self.item(path.get(depth - 1).unwrap_or(&Step::AllItems), text, is_all)
+            }
             Expected::CommaOrEnd if first == b',' => {
                 self.expected = Expected::Item;
                 Ok((1, None))
@@ -205,7 +244,14 @@ impl Walk {
                     return Ok((0, Some(Found::NeedsMore)));
                 };
                 let name = text_of(str::from_utf8(&text[..end]).map_err(|_| Error::not_utf8())?)?;
-                (end, !matches!(step, Step::Field(wanted) if !wanted.fits(&name)))
+                match (step, self.frames.last_mut()) {
+                    (Step::Field(wanted), Some(frame)) => {
+                        let is_match = !frame.is_settled && wanted.fits(&name);
+                        frame.is_settled |= wanted.prefers(&name);
+                        (end, is_match)
+                    }
+                    _ => (end, true),
+                }
             }
         };
         if let Some(frame) = self.frames.last_mut() {

@@ -23,7 +23,7 @@ pub(super) fn may_match<'a>(
     group: &'a RowGroup,
     field: impl Fn(usize) -> Option<&'a Field>,
 ) -> (bool, usize) {
-    let pruning = Pruning { group, field, constants: Evaluator::new(&NoRecord, &[]) };
+    let pruning = Pruning { group, field, constants: Evaluator::new(query, &NoRecord, &[]) };
     (
         query.filter.as_ref().is_none_or(|filter| pruning.may_hold(filter)),
         pruning.constants.work.get() as usize,

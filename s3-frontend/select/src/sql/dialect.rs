@@ -1,7 +1,8 @@
-//! The SQL of AWS for the parser. It deals with operators and `CASE`; paths and functions are read here.
+//! The SQL of AWS for the parser. It deals with operators and `CASE`; paths, lists, `IN` and functions are read here.
 //!
-//! Both become tuples: the name of the function or [`PATH`], and then the arguments or the steps.
+//! These become tuples: the name of the function or a name such as [`PATH`], and then the arguments or the steps.
 
+use super::tokens::MASKED_UNDERSCORE;
 use sqlparser::ast::{Expr, Ident, UnaryOperator, Value};
 use sqlparser::dialect::{Dialect, Precedence};
 use sqlparser::keywords::Keyword;
@@ -11,6 +12,9 @@ use sqlparser::tokenizer::{Token, Word};
 /// No function can have these names.
 pub(super) const PATH: &str = "a path";
 pub(super) const LIST: &str = "a list";
+/// What follows `IN`: items in parentheses, or any other value.
+pub(super) const IN_ITEMS: &str = "in items";
+pub(super) const IN_VALUE: &str = "in a value";
 /// The placeholders for `.*`, which is also the argument of `COUNT(*)`, for `[*]`, and for `MISSING`.
 pub(super) const ALL_FIELDS: &str = "*";
 pub(super) const ALL_ITEMS: &str = "[*]";
@@ -29,7 +33,7 @@ pub(super) fn is_reserved(word: &Word) -> bool {
 
 impl Dialect for AwsDialect {
     fn is_identifier_start(&self, letter: char) -> bool {
-        letter.is_alphabetic() || letter == '_'
+        letter.is_alphabetic() || letter == '_' || letter == MASKED_UNDERSCORE
     }
 
     fn is_identifier_part(&self, letter: char) -> bool {
@@ -45,14 +49,29 @@ impl Dialect for AwsDialect {
 
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Parsed<u8>> {
         use Token::{Div, Eq, Gt, GtEq, Lt, LtEq, Minus, Mod, Mul, Neq, Plus, StringConcat};
-        let is_one_of = |ahead, keywords: &[Keyword]| matches!(&parser.peek_nth_token_ref(ahead).token, Token::Word(word) if keywords.contains(&word.keyword));
-        let is_operator =
-            matches!(
-                parser.peek_token_ref().token,
-                Eq | Neq | Lt | LtEq | Gt | GtEq | Plus | Minus | Mul | Div | Mod | StringConcat
-            ) || is_one_of(0, &[Keyword::AND, Keyword::OR, Keyword::IS, Keyword::BETWEEN, Keyword::LIKE])
-                || is_one_of(0, &[Keyword::NOT]) && is_one_of(1, &[Keyword::BETWEEN, Keyword::LIKE]);
-        (!is_operator).then_some(Ok(0))
+        // The order is that of AWS. The parser reads the operands of BETWEEN and LIKE with its own numbers for them.
+        let between = self.prec_value(Precedence::Between);
+        let like = self.prec_value(Precedence::Like);
+        Some(Ok(match (&parser.peek_token_ref().token, keyword_at(parser, 0), keyword_at(parser, 1)) {
+            (Plus | Minus | Mul | Div | Mod | StringConcat, ..) | (_, Keyword::AND | Keyword::OR, _) => {
+                return None;
+            }
+            (Eq | Neq, _, Keyword::IN) => between + 1,
+            (_, Keyword::BETWEEN, _) | (_, Keyword::NOT, Keyword::BETWEEN) => between,
+            (_, Keyword::LIKE, _) | (_, Keyword::NOT, Keyword::LIKE) => like,
+            (Lt | LtEq | Gt | GtEq, ..) => like - 1,
+            (Eq | Neq, ..) => like - 2,
+            (_, Keyword::IS, _) => like - 3,
+            _ => 0,
+        }))
+    }
+}
+
+fn keyword_at(parser: &Parser<'_>, ahead: usize) -> Keyword {
+    if let Token::Word(word) = &parser.peek_nth_token_ref(ahead).token {
+        word.keyword
+    } else {
+        Keyword::NoKeyword
     }
 }
 
@@ -80,13 +99,20 @@ fn prefix(parser: &mut Parser<'_>) -> Parsed {
         Token::Minus => unary(parser, UnaryOperator::Minus, Precedence::MulDivModOp),
         Token::Plus => unary(parser, UnaryOperator::Plus, Precedence::MulDivModOp),
         Token::LParen => {
-            let inner = parser.parse_expr()?;
-            parser.expect_token(&Token::RParen).map(|_| inner)
+            let items = parser.parse_comma_separated(Parser::parse_expr)?;
+            parser.expect_token(&Token::RParen)?;
+            Ok(<[Expr; 1]>::try_from(items).map_or_else(|items| tuple(LIST, items), |[inner]| inner))
+        }
+        Token::LBracket => {
+            let items = parser.parse_comma_separated0(Parser::parse_expr, Token::RBracket)?;
+            parser.expect_token(&Token::RBracket).map(|_| tuple(LIST, items))
         }
         Token::Word(word) => match (word.quote_style, word.keyword) {
             (Some('`'), _) => Ok(tuple("TO_TIMESTAMP", [Expr::value(Value::SingleQuotedString(word.value))])),
             (Some(_), _) => path(parser, word),
             (_, Keyword::NOT) => unary(parser, UnaryOperator::Not, Precedence::UnaryNot),
+            (_, Keyword::IN) if is_call => call(parser, IN_ITEMS),
+            (_, Keyword::IN) => Ok(tuple(IN_VALUE, [parser.parse_subexpr(u8::MAX)?])),
             (_, Keyword::CASE) => parser.parse_case_expr(),
             (_, Keyword::NULL) => Ok(Expr::value(Value::Null)),
             (_, Keyword::TRUE | Keyword::FALSE) => {
@@ -94,7 +120,6 @@ fn prefix(parser: &mut Parser<'_>) -> Parsed {
             }
             _ if word.value.eq_ignore_ascii_case(MISSING) => Ok(placeholder(MISSING)),
             _ if is_reserved(&word) => parser.expected("an expression", next),
-            _ if word.value == LIST => call(parser, LIST),
             _ if is_call => call(parser, &word.value.to_ascii_uppercase()),
             _ => path(parser, word),
         },
@@ -143,7 +168,7 @@ fn call(parser: &mut Parser<'_>, function: &str) -> Parsed {
             let value = parser.parse_expr()?;
             parser.expect_keyword(Keyword::AS)?;
             arguments.extend([word(parser, "a type")?, value]);
-            let _ = parser.parse_keyword(Keyword::PRECISION);
+            let _ = parser.parse_one_of_keywords(&[Keyword::PRECISION, Keyword::VARYING]);
             if parser.consume_token(&Token::LParen) {
                 arguments.extend(parser.parse_comma_separated(Parser::parse_expr)?);
                 parser.expect_token(&Token::RParen)?;

@@ -1,28 +1,25 @@
 //! Makes the expressions of a query from those of the parser, and refuses what cannot be evaluated.
 
-use super::dialect::{ALL_FIELDS, LIST, MISSING, PATH};
+use super::dialect::{ALL_FIELDS, IN_ITEMS, IN_VALUE, LIST, MISSING, PATH};
 use crate::cast::Type;
 use crate::error::{Code, Error, Result};
 use crate::functions::Function;
 use crate::limits::DEPTH_MAX;
 use crate::number::{Arithmetic, Number};
-use crate::query::{Aggregate, Comparison, Expr, Name, Query, Selected, Step};
+use crate::query::{Aggregate, Comparison, Expr, Name, Query, Source, Step};
+use crate::request::Dialect;
 use crate::timestamp::{Timestamp, Unit};
 use crate::value::Value;
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 use std::ops::RangeInclusive;
 
-/// Different fields that a query can name.
-const NAMES_MAX: usize = 1000;
 /// Digits of a decimal.
 const SCALE_MAX: u8 = 38;
 
 pub(super) struct Lowering {
     pub(super) query: Query,
     /// What the record is called.
-    aliases: Vec<Name>,
-    /// Whether an alias alone is the record, rather than a column with that name.
-    is_json: bool,
+    pub(super) aliases: Vec<Name>,
     unix_ms: u64,
     pub(super) allows_aggregates: bool,
     /// Whether a field was used outside of an aggregate function.
@@ -58,11 +55,12 @@ fn whole_number<T: std::str::FromStr>(expr: &ast::Expr) -> Option<T> {
 }
 
 /// The steps of a path; `None` for other expressions.
-pub(super) fn steps(expr: &ast::Expr) -> Result<Option<Vec<Step>>> {
+pub(super) fn steps(expr: &ast::Expr, dialect: Dialect) -> Result<Option<Vec<Step>>> {
     let Some((PATH, all)) = call_of(expr) else { return Ok(None) };
     let step = |step: &ast::Expr| match (step, literal_of(step)) {
         (ast::Expr::Identifier(name), _) => {
-            Ok(Step::Field(Name::new(name.value.clone(), name.quote_style.is_some())))
+            let name = Name::new(name.value.clone(), name.quote_style.is_some());
+            Ok(Step::Field(Name { prefers_exact: dialect == Dialect::Minio, ..name }))
         }
         (_, Some(ast::Value::Placeholder(all))) => {
             Ok(if all == ALL_FIELDS { Step::AllFields } else { Step::AllItems })
@@ -95,7 +93,8 @@ fn type_named(name: &str, sizes: &[ast::Expr]) -> Result<Type> {
         ("BOOL" | "BOOLEAN", []) => Type::Bool,
         ("INT" | "INTEGER" | "SMALLINT" | "BIGINT", []) => Type::Int,
         ("FLOAT" | "DOUBLE" | "REAL", []) => Type::Float,
-        ("STRING" | "VARCHAR" | "CHAR" | "TEXT", []) => Type::Text,
+        ("STRING" | "VARCHAR" | "CHAR" | "CHARACTER" | "TEXT", []) => Type::Text,
+        ("VARCHAR" | "CHAR" | "CHARACTER", [length]) if whole_number::<u32>(length).is_some() => Type::Text,
         ("TIMESTAMP", []) => Type::Timestamp,
         ("DECIMAL" | "NUMERIC", []) => Type::Decimal(None),
         ("DECIMAL" | "NUMERIC", [_]) => Type::Decimal(Some(0)),
@@ -117,68 +116,8 @@ fn negated(expr: Expr, is_negated: bool) -> Expr {
 }
 
 impl Lowering {
-    pub(super) fn new(query: Query, aliases: Vec<Name>, is_json: bool, unix_ms: u64) -> Lowering {
-        Lowering {
-            query,
-            aliases,
-            is_json,
-            unix_ms,
-            allows_aggregates: true,
-            has_bare_fields: false,
-            depth: 0,
-        }
-    }
-
-    pub(super) fn whole_record(&mut self) -> Expr {
-        (self.query.needs_all, self.has_bare_fields) = (true, true);
-        Expr::Path(None, Vec::new())
-    }
-
-    /// An item of the list after `SELECT`. `number`: its position, from 1.
-    pub(super) fn selected(
-        &mut self,
-        expr: &ast::Expr,
-        alias: Option<&Name>,
-        number: usize,
-    ) -> Result<Selected> {
-        let path = steps(expr)?.unwrap_or_default();
-        let name = match (alias, path.split_last()) {
-            (None, Some((Step::AllFields, [Step::Field(only)]))) if self.is_alias(only) => {
-                return Ok(Selected::All(self.whole_record()));
-            }
-            (None, Some((Step::AllFields, before))) => return self.path(before).map(Selected::All),
-            (Some(name), _) | (None, Some((Step::Field(name), _))) => name.text.clone(),
-            (None, _) => format!("_{number}"),
-        };
-        Ok(Selected::Named(name, self.expr(expr)?))
-    }
-
-    fn is_alias(&self, name: &Name) -> bool {
-        self.aliases.iter().any(|alias| alias.fits(&name.text))
-    }
-
-    fn path(&mut self, path: &[Step]) -> Result<Expr> {
-        if path.iter().any(|step| matches!(step, Step::AllFields | Step::AllItems)) {
-            return Err(Code::InvalidKeyPath.because("Only the path after FROM can have wildcards."));
-        }
-        let path = match path {
-            [Step::Field(first), rest @ ..] if self.is_alias(first) && (self.is_json || !rest.is_empty()) => {
-                rest
-            }
-            _ => path,
-        };
-        let [Step::Field(name), rest @ ..] = path else {
-            self.whole_record();
-            return Ok(Expr::Path(None, path.to_vec()));
-        };
-        let columns = &mut self.query.columns;
-        let at = columns.iter().position(|known| known == name).unwrap_or(columns.len());
-        if at == NAMES_MAX {
-            return Err(Code::OverMaxColumn.because(format!("The SQL names more than {NAMES_MAX} fields.")));
-        }
-        columns.extend((at == columns.len()).then(|| name.clone()));
-        self.has_bare_fields = true;
-        Ok(Expr::Path(Some(at), rest.to_vec()))
+    pub(super) fn new(query: Query, aliases: Vec<Name>, unix_ms: u64) -> Lowering {
+        Lowering { query, aliases, unix_ms, allows_aggregates: true, has_bare_fields: false, depth: 0 }
     }
 
     fn all<'a>(&mut self, exprs: impl IntoIterator<Item = &'a ast::Expr>) -> Result<Vec<Expr>> {
@@ -204,7 +143,7 @@ impl Lowering {
             Between, BinaryOp, Case, IsFalse, IsNotFalse, IsNotNull, IsNotTrue, IsNotUnknown, IsNull, IsTrue,
             IsUnknown, Like, UnaryOp,
         };
-        if let Some(path) = steps(expr)? {
+        if let Some(path) = steps(expr, self.query.dialect)? {
             return self.path(&path);
         }
         if let Some((name, arguments)) = call_of(expr) {
@@ -260,8 +199,8 @@ impl Lowering {
         use BinaryOperator::{
             And, Divide, Eq, Gt, GtEq, Lt, LtEq, Minus, Modulo, Multiply, NotEq, Or, Plus, StringConcat,
         };
-        if let (Eq | NotEq, Some((LIST, list))) = (op, call_of(right)) {
-            return Ok(negated(Expr::In(self.boxed(left)?, self.all(list)?), *op == NotEq));
+        if let (Eq | NotEq, Some((kind @ (IN_ITEMS | IN_VALUE), items))) = (op, call_of(right)) {
+            return Ok(negated(self.membership(left, items, kind == IN_ITEMS)?, *op == NotEq));
         }
         if let And | Or = op {
             // A long chain is one level.
@@ -286,11 +225,41 @@ impl Lowering {
             Plus => Expr::Arithmetic(Arithmetic::Add, both),
             Minus => Expr::Arithmetic(Arithmetic::Subtract, both),
             Multiply => Expr::Arithmetic(Arithmetic::Multiply, both),
+            Divide if self.query.is_minio() && both.iter().any(|side| self.is_float_at_minio(side)) => {
+                let floats = both.map(|side| Expr::Cast(Type::Float, Box::new(side)));
+                Expr::Arithmetic(Arithmetic::Divide, Box::new(floats))
+            }
             Divide => Expr::Arithmetic(Arithmetic::Divide, both),
             Modulo => Expr::Arithmetic(Arithmetic::Remainder, both),
             StringConcat => Expr::Call(Function::Concat, Vec::from(*both)),
             _ => return Err(unsupported(&format!("the operator {op}"))),
         })
+    }
+
+    fn membership(&mut self, value: &ast::Expr, items: &[ast::Expr], has_parentheses: bool) -> Result<Expr> {
+        let value = self.boxed(value)?;
+        // For MinIO, parentheses around one value make no list.
+        let is_list = has_parentheses && !self.query.is_minio();
+        Ok(match <[Expr; 1]>::try_from(self.all(items)?) {
+            Ok([only]) if is_list || matches!(only, Expr::Literal(_)) => Expr::In(value, vec![only]),
+            Ok([Expr::List(items)]) | Err(items) => Expr::In(value, items),
+            Ok([other]) => Expr::InValue(Box::new([*value, other])),
+        })
+    }
+
+    /// MinIO holds sums and the numbers of a document as floats, so their quotients keep the fraction.
+    fn is_float_at_minio(&self, expr: &Expr) -> bool {
+        match expr {
+            Expr::Path(..) => self.query.source == Source::JsonDocument,
+            Expr::Arithmetic(_, both) => both.iter().any(|side| self.is_float_at_minio(side)),
+            Expr::Coalesce(all) => all.iter().any(|one| self.is_float_at_minio(one)),
+            Expr::Aggregate(at) => match &self.query.aggregates[*at] {
+                (Aggregate::Sum, _) => true,
+                (Aggregate::Minimum | Aggregate::Maximum, Some(of)) => self.is_float_at_minio(of),
+                _ => false,
+            },
+            _ => false,
+        }
     }
 
     fn call(&mut self, name: &str, all: &[ast::Expr]) -> Result<Expr> {
@@ -331,12 +300,16 @@ impl Lowering {
             "DATE_DIFF" => (Function::DateDiff(unit(Unit::Second)?), 2..=2),
             "EXTRACT" => (Function::Extract(unit(Unit::ZoneMinute)?), 1..=1),
             "LOWER" => (Function::Lower, 1..=1),
-            "NULLIF" => (Function::NullIf, 2..=2),
+            "NULLIF" => {
+                let is_constant = arguments.iter().all(|argument| literal_of(argument).is_some());
+                (Function::NullIf { is_untyped: self.query.source == Source::Csv && !is_constant }, 2..=2)
+            }
             "SUBSTRING" => (Function::Substring, 2..=3),
             "TO_STRING" => (Function::ToString, 2..=2),
             "TRIM" => (Function::Trim { start: word != "TRAILING", end: word != "LEADING" }, 1..=2),
             "UPPER" => (Function::Upper, 1..=1),
-            LIST => return Err(unsupported("an operator right after the list of IN")),
+            LIST => return self.all(arguments).map(Expr::List),
+            IN_ITEMS | IN_VALUE => return Err(unsupported("an operator right after the list of IN")),
             _ => return Err(Code::UnsupportedFunction.because(format!("There is no function {name}."))),
         };
         expect(counts)?;
@@ -360,6 +333,10 @@ impl Lowering {
             _ => Aggregate::Sum,
         };
         self.query.aggregates.push((aggregate, argument));
-        Ok(Expr::Aggregate(self.query.aggregates.len() - 1))
+        let result = Expr::Aggregate(self.query.aggregates.len() - 1);
+        if aggregate == Aggregate::Sum && self.query.is_minio() {
+            return Ok(Expr::Coalesce(vec![result, Expr::Literal(Value::int(0))]));
+        }
+        Ok(result)
     }
 }

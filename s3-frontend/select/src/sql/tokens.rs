@@ -1,10 +1,11 @@
 //! The tokens of the SQL. Those that could lead the parser into statements and subqueries, whose depth and time nothing bounds, never reach it.
 
-use super::dialect::{AwsDialect, LIST};
+use super::dialect::AwsDialect;
 use crate::error::{Code, Result};
 use crate::limits::{OPERATORS_MAX, TOKENS_MAX};
+use crate::request::Dialect;
 use sqlparser::keywords::Keyword;
-use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Word};
 
 const UNSUPPORTED: [Keyword; 9] = [
     Keyword::SELECT,
@@ -18,22 +19,62 @@ const UNSUPPORTED: [Keyword; 9] = [
     Keyword::OFFSET,
 ];
 
-/// `x IN (...)` becomes `x = LIST(...)`, and `IS MISSING` becomes `IS UNKNOWN`.
-pub(super) fn of(sql: &str) -> Result<Vec<TokenWithSpan>> {
-    let all = Tokenizer::new(&AwsDialect, sql.trim_start_matches('\u{feff}')).tokenize_with_location();
-    let all = all.map_err(|error| Code::LexerInvalidChar.because(error.to_string()))?;
+const OF_CASE: [Keyword; 5] = [Keyword::CASE, Keyword::WHEN, Keyword::THEN, Keyword::ELSE, Keyword::END];
+
+/// The tokenizer refuses `._` after a bracket, as in `[*]._1`. It gets this in place of the underscore: XML cannot have this character.
+pub(super) const MASKED_UNDERSCORE: char = '\u{ffff}';
+
+fn tokenize(sql: &str) -> Result<Vec<TokenWithSpan>> {
+    if sql.contains(MASKED_UNDERSCORE) {
+        return Err(Code::LexerInvalidChar.because("The SQL has U+FFFF, which is no character."));
+    }
+    let masked = sql.trim_start_matches('\u{feff}').replace("._", &format!(".{MASKED_UNDERSCORE}"));
+    let all = Tokenizer::new(&AwsDialect, &masked).tokenize_with_location();
+    let mut all = all.map_err(|error| Code::LexerInvalidChar.because(error.to_string()))?;
+    all.retain(|token| !matches!(token.token, Token::Whitespace(_)));
+    for token in &mut all {
+        if let Token::Word(Word { value: text, .. }) | Token::SingleQuotedString(text) = &mut token.token {
+            *text = text.replace(MASKED_UNDERSCORE, "_");
+        }
+    }
+    Ok(all)
+}
+
+/// Whether this token after `IS` is left to the parser, rather than compared with.
+fn is_no_operand(token: &Token) -> bool {
+    let Token::Word(Word { value, quote_style: None, .. }) = token else { return false };
+    ["NOT", "IN", "NULL", "MISSING", "UNKNOWN", "TRUE", "FALSE"]
+        .iter()
+        .any(|word| word.eq_ignore_ascii_case(value))
+}
+
+/// `x IN y` becomes `x = IN y`, `IS MISSING` becomes `IS UNKNOWN`, and MinIO's `x IS y` becomes `x = y`.
+pub(super) fn of(sql: &str, dialect: Dialect) -> Result<Vec<TokenWithSpan>> {
+    let all = tokenize(sql)?;
     let (mut tokens, mut operators) = (Vec::<TokenWithSpan>::new(), 0);
     let keyword = |token: Option<&TokenWithSpan>| match token.map(|token| &token.token) {
         Some(Token::Word(word)) => word.keyword,
         _ => Keyword::NoKeyword,
     };
-    for mut token in all.into_iter().filter(|token| !matches!(token.token, Token::Whitespace(_))) {
-        let (before, span) = (keyword(tokens.last()), token.span);
+    let has_case = OF_CASE[..3].iter().all(|wanted| all.iter().any(|token| keyword(Some(token)) == *wanted));
+    let is_name_at_minio =
+        |word| [Keyword::WITH, Keyword::JOIN].contains(&word) || !has_case && OF_CASE.contains(&word);
+    for mut token in all {
+        let before = keyword(tokens.last());
         let follows_is = before == Keyword::IS
             || before == Keyword::NOT && keyword(tokens.iter().nth_back(1)) == Keyword::IS;
+        let is_negated = before == Keyword::NOT;
+        let equality = TokenWithSpan::new(if is_negated { Token::Neq } else { Token::Eq }, token.span);
+        if dialect == Dialect::Minio && follows_is && !is_no_operand(&token.token) {
+            tokens.truncate(tokens.len() - 1 - usize::from(is_negated));
+            tokens.push(equality.clone());
+        }
         match &mut token.token {
             // The name of a field, whatever it is.
             Token::Word(word) if tokens.last().is_some_and(|last| last.token == Token::Period) => {
+                word.keyword = Keyword::NoKeyword
+            }
+            Token::Word(word) if dialect == Dialect::Minio && is_name_at_minio(word.keyword) => {
                 word.keyword = Keyword::NoKeyword
             }
             Token::Word(word) if UNSUPPORTED.contains(&word.keyword) && !tokens.is_empty() => {
@@ -47,12 +88,9 @@ pub(super) fn of(sql: &str) -> Result<Vec<TokenWithSpan>> {
                 word.keyword = Keyword::UNKNOWN;
             }
             Token::Word(word) if word.keyword == Keyword::IN => {
-                tokens.truncate(tokens.len() - usize::from(before == Keyword::NOT));
-                tokens.push(TokenWithSpan::new(
-                    if before == Keyword::NOT { Token::Neq } else { Token::Eq },
-                    span,
-                ));
-                (token.token, operators) = (Token::make_word(LIST, None), operators + 1);
+                tokens.truncate(tokens.len() - usize::from(is_negated));
+                tokens.push(equality);
+                operators += 1;
             }
             Token::Word(word) => {
                 operators += usize::from(
@@ -63,6 +101,8 @@ pub(super) fn of(sql: &str) -> Result<Vec<TokenWithSpan>> {
             | Token::SingleQuotedString(_)
             | Token::Comma
             | Token::Period
+            | Token::LBracket
+            | Token::RBracket
             | Token::LParen
             | Token::RParen => {}
             _ => operators += 1,

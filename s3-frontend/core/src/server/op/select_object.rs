@@ -11,10 +11,11 @@ use crate::server::response::{Response, ResponseBody, StreamedBody};
 use crate::server::services::fetch_missing;
 use crate::server::streams::object_ranges::ObjectRanges;
 use crate::server::streams::select::SelectStream;
-use buckets_select::{Request, RequestReader};
+use buckets_select::{Dialect, Request, RequestReader};
 
 pub(crate) async fn select_object(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
-    let request = read_request(&call.read_xml(body, RULES_XML_BYTES_MAX).await?)?;
+    let dialect = if call.is_minio_compatible() { Dialect::Minio } else { Dialect::Aws };
+    let request = read_request(&call.read_xml(body, RULES_XML_BYTES_MAX).await?, dialect)?;
     if call.head.is_version_1_0() {
         return Err(Code::HttpVersionNotSupported.into());
     }
@@ -32,12 +33,12 @@ pub(crate) async fn select_object(call: &Call<'_>, body: &mut RequestBody<'_>) -
     Ok(Response { head, body: ResponseBody::Streamed(StreamedBody::Select(Box::new(stream))) })
 }
 
-fn read_request(document: &[u8]) -> S3Result<Request> {
+fn read_request(document: &[u8], dialect: Dialect) -> S3Result<Request> {
     let mut request = RequestReader::default();
     reader::read(document, |path, text| {
         let (root, below) = path.split_once('/').unwrap_or((path, ""));
         request.add(below, text);
         if root == "SelectObjectContentRequest" { Ok(()) } else { Err(MalformedXml) }
     })?;
-    Ok(request.finish()?)
+    Ok(request.finish_as(dialect)?)
 }

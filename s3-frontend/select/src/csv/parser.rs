@@ -1,0 +1,157 @@
+//! Splits a record of CSV into its fields. The record may arrive in pieces.
+
+use super::signs::{Signs, leading};
+use crate::error::{Code, Error, Result};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    FieldStart,
+    Unquoted,
+    Quoted,
+    AfterEscape,
+    /// After a quote that closes the field, unless a second one follows.
+    AfterQuote,
+}
+
+/// How fields are read that RFC 4180 does not describe.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Style {
+    /// What follows the closing quote belongs to the field.
+    Plain,
+    /// Only a quote before a delimiter closes the field, as at MinIO.
+    LazyQuotes,
+    /// Spaces around a field do not belong to it.
+    Padded,
+}
+
+pub(super) struct Parser {
+    pub(super) signs: Signs,
+    pub(super) style: Style,
+    /// For each byte: whether a sign begins with it.
+    begins_sign: [bool; 256],
+    state: State,
+    /// Whether the field has a quote that is neither escaped nor its end. It cannot go on in the next line then.
+    has_bare_quote: bool,
+    /// So many of `bytes` belong to earlier fields or were in quotes, and are never trimmed.
+    kept: usize,
+    /// The fields without their quotes, and where each ends.
+    pub(super) bytes: Vec<u8>,
+    pub(super) ends: Vec<usize>,
+}
+
+fn unclosed() -> Error {
+    Code::CSVParsingError.because("A quote is not closed.")
+}
+
+impl Parser {
+    pub(super) fn new(signs: Signs, style: Style) -> Parser {
+        let mut begins_sign = [false; 256];
+        for first in signs.all().iter().filter_map(|sign| sign.bytes().next()).chain(*b"\r\n") {
+            begins_sign[usize::from(first)] = true;
+        }
+        Parser {
+            signs,
+            style,
+            begins_sign,
+            state: State::FieldStart,
+            has_bare_quote: false,
+            kept: 0,
+            bytes: Vec::new(),
+            ends: Vec::new(),
+        }
+    }
+
+    pub(super) fn begin_record(&mut self) {
+        self.bytes.clear();
+        self.ends.clear();
+        self.kept = 0;
+    }
+
+    /// Reads what begins in the first `decidable` bytes, up to the end of the record. Returns how much that was, and whether the record
+    /// has ended.
+    pub(super) fn read(&mut self, input: &[u8], decidable: usize) -> Result<(usize, bool)> {
+        let mut at = 0;
+        while at < decidable {
+            let rest = &input[at..];
+            if let State::Quoted | State::AfterEscape = self.state {
+                at += self.read_quoted(rest, decidable - at)?;
+            } else if let Some(length) = self.signs.record_end(rest) {
+                self.end_field();
+                return Ok((at + length, true));
+            } else if let Some(length) = leading(&self.signs.field_delimiter, rest) {
+                self.end_field();
+                at += length;
+            } else {
+                at += self.read_unquoted(rest, decidable - at);
+            }
+        }
+        Ok((at, false))
+    }
+
+    /// Ends a record that has no delimiter, because it is the last one.
+    pub(super) fn finish(&mut self) -> Result<()> {
+        if let State::Quoted | State::AfterEscape = self.state {
+            return Err(unclosed());
+        }
+        self.end_field();
+        Ok(())
+    }
+
+    #[inline]
+    fn read_quoted(&mut self, rest: &[u8], decidable: usize) -> Result<usize> {
+        if self.state == State::AfterEscape {
+            self.state = State::Quoted;
+        } else if let Some(length) = leading(&self.signs.quote, rest) {
+            self.state = State::AfterQuote;
+            self.kept = self.bytes.len();
+            return Ok(length);
+        } else if let Some(length) = leading(&self.signs.escape, rest) {
+            self.state = State::AfterEscape;
+            return Ok(length);
+        } else if self.has_bare_quote && self.signs.record_end(rest).is_some() {
+            return Err(unclosed());
+        }
+        Ok(self.copy(&rest[..decidable]))
+    }
+
+    #[inline]
+    fn read_unquoted(&mut self, rest: &[u8], decidable: usize) -> usize {
+        match (self.state, leading(&self.signs.quote, rest)) {
+            (State::FieldStart, Some(length)) => {
+                self.state = State::Quoted;
+                length
+            }
+            (State::FieldStart, None) if self.style == Style::Padded && matches!(rest[0], b' ' | b'\t') => 1,
+            (State::AfterQuote, second) if second.is_some() || self.style == Style::LazyQuotes => {
+                self.bytes.extend_from_slice(self.signs.quote.as_bytes());
+                self.has_bare_quote |= second.is_none();
+                self.state = State::Quoted;
+                second.unwrap_or(0)
+            }
+            _ => {
+                self.state = State::Unquoted;
+                self.copy(&rest[..decidable])
+            }
+        }
+    }
+
+    /// Adds the first byte to the field, and those after it that begin no sign. Returns their number.
+    #[inline]
+    fn copy(&mut self, text: &[u8]) -> usize {
+        let next_sign = text[1..].iter().position(|byte| self.begins_sign[usize::from(*byte)]);
+        let count = next_sign.map_or(text.len(), |at| at + 1);
+        self.bytes.extend_from_slice(&text[..count]);
+        count
+    }
+
+    #[inline]
+    fn end_field(&mut self) {
+        if self.style == Style::Padded {
+            self.bytes.truncate(self.kept + self.bytes[self.kept..].trim_ascii_end().len());
+        }
+        self.kept = self.bytes.len();
+        self.ends.push(self.kept);
+        self.state = State::FieldStart;
+        self.has_bare_quote = false;
+    }
+}

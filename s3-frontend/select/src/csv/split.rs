@@ -1,0 +1,81 @@
+//! Finds the fields of an ordinary record without copying them, which is faster than the parser. Other records are left to that.
+
+use super::signs::Signs;
+use crate::limits::COLUMNS_MAX;
+use std::borrow::Cow;
+
+/// For files in which each sign is one byte.
+#[derive(Clone, Copy)]
+pub(super) struct Splitter {
+    field_delimiter: u8,
+    record_ends: [u8; 2],
+    pub(super) quote: Option<u8>,
+    escape: Option<u8>,
+}
+
+impl Splitter {
+    pub(super) fn of(signs: &Signs) -> Option<Splitter> {
+        let record_ends = match (signs.record_delimiter.as_bytes(), signs.has_lines) {
+            ([], _) => *b"\n\r",
+            ([end], false) => [*end; 2],
+            _ => return None,
+        };
+        let &[field_delimiter] = signs.field_delimiter.as_bytes() else { return None };
+        let [quote, escape] = [&signs.quote, &signs.escape].map(|sign| sign.bytes().next());
+        signs.quote.is_ascii().then_some(Splitter { field_delimiter, record_ends, quote, escape })
+    }
+
+    /// The length of the record at the start of `input`, if it is all there. `ends` gets the ends of at least the `needed` fields.
+    #[inline]
+    pub(super) fn split(self, input: &[u8], needed: usize, ends: &mut Vec<usize>) -> Option<usize> {
+        // So short a record is within all limits.
+        let input = &input[..input.len().min(COLUMNS_MAX)];
+        let [one, other] = self.record_ends;
+        let end = memchr::memchr3(one, other, self.quote.unwrap_or(one), input)?;
+        ends.clear();
+        if Some(input[end]) == self.quote {
+            return self.split_quoted(input, input[end], ends);
+        }
+        ends.extend(memchr::memchr_iter(self.field_delimiter, &input[..end]).take(needed));
+        ends.push(end);
+        Some(end)
+    }
+
+    /// Gives up at an escape character, and at text after a closing quote.
+    fn split_quoted(self, input: &[u8], quote: u8, ends: &mut Vec<usize>) -> Option<usize> {
+        let [one, other] = self.record_ends;
+        let escape = self.escape.unwrap_or(quote);
+        let mut at = 0;
+        loop {
+            let is_quoted = *input.get(at)? == quote;
+            // Two quotes in a field look like the end of one quoted piece and the start of the next.
+            while *input.get(at)? == quote {
+                at += 1;
+                while *input.get(at)? != quote {
+                    if input[at] == escape {
+                        return None;
+                    }
+                    at += 1;
+                }
+                at += 1;
+            }
+            while *input.get(at)? != self.field_delimiter && input[at] != one && input[at] != other {
+                if is_quoted {
+                    return None;
+                }
+                at += 1;
+            }
+            ends.push(at);
+            if input[at] != self.field_delimiter {
+                return Some(at);
+            }
+            at += 1;
+        }
+    }
+}
+
+/// The text of a field that begins and ends with a quote.
+pub(super) fn unquoted(field: &str) -> Cow<'_, str> {
+    let (quote, text) = field[..field.len() - 1].split_at(1);
+    if text.contains(quote) { text.replace(&quote.repeat(2), quote).into() } else { text.into() }
+}

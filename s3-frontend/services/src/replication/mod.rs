@@ -347,8 +347,10 @@ impl<'a> Replicator<'a> {
         if matches!(change.kind, ChangeKind::Tag | ChangeKind::Remove) {
             return Ok(false);
         }
-        // The status of a delete marker takes a listing. Repeating the newest one hides no later version.
+        // The status of a delete marker takes a listing. Repeating the newest one hides no later version, and a second copy matters
+        // only if copies are removed.
         if change.kind == ChangeKind::Delete
+            && !self.rule.copies_removals()
             && !change.is_of_job
             && !change.is_in_sequence()
             && let Err(ObjectError::DeleteMarker { version, .. }) =

@@ -102,7 +102,7 @@ async fn resync(call: &Call<'_>, rules: &ReplicationRules) -> S3Result<Value> {
         json!({
             "arn": rules.arn_of(name), "resetid": job.id, "resyncStatus": state, "bucket": call.bucket(),
             "startTime": time(job.started_unix_ms), "endTime": job.ended_unix_ms.map(time),
-            "replicationCount": job.done, "failedReplicationCount": job.failed + job.skipped,
+            "replicationCount": job.done, "failedReplicationCount": job.failed,
         })
     };
     Ok(json!({ "target": targets.into_iter().map(of_target).collect::<Vec<_>>() }))

@@ -3,7 +3,7 @@
 use super::RULES;
 use super::both_ways::{settle, with_targets};
 use crate::sites::world::World;
-use buckets_env::sim::sweep;
+use buckets_env::sim::sweep_with_found;
 
 const KEYS: [&str; 3] = ["a", "ab", "c"];
 
@@ -57,7 +57,7 @@ fn finish_jobs(world: &World, side: usize) {
 
 #[test]
 fn both_sides_end_with_the_same_versions_in_the_same_order() {
-    sweep(0..3, |seed| {
+    sweep_with_found(0..3, &[12], |seed| {
         let mut world = with_targets(seed);
         let mut rng = world.simulation.rng();
         for step in 0..25 {

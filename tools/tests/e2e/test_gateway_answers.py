@@ -1,5 +1,6 @@
 """A gateway bucket answers as the real MinIO behind it does."""
 
+import contextlib
 import json
 import os
 import types
@@ -17,6 +18,7 @@ from errors import refused
 from gateway_requests import Run
 from other_stores import run_minio
 from programs import program
+from relay import Relay, error
 from test_gateways import read, status, upload, wait_cached
 from wire import Wire
 
@@ -41,12 +43,38 @@ def there(minio):
     return boto3.client("s3", "us-east-1", endpoint_url=minio.url, aws_access_key_id=ACCESS_KEY, aws_secret_access_key=SECRET_KEY)
 
 
+class Lacking(Relay):
+    """`refusal` is the answer to each request with this header and this text in its path."""
+
+    header = ""
+    in_path = ""
+    refusal = None
+
+    def respond(self, body):
+        if self.in_path in self.path and any(name.startswith(self.header) for name in self.headers):
+            return self.refusal
+        return super().respond(body)
+
+
 @pytest.fixture
-def gateway(server, minio, there, bucket_name, tmp_path):
+def endpoint(request, minio):
+    """MinIO's, or with a parameter that of a store that is `Lacking`."""
+    lack = getattr(request, "param", None)
+    with Lacking.before(minio.url, **lack) if lack else contextlib.nullcontext(minio.url) as url:
+        yield url
+
+
+def lacking(header, *refusals, in_path=""):
+    stores = [{"header": header, "in_path": in_path, "refusal": refusal} for refusal in refusals]
+    return pytest.mark.parametrize("endpoint", stores, indirect=True)
+
+
+@pytest.fixture
+def gateway(server, endpoint, there, bucket_name, tmp_path):
     """For the folder `in/` of the bucket with the same name."""
     there.create_bucket(Bucket=bucket_name)
     keys = ["--remote-access-key", ACCESS_KEY, "--remote-secret-file", secret_file(tmp_path / "secret", SECRET_KEY)]
-    location = ["--remote-endpoint", minio.url, "--bucket", bucket_name, "--prefix", "in/"]
+    location = ["--remote-endpoint", endpoint, "--bucket", bucket_name, "--prefix", "in/"]
     server.control("gateway", "add", bucket_name, *location, *keys, "--cache-age", "1h", "--cache-size", "64MiB", check=True)
     yield bucket_name
     server.control("gateway", "remove", bucket_name, check=True)
@@ -89,6 +117,42 @@ def test_a_streamed_body_is_one_put_and_is_committed_only_if_it_is_valid(server,
     assert wire.request("PUT", path, (), headers, chunked, "STREAMING-UNSIGNED-PAYLOAD-TRAILER").status == 400
     head = there.head_object(Bucket=gateway, Key="in/key", ChecksumMode="ENABLED")
     assert (head["ETag"], head["ChecksumCRC32"]) == (f'"{md5(STREAMED)}"', crc)
+    assert status(server, gateway)["failure"] is None
+    assert "Uploads" not in there.list_multipart_uploads(Bucket=gateway, Prefix="in/key")
+
+
+@long
+@lacking("x-amz-checksum-", error(400, "InvalidArgument"), error(400, "BadRequest"), error(501, "NotImplemented"))
+def test_a_store_without_checksums_takes_puts_of_any_size(s3, gateway):
+    for data in (STREAMED, b"short"):
+        written = s3.put_object(Bucket=gateway, Key="key", Body=data)
+        assert (written["ETag"], written["ChecksumCRC32"]) == (f'"{md5(data)}"', checksum("CRC32", data))
+        assert_same(read(s3, gateway, "key"), data)
+
+
+@long
+@lacking("x-amz-checksum-", error(501, "NotImplemented"), in_path="partNumber")
+def test_a_store_without_checksums_of_parts_takes_uploads(s3, there, gateway, tmp_path):
+    (tmp_path / "file").write_bytes(STREAMED)
+    s3.upload_file(str(tmp_path / "file"), gateway, "key")
+    assert_same(read(there, gateway, "in/key"), STREAMED)
+    assert "Uploads" not in there.list_multipart_uploads(Bucket=gateway, Prefix="in/key")
+
+
+@long
+@lacking("x-amz-copy-source", error(412, "PreconditionFailed"), error(405, "MethodNotAllowed"))
+def test_a_copy_that_the_store_refuses_is_read_and_written(s3, there, gateway):
+    s3.put_object(Bucket=gateway, Key="key", Body=b"data")
+    s3.copy_object(Bucket=gateway, Key="copy", CopySource=f"{gateway}/key")
+    assert read(there, gateway, "in/copy") == b"data"
+
+
+@long
+@lacking("x-amz-object-attributes", error(403, "AccessDenied"), (200, {}, STREAMED))
+def test_the_parts_are_counted_at_a_store_that_gives_no_attributes(server, s3, gateway):
+    upload(s3, gateway, "key", [b"data"])
+    found = s3.get_object_attributes(Bucket=gateway, Key="key", ObjectAttributes=["ObjectSize", "ObjectParts"])
+    assert (found["ObjectSize"], found["ObjectParts"]["TotalPartsCount"]) == (4, 1)
     assert status(server, gateway)["failure"] is None
 
 

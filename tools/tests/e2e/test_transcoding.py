@@ -109,7 +109,15 @@ def check(s3, bucket, etags):
 
 def test_a_gateway(node, source, etags, bucket_name):
     node.control("gateway", "add", bucket_name, *remote(node, source, bucket_name), "--cache-size", "0", check=True)
-    check(node.client(), bucket_name, etags)
+    s3 = node.client()
+    check(s3, bucket_name, etags)
+    for key, (data, encoding) in OBJECTS.items():
+        if key.endswith("parts"):
+            assert_same(read(s3, bucket_name, key, PartNumber=2), data[5 * MIB :])
+        s3.copy_object(Bucket=bucket_name, Key=f"copy/{key}", CopySource=f"{bucket_name}/{key}")
+        copy = s3.get_object(Bucket=bucket_name, Key=f"copy/{key}")
+        assert copy.get("ContentEncoding") == encoding
+        assert_same(copy["Body"].read(), data)
     node.control("gateway", "remove", bucket_name, check=True)
 
 

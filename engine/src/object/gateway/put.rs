@@ -72,12 +72,15 @@ impl Store {
         };
         let copy = S3Request::Copy { source: at.key.clone(), token: at.token.clone(), algorithm };
         let written = match through.remote.ask(&self.core, s3_request(write, copy)).await {
-            // A copy may need more rights than a read and a write, for example to read tags.
-            Err(ObjectError::Unsupported(_) | ObjectError::RemoteRefusal { status: 403, .. }) => {
-                return Ok(None);
+            // A store may lack copies or their conditions, or want more rights for them. A read also notices a source that was replaced.
+            Err(
+                ObjectError::Unsupported(_)
+                | ObjectError::RemoteRefusal { .. }
+                | ObjectError::PreconditionFailed,
+            ) => {
+                // An earlier attempt may have succeeded.
+                return through.cache.forget(&request.key).await.map(|()| None);
             }
-            // The source was replaced in this moment. The client can repeat its request.
-            Err(ObjectError::PreconditionFailed) => Err(ObjectError::SlowDown),
             reply => reply.and_then(written_of),
         };
         through.finish_write(&request.key, written.map(|written| (written, info.size))).await.map(Some)

@@ -90,7 +90,21 @@ impl Store {
 
 impl Upload<'_> {
     /// `md5s`: those of the client's parts.
-    async fn run(&self, md5s: &[Option<[u8; 16]>]) -> Result<RemoteWritten, ObjectError> {
+    async fn run(mut self, md5s: &[Option<[u8; 16]>]) -> Result<RemoteWritten, ObjectError> {
+        loop {
+            match self.write_object(md5s).await {
+                // A store may begin an upload with an algorithm, and refuse it for the parts.
+                Err(ObjectError::Unsupported(_) | ObjectError::RemoteRefusal { status: 400, .. })
+                    if self.through.is_s3 && self.checksum_type.is_some() =>
+                {
+                    self.checksum_type = None;
+                }
+                written => return written,
+            }
+        }
+    }
+
+    async fn write_object(&self, md5s: &[Option<[u8; 16]>]) -> Result<RemoteWritten, ObjectError> {
         let Upload { through, object, write, .. } = self;
         if !through.is_s3 {
             let token =

@@ -58,6 +58,10 @@ impl Failure {
         Failure::unavailable("its answer is not one of this kind of store")
     }
 
+    pub(super) fn too_long() -> Failure {
+        Failure::unavailable("it sends more than was asked for")
+    }
+
     /// For the errors of builders, which may quote the keys.
     pub(super) fn unusable_keys() -> Failure {
         Failure::unavailable("its keys are malformed, or are for another kind of store")
@@ -95,8 +99,12 @@ impl Failure {
 
     /// Whether stores answer like this to a header that they do not know.
     pub(super) fn may_be_about_a_header(&self) -> bool {
-        self.has_status(501)
-            || matches!(self, Failure::Refused(400, code) if matches!(&**code, "InvalidArgument" | "InvalidRequest" | "NotImplemented"))
+        match self {
+            Failure::Refused(400, code) => {
+                code.is_empty() || matches!(meaning(400, code), ObjectError::Conflict(_))
+            }
+            failure => failure.has_status(501),
+        }
     }
 
     /// The answer for the engine. A refusal of this one request is no failure of the store.

@@ -59,6 +59,8 @@ pub(super) struct S3 {
     prefix: String,
     /// A bit for each algorithm of checksums that the store has refused.
     refused_algorithms: AtomicU32,
+    /// The same for those that it has returned for a PUT.
+    stored_algorithms: AtomicU32,
 }
 
 pub(super) fn is_of_object(header: &str) -> bool {
@@ -115,6 +117,7 @@ impl S3 {
             bucket,
             prefix: location.prefix.clone(),
             refused_algorithms: AtomicU32::new(0),
+            stored_algorithms: AtomicU32::new(0),
         })
     }
 

@@ -202,7 +202,7 @@ impl Transport {
         while let Some(block) = blocks.next().await {
             body.extend_from_slice(&block.map_err(broken)?);
             if body.len() as u64 > if is_range { range_bytes } else { DOCUMENT_BYTES_MAX } {
-                return Err(Failure::unavailable("it sends more than was asked for"));
+                return Err(Failure::too_long());
             }
         }
         let body = encoding::decoded(head.status, &head.headers, body, DOCUMENT_BYTES_MAX);

@@ -19,6 +19,10 @@ use futures::future::join;
 use reqwest::Method;
 use std::sync::atomic::Ordering;
 
+fn bit_of(algorithm: ChecksumAlgorithm) -> u32 {
+    1 << algorithm as u32
+}
+
 impl S3 {
     pub(super) async fn send_for_gateway(
         &self,
@@ -86,8 +90,14 @@ impl S3 {
         let condition = condition_of(&write.condition);
         let mut headers: Vec<_> = self.headers_of(write).collect();
         headers.extend(condition.iter().map(|(name, value)| (*name, &**value)));
-        let algorithm_bit = body.checksum.as_ref().map_or(0, |checksum| 1 << checksum.algorithm as u32);
+        let algorithm_bit = body.checksum.as_ref().map_or(0, |checksum| bit_of(checksum.algorithm));
         if self.refused_algorithms.load(Ordering::Relaxed) & algorithm_bit != 0 {
+            body.checksum = None;
+        }
+        // A streamed body cannot be sent again without its checksum.
+        if let (S3Content::Streamed(_), Some(checksum)) = (&body.content, &body.checksum)
+            && !self.has_algorithm(write, checksum.algorithm).await
+        {
             body.checksum = None;
         }
         let may_repeat = body.checksum.is_some() && matches!(body.content, S3Content::Whole(_));
@@ -97,8 +107,30 @@ impl S3 {
                 self.refused_algorithms.fetch_or(algorithm_bit, Ordering::Relaxed);
                 Ok(written)
             }
-            written => written,
+            written => written.inspect(|written| {
+                let stored = written.checksum.as_ref().map_or(0, |checksum| bit_of(checksum.algorithm));
+                self.stored_algorithms.fetch_or(stored, Ordering::Relaxed);
+            }),
         }
+    }
+
+    /// Unless a PUT has shown it, this begins an upload with the algorithm and aborts it. That changes no object.
+    async fn has_algorithm(&self, write: &RemoteWrite, algorithm: ChecksumAlgorithm) -> bool {
+        if self.stored_algorithms.load(Ordering::Relaxed) & bit_of(algorithm) != 0 {
+            return true;
+        }
+        let kind = match algorithm {
+            ChecksumAlgorithm::Crc64Nvme => ChecksumKind::FullObject,
+            _ => ChecksumKind::Composite,
+        };
+        let Ok(RemoteReply::Upload(upload, confirmed)) =
+            self.begin_upload(write, Some((algorithm, kind))).await
+        else {
+            return false;
+        };
+        // If this fails, the store's own rules remove the empty upload.
+        let _ = self.ask(Method::DELETE, (&write.key, None), &[("uploadId", &upload)], &[]).await;
+        confirmed.is_some()
     }
 
     async fn put(

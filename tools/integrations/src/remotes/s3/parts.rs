@@ -55,9 +55,10 @@ impl S3 {
             let marker_text = marker.to_string();
             let headers =
                 [("x-amz-object-attributes", "ETag,ObjectParts"), ("x-amz-part-number-marker", &marker_text)];
-            // A store without GetObjectAttributes may take it for GetObject.
+            // A store without GetObjectAttributes may take it for GetObject. Keys that can read may lack the right to it.
             let root = match self.ask(Method::GET, (key, None), &[("attributes", "")], &headers).await {
-                Err(Failure::Refused(400 | 405 | 501, _)) => None,
+                Err(Failure::Refused(400 | 403 | 405 | 501, _)) => None,
+                Err(failure) if failure == Failure::too_long() => None,
                 response => Element::parse(&response?.body),
             };
             let Some(root) = root else { break };

@@ -63,7 +63,8 @@ impl Accumulator {
                     );
                     return Err(Code::InvalidDataType.because(why));
                 }
-                if self.value.is_absent() || order(&value, &self.value)? == Some(wanted) {
+                let holds_nan = matches!(self.value, Value::Number(Number::Float(float)) if float.is_nan());
+                if self.value.is_absent() || holds_nan || order(&value, &self.value)? == Some(wanted) {
                     self.value = value.into_owned();
                 }
             }

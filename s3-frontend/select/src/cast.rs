@@ -84,6 +84,11 @@ pub(crate) fn order(left: &Value<'_>, right: &Value<'_>) -> Result<Option<Orderi
         (Bool(_) | Text(_), Bool(_) | Text(_)) => {
             left.truth()?.zip(right.truth()?).map(|(left, right)| left.cmp(&right))
         }
+        (Timestamp(_), Number(_)) | (Number(_), Timestamp(_)) => {
+            return Err(Code::InvalidDataType.because(
+                "A timestamp cannot be compared with a number. Write the time in quotes, such as '2026-01-31T09:30:00Z'.",
+            ));
+        }
         _ => None,
     })
 }

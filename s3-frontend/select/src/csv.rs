@@ -38,6 +38,9 @@ pub(crate) struct Reader {
     /// The header as the file has it, while it is being read.
     header_text: Vec<u8>,
     place: Place,
+    /// If not, the records before the scan range are parsed and dropped.
+    is_seekable: bool,
+    drops_record: bool,
     expects_header: bool,
     /// From the header.
     names: Vec<String>,
@@ -107,6 +110,8 @@ impl Reader {
             header: options.header,
             header_text: Vec::new(),
             place: Place::BetweenRecords,
+            is_seekable: options.is_seekable,
+            drops_record: false,
             expects_header: options.header != Header::None,
             names: Vec::new(),
             columns: if options.header == Header::Use {
@@ -125,7 +130,8 @@ impl Reader {
                 return Ok(next);
             }
             if self.place == Place::BetweenRecords && !self.expects_header {
-                if text.go_to_range(self.parser.signs.record_delimiter.len().max(1)) {
+                self.drops_record = text.is_before_range();
+                if self.is_seekable && text.go_to_range(self.parser.signs.record_delimiter.len().max(1)) {
                     self.place = Place::InSkippedLine;
                 } else if text.is_past_range() {
                     return Ok(Next::Done);
@@ -156,7 +162,8 @@ impl Reader {
                         (0..decidable).find_map(|at| Some(at + self.parser.signs.record_end(&unread[at..])?));
                     run.spend(WORK_OF_LINE);
                     text.consume(end.unwrap_or(decidable));
-                    if end.is_some() && (self.expects_header || !text.is_before_range()) {
+                    if end.is_some() && (self.expects_header || !self.is_seekable || !text.is_before_range())
+                    {
                         self.place = Place::BetweenRecords;
                     }
                 }
@@ -194,6 +201,10 @@ impl Reader {
         let Some(end) = splitter.split(input, self.columns.fields_needed, &mut self.delimiters) else {
             return Ok(None);
         };
+        if self.drops_record {
+            run.spend(WORK_OF_LINE);
+            return Ok(Some(end + 1));
+        }
         let text = str::from_utf8(&input[..end]).map_err(|_| Error::not_utf8())?;
         run.add(&Row {
             text,
@@ -248,6 +259,10 @@ impl Reader {
 
     fn add(&mut self, run: &mut Run) -> Result<()> {
         self.place = Place::BetweenRecords;
+        if self.drops_record {
+            run.spend(WORK_OF_LINE);
+            return Ok(());
+        }
         if !std::mem::take(&mut self.expects_header) {
             return run.add(&self.row()?);
         }

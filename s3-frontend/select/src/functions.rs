@@ -81,6 +81,20 @@ pub(crate) fn call<'a>(
     if is_minio && matches!(first, Value::Object(_)) && !matches!(function, Function::NullIf { .. }) {
         first = Value::Text(first.into_text());
     }
+    // So it does with the dates of Parquet.
+    if is_minio
+        && matches!(first, Value::Timestamp(_))
+        && matches!(
+            function,
+            Function::CharLength
+                | Function::Lower
+                | Function::Substring
+                | Function::Trim { .. }
+                | Function::Upper
+        )
+    {
+        first = cast(first, Type::Text, dialect)?;
+    }
     let other = second.as_ref().unwrap_or(&Value::Null);
     let out_of_range = || Code::EvaluatorInvalidArguments.because("The time is not in the years 1 to 9999.");
     if is_minio && matches!(function, Function::DateAdd(_)) {

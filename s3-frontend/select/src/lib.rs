@@ -67,7 +67,7 @@ impl Select {
     /// Begins the query of an object with `size` bytes. `unix_ms` is what `UTCNOW()` returns.
     pub fn new(request: Request, size: u64, unix_ms: u64) -> Result<Select, Error> {
         let query = sql::parse(&request, unix_ms)?;
-        let range = request.range(size);
+        let range = request.range(size)?;
         let text = || Text::new(request.compression, size, range.clone()).map(Box::new);
         let input = match &request.input {
             Format::Csv(options) => Input::Csv(text()?, Box::new(csv::Reader::new(options, &query)?)),

@@ -74,6 +74,8 @@ pub(crate) enum Header {
 pub(crate) struct CsvInput {
     pub(crate) header: Header,
     pub(crate) signs: Signs,
+    /// Whether a reader that starts anywhere can tell where the next record begins.
+    pub(crate) is_seekable: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -94,11 +96,30 @@ pub(crate) struct CsvOutput {
 
 impl Request {
     /// The query has the records that begin in these bytes.
-    pub(crate) fn range(&self, size: u64) -> Range<u64> {
-        match self.scan_range {
+    pub(crate) fn range(&self, size: u64) -> Result<Range<u64>> {
+        let range = match self.scan_range {
             (None, Some(last_bytes)) => size.saturating_sub(last_bytes)..u64::MAX,
             (start, last) => start.unwrap_or(0)..last.map_or(u64::MAX, |last| last.saturating_add(1)),
+        };
+        if range.start == 0 && range.end >= size {
+            return Ok(0..u64::MAX);
         }
+        self.check_divisible().map(|()| range)
+    }
+
+    /// Fails if a scan range cannot take a part of the object.
+    fn check_divisible(&self) -> Result<()> {
+        let why = match &self.input {
+            _ if self.compression != Compression::None => {
+                "A ScanRange needs an object that is not compressed."
+            }
+            Format::Json { is_lines: false } => "A ScanRange of JSON needs the Type LINES.",
+            Format::Csv(csv) if !csv.is_seekable && self.dialect == Dialect::Aws => {
+                "With a RecordDelimiter that may be quoted or overlaps itself, a ScanRange cannot tell where its first record begins."
+            }
+            _ => return Ok(()),
+        };
+        Err(Code::UnsupportedScanRangeInput.because(why))
     }
 
     /// About the most memory that the query holds, whatever the size of the object is.
@@ -205,7 +226,8 @@ impl RequestReader {
                 Dialect::Minio => self.sign(&path("Comments"), "#")?,
             },
         };
-        Ok(CsvInput { header, signs: signs.checked()? })
+        let is_seekable = !self.is_on(&path("AllowQuotedRecordDelimiter"))? && signs.allow_scan_range();
+        Ok(CsvInput { header, signs: signs.checked()?, is_seekable })
     }
 
     fn output(&self, dialect: Dialect) -> Result<Output> {
@@ -279,18 +301,7 @@ impl RequestReader {
                 .because("Parquet compresses its columns, and takes no CompressionType."));
         }
         let scan_range = self.scan_range()?;
-        let has_lines = !self.is_on(&format!("{CSV_IN}/AllowQuotedRecordDelimiter"))?
-            && !matches!(input, Format::Json { is_lines: false });
-        if scan_range != (None, None) && !(has_lines && compression == Compression::None) {
-            let why = "A ScanRange needs Parquet, or JSON lines or CSV that is not compressed and has no quoted record delimiters.";
-            return Err(Code::UnsupportedScanRangeInput.because(why));
-        }
-        if scan_range != (None, None) && matches!(&input, Format::Csv(csv) if !csv.signs.allow_scan_range()) {
-            return Err(Code::UnsupportedScanRangeInput.because(
-                "With this RecordDelimiter, a ScanRange cannot tell where its first record begins.",
-            ));
-        }
-        Ok(Request {
+        let request = Request {
             expression,
             dialect,
             input,
@@ -299,6 +310,10 @@ impl RequestReader {
             scan_range,
             has_progress: self.is_on("RequestProgress/Enabled")?,
             memory_bytes_max: u64::MAX,
-        })
+        };
+        if dialect == Dialect::Aws && scan_range != (None, None) {
+            request.check_divisible()?;
+        }
+        Ok(request)
     }
 }

@@ -131,7 +131,8 @@ impl Text {
             check_start(self.unread())?;
             if self.unread().starts_with(BYTE_ORDER_MARK) {
                 // The first record begins at 0 all the same.
-                self.range.end = self.range.end.max(BYTE_ORDER_MARK.len() as u64 + 1);
+                let moved = |at: u64| if at == 0 { 0 } else { at.max(BYTE_ORDER_MARK.len() as u64 + 1) };
+                self.range = moved(self.range.start)..moved(self.range.end);
                 self.consume(BYTE_ORDER_MARK.len());
             }
         }

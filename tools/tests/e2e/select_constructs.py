@@ -111,6 +111,7 @@ SAME = {
     ],
     "input": [
         *(Case(f"a,b{end}1,2{end}3,4{last}", csv_with(RecordDelimiter=end)) for end in ("~|", "§", "||", ";", "|\n") for last in ("", end)),
+        Case("a,b\n1,2\n", csv_with(RecordDelimiter="\\n")),
         Case("a,b;1,2;\n", csv_with(RecordDelimiter=";")),
         Case("a|b~|1|2~|", csv_with(RecordDelimiter="~|", FieldDelimiter="|")),
         *(Case(f'a{gap}b\n°{gap}"x{gap}y"\n', csv_with(FieldDelimiter=gap)) for gap in "§、😀 \t|"),
@@ -174,7 +175,7 @@ DIFFERENT = [
     (Case("a\n[1]\n", CSV, "SELECT a FROM S3Object"), '{"a":[1]}\n', '{"a":"[1]"}\n'),
     (Case("a\n1,2\n", CSV), '{"a":"1"}\n', '{"a":"1","_2":"2"}\n'),
     (Case("a\n1\r2\n", CSV, COUNT, AS_CSV), "1\n", "2\n"),
-    (Case('a\n"x" y\n"z"\n', CSV, COUNT, AS_CSV), "1\n", None),
+    (Case('a\n"x" y\n"z"\n', CSV, COUNT, AS_CSV), "1\n", "2\n"),
     (Case("a||b\n1||2\n", csv_with(FieldDelimiter="||"), ALL, AS_CSV), "1,,2\n", "1,2\n"),
     (Case('a;"1;2";', csv_with(RecordDelimiter=";")), '{"a":"1\\n2"}\n', '{"a":"1;2"}\n'),
     (Case("it's\n", NO_HEADER, ALL, {"CSV": {"QuoteCharacter": "'"}}), "'it\"'s'\n", "'it''s'\n"),

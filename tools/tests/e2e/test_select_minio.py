@@ -1,6 +1,8 @@
 """S3 Select beside a real MinIO's: the answers are the same but for the listed differences, and `mc sql` prints the same."""
 
+import csv
 import gzip
+import io
 import itertools
 import json
 import subprocess
@@ -10,11 +12,12 @@ import pytest
 from botocore.exceptions import ClientError
 
 from bucketsd import ACCESS_KEY, BINARIES, DATA, REPOSITORY, SECRET_KEY, Bucketsd, clean_environment
+from errors import refused
 from other_stores import run_minio
 from programs import program
 from select_constructs import DIFFERENT, REFUSED, SAME
-from select_requests import AS_JSON, COUNT, CSV, DOCUMENT, LINES, PARQUET, stored
-from select_tables import Table
+from select_requests import AS_JSON, COUNT, CSV, DOCUMENT, LINES, NO_HEADER, PARQUET, compressed, stored
+from select_tables import Table, database, parquet_of
 from test_select_files import CLEAN, CLEAN_LINES, PEOPLE, QUERY, READABLE
 
 pytestmark = pytest.mark.long
@@ -163,6 +166,45 @@ def test_large_records_have_limits(s3, bucket):
     deep = stored(s3, bucket, "[" * 50 + f'"{"x" * 5_000_000}"' + "]" * 50, DOCUMENT)
     for item in ("*", "s" + "[0]" * 50):
         deep.select(f"SELECT {item} FROM S3Object s").assert_failed("UnsupportedSqlOperation", "too much work")
+
+
+def test_text_after_a_closing_quote_stays_in_its_record(s3, bucket):
+    text = '1,"a" \r\n"Big" Joe,"",7\n"x ""y""" ,"b,c" ,d\n' * 7000 + '"last" one'
+    found = [list(record.values()) for record in stored(s3, bucket, text, NO_HEADER).records()]
+    assert found == list(csv.reader(io.StringIO(text)))
+    stored(s3, bucket, '"a "b" c\nd\n', NO_HEADER).select().assert_failed("CSVParsingError", "not closed")
+
+
+@pytest.mark.parametrize(
+    ("text", "options"),
+    [
+        ('\ufeffa,b\r\n1,"x\n2,y"\n#"\n3,z\n"4\n"', {"AllowQuotedRecordDelimiter": True}),
+        ('a,b\n1,"x\n2,y"\n3,z\n', {"AllowQuotedRecordDelimiter": True, "FileHeaderInfo": "USE"}),
+        ("a|||b||||c", {"RecordDelimiter": "||"}),
+    ],
+)
+def test_scan_ranges_of_csv_that_must_be_read_from_its_start(s3, bucket, text, options):
+    queried = stored(s3, bucket, text, {"CSV": options})
+    whole = queried.records()
+    for cut in range(1, len(text.encode())):
+        assert queried.records(ScanRange={"Start": 0, "End": cut - 1}) + queried.records(ScanRange={"Start": cut}) == whole, cut
+
+
+def test_a_scan_range_may_cover_any_whole_object(both):
+    for data, form in [(gzip.compress(b"a\n" + b"1\n" * 99), compressed(CSV, "GZIP")), (b'{"a":\n1}', DOCUMENT)]:
+        ours, theirs = both(data, form)
+        for whole in ({"Start": 0}, {"Start": 0, "End": len(data) - 1}):
+            assert ours.records(ScanRange=whole) == theirs.records(ScanRange=whole) == ours.records()
+        with refused(400, "UnsupportedScanRangeInput"):
+            ours.records(ScanRange={"Start": 1})
+
+
+def test_dates_of_parquet_are_also_text(both):
+    ours, theirs = both(
+        parquet_of(database(), "SELECT DATE '2020-01-01' + range::INT * 20 AS d FROM range(4)", "COMPRESSION snappy"), PARQUET
+    )
+    sql = "SELECT d, SUBSTRING(d, 1, 7), CHAR_LENGTH(d), LOWER(d), UPPER(d), TRIM(TRAILING 'T' FROM d) FROM S3Object"
+    assert ours.records(sql) == theirs.records(sql)
 
 
 def test_saved_files(both):

@@ -194,3 +194,14 @@ def test_damaged_bytes_give_an_error_or_records(s3, bucket, count):
             codes.append(stored(s3, bucket, bytes(data), PARQUET).select(f"{ALL} LIMIT 1000").code)
     assert "ParquetParsingError" in codes
     assert all(code is None or "Parquet" in code or code.startswith("OverMax") for code in codes), set(codes)
+
+
+def test_the_place_of_nan_does_not_change_min_and_max(written):
+    queried = written("SELECT * FROM (VALUES ('NaN'::DOUBLE, 1::DOUBLE), (1, 2), (2, 'NaN'::DOUBLE)) t(a, b)")
+    assert queried.select("SELECT MIN(a), MAX(a), MIN(b), MAX(b) FROM S3Object").text == "1,2,1,2\n"
+
+
+def test_a_timestamp_is_neither_before_nor_after_a_number(written):
+    queried = written("SELECT TIMESTAMP '2021-05-04 09:30:00' AS a")
+    for condition in ("a > 1600000000000000", "a > 2020-01-01", "a BETWEEN 2020 AND 2022"):
+        queried.select(f"{ALL} WHERE {condition}").assert_failed("InvalidDataType", "in quotes")

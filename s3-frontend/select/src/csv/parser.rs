@@ -3,6 +3,9 @@
 use super::signs::{Signs, leading};
 use crate::error::{Code, Error, Result};
 
+/// The most text after a bare quote that is read a second time.
+const REREAD_BYTES_MAX: usize = 64 << 10;
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     FieldStart,
@@ -18,10 +21,18 @@ enum State {
 pub(super) enum Style {
     /// What follows the closing quote belongs to the field.
     Plain,
-    /// Only a quote before a delimiter closes the field, as at MinIO.
+    /// Only a quote before a delimiter closes the field, as at MinIO. If the line has none, the rest of it is plain.
     LazyQuotes,
     /// Spaces around a field do not belong to it.
     Padded,
+}
+
+/// The first quote in a field that is neither escaped nor before a delimiter.
+struct BareQuote {
+    /// In [`Parser::bytes`].
+    at: usize,
+    /// What follows it in the file.
+    following: Vec<u8>,
 }
 
 pub(super) struct Parser {
@@ -30,8 +41,8 @@ pub(super) struct Parser {
     /// For each byte: whether a sign begins with it.
     begins_sign: [bool; 256],
     state: State,
-    /// Whether the field has a quote that is neither escaped nor its end. It cannot go on in the next line then.
-    has_bare_quote: bool,
+    /// A field that has one cannot go on in the next line.
+    bare_quote: Option<BareQuote>,
     /// So many of `bytes` belong to earlier fields or were in quotes, and are never trimmed.
     kept: usize,
     /// The fields without their quotes, and where each ends.
@@ -54,7 +65,7 @@ impl Parser {
             style,
             begins_sign,
             state: State::FieldStart,
-            has_bare_quote: false,
+            bare_quote: None,
             kept: 0,
             bytes: Vec::new(),
             ends: Vec::new(),
@@ -72,6 +83,7 @@ impl Parser {
     pub(super) fn read(&mut self, input: &[u8], decidable: usize) -> Result<(usize, bool)> {
         let mut at = 0;
         while at < decidable {
+            let start = at;
             let rest = &input[at..];
             if let State::Quoted | State::AfterEscape = self.state {
                 at += self.read_quoted(rest, decidable - at)?;
@@ -84,17 +96,41 @@ impl Parser {
             } else {
                 at += self.read_unquoted(rest, decidable - at);
             }
+            if let Some(bare) = &mut self.bare_quote
+                && bare.following.len() <= REREAD_BYTES_MAX
+            {
+                bare.following.extend_from_slice(&input[start..at]);
+            }
         }
         Ok((at, false))
     }
 
     /// Ends a record that has no delimiter, because it is the last one.
     pub(super) fn finish(&mut self) -> Result<()> {
+        if self.state == State::Quoted {
+            self.close_at_bare_quote()?;
+        }
         if let State::Quoted | State::AfterEscape = self.state {
             return Err(unclosed());
         }
         self.end_field();
         Ok(())
+    }
+
+    /// The line has ended within a field, so its bare quote was the closing one. Fails unless the quotes after that are pairs.
+    #[cold]
+    fn close_at_bare_quote(&mut self) -> Result<()> {
+        let BareQuote { at, following } = self.bare_quote.take().ok_or_else(unclosed)?;
+        let quotes = memchr::memmem::find_iter(&following, self.signs.quote.as_bytes()).count();
+        if following.len() > REREAD_BYTES_MAX || !quotes.is_multiple_of(2) {
+            return Err(unclosed());
+        }
+        self.bytes.truncate(at);
+        self.state = State::Unquoted;
+        self.style = Style::Plain;
+        let (_, has_ended) = self.read(&following, following.len())?;
+        self.style = Style::LazyQuotes;
+        if has_ended { Err(unclosed()) } else { Ok(()) }
     }
 
     #[inline]
@@ -108,8 +144,8 @@ impl Parser {
         } else if let Some(length) = leading(&self.signs.escape, rest) {
             self.state = State::AfterEscape;
             return Ok(length);
-        } else if self.has_bare_quote && self.signs.record_end(rest).is_some() {
-            return Err(unclosed());
+        } else if self.bare_quote.is_some() && self.signs.record_end(rest).is_some() {
+            return self.close_at_bare_quote().map(|()| 0);
         }
         Ok(self.copy(&rest[..decidable]))
     }
@@ -123,8 +159,10 @@ impl Parser {
             }
             (State::FieldStart, None) if self.style == Style::Padded && matches!(rest[0], b' ' | b'\t') => 1,
             (State::AfterQuote, second) if second.is_some() || self.style == Style::LazyQuotes => {
+                if second.is_none() {
+                    self.bare_quote.get_or_insert(BareQuote { at: self.bytes.len(), following: Vec::new() });
+                }
                 self.bytes.extend_from_slice(self.signs.quote.as_bytes());
-                self.has_bare_quote |= second.is_none();
                 self.state = State::Quoted;
                 second.unwrap_or(0)
             }
@@ -152,6 +190,6 @@ impl Parser {
         self.kept = self.bytes.len();
         self.ends.push(self.kept);
         self.state = State::FieldStart;
-        self.has_bare_quote = false;
+        self.bare_quote = None;
     }
 }

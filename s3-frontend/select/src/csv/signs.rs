@@ -26,7 +26,9 @@ impl Signs {
     pub(crate) fn checked(mut self) -> Result<Signs> {
         let invalid = |why| Err(Code::InvalidRequestParameter.because(why));
         let delimiters = [&self.field_delimiter, &self.record_delimiter];
-        if delimiters.iter().any(|sign| [r"\t", r"\n", r"\r", r"\r\n"].contains(&sign.as_str())) {
+        // Where line breaks end records anyway, this mistake in the record delimiter does no harm.
+        let needed = if self.has_lines { &delimiters[..1] } else { &delimiters[..] };
+        if needed.iter().any(|sign| [r"\t", r"\n", r"\r", r"\r\n"].contains(&sign.as_str())) {
             return invalid("A delimiter is the tab or line break itself, not a backslash and a letter.");
         }
         if [&self.quote, &self.escape].iter().any(|sign| sign.chars().count() > 1) {

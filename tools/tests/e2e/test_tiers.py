@@ -227,6 +227,22 @@ def test_what_is_damaged_in_the_tier_is_never_returned(tier, damage):
     assert_same(tier.read("object"), LARGE[: 200 * KIB])
 
 
+@pytest.mark.long
+def test_a_transition_to_a_missing_tier_does_not_hide_an_earlier_one(remote):
+    with new_node("--lifecycle-day", "1s") as node:
+        first, last = Tier(node.start(), remote).add(), Tier(node, remote).add()
+        steps = [{"Date": PAST, "StorageClass": first.name}, {"Date": PAST.replace(year=2021), "StorageClass": last.name}]
+        set_rule(first.s3, first.bucket, Transitions=steps)
+        node.control("tier", "remove", last.name, check=True)
+        wait_until(lambda: last.state() is None)
+        with first.moving(len(PLAIN)):
+            first.s3.put_object(Bucket=first.bucket, Key="object", Body=PLAIN)
+        assert first.head("object")["StorageClass"] == first.name
+        with last.moving(len(PLAIN)):
+            last.add()
+        assert (first.head("object")["StorageClass"], first.read("object")) == (last.name, PLAIN)
+
+
 def test_listings_show_restores_to_those_who_ask(tier):
     s3, asked = tier.s3, {"OptionalObjectAttributes": ["RestoreStatus"]}
     s3.put_bucket_versioning(Bucket=tier.bucket, VersioningConfiguration={"Status": "Enabled"})

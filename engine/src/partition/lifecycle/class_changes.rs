@@ -26,8 +26,19 @@ impl KeyCheck<'_> {
         let steps = self.rules.transitions(&subject(self.key.key, manifest), replaced, core.options.day_ms);
         let (due, later) = steps.split_at(steps.partition_point(|(at, _)| *at <= self.now));
         later.first().iter().for_each(|(at, _)| note(next, *at));
-        let Some(&(_, class)) = due.last() else { return };
-        let (present, location) = (class_of(manifest), Location::of_class(core, class));
+        let Some(&(_, last)) = due.last() else { return };
+        let present = class_of(manifest);
+        let warm_in = |class: &str| warm_ms(core).filter(|_| class == INTELLIGENT_TIERING);
+        let is_possible = |class: &&str| {
+            present == Some(*class) || Location::of_class(core, class).is_some() || warm_in(class).is_some()
+        };
+        let class = due.iter().map(|(_, class)| *class).rfind(is_possible);
+        if class != Some(last) {
+            // The class of the last step may have a place later.
+            note(next, self.now + core.options.day_ms);
+        }
+        let Some(class) = class else { return };
+        let location = Location::of_class(core, class);
         let is_in_tier = present
             .is_some_and(|present| matches!(Location::of_class(core, present), Some(Location::Tier(_))));
         if present == Some(class) {
@@ -39,13 +50,11 @@ impl KeyCheck<'_> {
         {
             return;
         }
-        let warm = warm_ms(core).filter(|_| class == INTELLIGENT_TIERING);
-        // The class may have a place again later.
-        if location.is_none() && warm.is_none() || manifest.is_being_renamed {
+        if manifest.is_being_renamed {
             return note(next, self.now + core.options.day_ms);
         }
         set_class(manifest, Some(class));
-        manifest.sharing.warm_until_unix_ms = warm.map_or(0, |[_, most]| self.now + most);
+        manifest.sharing.warm_until_unix_ms = warm_in(class).map_or(0, |[_, most]| self.now + most);
         self.key.schedule_move(proposal, manifest);
         self.key.rewrite(proposal, &version);
         count(&core.counters.versions_transitioned, 1);

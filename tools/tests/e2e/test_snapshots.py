@@ -177,6 +177,11 @@ def test_headers_of_tigris_that_are_not_carried_out_are_refused_by_name(s3, wire
         *(("PUT", bucket, "Merge-Source-Bucket", fork, 501) for fork in ("fork", "global", "")),
         ("PUT", bucket, "Rebase", "true", 501),
         ("PUT", bucket, "Regions", "fra", 501),
+        ("GET", bucket, "List-Source", "shadow", 501),
+        ("GET", bucket, "List-Source", "tigris", 200),
+        ("GET", bucket, "Namespace", "organization", 200),
+        ("PUT", f"{bucket}/k", "Storage-Class", "GLACIER", 501),
+        ("PUT", f"{bucket}/k", "Storage-Class", "STANDARD", 200),
         ("GET", "", "Fork", bucket, 501),
         ("GET", bucket, "Query", "size > 1", 501),
         ("PUT", f"{bucket}/new", "Rename", "true", 501),
@@ -194,6 +199,15 @@ def test_headers_of_tigris_that_are_not_carried_out_are_refused_by_name(s3, wire
     assert wire.request("PUT", f"/{bucket}", headers={"x-tigris-snapshot": "true", "x-tigris-fork-source-bucket": bucket}).status == 400
     assert wire.request("PUT", f"/{bucket}", headers={"x-tigris-fork-source-bucket": bucket}).status == 409
     assert keys(s3, bucket) == ["k"]
+
+
+@pytest.mark.parametrize("name", ["Tigris-Force-Delete", "X-Tigris-Force-Delete"])
+def test_the_forced_deletion_of_tigris_removes_only_an_empty_bucket(s3, wire, bucket_name, name):
+    s3.create_bucket(Bucket=bucket_name)
+    wire.put(bucket_name, "k", b"x")
+    assert wire.request("DELETE", f"/{bucket_name}", headers={name: "true"}).status == 409
+    s3.delete_object(Bucket=bucket_name, Key="k")
+    assert wire.request("DELETE", f"/{bucket_name}", headers={name: "true"}).status == 204
 
 
 def test_a_presigned_url_reads_only_the_snapshot_that_it_has_signed(server, ctl, s3, wire, source):

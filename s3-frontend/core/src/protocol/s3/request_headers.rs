@@ -46,6 +46,8 @@ enum Treatment {
     Harmless,
     /// It asks for a feature that this server does not have.
     Refused,
+    /// Refused unless it has this value, which is the default.
+    RefusedUnless(&'static str),
     /// Refused with any value, because that is the name of a bucket, which may be `global` or `off`.
     AlwaysRefused,
 }
@@ -57,7 +59,8 @@ fn treatment(name: &str) -> Option<Treatment> {
             "if-modified-since" | "if-none-match" | "if-range" | "if-unmodified-since" => Treatment::Text,
             "if-match" => Treatment::Guard,
             FORCE_DELETE => Treatment::OnlyFor(&[Operation::DeleteBucket, Operation::DeleteObject]),
-            "tigris-force-delete" => Treatment::Refused,
+            // An empty bucket is removed, and any other gets `BucketNotEmpty`.
+            "tigris-force-delete" | "x-tigris-force-delete" => Treatment::Harmless,
             _ if name.starts_with(TIGRIS_PREFIX) => treatment_of_tigris(name),
             // This server never passes a read on to another one.
             "x-minio-source-proxy-request" => Treatment::Harmless,
@@ -149,6 +152,10 @@ fn treatment_of_tigris(name: &str) -> Treatment {
         ENABLE_SNAPSHOT => Treatment::Harmless,
         // They bypass or fill the caches of Tigris' regions.
         "x-tigris-cas" | "x-tigris-consistent" | "x-tigris-prefetch" => Treatment::Harmless,
+        // SDKs send their organization with a session token. Here the token determines the account.
+        "x-tigris-namespace" => Treatment::Harmless,
+        "x-tigris-list-source" => Treatment::RefusedUnless("tigris"),
+        "x-tigris-storage-class" => Treatment::RefusedUnless("STANDARD"),
         MERGE_SOURCE | FORKS_OF => Treatment::AlwaysRefused,
         _ => Treatment::Refused,
     }
@@ -178,9 +185,13 @@ pub(crate) fn ignore_blank(head: &mut Head, is_as_minio: bool) {
     head.ignore_headers(|name, value| {
         value.is_empty()
             && match treatment(name) {
-                Some(Treatment::Text | Treatment::Boolean | Treatment::OnlyFor(_) | Treatment::Refused) => {
-                    true
-                }
+                Some(
+                    Treatment::Text
+                    | Treatment::Boolean
+                    | Treatment::OnlyFor(_)
+                    | Treatment::Refused
+                    | Treatment::RefusedUnless(_),
+                ) => true,
                 Some(Treatment::Guard) => ignores_guards,
                 Some(
                     Treatment::NeverBlank
@@ -220,6 +231,7 @@ pub(crate) fn check(head: &Head, operation: Operation) -> S3Result<()> {
                 return Err(misplaced(name, text, operation));
             }
             Treatment::Refused if !is_off(text) => return Err(refusal(name)),
+            Treatment::RefusedUnless(default) if text != default => return Err(refusal(name)),
             Treatment::AlwaysRefused => return Err(refusal(name)),
             _ => {}
         }

@@ -130,3 +130,11 @@ def test_a_url_that_is_over(wire, bucket):
 def test_how_long_a_url_may_be_valid(wire, bucket, expires):
     status, answer = presigned(wire, f"/{bucket}", expires=expires)
     assert status in (400, 403) and b"<Code>" in answer, (status, answer)
+
+
+def test_another_kind_of_space_does_not_change_a_signed_disposition(wire, bucket):
+    path, name = f"/{bucket}/key", "content-disposition"
+    headers = {"host": wire.host, name: 'attachment; filename="a b"'}
+    signed = wire.signer.sign("PUT", path, [], headers, sigv4.UNSIGNED, sigv4.now())
+    for sent, status in [('attachment; filename="a\u00a0b"', 200), ('\u00a0attachment; filename="a b"', 403)]:
+        assert wire.send("PUT", path, headers={**signed, name: sent.encode()}).status == status

@@ -139,7 +139,7 @@ fn header(head: &Head, name: &[u8], variant: Variant, out: &mut Vec<u8>) {
             out.push(b',');
         }
         if variant == Variant::AllWhiteSpace
-            && is_free_text(name)
+            && is_free_text(name, value)
             && let Ok(text) = str::from_utf8(value)
         {
             out.extend_from_slice(text.split_whitespace().collect::<Vec<_>>().join(" ").as_bytes());
@@ -158,9 +158,11 @@ fn header(head: &Head, name: &[u8], variant: Variant, out: &mut Vec<u8>) {
 }
 
 /// Whether a header is only stored. In others, such as the source of a copy, another kind of space would change what was signed.
-fn is_free_text(name: &[u8]) -> bool {
+fn is_free_text(name: &[u8], value: &[u8]) -> bool {
     let name = name.to_ascii_lowercase();
-    name.starts_with(b"x-amz-meta-") || name == b"content-disposition"
+    // Only the name of the file is free. With a no-break space beside it, `attachment` would no longer be that word.
+    let has_plain_type = || value.iter().take_while(|byte| **byte != b'=').all(u8::is_ascii);
+    name.starts_with(b"x-amz-meta-") || name == b"content-disposition" && has_plain_type()
 }
 
 /// What the client has signed, if a proxy has changed this header.

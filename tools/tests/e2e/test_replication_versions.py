@@ -4,6 +4,7 @@ import datetime
 import json
 import os
 import subprocess
+import urllib.request
 import uuid
 
 import pytest
@@ -11,16 +12,19 @@ import pytest
 from bucketsd import ACCESS_KEY, SECRET_KEY, Bucketsd, clean_environment, wait_until
 from other_stores import run_minio
 from programs import program
+from relay import Relay, error
 
 KEY = "a b/ü+%.txt"
 
 
-def with_keys(endpoint):
-    return endpoint.replace("//", f"//{ACCESS_KEY}:{SECRET_KEY}@")
+def with_keys(endpoint, keys=(ACCESS_KEY, SECRET_KEY)):
+    return endpoint.replace("//", f"//{':'.join(keys)}@")
 
 
 class Bucket:
     """All its objects have the same content, so that only their metadata tells them apart."""
+
+    mc_keys = (ACCESS_KEY, SECRET_KEY)
 
     def __init__(self, node, endpoint, home):
         self.node, self.endpoint, self.home = node, endpoint, home
@@ -74,7 +78,7 @@ class Bucket:
         assert found == [{"label": label} for label in labels if label != "-"]
 
     def mc(self, command, *arguments):
-        environment = clean_environment() | {"HOME": str(self.home), "MC_HOST_here": with_keys(self.endpoint)}
+        environment = clean_environment() | {"HOME": str(self.home), "MC_HOST_here": with_keys(self.endpoint, self.mc_keys)}
         line = [program("mc"), "replicate", *command.split(), f"here/{self.name}", *arguments]
         done = subprocess.run(line, env=environment, capture_output=True, text=True, timeout=60)
         assert done.returncode == 0, done.stdout + done.stderr
@@ -171,6 +175,85 @@ def test_nothing_is_removed_without_the_setting_or_without_a_proof(here, there):
     here.expect_failures(0 if there.endpoint == here.endpoint else 1)
 
 
+def test_the_copy_of_the_null_version_of_another_bucket_stays(here, there, tmp_path):
+    other = Bucket(here.node, here.endpoint, tmp_path)
+    other.put("x")
+    other.versioned().replicate_to(there)
+    there.expect("x")
+    here.put("0")
+    here.versioned().replicate_to(there, "delete")
+    here.remove("null")
+    here.put("1")
+    there.expect("x1")
+    here.expect_failures(1)
+
+
+@pytest.mark.long
+def test_an_equal_copy_from_another_bucket_is_not_taken_for_a_lost_answer(here, minio, tmp_path):
+    there, other = (Bucket(here.node, endpoint, tmp_path).versioned() for endpoint in (minio, here.endpoint))
+    other.replicate_to(there, "delete")
+
+    class Overtaken(Relay):
+        def respond(self, body):
+            if self.command != "PUT" or there.versions():
+                return super().respond(body)
+            other.put("x")
+            there.expect("x")
+            return error(503, "SlowDown")
+
+    with Overtaken.before(minio) as url:
+        here.versioned().mc("add", "--remote-bucket", f"{with_keys(url)}/{there.name}", "--replicate", "delete")
+        version = here.put("1")
+        wait_until(lambda: here.s3.head_object(Bucket=here.name, Key=KEY)["ReplicationStatus"] != "PENDING")
+        here.remove(version)
+        here.put("2")
+        there.expect("x2")
+
+
+@pytest.mark.long
+def test_a_deleted_object_reappears_only_under_a_rule_for_existing_objects(here, there):
+    here.versioned().put("1")
+    here.delete()
+    here.replicate_to(there, "delete")
+    assert "an older one would be current" in here.run_job()
+    there.expect("")
+    here.mc("update", "--id", "all", "--replicate", "existing-objects")
+    there.expect("1")
+
+
+@pytest.mark.long
+def test_a_user_without_permissions_for_versions_copies_current_objects(here, there, tmp_path):
+    actions = ["s3:GetObject", "s3:ListBucket", "s3:GetBucket*", "s3:*ReplicationConfiguration", "s3:InitiateReplication", "admin:*"]
+    policy = tmp_path / "policy.json"
+    policy.write_text(json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": actions, "Resource": "*"}]}))
+    here.node.control("policy", "put", here.name, policy, check=True)
+    user = json.loads(here.node.control("user", "add", here.name, "--json", "--policy", here.name, check=True).stdout)
+    here.mc_keys = (user["accessKey"], user["secretKey"])
+    here.versioned().put("1")
+    here.put("2")
+    here.put("1", "deleted")
+    here.delete("deleted")
+    here.replicate_to(there)
+    wait_until(lambda: "Completed" in here.mc("resync status", "--json"))
+    there.expect("2")
+    here.put("2", "deleted")
+    there.expect("2", "deleted")
+
+    there.remove(there.versions()[0]["VersionId"])
+    here.run_job()
+    there.expect("12")
+
+
+def test_only_administrators_see_the_nodes_in_the_status(here, tmp_path):
+    here.versioned().replicate_to(Bucket(here.node, here.endpoint, tmp_path).versioned(), "delete")
+    public = {"Effect": "Allow", "Principal": "*", "Action": "s3:Get*", "Resource": f"arn:aws:s3:::{here.name}"}
+    here.s3.delete_public_access_block(Bucket=here.name)
+    here.s3.put_bucket_policy(Bucket=here.name, Policy=json.dumps({"Version": "2012-10-17", "Statement": [public]}))
+    with urllib.request.urlopen(f"{here.endpoint}/{here.name}?replication-metrics=2") as answer:
+        assert json.load(answer)["queueStats"]["nodes"] == []
+    assert "nodeName" in here.mc("status", "--json")
+
+
 def test_removals_go_in_both_directions(here, node, tmp_path):
     there = Bucket(node, node.endpoint, tmp_path).versioned()
     here.versioned().replicate_to(there)
@@ -205,7 +288,7 @@ def test_a_long_history_survives_crashes_and_a_target_that_lost_it(here, there):
         here.put(label)
     here.replicate_to(there)
     here.put(labels[-1])
-    for count in (10, 50, 90):
+    for count in (10, 40, 70):
         wait_until(lambda count=count: len(there.versions()) >= count)
         here.node.kill()
         here.node.start()

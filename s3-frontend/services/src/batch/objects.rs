@@ -65,7 +65,13 @@ impl Job<'_> {
             max_keys: FOUND_MAX,
             ..ListRequest::default()
         };
-        let page = self.list_page(&request).await?;
+        let page = match self.list_page(&request).await {
+            // Whoever may not list versions replicates the keys that have a current object.
+            Err(error) if error.code == Code::AccessDenied && matches!(action, BatchAction::Replicate {}) => {
+                Box::pin(self.list_page(&ListRequest { versions: false, ..request.clone() })).await?
+            }
+            page => page?,
+        };
         let mut objects: Vec<ObjectSummary> = page.entries.into_iter().filter_map(object).collect();
         // The newest version stands for all of its key.
         objects.dedup_by(|next, first| next.key == first.key);

@@ -29,7 +29,7 @@ use buckets_s3_core::server::op::copy_object::{copy_object_if, is_ever_copied};
 use buckets_s3_core::server::op::encryption::check_key as check_key_of_body;
 use serde_json::json;
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Versions of one key that are found at once.
 const VERSIONS_MAX: usize = 100;
@@ -274,17 +274,31 @@ impl Job<'_> {
             call.check(Action::InitiateReplication, subject).await?;
             let history = &history(self.shared, call.bucket(), key).await?;
             self.check_age(history.last().ok_or(Code::NoSuchKey)?.modified_unix_ms)?;
-            for older in
-                history.iter().filter(|version| !version.listed.is_latest && !version.listed.is_delete_marker)
-            {
-                call.check(Action::GetObjectVersion, Subject { version: Some(older.listed.id()), ..subject })
-                    .await?;
+            let mut denied = BTreeSet::new();
+            for (at, listed) in history.iter().map(|own| &own.listed).enumerate() {
+                if listed.is_latest || listed.is_delete_marker {
+                    continue;
+                }
+                let older = Subject { version: Some(listed.id()), ..subject };
+                match call.check(Action::GetObjectVersion, older).await {
+                    Err(error) if error.code == Code::AccessDenied => {
+                        denied.insert(at);
+                    }
+                    checked => checked?,
+                }
             }
             let rules = &present_rules(call).await?.0.replication.unwrap_or_default();
             if self.task().dry_run {
                 return Ok(());
             }
-            let existing = ExistingKey { shared: self.shared, bucket: call.bucket(), key, history, rules };
+            let existing = ExistingKey {
+                shared: self.shared,
+                bucket: call.bucket(),
+                key,
+                history,
+                rules,
+                denied: &denied,
+            };
             Box::pin(existing.copy_missing(self.goes_on)).await
         };
         self.request("GET", Operation::GetObject, self.object(key), &[], replicate).await
@@ -302,7 +316,8 @@ impl Job<'_> {
         let rules = serde_json::from_slice::<NotificationRules>(&text).unwrap_or_default();
         let Some(rules) = &rules.replication else { return false };
         let history = &history(self.shared, bucket, key).await.unwrap_or_default();
-        ExistingKey { shared: self.shared, bucket, key, history, rules }.is_target_away().await
+        let denied = &BTreeSet::new();
+        ExistingKey { shared: self.shared, bucket, key, history, rules, denied }.is_target_away().await
     }
 
     /// Copies an object, and returns which version of it.

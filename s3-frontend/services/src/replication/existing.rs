@@ -6,7 +6,7 @@
 
 use super::copies::{OwnVersion, VERSIONS_MAX, completed, id_in, is_completed, status_at, target_with_copy};
 use super::failure::{Failure, FailureKind};
-use super::older::Need;
+use super::older::{Need, WITHHELD};
 use super::{Attempt, Change, ChangeKind, Replicator, check_path, is_away};
 use buckets_engine::api::{ChangeableHeader, ObjectError, ObjectInfo, TAGGING, WriteCondition};
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
@@ -16,7 +16,7 @@ use buckets_s3_core::server::Shared;
 use buckets_s3_core::server::op::bucket_replication::source_of;
 use futures::FutureExt;
 use futures::future::ready;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Between two looks at the status. The pause grows with the time that has passed.
@@ -38,6 +38,8 @@ pub(crate) struct ExistingKey<'a> {
     pub(crate) key: &'a str,
     pub(crate) history: &'a [OwnVersion],
     pub(crate) rules: &'a ReplicationRules,
+    /// The indices of the older versions that the user of the job may not read.
+    pub(crate) denied: &'a BTreeSet<usize>,
 }
 
 impl ExistingKey<'_> {
@@ -72,7 +74,7 @@ impl ExistingKey<'_> {
     }
 
     async fn copy_to(&self, last: usize, rule: &ReplicationRule, goes_on: &dyn Fn() -> bool) -> S3Result<()> {
-        let ExistingKey { shared, bucket, key, history, rules } = *self;
+        let ExistingKey { shared, bucket, key, history, rules, denied } = *self;
         let version = &history[last];
         let change = Change {
             key: key.to_owned(),
@@ -108,6 +110,12 @@ impl ExistingKey<'_> {
                 return check_older(&replicator, &history[..last], former_name);
             }
         };
+        if !version.listed.is_latest && !rule.asks_for_existing_objects() {
+            return Err(skipped(WOULD_REAPPEAR));
+        }
+        if current.is_none() && !denied.is_empty() {
+            return Err(skipped(OLDER_DENIED));
+        }
         if !shared.store.orders_replication() {
             if let Some(object) = &current {
                 copy_beside_queue(&replicator, &change, object).await.map_err(to_error)?;
@@ -116,6 +124,7 @@ impl ExistingKey<'_> {
                 "Only current objects are copied below format level 6: run `bucketsctl upgrade finish`.";
             return if current.is_some() && first == last { Ok(()) } else { Err(skipped(why)) };
         }
+        self.withhold_denied(&replicator, last).await.map_err(changed)?;
         let pending = (ChangeableHeader::ReplicationTo(rule.target.clone()), Some(PENDING.to_owned()));
         let (id, condition) = match current {
             Some(object) => (None, WriteCondition::IfUnchanged(object.seen)),
@@ -130,10 +139,31 @@ impl ExistingKey<'_> {
         }
         let mut older = replicator.history().await?;
         older.retain(|own| own.listed.order < version.listed.order);
+        if older.iter().any(|own| status_at(&own.headers, &rule.target) == Some(WITHHELD)) {
+            return Err(skipped(OLDER_DENIED));
+        }
         check_older(&replicator, &older, former_name)
+    }
+
+    /// Tells the queue which versions before `last` to leave out. One with another status was meant for the target before this job.
+    async fn withhold_denied(&self, replicator: &Replicator<'_>, last: usize) -> Result<(), ObjectError> {
+        for (at, own) in self.history[..last].iter().enumerate() {
+            let status = match (status_at(&own.headers, replicator.target), self.denied.contains(&at)) {
+                (None, true) if replicator.is_selected(own) => Some(WITHHELD.to_owned()),
+                (Some(WITHHELD), false) => None,
+                _ => continue,
+            };
+            let header = (ChangeableHeader::ReplicationTo(replicator.target.to_owned()), status);
+            let (store, id) = (&self.shared.store, Some(own.listed.id()));
+            store.set_header(self.bucket, self.key, id, header, WriteCondition::Always, None).await?;
+        }
+        Ok(())
     }
 }
 
+const WOULD_REAPPEAR: &str =
+    "No rule copies its delete marker or newest version, so an older one would be current at the target.";
+const OLDER_DENIED: &str = "Its older versions are not copied without s3:GetObjectVersion.";
 const HAS_OTHER: &str = "The target has another object or a deletion under this key, which stays.";
 
 fn skipped(why: &str) -> S3Error {

@@ -565,7 +565,9 @@ impl<'a> Replicator<'a> {
         newest: &HttpResponse,
     ) -> Result<Option<Attempt>, Failure> {
         if newest.status == 200 && is_copied(newest, change) {
-            return Ok(Some(Attempt::made(newest)));
+            // Other buckets have a version `null`, too.
+            let is_proven = newest.header(SOURCE_VERSION) != Some(copies::NULL);
+            return Ok(Some(if is_proven { Attempt::made(newest) } else { Attempt::Made(None) }));
         }
         let (Some(before), Some(id)) = (&change.sent_after, id_in(newest)) else { return Ok(None) };
         let is_alike = match change.kind {
@@ -579,8 +581,8 @@ impl<'a> Replicator<'a> {
         if id == before || !is_alike || self.history().await?.iter().any(|own| names(&own.headers, id)) {
             return Ok(None);
         }
-        // A delete marker looks like that of a client, so its id proves nothing.
-        Ok(Some(if change.kind == ChangeKind::Write { Attempt::made(newest) } else { Attempt::Made(None) }))
+        // It may also be the delete marker of a client, or the copy of an equal object of another bucket. So its id is not noted.
+        Ok(Some(Attempt::Made(None)))
     }
 
     /// Whether what the key has there stays instead of a change.

@@ -21,6 +21,8 @@ use std::ops::Range;
 
 /// Older versions that one row of the queue names.
 const STEPS_MAX: usize = 32;
+/// The status of an older version that is not sent, because the user of the job may not read it. Clients see no status.
+pub(super) const WITHHELD: &str = "WITHHELD";
 
 /// The versions that are sent before that of a change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -195,8 +197,11 @@ impl Replicator<'_> {
     /// Moves the next versions from `older.rest` to `older.steps`.
     pub(super) fn add_steps(&self, older: &mut Older, history: &[OwnVersion], change: &Change) {
         let Range { start, end } = older.rest;
-        let mut wanted =
-            history.iter().filter(|own| (start..end).contains(&own.listed.order) && self.is_selected(own));
+        let mut wanted = history.iter().filter(|own| {
+            (start..end).contains(&own.listed.order)
+                && self.is_selected(own)
+                && status_at(&own.headers, self.target) != Some(WITHHELD)
+        });
         let step = |own: &OwnVersion| Change {
             is_older: true,
             // What a client writes there counts against the whole change.

@@ -145,7 +145,6 @@ impl Replicator<'_> {
         let is_own = |source| change.version.as_deref() == Some(source);
         let is_marker_of_client = VersionId::parse(&there.id).is_some_and(|id| id.is_marker_of_client());
         Ok(match response.header(SOURCE_VERSION) {
-            Some(NULL) if is_own(NULL) && has_content => Proof::Same,
             Some(NULL) if is_own(NULL) || original == Some(NULL) => Proof::Missing,
             Some(source) if is_own(source) || original == Some(source) => Proof::Same,
             Some(_) => Proof::Other,

@@ -11,25 +11,30 @@ use buckets_s3_core::server::op::bucket_notification::{change_rules, is_sdk_of_m
 use buckets_s3_core::server::request_body::RequestBody;
 use buckets_s3_core::server::response::Response;
 
+/// Also returns whether the sender has asked for more existing objects.
 pub(crate) async fn put_bucket_replication(
     call: &Call<'_>,
     body: &mut RequestBody<'_>,
-) -> S3Result<Response> {
+) -> S3Result<(Response, bool)> {
     // The targets belong to the deployment: other accounts could overwrite there what is not theirs.
     call.check_deployment_admin()?;
     let document = call.read_xml(body, RULES_XML_BYTES_MAX).await?;
-    let rules = ReplicationRules::from_xml(&document, |name| find_target(call, name).is_some())?;
+    let mut rules = ReplicationRules::from_xml(&document, |name| find_target(call, name).is_some())?;
     let earlier = present_rules(call).await?.0.replication.unwrap_or_default();
     if rules.copies_other_objects(&earlier) {
         // No policy for this bucket applies to the copies.
         let bucket = call.allowed_bucket()?;
         call.check_all_objects(Action::GetObject, &bucket)?;
     }
-    if rules.asks_for_more_existing_objects(&earlier) {
+    let asks_for_existing = rules.asks_for_more_existing_objects(&earlier);
+    if asks_for_existing {
         // A batch job copies them.
         call.administered_bucket(Action::StartBatchJob, call.bucket()).await?;
         let bucket = call.allowed_bucket()?;
-        call.check_all_objects(Action::GetObjectVersion, &bucket)?;
+        if call.check_all_objects(Action::GetObjectVersion, &bucket).is_err() {
+            // The job checks each version. With the setting, changes of clients would send older versions unchecked.
+            rules.ask_for_no_more_existing_objects(&earlier);
+        }
     }
     if rules.copies_more_removals(&earlier) {
         check_nodes_copy_removals(call).await?;
@@ -40,7 +45,7 @@ pub(crate) async fn put_bucket_replication(
         ));
     }
     change_rules(call, |present| present.replication = Some(rules.clone())).await?;
-    Ok(call.empty(200))
+    Ok((call.empty(200), asks_for_existing))
 }
 
 /// Fails while a node of an earlier build answers. It would drop the removals in its partitions without a word.

@@ -118,6 +118,19 @@ impl ReplicationRules {
         !self.selections(asks).is_subset(&earlier.selections(asks))
     }
 
+    /// Disables the setting for existing objects in the rules that ask for more of them than the earlier rules.
+    pub fn ask_for_no_more_existing_objects(&mut self, earlier: &ReplicationRules) {
+        let mut alone = ReplicationRules::default();
+        for rule in &mut self.rules {
+            alone.rules = vec![rule.clone()];
+            if alone.asks_for_more_existing_objects(earlier) {
+                for (element, is_on) in &mut rule.statuses {
+                    *is_on &= element.as_str() != EXISTING_OBJECTS;
+                }
+            }
+        }
+    }
+
     /// Whether a rule copies removals that no earlier rule has copied.
     pub fn copies_more_removals(&self, earlier: &ReplicationRules) -> bool {
         let copies = ReplicationRule::copies_removals;

@@ -141,7 +141,9 @@ pub(crate) async fn change_rules(call: &Call<'_>, body: &mut RequestBody<'_>) ->
     }
     // Also a request that fails may have set the rules. Its repetition would find nothing new in them.
     let response = put_bucket_replication(call, body).await;
-    if rules_of(call, call.bucket()).await?.asks_for_more_existing_objects(&before) {
+    if matches!(response, Ok((_, true)))
+        || rules_of(call, call.bucket()).await?.asks_for_more_existing_objects(&before)
+    {
         copy_existing(call).await.map_err(|error| {
             // SDKs would repeat the request after a 503.
             let code = if error.code == Code::AccessDenied { error.code } else { Code::InvalidRequest };
@@ -152,7 +154,7 @@ pub(crate) async fn change_rules(call: &Call<'_>, body: &mut RequestBody<'_>) ->
             ))
         })?;
     }
-    response
+    Ok(response?.0)
 }
 
 /// `mc replicate resync start`.

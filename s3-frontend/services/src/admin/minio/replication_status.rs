@@ -61,6 +61,12 @@ async fn metrics(call: &Call<'_>, rules: &ReplicationRules) -> S3Result<Value> {
     if call.query(REPLICATION_METRICS) != Some("2") {
         return Ok(current);
     }
+    // A bucket policy can let anybody read the rules. The nodes are for administrators, and `mc` needs this action anyway.
+    if call.check_deployment_admin().is_err()
+        || !call.is_admin_on(Action::GetBucketTarget, call.bucket()).await?
+    {
+        nodes.clear();
+    }
     Ok(json!({ "uptime": status.uptime.as_secs(), "currStats": current, "queueStats": { "nodes": nodes } }))
 }
 

@@ -25,7 +25,6 @@ use buckets_ring::id::BucketId;
 use cache::Cache;
 pub(super) use cache::trim;
 use futures::{StreamExt, TryStreamExt};
-pub(super) use put::SourceAtStore;
 use std::rc::Rc;
 
 /// Keys of one request that are deleted or described at the same time.

@@ -5,7 +5,6 @@ mod forks;
 mod nearer_node;
 
 use super::decrypt::DecryptedPart;
-use super::gateway::SourceAtStore;
 use super::store::Store;
 use crate::api::{
     BodyBlock, BodySource, CustomerKey, Filling, ObjectError, ObjectInfo, ReadNeeds, VersionId,
@@ -134,6 +133,13 @@ pub struct ObjectReader {
     pub(super) lendable: Option<Box<LendableBody>>,
     /// Only in a gateway bucket.
     pub(super) at_store: Option<Box<SourceAtStore>>,
+}
+
+/// Where a store has the source of a copy.
+pub(super) struct SourceAtStore {
+    pub(super) bucket: BucketId,
+    pub(super) key: String,
+    pub(super) token: String,
 }
 
 enum Source {

@@ -1,7 +1,6 @@
 //! Conversions between types: those of `CAST`, and those that a comparison makes by itself.
 
 use crate::error::{Code, Result};
-use crate::minio;
 use crate::number::Number;
 use crate::request::Dialect;
 use crate::value::Value;
@@ -29,7 +28,7 @@ pub(crate) fn cast(mut value: Value<'_>, to: Type, dialect: Dialect) -> Result<V
     }
     let is_minio = dialect == Dialect::Minio;
     if is_minio && to == Type::Text {
-        minio::shorten(&mut value);
+        shorten(&mut value);
     }
     let number = || match value {
         Value::Bool(value) => Ok(Some(Number::Int(value.into()))),
@@ -44,7 +43,7 @@ pub(crate) fn cast(mut value: Value<'_>, to: Type, dialect: Dialect) -> Result<V
             _ => value.truth()?.map(Value::Bool),
         },
         Type::Float => match number() {
-            Err(error) if is_minio => Some(Value::Number(Number::Float(minio::float(&value).ok_or(error)?))),
+            Err(error) if is_minio => Some(Value::Number(Number::Float(float(&value).ok_or(error)?))),
             number => number?.map(|number| Value::Number(Number::Float(number.to_f64()))),
         },
         Type::Int | Type::Decimal(_) => {
@@ -133,4 +132,29 @@ fn are_same_item(left: &Value<'_>, right: &Value<'_>) -> bool {
 pub(crate) fn differ_in_type(left: &Value<'_>, right: &Value<'_>) -> bool {
     use Value::{Bool, Number, Text};
     matches!((left, right), (Text(_), Number(_) | Bool(_)) | (Number(_) | Bool(_), Text(_)))
+}
+
+/// Also reads `NaN` and `Inf`, as MinIO does.
+pub(crate) fn float(value: &Value<'_>) -> Option<f64> {
+    match value {
+        Value::Number(number) => Some(number.to_f64()),
+        Value::Text(text) => text.trim_ascii().parse().ok(),
+        _ => None,
+    }
+}
+
+/// Drops the zeros at the end of fractions and timestamps, as MinIO does.
+pub(crate) fn shorten(value: &mut Value<'_>) {
+    match value {
+        Value::Number(Number::Decimal(digits, scale)) => {
+            while *scale > 0 && *digits % 10 == 0 {
+                *digits /= 10;
+                *scale -= 1;
+            }
+        }
+        Value::Timestamp(timestamp) => *value = Value::Text(timestamp.shortest_text().into()),
+        Value::List(items) => items.iter_mut().for_each(shorten),
+        Value::Object(fields) => fields.iter_mut().for_each(|(_, value)| shorten(value)),
+        _ => {}
+    }
 }

@@ -1,11 +1,9 @@
 //! Reads the records of CSV. Empty lines and comments are none, and the fields that a short record lacks are missing.
 
 mod parser;
-mod signs;
 mod split;
 
-pub(crate) use signs::Signs;
-
+use crate::csv_signs::leading;
 use crate::error::{Code, Error, Result};
 use crate::evaluate::Record;
 use crate::limits::{COLUMNS_MAX, RECORD_BYTES_MAX};
@@ -16,7 +14,6 @@ use crate::run::{Next, Run, WORK_OF_LINE};
 use crate::text::Text;
 use crate::value::Value;
 use parser::{Parser, Style};
-use signs::leading;
 use split::{Splitter, unquoted};
 use std::borrow::Cow;
 

@@ -8,6 +8,7 @@
 mod aggregate;
 mod cast;
 mod csv;
+mod csv_signs;
 mod decompressor;
 mod error;
 mod evaluate;

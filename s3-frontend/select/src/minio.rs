@@ -1,6 +1,6 @@
-//! How MinIO compares and writes values, where AWS does it otherwise. docs/select.md lists the same.
+//! How MinIO compares values, where AWS does it otherwise. docs/select.md lists the same.
 
-use crate::cast::{are_equal, differ_in_type, order};
+use crate::cast::{are_equal, differ_in_type, float, order};
 use crate::error::Result;
 use crate::number::Number;
 use crate::query::Comparison;
@@ -61,29 +61,4 @@ fn truth(text: &str) -> Option<bool> {
     let words = [("true", true), ("t", true), ("1", true), ("false", false), ("f", false), ("0", false)];
     let text = text.trim_ascii();
     words.into_iter().find(|(word, _)| word.eq_ignore_ascii_case(text)).map(|(_, truth)| truth)
-}
-
-/// Also reads `NaN` and `Inf`.
-pub(crate) fn float(value: &Value<'_>) -> Option<f64> {
-    match value {
-        Value::Number(number) => Some(number.to_f64()),
-        Value::Text(text) => text.trim_ascii().parse().ok(),
-        _ => None,
-    }
-}
-
-/// Drops the zeros at the end of fractions and timestamps.
-pub(crate) fn shorten(value: &mut Value<'_>) {
-    match value {
-        Value::Number(Number::Decimal(digits, scale)) => {
-            while *scale > 0 && *digits % 10 == 0 {
-                *digits /= 10;
-                *scale -= 1;
-            }
-        }
-        Value::Timestamp(timestamp) => *value = Value::Text(timestamp.shortest_text().into()),
-        Value::List(items) => items.iter_mut().for_each(shorten),
-        Value::Object(fields) => fields.iter_mut().for_each(|(_, value)| shorten(value)),
-        _ => {}
-    }
 }

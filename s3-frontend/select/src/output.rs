@@ -1,8 +1,8 @@
 //! Writes a record of the result, as CSV or JSON.
 
+use crate::cast::shorten;
 use crate::error::{Error, Result};
 use crate::limits::RECORD_BYTES_MAX;
-use crate::minio;
 use crate::request::{CsvOutput, Dialect, Output};
 use crate::value::{Value, write_json_text};
 
@@ -24,7 +24,7 @@ impl<'a> RecordWriter<'a> {
     pub(crate) fn field(&mut self, name: &str, mut value: Value<'_>) -> Result<()> {
         let too_long = || Error::record_too_long(" That is its length in the result.");
         if self.output.dialect == Dialect::Minio {
-            minio::shorten(&mut value);
+            shorten(&mut value);
         }
         match &self.output.csv {
             None if matches!(value, Value::Missing) => return Ok(()),

@@ -1,6 +1,6 @@
 //! What a client asks for: the elements of `SelectObjectContentRequest`.
 
-use crate::csv::Signs;
+use crate::csv_signs::Signs;
 use crate::error::{Code, Result};
 use crate::limits::{
     FRAMES_MEMORY_BYTES, MINIO_RECORD_BYTES_MAX, PARQUET_MEMORY_BYTES, RECORD_BYTES_MAX, TEXT_MEMORY_BYTES,

@@ -7,6 +7,8 @@
 mod azure;
 mod azure_signing;
 mod blobs;
+mod checksums;
+mod credentials_file;
 mod encoding;
 mod failure;
 mod google;
@@ -14,6 +16,7 @@ mod google_credentials;
 mod google_federation;
 mod listing;
 mod s3;
+mod s3_headers;
 mod tier_versions;
 mod transport;
 mod unfreed_space;

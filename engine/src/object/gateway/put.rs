@@ -15,13 +15,6 @@ use crate::object::verified_body::VerifiedBody;
 use buckets_ring::id::BucketId;
 use futures::future::LocalBoxFuture;
 
-/// Where a store has the source of a copy.
-pub(in crate::object) struct SourceAtStore {
-    pub(super) bucket: BucketId,
-    pub(super) key: String,
-    pub(super) token: String,
-}
-
 impl Store {
     /// Boxed, because it writes to the cache with the function that calls it.
     pub(in crate::object) fn put_through<'a>(

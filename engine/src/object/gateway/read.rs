@@ -3,13 +3,13 @@
 //! What must hold: all bytes of a response are of one object. Each read names its token, and fails if the store has another one by now.
 
 use super::cache::Entry;
-use super::{SourceAtStore, Through, s3_request, unexpected_reply};
+use super::{Through, s3_request, unexpected_reply};
 use crate::api::{
     BodyBlock, ETag, Gateway, ObjectError, ObjectInfo, ObjectLock, ReadNeeds, RemoteObject, RemoteParts,
     RemoteReply, RemoteRequest, RemoteWrite, S3Request, SeenVersion, VersionId,
 };
 use crate::core::remotes::{Held, REQUEST_BYTES_MIN};
-use crate::object::get::{BodyStream, ObjectReader};
+use crate::object::get::{BodyStream, ObjectReader, SourceAtStore};
 use crate::object::remote_objects::id_of;
 use crate::object::store::Store;
 use crate::stats::counters::count;

@@ -1,6 +1,6 @@
 //! Splits a record of CSV into its fields. The record may arrive in pieces.
 
-use super::signs::{Signs, leading};
+use crate::csv_signs::{Signs, leading};
 use crate::error::{Code, Error, Result};
 
 /// The most text after a bare quote that is read a second time.

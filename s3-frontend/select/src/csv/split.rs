@@ -1,6 +1,6 @@
 //! Finds the fields of an ordinary record without copying them, which is faster than the parser. Other records are left to that.
 
-use super::signs::Signs;
+use crate::csv_signs::Signs;
 use crate::limits::COLUMNS_MAX;
 use std::borrow::Cow;
 

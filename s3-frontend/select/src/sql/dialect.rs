@@ -2,7 +2,6 @@
 //!
 //! These become tuples: the name of the function or a name such as [`PATH`], and then the arguments or the steps.
 
-use super::tokens::MASKED_UNDERSCORE;
 use sqlparser::ast::{Expr, Ident, UnaryOperator, Value};
 use sqlparser::dialect::{Dialect, Precedence};
 use sqlparser::keywords::Keyword;
@@ -19,6 +18,9 @@ pub(super) const IN_VALUE: &str = "in a value";
 pub(super) const ALL_FIELDS: &str = "*";
 pub(super) const ALL_ITEMS: &str = "[*]";
 pub(super) const MISSING: &str = "MISSING";
+
+/// The tokenizer refuses `._` after a bracket, as in `[*]._1`. It gets this in place of the underscore: XML cannot have this character.
+pub(super) const MASKED_UNDERSCORE: char = '\u{ffff}';
 
 type Parsed<T = Expr> = Result<T, ParserError>;
 

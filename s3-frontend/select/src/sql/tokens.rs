@@ -1,6 +1,6 @@
 //! The tokens of the SQL. Those that could lead the parser into statements and subqueries, whose depth and time nothing bounds, never reach it.
 
-use super::dialect::AwsDialect;
+use super::dialect::{AwsDialect, MASKED_UNDERSCORE};
 use crate::error::{Code, Result};
 use crate::limits::{OPERATORS_MAX, TOKENS_MAX};
 use crate::request::Dialect;
@@ -20,9 +20,6 @@ const UNSUPPORTED: [Keyword; 9] = [
 ];
 
 const OF_CASE: [Keyword; 5] = [Keyword::CASE, Keyword::WHEN, Keyword::THEN, Keyword::ELSE, Keyword::END];
-
-/// The tokenizer refuses `._` after a bracket, as in `[*]._1`. It gets this in place of the underscore: XML cannot have this character.
-pub(super) const MASKED_UNDERSCORE: char = '\u{ffff}';
 
 fn tokenize(sql: &str) -> Result<Vec<TokenWithSpan>> {
     if sql.contains(MASKED_UNDERSCORE) {

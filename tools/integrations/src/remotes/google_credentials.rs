@@ -3,19 +3,15 @@
 //! What must hold: a file that came through the admin API makes a node read no file and call no URL. An external account names both, so its
 //! sender could have any file of the node posted to any server. Only the node's own credentials may be one.
 
+use super::credentials_file::read_text;
 use super::failure::Failure;
 use super::google_federation::Federation;
 use super::transport::Transport;
-use buckets_s3_core::text_file;
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use serde_json::Value;
-use std::fs::File;
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Credentials and tokens have some KiB.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 const TYPE_BYTES_MAX: usize = 64;
 /// Where `gcloud auth application-default login` writes, below the home folder.
 const FILE_OF_GCLOUD: &str = ".config/gcloud/application_default_credentials.json";
@@ -75,12 +71,4 @@ fn type_of(json: &str) -> Option<String> {
     let name = file["type"].as_str()?;
     let is_name = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
     (is_name && (1..=TYPE_BYTES_MAX).contains(&name.len())).then(|| name.to_owned())
-}
-
-pub(super) fn read_text(path: &Path) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    if File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
-        return Err(io::ErrorKind::FileTooLarge.into());
-    }
-    Ok(text_file::decode(&bytes)?)
 }

@@ -5,8 +5,8 @@
 //!
 //! What must hold: the subject token is read anew for each exchange, because its provider replaces it. No error quotes a token or a URL.
 
+use super::credentials_file::read_text;
 use super::failure::Failure;
-use super::google_credentials::read_text;
 use super::listing::unix_ms_of;
 use super::transport::{self, Transport};
 use bytes::Bytes;

@@ -5,8 +5,9 @@
 //!
 //! What must hold: a page is in byte order, has only what follows `after`, and has all versions of its keys.
 
+use super::checksums;
 use super::failure::Failure;
-use super::s3::{checksums, is_of_object};
+use super::s3_headers::is_of_object;
 use super::transport::token_of;
 use super::xml::Element;
 use buckets_engine::api::{

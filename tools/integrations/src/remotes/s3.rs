@@ -2,12 +2,13 @@
 //!
 //! `object_store` finds the keys and signs. The requests are our own: its paths cannot express every key, and it has no versions, tags or locks.
 
-pub(super) mod checksums;
 mod gateway;
 mod parts;
 
+use super::checksums;
 use super::failure::Failure;
 use super::listing::{self, Page, Pages, Query, unix_ms_of};
+use super::s3_headers::is_of_object;
 use super::transport::{self, Response, Transport, etag_of, in_path, token_of};
 use super::xml::Element;
 use base64::Engine;
@@ -28,17 +29,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
-/// The headers of an object beside its user metadata.
-const OBJECT_HEADERS: [&str; 8] = [
-    "cache-control",
-    "content-disposition",
-    "content-encoding",
-    "content-language",
-    "content-type",
-    "expires",
-    "x-amz-website-redirect-location",
-    STORAGE_CLASS,
-];
 const ENCRYPTION: &str = "x-amz-server-side-encryption";
 /// Longer bodies are hashed on another thread.
 const HASHED_HERE_BYTES_MAX: usize = 64 << 10;
@@ -61,10 +51,6 @@ pub(super) struct S3 {
     refused_algorithms: AtomicU32,
     /// The same for those that it has returned for a PUT.
     stored_algorithms: AtomicU32,
-}
-
-pub(super) fn is_of_object(header: &str) -> bool {
-    OBJECT_HEADERS.contains(&header) || header.starts_with("x-amz-meta-")
 }
 
 impl S3 {

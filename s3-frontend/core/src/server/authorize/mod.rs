@@ -21,9 +21,8 @@ use crate::server::access::acl::{Acl, AclOf};
 use crate::server::access::bucket::BucketAccess;
 use crate::server::access::initiator::Initiator;
 use crate::server::call::{Call, Decided, Grant, NewValues};
-use crate::server::op::gateway::store_for_read;
 use buckets_engine::api::{
-    ACL, AccountId, ObjectError, ObjectHeaders, ObjectInfo, ObjectSummary, TAGGING, VersionId,
+    ACL, AccountId, ObjectError, ObjectHeaders, ObjectInfo, ObjectSummary, ReadNeeds, TAGGING, VersionId,
 };
 use buckets_engine::object::store::Store;
 use buckets_identity::{Caller, DEFAULT_ACCOUNT, PublicAccessBlock};
@@ -118,10 +117,25 @@ impl<'a> Call<'a> {
         Call { caller: self.caller.clone(), new_values, ..*self }
     }
 
+    /// The store for reading the object that the request names. In a gateway bucket, it knows what to ask the remote store for.
+    pub(crate) fn store_for_read(&self) -> S3Result<Store> {
+        let store = self.allowed_store()?;
+        if self.allowed_bucket()?.info.settings.gateway().is_none() {
+            return Ok(store);
+        }
+        let wants_attributes = self.query("attributes").is_some();
+        Ok(store.needing(ReadNeeds {
+            checksum: wants_attributes || self.header("x-amz-checksum-mode").is_some(),
+            parts: wants_attributes || self.query("partNumber").is_some(),
+            current: false,
+            etags: self.header("if-match").or(self.header("if-none-match")).map(str::to_owned),
+        }))
+    }
+
     /// Reads the object that the request is about. The request is allowed for exactly what was read.
     pub(crate) async fn allowed_object(&self) -> S3Result<ObjectInfo> {
         let version = self.version()?;
-        let found = store_for_read(self)?.head(self.bucket(), self.key(), version).await;
+        let found = self.store_for_read()?.head(self.bucket(), self.key(), version).await;
         let found = found.map_err(|error| error_of_object(self.key(), version, error))?;
         self.authorize_found(&found).await?;
         Ok(found)

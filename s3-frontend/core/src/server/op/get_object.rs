@@ -17,7 +17,7 @@ use crate::server::console;
 use crate::server::op::bucket_lifecycle::add_expiration;
 use crate::server::op::copy_object::parts_in;
 use crate::server::op::encryption;
-use crate::server::op::gateway::{requested_part, store_for_read};
+use crate::server::op::gateway::requested_part;
 use crate::server::op::put_object::checksum_headers;
 use crate::server::op::redirect;
 use crate::server::op::restore_object::add_restore_state;
@@ -35,7 +35,7 @@ pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
     let requested = call.version()?;
     let key = encryption::key_for_read(call)?;
     let s3_error = |error| error_of_object(call.key(), requested, error);
-    let store = store_for_read(call)?;
+    let store = call.store_for_read()?;
     let mut may_fetch = true;
     loop {
         let object = match store.open(call.bucket(), call.key(), requested).await.map_err(s3_error) {

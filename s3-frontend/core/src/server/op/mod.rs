@@ -26,7 +26,7 @@ pub(crate) mod delete_object;
 pub(crate) mod delete_objects;
 pub mod encryption;
 mod force_delete;
-pub(crate) mod gateway;
+mod gateway;
 pub(crate) mod get_object;
 pub(crate) mod get_object_attributes;
 pub(crate) mod lifecycle_transitions;

@@ -2,8 +2,8 @@
 //!
 //! What must hold: a store without checksums stays usable. The engine has verified the body, so a write goes on without a checksum that is refused.
 
-use super::checksums::{self, ALGORITHM, ENABLED};
 use super::{Pairs, S3, condition_of, object_of, written_in};
+use crate::remotes::checksums::{self, ALGORITHM, ENABLED};
 use crate::remotes::failure::Failure;
 use crate::remotes::transport::{Response, etag_of, in_path};
 use crate::remotes::xml::Element;

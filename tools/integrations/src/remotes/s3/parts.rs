@@ -1,6 +1,7 @@
 //! Asks a store for the parts of an object. The result is `None` if it does not know them.
 
-use super::{S3, checksums};
+use super::S3;
+use crate::remotes::checksums;
 use crate::remotes::failure::Failure;
 use crate::remotes::transport::token_of;
 use crate::remotes::xml::Element;

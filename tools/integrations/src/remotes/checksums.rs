@@ -1,7 +1,7 @@
 //! Checksums in the requests to a store, and in its answers.
 
-use crate::remotes::transport::Response;
-use crate::remotes::xml::Element;
+use super::transport::Response;
+use super::xml::Element;
 use buckets_engine::api::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use buckets_s3_core::protocol::s3::checksum::{ALL, decode, encode, kind_name, names};
 
@@ -30,7 +30,7 @@ pub(super) fn in_element(element: &Element, token: &str) -> Option<Checksum> {
 }
 
 /// What a listing says of an object's checksum.
-pub(in crate::remotes) fn listed_type(object: &Element) -> Option<(ChecksumAlgorithm, ChecksumKind)> {
+pub(super) fn listed_type(object: &Element) -> Option<(ChecksumAlgorithm, ChecksumKind)> {
     let algorithm =
         ALL.iter().find(|names| object.text_of("ChecksumAlgorithm") == Some(names.name))?.algorithm;
     let mut kinds = [ChecksumKind::FullObject, ChecksumKind::Composite].into_iter();

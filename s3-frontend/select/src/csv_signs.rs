@@ -16,7 +16,7 @@ pub(crate) struct Signs {
 
 /// The length of the sign, if the text begins with it.
 #[inline]
-pub(super) fn leading(sign: &str, text: &[u8]) -> Option<usize> {
+pub(crate) fn leading(sign: &str, text: &[u8]) -> Option<usize> {
     let sign = sign.as_bytes();
     (sign.first()? == text.first()? && (sign.len() == 1 || text.starts_with(sign))).then_some(sign.len())
 }
@@ -52,7 +52,7 @@ impl Signs {
 
     /// The length of the end of a record, if the text begins with one.
     #[inline]
-    pub(super) fn record_end(&self, text: &[u8]) -> Option<usize> {
+    pub(crate) fn record_end(&self, text: &[u8]) -> Option<usize> {
         let is_line_break = self.has_lines && matches!(text, [b'\n' | b'\r', ..]);
         leading(&self.record_delimiter, text).or(is_line_break.then_some(1))
     }
@@ -68,7 +68,7 @@ impl Signs {
         !has_inner_break && !(1..end.len()).any(|at| end.starts_with(&end[at..]))
     }
 
-    pub(super) fn all(&self) -> [&str; 5] {
+    pub(crate) fn all(&self) -> [&str; 5] {
         [&self.field_delimiter, &self.record_delimiter, &self.quote, &self.escape, &self.comment]
     }
 }

@@ -294,7 +294,8 @@ def test_listings_and_odd_keys_before_anything_is_converted(tmp_path):
         with minio(place) as theirs:
             theirs.create_bucket(Bucket="names")
             for key in keys:
-                theirs.put_object(Bucket="names", Key=key)
+                # Empty objects need no space, so only the last one holds up the conversion.
+                theirs.put_object(Bucket="names", Key=key, Body=os.urandom(200 * MIB if key == keys[-1] else 0))
         for key in (many := [f"many/{number}" for number in range(1100)]):
             shutil.copytree(place / "d1/names/a0", place / "d1/names" / key)
         with node_on(place) as node:

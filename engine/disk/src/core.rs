@@ -12,6 +12,7 @@ use crate::wal::Wal;
 use crate::wal::batch::BatchSeal;
 use crate::wal::record::Checkpoint;
 use crate::wal::segment::Segments;
+use buckets_env::stalls::Durations;
 use buckets_env::{Env, FairLock, FileLock, WaitList};
 use buckets_ring::id::{DiskUuid, GroupId};
 use std::cell::{Cell, RefCell};
@@ -36,6 +37,8 @@ pub(crate) struct DiskCore {
     pub(crate) options: DiskOptions,
     pub(crate) fence: Fence,
     pub(crate) counters: Counters,
+    /// How long batches of records took to become durable.
+    pub(crate) flushes: RefCell<Durations>,
     pub(crate) seal: BatchSeal,
     pub(crate) wal: Wal,
     pub(crate) segments: RefCell<Segments>,

@@ -12,6 +12,7 @@ use crate::replica::{ReplicaState, ReplicaStore, group_key, index_identity};
 use crate::use_count;
 use crate::wal::Wal;
 use buckets_env::Env;
+use buckets_env::stalls::Durations;
 use buckets_index::{Index, IndexCounters, IndexError};
 use buckets_ring::format::FormatJson;
 use buckets_ring::id::{DeploymentId, DiskUuid, GroupId};
@@ -139,6 +140,11 @@ impl Disk {
     /// Counters since the disk was opened.
     pub fn counters(&self) -> CounterValues {
         self.core.counters.read()
+    }
+
+    /// How long the flushes of the log have taken since the disk was opened.
+    pub fn flushes(&self) -> Durations {
+        self.core.flushes.borrow().clone()
     }
 
     /// Counters of the chunk table's index.

@@ -12,6 +12,7 @@ use crate::wal::OpenBatch;
 use crate::wal::batch::{BatchHeader, BatchKind, HEADER_BYTES, batch_bytes, empty_batch};
 use crate::wal::record::Checkpoint;
 use crate::wal::segment::{self, LiveSegment, Segment};
+use buckets_env::stalls::Cause;
 use buckets_env::{ALIGNMENT, AlignedBuf, WriteMode};
 use bytes::BufMut;
 use std::io::{self, ErrorKind};
@@ -81,12 +82,15 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
 }
 
 async fn write_records(core: &Rc<DiskCore>, batch: OpenBatch) -> io::Result<()> {
+    let began = core.env.now();
     make_room(core, batch_bytes(batch.payload_bytes()), batch.first_lsn).await?;
+    let for_room = core.env.now().since(began);
     let count = batch.count;
     let end_lsn = batch.first_lsn + u64::from(count);
     // After a crash the numbers after this batch may be used for other records.
     let data_lsn = core.wal.data_lsn().min(end_lsn - 1);
     write(core, BatchKind::Records, count, batch.first_lsn, data_lsn, batch.buffer).await?;
+    note_flush(core, core.env.now().since(began), for_room);
     add(&core.counters.wal_records, u64::from(count));
     if core.fence.is_closed() {
         // Another operation has failed meanwhile. These records are durable, but they are not acknowledged.
@@ -95,6 +99,20 @@ async fn write_records(core: &Rc<DiskCore>, batch: OpenBatch) -> io::Result<()> 
     core.wal.set_durable(end_lsn);
     core.chunks.apply_durable();
     Ok(())
+}
+
+/// Counts a flush that has just ended. `for_room`: the part of its time before the batch could be written.
+fn note_flush(core: &DiskCore, took: Duration, for_room: Duration) {
+    let mut flushes = core.flushes.borrow_mut();
+    if flushes.note(took)
+        && let Some(current) = core.segments.borrow().current()
+    {
+        let mut cause = current.segment.file.cause_of_delay(took);
+        if for_room * 2 > took {
+            cause.name = Cause::LOG_SEGMENT;
+        }
+        flushes.note_stall(took, cause, &core.path.to_string_lossy(), core.env.unix_millis());
+    }
 }
 
 async fn write_seal(core: &Rc<DiskCore>) -> io::Result<()> {

@@ -87,9 +87,9 @@ impl Disk {
         };
         let damaged = core.replicas.borrow().values().filter(|replica| replica.damaged()).count();
         add(&core.counters.replicas_damaged, damaged as u64);
-        env.spawn(flusher::run(core.clone()));
+        env.spawn_as("log", flusher::run(core.clone()));
         let housekeeping = core.clone();
-        env.spawn(async move {
+        env.spawn_as("disk housekeeping", async move {
             housekeeping::run(housekeeping.clone()).await;
             housekeeping.housekeeping_ended.set(true);
             housekeeping.ended_wait.reach_all();
@@ -233,6 +233,7 @@ impl Opening {
             topology_lock: Default::default(),
             chunks,
             is_old_copy: Cell::new(names.iter().any(|name| name == identity::OLD_COPY_FILE)),
+            flushes: RefCell::default(),
             checkpoint_wanted: Cell::new(any_damage),
             segment_wanted: Cell::new(false),
             is_ending: Cell::new(false),

@@ -3,8 +3,10 @@
 //! What must hold: offsets and lengths of reads and writes are multiples of [`crate::ALIGNMENT`]. A short write is continued, never reported
 //! as success. A failed flush is reported once. The caller must fence the disk then: a second flush would succeed without the lost data.
 
+use crate::stalls::Cause;
 use crate::{AlignedBuf, AlignedBytes, dispatch, real};
 use std::io;
+use std::time::Duration;
 
 /// How [`crate::Env::open`] opens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +63,15 @@ impl File {
     /// Frees the space of `[offset, offset + len)`, which reads as zeroes afterwards. Errors: `Unsupported` on some file systems.
     pub async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
         dispatch!(self, f => f.punch_hole(offset, len).await)
+    }
+
+    /// Why the flush that the running task has just finished `took` so long.
+    pub fn cause_of_delay(&self, took: Duration) -> Cause {
+        match self {
+            File::Real(file) => file.cause_of_delay(took),
+            #[cfg(feature = "sim")]
+            File::Sim(_) => Cause { name: Cause::DEVICE, details: String::new() },
+        }
     }
 
     /// The file's size in bytes, from its descriptor.

@@ -24,6 +24,7 @@ pub mod real;
 mod rotation;
 #[cfg(feature = "sim")]
 pub mod sim;
+pub mod stalls;
 mod wait;
 
 pub use buffer::{ALIGNMENT, AlignedBuf, AlignedBytes};
@@ -153,6 +154,24 @@ impl Env {
     pub fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         // glommio may run the task at once, and cannot go on after it has panicked.
         panics::never_contain(|| dispatch!(self, e => e.spawn(Box::pin(task))));
+    }
+
+    /// As [`Env::spawn`], with the name under which operators see the task as the cause of [`stalls`]. The tasks that it spawns inherit the name.
+    pub fn spawn_as(&self, work: &'static str, task: impl Future<Output = ()> + 'static) {
+        match self {
+            Env::Real(env) => panics::never_contain(|| env.spawn_as(work, Box::pin(task))),
+            #[cfg(feature = "sim")]
+            Env::Sim(_) => self.spawn(task),
+        }
+    }
+
+    /// How long the turns of this core have taken. The simulator has none.
+    pub fn turns(&self) -> stalls::Durations {
+        match self {
+            Env::Real(env) => env.turns(),
+            #[cfg(feature = "sim")]
+            Env::Sim(_) => stalls::Durations::default(),
+        }
     }
 
     /// As [`Env::spawn`], for what mostly ends at once, such as a read from memory: runs `task` now, and only allocates and queues a task if it has to

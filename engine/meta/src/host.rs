@@ -143,12 +143,12 @@ impl GroupHost {
         let env = &self.core.env;
         // Every write waits for this task several times.
         let core = self.core.clone();
-        env.spawn(async move { core.env.with_long_slices(core.clone().drive_all()).await });
+        env.spawn_as("Raft", async move { core.env.with_long_slices(core.clone().drive_all()).await });
         // Leaders send their heartbeats after a number of ticks, so slow ticks cause elections.
         let core = self.core.clone();
-        env.spawn(async move { core.env.with_long_slices(core.clone().tick_all()).await });
-        env.spawn(Core::campaign_all(self.core.clone()));
-        env.spawn(Core::confirm_reads(self.core.clone()));
+        env.spawn_as("Raft", async move { core.env.with_long_slices(core.clone().tick_all()).await });
+        env.spawn_as("Raft", Core::campaign_all(self.core.clone()));
+        env.spawn_as("Raft", Core::confirm_reads(self.core.clone()));
     }
 
     /// Adds a replica that [`crate::bootstrap`] or [`crate::prepare`] initialised. For `preference` see [`GroupHost::prefer`].

@@ -188,7 +188,7 @@ struct PeerState {
 impl PeerState {
     fn start(self: &Rc<Self>) {
         if !self.is_started.replace(true) {
-            self.env.spawn(self.clone().keep_connected());
+            self.env.spawn_as("other nodes", self.clone().keep_connected());
         }
     }
 

@@ -137,7 +137,7 @@ impl PeerServer {
             counts: RefCell::default(),
             closed: Cell::new(false),
         });
-        env.spawn(server.clone().accept(listener));
+        env.spawn_as("other nodes", server.clone().accept(listener));
         let taking = server.clone();
         env.spawn(async move {
             loop {

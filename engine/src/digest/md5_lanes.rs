@@ -68,7 +68,7 @@ impl Md5Lanes {
         if !self.running.replace(true) {
             let lanes = self.clone();
             // All uploads of the core wait for this task.
-            self.env.spawn(async move { lanes.env.with_long_slices(lanes.clone().run()).await });
+            self.env.spawn_as("MD5", async move { lanes.env.with_long_slices(lanes.clone().run()).await });
         }
         match after.await {
             Ok(md5) => md5,

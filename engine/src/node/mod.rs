@@ -225,7 +225,7 @@ async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
         },
     });
     *link.core.borrow_mut() = Rc::downgrade(&core);
-    env.spawn(serve_messages(core.clone(), messages));
+    env.spawn_as("other cores", serve_messages(core.clone(), messages));
     watch_leaders(&core);
     watch_failures(&core);
     core.host.run();

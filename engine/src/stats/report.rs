@@ -4,8 +4,10 @@ use crate::map::{DiskIndex, NodeIndex};
 use crate::stats::activity::Activity;
 use crate::stats::counters::{CoreCounters, RefusedConnections};
 use crate::stats::replication::ReplicationReport;
+use buckets_env::stalls::Durations;
 use buckets_env::{DiskHealth, DiskSpace};
 use buckets_peer::Peer;
+use buckets_ring::id::DiskUuid;
 use buckets_ring::plan::Change;
 use buckets_ring::topology::TopologyJson;
 use serde::{Deserialize, Serialize};
@@ -45,6 +47,15 @@ pub struct NodeReport {
     pub slow: BTreeSet<DiskIndex>,
     /// How long disks of any node take.
     pub latencies: BTreeMap<DiskIndex, DiskLatency>,
+    /// The turns of its cores.
+    #[serde(skip_serializing_if = "Durations::has_no_stalls")]
+    pub turns: Durations,
+    /// The flushes of the logs of all its disks.
+    #[serde(skip_serializing_if = "Durations::has_no_stalls")]
+    pub flushes: Durations,
+    /// The flushes of each log, for the node's own metrics.
+    #[serde(skip)]
+    pub flushes_by_disk: BTreeMap<DiskUuid, Durations>,
     /// The number of log entries that voters lack, by disk of any node, as far as the leaders on this node know.
     pub behind: BTreeMap<DiskIndex, u64>,
     /// Some of the objects that cannot be repaired, because too few of their chunks are left or their record is damaged: bucket, key,
@@ -336,6 +347,9 @@ impl NodeReport {
             health,
             slow,
             latencies,
+            turns,
+            flushes,
+            flushes_by_disk,
             behind,
             unreadable,
             events,
@@ -386,6 +400,9 @@ impl NodeReport {
             let known = self.latencies.entry(disk).or_default();
             *known = known.longest(latency);
         }
+        self.turns.add(turns);
+        self.flushes.add(flushes);
+        self.flushes_by_disk.extend(flushes_by_disk);
         self.unreadable.extend(unreadable);
         for (target, waiting) in events {
             self.events.entry(target).or_default().add(waiting);

@@ -93,7 +93,12 @@ impl Core {
         report.workers = self.workers.report(now);
         report.failing = self.failures.report(now);
         report.scrubs = self.scrub_progress();
+        report.turns = self.env.turns();
         let disks = self.disks.borrow().clone();
+        for disk in disks.values() {
+            report.flushes.add(disk.flushes());
+            report.flushes_by_disk.insert(disk.uuid(), disk.flushes());
+        }
         let readable = disks.iter().filter(|(index, _)| map.is_readable(**index));
         let spaces = join_all(readable.map(async |(index, disk)| {
             let answers = async {

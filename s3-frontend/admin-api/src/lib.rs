@@ -6,6 +6,7 @@
 //! GET    info?maxAgeMs=N                       -> ServerInfo; whoever asks again and again may share an answer that is at most so old
 //! GET    activity?maxAgeMs=N                   -> Activity: what clients ask for, of each node that answers
 //! GET    requests?after=POSITION&filter=JSON   -> LiveRequests: the requests of clients since then that a TraceFilter wants
+//! GET    stalls                                -> Stalls: long turns of cores and flushes of logs, by cause
 //! GET    requests/slow?request=ID              -> [SlowRequest]: what it waited for; without an id the slowest ones that are remembered
 //! GET    warnings                              -> [LogWarning]: the newest ones in the logs of all nodes
 //! POST   disks/speed?bytes=N                   -> [DiskSpeed]: measures all disks
@@ -76,6 +77,7 @@ mod replication_targets;
 mod requests;
 mod sites;
 mod snapshots;
+mod stalls;
 mod verify;
 mod workers;
 
@@ -121,6 +123,7 @@ pub use snapshots::{
     ChangedKey, DEDUPLICATION_PATH, ForkSource, KeyChange, SHARING_PATH, SNAPSHOTS_PATH, SharingInfo,
     SnapshotChanges, SnapshotInfo, SnapshotKind, SnapshotRange, SnapshotRequest, SnapshotSchedule, Snapshots,
 };
+pub use stalls::{STALLS_PATH, Stall, StallCause, StallKind, Stalls};
 pub use verify::{
     BadObject, ChunkId, ListedChunks, ListedDisk, PlacedPart, VERIFIED_GROUPS_MAX, VERIFY_PATH,
     VerifiedRecords, VerifyPlan, VerifyPosition, VerifyRequest, VersionSums, WrongUsage,

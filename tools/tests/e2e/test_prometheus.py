@@ -29,8 +29,8 @@ SYNTHETIC = DEPLOY / "prometheus/alerts_test.yml"
 BUCKET = "photos"
 # They look at the disks of this machine, which other programs fill, too.
 FULL = {"BucketsDiskAlmostFull", "BucketsDiskFullInADay"}
-# Not every machine tells the temperature of its disks.
-NOT_CAUSED = re.compile("buckets_disk_temperature")
+# Not every machine tells the temperature of its disks, and a fast one has no stalls.
+NOT_CAUSED = re.compile("buckets_disk_temperature|_stall_seconds_total")
 # More requests at once are refused.
 REQUESTS_MAX = 8
 

@@ -211,7 +211,7 @@ impl Chunks {
             return;
         }
         let chunks = self.clone();
-        self.inner.env.spawn(async move {
+        self.inner.env.spawn_as("memtable flush", async move {
             let inner = &chunks.inner;
             while !inner.fence.is_closed() {
                 match chunks.flush_table().await {

@@ -235,7 +235,7 @@ impl Space {
         self.growing.set(true);
         let (sender, grown) = oneshot::channel();
         let space = self.clone();
-        self.env.spawn(async move {
+        self.env.spawn_as("chunk space", async move {
             let ended = Growing { space: &space };
             let outcome = space.grow_alone(units).await;
             if outcome.is_err() {
@@ -382,7 +382,7 @@ impl Space {
         add(&self.counters.data_flush_waits, 1);
         if !flushes.running.replace(true) {
             let space = self.clone();
-            self.env.spawn(async move { space.run_flushes(file, &flushes, flushed).await });
+            self.env.spawn_as("chunk flush", async move { space.run_flushes(file, &flushes, flushed).await });
         }
         FlushTicket { file, number }
     }

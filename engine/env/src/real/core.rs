@@ -14,7 +14,9 @@ use super::disk_call::QueueId;
 use super::executor::{Executor, Spawner};
 use super::long_slices::LongSlices;
 use super::reactor::Reactor;
+use super::recent_io::{InFlight, RecentIo};
 use super::timers::Timers;
+use super::turns::{self, Turns};
 use super::{CoreWaker, RealEnv, memory, watchdog, worker};
 use crate::{Env, core_queue};
 use futures::future::LocalBoxFuture;
@@ -161,6 +163,8 @@ fn run_core_here(
         last_check: Cell::new(Instant::now()),
         slice_ended_in: Cell::new(None),
         long_slices: LongSlices::default(),
+        turns: Rc::new(Turns::new(Instant::now())),
+        recent_io: RecentIo::default(),
         random: RefCell::new(Vec::new()),
     });
     executor.run(waker, async move {
@@ -196,20 +200,18 @@ fn start_backend(waker: &CoreWaker) -> io::Result<(Executor, Reactor)> {
 /// See the description of the module. Ends after `ended` is set, when the operations of the disks have ended.
 async fn drive(core: Rc<Core>, ended: Rc<Cell<Option<Instant>>>) {
     let mut is_idle = false;
-    let mut turn_began = Instant::now();
     loop {
         core.waker.tick();
         let mut now = Instant::now();
-        core.long_slices.end_turn(now.duration_since(turn_began));
+        core.long_slices.end_turn(core.turns.end(now, core.waker.name()));
         if is_idle && core.waker.begin_sleep() {
             core.reactor.wait(core.timers.next(now).min(SLEEP_MAX));
             core.waker.end_sleep();
             now = Instant::now();
             core.last_check.set(now);
-        } else {
-            core.check_reactor_if_due(now);
         }
-        turn_began = now;
+        core.turns.begin(now);
+        core.check_reactor_if_due(now);
         core.wake_receivers();
         core.timers.fire(now);
         if let Some(since) = ended.get() {
@@ -302,6 +304,8 @@ pub(super) struct Core {
     spawner: Spawner,
     pub(super) timers: Timers,
     pub(super) long_slices: LongSlices,
+    pub(super) turns: Rc<Turns>,
+    pub(super) recent_io: RecentIo,
     waker: Arc<CoreWaker>,
     tasks: Rc<Tasks>,
     /// When the reactor was checked last.
@@ -313,21 +317,35 @@ pub(super) struct Core {
 }
 
 impl Core {
-    /// Queues a task of this core.
+    /// Queues a task of this core, as a part of the work of the running task.
     pub(super) fn spawn(&self, task: LocalBoxFuture<'static, ()>) {
+        self.spawn_as(self.turns.work.get(), task);
+    }
+
+    /// See [`Env::spawn_as`].
+    pub(super) fn spawn_as(&self, work: &'static str, task: LocalBoxFuture<'static, ()>) {
+        let turns = self.turns.clone();
         let tasks = self.tasks.clone();
         let (at, slot) = tasks.add(task);
         self.spawner.spawn(async move {
             std::future::poll_fn(|cx| {
                 tasks.polled.set(tasks.polled.get().wrapping_add(1));
-                match &mut *slot.borrow_mut() {
+                turns.work.set(work);
+                let polled = match &mut *slot.borrow_mut() {
                     Some(task) => task.as_mut().poll(cx),
                     None => Poll::Ready(()),
-                }
+                };
+                turns.ran(work, Instant::now());
+                polled
             })
             .await;
             tasks.remove(at);
         });
+    }
+
+    /// Notes a disk operation of the running task.
+    pub(super) fn begin_io(&self, queue: QueueId, call: &'static str, bytes: u64) -> InFlight<'_> {
+        self.recent_io.begin(queue, self.turns.work.get(), call, bytes)
     }
 
     /// Wakes this core from any thread.
@@ -409,8 +427,10 @@ impl Core {
 
     /// Gives the kernel the operations that are queued, and wakes the tasks whose operations have ended.
     pub(super) fn check_reactor(&self) {
+        self.turns.ran(self.turns.work.get(), Instant::now());
         self.reactor.submit_and_reap();
         self.last_check.set(Instant::now());
+        self.turns.ran(turns::SUBMISSION, self.last_check.get());
     }
 
     fn check_reactor_if_due(&self, now: Instant) {

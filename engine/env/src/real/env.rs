@@ -10,6 +10,7 @@ use super::kernel;
 use super::memory;
 use super::tcp::{RealListener, RealStream};
 use super::worker;
+use crate::stalls::Durations;
 use crate::{
     AlignedBuf, DiskHealth, DiskSpace, File, FileLock, Instant, Listener, OpenMode, Overloaded, Stream,
     WakeCore, WriteMode, core_queue,
@@ -23,7 +24,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// Small files are read in pieces of this size.
 const SMALL_READ_BYTES: usize = 64 << 10;
@@ -48,8 +49,7 @@ impl RealEnv {
     }
 
     pub(crate) fn unix_millis(&self) -> u64 {
-        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
+        kernel::unix_millis()
     }
 
     pub(crate) fn cpu_time(&self) -> Duration {
@@ -67,6 +67,14 @@ impl RealEnv {
 
     pub(crate) fn spawn(&self, task: LocalBoxFuture<'static, ()>) {
         self.core.spawn(task);
+    }
+
+    pub(crate) fn spawn_as(&self, work: &'static str, task: LocalBoxFuture<'static, ()>) {
+        self.core.spawn_as(work, task);
+    }
+
+    pub(crate) fn turns(&self) -> Durations {
+        self.core.turns.durations()
     }
 
     pub(crate) async fn sleep(&self, duration: Duration) {
@@ -169,11 +177,13 @@ impl RealEnv {
     }
 
     pub(crate) async fn remove_file(&self, path: &Path) -> io::Result<()> {
+        let _in_flight = self.core.begin_io(QueueId::NAMES, "remove", 0);
         self.core.reactor.unlink(c_path(path)?).await
     }
 
     pub(crate) async fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let directory = self.core.open(c_path(path)?, libc::O_RDONLY | libc::O_DIRECTORY).await?;
+        let _in_flight = self.core.begin_io(QueueId::NAMES, "flush directory", 0);
         self.core.reactor.sync_all(QueueId::NAMES, &Arc::new(directory)).await
     }
 

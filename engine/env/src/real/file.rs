@@ -6,6 +6,7 @@ use super::disk_call::{FileStatus, QueueId, ReadBuffer};
 use super::faults::FaultInjector;
 use super::file_fallbacks::{self, BufferedFlushes};
 use crate::cpu_cache;
+use crate::stalls::Cause;
 use crate::{ALIGNMENT, AlignedBuf, AlignedBytes, Fault, OpenMode, WriteMode};
 use futures::future::{join_all, try_join_all};
 use rustix::fs::{FlockOperation, flock};
@@ -87,6 +88,7 @@ impl RealFile {
 
     pub(crate) async fn read_at(&self, offset: u64, len: usize) -> io::Result<AlignedBuf> {
         refuse_unaligned(offset, len as u64)?;
+        let _in_flight = self.open.core.begin_io(self.open.queue, "read", len as u64);
         let Some(injector) = &self.open.injector else { return self.read_all(offset, len).await };
         let work = async {
             injector.check(Fault::Read)?;
@@ -143,6 +145,7 @@ impl RealFile {
         if !data.is_aligned() {
             return Err(unaligned("the address of the data"));
         }
+        let _in_flight = self.open.core.begin_io(self.open.queue, "write", data.len() as u64);
         let Some(injector) = &self.open.injector else { return self.write_all(offset, data, mode).await };
         let work = async {
             injector.check(Fault::Write)?;
@@ -200,6 +203,7 @@ impl RealFile {
     }
 
     pub(crate) async fn sync_data(&self) -> io::Result<()> {
+        let _in_flight = self.open.core.begin_io(self.open.queue, "flush", 0);
         let Some(injector) = &self.open.injector else { return self.flush().await };
         let work = async {
             injector.check(Fault::Flush)?;
@@ -227,6 +231,7 @@ impl RealFile {
     }
 
     pub(crate) async fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
+        let _in_flight = self.open.core.begin_io(self.open.queue, "allocate", len);
         self.check_space(offset + len).await?;
         match self.fallocate(offset, len, 0).await {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
@@ -237,6 +242,7 @@ impl RealFile {
     }
 
     pub(crate) async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        let _in_flight = self.open.core.begin_io(self.open.queue, "punch hole", len);
         self.fallocate(offset, len, libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_KEEP_SIZE).await
     }
 
@@ -257,6 +263,15 @@ impl RealFile {
                 other => return other,
             }
         }
+    }
+
+    pub(crate) fn cause_of_delay(&self, took: Duration) -> Cause {
+        let Core { turns, recent_io, .. } = &*self.open.core;
+        let now = std::time::Instant::now();
+        let flush = now - took..now;
+        turns
+            .cause_of_delay(&flush)
+            .unwrap_or_else(|| recent_io.cause_of_delay(self.open.queue, turns.work.get(), &flush))
     }
 
     pub(crate) async fn size(&self) -> io::Result<u64> {

@@ -4,7 +4,7 @@
 //! - A core that makes no progress is woken: glommio can put an executor to sleep that has runnable tasks, and nothing inside it ends that sleep
 //!   (see `executor`). A wake-up from another thread does. If the executor has nothing to do, it changes nothing.
 //! - A core that makes no progress for more than a second is reported once. The cause is a task that computes or blocks for that long, which
-//!   stops all connections and disks of the core, and the core cannot report that itself.
+//!   stops all connections and disks of the core, and the core cannot report that itself. If it continues, it logs what ran (`turns`).
 
 use super::CoreWaker;
 use std::io;
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 /// Longer than a core sleeps.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-const STALL_MIN: Duration = Duration::from_secs(1);
+pub(super) const STALL_MIN: Duration = Duration::from_secs(1);
 
 /// Called with a core's name and the length of the stall so far.
 type Report = dyn Fn(&str, Duration) + Send;

@@ -673,6 +673,25 @@ fn a_stalled_core_is_reported() {
 }
 
 #[test]
+fn a_blocked_turn_names_the_work_that_spawned_its_task() {
+    let turns = on_core(|env| async move {
+        let inner = env.clone();
+        let (done, is_done) = futures::channel::oneshot::channel();
+        env.spawn_as("sleeper", async move {
+            inner.spawn(async move {
+                std::thread::sleep(Duration::from_millis(500));
+                done.send(()).unwrap();
+            });
+        });
+        is_done.await.unwrap();
+        env.sleep(Duration::from_millis(1)).await;
+        env.turns()
+    });
+    let longest = &turns.stalls[buckets_env::stalls::Cause::OFF_CPU].longest;
+    assert!(longest.us >= 500_000 && longest.details.contains("sleeper"), "{turns:?}");
+}
+
+#[test]
 fn a_panic_on_a_core_ends_the_process() {
     if std::env::var_os(CHILD).is_some() {
         on_core(|env| async move {

@@ -44,7 +44,7 @@ impl Core {
             is_closed: Cell::new(false),
         });
         queues.insert(disk, queue.clone());
-        self.env.spawn(Core::follow_flushes(self.clone(), disk, queue));
+        self.env.spawn_as("Raft", Core::follow_flushes(self.clone(), disk, queue));
     }
 
     async fn follow_flushes(self: Rc<Core>, disk: DiskUuid, queue: Rc<FlushQueue>) {

@@ -734,6 +734,9 @@ fn report() -> NodeReport {
         activity: Activity { uptime_ms: 1, requests: 2, durations: vec![1, 2], ..Activity::default() },
         version: "1.2.3".to_owned(),
         machine: None,
+        turns: Default::default(),
+        flushes: Default::default(),
+        flushes_by_disk: Default::default(),
         unreadable: vec!["photos/ä: 1 of 2 needed chunks can be read".to_owned()],
         workers: [(
             "unfinished renames".to_owned(),

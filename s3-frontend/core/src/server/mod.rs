@@ -242,7 +242,7 @@ impl Server {
 
     /// Starts to accept connections until the server drains; with `certificates` they are HTTPS.
     pub fn spawn(&self, listener: Listener, certificates: Option<ServedCertificates>) {
-        self.shared.env.spawn(self.clone().serve(listener, certificates));
+        self.shared.env.spawn_as("requests", self.clone().serve(listener, certificates));
     }
 
     /// What its connections and its services share.
@@ -293,7 +293,7 @@ impl Server {
         shared.connections.set(open + 1);
         shared.counters().connections_total.add(1);
         shared.counters().connection(true);
-        self.shared.env.spawn(async move {
+        self.shared.env.spawn_as("requests", async move {
             let client = stream.peer_address().ok();
             // Boxed, so that the future of an idle connection is in memory only once.
             let connection = Connection::new(shared.clone(), stream, client);

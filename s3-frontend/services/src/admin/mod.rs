@@ -24,6 +24,7 @@ mod secrets;
 pub(super) mod session_key;
 mod sites;
 mod snapshots;
+mod stalls;
 mod unique_arns;
 mod users;
 pub(super) mod verify;
@@ -37,8 +38,9 @@ use buckets_admin_api::{
     DRAIN_PATH, DRY_RUN_PARAMETER, ETAGS_PATH, EVENT_TARGETS_PATH, FORMER_MASTER_KEYS_PATH, IDENTITIES_PATH,
     INFO_PATH, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH, NETWORK_SPEED_PATH, NODE_PARAMETER, PERMISSIONS_PATH,
     PRESIGN_PATH, PROFILE_PATH, REMOTES_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REQUESTS_PATH,
-    SCRUB_PATH, SECONDS_PARAMETER, SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, TOPOLOGY_FILE_PATH,
-    TOPOLOGY_PATH, USAGE_HISTORY_PATH, USERS_PATH, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH,
+    SCRUB_PATH, SECONDS_PARAMETER, SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, STALLS_PATH,
+    TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, USAGE_HISTORY_PATH, USERS_PATH, VERIFY_PATH, VerifyRequest,
+    WARNINGS_PATH, WORKERS_PATH,
 };
 use buckets_admin_api::{MIGRATED_VERSION_PATH, MIGRATIONS_PATH, NEW_DISK_SETTINGS_PATH, SITES_PATH};
 use buckets_engine::api::ObjectError;
@@ -200,6 +202,10 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             check(Action::ServerTrace)?;
             to_json(&requests::slow_requests(call).await?)
         }
+        (Method::Get, STALLS_PATH) => {
+            check(Action::ServerTrace)?;
+            to_json(&stalls::of_all_nodes(call).await?)
+        }
         (Method::Get, WARNINGS_PATH) => {
             check(Action::ConsoleLog)?;
             to_json(&measurements::warnings(call).await)
@@ -278,6 +284,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             | WORKERS_PATH
             | REQUESTS_PATH
             | SLOW_REQUESTS_PATH
+            | STALLS_PATH
             | WARNINGS_PATH
             | EVENT_TARGETS_PATH
             | DISK_SPEED_PATH

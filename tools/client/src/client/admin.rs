@@ -15,10 +15,10 @@ use buckets_admin_api::{
     MigrationRequest, NETWORK_SPEED_PATH, NODE_PARAMETER, NetworkSpeed, PROFILE_PATH, PartitionsGivenUp,
     Quota, REMOTES_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REQUEST_PARAMETER, REQUESTS_PATH,
     RemoteChange, Remotes, RenewedSecrets, ReplacedDeploymentKey, SCRUB_PATH, SECONDS_PARAMETER,
-    SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, ScrubChange, ScrubChanged, ServerInfo,
-    SessionCredentials, SharingInfo, SlowRequest, SnapshotRequest, Snapshots, StopCheck, TOPOLOGY_FILE_PATH,
-    TOPOLOGY_PATH, TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH, UsageSample, VERIFY_PATH,
-    VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
+    SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, STALLS_PATH, ScrubChange, ScrubChanged, ServerInfo,
+    SessionCredentials, SharingInfo, SlowRequest, SnapshotRequest, Snapshots, Stalls, StopCheck,
+    TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH,
+    UsageSample, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
 };
 use buckets_admin_api::{REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo};
 use buckets_admin_api::{SITES_PATH, SiteRequest, Sites};
@@ -95,6 +95,11 @@ impl AdminClient {
     pub fn slow_requests(&self, id: Option<&str>) -> Result<Vec<SlowRequest>, AdminClientError> {
         let query = id.map(|id| (REQUEST_PARAMETER, id));
         self.ask("GET", SLOW_REQUESTS_PATH, query.as_slice(), b"")
+    }
+
+    /// The long turns and flushes of all nodes, by cause.
+    pub fn stalls(&self) -> Result<Stalls, AdminClientError> {
+        self.ask("GET", STALLS_PATH, &[], b"")
     }
 
     /// The newest warnings in the logs of all nodes.

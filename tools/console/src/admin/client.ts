@@ -22,6 +22,7 @@ import type {
   SnapshotChanges,
   SnapshotSchedule,
   Snapshots,
+  Stalls,
   StopCheck,
   TopologyChange,
   TopologyMoves,
@@ -75,6 +76,8 @@ export const getLiveRequests = (filter: TraceFilter, after?: string) =>
 
 /** The slowest ones that the nodes remember, the slowest first. */
 export const getSlowRequests = () => call<SlowRequest[]>("requests/slow");
+
+export const getStalls = () => call<Stalls>("stalls");
 
 /** A slow request that a node remembers; `null` if none does. */
 export async function getSlowRequest(requestId: string): Promise<SlowRequest | null> {

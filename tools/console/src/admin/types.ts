@@ -832,3 +832,25 @@ export type SiteRequest =
   | { remove: { names: string[] } }
   | { update: { name: string; url?: string; bytesPerSecondMax?: number } }
   | { compare: { name: string } };
+
+export interface Stalls {
+  causes: StallCause[];
+  unreported: string[];
+}
+
+export type StallKind = "turn" | "flush";
+
+export interface StallCause {
+  node: string;
+  kind: StallKind;
+  cause: string;
+  count: number;
+  totalUs: number;
+  longest: Stall;
+}
+
+export interface Stall {
+  us: number;
+  location: string;
+  details: string;
+}

@@ -138,6 +138,7 @@ impl<W: Write> Archive<W> {
             "slow requests, and what they waited for",
             json(client.slow_requests(None)),
         )?;
+        self.add("stalls.json", "long turns of cores and flushes of logs", json(client.stalls()))?;
         self.add("warnings.json", "the newest warnings in the logs of all nodes", json(client.warnings()))?;
         let metrics = match settings.and_then(|settings| settings.metrics_listen.as_deref()) {
             Some(listen) => AdminClient::new(&endpoint_of(listen), client.credentials().clone(), "")

@@ -1,15 +1,17 @@
-//! `bucketsctl why`: what a slow request waited for.
+//! `bucketsctl why`: what a slow request waited for, and what stalled the nodes.
 
 use super::describe::{millis, subject};
 use super::table::Table;
 use super::{CtlError, Output, ServerArgs};
-use buckets_admin_api::{DiskTime, PartitionTime, SlowRequest, WaitKind};
+use buckets_admin_api::{DiskTime, PartitionTime, SlowRequest, StallCause, StallKind, Stalls, WaitKind};
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
 use std::io::{self, Write};
 
 /// Requests in the list of the slowest ones.
 const LISTED_MAX: usize = 20;
+/// Causes of stalls below that list.
+const CAUSES_MAX: usize = 5;
 /// Disks that the table names for one kind of wait.
 const DISKS_MAX: usize = 3;
 
@@ -18,12 +20,31 @@ pub(super) struct WhyArgs {
     /// Id of the request: clients get it in the header x-amz-request-id, and `trace` shows it [default: list the slowest requests]
     #[arg(value_name = "REQUEST-ID")]
     request: Option<String>,
+    /// List all causes of stalls: turns of a core and flushes of a log that took more than 10 ms
+    #[arg(long, conflicts_with = "request")]
+    stalls: bool,
     #[command(flatten)]
     server: ServerArgs,
 }
 
-pub(super) fn run(WhyArgs { request, server }: WhyArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
-    let requests = server.connect()?.slow_requests(request.as_deref())?;
+pub(super) fn run(
+    WhyArgs { request, stalls, server }: WhyArgs,
+    out: &mut Output<'_>,
+) -> Result<Exit, CtlError> {
+    let client = server.connect()?;
+    if stalls {
+        let stalls = client.stalls()?;
+        return out.show(&stalls, |out| list_stalls(out, &stalls, usize::MAX));
+    }
+    let main_stalls = |out: &mut dyn Write| match client.stalls() {
+        Ok(stalls) => {
+            writeln!(out)?;
+            list_stalls(out, &stalls, CAUSES_MAX)
+        }
+        // A node of an older version still explains its requests.
+        Err(error) => writeln!(out, "\nthe stalls are not known: {error}"),
+    };
+    let requests = client.slow_requests(request.as_deref())?;
     match (request, requests.first()) {
         (Some(id), None) => Err(CtlError::Other(format!(
             "no node remembers request {id}: they only remember slow ones, which `bucketsctl why` lists; `bucketsctl trace --errors` shows \
@@ -31,9 +52,13 @@ pub(super) fn run(WhyArgs { request, server }: WhyArgs, out: &mut Output<'_>) ->
         ))),
         (Some(_), Some(found)) => out.show(found, |out| explain(out, found)),
         (None, None) => out.show(&requests, |out| {
-            writeln!(out, "no node that responds has had a request of 20 ms or more since it started")
+            writeln!(out, "no node that responds has had a request of 20 ms or more since it started")?;
+            main_stalls(out)
         }),
-        (None, Some(_)) => out.show(&requests, |out| list(out, &requests)),
+        (None, Some(_)) => out.show(&requests, |out| {
+            list(out, &requests)?;
+            main_stalls(out)
+        }),
     }
 }
 
@@ -93,6 +118,38 @@ fn list(out: &mut dyn Write, requests: &[SlowRequest]) -> io::Result<()> {
     table.write(out)?;
     writeln!(out)?;
     writeln!(out, "to see everything that one of them waited for: bucketsctl why REQUEST")
+}
+
+fn list_stalls(out: &mut dyn Write, stalls: &Stalls, causes_max: usize) -> io::Result<()> {
+    for node in &stalls.unreported {
+        writeln!(out, "node {node} has not reported its stalls")?;
+    }
+    if stalls.causes.is_empty() {
+        return writeln!(out, "no node reports a turn of a core or a flush of a log of more than 10 ms");
+    }
+    let mut table =
+        Table::new(&["STALLED", "CAUSE", ">COUNT", ">TOTAL", ">LONGEST", "AT", "WHERE", "MEANWHILE"]);
+    for StallCause { node, kind, cause, count, total_us, longest } in stalls.causes.iter().take(causes_max) {
+        let kind = match kind {
+            StallKind::Turn => "core",
+            StallKind::Flush => "log",
+        };
+        table.row(vec![
+            kind.to_owned(),
+            cause.clone(),
+            count.to_string(),
+            millis(*total_us),
+            millis(longest.us),
+            longest.time.clone(),
+            format!("{node} {}", longest.location).trim_start().to_owned(),
+            longest.details.clone(),
+        ]);
+    }
+    table.write(out)?;
+    if stalls.causes.len() > causes_max {
+        writeln!(out, "\nto see all causes of stalls: bucketsctl why --stalls")?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

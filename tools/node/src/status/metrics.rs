@@ -11,6 +11,7 @@ use buckets_engine::object::status::{DiskStatus, NodeStatus};
 use buckets_engine::object::store::Store;
 use buckets_engine::report::{DiskLatency, WaitingEvents};
 use buckets_env::DiskSpace;
+use buckets_env::stalls::Durations;
 use buckets_peer::Tls;
 use buckets_s3::server::metric_header;
 use buckets_tls::ServedCertificates;
@@ -49,6 +50,36 @@ impl Text {
     fn counters<V: Display>(&mut self, name: &str, help: &str, values: impl Iterator<Item = (String, V)>) {
         metric_header(&mut self.0, name, help, "counter");
         values.for_each(|(labels, value)| self.sample(name, &labels, value));
+    }
+
+    /// The histogram `NAME_seconds` of `what`, and the stalls among them by their cause.
+    fn durations(&mut self, name: &str, what: &str, all: &[(String, &Durations)]) {
+        let with = |labels: &str, name: &str, value: &str| {
+            let comma = if labels.is_empty() { "" } else { "," };
+            format!("{labels}{comma}{name}=\"{}\"", escaped(value))
+        };
+        metric_header(&mut self.0, &format!("{name}_seconds"), &format!("Duration of {what}."), "histogram");
+        let bucket = format!("{name}_seconds_bucket");
+        let mut causes = Vec::new();
+        for (labels, Durations { histogram, stalls }) in all {
+            for (bound, count) in histogram.buckets() {
+                self.sample(&bucket, &with(labels, "le", &bound.as_secs_f64().to_string()), count);
+            }
+            self.sample(&bucket, &with(labels, "le", "+Inf"), histogram.count());
+            self.sample(&format!("{name}_seconds_sum"), labels, histogram.sum().as_secs_f64());
+            self.sample(&format!("{name}_seconds_count"), labels, histogram.count());
+            causes.extend(stalls.iter().map(|(cause, stalls)| (with(labels, "cause", cause), stalls)));
+        }
+        self.counters(
+            &format!("{name}_stalls_total"),
+            &format!("How many {what} took more than 10 ms; `bucketsctl why --stalls` has details."),
+            causes.iter().map(|(labels, stalls)| (labels.clone(), stalls.count)),
+        );
+        self.counters(
+            &format!("{name}_stall_seconds_total"),
+            &format!("Total time of the {what} that took more than 10 ms."),
+            causes.iter().map(|(labels, stalls)| (labels.clone(), stalls.total_us as f64 / 1e6)),
+        );
     }
 
     fn sample(&mut self, name: &str, labels: &str, value: impl Display) {
@@ -175,6 +206,7 @@ fn write_process(text: &mut Text, status: &NodeStatus) {
     text.gauge("buckets_cores", "Cores of this node that serve requests.", cores.unwrap_or(0));
     let cpu_seconds = status.own.cpu_us.map(|us| (String::new(), us as f64 / 1e6));
     text.counters("buckets_cpu_seconds_total", "CPU time that this node has used.", cpu_seconds.into_iter());
+    text.durations("buckets_core_turn", "turns of the cores", &[(String::new(), &status.own.turns)]);
     let resident = resident_bytes().map(|bytes| (String::new(), bytes));
     text.gauges("buckets_memory_bytes", "Resident memory of this node.", resident.into_iter());
     let machine = || status.own.machine.iter();
@@ -212,6 +244,9 @@ fn write_disks(text: &mut Text, status: &NodeStatus) {
         text.gauges(name, help, disks().filter_map(|disk| Some((labels(disk), of(disk.share?)))));
     }
     write_latencies(text, status);
+    let flushes =
+        disks().filter_map(|disk| Some((labels(disk), status.own.flushes_by_disk.get(&disk.uuid)?)));
+    text.durations("buckets_disk_wal_flush", "flushes of the log", &flushes.collect::<Vec<_>>());
     write_health(text, status);
     let scrubs = || disks().filter_map(|disk| Some((labels(disk), disk.scrub?)));
     text.gauges(

@@ -16,6 +16,7 @@ import { Section } from "../../ui/section";
 import { VirtualRows } from "../../ui/virtual_rows";
 import { SlowRequestDetails } from "./request_details";
 import { RequestTabs } from "./request_tabs";
+import { StallSection } from "./stalls";
 
 const ROW_HEIGHT = 56;
 const CAUSES_SHOWN = 3;
@@ -36,6 +37,7 @@ export function Slowest({ selected }: { selected?: string }) {
       {error && <ErrorNotice error={error} what="see the slow requests" retry={refetch} />}
       {!data && !error && <Skeleton h={400} />}
       {data && data.length > 0 && <Causes requests={data} />}
+      {data && <StallSection />}
       {data && (
         <Section p={0} className="section requests">
           <FindRequest />

@@ -99,7 +99,7 @@ impl Index {
             return;
         }
         let index = self.clone();
-        self.state.env.spawn(async move {
+        self.state.env.spawn_as("memtable flush", async move {
             index.flush_frozen().await;
             index.state.background.flushing.set(false);
             index.state.changed.notify();
@@ -207,7 +207,7 @@ impl Index {
         }
         state.background.compacting.set(true);
         let index = self.clone();
-        state.env.spawn(async move {
+        state.env.spawn_as("compaction", async move {
             index.compact_levels().await;
             index.state.compaction_lacks_space.set(false);
             index.state.background.compacting.set(false);
@@ -513,7 +513,7 @@ impl Index {
             return;
         }
         let index = self.clone();
-        self.state.env.spawn(async move {
+        self.state.env.spawn_as("table removal", async move {
             let background = &index.state.background;
             index.remove_unused().await;
             while !index.is_stopped() && !background.retired.borrow().is_empty() {

@@ -99,7 +99,7 @@ impl Core {
     ) {
         let (core, worker) =
             (self.clone(), self.workers.by_name.borrow_mut().entry(name).or_default().clone());
-        self.env.spawn(async move {
+        self.env.spawn_as(name, async move {
             let mut next = first;
             loop {
                 match next {

@@ -9,6 +9,7 @@ counts from the time at which it was due. A second table has the causes of the s
 """
 
 import json
+import os
 import pathlib
 from typing import Any
 
@@ -52,6 +53,8 @@ def measure(node: Any, kind: str, highest: tuple[str, ...], paced: tuple[str, ..
 
 def main() -> None:
     print("| 4 KiB | per second | p50, ms | p99 | p99.9 | bodies packed meanwhile | CPU taken by the host, ms |\n" + "|---" * 7 + "|")
+    # A flush of the log would wait for what other programs have written.
+    os.sync()
     with running("--pack-after", "2s") as node:
         node.bench("--rw", "put", "--size", "4MiB", "--iodepth", "8", "--ops", "128", "--prefix", "large/")
         rows = measure(node, "put", ("--warmup", "10s", "--runtime", "15s"), ("--runtime", "20s", "--first", "10000000"))

@@ -42,7 +42,7 @@ pub(super) fn run(
             list_stalls(out, &stalls, CAUSES_MAX)
         }
         // A node of an older version still explains its requests.
-        Err(error) => writeln!(out, "\nthe stalls are not known: {error}"),
+        Err(error) => writeln!(out, "the stalls are not known: {error}"),
     };
     let requests = client.slow_requests(request.as_deref())?;
     match (request, requests.first()) {
@@ -147,7 +147,8 @@ fn list_stalls(out: &mut dyn Write, stalls: &Stalls, causes_max: usize) -> io::R
     }
     table.write(out)?;
     if stalls.causes.len() > causes_max {
-        writeln!(out, "\nto see all causes of stalls: bucketsctl why --stalls")?;
+        writeln!(out)?;
+        writeln!(out, "to see all causes of stalls: bucketsctl why --stalls")?;
     }
     Ok(())
 }

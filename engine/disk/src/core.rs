@@ -59,7 +59,7 @@ pub(crate) struct DiskCore {
     pub(crate) closing: Cell<bool>,
     pub(crate) flusher_ended: Cell<bool>,
     pub(crate) housekeeping_ended: Cell<bool>,
-    /// Woken when one of them ends.
+    /// Woken when one of them ends, or the task that prepares a segment.
     pub(crate) ended_wait: WaitList,
     /// Less than [`DiskOptions::floor_bytes`] is free.
     pub(crate) short_of_space: Cell<bool>,

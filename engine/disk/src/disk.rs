@@ -330,6 +330,7 @@ impl Disk {
         core.fence.close();
         // Their late writes would overwrite what the next life of the disk has written.
         core.ended_wait.wait(0, || core.housekeeping_ended.get().then_some(())).await;
+        core.ended_wait.wait(0, || (!core.segments.borrow().creating).then_some(())).await;
         core.chunks.writes_ended().await;
         let indexes: Vec<Index> = {
             let replicas = core.replicas.borrow();

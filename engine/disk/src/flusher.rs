@@ -21,6 +21,8 @@ use std::time::Duration;
 
 /// How long a full log waits before it looks for a reusable segment again.
 const FULL_LOG_RETRY: Duration = Duration::from_millis(20);
+/// The pause between two writes of zeroes to a segment that is not needed yet. A usual segment then takes six seconds.
+const FILL_PAUSE: Duration = Duration::from_millis(25);
 /// While space is short, the log is flushed into the indexes when more segments are in use.
 const SEGMENTS_WHILE_SHORT: usize = 2;
 
@@ -211,7 +213,9 @@ async fn free_segment(core: &Rc<DiskCore>, first_lsn: u64) -> io::Result<Segment
         if core.fence.is_closed() {
             return Err(io::Error::other("the disk was closed while the log was full"));
         }
-        if let Some(segment) = core.segments.borrow_mut().take_reusable() {
+        let reusable = core.segments.borrow_mut().take_reusable();
+        core.segments.borrow_mut().is_awaited = reusable.is_none();
+        if let Some(segment) = reusable {
             core.wal.set_lacks_space(false);
             return Ok(segment);
         }
@@ -259,7 +263,8 @@ pub(crate) async fn add_segment(core: &Rc<DiskCore>) -> io::Result<bool> {
         segments.creating = true;
         (segments.take_slot(), segments.dir().to_owned(), segments.segment_bytes())
     };
-    let made = segment::create(&core.env, &dir, slot, segment_bytes).await;
+    let pause = async |filled_bytes: u64| pause_filling(core, filled_bytes).await;
+    let made = segment::create_with_pauses(&core.env, &dir, slot, segment_bytes, pause).await;
     let mut segments = core.segments.borrow_mut();
     segments.creating = false;
     match made {
@@ -277,6 +282,18 @@ pub(crate) async fn add_segment(core: &Rc<DiskCore>) -> io::Result<bool> {
         }
         Err(error) => Err(error),
     }
+}
+
+/// Pauses unless the new segment is needed soon, and returns whether it did. At full speed, the zeroes would delay each flush of the log.
+async fn pause_filling(core: &DiskCore, filled_bytes: u64) -> bool {
+    // A hard disk would seek for each of the short writes.
+    let is_on_hard_disk = core.options.gathered_bytes_max.is_some() && core.identity.fast_device.is_none();
+    let must_end = core.is_ending.get() || core.fence.is_closed() || core.short_of_space.get();
+    let pauses = !is_on_hard_disk && !must_end && core.segments.borrow().is_next_on_time(filled_bytes);
+    if pauses {
+        core.env.sleep(FILL_PAUSE).await;
+    }
+    pauses
 }
 
 /// More segments than this in use are freed by flushing indexes.

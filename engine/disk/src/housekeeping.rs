@@ -9,6 +9,7 @@ use crate::flusher::{add_segment, may_add_segment, segments_allowed, segments_wa
 use crate::replica::ReplicaStore;
 use crate::wal::segment;
 use buckets_env::DiskSpace;
+use buckets_env::stalls::Cause;
 use std::cmp::Reverse;
 use std::rc::Rc;
 
@@ -53,7 +54,7 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
         }
         free_segments(&core);
         if needs_spares {
-            prepare_segment(&core).await;
+            prepare_segment(&core);
         }
         begin_segment_while_short(&core);
         remove_surplus_segments(&core).await;
@@ -205,7 +206,8 @@ fn begin_segment_while_short(core: &DiskCore) {
     }
 }
 
-async fn prepare_segment(core: &Rc<DiskCore>) {
+/// Starts a task that creates the next segment, which may take seconds.
+fn prepare_segment(core: &Rc<DiskCore>) {
     let wanted = {
         let segments = core.segments.borrow();
         segments.reusable_count() == 0
@@ -213,8 +215,16 @@ async fn prepare_segment(core: &Rc<DiskCore>) {
             && segments.count() < core.options.wal_segments_max as usize
             && may_add_segment(core)
     };
-    if wanted && let Err(error) = add_segment(core).await {
-        // It is not needed yet. The flusher tries again when it is.
-        tracing::debug!(disk = %core.path.display(), %error, "cannot prepare a log segment");
+    if !wanted {
+        return;
     }
+    core.segments.borrow_mut().creating = true;
+    let core = core.clone();
+    core.env.clone().spawn_as(Cause::LOG_SEGMENT, async move {
+        if let Err(error) = add_segment(&core).await {
+            // It is not needed yet. The flusher tries again when it is.
+            tracing::debug!(disk = %core.path.display(), %error, "cannot prepare a log segment");
+        }
+        core.ended_wait.reach_all();
+    });
 }

@@ -14,6 +14,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 const ZERO_WRITE_BYTES: usize = 1 << 20;
+/// The size of a write after a pause. A flush of the log waits for all zeroes that were written before it.
+const PACED_WRITE_BYTES: usize = 256 << 10;
 
 /// A segment file.
 #[derive(Clone)]
@@ -50,6 +52,8 @@ pub(crate) struct Segments {
     next_number: u64,
     /// A segment is being created.
     pub(crate) creating: bool,
+    /// The log waits for it.
+    pub(crate) is_awaited: bool,
     /// There was no space for the last one.
     pub(crate) lacks_space: bool,
     /// The page after the last batch.
@@ -73,6 +77,7 @@ impl Segments {
             next_slot: 0,
             next_number: 1,
             creating: false,
+            is_awaited: false,
             lacks_space: false,
             page: 0,
             batch_number: 1,
@@ -143,6 +148,11 @@ impl Segments {
     /// The segment that is written to, if it can still be extended.
     pub(crate) fn short_current(&self) -> Option<&Segment> {
         self.current().map(|current| &current.segment).filter(|segment| segment.bytes < self.segment_bytes)
+    }
+
+    /// Whether the next segment, of which so much is filled, will be ready when three quarters of the present one are used.
+    pub(crate) fn is_next_on_time(&self, filled_bytes: u64) -> bool {
+        !self.is_awaited && filled_bytes * 3 >= u64::from(self.page) * ALIGNMENT as u64 * 4
     }
 
     pub(crate) fn take_slot(&mut self) -> u32 {
@@ -243,10 +253,21 @@ pub(crate) fn slot_of(name: &str) -> Option<u32> {
 
 /// Creates a segment file that is durably filled with zeroes.
 pub(crate) async fn create(env: &Env, dir: &Path, slot: u32, segment_bytes: u64) -> io::Result<Segment> {
+    create_with_pauses(env, dir, slot, segment_bytes, async |_| false).await
+}
+
+/// As [`create`], but awaits `pause` between writes. It gets the number of bytes filled, and returns whether it has paused.
+pub(crate) async fn create_with_pauses(
+    env: &Env,
+    dir: &Path,
+    slot: u32,
+    segment_bytes: u64,
+    pause: impl AsyncFn(u64) -> bool,
+) -> io::Result<Segment> {
     let path = path(dir, slot);
     let made = async {
         let file = env.open(&path, OpenMode::CreateNew).await?;
-        fill(&file, 0..segment_bytes).await?;
+        fill_with_pauses(&file, 0..segment_bytes, pause).await?;
         env.sync_dir(dir).await?;
         Ok(Segment { slot, file, bytes: segment_bytes })
     };
@@ -261,12 +282,22 @@ pub(crate) async fn create(env: &Env, dir: &Path, slot: u32, segment_bytes: u64)
 }
 
 /// Writes zeroes over these bytes of a segment and flushes them.
-pub(crate) async fn fill(file: &File, Range { start, end }: Range<u64>) -> io::Result<()> {
+pub(crate) async fn fill(file: &File, bytes: Range<u64>) -> io::Result<()> {
+    fill_with_pauses(file, bytes, async |_| false).await
+}
+
+async fn fill_with_pauses(
+    file: &File,
+    Range { start, end }: Range<u64>,
+    pause: impl AsyncFn(u64) -> bool,
+) -> io::Result<()> {
     file.allocate(start, end - start).await?;
     let zeroes = AlignedBuf::zeroed(ZERO_WRITE_BYTES.min((end - start) as usize)).freeze();
     let mut offset = start;
     while offset < end {
-        let len = (zeroes.len() as u64).min(end - offset) as usize;
+        let has_paused = offset > start && pause(offset).await;
+        let len_max = if has_paused { PACED_WRITE_BYTES } else { ZERO_WRITE_BYTES };
+        let len = (len_max as u64).min(end - offset) as usize;
         file.write_at(offset, zeroes.slice(0..len), WriteMode::Unflushed).await?;
         offset += len as u64;
     }

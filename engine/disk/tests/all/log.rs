@@ -904,3 +904,36 @@ fn a_chunk_whose_record_reuses_a_lost_number_is_verified() {
         });
     });
 }
+
+/// Zeroes that are written at full speed delay the flushes of the log.
+#[test]
+fn the_next_segment_is_filled_slowly_but_in_time() {
+    let options = DiskOptions { wal_segment_bytes: 16 << 20, ..crate::rig::options() };
+    let (_simulation, node) = crate::rig::formatted_with(buckets_env::sim::Simulation::new(1), &options);
+    let node = &node;
+    node.run(0, |env| async move {
+        let disk = Disk::open(&env, crate::rig::path(), options).await.unwrap();
+        let replica = disk.replica(GroupId(1)).await.unwrap();
+        let append_until_segments = async |count: usize| {
+            while node.files(crate::rig::path().join(".buckets.sys/wal")).len() < count {
+                let (index, began) = (replica.last_index() + 1, env.now());
+                append(&disk, &replica, index, index + 1, 200 << 10).await;
+                assert!(env.now().since(began) < Duration::from_millis(200));
+            }
+        };
+        let writes_in_a_while = async || {
+            let before = node.changing_ios();
+            env.sleep(Duration::from_millis(200)).await;
+            node.changing_ios() - before
+        };
+        append_until_segments(4).await;
+        env.sleep(Duration::from_millis(200)).await;
+        assert!((4..=9).contains(&writes_in_a_while().await));
+
+        append_until_segments(5).await;
+        let began = env.now();
+        disk.close().await.unwrap();
+        assert!(env.now().since(began) < Duration::from_millis(500));
+        assert_eq!(writes_in_a_while().await, 0);
+    });
+}

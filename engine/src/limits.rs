@@ -41,6 +41,8 @@ pub struct Limits {
     pub(crate) unread_parts_max: usize,
     /// Entries of a core's block cache: a larger table would take too long to grow.
     pub(crate) cached_blocks_max: usize,
+    /// The size of the blocks in that cache that were read only once.
+    pub(crate) recent_blocks_bytes_max: usize,
     /// The size of a core's cached lifecycle rules, as text.
     pub(crate) cached_rules_bytes_max: usize,
     /// Partitions split if they have more versions: a new voter has to copy all rows, and scans read all of them.
@@ -70,6 +72,7 @@ impl Limits {
         queued_repairs_max: 65_536,
         unread_parts_max: 256,
         cached_blocks_max: 1_000_000,
+        recent_blocks_bytes_max: 32 << 20,
         cached_rules_bytes_max: 16 << 20,
         partition_versions_max: 20_000_000,
         watched_nodes_max: 128,
@@ -94,6 +97,7 @@ impl Limits {
         queued_repairs_max: 256,
         unread_parts_max: 16,
         cached_blocks_max: 10_000,
+        recent_blocks_bytes_max: 2 << 20,
         cached_rules_bytes_max: 512 << 10,
         partition_versions_max: 3000,
         watched_nodes_max: 128,

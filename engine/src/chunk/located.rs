@@ -10,6 +10,7 @@ use crate::body::decrypting::DecryptingStream;
 use crate::body::encryption::PartKey;
 use crate::core::Core;
 use crate::core::remotes::{Held, Remote, Sent};
+use crate::net::message::ClientRead;
 use crate::records::manifest::{
     ChunkOwner, Extent, Manifest, PIECE_BYTES, Part, RemoteBody, RemoteForm, piece_key,
 };
@@ -86,11 +87,12 @@ impl Located {
         core: &Rc<Core>,
         range: Range<u64>,
         has_begun: bool,
+        client: ClientRead,
     ) -> Result<StoredStream, ObjectError> {
         let part = match self {
             Located::Chunks(part, owner) => {
                 return Ok(StoredStream::Chunks(
-                    PartStream::new(core, part, range, owner)?.continuing(has_begun),
+                    PartStream::new(core, part, range, owner, client)?.continuing(has_begun),
                 ));
             }
             Located::Remote(part) => part,

@@ -15,7 +15,7 @@ use crate::core::Core;
 use crate::core::budget::Reservation;
 use crate::map::DiskIndex;
 use crate::net::message::results::SharedBlocks;
-use crate::net::message::{Block, ChunkId, Refusal, request};
+use crate::net::message::{Block, ChunkId, ClientRead, Refusal, request};
 use crate::records::manifest::{ChunkOwner, Part};
 use crate::stats::counters::count;
 use crate::stats::timings::Wait;
@@ -38,12 +38,17 @@ pub(super) const WINDOW_BYTES: u32 = 1 << 20;
 pub(super) type Window = BTreeMap<(u8, u32), Block>;
 
 /// A range of a part, if a single block has it and is cached. So a small body in a pack mostly costs no more than an inline one.
-pub(crate) fn find_cached(core: &Core, part: &Part, range: Range<u64>) -> Option<BodyBlock> {
+pub(crate) fn find_cached(
+    core: &Core,
+    part: &Part,
+    range: Range<u64>,
+    client: ClientRead,
+) -> Option<BodyBlock> {
     let layout = StripeLayout::from_stored(part.placement.k, part.placement.block_bytes)?;
     let mut pieces = layout.pieces(part.size, range);
     let (Some(piece), None) = (pieces.next(), pieces.next()) else { return None };
     let chunk = ChunkId { object: part.object, number: piece.chunk };
-    slice_of(&core.caches.blocks.borrow_mut().get(chunk, piece.stripe)?, &piece)
+    slice_of(&core.caches.blocks.borrow_mut().get(chunk, piece.stripe, client)?, &piece)
 }
 
 /// `None` if the block is shorter than the piece.
@@ -87,8 +92,10 @@ impl PartStream {
         part: &Part,
         range: Range<u64>,
         owner: &Rc<ChunkOwner>,
+        client: ClientRead,
     ) -> Result<PartStream, ObjectError> {
-        let reader = PartReader { is_shared: true, ..PartReader::new(core, part, Some(owner.clone()))? };
+        let reader =
+            PartReader { is_shared: true, client, ..PartReader::new(core, part, Some(owner.clone()))? };
         Ok(PartStream::of(reader, range))
     }
 
@@ -254,6 +261,7 @@ pub(super) struct PartReader {
     owner: Option<Rc<ChunkOwner>>,
     /// Whether it reads through the caches, and together with others.
     is_shared: bool,
+    client: ClientRead,
 }
 
 impl PartReader {
@@ -267,7 +275,15 @@ impl PartReader {
         let coding = Coding::new(placement.k, placement.m).ok_or_else(damaged)?;
         let layout = StripeLayout::from_stored(placement.k, placement.block_bytes).ok_or_else(damaged)?;
         let (core, codec) = (core.clone(), core.codecs.of(coding));
-        Ok(PartReader { core, codec, part: part.clone(), layout, owner, is_shared: false })
+        Ok(PartReader {
+            core,
+            codec,
+            part: part.clone(),
+            layout,
+            owner,
+            is_shared: false,
+            client: ClientRead::BACKGROUND,
+        })
     }
 
     /// The stripes that contain a range.
@@ -305,7 +321,11 @@ impl PartReader {
         let mut window = Window::new();
         let mut wanted = BTreeSet::new();
         for piece in self.pieces(stripes.clone(), range) {
-            let cached = self.core.caches.blocks.borrow_mut().get(self.chunk_id(piece.chunk), piece.stripe);
+            let cached = self.core.caches.blocks.borrow_mut().get(
+                self.chunk_id(piece.chunk),
+                piece.stripe,
+                self.client,
+            );
             let is_right =
                 |block: &Block| self.fits(&(piece.stripe..piece.stripe + 1), std::slice::from_ref(block));
             match cached.filter(is_right) {
@@ -479,6 +499,7 @@ impl PartReader {
                         self.chunk_id(*number),
                         stripe,
                         block.clone(),
+                        self.client,
                     );
                 }
                 window.insert((*number, stripe), block);
@@ -537,7 +558,7 @@ impl PartReader {
         let chunk = self.chunk_id(number);
         if self.is_shared {
             let block_bytes = self.layout.stripe(self.part.size, 0).map_or(0, |stripe| stripe.block_bytes);
-            return shared::read(&self.core, disk, chunk, stripes.clone(), block_bytes).await;
+            return shared::read(&self.core, disk, chunk, stripes.clone(), block_bytes, self.client).await;
         }
         let request =
             request::ChunkRead { disk, chunk, block: stripes.start, count: stripes.end - stripes.start };

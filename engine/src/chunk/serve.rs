@@ -37,9 +37,9 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
             })?;
             Ok(blocks)
         },
-        ChunkReadShared { disk, chunk, block, count } => {
+        ChunkReadShared { disk, chunk, block, count, client } => {
             let blocks = block..block.saturating_add(count);
-            Box::pin(shared::serve(core, disk, chunk, blocks)).await
+            Box::pin(shared::serve(core, disk, chunk, blocks, client)).await
         },
         ChunkDropMoved { disk, chunk, partition, place, since } => {
             let is_dropping = || core.map.is_dropping(disk, partition, place, since);

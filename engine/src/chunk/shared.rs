@@ -10,7 +10,7 @@ use crate::core::Core;
 use crate::core::reads_in_flight::ReadInFlight;
 use crate::map::DiskIndex;
 use crate::net::message::results::SharedBlocks;
-use crate::net::message::{Block, ChunkId, Refusal, request};
+use crate::net::message::{Block, ChunkId, ClientRead, Refusal, request};
 use crate::stats::counters::count;
 use futures::future::join_all;
 use std::ops::Range;
@@ -29,6 +29,7 @@ pub(super) async fn read(
     chunk: ChunkId,
     blocks: Range<u32>,
     block_bytes: u32,
+    client: ClientRead,
 ) -> Result<SharedBlocks, Refusal> {
     let owner = core.map.core_of(disk).ok_or(Refusal::Unreachable)?;
     let reader = match owner.node == core.map.own {
@@ -37,13 +38,18 @@ pub(super) async fn read(
         false => (chunk.object.0.as_u128() as u16 as usize + usize::from(chunk.number)) % core.cores(),
     };
     if reader == core.number {
-        return serve(core, disk, chunk, blocks).await;
+        return serve(core, disk, chunk, blocks, client).await;
     }
-    let request =
-        request::ChunkReadShared { disk, chunk, block: blocks.start, count: blocks.end - blocks.start };
+    let request = request::ChunkReadShared {
+        disk,
+        chunk,
+        block: blocks.start,
+        count: blocks.end - blocks.start,
+        client,
+    };
     let SharedBlocks { blocks: read, were_shared } = core.ask(reader, request).await?;
     if were_shared {
-        cache(core, chunk, blocks, &read);
+        cache(core, chunk, blocks, &read, client);
     }
     Ok(SharedBlocks { blocks: read, were_shared })
 }
@@ -62,11 +68,12 @@ pub(super) async fn serve(
     disk: DiskIndex,
     chunk: ChunkId,
     blocks: Range<u32>,
+    client: ClientRead,
 ) -> Result<SharedBlocks, Refusal> {
     if blocks.len() > BLOCKS_MAX {
         return Err(Refusal::Overloaded);
     }
-    let find = |block: u32| match core.caches.blocks.borrow_mut().get(chunk, block) {
+    let find = |block: u32| match core.caches.blocks.borrow_mut().get(chunk, block, client) {
         Some(cached) => Some(Source::Cached(cached)),
         None => core.reads_in_flight.find(disk, chunk, block).map(|read| {
             let needed = block..read.blocks.end.min(blocks.end);
@@ -79,7 +86,7 @@ pub(super) async fn serve(
             let missing =
                 next..(next + 1..blocks.end).find(|block| find(*block).is_some()).unwrap_or(blocks.end);
             own += missing.len();
-            let read = read_from_disk(core.clone(), disk, chunk, missing.clone());
+            let read = read_from_disk(core.clone(), disk, chunk, missing.clone(), client);
             Source::Own(core.reads_in_flight.add(disk, chunk, missing, read))
         });
         next = match &source {
@@ -95,6 +102,10 @@ pub(super) async fn serve(
         Source::Joined(read, needed) => match read.result.await {
             Ok(all) => {
                 count(&core.counters.block_reads_coalesced, needed.len() as u64);
+                // The cache knows only the client that began the read.
+                needed
+                    .clone()
+                    .for_each(|block| drop(core.caches.blocks.borrow_mut().get(chunk, block, client)));
                 Ok(all
                     .into_iter()
                     .skip((needed.start - read.blocks.start) as usize)
@@ -103,7 +114,7 @@ pub(super) async fn serve(
             }
             // The bad block may be one that this reader does not need.
             Err(Refusal::ChunkDamaged | Refusal::DiskFailed) if needed != read.blocks => {
-                Box::pin(read_from_disk(core.clone(), disk, chunk, needed)).await
+                Box::pin(read_from_disk(core.clone(), disk, chunk, needed, client)).await
             }
             failed => failed,
         },
@@ -120,17 +131,18 @@ async fn read_from_disk(
     disk: DiskIndex,
     chunk: ChunkId,
     blocks: Range<u32>,
+    client: ClientRead,
 ) -> Result<Vec<Block>, Refusal> {
     let request = request::ChunkRead { disk, chunk, block: blocks.start, count: blocks.end - blocks.start };
     let read = core.ask_disk(disk, request).await?;
     if read.len() != blocks.len() {
         return Err(Refusal::ChunkDamaged);
     }
-    cache(&core, chunk, blocks, &read);
+    cache(&core, chunk, blocks, &read, client);
     Ok(read)
 }
 
-fn cache(core: &Core, chunk: ChunkId, numbers: Range<u32>, blocks: &[Block]) {
+fn cache(core: &Core, chunk: ChunkId, numbers: Range<u32>, blocks: &[Block], client: ClientRead) {
     let mut cache = core.caches.blocks.borrow_mut();
-    numbers.zip(blocks).for_each(|(number, block)| cache.insert(chunk, number, block.clone()));
+    numbers.zip(blocks).for_each(|(number, block)| cache.insert(chunk, number, block.clone(), client));
 }

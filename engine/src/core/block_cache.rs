@@ -1,18 +1,37 @@
 //! Cache of verified blocks, on the core that reads them, and of small bodies that have no chunks, on the core that leads their partition.
 //!
-//! What must hold: a block is cached only if its checksum matched or it was reconstructed from such blocks; ids of parts and versions are
-//! never reused, so entries are never invalidated; the size is limited. One long scan must not evict frequently read
-//! blocks: a block starts in a probation queue and is protected once it is read again.
+//! A block is in one of three queues, as in 2Q and S3-FIFO:
+//! 1. *Recent*: it was read once. The queue is short, and serves the next ranges of a reader, and readers that follow each other closely.
+//!    Only the [`ReadHistory`] stays of a block that leaves it.
+//! 2. *Probation*: it had to be loaded again. The queue may take all memory that is free.
+//! 3. *Protected*: it was read again while it was cached.
+//!
+//! What must hold:
+//! - A block is cached only if its checksum matched or it was reconstructed from such blocks.
+//! - Ids of parts and versions are never reused, so entries are never invalidated.
+//! - The size is limited. The first two queues evict protected blocks only to get a small share of it.
 
-use crate::net::message::{Block, ChunkId};
+use super::read_history::ReadHistory;
+use crate::limits::Limits;
+use crate::net::message::{Block, ChunkId, ClientRead};
 use buckets_env::AlignedBuf;
 use buckets_ring::id::ObjectId;
 use bytes::Bytes;
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
+use std::ops::Range;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 type Key = (ChunkId, u32);
+type KeyMap<T> = HashMap<Key, T, BuildHasherDefault<KeyHasher>>;
+
+/// In a full cache, recent blocks and blocks on probation each get this fraction. No block may be larger.
+const UNPROTECTED_SHARE: usize = 8;
+
+/// Histories are kept for evicted blocks of at least so many times the size limit. A limit that follows the available memory can grow so much.
+const HISTORY_FACTOR: usize = 4;
+/// Smaller blocks count with this size there, so that the histories take only about a hundredth of the size limit.
+const HISTORY_BLOCK_BYTES_MIN: usize = 64 << 10;
 
 /// A cached block is at least one part in this many of its buffer.
 const BUFFER_SHARE_MIN: usize = 4;
@@ -30,11 +49,37 @@ enum Content {
 pub(crate) struct BlockCache {
     bytes_max: usize,
     entries_max: usize,
-    probation_bytes: usize,
-    protected_bytes: usize,
-    entries: HashMap<Key, Entry, BuildHasherDefault<KeyHasher>>,
-    probation: VecDeque<Key>,
-    protected: VecDeque<Key>,
+    recent_bytes_max: usize,
+    entries: KeyMap<Entry>,
+    recent: Queue,
+    probation: Queue,
+    protected: Queue,
+    evicted: Evicted,
+    /// Counts the reads that have begun on this core.
+    reads: u64,
+}
+
+/// The oldest entry is the first.
+#[derive(Default)]
+struct Queue {
+    keys: VecDeque<Key>,
+    bytes: usize,
+}
+
+impl Queue {
+    fn push(&mut self, key: Key, bytes: usize) {
+        self.keys.push_back(key);
+        self.bytes += bytes;
+    }
+}
+
+/// The histories of evicted blocks in two generations, of which the older one is dropped as a whole.
+#[derive(Default)]
+struct Evicted {
+    newer: KeyMap<ReadHistory>,
+    older: KeyMap<ReadHistory>,
+    /// The size of the blocks that were added to `newer`.
+    newer_bytes: usize,
 }
 
 /// Hashes each field of a key by itself. The streaming XXH3 would first set up half a kilobyte of state.
@@ -54,26 +99,29 @@ impl Hasher for KeyHasher {
 
 struct Entry {
     content: Content,
-    is_protected: bool,
-    was_read: bool,
+    history: ReadHistory,
+    /// Since it entered its queue.
+    was_read_again: bool,
 }
 
 impl BlockCache {
-    pub(crate) fn new(bytes_max: usize, entries_max: usize) -> BlockCache {
+    pub(crate) fn new(bytes_max: usize, limits: &Limits) -> BlockCache {
         BlockCache {
-            entries_max,
             bytes_max,
-            probation_bytes: 0,
-            protected_bytes: 0,
-            entries: HashMap::default(),
-            probation: VecDeque::new(),
-            protected: VecDeque::new(),
+            entries_max: limits.cached_blocks_max,
+            recent_bytes_max: limits.recent_blocks_bytes_max,
+            entries: KeyMap::default(),
+            recent: Queue::default(),
+            probation: Queue::default(),
+            protected: Queue::default(),
+            evicted: Evicted::default(),
+            reads: 0,
         }
     }
 
     /// Its size in bytes.
     pub(crate) fn bytes(&self) -> usize {
-        self.probation_bytes + self.protected_bytes
+        self.recent.bytes + self.probation.bytes + self.protected.bytes
     }
 
     pub(crate) fn bytes_max(&self) -> usize {
@@ -86,78 +134,104 @@ impl BlockCache {
         self.evict();
     }
 
-    pub(crate) fn get(&mut self, chunk: ChunkId, block: u32) -> Option<Block> {
-        match self.find((chunk, block))? {
-            Content::Block(block) => Some(block),
+    /// Names a read of these plain bytes of a part. `core`: the number of this core.
+    pub(crate) fn begin_read(&mut self, core: usize, range: &Range<u64>) -> ClientRead {
+        self.reads += 1;
+        ClientRead { id: self.reads << u16::BITS | core as u64, start: range.start, end: range.end }
+    }
+
+    pub(crate) fn get(&mut self, chunk: ChunkId, block: u32, read: ClientRead) -> Option<Block> {
+        let entry = self.entries.get_mut(&(chunk, block))?;
+        entry.was_read_again = entry.was_read_again || entry.history.note_read(read);
+        match &entry.content {
+            Content::Block(block) => Some(block.clone()),
             Content::Body(_) => None,
         }
     }
 
     /// Caches a copy if the block is a small part of its buffer, which stays in memory as a whole.
-    pub(crate) fn insert(&mut self, chunk: ChunkId, number: u32, mut block: Block) {
+    pub(crate) fn insert(&mut self, chunk: ChunkId, number: u32, mut block: Block, read: ClientRead) {
+        if self.get(chunk, number, read).is_some() {
+            return;
+        }
         if block.data.buffer_len() > BUFFER_SHARE_MIN * block.data.len() {
             block.data = AlignedBuf::padded_copy(&block.data).freeze();
         }
-        self.add((chunk, number), Content::Block(block));
+        let key = (chunk, number);
+        let Evicted { newer, older, .. } = &mut self.evicted;
+        let mut history = newer.remove(&key).or_else(|| older.remove(&key)).unwrap_or_default();
+        let is_kept = history.note_load(read);
+        self.add(key, Content::Block(block), history, is_kept);
     }
 
     /// The body of a version.
     pub(crate) fn body(&mut self, version: ObjectId) -> Option<Bytes> {
-        match self.find((ChunkId { object: version, number: BODY }, 0))? {
-            Content::Body(body) => Some(body),
+        let entry = self.entries.get_mut(&(ChunkId { object: version, number: BODY }, 0))?;
+        entry.was_read_again = true;
+        match &entry.content {
+            Content::Body(body) => Some(body.clone()),
             Content::Block(_) => None,
         }
     }
 
-    /// Caches a copy: the body may be a part of a larger buffer.
+    /// Caches a body that was asked for before. It is copied, because it may be a part of a larger buffer.
     pub(crate) fn insert_body(&mut self, version: ObjectId, body: &Bytes) {
         let key = (ChunkId { object: version, number: BODY }, 0);
-        self.add(key, Content::Body(Bytes::copy_from_slice(body)));
+        self.add(key, Content::Body(Bytes::copy_from_slice(body)), ReadHistory::default(), true);
     }
 
-    fn find(&mut self, key: Key) -> Option<Content> {
-        let entry = self.entries.get_mut(&key)?;
-        entry.was_read = true;
-        Some(entry.content.clone())
-    }
-
-    fn add(&mut self, key: Key, content: Content) {
+    fn add(&mut self, key: Key, content: Content, history: ReadHistory, is_kept: bool) {
         let bytes = cost(&content);
-        if bytes > self.bytes_max / 8 || self.entries.contains_key(&key) {
+        if bytes > self.bytes_max / UNPROTECTED_SHARE || self.entries.contains_key(&key) {
             return;
         }
-        self.entries.insert(key, Entry { content, is_protected: false, was_read: false });
-        self.probation.push_back(key);
-        self.probation_bytes += bytes;
+        self.entries.insert(key, Entry { content, history, was_read_again: false });
+        let queue = if is_kept { &mut self.probation } else { &mut self.recent };
+        queue.push(key, bytes);
         self.evict();
     }
 
-    /// New blocks get a tenth of the cache. If read again there, they become protected instead of evicted.
+    /// Shortens the queues to their limits. An entry that was read again goes to the end of the protected queue instead.
     fn evict(&mut self) {
-        while self.bytes() > self.bytes_max || self.entries.len() > self.entries_max {
-            let from_probation = self.probation_bytes > self.bytes_max / 10
-                || self.probation.len() > self.entries_max / 10
-                || self.protected.is_empty();
-            let queue = if from_probation { &mut self.probation } else { &mut self.protected };
-            let Some(key) = queue.pop_front() else { return };
+        loop {
+            let is_full = self.bytes() > self.bytes_max || self.entries.len() > self.entries_max;
+            let exceeds_share = |queue: &Queue| {
+                queue.bytes > self.bytes_max / UNPROTECTED_SHARE
+                    || queue.keys.len() > self.entries_max / UNPROTECTED_SHARE
+            };
+            let queue =
+                if self.recent.bytes > self.recent_bytes_max || (is_full && exceeds_share(&self.recent)) {
+                    &mut self.recent
+                } else if !is_full {
+                    return;
+                } else if exceeds_share(&self.probation) {
+                    &mut self.probation
+                } else {
+                    &mut self.protected
+                };
+            let Some(key) = queue.keys.pop_front() else { return };
             let Some(entry) = self.entries.get_mut(&key) else { continue };
             let bytes = cost(&entry.content);
-            if entry.was_read {
-                entry.was_read = false;
-                if !entry.is_protected {
-                    entry.is_protected = true;
-                    self.probation_bytes -= bytes;
-                    self.protected_bytes += bytes;
-                }
-                self.protected.push_back(key);
-                continue;
+            queue.bytes -= bytes;
+            if std::mem::take(&mut entry.was_read_again) {
+                self.protected.push(key, bytes);
+            } else if let Some(Entry { content: Content::Block(_), history, .. }) = self.entries.remove(&key)
+            {
+                self.keep_history(key, history, bytes);
             }
-            match entry.is_protected {
-                true => self.protected_bytes -= bytes,
-                false => self.probation_bytes -= bytes,
-            }
-            self.entries.remove(&key);
         }
+    }
+
+    fn keep_history(&mut self, key: Key, history: ReadHistory, block_bytes: usize) {
+        let evicted = &mut self.evicted;
+        if evicted.newer_bytes / HISTORY_FACTOR > self.bytes_max
+            || evicted.newer.len() > self.entries_max / UNPROTECTED_SHARE
+        {
+            evicted.older = std::mem::take(&mut evicted.newer);
+            evicted.newer_bytes = 0;
+        }
+        evicted.newer.insert(key, history);
+        evicted.newer_bytes += block_bytes.max(HISTORY_BLOCK_BYTES_MIN);
     }
 }
 
@@ -183,36 +257,46 @@ mod tests {
     }
 
     const ENTRIES_MAX: usize = 10_000;
+    const LIMITS: Limits =
+        Limits { cached_blocks_max: ENTRIES_MAX, recent_blocks_bytes_max: 64 * 5000, ..Limits::USUAL };
+
+    /// Reads these bytes of each of the blocks, and returns how many had to be loaded.
+    fn loads(cache: &mut BlockCache, of: u8, blocks: Range<u32>, bytes: Range<u64>) -> usize {
+        let read = cache.begin_read(0, &bytes);
+        let mut loads = 0;
+        for number in blocks {
+            if cache.get(chunk(of), number, read).is_none() {
+                cache.insert(chunk(of), number, block(), read);
+                loads += 1;
+            }
+        }
+        loads
+    }
 
     #[test]
     fn a_block_counts_with_the_memory_that_it_takes() {
         // Three pages are in a buffer of four.
         let data = AlignedBuf::zeroed(3 * 4096).freeze();
-        let mut cache = BlockCache::new(1 << 20, ENTRIES_MAX);
-        cache.insert(chunk(1), 0, Block { data, len: 3 * 4096 });
+        let mut cache = BlockCache::new(1 << 20, &LIMITS);
+        cache.insert(chunk(1), 0, Block { data, len: 3 * 4096 }, ClientRead::BACKGROUND);
         assert!(cache.bytes() >= 4 * 4096);
     }
 
     #[test]
     fn a_shrinking_cache_evicts_the_least_read_blocks() {
-        let mut cache = BlockCache::new(64 * 5000, ENTRIES_MAX);
-        for number in 0..60 {
-            cache.insert(chunk(1), number, block());
-        }
-        (40..60).for_each(|number| drop(cache.get(chunk(1), number)));
+        let mut cache = BlockCache::new(64 * 5000, &LIMITS);
+        loads(&mut cache, 1, 0..60, 0..4096);
+        loads(&mut cache, 1, 40..60, 0..4096);
         cache.set_bytes_max(20 * 5000);
-        assert!(
-            cache.bytes() <= 20 * 5000
-                && cache.entries.len() == cache.probation.len() + cache.protected.len()
-        );
-        assert!((40..60).all(|number| cache.get(chunk(1), number).is_some()));
+        assert!(cache.bytes() <= 20 * 5000);
+        assert_eq!(loads(&mut cache, 1, 40..60, 0..4096), 0);
         cache.set_bytes_max(0);
         assert_eq!((cache.bytes(), cache.entries.len()), (0, 0));
     }
 
     #[test]
     fn many_tiny_bodies_do_not_evict_frequently_read_ones() {
-        let mut cache = BlockCache::new(1 << 30, ENTRIES_MAX);
+        let mut cache = BlockCache::new(1 << 30, &LIMITS);
         let version = |number: u32| ObjectId::from_bytes(u128::from(number).to_be_bytes());
         let body = Bytes::from_static(b"x");
         for number in 0..3 * ENTRIES_MAX as u32 {
@@ -227,20 +311,38 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_does_not_evict_frequently_read_blocks() {
-        let mut cache = BlockCache::new(64 * 5000, ENTRIES_MAX);
-        for number in 0..20 {
-            cache.insert(chunk(1), number, block());
+    fn a_scattered_scan_of_packs_does_not_evict_bodies_that_were_read_again() {
+        let mut cache = BlockCache::new(64 * 5000, &LIMITS);
+        // Two bodies of each block are hot, but not the one that was read first.
+        for body in [0, 1, 2, 1, 2] {
+            loads(&mut cache, 1, 0..40, body..body + 1);
         }
-        for number in 0..1000 {
-            for hot in 0..20 {
-                cache.get(chunk(1), hot);
+        for body in 0..8 {
+            for number in 0..25 {
+                loads(&mut cache, 2, number..number + 1, 2 * body..2 * body + 1);
+                assert_eq!(loads(&mut cache, 2, number..number + 1, 2 * body + 1..2 * body + 2), 0);
             }
-            cache.insert(chunk(2), number, block());
+            loads(&mut cache, 3, 0..100, body..body + 1);
         }
-        assert!((0..20).all(|number| cache.get(chunk(1), number).is_some()));
-        assert!(cache.probation_bytes + cache.protected_bytes <= cache.bytes_max);
-        let held: usize = cache.entries.values().map(|e| cost(&e.content)).sum();
-        assert_eq!(held, cache.probation_bytes + cache.protected_bytes);
+        assert_eq!(loads(&mut cache, 1, 0..40, 1..2), 0);
+        assert!(cache.bytes() <= cache.bytes_max);
+        assert_eq!(cache.entries.values().map(|entry| cost(&entry.content)).sum::<usize>(), cache.bytes());
+    }
+
+    #[test]
+    fn a_block_that_is_read_in_pieces_far_apart_is_kept_from_the_third_one() {
+        let mut cache = BlockCache::new(1 << 30, &LIMITS);
+        for piece in 0..3 {
+            assert!(cache.bytes() <= LIMITS.recent_blocks_bytes_max);
+            loads(&mut cache, 1, 0..500, piece..piece + 1);
+        }
+        assert_eq!(loads(&mut cache, 1, 0..500, 3..4), 0);
+    }
+
+    #[test]
+    fn the_histories_of_evicted_blocks_are_limited() {
+        let mut cache = BlockCache::new(1 << 20, &LIMITS);
+        loads(&mut cache, 1, 0..2000, 0..4096);
+        assert!(cache.evicted.newer.len() + cache.evicted.older.len() <= 130);
     }
 }

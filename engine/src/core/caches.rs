@@ -53,10 +53,7 @@ impl Caches {
             index: buckets_index::BlockCache::new(index_bytes),
             manifests: ManifestCache::new(manifest_bytes),
             // The remaining memory is for bodies.
-            blocks: RefCell::new(BlockCache::new(
-                bytes - index_bytes - manifest_bytes,
-                limits.cached_blocks_max,
-            )),
+            blocks: RefCell::new(BlockCache::new(bytes - index_bytes - manifest_bytes, limits)),
             rules: RuleCache::default(),
             bucket_states: BucketStates::default(),
             listings: PausedListings::default(),

@@ -32,6 +32,7 @@ pub(crate) mod manifest_cache;
 pub(crate) mod open_reads;
 pub(crate) mod pace;
 pub(crate) mod paused_listings;
+mod read_history;
 pub(crate) mod reads_in_flight;
 pub(crate) mod recent_rate;
 pub(crate) mod remotes;
@@ -331,6 +332,7 @@ impl Core {
         let mut counters = self.counters.read();
         self.partitions.measure(&mut counters);
         let counted = self.partitions.repairs.counted(|group| self.leader_term(group));
+        counters.block_cache_bytes = self.caches.blocks.borrow().bytes() as u64;
         counters.partitions_counted = counted as u64;
         counters.groups_slowed_down = self.host.groups_slowed_down() as u64;
         for (index, disk) in self.disks.borrow().iter() {

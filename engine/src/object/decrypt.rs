@@ -6,6 +6,7 @@ use crate::body::decrypting::DecryptingStream;
 use crate::body::encryption::DataKey;
 use crate::chunk::{Located, StoredStream};
 use crate::core::Core;
+use crate::net::message::ClientRead;
 use crate::records::packages::stored_range;
 use std::ops::Range;
 use std::rc::Rc;
@@ -24,15 +25,16 @@ impl DecryptedPart {
         range: Range<u64>,
         key: Option<&DataKey>,
         has_begun: bool,
+        client: ClientRead,
     ) -> Result<DecryptedPart, ObjectError> {
         let extent = part.extent();
         Ok(match (key, extent.encrypted_as) {
             (Some(key), Some(encrypted_as)) => {
-                let stream = part.read(core, stored_range(&range, extent.size), has_begun)?;
+                let stream = part.read(core, stored_range(&range, extent.size), has_begun, client)?;
                 let key = key.of_part(encrypted_as);
                 DecryptedPart::Encrypted(Box::new(DecryptingStream::new(key, stream, range, extent.size)))
             }
-            _ => DecryptedPart::Plain(part.read(core, range, has_begun)?),
+            _ => DecryptedPart::Plain(part.read(core, range, has_begun, client)?),
         })
     }
 }

@@ -15,7 +15,7 @@ use crate::body::encryption::DataKey;
 use crate::chunk::{Located, PartStream, RemotePart, StoredStream, find_cached};
 use crate::core::Core;
 use crate::core::budget::Reservation;
-use crate::net::message::partition_op;
+use crate::net::message::{ClientRead, partition_op};
 pub(super) use find::{Found, Purpose};
 use find::{FoundBody, KEPT_ATTEMPTS, locate, not_found_in_time};
 
@@ -322,7 +322,7 @@ impl ObjectReader {
         ObjectReader { at_store: None, ..self }
     }
 
-    /// As [`ObjectReader::read`], for an object that is stored here and stays open.
+    /// As [`ObjectReader::read`], for an object that is stored here and stays open. Caches do not count it as a further read.
     pub(super) fn read_again(&self, range: Range<u64>) -> Result<BodyStream, ObjectError> {
         let (manifest, body) = match &self.source {
             Source::Inline { manifest, body } => (manifest, FoundBody::Inline(body.clone())),
@@ -341,7 +341,7 @@ impl ObjectReader {
             lendable: None,
             at_store: None,
         };
-        Ok(again.read(range))
+        Ok(BodyStream { is_background: true, ..again.read(range) })
     }
 
     /// Reads a range of the body. Panics if `range` exceeds the body.
@@ -358,6 +358,7 @@ impl ObjectReader {
             lock,
             key: None,
             has_begun: false,
+            is_background: false,
             _reading: reading,
         }
     }
@@ -454,6 +455,8 @@ pub struct BodyStream {
     key: Option<DataKey>,
     /// Whether a part was read.
     has_begun: bool,
+    /// See [`ClientRead::BACKGROUND`].
+    is_background: bool,
     _reading: Option<Reading>,
 }
 
@@ -467,6 +470,13 @@ impl BodyStream {
     /// The memory of its list of parts, which it has until it is dropped.
     pub fn list_bytes(&self) -> usize {
         self.queue.capacity() * size_of::<Segment>()
+    }
+
+    fn begin_read(&self, range: &Range<u64>) -> ClientRead {
+        if self.is_background {
+            return ClientRead::BACKGROUND;
+        }
+        self.core.caches.blocks.borrow_mut().begin_read(self.core.number, range)
     }
 
     /// The next verified bytes, never empty; `None` at the end of the range.
@@ -526,20 +536,22 @@ impl BodyStream {
                     }
                     let wanted = stored.start + range.start..stored.start + range.end;
                     let is_plain = self.key.is_none() && manifest.compressed_len().is_none();
-                    if is_plain && let Some(body) = find_cached(&self.core, part, wanted.clone()) {
+                    let client = self.begin_read(if is_plain { &wanted } else { &stored });
+                    if is_plain && let Some(body) = find_cached(&self.core, part, wanted.clone(), client) {
                         count(&self.core.counters.bytes_read, body.len() as u64);
                         return Ok(Some(body));
                     }
                     let (bucket, key) = (BucketId::PACKS, pack.object.to_string());
                     let owner = Rc::new(ChunkOwner { bucket, key, version: pack.object, upload: None });
                     if is_plain {
-                        let stream = PartStream::new(&self.core, part, wanted, &owner)?;
+                        let stream = PartStream::new(&self.core, part, wanted, &owner, client)?;
                         self.current =
                             Some(Current::Stored(DecryptedPart::Plain(StoredStream::Chunks(stream))));
                         continue;
                     }
                     let bytes = (stored.end - stored.start) as usize;
-                    let mut stream = BlockReader::new(PartStream::new(&self.core, part, stored, &owner)?);
+                    let mut stream =
+                        BlockReader::new(PartStream::new(&self.core, part, stored, &owner, client)?);
                     let body = stream.read_exact(bytes).await?.into();
                     self.next = Some(Segment::Inline { manifest, body, range });
                 }
@@ -553,7 +565,8 @@ impl BodyStream {
                 Some(Segment::Part(part, range)) => {
                     let has_begun = std::mem::replace(&mut self.has_begun, true);
                     let (core, key, extent) = (&self.core, self.key.as_ref(), part.extent());
-                    let open = |range| DecryptedPart::open(core, &part, range, key, has_begun);
+                    let client = self.begin_read(&range);
+                    let open = |range| DecryptedPart::open(core, &part, range, key, has_begun, client);
                     self.current = Some(match extent.uncompressed_len {
                         None => Current::Stored(open(range)?),
                         Some(len) => {

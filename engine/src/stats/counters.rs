@@ -174,6 +174,8 @@ counters! {
         objects_due,
         /// Objects, versions and uploads removed per second by lifecycle rules, averaged over the last minute.
         expirations_per_second,
+        /// Bytes of bodies in the caches in memory.
+        block_cache_bytes,
         /// Raft groups that this node leads and whose writes it slows down, so that a follower can catch up after a snapshot. Clients may get SlowDown.
         groups_slowed_down,
     }

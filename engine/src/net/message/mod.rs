@@ -23,7 +23,7 @@ pub use refound_step::RefoundStep;
 pub use reply::{
     Answer, DiskHeartbeat, Heartbeat, Leadership, LowerLayer, Refusal, Reply, RootRemains, SmallBody,
 };
-pub use request::{ReadFrom, Request, ScrubChange};
+pub use request::{ClientRead, ReadFrom, Request, ScrubChange};
 pub use root_op::{EndedPhase, Removal, RootOp};
 pub use site_op::SiteOp;
 pub(crate) use typed::{TypedRequest, answer};

@@ -56,7 +56,7 @@ requests! {
             count: u32,
         } -> Vec<Block>,
         /// The same for a client: from the cache, or together with others. Only between the cores of a node.
-        ChunkReadShared { disk: DiskIndex, chunk: ChunkId, block: u32, count: u32 } -> SharedBlocks,
+        ChunkReadShared { disk: DiskIndex, chunk: ChunkId, block: u32, count: u32, client: ClientRead } -> SharedBlocks,
         /// Removes a chunk, finished or not. Nothing refers to it, and nothing will.
         ChunkDrop { disk: DiskIndex, chunk: ChunkId } -> (),
         /// Removes a chunk from the disk that held this place before. It may arrive late: it does nothing once that move has ended.
@@ -215,6 +215,28 @@ impl Request {
             Request::Root(_) | Request::RefoundRoot { .. } => true,
             _ => false,
         }
+    }
+}
+
+/// The read for which blocks are needed, with the plain bytes that it wants of their part. Caches see from it what is read again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ClientRead {
+    /// Unique in the node.
+    pub(crate) id: u64,
+    pub(crate) start: u64,
+    pub(crate) end: u64,
+}
+
+impl ClientRead {
+    /// For the node's own work, which says nothing about what clients will read.
+    pub(crate) const BACKGROUND: ClientRead = ClientRead { id: 0, start: 0, end: 0 };
+
+    pub(crate) fn is_empty(self) -> bool {
+        self.start == self.end
+    }
+
+    pub(crate) fn overlaps(self, other: ClientRead) -> bool {
+        self.start.max(other.start) < self.end.min(other.end)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::codec::{Codec, In, Out, Wire, get, put, wire};
 use super::values::Micros32;
-use crate::net::message::{ReadFrom, RefoundStep, Request, ScrubChange};
+use crate::net::message::{ClientRead, ReadFrom, RefoundStep, Request, ScrubChange};
 use crate::stats::activity::TraceQuery;
 use buckets_fields::BadField;
 use bytes::Bytes;
@@ -45,7 +45,7 @@ wire! { enum Request "request" {
     35 => ListReplica { disk, group, from },
     36 => ListLostBodies { group, from },
     37 => RefoundRoot { disk, step },
-    38 => ChunkReadShared { disk, chunk, block, count },
+    38 (disk, chunk, block, count, client: Unsent) => ChunkReadShared { disk, chunk, block, count, client },
 } }
 
 wire! { enum RefoundStep "step in founding the root group" {
@@ -67,8 +67,16 @@ wire! { enum ScrubChange "change of a scrub" {
     3 => Resume,
 } }
 
-/// For an empty filter.
+/// For an empty filter, and for what means something only within a node.
 enum Unsent {}
+
+impl Codec<ClientRead> for Unsent {
+    fn put(_: &ClientRead, _: &mut Out) {}
+
+    fn get(_: &mut In<'_>) -> Result<ClientRead, BadField> {
+        Ok(ClientRead::BACKGROUND)
+    }
+}
 
 impl Codec<Bytes> for Unsent {
     fn put(_: &Bytes, _: &mut Out) {}

@@ -1074,6 +1074,7 @@ fn every_request_survives() {
                 chunk: ChunkId { object: OBJECT, number: 3 },
                 block: 1,
                 count: 2,
+                client: crate::net::message::ClientRead::BACKGROUND,
             }])
             .collect::<Vec<_>>()
     };

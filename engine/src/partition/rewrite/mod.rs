@@ -24,7 +24,7 @@ use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::invariants::require;
 use crate::net::message::results::NewLoan;
-use crate::net::message::{Refusal, partition_op};
+use crate::net::message::{ClientRead, Refusal, partition_op};
 use crate::records::manifest::{Body, BodyPart, Borrowed, ChunkOwner, Manifest, Part, Parts};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use std::ops::Range;
@@ -56,7 +56,9 @@ pub(super) async fn read(
         return Err(ObjectError::Internal("a part is shorter than a record says".into()));
     }
     let bytes = (range.end - range.start) as usize;
-    BlockReader::new(PartStream::new(core, part, range, owner)?).read_exact(bytes).await
+    BlockReader::new(PartStream::new(core, part, range, owner, ClientRead::BACKGROUND)?)
+        .read_exact(bytes)
+        .await
 }
 
 /// Replaces each run of adjacent parts of one record by the part that `write` makes of it. Returns the new parts that the record refers to.

@@ -70,6 +70,8 @@ pub(crate) struct Nodes {
     pub(crate) day: Cell<Duration>,
     /// [`ScrubOptions::every`] of those that are started from now on.
     pub(crate) scrub_every: Cell<Option<Duration>>,
+    /// [`NodeOptions::cache_bytes`] of those that are started from now on.
+    pub(crate) cache_bytes: Cell<Option<usize>>,
     /// All remote stores. It answers only after [`Cloud::serve`].
     pub(crate) cloud: Arc<Cloud>,
     limits: Cell<Limits>,
@@ -255,6 +257,7 @@ impl Nodes {
             rebalance_every,
             day,
             scrub_every: Cell::new(options().scrub.every),
+            cache_bytes: Cell::new(options().cache_bytes),
             cloud: Arc::default(),
             limits: Cell::new(options().limits),
             pretended,
@@ -500,6 +503,7 @@ impl Nodes {
             rebalance_every: self.rebalance_every.get(),
             lifecycle_day: self.day.get(),
             remotes: Some(self.cloud.clone()),
+            cache_bytes: self.cache_bytes.get(),
             limits: self.limits.get(),
             scrub: ScrubOptions { every: self.scrub_every.get(), ..options().scrub },
             ..options()

@@ -1,5 +1,6 @@
 //! Several simulated nodes: any of them serves all requests, and any M disks or their nodes may fail.
 
+mod cached_reads;
 mod clocks;
 mod deployment_key;
 mod drain;

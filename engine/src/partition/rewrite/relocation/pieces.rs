@@ -12,7 +12,7 @@ use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::invariants::Violation;
 use crate::net::message::results::WithBody;
-use crate::net::message::{Refusal, SmallBody, partition_op};
+use crate::net::message::{ClientRead, Refusal, SmallBody, partition_op};
 use crate::partition::borrowing::{self, LENDERS_MAX, too_many_lenders};
 use crate::partition::proposal::Proposal;
 use crate::partition::references::{self, Found};
@@ -188,7 +188,12 @@ impl BlockStream for PiecesStream<'_> {
                     return Ok(Some(BodyBlock::Inline(body.clone())));
                 }
                 Some(Piece { source: Source::Stored(located, start), extent, .. }) => {
-                    self.current = Some(located.read(self.core, *start..start + extent.size, true)?);
+                    self.current = Some(located.read(
+                        self.core,
+                        *start..start + extent.size,
+                        true,
+                        ClientRead::BACKGROUND,
+                    )?);
                 }
             }
         }

@@ -7,6 +7,7 @@
 use super::Core;
 use super::block_cache::BlockCache;
 use super::bucket_states::BucketStates;
+use super::hidden_ranges::HiddenRanges;
 use super::paused_listings::PausedListings;
 use super::rules::RuleCache;
 use crate::core::manifest_cache::ManifestCache;
@@ -43,6 +44,8 @@ pub(crate) struct Caches {
     pub(crate) bucket_states: BucketStates,
     /// What listings have read ahead for their next pages.
     pub(crate) listings: PausedListings,
+    /// What listings of forks can skip.
+    pub(crate) hidden_ranges: HiddenRanges,
 }
 
 impl Caches {
@@ -57,6 +60,7 @@ impl Caches {
             rules: RuleCache::default(),
             bucket_states: BucketStates::default(),
             listings: PausedListings::default(),
+            hidden_ranges: HiddenRanges::default(),
         }
     }
 }

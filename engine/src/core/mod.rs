@@ -21,6 +21,7 @@ pub(crate) mod failures;
 pub(crate) mod garbage_queue;
 pub(crate) mod groups;
 pub(crate) mod hedges;
+pub(crate) mod hidden_ranges;
 pub(crate) mod hooks;
 pub(crate) mod identity_turns;
 pub(crate) mod invariants;

@@ -6,8 +6,10 @@ use crate::api::{
     BucketFeatures, BucketInfo, BucketSettings, Epoch, FORK_DEPTH_MAX, Layer, ListEntry, ListPage,
     ListRequest, ListedVersion, NewBucket, ObjectError, REPLICATION_TO, Snapshot, SnapshotKind,
 };
+use crate::core::hidden_ranges::ForkView;
 use crate::net::message::{LayerRows, partition_op, root_op};
 use crate::partition::inherited_id;
+use crate::stats::counters::count;
 use buckets_ring::id::BucketId;
 use futures::future::LocalBoxFuture;
 use std::collections::BTreeMap;
@@ -116,11 +118,10 @@ impl Store {
                     Side::Own => self.list_in(own, &request).await,
                     Side::Whiteouts => {
                         let keys = ListRequest { versions: false, ..request };
-                        self.list_in(
-                            (bucket, Some(LayerRows::Covered(epoch.unwrap_or(Epoch::PRESENT.get())))),
-                            &keys,
-                        )
-                        .await
+                        let rows = LayerRows::Covered(epoch.unwrap_or(Epoch::PRESENT.get()));
+                        let page = self.list_in((bucket, Some(rows)), &keys).await?;
+                        count(&self.core.counters.fork_hidden_keys_read, page.entries.len() as u64);
+                        Ok(page)
                     }
                     Side::Lower => {
                         let mut page = self.list_over(next.bucket, Some(next.epoch), rest, request).await?;
@@ -130,9 +131,11 @@ impl Store {
                 }
             })
         };
-        Box::pin(
-            async move { overlay::list(&side, &request, self.core.limits.listed_headers_bytes_max).await },
-        )
+        let view = ForkView { bucket, epoch, generation: self.core.map.topology().generation };
+        let known = Some((&self.core.caches.hidden_ranges, view));
+        Box::pin(async move {
+            overlay::list(&side, known, &request, self.core.limits.listed_headers_bytes_max).await
+        })
     }
 }
 

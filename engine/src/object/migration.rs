@@ -284,6 +284,6 @@ impl Store {
                 }
             })
         };
-        overlay::list(&side, request, self.core.limits.listed_headers_bytes_max).await
+        overlay::list(&side, None, request, self.core.limits.listed_headers_bytes_max).await
     }
 }

@@ -3,15 +3,20 @@
 //! What must hold:
 //! - A key of the lower layer is shown unless it has a whiteout. A common prefix is shown if any key below it is.
 //! - In each round, the whiteouts are read before the own objects. A key gets its whiteout in the batch that gives it an own object, so it is
-//!   never missing from both.
+//!   never missing from both. Known ranges of hidden keys stand for whiteouts, so they are also looked up first.
 //! - It asks for nothing but pages, so the lower layer may be anything that can be listed.
+
+mod hidden_run;
 
 use crate::api::{ListEntry, ListPage, ListRequest, ObjectError};
 use futures::future::{LocalBoxFuture, try_join};
+use hidden_run::{HiddenRun, KnownRanges, Skip};
 use std::collections::BTreeSet;
 
 /// A round asks for no more entries, unless the page has more.
 const ROUND_ENTRIES_MAX: usize = 1000;
+/// A round asks for so many entries where few are visible between ranges of hidden keys.
+const SHORT_ROUND_ENTRIES: usize = 16;
 
 /// What an overlay is made of.
 #[derive(Clone, Copy)]
@@ -28,15 +33,28 @@ pub(super) type ListSide<'a> =
 /// A page of the overlay. It ends early if the headers of its entries are longer than `header_bytes_max`.
 pub(super) async fn list(
     side: &ListSide<'_>,
+    known: KnownRanges<'_>,
     request: &ListRequest,
     header_bytes_max: usize,
 ) -> Result<ListPage, ObjectError> {
     let (mut entries, mut header_bytes) = (Vec::<ListEntry>::new(), 0);
     // One more shows that the page is not the last one.
     let mut round = ListRequest { max_keys: request.max_keys.saturating_add(1), ..request.clone() };
+    let mut run = HiddenRun::new(known, request);
+    // Whether the last round, if any, has mostly read deleted keys.
+    let mut is_sparse = true;
     loop {
-        let (lower, whiteouts) =
-            try_join(side(Side::Lower, round.clone()), side(Side::Whiteouts, round.clone())).await?;
+        let skip = run.skip(&round);
+        if is_sparse && matches!(skip, Skip::To(_)) {
+            round.max_keys = round.max_keys.min(SHORT_ROUND_ENTRIES);
+        }
+        let (lower, whiteouts) = list_below(side, &round, skip).await?;
+        let hidden_prefixes: BTreeSet<&str> = whiteouts
+            .entries
+            .iter()
+            .filter(|entry| run.is_hidden_prefix(entry))
+            .map(ListEntry::text)
+            .collect();
         let own = side(Side::Own, round.clone()).await?;
         // Only the own side has several versions of a key, so it comes first among equal ones.
         let ends = [(&own.next, own.next_version), (&lower.next, None), (&whiteouts.next, None)];
@@ -48,22 +66,37 @@ pub(super) async fn list(
         let hidden: BTreeSet<&str> = whiteouts.entries.iter().map(ListEntry::text).collect();
         let mut own = own.entries.into_iter().take_while(is_known).peekable();
         let mut lower = lower.entries.into_iter().take_while(is_known).peekable();
+        // Since the last entry that is shown.
+        let mut dropped = 0;
         loop {
             let next_own = own.next_if(|own| lower.peek().is_none_or(|lower| own.text() <= lower.text()));
-            let entry = match next_own {
-                Some(entry) => {
-                    lower.next_if(|lower| lower.text() == entry.text());
-                    entry
-                }
-                None => match lower.next() {
-                    None => break,
-                    Some(entry) if !hidden.contains(entry.text()) => entry,
-                    Some(ListEntry::Prefix(prefix)) if has_keys(side, &prefix, request.versions).await? => {
-                        ListEntry::Prefix(prefix)
+            let entry = if let Some(entry) = next_own {
+                match lower.next_if(|lower| lower.text() == entry.text()) {
+                    Some(replaced @ ListEntry::Object(_)) if hidden.contains(entry.text()) => {
+                        run.pass_hidden(&replaced)
                     }
-                    Some(_) => continue,
-                },
+                    Some(other) => run.pass_visible(&other),
+                    None => {}
+                }
+                entry
+            } else {
+                let Some(entry) = lower.next() else { break };
+                let is_shown = match &entry {
+                    _ if !hidden.contains(entry.text()) => true,
+                    ListEntry::Prefix(prefix) if !hidden_prefixes.contains(entry.text()) => {
+                        has_keys(side, known, prefix, request).await?
+                    }
+                    _ => false,
+                };
+                if !is_shown {
+                    run.pass_hidden(&entry);
+                    dropped += 1;
+                    continue;
+                }
+                run.pass_visible(&entry);
+                entry
             };
+            dropped = 0;
             if entries.len() == request.max_keys || header_bytes > header_bytes_max {
                 let (next, next_version) =
                     entries.last().map(|last| (last.text().to_owned(), last.marker())).unzip();
@@ -73,15 +106,48 @@ pub(super) async fn list(
             entries.push(entry);
         }
         let Some((after, after_version)) = end.clone() else {
+            run.pass_end();
             return Ok(ListPage { entries, next: None, next_version: None });
         };
+        is_sparse = dropped >= round.max_keys / 2;
         let max_keys = round.max_keys.max(round.max_keys.saturating_mul(4).min(ROUND_ENTRIES_MAX));
         round = ListRequest { after: Some(after), after_version, max_keys, ..round };
     }
 }
 
-/// Whether the overlay has any key with this prefix.
-async fn has_keys(side: &ListSide<'_>, prefix: &str, versions: bool) -> Result<bool, ObjectError> {
-    let first = ListRequest { prefix: prefix.to_owned(), versions, max_keys: 1, ..ListRequest::default() };
-    Ok(!Box::pin(list(side, &first, usize::MAX)).await?.entries.is_empty())
+/// The pages of the lower layer and of the whiteouts for a round.
+async fn list_below(
+    side: &ListSide<'_>,
+    round: &ListRequest,
+    skip: Skip,
+) -> Result<(ListPage, ListPage), ObjectError> {
+    let request = match skip {
+        Skip::Nothing => round.clone(),
+        Skip::To(marker) => ListRequest { after: Some(marker), after_version: None, ..round.clone() },
+        Skip::All => {
+            let empty = ListPage { entries: Vec::new(), next: None, next_version: None };
+            return Ok((empty.clone(), empty));
+        }
+    };
+    try_join(side(Side::Lower, request.clone()), side(Side::Whiteouts, request)).await
+}
+
+/// Whether the overlay has any key with this prefix after the marker of the request.
+async fn has_keys(
+    side: &ListSide<'_>,
+    known: KnownRanges<'_>,
+    prefix: &str,
+    request: &ListRequest,
+) -> Result<bool, ObjectError> {
+    let mut first = ListRequest {
+        prefix: prefix.to_owned(),
+        versions: request.versions,
+        max_keys: 1,
+        ..ListRequest::default()
+    };
+    if request.after.as_ref().is_some_and(|after| after.starts_with(prefix)) {
+        first.after.clone_from(&request.after);
+        first.after_version = request.after_version;
+    }
+    Ok(!Box::pin(list(side, known, &first, usize::MAX)).await?.entries.is_empty())
 }

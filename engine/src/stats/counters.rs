@@ -138,6 +138,8 @@ counters! {
         manifest_cache_misses,
         /// Searches in the index of a partition for a page of a listing. Later pages of a listing need few.
         listing_searches,
+        /// Inherited keys that listings of forks have read although they were deleted or replaced. Later listings skip long ranges of them.
+        fork_hidden_keys_read,
         /// Requests to a group's leader that were repeated because the leader had changed.
         leader_requests_retried,
         /// Reads served without a majority.

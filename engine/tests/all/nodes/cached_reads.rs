@@ -49,7 +49,7 @@ fn one_pass_reads_each_block_once_and_only_a_second_one_fills_the_cache() {
             env.sleep(Duration::from_secs(1)).await;
             let body = content.bytes();
             let read = pass(nodes, &env, "key", &body, step).await;
-            assert!((5 * MIB..10 * MIB).contains(&read), "{read} bytes from the disks");
+            assert!((RECENT_BYTES..10 * MIB).contains(&read), "{read} bytes from the disks");
             let cached = counters(nodes).await.block_cache_bytes;
             // All ranges of a compressed body need the block with its index.
             assert!(cached <= RECENT_BYTES + MIB / 2, "{cached} bytes are cached");

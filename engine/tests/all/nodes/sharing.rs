@@ -1,6 +1,7 @@
 //! Copies by reference, spread bodies, deduplication, snapshots and forks. Each by itself here; all at once and under faults in the model of
 //! `s3-frontend/tests/server/model`.
 
+mod fork_listings;
 mod lost_set;
 mod remotes;
 mod snapshots;

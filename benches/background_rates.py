@@ -1,58 +1,93 @@
 #!/usr/bin/env python3
-"""Measures how fast two cores rebuild a disk, move data to a new set and change the erasure code, and what clients lose in a rebuild.
+"""Measures how fast two cores rebuild a disk, idle and beside clients, move data to a new set and change the erasure code.
 
-    ./benches/background_rates.py target/dist [DIRECTORY] [SMALL_OBJECTS]
+    ./benches/background_rates.py target/dist [DIRECTORY] [SMALL_OBJECTS] [--short 2+2|3+1] [--clients N]
 
 One node with four disks, which are directories in DIRECTORY (default: here), coded 2+2, with 3 GiB in objects of 16 MiB. With
-SMALL_OBJECTS, it has so many packed objects of 4 KiB instead. A rate leaves out the first and the last second.
+SMALL_OBJECTS, it has so many packed objects of 4 KiB instead. The rebuild is measured again with 3+1, where the next failure would lose
+data. The short form takes about a minute: it has 2 GiB, and measures only the rebuilds of one code.
 """
 
-import sys
+import argparse
+import pathlib
+import tempfile
 import time
-from collections.abc import Callable
-from typing import Any
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, NamedTuple
 
-from large_reads import running
+from rebuild import Node
 
 REPAIRED, RECODED = "buckets_bytes_repaired_total", "buckets_bytes_recoded_total"
-CLIENTS = ("--rw", "mixed", "--mix", "get=70,put=30", "--size", "64KiB", "--objects", "500", "--iodepth", "16", "--prefix", "clients/")
+CLIENTS = ("--rw", "mixed", "--mix", "get=70,put=30", "--size", "64KiB", "--objects", "500", "--prefix", "clients/")
 # Work has ended when its counter has not changed for so many seconds.
 QUIET_SECONDS = 4
 
 
-def rate(node: Any, metric: str, begin: Callable[[], object]) -> str:
-    """Looks only once a second: background work slows down for a moment after each request."""
-    samples = [(node.metric(metric), time.monotonic(), node.cpu_seconds())]
-    begin()
-    while len(samples) == 1 or time.monotonic() < samples[-1][1] + QUIET_SECONDS:
-        time.sleep(1)
+class Rate(NamedTuple):
+    bytes_per_second: float
+    cpu_seconds_per_gb: float
+    seconds: float
+
+
+def rate(node: Any, metric: str, seconds_max: float = float("inf"), interval: float = 1) -> Rate:
+    """Leaves out the end of the work. Looks rarely, because background work slows down for a moment after each request."""
+    before = node.metric(metric)
+    deadline = time.monotonic() + 60
+    while (done := node.metric(metric)) == before and time.monotonic() < deadline:
+        time.sleep(0.1)
+    samples = [(done, time.monotonic(), node.cpu_seconds())]
+    while time.monotonic() < min(samples[0][1] + seconds_max, samples[-1][1] + QUIET_SECONDS):
+        time.sleep(interval)
         if (done := node.metric(metric)) > samples[-1][0]:
             samples.append((done, time.monotonic(), node.cpu_seconds()))
-    if len(samples) < 4:
-        return "too fast for so little data | |"
-    done, seconds, cpu = (last - first for first, last in zip(samples[1], samples[-2], strict=True))
-    return f"{done / seconds / 1e6:,.0f} | {cpu / done * 1e9:.1f} |"
+    if len(samples) < 3:
+        return Rate(float("nan"), float("nan"), 0)
+    done, seconds, cpu = (last - first for first, last in zip(samples[0], samples[-2], strict=True))
+    return Rate(done / seconds, cpu / done * 1e9, seconds)
+
+
+def show(name: str, measured: Rate, remark: str = "") -> None:
+    figures = f"{measured.bytes_per_second / 1e6:,.0f} | {measured.cpu_seconds_per_gb:.1f} | {remark}"
+    print(f"| {name} | {figures if measured.seconds else '| | too few samples'} |", flush=True)
 
 
 def settle(node: Any) -> None:
-    while node.repairs()["partsToRepair"] or node.info()["moves"]:
+    while (info := node.info())["repairs"]["partsToRepair"] or info["moves"] or info["recoded"]:
         time.sleep(0.5)
 
 
-def clients(node: Any) -> float:
-    operations = node.bench(*CLIENTS, "--prepare=no", "--runtime", "3s", "--warmup", "0s")["operations"]
-    return float(sum(operation["per_second"] for operation in operations.values()))
+def requests_per_second(node: Any, clients: int, seconds: int) -> float:
+    job = node.bench(*CLIENTS, "--iodepth", str(clients), "--prepare=no", "--runtime", f"{seconds}s", "--warmup", "0s")
+    return float(sum(operation["per_second"] for operation in job["operations"].values()))
 
 
-def rebuild_beside_clients(node: Any) -> str:
-    node.bench(*CLIENTS, "--runtime", "1s")
-    before = clients(node)
+def rebuild(node: Any, name: str, goal: float, clients: int, seconds: int) -> Rate:
+    """Returns the idle rate."""
     node.lose_disk()
-    first, began = node.metric(REPAIRED), time.monotonic()
-    beside = clients(node)
-    rebuilt = (node.metric(REPAIRED) - first) / (time.monotonic() - began) / 1e6
+    idle = rate(node, REPAIRED)
+    show(f"rebuild, {name}: chunks written", idle)
     settle(node)
-    return f"{rebuilt:,.0f} MB/s, and they keep {2 * beside / (before + clients(node)):.0%} of their rate"
+    alone = requests_per_second(node, clients, seconds)
+    node.lose_disk()
+    with ThreadPoolExecutor() as pool:
+        load = pool.submit(requests_per_second, node, clients, seconds)
+        # Only the time counts in which the clients surely run.
+        time.sleep(0.3)
+        beside = rate(node, REPAIRED, seconds - 0.5, interval=0.2)
+    kept = f"{beside.bytes_per_second / idle.bytes_per_second:.0%} of the idle rate (goal: {goal:.0%})"
+    show(f"the same beside {clients} clients, with their CPU time", beside, f"{kept}; clients keep {load.result() / alone:.0%} of theirs")
+    settle(node)
+    return idle
+
+
+def fill(node: Any, small_objects: int | None, is_short: bool) -> None:
+    if small_objects:
+        node.bench("--rw", "put", "--size", "4KiB", "--iodepth", "128", "--ops", str(small_objects))
+        while node.metric("buckets_bodies_packed_total") < 0.99 * small_objects:
+            time.sleep(1)
+    else:
+        node.bench("--rw", "put", "--size", "16MiB", "--iodepth", "8", "--ops", "128" if is_short else "192")
+    node.bench(*CLIENTS, "--runtime", "1s", "--warmup", "0s")
 
 
 def add_set(node: Any) -> None:
@@ -61,25 +96,41 @@ def add_set(node: Any) -> None:
     node.control("set", "add", f"{node.home}/disk{{5...8}}", "--disks", node.disks)
 
 
-def main() -> None:
-    small = sys.argv[3] if len(sys.argv) > 3 else None
-    with running("--pack-after", "1s", "--scrub-every", "never", cores=2) as node:
-        if small:
-            node.bench("--rw", "put", "--size", "4KiB", "--iodepth", "128", "--ops", small)
-            while node.metric("buckets_bodies_packed_total") < 0.99 * int(small):
-                time.sleep(1)
-        else:
-            node.bench("--rw", "put", "--size", "16MiB", "--iodepth", "8", "--ops", "192")
-        print("| | MB/s | CPU seconds for each GB |\n|---|---|---|")
-        print("| rebuild: chunks written |", rate(node, REPAIRED, node.lose_disk), flush=True)
+def measure(node: Any, options: argparse.Namespace) -> None:
+    seconds = 3 if options.short else 5
+    fill(node, options.small_objects, bool(options.short))
+    print("| | MB/s | CPU seconds for each GB | |\n|---|---|---|---|")
+    if options.short != "3+1":
+        idle = rebuild(node, "2+2", 0.25, options.clients, seconds)
+        allowed = node.disks_allow()
+        reached = f"the idle rebuild reaches {idle.bytes_per_second / allowed:.0%} (goal: 80%)"
+        print(f"| what the disks allow for that | {allowed / 1e6:,.0f} | | {reached} |", flush=True)
+    if not options.short:
+        node.control("set", "recode", "3+1")
+        show("recode to 3+1: bodies", rate(node, RECODED))
         settle(node)
-        print(f"| what the disks allow for that | {node.disks_allow() / 1e6:,.0f} | |", flush=True)
-        beside = rebuild_beside_clients(node)
-        print("| recode to 3+1: bodies |", rate(node, RECODED, lambda: node.control("set", "recode", "3+1")), flush=True)
-        while node.info()["recoded"]:
-            time.sleep(0.5)
-        print("| move to a new set: chunks written |", rate(node, REPAIRED, lambda: add_set(node)))
-        print(f"\nA rebuild beside 16 clients: {beside}")
+    if options.short != "2+2":
+        rebuild(node, "3+1, no redundancy left", 0.5, options.clients, seconds)
+    if not options.short:
+        add_set(node)
+        show("move to a new set: chunks written", rate(node, REPAIRED))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binaries", type=pathlib.Path)
+    parser.add_argument("directory", nargs="?", default=".")
+    parser.add_argument("small_objects", nargs="?", type=int)
+    parser.add_argument("--short", choices=("2+2", "3+1"))
+    parser.add_argument("--clients", type=int, default=16)
+    options = parser.parse_args()
+    with tempfile.TemporaryDirectory(dir=options.directory) as home:
+        settings = ("--pack-after", "1s", "--scrub-every", "never")
+        node = Node(options.binaries.absolute(), pathlib.Path(home).absolute(), *settings, coding=options.short or "2+2", cores=2)
+        try:
+            measure(node, options)
+        finally:
+            node.stop()
 
 
 if __name__ == "__main__":

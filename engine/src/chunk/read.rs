@@ -612,6 +612,25 @@ impl PartReader {
         order
     }
 
+    /// The number of chunks that cannot be read, or may be missing.
+    pub(super) fn lacking_chunks(&self) -> usize {
+        let chunks = 0..self.part.placement.disks.len() as u8;
+        chunks.filter(|number| self.disk_of(*number).is_none() || self.may_be_missing(*number)).count()
+    }
+
+    /// The disks that [`PartReader::read_chunks`] reads if none fails or is late.
+    pub(super) fn sources(&self, wanted: &BTreeSet<u8>) -> BTreeSet<DiskIndex> {
+        let slow = self.slow_disks();
+        let holder = |number: &u8| {
+            self.disk_of(*number).filter(|disk| !slow.contains(disk) && !self.may_be_missing(*number))
+        };
+        let holders: Option<BTreeSet<DiskIndex>> = wanted.iter().map(holder).collect();
+        holders.unwrap_or_else(|| {
+            let disks = self.reading_order(&slow).into_iter().filter_map(|number| self.disk_of(number));
+            disks.take(self.codec.k()).collect()
+        })
+    }
+
     /// The partition that has the part now. It may have split since the read began, and the halves may have moved apart.
     fn partition(&self) -> u16 {
         match &self.owner {

@@ -279,6 +279,12 @@ pub(crate) const ROOT_COPY_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 pub(crate) const LOST_BODIES_PAGE_TIME: Duration = Duration::from_secs(1);
 /// A node may write ahead what the throttle permits in this time, because timers are not exact.
 pub(crate) const THROTTLE_BURST: Duration = Duration::from_millis(100);
+/// Background work that has been under way for so long without a break has the largest backlog.
+pub(crate) const BACKLOG_PERIOD: Duration = Duration::from_secs(60);
+/// A read or write that takes longer does not count against the budget of its disk any more.
+pub(crate) const DISK_BUDGET_HELD_MAX: Duration = Duration::from_millis(250);
+/// The longest wait between two packs of new bodies that are both due.
+pub(crate) const PACK_GAP_MAX: Duration = Duration::from_millis(250);
 /// Other parts wait for the pauses of a move, with unfinished chunks.
 pub(crate) const MOVE_PART_PAUSE_MAX: Duration = Duration::from_secs(1);
 pub(crate) const MOVE_STRIPE_PAUSE_MAX: Duration = Duration::from_millis(100);

@@ -168,6 +168,11 @@ impl Disk {
         self.core.options.index.compactions.close();
     }
 
+    /// What paces the compactions of its indexes.
+    pub fn compactions(&self) -> &buckets_index::CompactionSlots {
+        &self.core.options.index.compactions
+    }
+
     /// Verifies the log.
     pub fn scrub_log(&self) -> LogScrub {
         LogScrub::new(&self.core)

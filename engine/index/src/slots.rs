@@ -17,8 +17,8 @@ const RATE_DOUBLINGS: f64 = 6.0;
 /// Shorter pauses are added up.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
-/// Below this lag, a compaction computes for one in [`SHARE`] parts of the time. With short rows, the rate alone would let it compute for
-/// half a millisecond without a pause.
+/// Without lag, a compaction computes for one in [`SHARE`] parts of the time. Its pauses shrink as the lag grows, and end at this lag. With short
+/// rows, the rate alone would let it compute for half a millisecond without a pause.
 const SHARE_LAG_MAX: f64 = 0.25;
 const SHARE: u32 = 8;
 
@@ -83,6 +83,16 @@ impl CompactionSlots {
         self.inner.is_closed.set(true);
     }
 
+    /// How far behind the index with the largest lag is, from 0 to 1.
+    pub fn backlog(&self) -> f64 {
+        self.inner.max_lag().min(1.0)
+    }
+
+    /// Of how many parts of the time a compaction computes for one: see [`Env::with_share`].
+    pub fn share(&self) -> u32 {
+        (f64::from(SHARE) * (1.0 - self.backlog() / SHARE_LAG_MAX)).max(1.0) as u32
+    }
+
     /// Registers an index, until the returned lag is dropped.
     pub(crate) fn register(&self) -> Lag {
         let lag = Lag::default();
@@ -123,9 +133,9 @@ pub(crate) struct Slot {
 }
 
 impl Slot {
-    /// Of how many parts of the time the compaction computes for one: see [`Env::with_share`].
+    /// See [`CompactionSlots::share`].
     pub(crate) fn share(&self) -> u32 {
-        if self.slots.inner.max_lag() < SHARE_LAG_MAX { SHARE } else { 1 }
+        self.slots.share()
     }
 
     /// Call after merging `bytes`. Waits as the rate demands.
@@ -168,7 +178,7 @@ mod tests {
             lagging.set(lag);
             slot.share()
         });
-        assert_eq!(shares, [SHARE, SHARE, 1, 1]);
+        assert_eq!(shares, [SHARE, SHARE / 2, 1, 1]);
     }
 
     #[test]

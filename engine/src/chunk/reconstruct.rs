@@ -3,22 +3,27 @@
 //! What must hold:
 //! - Chunks are reconstructed only from verified blocks. A chunk is reported as written only after it is flushed and recorded; until then an older
 //!   chunk with the same name stays readable.
-//! - While a core serves clients, the large parts that it only moves take turns: one stripe at a time, each followed by a pause. A request waits for
+//! - While a core serves clients, the large parts that it only moves take turns: one write at a time, each followed by a pause. A request waits for
 //!   its disks several times in a row, each time behind whatever a move has queued or left unflushed there.
 
-use super::read::{PartReader, WINDOW_BYTES};
+use super::read::{PartReader, WINDOW_BYTES, Window};
 use crate::api::ObjectError;
 use crate::core::Core;
-use crate::core::pace::{Class, Pace, Pacer};
+use crate::core::backlog::Work;
+use crate::core::pace::{Class, Pacer};
 use crate::map::DiskIndex;
 use crate::net::message::{Block, ChunkId, Refusal, request};
 use crate::records::manifest::{Part, Placement};
-use buckets_env::{AlignedBuf, AlignedBytes};
-use bytes::Bytes;
+use crate::times;
+use buckets_env::{ALIGNMENT, AlignedBuf, AlignedBytes};
+use bytes::{BufMut, Bytes};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
+
+/// Short blocks, such as those of packs, are written together up to this many bytes: the length of a usual block.
+const APPEND_BYTES_MAX: u32 = 256 << 10;
 
 /// A block received from another node has no padding.
 fn for_disk(data: AlignedBytes) -> AlignedBytes {
@@ -46,63 +51,122 @@ pub(crate) async fn reconstruct(
     while start < stripes.end && !left.is_empty() {
         // The disk that it moves from may have failed since the last stripe.
         let lacks_chunks = (0..part.placement.disks.len() as u8).any(|number| reader.may_be_missing(number));
-        let (class, requested) = (Class::Maintenance(Pace::MOVE_STRIPE), core.env.now());
+        let requested = core.env.now();
         let takes_turn =
-            moving.is_some() && stripes.len() > 1 && !lacks_chunks && core.pace_of(class).is_some();
+            moving.is_some() && stripes.len() > 1 && !lacks_chunks && core.must_yield(Work::Move);
         let turn = if takes_turn { Some(core.wait_for(&core.budgets.moving_stripes, 1).await) } else { None };
-        let pacer = Pacer::begin(core, if takes_turn { class } else { Class::Repair });
-        let at_once = if takes_turn { 1 } else { per_window };
+        let pacer =
+            Pacer::begin(core, if takes_turn { Class::Maintenance(Work::Move) } else { Class::Repair });
+        let at_once = if takes_turn { blocks_per_append(part) } else { per_window };
         let window = start..stripes.end.min(start + at_once);
         start = window.end;
         // For the blocks that are read, and those that are reconstructed.
         let bytes = 2 * reader.bytes_of(&window);
         let held = core.repair_memory(bytes).await;
         let wanted: BTreeSet<u8> = left.iter().map(|(chunk, _)| *chunk).collect();
-        let blocks = reader.read_chunks(window.clone(), &wanted).await?;
-        for stripe in window {
-            let bytes_of = |chunk: u8| blocks.get(&(chunk, stripe)).map_or(0, |block| u64::from(block.len));
-            let bytes_to_write: u64 = left.iter().map(|(chunk, _)| bytes_of(*chunk)).sum();
-            pacer.wait_to_write(bytes_to_write).await;
-            let appends = left.iter().map(|(chunk, disk)| {
-                let block = blocks.get(&(*chunk, stripe)).cloned();
-                let (disk, owner) = (*disk, owner.clone());
-                let chunk = ChunkId { object: part.object, number: *chunk };
-                async move {
-                    let block = block.ok_or(ObjectError::Internal("a block was not reconstructed".into()))?;
-                    let append = request::ChunkAppend {
-                        disk,
-                        chunk,
-                        block: stripe,
-                        len: block.len,
-                        data: for_disk(block.data),
-                        finish: (stripe + 1 == stripes.end).then_some(owner),
-                    };
-                    core.ask_disk(disk, append).await
-                }
+        let missing_redundancy =
+            (reader.lacking_chunks() as f64 / f64::from(part.placement.m.max(1))).min(1.0);
+        core.backlogs.report(Work::Repair, missing_redundancy, core.env.now());
+        let chunk_bytes = reader.bytes_of(&window) / usize::from(part.placement.k);
+        let read = Box::pin(reader.read_chunks(window.clone(), &wanted));
+        let blocks =
+            core.within_disk_budgets(reader.sources(&wanted), chunk_bytes, missing_redundancy, read).await?;
+        for run in runs(window, blocks_per_append(part), stripes.end - 1) {
+            let appends = left.iter().map(|(number, disk)| {
+                let Block { data, len } = join_blocks(&blocks, *number, run.clone())?;
+                let chunk = ChunkId { object: part.object, number: *number };
+                Some(request::ChunkAppend { disk: *disk, chunk, block: run.start, len, data, finish: None })
             });
-            let answers = join_all(appends.collect::<Vec<_>>()).await;
-            let mut answers = answers.into_iter();
-            left.retain(|(chunk, disk)| match answers.next() {
-                Some(Ok(_)) => true,
-                Some(Err(refusal)) => {
-                    core.map.block_limit.give_back(bytes_of(*chunk));
-                    if refusal == Refusal::NoSpace {
-                        core.partitions.repairs.note_full(*disk, core.env.now());
-                    }
-                    tracing::debug!(object = %part.object, chunk, %refusal, "writing a reconstructed chunk failed");
-                    false
-                }
-                None => false,
+            let appends: Option<Vec<_>> = appends.collect();
+            let appends =
+                appends.ok_or_else(|| ObjectError::Internal("a block was not reconstructed".into()))?;
+            let bytes_each = appends.first().map_or(0, |append| append.len as usize * run.len());
+            pacer.wait_to_write((bytes_each * appends.len()) as u64).await;
+            let writes = appends.into_iter().map(|append| {
+                let disk = append.disk;
+                core.within_disk_budgets(
+                    [disk].into(),
+                    bytes_each,
+                    missing_redundancy,
+                    core.ask_disk(disk, append),
+                )
             });
+            let answers = join_all(writes).await;
+            let failed = answers.iter().filter(|answer| answer.is_err()).count();
+            core.map.block_limit.give_back((bytes_each * failed) as u64);
+            left = written(core, part, left, answers);
         }
         // Parts that lack chunks need this memory during the pause.
         drop((blocks, held));
         if let (Some(_turn), Some(moving)) = (turn, moving) {
-            pacer.pause().await;
+            pacer.pause_at_most(times::MOVE_STRIPE_PAUSE_MAX).await;
             moving.leave_out(requested);
         }
     }
+    if !stripes.is_empty() {
+        // Outside the budgets, so that many parts can share a flush.
+        let finishes = left.iter().map(|&(number, disk)| {
+            let chunk = ChunkId { object: part.object, number };
+            core.ask_disk(
+                disk,
+                request::ChunkFinish { disk, chunk, blocks: stripes.end, owner: owner.clone() },
+            )
+        });
+        let answers = join_all(finishes).await;
+        left = written(core, part, left, answers);
+    }
     Ok(left.into_iter().map(|(chunk, _)| chunk).collect())
+}
+
+/// A disk takes several blocks at once only if they need no padding.
+fn blocks_per_append(part: &Part) -> u32 {
+    let block_bytes = part.placement.block_bytes;
+    if (block_bytes as usize).is_multiple_of(ALIGNMENT) { (APPEND_BYTES_MAX / block_bytes).max(1) } else { 1 }
+}
+
+/// Splits a window into runs of stripes that are written together. The `last` stripe of the part is alone, because it may be shorter.
+fn runs(window: Range<u32>, stripes_max: u32, last: u32) -> impl Iterator<Item = Range<u32>> {
+    let end = window.end.min(last);
+    let full = (window.start..end)
+        .step_by(stripes_max as usize)
+        .map(move |start| start..end.min(start + stripes_max));
+    full.chain(window.contains(&last).then_some(last..last + 1))
+}
+
+/// The blocks of a chunk in one buffer, with the length of each. `None` if the window lacks one.
+fn join_blocks(window: &Window, chunk: u8, stripes: Range<u32>) -> Option<Block> {
+    let Block { data, len } = window.get(&(chunk, stripes.start))?.clone();
+    if stripes.len() == 1 {
+        return Some(Block { data: for_disk(data), len });
+    }
+    let mut joined = AlignedBuf::with_len(stripes.len() * len as usize);
+    joined.set_len(0);
+    for stripe in stripes {
+        joined.put_slice(&window.get(&(chunk, stripe))?.data[..len as usize]);
+    }
+    Some(Block { data: joined.freeze(), len })
+}
+
+/// Those of `chunks` whose disks have accepted a write. Notes which disks are full.
+fn written(
+    core: &Core,
+    part: &Part,
+    chunks: Vec<(u8, DiskIndex)>,
+    answers: Vec<Result<(), Refusal>>,
+) -> Vec<(u8, DiskIndex)> {
+    let mut written = Vec::new();
+    for ((chunk, disk), answer) in chunks.into_iter().zip(answers) {
+        match answer {
+            Ok(()) => written.push((chunk, disk)),
+            Err(refusal) => {
+                if refusal == Refusal::NoSpace {
+                    core.partitions.repairs.note_full(disk, core.env.now());
+                }
+                tracing::debug!(object = %part.object, chunk, %refusal, "writing a reconstructed chunk failed");
+            }
+        }
+    }
+    written
 }
 
 /// Copies a chunk from one disk to another. False if the first one does not have all blocks intact.
@@ -150,7 +214,9 @@ pub(crate) async fn is_intact(
         start = window.end;
         let _held = core.repair_memory(reader.bytes_of(&window)).await;
         let count = window.end - window.start;
-        match core.ask_disk(disk, request::ChunkRead { disk, chunk, block: window.start, count }).await {
+        let read = core.ask_disk(disk, request::ChunkRead { disk, chunk, block: window.start, count });
+        let bytes = reader.bytes_of(&window) / usize::from(part.placement.k);
+        match core.within_disk_budgets([disk].into(), bytes, 0.0, read).await {
             Ok(blocks) if reader.fits(&window, &blocks) => {}
             _ => return Ok(false),
         }

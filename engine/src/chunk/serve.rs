@@ -8,6 +8,9 @@ use crate::times;
 use buckets_disk::{ChunkReadError, ChunkWriteError};
 use std::rc::Rc;
 
+/// A read of more blocks, such as that of a pack that is repaired, does not wait for a turn of a busy core after each of them.
+const FEW_BLOCKS: u32 = 4;
+
 /// Serves a request for chunks on a disk of this core.
 pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
     answer! { match request: Request in request {
@@ -30,7 +33,9 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
         ChunkRead { disk, chunk, block, count } => {
             let disk = core.own_disk(disk)?;
             let chunks = disk.chunks();
-            let blocks = chunks.read(chunk, block, count).await.map_err(|error| match error {
+            let read = chunks.read(chunk, block, count);
+            let read = if count > FEW_BLOCKS { Box::pin(core.env.with_long_slices(read)).await } else { read.await };
+            let blocks = read.map_err(|error| match error {
                 ChunkReadError::Missing => Refusal::ChunkMissing,
                 ChunkReadError::Damaged { .. } | ChunkReadError::TableDamaged { .. } => Refusal::ChunkDamaged,
                 ChunkReadError::Io { .. } => Refusal::DiskFailed,

@@ -39,18 +39,18 @@ const LARGE_WINDOW_DIVISOR: usize = 4;
 const WINDOWS_PER_BODY: usize = 3;
 /// Memory of one core for blocks that are compressed, in bytes. Whoever has some may wait for other memory, but not the reverse.
 const COMPRESSION_BYTES_MAX: usize = 64 << 20;
-/// Memory of one core for chunks that are repaired, in bytes: windows of eight large parts, so that some are read while others are written.
-const REPAIR_BYTES_MAX: usize = 16 << 20;
-/// With large windows it is so many times as much, so that two parts or more are repaired at once.
-const LARGE_REPAIRS_FACTOR: usize = 4;
-/// While the core serves clients, each byte counts so many times. That leaves many small parts, or one window: more would let clients wait longer.
-const REPAIR_WEIGHT_WITH_CLIENTS: usize = 8;
+/// Memory of one core for chunks that are repaired, in bytes: a window of each part under way, or two large windows.
+const REPAIR_BYTES_MAX: usize = 64 << 20;
+/// The same on a node whose memory is limited.
+const LIMITED_REPAIR_BYTES_MAX: usize = 16 << 20;
 /// Listings of one core at the same time. Each collects the entries of all partitions: some MB, if keys are long.
 const LISTINGS_MAX: usize = 64;
 
 pub(crate) struct Budgets {
     /// Memory for bodies being read or written.
     pub(crate) body_bytes: Budget,
+    /// Its size.
+    body_bytes_max: usize,
     /// What copies of bodies may hold of it.
     body_copy_bytes: Budget,
     /// What copies of parts may hold of it.
@@ -82,8 +82,10 @@ impl Budgets {
         let body_bytes_min = sized(2 * BODY_BYTES_MIN).min(BODY_BYTES_MIN);
         let body_bytes = (available / BODY_MEMORY_SHARE / cores).max(body_bytes_min);
         let large_windows = (hard_disks && sizing.memory_bytes().is_none()).then_some(body_bytes / 2);
+        let body_bytes_max = body_bytes + WINDOWS_PER_BODY * large_windows.unwrap_or(0);
         Budgets {
-            body_bytes: Budget::new(body_bytes + WINDOWS_PER_BODY * large_windows.unwrap_or(0)),
+            body_bytes: Budget::new(body_bytes_max),
+            body_bytes_max,
             large_windows: large_windows.map(Budget::new),
             body_copy_bytes: Budget::new(body_bytes / 2),
             part_copy_bytes: Budget::new(body_bytes / 2),
@@ -91,17 +93,19 @@ impl Budgets {
             extra_stripes: Budget::new(sized(AHEAD_MAX)),
             second_windows: Budget::new(sized(AHEAD_MAX)),
             compression_bytes: Budget::new(sized(COMPRESSION_BYTES_MAX)),
-            repair_bytes: Budget::new(REPAIR_BYTES_MAX * large_windows.map_or(1, |_| LARGE_REPAIRS_FACTOR)),
+            repair_bytes: Budget::new(
+                sizing.memory_bytes().map_or(REPAIR_BYTES_MAX, |_| LIMITED_REPAIR_BYTES_MAX),
+            ),
             moving_stripes: Budget::new(1),
             listings: Budget::new(sized(LISTINGS_MAX)),
             hedges: Hedges::new(),
         }
     }
-}
 
-/// What a repair takes of [`REPAIR_BYTES_MAX`] for so many bytes.
-fn repair_cost(bytes: usize, has_clients: bool) -> usize {
-    if has_clients { bytes * REPAIR_WEIGHT_WITH_CLIENTS } else { bytes }
+    /// The memory that bodies have reserved.
+    pub(super) fn body_bytes_in_use(&self) -> usize {
+        self.body_bytes_max - self.body_bytes.unreserved()
+    }
 }
 
 impl Core {
@@ -124,8 +128,7 @@ impl Core {
 
     /// Waits for memory for blocks that are repaired.
     pub(crate) async fn repair_memory(&self, bytes: usize) -> Reservation {
-        let cost = repair_cost(bytes, self.current.has_clients(self.env.now()));
-        self.wait_for(&self.budgets.repair_bytes, cost).await
+        self.wait_for(&self.budgets.repair_bytes, bytes).await
     }
 
     /// Reserves memory for the next bytes of a body. Fails with `SlowDown` after a timeout. That is longer if it `has_begun`: the client has already sent
@@ -178,17 +181,5 @@ impl Core {
         let held = self.env.timeout(timeout, self.wait_for(budget, bytes)).await;
         self.current.note(|timings| timings.waited(Wait::Memory, start, self.env.now()));
         held.ok_or(ObjectError::SlowDown)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn several_large_parts_are_repaired_at_once_only_without_clients() {
-        // A window that is read, and what is reconstructed from it.
-        let at_once = |has_clients| REPAIR_BYTES_MAX / repair_cost(2 << 20, has_clients);
-        assert_eq!([false, true].map(at_once), [8, 1]);
     }
 }

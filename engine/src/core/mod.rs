@@ -7,6 +7,7 @@
 //! - A request that may have been executed is not repeated.
 //! - A decision that has begun runs to its end, even if the caller goes away.
 
+pub(crate) mod backlog;
 pub(crate) mod bad_chunks;
 pub(crate) mod block_cache;
 pub(crate) mod bucket_states;
@@ -14,6 +15,7 @@ pub(crate) mod budget;
 pub(crate) mod budgets;
 pub(crate) mod caches;
 pub(crate) mod codecs;
+mod disk_budgets;
 mod disk_workers;
 pub(crate) mod eras;
 pub(crate) mod event_queue;
@@ -161,6 +163,10 @@ pub(crate) struct Core {
     pub(crate) counters: LiveCounters,
     /// Background work.
     pub(crate) workers: Workers,
+    /// How far behind it is.
+    pub(crate) backlogs: backlog::Backlogs,
+    /// What it has in flight on each disk.
+    disk_budgets: disk_budgets::DiskBudgets,
     /// Background work that fails.
     pub(crate) failures: Failures,
     /// What the front end does for the engine.
@@ -255,6 +261,8 @@ impl Core {
             current: CurrentRequest::default(),
             counters: LiveCounters::default(),
             workers: Workers::default(),
+            backlogs: backlog::Backlogs::default(),
+            disk_budgets: disk_budgets::DiskBudgets::default(),
             failures: Failures::default(),
             hooks: Hooks::default(),
             env: parts.env,

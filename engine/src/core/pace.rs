@@ -1,14 +1,18 @@
 //! Who goes first: clients, then repairs, then maintenance.
 //!
 //! What must hold:
-//! - Only maintenance pauses for clients, and by one rule: it works for one of so many parts of the time ([`Pace`]). So it never stops, and it
-//!   does less where disks or cores are busy.
+//! - Only maintenance pauses for clients. It works for the share of the time that its backlog gives it ([`super::backlog`]). So it never stops,
+//!   and it does less where disks or cores are busy.
+//! - Repairs do not pause. Their share limits what they have in flight ([`super::disk_budgets`]).
 //! - Time in which it waits for the throttle is neither work nor pause.
 
 use super::Core;
+use super::backlog::{SEARCH_SHARE, Work, pause_after};
+use crate::stats::report::PaceReport;
 use crate::times;
 use buckets_env::Instant;
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The classes of work, the most urgent first.
@@ -19,103 +23,80 @@ pub(crate) enum Class {
     /// Restores redundancy. It waits for the throttle, but does not pause.
     Repair,
     /// All other work. It pauses, and its copies of stored parts also wait for the throttle.
-    Maintenance(Pace),
+    Maintenance(Work),
+    /// A periodic search through all records. It also pauses without clients.
+    Search,
 }
 
-/// How much of the time a kind of maintenance may take.
-#[derive(Clone, Copy)]
-pub(crate) struct Pace {
-    /// It works for one of so many parts of the time.
-    parts: u32,
-    yields: Yields,
-    pause_min: Duration,
-    pause_max: Duration,
+/// Work that has to be repeated, perhaps for days, pauses for so many times as long as it took.
+pub(crate) const REPEAT_PAUSE_FACTOR: u32 = 9;
+
+/// The pause after an attempt that took so long and has failed.
+pub(crate) fn pause_after_failure(took: Duration) -> Duration {
+    (took * REPEAT_PAUSE_FACTOR).clamp(times::RETRY, times::RETRY_MAX)
 }
 
-/// When maintenance pauses.
-#[derive(Clone, Copy)]
-enum Yields {
-    Always,
-    /// While the core works for any request, also of other cores.
-    ToRequests,
-    /// While it works for clients, unless a repair waits: that may begin only when moves have ended. The requests of other moves do not count.
-    ToClients,
-    /// While it works for clients, or has parts to repair.
-    ToClientsAndRepairs,
-}
-
-impl Pace {
-    /// A part that only moves to another disk, without the stripes that have pauses of their own.
-    pub(crate) const MOVE_PART: Pace = Pace::new(3, Yields::ToClients).at_most(times::MOVE_PART_PAUSE_MAX);
-    /// A stripe of a large one.
-    pub(crate) const MOVE_STRIPE: Pace =
-        Pace::new(5, Yields::ToClients).at_most(times::MOVE_STRIPE_PAUSE_MAX);
-    /// Writing packs and joined parts.
-    pub(crate) const PACK_OR_JOIN: Pace = Pace::new(2, Yields::Always);
-    /// Writing parts with a new erasure code.
-    pub(crate) const RECODE: Pace = Pace::new(9, Yields::ToClientsAndRepairs);
-    /// Moving bodies to their storage class.
-    pub(crate) const RELOCATION: Pace = Pace::new(2, Yields::ToClients).at_most(times::MOVE_PART_PAUSE_MAX);
-    /// Reading the rows of a partition that splits.
-    pub(crate) const SPLIT: Pace = Pace::new(4, Yields::ToClients);
-    /// The reads of a scrub.
-    pub(crate) const SCRUB: Pace = Pace::new(4, Yields::Always);
-    /// Searches for the owners of damaged chunks: damage that trickles in must not keep the partitions busy.
-    pub(crate) const DAMAGE_SEARCH: Pace = Pace::new(10, Yields::Always);
-    /// Searches for lost chunks, and for chunks that nothing refers to.
-    pub(crate) const CHUNK_SEARCH: Pace = Pace {
-        pause_min: times::PAGE_PAUSE,
-        ..Pace::new(50, Yields::Always).at_most(times::SEARCH_PAUSE_MAX)
-    };
-    /// Attempts that fail again and again: long ones must not keep other work waiting.
-    pub(crate) const REPEAT: Pace =
-        Pace { pause_min: times::RETRY, ..Pace::new(9, Yields::Always).at_most(times::RETRY_MAX) };
-    /// Finding out which bodies of sparse packs are needed.
-    pub(crate) const PACK_LOOK_UP: Pace = Pace::new(4, Yields::ToRequests);
-    /// Counting the usage of a bucket.
-    pub(crate) const USAGE_COUNT: Pace = Pace::new(10, Yields::ToRequests);
-    /// Finding the keys that new lifecycle rules apply to. The logs and indexes of all replicas then take several times as much.
-    pub(crate) const RULES_SEARCH: Pace = Pace::new(16, Yields::ToRequests);
-    /// Preparing expirations, of which the same is true.
-    pub(crate) const EXPIRY: Pace = Pace::new(22, Yields::ToRequests);
-    /// Counting what is due to expire.
-    pub(crate) const EXPIRY_COUNT: Pace = Pace::new(100, Yields::Always);
-
-    const fn new(parts: u32, yields: Yields) -> Pace {
-        Pace { parts, yields, pause_min: Duration::ZERO, pause_max: Duration::MAX }
-    }
-
-    const fn at_most(self, pause_max: Duration) -> Pace {
-        Pace { pause_max, ..self }
-    }
-
-    /// The pause after work that took so long.
-    pub(crate) fn pause_after(self, took: Duration) -> Duration {
-        (took * (self.parts - 1)).clamp(self.pause_min, self.pause_max)
-    }
+/// The pause after a page of a [`Class::Search`].
+pub(crate) fn pause_after_page(took: Duration) -> Duration {
+    pause_after(took, SEARCH_SHARE).clamp(times::PAGE_PAUSE, times::SEARCH_PAUSE_MAX)
 }
 
 impl Core {
-    /// The pace to which work of this class has to keep at present, if any.
-    pub(crate) fn pace_of(&self, class: Class) -> Option<Pace> {
-        let Class::Maintenance(pace) = class else { return None };
+    /// Whether this work has to keep to its share at present.
+    pub(crate) fn must_yield(&self, work: Work) -> bool {
         let now = self.env.now();
-        let yields = match pace.yields {
-            Yields::Always => true,
-            Yields::ToRequests => !self.current.is_idle(now),
-            Yields::ToClients => self.current.has_clients(now) && !self.partitions.repairs.has_more_urgent(0),
-            Yields::ToClientsAndRepairs => self.current.has_clients(now) || self.partitions.repairs.len() > 0,
-        };
-        yields.then_some(pace)
+        let repairs = &self.partitions.repairs;
+        match work {
+            // These send no requests for chunks, so each such request is somebody else's.
+            Work::Scrub | Work::Lifecycle => !self.current.is_idle(now),
+            // A repair may have to wait until these have ended.
+            Work::Move | Work::Relocation | Work::Split => {
+                self.current.has_clients(now) && !repairs.has_more_urgent(0)
+            }
+            Work::Rewrite => self.current.has_clients(now) || repairs.len() > 0,
+            Work::Repair | Work::Pack | Work::BucketScan => self.current.has_clients(now),
+        }
+    }
+
+    /// The share of the time that a task of this class has at present.
+    fn share_of(&self, class: Class) -> f64 {
+        match class {
+            Class::Search => SEARCH_SHARE,
+            // Large parts move in turns, so their tasks must not divide the share, too.
+            Class::Maintenance(Work::Move) if self.must_yield(Work::Move) => {
+                Work::Move.share(self.backlogs.of(Work::Move, self.env.now()))
+            }
+            Class::Maintenance(work) if self.must_yield(work) => {
+                self.backlogs.share_of_task(work, self.env.now())
+            }
+            _ => 1.0,
+        }
     }
 
     /// Does work of which only the time counts in which it computes ([`buckets_env::Env::with_share`]).
     pub(crate) async fn compute_as<T>(&self, class: Class, work: impl Future<Output = T>) -> T {
-        self.env.with_share(|| self.pace_of(class).map_or(1, |pace| pace.parts), work).await
+        let _under_way = Pacer::begin(self, class);
+        self.env.with_share(|| self.share_of(class).recip().round() as u32, work).await
+    }
+
+    /// The backlog and the share of each kind of work.
+    pub(crate) fn report_paces(&self) -> BTreeMap<String, PaceReport> {
+        let mut paces = BTreeMap::new();
+        for (work, name) in Work::NAMED {
+            let backlog = self.backlogs.of(work, self.env.now());
+            paces.insert(name.to_owned(), PaceReport::new(backlog, work.share(backlog)));
+        }
+        let disks = self.disks.borrow();
+        let compactions = disks.values().map(|disk| {
+            let slots = disk.compactions();
+            PaceReport::new(slots.backlog(), f64::from(slots.share()).recip())
+        });
+        paces.extend(compactions.max().map(|pace| ("compaction".to_owned(), pace)));
+        paces
     }
 }
 
-/// Makes the pauses of work of which all time counts, because it mostly waits for disks.
+/// Makes the pauses of work of which all time counts, because it mostly waits for disks. The work is under way until this is dropped.
 pub(crate) struct Pacer<'a> {
     core: &'a Core,
     class: Class,
@@ -125,6 +106,9 @@ pub(crate) struct Pacer<'a> {
 
 impl Pacer<'_> {
     pub(crate) fn begin(core: &Core, class: Class) -> Pacer<'_> {
+        if let Class::Maintenance(work) = class {
+            core.backlogs.begin_task(work, core.env.now());
+        }
         Pacer { core, class, began: Cell::new(core.env.now()) }
     }
 
@@ -154,17 +138,31 @@ impl Pacer<'_> {
 
     /// Pauses for the work since the last pause, as long as its class has to. So a single request does not stop it for seconds.
     pub(crate) async fn pause(&self) {
+        self.pause_at_most(Duration::MAX).await;
+    }
+
+    /// The same for work that others wait for.
+    pub(crate) async fn pause_at_most(&self, pause_max: Duration) {
         let env = &self.core.env;
-        if let Some(pace) = self.core.pace_of(self.class) {
-            let until = env.now().after(pace.pause_after(self.took()));
-            loop {
-                env.sleep(until.since(env.now()).min(times::POLL_FAST)).await;
-                if env.now() >= until || self.core.pace_of(self.class).is_none() {
-                    break;
-                }
+        let took = self.took();
+        let paused_at = env.now();
+        loop {
+            let pause = pause_after(took, self.core.share_of(self.class)).min(pause_max);
+            let left = paused_at.after(pause).since(env.now());
+            if left.is_zero() {
+                break;
             }
+            env.sleep(left.min(times::POLL_FAST)).await;
         }
-        self.began.set(self.core.env.now());
+        self.began.set(env.now());
+    }
+}
+
+impl Drop for Pacer<'_> {
+    fn drop(&mut self) {
+        if let Class::Maintenance(work) = self.class {
+            self.core.backlogs.end_task(work, self.core.env.now());
+        }
     }
 }
 
@@ -173,10 +171,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pause_fills_the_other_parts_of_the_time_within_its_limits() {
-        let pause = |pace: Pace, took_ms| pace.pause_after(Duration::from_millis(took_ms)).as_millis();
-        assert_eq!([0, 7, 60_000].map(|took| pause(Pace::PACK_OR_JOIN, took)), [0, 7, 60_000]);
-        assert_eq!([10, 25, 26].map(|took| pause(Pace::MOVE_STRIPE, took)), [40, 100, 100]);
-        assert_eq!([0, 1000, 100_000].map(|took| pause(Pace::REPEAT, took)), [5000, 8000, 600_000]);
+    fn pauses_grow_with_the_work_within_their_limits() {
+        let took = [0, 125, 1000, 100_000].map(Duration::from_millis);
+        assert_eq!(took.map(|took| pause_after_page(took).as_millis()), [20, 6125, 10_000, 10_000]);
+        assert_eq!(took.map(|took| pause_after_failure(took).as_secs()), [5, 5, 9, 600]);
     }
 }

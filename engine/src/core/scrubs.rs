@@ -185,6 +185,13 @@ impl DiskScrub {
         Schedule { from: part_of(position), since: now, left: every.saturating_sub(elapsed) }
     }
 
+    /// How long ago a pass that takes `every` would have been where this one is.
+    pub(crate) fn late_by(&self, every: Duration, unix_ms: u64) -> Duration {
+        let ScrubJson { position, began_unix_ms, .. } = self.record.get();
+        Duration::from_millis(unix_ms.saturating_sub(began_unix_ms))
+            .saturating_sub(every.mul_f64(part_of(position)))
+    }
+
     /// The disk has had errors today. True if these are the first. Days count, not errors: a damaged block is an error at each read, and counters
     /// start again with the process.
     pub(crate) fn note_errors(&self, unix_ms: u64) -> bool {

@@ -5,19 +5,26 @@
 
 use buckets_env::NotifyAll;
 use buckets_ring::id::GroupId;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 pub(crate) struct UnpackedBodies {
     bytes_max: usize,
     bytes: RefCell<BTreeMap<GroupId, usize>>,
+    /// What all partitions have got since the last pack began.
+    bytes_since_pack: Cell<usize>,
     /// A partition has more than `bytes_max`.
     exceeded: NotifyAll,
 }
 
 impl UnpackedBodies {
     pub(super) fn new(bytes_max: usize) -> UnpackedBodies {
-        UnpackedBodies { bytes_max, bytes: RefCell::default(), exceeded: NotifyAll::default() }
+        UnpackedBodies {
+            bytes_max,
+            bytes: RefCell::default(),
+            bytes_since_pack: Cell::new(0),
+            exceeded: NotifyAll::default(),
+        }
     }
 
     pub(crate) fn bytes_max(&self) -> usize {
@@ -29,6 +36,7 @@ impl UnpackedBodies {
         let mut of_groups = self.bytes.borrow_mut();
         let of_group = of_groups.entry(group).or_default();
         *of_group += bytes;
+        self.bytes_since_pack.set(self.bytes_since_pack.get().saturating_add(bytes));
         if *of_group > self.bytes_max {
             self.exceeded.notify();
         }
@@ -39,8 +47,20 @@ impl UnpackedBodies {
         self.exceeded.until(|| self.next()).await;
     }
 
+    /// Waits until clients have written half a pack since the last one began, or a partition has a third too much. Partitions fill equally fast,
+    /// so without this gap all of them would be packed in one burst.
+    pub(crate) async fn until_gap_ends(&self) {
+        let is_far_behind = |bytes: &usize| bytes.saturating_sub(self.bytes_max) > self.bytes_max / 3;
+        let has_ended = || {
+            self.bytes_since_pack.get() >= self.bytes_max / 2
+                || self.bytes.borrow().values().any(is_far_behind)
+        };
+        self.exceeded.until(|| has_ended().then_some(())).await;
+    }
+
     /// The partition with most, if it has too much. Its count begins anew.
     pub(crate) fn take_next(&self) -> Option<GroupId> {
+        self.bytes_since_pack.set(0);
         self.next().filter(|group| self.bytes.borrow_mut().remove(group).is_some())
     }
 
@@ -55,6 +75,19 @@ impl UnpackedBodies {
 mod tests {
     use super::*;
     use futures::FutureExt;
+
+    #[test]
+    fn partitions_that_fill_together_are_packed_with_gaps() {
+        let bodies = UnpackedBodies::new(100);
+        let has_gap_ended = || bodies.until_gap_ends().now_or_never().is_some();
+        (1..=4).for_each(|group| bodies.add(GroupId(group), 101));
+        assert!(bodies.take_next().is_some() && !has_gap_ended());
+        (1..=4).for_each(|group| bodies.add(GroupId(group), 13));
+        assert!(has_gap_ended());
+        assert!(bodies.take_next().is_some() && !has_gap_ended());
+        bodies.add(GroupId(1), 20);
+        assert!(has_gap_ended());
+    }
 
     #[test]
     fn the_partition_with_most_is_next_once_it_has_too_much() {

@@ -148,7 +148,7 @@ impl Restore {
         }
         let path = disk.path().display();
         while let Some(scan) = self.unlisted.front_mut() {
-            let noted = match enqueue_repairs(core, scan, index, None).await {
+            let noted = match enqueue_repairs(core, scan, index).await {
                 Ok(()) => {
                     self.progress.listed.insert(as_listed(scan.group));
                     disk.write_rebuild(Some(&self.progress)).await.map_err(|error| error.to_string())
@@ -187,16 +187,25 @@ async fn rebuild_missing(
     let listed_moves = &core.partitions.progress.listed_moves;
     let listed = queued.iter().filter(|(_, queued)| queued.scan.has_ended()).map(|(name, _)| *name).collect();
     listed_moves.borrow_mut().insert(index, listed);
-    for incoming in incoming {
+    // The partitions take turns, page by page. Each has its packs first, and then the records of their bodies, in which there is nothing to find.
+    let mut turns: VecDeque<(&PlaceMove, bool)> = incoming.iter().map(|incoming| (incoming, true)).collect();
+    while let Some((incoming, is_first_turn)) = turns.pop_front() {
         let group = core.map.group_of(incoming.partition);
         let first = || Queued { scan: PagedScan::of_records(group, Class::Repair), began: core.env.now() };
         let Queued { scan, began } = queued.entry(incoming.name()).or_insert_with(first);
-        if !scan.has_ended() {
+        if scan.has_ended() {
+            continue;
+        }
+        if is_first_turn {
             *began = core.env.now();
-            let queued = enqueue_repairs(core, scan, index, Some(incoming.moving.since)).await;
-            if core.attempted(work::QUEUE_MOVES, group, queued).is_some() {
-                listed_moves.borrow_mut().entry(index).or_default().insert(incoming.name());
-            }
+        }
+        let before = Some(incoming.moving.since);
+        let page =
+            scan.next_page(core, |from| partition_op::EnqueueRepairs { disk: index, before, from }).await;
+        if page.is_ok() && !scan.has_ended() {
+            turns.push_back((incoming, false));
+        } else if core.attempted(work::QUEUE_MOVES, group, page).is_some() {
+            listed_moves.borrow_mut().entry(index).or_default().insert(incoming.name());
         }
     }
     let mut complete = Vec::new();
@@ -287,13 +296,12 @@ async fn end_unavailable_moves(
 }
 
 /// Queues what the disk lacks for repair, for the rest of a scan.
-async fn enqueue_repairs(
-    core: &Rc<Core>,
-    scan: &mut PagedScan,
-    disk: DiskIndex,
-    before: Option<u32>,
-) -> Result<(), Refusal> {
-    while scan.next_page(core, |from| partition_op::EnqueueRepairs { disk, before, from }).await?.is_some() {}
+async fn enqueue_repairs(core: &Rc<Core>, scan: &mut PagedScan, disk: DiskIndex) -> Result<(), Refusal> {
+    while scan
+        .next_page(core, |from| partition_op::EnqueueRepairs { disk, before: None, from })
+        .await?
+        .is_some()
+    {}
     Ok(())
 }
 

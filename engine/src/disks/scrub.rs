@@ -3,7 +3,8 @@
 //! What must hold:
 //! - A pass verifies the log, the chunk table, every chunk that was on the disk when it began, and every table of the
 //!   disk's replicas. It continues after a restart.
-//! - Clients come first: a scrub has one read in flight for each disk, and pauses for longer than its reads take.
+//! - Clients come first: a scrub has one read in flight for each disk, within the disk's budget, and pauses for longer than its reads
+//!   take. The pauses are shorter the further it is behind its schedule.
 //! - Damage is repaired as if a reader had met it: the partition of a damaged chunk rebuilds it from others; a replica
 //!   with a damaged table fetches its rows from another voter; what a damaged part of the log has is in memory, too, and
 //!   is stored elsewhere. Small files whose content is in memory are written again instead of being verified.
@@ -13,7 +14,8 @@
 //!   partitions are asked which chunks should be there. The table says for which objects that is left to do, also after a crash.
 //! - After each pass, chunks that nothing refers to are removed.
 
-use crate::core::pace::{Class, Pace};
+use crate::core::backlog::{Work, pause_after};
+use crate::core::pace::{Class, REPEAT_PAUSE_FACTOR};
 use crate::core::scrubs::{DiskScrub, END, Schedule, position_of};
 use crate::core::{Core, Next};
 use crate::disks::unreferenced_chunks::search_unreferenced;
@@ -28,12 +30,16 @@ use buckets_env::Instant;
 use buckets_index::{Index, IndexError};
 use buckets_ring::id::{GroupId, ObjectId};
 use std::fmt::Display;
+use std::future::poll_fn;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 /// How often the tables of a replica are read again if a read fails without damage being found, and the pause before.
 const READ_RETRIES_MAX: u32 = 4;
-/// Maximum number of bytes that are read at once to find the damage of a chunk.
+/// A scrub has the largest backlog when it is late by one part in so many of the time for a pass.
+const LATE_DIVISOR: u32 = 50;
+/// Maximum number of bytes that are read at once.
 const READ_BYTES_MAX: u32 = 1 << 20;
 
 /// Starts the workers that verify a disk and repair it, as long as it is open. `was_fenced`: it has failed to write, and was opened again.
@@ -173,7 +179,7 @@ impl Pass<'_> {
     async fn wait(&mut self) -> bool {
         let env = &self.core.env;
         loop {
-            if self.scrub.changes() != self.changes || !self.core.is_open(self.index, self.disk) {
+            if self.must_end() {
                 return false;
             }
             if env.now().since(self.stored_at) >= times::POSITION_STORE_INTERVAL {
@@ -190,6 +196,35 @@ impl Pass<'_> {
         }
     }
 
+    fn must_end(&self) -> bool {
+        self.scrub.changes() != self.changes || !self.core.is_open(self.index, self.disk)
+    }
+
+    /// Verifies a segment of the log or a table, and pauses between its reads: all disks begin a pass together, and tens of megabytes from each
+    /// would stall clients. Returns when the last pause ended, too.
+    async fn read_with_pauses<T>(&self, reads: impl Future<Output = T>) -> (Instant, T) {
+        let env = &self.core.env;
+        let mut reads = Box::pin(reads);
+        loop {
+            let mut first_poll = None;
+            // It ends when a read has woken the task, and before the next one begins.
+            let stretch = poll_fn(|cx| {
+                let now = env.now();
+                match now.since(*first_poll.get_or_insert(now)) < times::SCRUB_PAUSE_MIN {
+                    true => reads.as_mut().poll(cx).map(Some),
+                    false => Poll::Ready(None),
+                }
+            });
+            match read_within_budget(self.core, self.index, stretch).await {
+                (began, Some(result)) => return (began, result),
+                _ if self.must_end() => {}
+                (began, None) => {
+                    env.sleep(pause_after(env.now().since(began), self.share()).min(times::POLL)).await
+                }
+            }
+        }
+    }
+
     /// Plans the pause after a read of so many bytes.
     fn note_read(&mut self, began: Instant, bytes: u64) {
         let core = self.core;
@@ -197,7 +232,30 @@ impl Pass<'_> {
         let throttle = core.map.throttle().map_or(u64::MAX, |of_node| of_node / disks);
         let rate = core.options.scrub.bytes_per_second_max.min(throttle);
         let within_rate = count_read(&self.scrub.read_limit, rate, began, bytes);
-        self.next_read = within_rate.max(end_of_pause(self.next_read, began, core.env.now().since(began)));
+        let took = core.env.now().since(began);
+        self.next_read = within_rate.max(end_of_pause(self.next_read, began, took, self.share()));
+    }
+
+    /// How far it is behind. A pass that an operator has requested may take as long as a scheduled one.
+    fn backlog(&self) -> f64 {
+        let Some(every) = self.core.options.scrub.every else { return 0.0 };
+        let late = self.scrub.late_by(every, self.core.env.unix_millis());
+        (late * LATE_DIVISOR).div_duration_f64(every).min(1.0)
+    }
+
+    /// Reports its backlog, and returns its share of the time.
+    fn share(&self) -> f64 {
+        self.core.backlogs.report(Work::Scrub, self.backlog(), self.core.env.now());
+        let backlog = if self.core.partitions.repairs.has_more_urgent(0) {
+            // Repairs need the same budget.
+            0.0
+        } else if self.core.must_yield(Work::Scrub) {
+            self.backlog()
+        } else {
+            // It still pauses: the disk's log may work for the clients of other cores.
+            1.0
+        };
+        Work::Scrub.share(backlog)
     }
 
     fn advance(&self, position: u64) {
@@ -209,8 +267,9 @@ impl Pass<'_> {
 
     /// Verifies the next piece of a chunk. After the last chunk the position is `end`.
     async fn verify_chunk(&mut self, end: u64) {
-        let (began, from) = (self.core.env.now(), self.chunks.position().object);
-        match self.chunks.next().await {
+        let from = self.chunks.position().object;
+        let (began, read) = read_within_budget(self.core, self.index, self.chunks.next()).await;
+        match read {
             Ok(Some(verified)) => {
                 let object = verified.chunk.object;
                 if !verified.damaged.is_empty() {
@@ -240,8 +299,8 @@ impl Pass<'_> {
         }
         let mut log = disk.scrub_log();
         loop {
-            let began = core.env.now();
-            let Some(segment) = log.next().await else { break };
+            let (began, read) = self.read_with_pauses(log.next()).await;
+            let Some(segment) = read else { break };
             if segment.is_damaged {
                 tracing::warn!(disk = %disk.path().display(), "a part of the log is damaged, but its records are also stored elsewhere");
             }
@@ -285,8 +344,8 @@ impl Pass<'_> {
         self.attempted("rewrite the root of an index", index.rewrite_root().await);
         let mut failed_reads = 0;
         loop {
-            let began = self.core.env.now();
-            match tables.next().await {
+            let (began, read) = self.read_with_pauses(tables.next()).await;
+            match read {
                 None | Some(Err(IndexError::Closed)) => return Tables::Intact,
                 Some(Ok(bytes)) => self.note_read(began, bytes),
                 Some(Err(error)) if error.is_damage() => return Tables::Damaged(error),
@@ -325,9 +384,19 @@ impl Pass<'_> {
     }
 }
 
+/// Does a read as soon as the budget of the disk permits. Returns when it began, too.
+async fn read_within_budget<T>(
+    core: &Rc<Core>,
+    disk: DiskIndex,
+    read: impl Future<Output = T>,
+) -> (Instant, T) {
+    let timed = Box::pin(async { (core.env.now(), read.await) });
+    core.within_disk_budgets([disk].into(), READ_BYTES_MAX as usize, 0.0, timed).await
+}
+
 /// When the pause ends after a read that was planned for `planned`.
-fn end_of_pause(planned: Instant, began: Instant, took: Duration) -> Instant {
-    planned.max(began).after(took + Pace::SCRUB.pause_after(took))
+fn end_of_pause(planned: Instant, began: Instant, took: Duration, share: f64) -> Instant {
+    planned.max(began).after(took + pause_after(took, share))
 }
 
 /// Counts a read, and returns when the rate permits the next one.
@@ -389,7 +458,7 @@ fn repair_table(core: &Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScr
 
 /// The pause after a search that took this long.
 fn pause_after_search(took: Duration, is_done: bool) -> Duration {
-    let pause = Pace::DAMAGE_SEARCH.pause_after(took);
+    let pause = took * REPEAT_PAUSE_FACTOR;
     // It may fail for days, if disks are full. Then it must not go on all the time.
     if is_done { pause } else { pause.min(took.max(times::DAMAGE_SEARCH_RETRY)) }
 }
@@ -532,7 +601,7 @@ mod tests {
         assert_eq!([1000, 1440, 1990].map(next), [1440, 1940, 2440]);
         // Neither is a long interruption made up for, nor does a busy disk get a shorter pause.
         assert_eq!(next(5000), 5440);
-        assert_eq!(end_of_pause(at(1000), at(1050), millis(30)), at(1170));
+        assert_eq!(end_of_pause(at(1000), at(1050), millis(125), 0.25), at(1550));
     }
 
     #[test]

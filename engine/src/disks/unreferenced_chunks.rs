@@ -14,7 +14,7 @@
 use crate::api::ObjectError;
 use crate::chunk::list_confirmed;
 use crate::core::Core;
-use crate::core::pace::{Class, Pace};
+use crate::core::pace::{Class, pause_after_page};
 use crate::limits::Limits;
 use crate::map::DiskIndex;
 use crate::net::message::{Refusal, partition_op};
@@ -138,7 +138,7 @@ impl Section<'_> {
         let request = |from| partition_op::FindNeeded { disk, generation, objects, from };
         let mut is_needed = vec![false; chunks.len()];
         for group in groups {
-            let mut scan = PagedScan::of_records(*group, Class::Maintenance(Pace::CHUNK_SEARCH));
+            let mut scan = PagedScan::of_records(*group, Class::Search);
             while let Some(page) = self.while_open(scan.next_page(self.core, request)).await?? {
                 for found in page.chunks.iter().filter_map(|chunk| chunks.binary_search(chunk).ok()) {
                     is_needed[found] = true;
@@ -162,7 +162,7 @@ impl Section<'_> {
             *removed += u64::from(is_removed);
             count(&core.counters.unreferenced_chunks_removed, is_removed.into());
         }
-        self.while_open(core.env.sleep(Pace::CHUNK_SEARCH.pause_after(core.env.now().since(began)))).await
+        self.while_open(core.env.sleep(pause_after_page(core.env.now().since(began)))).await
     }
 
     /// Whether the replies of the partitions still hold.

@@ -10,8 +10,9 @@ use super::references::{Versions, Walked};
 use super::scan::read_rows;
 use crate::api::{ObjectError, Usage};
 use crate::core::Core;
+use crate::core::backlog::Work;
 use crate::core::groups::Lead;
-use crate::core::pace::{Class, Pace};
+use crate::core::pace::Class;
 use crate::net::message::Refusal;
 use crate::records::manifest::{Manifest, ManifestSummary, PackedAt};
 use crate::records::rows::{self, RowKind};
@@ -50,9 +51,9 @@ async fn correct_next(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
     barrier.put(first.clone(), value.clone());
     core.propose(group, lead.term, barrier).await?;
     let counting = compare_with_count(core, &lead, group, bucket);
-    let wrong = core.compute_as(Class::Maintenance(Pace::USAGE_COUNT), counting).await?;
+    let wrong = core.compute_as(Class::Maintenance(Work::BucketScan), counting).await?;
     let search = damaged_packs(core, &lead, group);
-    let packs = core.compute_as(Class::Maintenance(Pace::USAGE_COUNT), search).await?;
+    let packs = core.compute_as(Class::Maintenance(Work::BucketScan), search).await?;
     let open = match open_bucket(core, &lead, group, bucket).await {
         // Its usage is removed with it.
         Err(Refusal::Object(ObjectError::NoSuchBucket)) => None,

@@ -74,6 +74,8 @@ counters! {
         chunks_repaired,
         /// Bytes of reconstructed chunks.
         bytes_repaired,
+        /// Times that a repair, a move or a scrub waited, because a disk had enough background I/O in flight.
+        background_io_waits,
         /// Bytes of parts that were rewritten with another erasure code.
         bytes_recoded,
         /// Bytes that copies have got by a reference, without reading or writing them.

@@ -65,6 +65,8 @@ pub struct NodeReport {
     pub events: BTreeMap<String, WaitingEvents>,
     /// Its background work, by the name of the worker.
     pub workers: BTreeMap<String, WorkerReport>,
+    /// How far behind each kind of background work is, on the core where it is furthest behind.
+    pub paces: BTreeMap<String, PaceReport>,
     /// Background work that keeps failing, by what it cannot do.
     pub failing: BTreeMap<String, FailingWork>,
     /// How far the data of its disks is verified.
@@ -187,6 +189,24 @@ pub struct WorkerReport {
     pub errors: u64,
     /// The newest of them.
     pub last_error: Option<WorkerError>,
+}
+
+/// The pace of a kind of background work. Ordered by the backlog.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+#[serde(default)]
+pub struct PaceReport {
+    /// From 0 (on time) to 100 (far behind).
+    pub backlog_percent: u8,
+    /// The share that this gives it beside clients.
+    pub share_percent: u8,
+}
+
+impl PaceReport {
+    /// Both are from 0 to 1.
+    pub(crate) fn new(backlog: f64, share: f64) -> PaceReport {
+        let percent = |part: f64| (part * 100.0).round() as u8;
+        PaceReport { backlog_percent: percent(backlog), share_percent: percent(share) }
+    }
 }
 
 /// An error of a worker.
@@ -354,6 +374,7 @@ impl NodeReport {
             unreadable,
             events,
             workers,
+            paces,
             failing,
             scrubs,
             links,
@@ -409,6 +430,10 @@ impl NodeReport {
         }
         for (name, worker) in workers {
             self.workers.entry(name).or_default().add(worker);
+        }
+        for (work, pace) in paces {
+            let known = self.paces.entry(work).or_default();
+            *known = pace.max(*known);
         }
         for (work, failures) in failing {
             self.failing.entry(work).or_default().add(failures);

@@ -175,6 +175,8 @@ pub(crate) struct CurrentRequest {
     any_work: RecentWork,
     /// The same without reads and writes of chunks, which repairs and moves request, too.
     client_work: RecentWork,
+    /// How often the core has begun or continued such work.
+    client_steps: Cell<u64>,
 }
 
 /// When a core last did some kind of work.
@@ -253,6 +255,12 @@ impl CurrentRequest {
     pub(crate) fn note_client_work(&self) {
         self.note_work();
         self.client_work.has_worked.set(true);
+        self.client_steps.set(self.client_steps.get().wrapping_add(1));
+    }
+
+    /// How often that was noted.
+    pub(crate) fn client_steps(&self) -> u64 {
+        self.client_steps.get()
     }
 
     /// Whether the core has worked for such a request lately.

@@ -91,6 +91,7 @@ impl Core {
             futures::future::join(waiting_events(self), add_waiting_copies(self, &mut replication)).await;
         report.replication = Some(replication);
         report.workers = self.workers.report(now);
+        report.paces = self.report_paces();
         report.failing = self.failures.report(now);
         report.scrubs = self.scrub_progress();
         report.turns = self.env.turns();

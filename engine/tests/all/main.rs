@@ -27,6 +27,7 @@ mod packs;
 mod renames;
 mod scale;
 mod scrub;
+mod scrub_pace;
 mod seen_versions;
 mod shadowed_bodies;
 mod single_disk;

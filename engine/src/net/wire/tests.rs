@@ -718,6 +718,7 @@ fn report() -> NodeReport {
         ]
         .into(),
         slow: [513].into(),
+        paces: [("repair".to_owned(), crate::stats::report::PaceReport::new(0.5, 0.25))].into(),
         latencies: [
             (
                 7,

@@ -8,8 +8,9 @@
 use super::old_loans;
 use crate::api::{BucketSettings, Epoch, RemovedVersion};
 use crate::core::Core;
+use crate::core::backlog::Work;
 use crate::core::groups::Lead;
-use crate::core::pace::{Class, Pace, Pacer};
+use crate::core::pace::{Class, Pacer};
 use crate::net::message::Refusal;
 use crate::partition::bucket::state_of;
 use crate::partition::latch;
@@ -47,7 +48,7 @@ async fn scan_buckets(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
         let Some((scan, bucket)) = BucketScan::parse(&row) else { continue };
         let mut next = Some(value);
         while let Some(value) = next {
-            let pacer = Pacer::begin(core, Class::Maintenance(Pace::PACK_OR_JOIN));
+            let pacer = Pacer::begin(core, Class::Maintenance(Work::BucketScan));
             next = scan_page(core, &lead, group, (scan, bucket), value).await.unwrap_or_else(|refusal| {
                 // Other buckets do not wait for it.
                 core.note_failed_part(WORK, &group, &refusal);

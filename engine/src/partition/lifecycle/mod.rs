@@ -26,8 +26,9 @@ use crate::api::{
     TAGGING, VersionId, Versioning,
 };
 use crate::core::Core;
+use crate::core::backlog::Work;
 use crate::core::groups::Lead;
-use crate::core::pace::{Class, Pace};
+use crate::core::pace::Class;
 use crate::core::workers::Next;
 use crate::net::message::Refusal;
 use crate::records::lifecycle_rules::{Lifecycle, Subject};
@@ -83,7 +84,7 @@ pub(crate) fn measure_expirations(core: &Rc<Core>) {
             }
             due
         };
-        let due = core.compute_as(Class::Maintenance(Pace::EXPIRY_COUNT), counting).await;
+        let due = core.compute_as(Class::Search, counting).await;
         core.partitions.progress.objects_due.set(due);
         let counters = &core.counters;
         let expired =
@@ -126,7 +127,7 @@ async fn apply_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
     for (row, _) in read_rows(core, &lead, group, Bound::Included(start), &end, ROUND_ROWS_MAX).await? {
         let Some(bucket) = rows::parse_bucket(&row) else { continue };
         let search = schedule_checks(core, group, bucket);
-        if let Err(refusal) = core.compute_as(Class::Maintenance(Pace::RULES_SEARCH), search).await {
+        if let Err(refusal) = core.compute_as(Class::Maintenance(Work::Lifecycle), search).await {
             core.note_failed_part(WORK, &group, &refusal);
         }
     }
@@ -156,10 +157,12 @@ async fn check_due_keys(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> 
     let mut later = BTreeSet::new();
     let mut is_late = false;
     loop {
-        let class = if is_late { Class::Clients } else { Class::Maintenance(Pace::EXPIRY) };
+        let class = if is_late { Class::Clients } else { Class::Maintenance(Work::Lifecycle) };
         let checked = core.compute_as(class, check_next_keys(core, group, start, &end, &mut later));
         let Some(last) = checked.await? else { return Ok(()) };
-        is_late = rows::time_of_expiry_check(&last).is_some_and(|due| due + LATE_MS_MAX < now);
+        let late_ms = rows::time_of_expiry_check(&last).map_or(0, |due| now.saturating_sub(due));
+        core.backlogs.report(Work::Lifecycle, late_ms as f64 / LATE_MS_MAX as f64, core.env.now());
+        is_late = late_ms > LATE_MS_MAX;
         start = Bound::Excluded(last);
     }
 }

@@ -8,7 +8,7 @@
 
 use super::verify;
 use crate::core::Core;
-use crate::core::pace::Pace;
+use crate::core::pace::pause_after_page;
 use crate::net::message::Refusal;
 use crate::partition::references;
 use crate::partition::scan::read_row;
@@ -138,7 +138,7 @@ async fn search_if_due(
         let began = core.env.now();
         let (found, following) = verify::verify_chunks(core, group, from).await?;
         (lost, search.next) = (lost + found, following);
-        let pause = Pace::CHUNK_SEARCH.pause_after(core.env.now().since(began));
+        let pause = pause_after_page(core.env.now().since(began));
         let is_stored_end = search.is_stored && search.next.is_none();
         if is_stored_end || core.env.now().since(stored_at) + pause >= store_interval {
             if let Err(refusal) = store(core, group, search).await {

@@ -31,7 +31,8 @@ use super::version::KeyTransaction;
 use crate::api::ObjectError;
 use crate::chunk::{chunk_sizes, copy_chunk, find_unrepairable, is_intact, reconstruct};
 use crate::core::Core;
-use crate::core::pace::{Class, Pace, Pacer};
+use crate::core::backlog::Work;
+use crate::core::pace::{Class, Pacer, pause_after_failure};
 use crate::map::DiskIndex;
 use crate::marks::{self, Mark};
 use crate::net::message::{ChunkId, Refusal, request};
@@ -50,8 +51,8 @@ use std::rc::Rc;
 
 /// Number of parts that one core repairs in parallel. A small part mostly waits for flushes, which many of them can share.
 const AT_ONCE: usize = 32;
-/// The same while the core serves clients, or with a throttle: parts that have begun and wait for that may no longer be needed afterwards.
-const AT_ONCE_LIMITED: usize = 8;
+/// The same with a throttle: parts that have begun and wait for that may no longer be needed afterwards.
+const AT_ONCE_THROTTLED: usize = 8;
 /// While a core serves clients, a part that only moves begins if fewer than this are in progress.
 const MOVES_AT_ONCE: usize = 2;
 /// If too few chunks are left although all disks are in service, only an operator can help. The pause is then doubled
@@ -91,7 +92,19 @@ pub(super) async fn report_bad_chunk(
 
 /// Repairs and moves the parts that are queued.
 pub(crate) fn repair_chunks(core: &Rc<Core>) {
-    core.work_every("repair", times::REPAIR_INTERVAL, repair_due_parts);
+    core.work_every("repair", times::REPAIR_INTERVAL, async |core| {
+        // With short slices, each block would wait for a request of each busy connection.
+        core.env.with_long_slices(Box::pin(repair_due_parts(core))).await;
+    });
+}
+
+/// How many parts that lack chunks may be under way. Those that only wait for the budgets of disks would delay more urgent ones.
+fn parts_at_once(core: &Core) -> usize {
+    if core.map.throttle().is_some() {
+        return AT_ONCE_THROTTLED;
+    }
+    let depth = core.background_depth(core.backlogs.of(Work::Repair, core.env.now()));
+    (AT_ONCE as f64 * depth).ceil() as usize
 }
 
 /// Returns when none is under way and none may begin.
@@ -103,18 +116,17 @@ async fn repair_due_parts(core: &Rc<Core>) {
             let has_clients = core.current.has_clients(now);
             let yields = has_clients
                 && core.partitions.repairs.next_move(now).is_some_and(|group| has_sources(core, group));
-            let is_limited = has_clients || core.map.throttle().is_some();
-            if is_limited && under_way.len() >= if yields { MOVES_AT_ONCE } else { AT_ONCE_LIMITED } {
+            if under_way.len() >= if yields { MOVES_AT_ONCE } else { parts_at_once(core) } {
                 break;
             }
             let Some(part) = core.partitions.repairs.begin(now) else { break };
             under_way.push(async move {
-                let class = if yields { Class::Maintenance(Pace::MOVE_PART) } else { Class::Repair };
+                let class = if yields { Class::Maintenance(Work::Move) } else { Class::Repair };
                 let pacer = Pacer::begin(core, class);
                 let outcome = repair(core, part.0, part.1, &pacer).await;
                 let took = pacer.took();
                 if matches!(outcome, Ok(Outcome::Done)) {
-                    pacer.pause().await;
+                    pacer.pause_at_most(times::MOVE_PART_PAUSE_MAX).await;
                 }
                 (part, outcome, took)
             });
@@ -148,7 +160,7 @@ async fn repair_due_parts(core: &Rc<Core>) {
             }
             Ok(Outcome::Lost) => {
                 let lost = core.partitions.repairs.unreadable_attempts(part);
-                let pause = (pause * (1 << lost.min(DOUBLINGS_MAX))).max(Pace::REPEAT.pause_after(took));
+                let pause = (pause * (1 << lost.min(DOUBLINGS_MAX))).max(pause_after_failure(took));
                 core.partitions.repairs.end_unreadable(part, core.env.now().after(pause));
                 continue;
             }
@@ -172,7 +184,7 @@ pub(crate) async fn rescan_repairs(core: &Rc<Core>, group: GroupId, term: u64) -
     let mut next = Some(rows::all_repairs().start);
     core.partitions.repairs.begin_count(group);
     while let Some(from) = next {
-        let page = queue_rows(core, group, from).await?;
+        let page = core.env.with_long_slices(queue_rows(core, group, from)).await?;
         // In a later term, all rows are counted anew.
         if core.leader_term(group) != Some(term) {
             return Err(Refusal::NotLeader);
@@ -231,7 +243,9 @@ pub(crate) fn find_repairs(core: &Rc<Core>) {
         core.partitions.repairs.begin_scan();
         for group in core.led_groups() {
             let from = next.remove(&group).unwrap_or_else(|| rows::all_repairs().start);
-            if let Ok(Rows { next: Some(following), .. }) = queue_rows(core, group, from).await {
+            if let Ok(Rows { next: Some(following), .. }) =
+                core.env.with_long_slices(queue_rows(core, group, from)).await
+            {
                 next.insert(group, following);
             }
         }

@@ -3,7 +3,7 @@
 //! What must hold: the position is all the state of a scan, and only a reply advances it. So a scan continues after an error, with any leader.
 
 use crate::core::Core;
-use crate::core::pace::Class;
+use crate::core::pace::{Class, pause_after_page};
 use crate::net::message::results::{NeededPage, NextPage, OwnersPage, PendingRepairs};
 use crate::net::message::{PartitionOp, Refusal, TypedRequest};
 use crate::partition::references;
@@ -86,8 +86,11 @@ impl PagedScan {
         let page = core.ask_group(self.group, request(from)).await?;
         self.next = page.next().cloned();
         if !self.has_ended() || Q::Result::PAUSES_AT_END {
-            let pause = core.pace_of(self.class).map(|pace| pace.pause_after(core.env.now().since(began)));
-            core.env.sleep(pause.unwrap_or_default().max(times::PAGE_PAUSE)).await;
+            let pause = match self.class {
+                Class::Search => pause_after_page(core.env.now().since(began)),
+                _ => times::PAGE_PAUSE,
+            };
+            core.env.sleep(pause).await;
         }
         Ok(Some(page))
     }

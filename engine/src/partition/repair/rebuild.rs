@@ -48,7 +48,9 @@ pub(in crate::partition) async fn enqueue_repairs(
         Some(before) => chunk_on(core, part, disk).filter(|chunk| is_incoming(part, *chunk, before)),
         None => chunk_kept_on(core, part, disk),
     };
-    let (chunks, next) = needed_chunks::page(core, &lead, group, from, chunk_of).await?;
+    // Repairs wait for this, and a page may have thousands of records without chunks.
+    let page = Box::pin(needed_chunks::page(core, &lead, group, from, chunk_of));
+    let (chunks, next) = core.env.with_long_slices(page).await?;
     let found = chunks.into_iter().map(|(owner, part, chunk)| (part.object, (owner, part, chunk))).collect();
     let lost = find_lost(core, &found, before.is_none()).await;
     add_repair_rows(core, &lead, group, found, &lost).await?;

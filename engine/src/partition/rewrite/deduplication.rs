@@ -12,7 +12,8 @@ use crate::api::{AccountId, BucketSettings, ObjectError};
 use crate::body::block_reader::BlockStream;
 use crate::chunk::{PartStream, Wanted, copy_part};
 use crate::core::Core;
-use crate::core::pace::{Class, Pace, Pacer};
+use crate::core::backlog::Work;
+use crate::core::pace::{Class, Pacer};
 use crate::marks::{self, Mark};
 use crate::net::message::{Refusal, partition_op};
 use crate::partition::bucket::state_of;
@@ -110,7 +111,7 @@ async fn deduplicate_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> 
                 batch.push((part, stored));
             }
         }
-        let pacer = Pacer::begin(core, Class::Maintenance(Pace::RECODE));
+        let pacer = Pacer::begin(core, Class::Maintenance(Work::Rewrite));
         let share = async |run: &[BodyPart]| {
             let Some((_, stored)) = batch.iter().find(|(part, _)| part.id() == run[0].id()) else {
                 unreachable!("the runs are those of the batch")

@@ -14,8 +14,9 @@ use super::{check_disks, check_may_rewrite, read, rewrite_parts};
 use crate::api::ObjectError;
 use crate::chunk::write_part;
 use crate::core::Core;
+use crate::core::backlog::Work;
 use crate::core::groups::Lead;
-use crate::core::pace::{Class, Pace, Pacer};
+use crate::core::pace::{Class, Pacer};
 use crate::digest::BodyDigest;
 use crate::net::message::Refusal;
 use crate::partition::proposal::Proposal;
@@ -115,7 +116,7 @@ async fn join_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<
     for run in runs(&parts).into_iter().filter(|_| core.options.joins_parts) {
         // An object may have thousands of runs.
         check_may_rewrite(core, group)?;
-        let pacer = Pacer::begin(core, Class::Maintenance(Pace::PACK_OR_JOIN));
+        let pacer = Pacer::begin(core, Class::Maintenance(Work::Pack));
         let write = async |run: &[BodyPart]| write(core, &owner, run).await;
         let joined = rewrite_parts(core, group, &owner, [&parts[run]], write).await;
         pacer.pause().await;
@@ -162,7 +163,7 @@ async fn widen(
             break;
         }
         check_may_rewrite(core, group)?;
-        let pacer = Pacer::begin(core, Class::Maintenance(Pace::RECODE));
+        let pacer = Pacer::begin(core, Class::Maintenance(Work::Rewrite));
         let written = write_parts(core, group, owner, std::slice::from_ref(part), &pacer).await;
         pacer.pause().await;
         written?;

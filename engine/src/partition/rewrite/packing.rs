@@ -8,7 +8,7 @@
 //! - A version that is to be packed has a row `i`. One batch removes the row and changes the manifest, under the key's latch, and only
 //!   if the version still is what was copied ([`commit_copies`]). A copy has the bytes as they were stored, also if they are compressed or encrypted.
 //! - After a split, a pack has bodies of other partitions, too: see [`shared`].
-//! - Packing yields: it takes at most half of the time, needs memory that is free, and leaves a few bodies where they are.
+//! - Packing yields: beside clients it keeps to its share of the time, needs memory that is free, and leaves a few bodies where they are.
 //! - Only new bodies do not wait, where there are many: before the first compaction, packing them costs less than all the compactions that they
 //!   would need. They are found among the newest rows of the index, so nothing is kept for each of them.
 //! - Deletes free space, also where all of it is taken: without room for another pack, what is left of one goes back to the index, which has
@@ -24,10 +24,11 @@ use super::{check_disks, commit_copies, read};
 use crate::api::ObjectError;
 use crate::chunk::write_part;
 use crate::core::Core;
+use crate::core::backlog::Work;
 use crate::core::budget::Reservation;
 use crate::core::groups::Lead;
 use crate::core::latches::KeyLatch;
-use crate::core::pace::{Class, Pace, Pacer};
+use crate::core::pace::{Class, Pacer};
 use crate::core::workers::Next;
 use crate::digest::BodyDigest;
 use crate::net::message::Refusal;
@@ -58,7 +59,7 @@ const NEW_SHARE_MIN: usize = 3;
 /// Bodies to pack are looked for every hour, or so many times until one is old enough: a node may be restarted more often than that.
 const SEARCHES: u32 = 24;
 /// The class of this work, except for new bodies.
-const CLASS: Class = Class::Maintenance(Pace::PACK_OR_JOIN);
+const CLASS: Class = Class::Maintenance(Work::Pack);
 /// The names of this work where it fails.
 const PACKING: &str = "pack small bodies";
 const CLEANING: &str = "rewrite and remove packs";
@@ -103,7 +104,10 @@ impl Rounds {
         }
         for group in core.led_groups() {
             let age = match self.after {
-                Some(_) if core.check_space(group).is_err() => Some(Duration::ZERO),
+                Some(_) if core.check_space(group).is_err() => {
+                    core.backlogs.report(Work::Pack, 1.0, core.env.now());
+                    Some(Duration::ZERO)
+                }
                 after => after.filter(|_| is_search),
             };
             if let Some(age) = age {
@@ -135,13 +139,20 @@ pub(crate) fn pack_new_bodies(core: &Rc<Core>) {
             core.attempted("pack new bodies", group, packed);
         }
         let core = core.clone();
-        Next::When(Box::pin(async move { core.partitions.unpacked_bodies.until_exceeded().await }))
+        Next::When(Box::pin(async move {
+            let bodies = &core.partitions.unpacked_bodies;
+            core.env.timeout(times::PACK_GAP_MAX, bodies.until_gap_ends()).await;
+            bodies.until_exceeded().await;
+        }))
     });
 }
 
 async fn pack_new_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
-    // If the partition is being packed, the next bodies are early enough for these.
-    let Some(_latch) = packing_latch(core, group).now_or_never() else { return Ok(()) };
+    // If the partition is being packed, the next bodies are early enough for these. That has to hurry now.
+    let Some(_latch) = packing_latch(core, group).now_or_never() else {
+        core.backlogs.report(Work::Pack, 1.0, core.env.now());
+        return Ok(());
+    };
     let Some(mut packer) = Packer::begin(core, group, Class::Clients)? else { return Ok(()) };
     packer.pack_new(core.partitions.unpacked_bodies.bytes_max() / NEW_SHARE_MIN).await
 }

@@ -15,8 +15,9 @@ use super::{check_disks, check_may_rewrite, rewrite_parts};
 use crate::api::{ObjectError, Usage};
 use crate::chunk::{Wanted, copy_part};
 use crate::core::Core;
+use crate::core::backlog::Work;
 use crate::core::groups::{Lead, advance_members};
-use crate::core::pace::{Class, Pace, Pacer};
+use crate::core::pace::{Class, Pacer, pause_after_failure};
 use crate::map::FormerCode;
 use crate::marks::{self, Mark};
 use crate::net::message::{EndedPhase, Refusal, root_op};
@@ -124,7 +125,7 @@ async fn advance(
         let pass = write_again(core, group, code).await;
         // A pass reads all records of the partition, so one that could not write all is not repeated at once.
         if matches!(pass, Err(Refusal::NoSpace) | Ok(Pass { failed: 1.., .. })) {
-            progress.next_pass = core.env.now().after(Pace::REPEAT.pause_after(core.env.now().since(began)));
+            progress.next_pass = core.env.now().after(pause_after_failure(core.env.now().since(began)));
         }
         progress.failure = pass.as_ref().map_or_else(|refusal| Some(refusal.clone()), Pass::failure);
         let Pass { found, failed, why } = pass?;
@@ -199,7 +200,7 @@ async fn write_again(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Resul
         }
         let written = stream::iter(of_records).map(async |(owner, parts)| {
             wait_for_turn(core, group, code).await?;
-            let pacer = Pacer::begin(core, Class::Maintenance(Pace::RECODE));
+            let pacer = Pacer::begin(core, Class::Maintenance(Work::Rewrite));
             let written = write_parts(core, group, &owner, &parts, &pacer).await;
             pacer.pause().await;
             written

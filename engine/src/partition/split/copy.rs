@@ -14,8 +14,9 @@ use futures::future::join;
 use super::router::{Half, RowRouter};
 use crate::api::ObjectError;
 use crate::core::Core;
+use crate::core::backlog::Work;
 use crate::core::groups::Lead;
-use crate::core::pace::{Class, Pace};
+use crate::core::pace::Class;
 use crate::core::splits::{Splitting, Stage};
 use crate::net::message::{Refusal, partition_op};
 use crate::partition::scan::{next_row, read_row};
@@ -79,7 +80,7 @@ impl<'a> Copier<'a> {
         while let Some(start) = from {
             let page = self
                 .core
-                .compute_as(Class::Maintenance(Pace::SPLIT), self.read_page(start, Bound::Unbounded));
+                .compute_as(Class::Maintenance(Work::Split), self.read_page(start, Bound::Unbounded));
             let (rows, next) = page.await?;
             self.send(rows).await?;
             self.catch_up().await?;

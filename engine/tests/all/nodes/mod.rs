@@ -16,6 +16,7 @@ mod many;
 mod master_keys;
 mod narrow_parts;
 mod old_copy;
+mod pace;
 mod packs;
 mod rebalance;
 mod recode;

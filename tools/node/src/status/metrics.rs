@@ -91,6 +91,21 @@ impl Text {
     }
 }
 
+fn write_paces(text: &mut Text, status: &NodeStatus) {
+    let paces = &status.own.paces;
+    let sample = |work: &str, percent: u8| (format!("work=\"{work}\""), f64::from(percent) / 100.0);
+    text.gauges(
+        "buckets_background_backlog_ratio",
+        "How far behind this background work is, from 0 to 1, on the core where it is furthest behind. It falls to 0 within a minute after the work has caught up.",
+        paces.iter().map(|(work, pace)| sample(work, pace.backlog_percent)),
+    );
+    text.gauges(
+        "buckets_background_share_ratio",
+        "The share that its backlog gives this background work beside clients, from 0 to 1.",
+        paces.iter().map(|(work, pace)| sample(work, pace.share_percent)),
+    );
+}
+
 pub(crate) fn metrics(status: &NodeStatus) -> String {
     let mut text = Text::default();
     let own = &status.own;
@@ -102,6 +117,7 @@ pub(crate) fn metrics(status: &NodeStatus) -> String {
         text.gauge(&format!("buckets_{name}"), CoreCounters::help(name), value);
     }
     write_events(&mut text, &own.events);
+    write_paces(&mut text, status);
     text.gauges(
         "buckets_work_failing_seconds",
         "How long this background work has been failing; absent if it succeeds, or has been failing for less than a minute.",

@@ -7,8 +7,9 @@ use crate::body::block_reader::BlockReader;
 use crate::body::encryption::EncryptingBody;
 use crate::chunk::{Located, drop_part, lenders, write_part};
 use crate::core::Core;
+use crate::core::backlog::Work;
 use crate::core::groups::Lead;
-use crate::core::pace::{Class, Pace, Pacer};
+use crate::core::pace::{Class, Pacer};
 use crate::digest::BodyDigest;
 use crate::marks::{self, Mark};
 use crate::net::message::Refusal;
@@ -49,7 +50,7 @@ pub(super) async fn move_body(core: &Rc<Core>, group: GroupId, body: &Misplaced)
                 }
                 (bytes, began) = (piece.extent.size, core.env.now());
             }
-            let pacer = Pacer::begin(core, Class::Maintenance(Pace::RELOCATION));
+            let pacer = Pacer::begin(core, Class::Maintenance(Work::Relocation));
             match write(core, group, body, &piece, moved).await {
                 Ok(copy) => {
                     moved += piece.extent.size;
@@ -57,7 +58,7 @@ pub(super) async fn move_body(core: &Rc<Core>, group: GroupId, body: &Misplaced)
                 }
                 Err(refusal) => return commit(core, group, body, written).await.and(Err(refusal)),
             }
-            pacer.pause().await;
+            pacer.pause_at_most(times::MOVE_PART_PAUSE_MAX).await;
         }
     }
     commit(core, group, body, written).await.map(drop)

@@ -13,8 +13,9 @@ use crate::api::{BodyError, BodySource, ObjectError, RemoteId, RemoteRequest, Re
 use crate::body::block_reader::BlockReader;
 use crate::body::encryption::{EncryptingBody, PartKey};
 use crate::core::Core;
+use crate::core::backlog::Work;
 use crate::core::groups::Lead;
-use crate::core::pace::{Class, Pace, Pacer};
+use crate::core::pace::{Class, Pacer};
 use crate::core::remotes::{Remote, Sent};
 use crate::digest::BodyDigest;
 use crate::net::message::Refusal;
@@ -29,6 +30,7 @@ use crate::records::manifest::{
 use crate::records::packages;
 use crate::records::rows::{self, Queued, RowKind};
 use crate::stats::counters::count;
+use crate::times;
 use buckets_ring::id::{GroupId, ObjectId};
 use futures::future::OptionFuture;
 use std::collections::{BTreeSet, VecDeque};
@@ -191,7 +193,7 @@ async fn upload(
     let mut under_way: VecDeque<Sent> = VecDeque::new();
     let sent = async {
         for number in 0..bytes.div_ceil(PIECE_BYTES) {
-            let pacer = Pacer::begin(core, Class::Maintenance(Pace::RELOCATION));
+            let pacer = Pacer::begin(core, Class::Maintenance(Work::Relocation));
             let mut piece = vec![0; PIECE_BYTES.min(bytes - number * PIECE_BYTES) as usize];
             let mut filled = 0;
             while filled < piece.len() {
@@ -204,7 +206,7 @@ async fn upload(
                 };
                 core.env.yield_if_needed().await;
             }
-            pacer.pause().await;
+            pacer.pause_at_most(times::MOVE_PART_PAUSE_MAX).await;
             let held = loop {
                 let held =
                     remote.reserve_spare(core, piece.len() as u64).filter(|_| under_way.len() < WRITES_MAX);

@@ -450,12 +450,10 @@ impl<'a> PartWriter<'a> {
             let at = chunk * slot_bytes;
             data.slice(at..at + block_bytes.min(body_bytes.saturating_sub(before)))
         });
-        let hash = async {
-            if let Some(md5) = self.md5.get() {
-                self.md5.set(Some(self.core.codecs.md5_lanes.update(md5, body).await));
-            }
-        };
-        let (answers, ()) = futures::join!(self.gather(appends.flatten()), hash);
+        let written = pin!(self.gather(appends.flatten()));
+        let Some(md5) = self.md5.get() else { return self.note(written.await) };
+        let (answers, md5) = self.core.codecs.md5_lanes.update_during(md5, body, written).await;
+        self.md5.set(Some(md5));
         self.note(answers)
     }
 

@@ -3,14 +3,19 @@
 //! Several bodies in parallel take little longer than one ([`buckets_md5`]). So stripes and inline bodies wait until all
 //! tasks that are ready have run, and are then hashed together, [`ROUND_BYTES`] of each at a time.
 //!
-//! What must hold: the bytes of a body are hashed once and in order; a cancelled body does not disturb the others.
+//! The stripes of several uploads rarely arrive at the same moment, because each follows the end of a write. But the MD5 of a stripe is not
+//! needed before its own write ends. Until then it waits for the next stripes of the uploads that are only waiting for their disks.
+//!
+//! What must hold:
+//! - The bytes of a body are hashed once and in order; a cancelled body does not disturb the others.
+//! - Nothing waits for other bodies after its own write has ended, and nothing waits for another client to send.
 
-use buckets_env::{AlignedBytes, Env};
+use buckets_env::{AlignedBytes, Env, Notify};
 use buckets_md5::{BLOCK_BYTES, LANES, Md5, update_many};
 use futures::channel::oneshot;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 /// Bytes hashed of each body before other tasks may run.
 const ROUND_BYTES: usize = 16 << 10;
@@ -21,12 +26,35 @@ pub(crate) struct Md5Lanes {
     env: Env,
     waiting: Rc<RefCell<VecDeque<Job>>>,
     running: Rc<Cell<bool>>,
+    /// The number of [`StripeWrite`]s.
+    writes: Rc<Cell<usize>>,
+    /// A job was added, or a write has ended.
+    changed: Rc<Notify>,
+}
+
+/// Exists while a stripe is being written.
+struct StripeWrite(Md5Lanes);
+
+impl StripeWrite {
+    fn begin(lanes: &Md5Lanes) -> Rc<StripeWrite> {
+        lanes.writes.set(lanes.writes.get() + 1);
+        Rc::new(StripeWrite(lanes.clone()))
+    }
+}
+
+impl Drop for StripeWrite {
+    fn drop(&mut self) {
+        self.0.writes.set(self.0.writes.get() - 1);
+        self.0.changed.notify();
+    }
 }
 
 /// The next bytes of one body.
 struct Job {
     md5: Md5,
     pieces: VecDeque<AlignedBytes>,
+    /// The write of these bytes, while there is one.
+    write: Weak<StripeWrite>,
     done: oneshot::Sender<Md5>,
 }
 
@@ -57,14 +85,51 @@ impl Job {
 
 impl Md5Lanes {
     pub(crate) fn new(env: Env) -> Md5Lanes {
-        Md5Lanes { env, waiting: Rc::default(), running: Rc::default() }
+        Md5Lanes {
+            env,
+            waiting: Rc::default(),
+            running: Rc::default(),
+            writes: Rc::default(),
+            changed: Rc::default(),
+        }
     }
 
     /// Adds the pieces, in order, to the MD5 of a body.
-    pub(crate) async fn update(&self, md5: Md5, pieces: impl IntoIterator<Item = AlignedBytes>) -> Md5 {
+    pub(crate) fn update(
+        &self,
+        md5: Md5,
+        pieces: impl IntoIterator<Item = AlignedBytes>,
+    ) -> impl Future<Output = Md5> {
+        self.hash(md5, pieces, Weak::new())
+    }
+
+    /// As [`Md5Lanes::update`], while `write` writes the pieces to the disks. Returns when both have ended.
+    pub(crate) async fn update_during<T>(
+        &self,
+        md5: Md5,
+        pieces: impl IntoIterator<Item = AlignedBytes>,
+        write: impl Future<Output = T>,
+    ) -> (T, Md5) {
+        let in_flight = StripeWrite::begin(self);
+        let hash = self.hash(md5, pieces, Rc::downgrade(&in_flight));
+        let write = async move {
+            let written = write.await;
+            drop(in_flight);
+            written
+        };
+        futures::join!(write, hash)
+    }
+
+    async fn hash(
+        &self,
+        md5: Md5,
+        pieces: impl IntoIterator<Item = AlignedBytes>,
+        write: Weak<StripeWrite>,
+    ) -> Md5 {
         let (done, after) = oneshot::channel();
         let pieces = pieces.into_iter().filter(|piece| !piece.is_empty()).collect();
-        self.waiting.borrow_mut().push_back(Job { md5, pieces, done });
+        self.waiting.borrow_mut().push_back(Job { md5, pieces, write, done });
+        self.changed.notify();
         if !self.running.replace(true) {
             let lanes = self.clone();
             // All uploads of the core wait for this task.
@@ -90,6 +155,10 @@ impl Md5Lanes {
                 self.running.set(false);
                 return;
             }
+            if self.waits_for_more(&jobs) {
+                self.changed.notified().await;
+                continue;
+            }
             self.round(&mut jobs);
             // `ready` also hashes the last bytes of a body, which fill no block.
             for job in jobs.extract_if(.., |job| job.ready() == 0 || job.done.is_canceled()) {
@@ -102,6 +171,11 @@ impl Md5Lanes {
                 false => self.env.yield_if_needed().await,
             }
         }
+    }
+
+    /// Whether none of the jobs is needed yet, and the end of another write may bring one more.
+    fn waits_for_more(&self, jobs: &[Job]) -> bool {
+        jobs.len() < self.writes.get().min(LANES) && jobs.iter().all(|job| job.write.strong_count() > 0)
     }
 
     /// Hashes the same number of bytes of every job: as many as the shortest one has.
@@ -194,6 +268,39 @@ mod tests {
             let md5 = Md5Lanes::new(env.clone()).update(Md5::new(), pieces).await;
             assert_eq!(md5.finish(), reference(&stripe));
             assert!(env.now().since(began) < 2 * TURN);
+        });
+    }
+
+    /// Hashes a stripe during a write of so many milliseconds. Returns whether it was hashed before the write ended.
+    async fn is_hashed_during(lanes: &Md5Lanes, write_ms: u64) -> bool {
+        let stripe = body(write_ms, 2 * ROUND_BYTES);
+        let piece = AlignedBuf::padded_copy(&stripe).freeze();
+        let pieces = [piece.clone()];
+        let write = async {
+            lanes.env.sleep(Duration::from_millis(write_ms)).await;
+            // The hasher drops the pieces that it has hashed.
+            piece.try_into_buf().is_some()
+        };
+        let (was_hashed, md5) = lanes.update_during(Md5::new(), pieces, write).await;
+        assert_eq!(md5.finish(), reference(&stripe));
+        was_hashed
+    }
+
+    #[test]
+    fn a_stripe_waits_for_other_uploads_until_a_write_ends() {
+        let simulation = Simulation::new(4);
+        let node = simulation.node("hasher");
+        node.run(0, |env| async move {
+            let lanes = Md5Lanes::new(env.clone());
+            let later = async {
+                let began = env.now();
+                env.sleep(Duration::from_millis(100)).await;
+                assert!(!is_hashed_during(&lanes, 100).await, "it waits for the first upload");
+                assert!(env.now().since(began) < Duration::from_millis(300), "but not after its own write");
+                assert!(is_hashed_during(&lanes, 2000).await, "nor after that of the first upload");
+            };
+            let (first, ()) = futures::join!(is_hashed_during(&lanes, 1000), later);
+            assert!(first, "the only upload waits for nothing");
         });
     }
 

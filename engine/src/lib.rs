@@ -17,6 +17,8 @@ pub mod format;
 #[doc(hidden)]
 pub mod fuzz;
 mod health;
+#[doc(hidden)]
+pub mod in_place;
 pub mod limits;
 pub mod map;
 pub mod marks;

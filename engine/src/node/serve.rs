@@ -3,6 +3,7 @@
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::disks::{new_root, scrub};
+use crate::in_place::pin_in_place;
 use crate::net::message::results::{Document, KnownEra};
 use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, Request, TypedRequest, answer, request};
 use crate::node::heartbeat;
@@ -10,7 +11,6 @@ use crate::placement::recovery;
 use crate::status::{disk_speed, network_speed};
 use crate::{chunk, partition, root};
 use buckets_ring::id::GroupId;
-use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -28,8 +28,8 @@ pub(crate) fn boxed(core: &Rc<Core>, request: Request) -> LocalBoxFuture<'_, Ans
     }
     // Separate, because reads of objects are frequent, and the futures of other requests are larger.
     match request {
-        Request::Partition { group, op, from } => serve_partition(core, group, op, from).boxed_local(),
-        request => serve(core, request).boxed_local(),
+        Request::Partition { group, op, from } => pin_in_place(|| serve_partition(core, group, op, from)),
+        request => pin_in_place(|| serve(core, request)),
     }
 }
 

@@ -12,6 +12,7 @@ use crate::chunk::lenders::{self, Destination, PART_BYTES_MIN};
 use crate::chunk::{drop_part, write_part};
 use crate::core::Core;
 use crate::digest::{BodyDigest, Digested};
+use crate::in_place::pin_in_place;
 use crate::net::message::results::{Committed, Lookup, PartUse};
 use crate::net::message::{PartitionOp, Refusal, TypedRequest, partition_op};
 use crate::partition::borrowing::new_loan;
@@ -464,9 +465,9 @@ impl<'a> BodyWriter<'a> {
                 Ok(hash_row(core, row, digest).await)
             }
             // Boxed: otherwise the futures of small bodies were as large.
-            Some(_) => {
-                Ok(Stored::Chunked(Box::pin(write_part(core, object, owner, length, body, digest)).await?))
-            }
+            Some(_) => Ok(Stored::Chunked(
+                pin_in_place(|| write_part(core, object, owner, length, body, digest)).await?,
+            )),
             None => {
                 let mut head = inline_row(object, inline_max + 1);
                 let mut filled = 16;

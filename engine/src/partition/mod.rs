@@ -41,6 +41,7 @@ use crate::api::ChangeableHeader;
 use crate::core::Core;
 use crate::core::latches::KeyLatch;
 use crate::core::splits::Stage;
+use crate::in_place::pin_in_place;
 use crate::map::DiskIndex;
 use crate::net::message::results::Membership;
 use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, TypedRequest, answer, partition_op};
@@ -87,7 +88,7 @@ pub(crate) async fn serve(core: &Rc<Core>, group: GroupId, op: PartitionOp, from
             partition_op::Get::answer(get(core, group, &view, bucket, &key, version, body).await)
         }
         // Boxed: otherwise the futures of all reads were as large.
-        op if op.is_read() => Box::pin(serve_other(core, group, op, from)).await,
+        op if op.is_read() => pin_in_place(|| serve_other(core, group, op, from)).await,
         PartitionOp::TakeRows { number, rows } => {
             partition_op::TakeRows::answer(Box::pin(split::take::take_rows(core, group, number, rows)).await)
         }
@@ -99,7 +100,7 @@ pub(crate) async fn serve(core: &Rc<Core>, group: GroupId, op: PartitionOp, from
                 .iter_mut()
                 .filter_map(BodyPart::own_mut)
                 .for_each(|part| part.placement.partition = group.as_partition().unwrap_or_default());
-            let answer = Box::pin(async {
+            let answer = pin_in_place(|| async move {
                 ops::overlay::before_write(core, group, &op).await?;
                 serve_other(core, group, op, from).await
             })

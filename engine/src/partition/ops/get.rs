@@ -2,6 +2,7 @@
 
 use crate::api::{BucketSettings, Epoch, ObjectError, VersionId, Versioning};
 use crate::core::{Core, View};
+use crate::in_place::pin_in_place;
 use crate::net::message::results::Lookup;
 use crate::net::message::{LowerLayer, ReadFrom, Refusal, SmallBody};
 use crate::partition::bucket::bucket_exists;
@@ -48,7 +49,7 @@ pub(crate) async fn get(
                 None => {
                     count(&core.counters.manifest_cache_misses, 1);
                     // Boxed, as below, so that reads from the caches do not need the memory of those from the index.
-                    match Box::pin(load_manifest(key)).await {
+                    match pin_in_place(|| load_manifest(key)).await {
                         Err(Refusal::Object(ObjectError::NoSuchKey)) => match Box::pin(absent(key)).await? {
                             Some(reply) => return Ok(reply),
                             None => continue,
@@ -219,7 +220,7 @@ async fn load_pack(key: KeyTransaction<'_>, pack: ObjectId) -> Result<Option<Arc
     if key.core.map.group_for(key.bucket, &name) != key.group {
         return Ok(None);
     }
-    match Box::pin(load_manifest(key)).await {
+    match pin_in_place(|| load_manifest(key)).await {
         Ok(manifest) => Ok(Some(manifest)),
         Err(Refusal::Object(ObjectError::NoSuchKey)) => Ok(None),
         Err(refusal) => Err(refusal),

@@ -34,6 +34,7 @@ use crate::protocol::limits::HEAD_BYTES_MAX;
 use crate::protocol::s3::error::{Code, S3Error};
 use crate::protocol::s3::names::Resource;
 use crate::protocol::s3::route::Operation;
+use buckets_engine::in_place::pin_in_place;
 use buckets_engine::timings::Timings;
 use buckets_env::Instant;
 use std::cell::{Cell, RefCell};
@@ -215,7 +216,7 @@ impl Connection {
         let shared = self.shared.clone();
         let timings = shared.timings.take();
         // Boxed, so that an idle connection does not hold its memory, and that no function copies it.
-        let exchange = Box::pin(self.exchange_timed(&timings));
+        let exchange = pin_in_place(|| self.exchange_timed(&timings));
         let next = shared.store.timed(timings.clone(), exchange).await;
         shared.timings.put_back(timings);
         next

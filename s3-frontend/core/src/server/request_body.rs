@@ -23,6 +23,7 @@ use crate::protocol::s3::aws_chunked::AwsChunked;
 use crate::protocol::s3::checksum;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_engine::api::{BodyError, BodySource, ChecksumAlgorithm, Filling};
+use buckets_engine::in_place::pin_in_place;
 use buckets_engine::timings::{Timings, Wait};
 use buckets_env::{Env, Instant};
 use ring::digest;
@@ -457,7 +458,7 @@ fn clamp(bytes: u64) -> usize {
 
 impl BodySource for RequestBody<'_> {
     fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
-        Box::pin(async move {
+        pin_in_place(|| async move {
             self.read(buf).await.map_err(|error| match error.code {
                 Code::IncompleteBody => BodyError::Incomplete,
                 Code::RequestTimeout => BodyError::Timeout,

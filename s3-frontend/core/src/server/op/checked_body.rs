@@ -4,6 +4,7 @@ use crate::protocol::s3::error::{S3Error, S3Result};
 use crate::server::call::Call;
 use crate::server::quota::{check_quota, has_quota};
 use buckets_engine::api::{BodyError, BodySource, ChecksumAlgorithm, Filling, ObjectError};
+use buckets_engine::in_place::pin_in_place;
 use buckets_env::Instant;
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ impl<'a> CheckedBody<'a> {
 
 impl BodySource for CheckedBody<'_> {
     fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
-        Box::pin(async move {
+        pin_in_place(|| async move {
             let count = self.body.fill(buf).await?;
             self.received_bytes += count as u64;
             if count == 0

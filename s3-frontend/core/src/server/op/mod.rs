@@ -57,15 +57,16 @@ use crate::server::call::Call;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use buckets_engine::api::BucketDocument;
+use buckets_engine::in_place::pin_in_place;
 
 /// The operations that most requests ask for come first. Those that need much memory are boxed: otherwise every request would need, and
 /// copy, the memory of the largest.
 pub(super) async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
     match call.operation {
         Operation::ListObjectsV2 => Box::pin(list_objects::list_objects_v2(call)).await,
-        Operation::GetObject => Box::pin(get_object::get_object(call)).await,
+        Operation::GetObject => pin_in_place(|| get_object::get_object(call)).await,
         Operation::HeadObject => get_object::head_object(call).await,
-        Operation::PutObject => Box::pin(put_object::put_object(call, body)).await,
+        Operation::PutObject => pin_in_place(|| put_object::put_object(call, body)).await,
         Operation::DeleteObject => delete_object::delete_object(call).await,
         Operation::UploadPart => Box::pin(upload_part::upload_part(call, body)).await,
         _ => Box::pin(perform_other(call, body)).await,

@@ -3,14 +3,14 @@
 
     ./benches/backends.py target/dist [--minio PROGRAM] [--also OTHER/BUILD] [--jobs 'put 4KiB']
 
-Prints the medians of the rate, and of the server's CPU time for a request.
+Prints the medians of the rate, of the p99 latency, and of the server's CPU time for a request.
 """
 
 import argparse
 import pathlib
 import signal
 
-from comparison import measurement, servers, tables
+from comparison import jobs, measurement, results, servers, tables
 
 
 def main() -> int:
@@ -26,10 +26,10 @@ def main() -> int:
     compared += [servers.buckets(pathlib.Path(build), build) for build in arguments.also]
     if arguments.minio:
         compared.append(servers.minio(arguments.minio))
-    jobs = measurement.read_jobs([arguments.jobs], small_objects=1000)
-    results = measurement.Plan(compared, jobs, arguments.binaries, arguments.directory, rounds=3, seconds=1, short_turns=True).run()
-    print(tables.table(compared, results))
-    return 1 if measurement.has_failures(results) else 0
+    groups = jobs.choose([jobs.burst(seconds=1, small_objects=1000)], [arguments.jobs])
+    measured = measurement.Plan(compared, groups, arguments.binaries, arguments.directory, rounds=3, short_turns=True).run()
+    print(tables.sections(measured))
+    return 1 if results.has_failures(measured) else 0
 
 
 if __name__ == "__main__":

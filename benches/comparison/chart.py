@@ -2,8 +2,7 @@
 
 from html import escape
 
-from .measurement import Cell, Job, Results
-from .servers import Server
+from .results import Row
 from .tables import number
 
 # They differ for people with colour blindness, too.
@@ -12,9 +11,9 @@ COLUMNS = 2
 # In pixels.
 MARGIN = 20
 LINE = 20
-PANEL_WIDTH = 420
+PANEL_WIDTH = 560
 NAME_WIDTH = 80
-BAR_WIDTH_MAX = 260
+BAR_WIDTH_MAX = 380
 
 
 def text(x: float, y: float, words: str, weight: str = "normal") -> str:
@@ -26,35 +25,37 @@ def bar(x: float, y: float, width: float, colour: str) -> str:
     return f'<rect x="{x:.0f}" y="{y - 12:.0f}" width="{width:.1f}" height="14" fill="{colour}"/>'
 
 
-def panel(job: Job, cells: dict[str, Cell]) -> list[str]:
-    shapes = [text(0, 0, f"{job.title}, {job.unit}", "bold")]
-    scale = BAR_WIDTH_MAX / max((sample.rate for cell in cells.values() if not cell.failure for sample in cell.samples), default=1)
-    for index, (name, cell) in enumerate(cells.items()):
+def panel(row: Row, colours: dict[str, str]) -> list[str]:
+    shapes = [text(0, 0, f"{row.title}, {row.unit}", "bold")]
+    rates = row.medians("rate")
+    scale = BAR_WIDTH_MAX / max((sample.rate for name in rates for sample in row.cells[name].samples), default=1)
+    for index, (name, cell) in enumerate(row.cells.items()):
         y = (index + 1) * LINE
         shapes.append(text(0, y, name))
-        if cell.failure:
-            shapes.append(text(NAME_WIDTH, y, "requests failed"))
+        if name not in rates:
+            shapes.append(text(NAME_WIDTH, y, "requests failed" if cell.failure else "not measured"))
             continue
         ends = [NAME_WIDTH + sample.rate * scale for sample in cell.samples]
-        shapes.append(bar(NAME_WIDTH, y, cell.rate * scale, COLOURS[index]))
+        shapes.append(bar(NAME_WIDTH, y, rates[name] * scale, colours[name]))
         shapes.append(f'<path d="M{min(ends):.1f} {y - 5}H{max(ends):.1f}" stroke="#222" stroke-width="1.5"/>')
-        shapes.append(text(max(ends) + 6, y, number(cell.rate)))
+        shapes.append(text(max(ends) + 6, y, number(rates[name])))
     return shapes
 
 
-def chart(servers: list[Server], results: Results, caption: str) -> str:
+def chart(servers: dict[str, list[str]], rows: list[Row], caption: str) -> str:
     shapes = []
     y = MARGIN + 12
-    for server, colour in zip(servers, COLOURS, strict=False):
-        facts = f"{server.name} {server.version}: {server.redundancy}. Flushed before a PUT is answered: {server.flushes}."
-        shapes += [bar(MARGIN, y, 14, colour), text(MARGIN + 22, y, facts)]
+    colours = dict(zip(servers, COLOURS, strict=False))
+    for name, (version, redundancy, flushes) in servers.items():
+        facts = f"{name} {version}: {redundancy}. Flushed before a PUT is answered: {flushes}."
+        shapes += [bar(MARGIN, y, 14, colours[name]), text(MARGIN + 22, y, facts)]
         y += LINE
     panel_height = (len(servers) + 2) * LINE
-    for index, (job, cells) in enumerate(results.items()):
-        row, column = divmod(index, COLUMNS)
-        left, top = MARGIN + column * PANEL_WIDTH, y + LINE + row * panel_height
-        shapes += [f'<g transform="translate({left} {top})">', *panel(job, cells), "</g>"]
-    y += LINE + -(-len(results) // COLUMNS) * panel_height
+    for index, row in enumerate(rows):
+        line, column = divmod(index, COLUMNS)
+        left, top = MARGIN + column * PANEL_WIDTH, y + LINE + line * panel_height
+        shapes += [f'<g transform="translate({left} {top})">', *panel(row, colours), "</g>"]
+    y += LINE + -(-len(rows) // COLUMNS) * panel_height
     shapes += [text(MARGIN, y, "Longer is better. Bars are medians; lines span the rounds."), text(MARGIN, y + LINE, caption)]
     width, height = COLUMNS * PANEL_WIDTH + 2 * MARGIN, y + LINE + MARGIN
     size = f'width="{width}" height="{height}" viewBox="0 0 {width} {height}"'

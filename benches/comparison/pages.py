@@ -7,14 +7,22 @@ import platform
 import re
 import subprocess
 
-from . import REPOSITORY
+from . import REPOSITORY, results
 from .chart import chart
-from .measurement import Plan, Results
-from .tables import losses, table
+from .tables import LEGEND, grid, losses, sections
 
 BEGIN, END = "<!-- benches/compare.py: begin -->", "<!-- benches/compare.py: end -->"
 FRONT_PAGE, FULL_PAGE, CHART = "README.md", "benches/README.md", "docs/images/comparison.svg"
-HEADLINE_JOBS = ["put 4KiB x32", "get 4KiB x32", "list x32", "put 16MiB x8", "get 16MiB x8"]
+RESULTS = "benches/comparison/results.json"
+# By group.
+HEADLINE_JOBS = {
+    "burst": ["get 4KiB x32", "list x32", "put 16MiB x8"],
+    "cluster": ["put 4KiB x32", "get 16MiB x8 down"],
+    "sdk": ["put 32MiB parts"],
+    "latency": ["put 4KiB fixed beside"],
+    "uncached": ["get 4MiB x8"],
+    "lasting": ["put 4KiB scattered"],
+}
 
 
 def around_markers(page: pathlib.Path) -> tuple[str, str]:
@@ -28,33 +36,55 @@ def around_markers(page: pathlib.Path) -> tuple[str, str]:
 def check(folder: pathlib.Path) -> None:
     for page in (FRONT_PAGE, FULL_PAGE):
         around_markers(folder / page)
+    results.load(folder / RESULTS)
 
 
 def origin(binaries: pathlib.Path) -> str:
     """The date, the commit of this checkout, the build and the machine."""
-    git = subprocess.run(["git", "describe", "--always", "--dirty", "--exclude=*"], cwd=REPOSITORY, capture_output=True, text=True)
+    git = subprocess.run(["git", "describe", "--always", "--exclude=*"], cwd=REPOSITORY, capture_output=True, text=True)
+    # The files that an earlier run has written do not change the build.
+    own_files = [f":!{file}" for file in (FRONT_PAGE, FULL_PAGE, CHART, RESULTS)]
+    changes = subprocess.run(["git", "diff", "--name-only", "HEAD", "--", *own_files], cwd=REPOSITORY, capture_output=True).stdout
     model = re.search(r"^model name\s*: (.+)", pathlib.Path("/proc/cpuinfo").read_text(), re.MULTILINE)
     cpu = re.sub(r"\((R|TM)\)| Processor", "", model[1]) if model else platform.machine()
     memory_gib = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30
-    build = f"commit {git.stdout.strip() or 'unknown'}, {binaries.resolve().name} build"
+    build = f"commit {git.stdout.strip() or 'unknown'}{'-dirty' if changes else ''}, {binaries.resolve().name} build"
     machine = f"{len(os.sched_getaffinity(0))} cores of {cpu}, {memory_gib:.0f} GiB, Linux {platform.release().partition('-')[0]}"
     return f"{datetime.date.today()}, {build}; {machine}"
 
 
-def write(folder: pathlib.Path, plan: Plan, results: Results, measured_on: str) -> None:
+def origins(tables: list[results.Table]) -> str:
+    """Names the groups that were measured at another time than the first one."""
+    return tables[0].origin + "".join(f" ({table.label}: {table.origin})" for table in tables if table.origin != tables[0].origin)
+
+
+def anchor(page: pathlib.Path) -> str:
+    """Of the heading above the markers."""
+    headings = ["", *re.findall(r"^#+ (.*)", around_markers(page)[0], re.MULTILINE)]
+    return re.sub(r"[^\w -]", "", headings[-1].lower()).replace(" ", "-")
+
+
+def write(folder: pathlib.Path) -> None:
+    """From the saved results."""
+    tables = results.load(folder / RESULTS)
+    if not tables:
+        raise SystemExit(f"{folder / RESULTS} has no results yet: run the comparison first.")
+    servers: dict[str, list[str]] = {}
+    for table in tables:
+        for name, facts in table.servers.items():
+            servers.setdefault(name, facts)
+    rows = [row for table in tables for row in table.labelled_rows]
+    headlines = [row for table in tables for row in table.labelled_rows if row.name in HEADLINE_JOBS[table.name]] or rows
     (folder / CHART).parent.mkdir(parents=True, exist_ok=True)
-    (folder / CHART).write_text(chart(plan.servers, results, measured_on))
-    legend = (
-        f"Measured on {measured_on}. Client and server share the cores, and all data is on one disk. Each cell has the rate, and in "
-        f"brackets the server's CPU time for a request: medians of {plan.rounds} rounds. The best are bold."
-    )
-    verdict = losses("Buckets", results) if "Buckets" in (server.name for server in plan.servers) else ""
-    headlines = {job: cells for job, cells in results.items() if job.name in HEADLINE_JOBS}
-    link = f"`benches/compare.py` writes this section: [method and all figures]({FULL_PAGE}#one-node-compared-with-other-servers)."
-    image = "![The rate of each server in each job]"
+    (folder / CHART).write_text(chart(servers, [row for row in headlines if not row.fixed_rate], tables[0].origin))
+    measured = f"What was measured: {'; '.join(table.about for table in tables)}."
+    legend = f"Measured on {origins(tables)}. The client and all nodes share the cores and one disk. {LEGEND}"
+    verdict = losses("Buckets", rows)
+    link = f"`benches/compare.py` writes this section: [method and all figures]({FULL_PAGE}#{anchor(folder / FULL_PAGE)})."
+    image = "![The rate of each server in the main jobs]"
     paragraphs = {
-        FRONT_PAGE: [legend, table(plan.servers, headlines), f"{verdict} {link}".strip(), f"{image}({CHART})"],
-        FULL_PAGE: [legend, table(plan.servers, results), verdict, f"{image}(../{CHART})"],
+        FRONT_PAGE: [measured, grid(servers, headlines, with_facts=True), f"{legend} {link}", verdict, f"{image}({CHART})"],
+        FULL_PAGE: [legend, sections(tables), verdict, f"{image}(../{CHART})"],
     }
     for page, new in paragraphs.items():
         before, after = around_markers(folder / page)

@@ -1,9 +1,11 @@
-"""The results in Markdown. The best figure of a row is bold, whichever server has it."""
+"""The results in Markdown. The best figures of a row are bold, whichever server has them."""
 
 import statistics
 
-from .measurement import Cell, Results
-from .servers import Server
+from .results import MEASURES, Cell, Row, Table
+
+FACTS = ["version", "redundancy", "flushed before a PUT is answered"]
+LEGEND = "Each cell has the rate, and in brackets the p99 latency and the server's CPU time for a request. The best are bold."
 
 
 def markdown(rows: list[list[str]]) -> str:
@@ -12,57 +14,77 @@ def markdown(rows: list[list[str]]) -> str:
 
 
 def number(value: float) -> str:
-    return f"{value:,.0f}" if value >= 10 else f"{value:.1f}"
+    return f"{value:,.0f}" if value >= 10 else f"{value:.{1 if value >= 1 else 2}f}"
 
 
-def figures(cell: Cell, row: list[Cell]) -> str:
-    if cell.failure:
-        return cell.failure
-    others = [other for other in row if not other.failure]
-    rate = f"**{number(cell.rate)}**" if cell.rate == max(other.rate for other in others) else number(cell.rate)
-    cpu = f"**{number(cell.cpu_us)}**" if cell.cpu_us == min(other.cpu_us for other in others) else number(cell.cpu_us)
-    return f"{rate} ({cpu} us)"
+def figures(cell: Cell, bold: list[str]) -> str:
+    if cell.failure or not cell.samples:
+        return cell.failure or "not measured"
+    rate, p99, cpu = (("**{}**" if measure in bold else "{}").format(number(cell.median(measure))) for measure in MEASURES)
+    return "; ".join(filter(None, [f"{rate} ({p99} ms, {cpu} us)", cell.note]))
 
 
-def table(servers: list[Server], results: Results) -> str:
-    rows = [
-        ["", *(server.name for server in servers)],
-        ["version", *(server.version for server in servers)],
-        ["redundancy", *(server.redundancy for server in servers)],
-        ["flushed before a PUT is answered", *(server.flushes for server in servers)],
-    ]
-    for job, cells in results.items():
-        row = [cells[server.name] for server in servers]
-        rows.append([f"{job.title}, {job.unit}", *(figures(cell, row) for cell in row)])
-    return markdown(rows)
+def grid(servers: dict[str, list[str]], rows: list[Row], with_facts: bool) -> str:
+    lines = [["", *servers]]
+    if with_facts:
+        lines += [list(line) for line in zip(FACTS, *servers.values(), strict=True)]
+    for row in rows:
+        compared = [measure for measure in MEASURES if measure != "rate" or not row.fixed_rate]
+        cells = [figures(row.cells.get(name, Cell()), [measure for measure in compared if name in row.best(measure)]) for name in servers]
+        lines.append([f"{row.title}, {row.unit}", *cells])
+    return markdown(lines)
 
 
-def losses(name: str, results: Results) -> str:
-    """Names the jobs in which this server fails or another one is faster."""
-    lost = [
-        job.title
-        for job, cells in results.items()
-        if cells[name].failure or any(not other.failure and other.rate > cells[name].rate for other in cells.values())
-    ]
-    if not lost:
-        return f"{name} has the highest rate in each of the {len(results)} jobs."
-    return f"{name} is behind in {len(lost)} of {len(results)} jobs: {'; '.join(lost)}."
+def caption(table: Table) -> str:
+    return f"**{table.label}**: {table.about}. {f'Medians of {table.rounds} rounds' if table.rounds > 1 else 'One round'}."
 
 
-def ratio(pairs: list[tuple[float, float]]) -> str:
+def sections(tables: list[Table]) -> str:
+    """The facts about the servers are repeated where they differ from those in the first table."""
+    parts = []
+    for table in tables:
+        parts += [caption(table), grid(table.servers, table.rows, table is tables[0] or table.servers != tables[0].servers)]
+    return "\n\n".join(parts)
+
+
+def losses_in(name: str, row: Row) -> list[str]:
+    if row.cells[name].failure:
+        return ["requests failed"]
+    lost = []
+    # Each is shown once.
+    notes = {other: f" ({cell.note})" for other, cell in row.cells.items() if cell.note}
+    for (measure, word), unit in zip(MEASURES.items(), (row.unit, "ms", "us"), strict=True):
+        if name not in (best := row.best(measure)):
+            medians = row.medians(measure)
+            note = notes.pop(best[0], "")
+            lost.append(f"{word} {number(medians[name])} {unit} against {number(medians[best[0]])} of {best[0]}{note}")
+    return lost
+
+
+def losses(name: str, rows: list[Row]) -> str:
+    """Names the rows in which this server fails, or another one has a better figure."""
+    failed = [row for row in rows if name in row.cells and row.cells[name].failure]
+    compared = [row for row in rows if row in failed or (name in row.medians("rate") and len(row.medians("rate")) > 1)]
+    lines = [f"- {row.title}: {'; '.join(lost)}." for row in compared if (lost := losses_in(name, row))]
+    if lines:
+        return "\n".join([f"{name} is behind in {len(lines)} of {len(compared)} jobs:", "", *lines])
+    return f"No server has a higher rate, a lower p99 or less CPU time than {name} in any of the {len(compared)} jobs." if compared else ""
+
+
+def ratio(new: Cell, old: Cell, measure: str) -> str:
+    pairs = [(getattr(one, measure), getattr(other, measure)) for one, other in zip(new.samples, old.samples, strict=True)]
     # The kernel counts CPU time in ticks, so a very short run can have none.
-    values = [new / old for new, old in pairs if old]
+    values = [one / other for one, other in pairs if other]
     return f"{statistics.median(values):.2f} ({min(values):.2f} to {max(values):.2f})" if values else "too short"
 
 
-def ratios(results: Results) -> str:
+def ratios(table: Table) -> str:
     """The first of two servers divided by the second: the median and the range of the pairs."""
-    rows = [["", "rate", "server CPU for a request"]]
-    for job, cells in results.items():
-        if failures := [f"{name} {cell.failure}" for name, cell in cells.items() if cell.failure]:
-            rows.append([job.title, "; ".join(failures), ""])
+    lines = [["", "rate", "server CPU for a request", "p99"]]
+    for row in table.rows:
+        if failures := [f"{name} {cell.failure}" for name, cell in row.cells.items() if cell.failure]:
+            lines.append([row.title, "; ".join(failures), "", ""])
             continue
-        pairs = list(zip(*(cell.samples for cell in cells.values()), strict=True))
-        rates, cpu = [(new.rate, old.rate) for new, old in pairs], [(new.cpu_us, old.cpu_us) for new, old in pairs]
-        rows.append([job.title, ratio(rates), ratio(cpu)])
-    return markdown(rows)
+        new, old = row.cells.values()
+        lines.append([row.title, *(ratio(new, old, measure) for measure in ("rate", "cpu_us", "p99_ms"))])
+    return f"{caption(table)}\n\n{markdown(lines)}"

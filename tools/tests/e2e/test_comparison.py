@@ -1,5 +1,6 @@
 """benches/compare.py and benches/backends.py, with real servers and measurements that are too short to mean anything."""
 
+import json
 import re
 import shutil
 import subprocess
@@ -18,6 +19,8 @@ JOBS = [
     *(f"{what}, 32 clients, requests/s" for what in ("PUT 4 KiB", "GET 4 KiB", "HEAD 4 KiB", "LIST 100 keys", "DELETE 4 KiB")),
     *(f"{operation} {load}, MB/s" for load in ("1 MiB, 32 clients", "16 MiB, 8 clients") for operation in ("PUT", "GET")),
 ]
+RESULTS = "benches/comparison/results.json"
+FACTS = ["", "version", "redundancy", "flushed before a PUT is answered"]
 SVG = "{http://www.w3.org/2000/svg}"
 
 
@@ -34,7 +37,8 @@ def run_script(name, *arguments, status=0):
 
 
 def compare(*arguments, status=0):
-    return run_script("compare.py", "--binaries", BINARIES, "--rounds=1", "--seconds=0.01", "--objects=100", *arguments, status=status)
+    tiny = ["--rounds=1", "--seconds=0.01", "--objects=100", "--data=16"]
+    return run_script("compare.py", "--binaries", BINARIES, *tiny, *arguments, status=status)
 
 
 def rows(text):
@@ -48,7 +52,32 @@ def split(page):
 
 
 def rate(cell):
-    return float(re.fullmatch(r"([\d,.]+) \([\d,.]+ us\)", cell.replace("**", ""))[1].replace(",", ""))
+    return float(re.fullmatch(r"([\d,.]+) \([\d,.]+ ms, [\d,.]+ us\)(; .+)?", cell.replace("**", ""))[1].replace(",", ""))
+
+
+def build_with(folder, script):
+    """A build whose server runs these commands first."""
+    build = folder / "build"
+    build.mkdir()
+    (build / "bucketsbench").symlink_to(BINARIES / "bucketsbench")
+    (build / "bucketsd").write_text(f'#!/bin/sh\n[ "$1" = --version ] || {script}\nexec "{BINARIES}/bucketsd" "$@"\n')
+    (build / "bucketsd").chmod(0o755)
+    return build
+
+
+def save_results(output, group, *jobs):
+    """A job is a title, its fixed rate, and the rate, p99 and CPU time of Buckets and of MinIO."""
+
+    def cell(rate, p99, cpu):
+        return {"samples": [{"rate": rate, "p50_ms": 1, "p99_ms": p99, "cpu_us": cpu, "requests": 100}], "failure": None}
+
+    table = {"name": group, "label": "Saved", "about": "saved jobs", "origin": "an earlier day", "rows": []}
+    table["servers"] = {name: ["1.0", "2+2", "all"] for name in SERVERS[:2]}
+    for title, fixed_rate, ours, theirs in jobs:
+        cells = {"Buckets": cell(*ours), "MinIO": cell(*theirs)}
+        table["rows"].append({"name": title, "title": title, "unit": "requests/s", "fixed_rate": fixed_rate, "cells": cells})
+    (output / RESULTS).parent.mkdir()
+    (output / RESULTS).write_text(json.dumps([table]))
 
 
 @pytest.fixture
@@ -60,11 +89,11 @@ def output(tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.seconds(900)
+@pytest.mark.seconds(1500)
 def test_all_servers_are_in_the_tables_and_the_chart(output):
     for name in ("minio", "weed", "garage"):
         program(name)
-    compare("--output", output)
+    _, progress = compare("--output", output)
 
     for page in PAGES:
         before, section, after = split(output / page)
@@ -72,47 +101,88 @@ def test_all_servers_are_in_the_tables_and_the_chart(output):
         assert re.search(r"Measured on \d{4}-\d\d-\d\d, commit \w+.* cores of .*Linux", section)
         assert (output / page).parent.joinpath(re.search(r"!\[.*\]\((.*)\)", section)[1]).exists()
     front, full = (split(output / page)[1] for page in PAGES)
-    table = rows(full)
-    assert list(table) == ["", "version", "redundancy", "flushed before a PUT is answered", *JOBS]
-    assert table[""] == SERVERS
-    assert all(re.fullmatch(r"\d+([.-]\d+)+", version) for version in table["version"]), table["version"]
-    assert len(rows(front)) == 9 and all(table[name] == cells for name, cells in rows(front).items())
+    tables = {label: rows(text) for label, text in re.findall(r"^\*\*(.+?)\*\*: .*\n\n((?:\|.*\n)+)", full, re.M)}
+    counts = {"Bursts": 10, "Three nodes": 8, "HTTPS": 6, "Fixed rates": 4, "Beyond memory": 2, "Lasting load": 1}
+    if "memory cannot be limited" in progress:
+        del counts["Beyond memory"]
+    assert {label: len(table.keys() - FACTS) for label, table in tables.items()} == counts
+    assert list(tables["Bursts"]) == FACTS + JOBS
+    assert all(re.fullmatch(r"\d+([.-]\d+)+", version) for version in tables["Bursts"]["version"])
+    assert all(table[""] == (SERVERS[:2] if label == "Three nodes" else SERVERS) for label, table in tables.items())
+    jobs = {f"{label}, {job}": table[job] for label, table in tables.items() for job in table.keys() - FACTS}
+    for job, cells in jobs.items():
+        assert min(map(rate, cells)) > 0
+        assert ["without TLS" in cell for cell in cells] == [False] * (len(cells) - 1) + [job.startswith("HTTPS")]
+        if not job.startswith("Fixed rates"):
+            is_best_in_all = cells[0].count("**") == 6
+            assert (f"- {job.rpartition(',')[0]}: " in front) != is_best_in_all
+    assert len(re.findall("^What was measured: .*", front, re.M)[0].split(";")) == len(counts)
 
     panels = ElementTree.parse(output / "docs/images/comparison.svg").findall(f"{SVG}g")
-    (verdict,) = re.findall(r"^Buckets (?:is behind|has the highest).*", full, re.M)
-    assert verdict in front
-    for job, panel in zip(JOBS, panels, strict=True):
-        rates = [rate(cell) for cell in table[job]]
-        (best,) = (index for index, cell in enumerate(table[job]) if cell.startswith("**"))
-        assert rates[best] == max(rates) and min(rates) > 0
-        assert (job.rpartition(",")[0] in verdict) == (SERVERS[best] != "Buckets")
-        title, *labels = (text.text for text in panel.findall(f"{SVG}text"))
-        assert (title, labels[::2]) == (job, SERVERS)
+    assert len(panels) >= len(counts)
+    for panel in panels:
+        job, *labels = (text.text for text in panel.findall(f"{SVG}text"))
+        rates = [rate(cell) for cell in jobs[job]]
+        assert labels[::2] == SERVERS[: len(rates)] and rows(front)[job][: len(rates)] == jobs[job]
         widths = [float(bar.get("width")) for bar in panel.findall(f"{SVG}rect")]
         assert [width / max(widths) for width in widths] == pytest.approx([one / max(rates) for one in rates], abs=0.1)
+
+
+def test_each_loss_is_named_in_both_pages(output):
+    won = ("won", 0, (200, 10, 10), (100, 20, 20))
+    slow = ("slow", 0, (100, 10, 30), (200, 20, 20))
+    held = ("held", 50, (49, 30, 10), (50, 20, 20))
+    dropped = ("dropped", 50, (40, 10, 10), (50, 20, 20))
+    save_results(output, "latency", won, slow, held, dropped)
+    compare("--rewrite", "--output", output)
+    for page in PAGES:
+        section = split(output / page)[1]
+        assert "Buckets is behind in 3 of 4 jobs" in section and "| 100 (**10** ms, 30 us) | **200** (20 ms, **20** us) |" in section
+        assert re.findall("^- Saved, (.*)", section, re.M) == [
+            "slow: rate 100 requests/s against 200 of MinIO; CPU time 30 us against 20 of MinIO.",
+            "held: p99 30 ms against 20 of MinIO.",
+            "dropped: rate 40 requests/s against 50 of MinIO.",
+        ]
+
+
+@pytest.mark.long
+def test_one_group_is_measured_again_and_the_others_stay(output):
+    save_results(output, "lasting", ("kept", 0, (200, 10, 10), (100, 20, 20)))
+    compare("--servers=buckets", "--groups=burst", "--jobs=head x32", "--rounds=3", "--minutes=0.001", "--output", output)
+    section = split(output / "benches/README.md")[1]
+    assert rate(rows(section)["kept, requests/s"][0]) == 200 and rate(rows(section)["HEAD 4 KiB, 32 clients, requests/s"][0]) > 0
+    assert "(Saved: an earlier day)" in section and "Medians" not in section
+
+
+@pytest.mark.long
+def test_the_run_goes_on_after_a_server_that_does_not_start(tmp_path):
+    program("minio")
+    table, _ = compare("--binaries", build_with(tmp_path, "exit 1"), "--servers", "buckets", "minio", "--jobs=put 4KiB x1", status=3)
+    ours, theirs = rows(table)["PUT 4 KiB, 1 client, requests/s"]
+    assert ours == "failed: it did not start" and rate(theirs) > 0
 
 
 @pytest.mark.long
 def test_failed_requests_leave_no_figure(output):
     """This server has other keys than the client."""
-    build = output / "build"
-    build.mkdir()
-    (build / "bucketsbench").symlink_to(BINARIES / "bucketsbench")
-    (build / "bucketsd").write_text(f'#!/bin/sh\nBUCKETS_ROOT_SECRET_KEY=another-secret-key exec "{BINARIES}/bucketsd" "$@"\n')
-    (build / "bucketsd").chmod(0o755)
+    build = build_with(output, "export BUCKETS_ROOT_SECRET_KEY=another-secret-key")
     compare("--binaries", build, "--servers=buckets", "--jobs=get 4KiB x32", "--output", output, status=3)
     section = split(output / "README.md")[1]
-    (cell,) = rows(section)["GET 4 KiB, 32 clients, requests/s"]
+    (cell,) = rows(section)["Bursts, GET 4 KiB, 32 clients, requests/s"]
     assert cell.startswith("failed: ") and "SignatureDoesNotMatch" in cell
     assert "Buckets is behind in 1 of 1 jobs" in section
     assert "requests failed" in (output / "docs/images/comparison.svg").read_text()
 
 
 @pytest.mark.long
-def test_two_builds_alternate_and_give_ratios():
-    table, progress = compare("--against", BINARIES, "--rounds=2", "--jobs=head x32")
-    assert re.findall(r"s: (\w+), HEAD", progress) == ["new", "old", "old", "new"]
-    median, least, most = map(float, re.fullmatch(r"(\S+) \((\S+) to (\S+)\)", rows(table)["HEAD 4 KiB, 32 clients"][0]).groups())
+@pytest.mark.parametrize(
+    ("group", "job", "title"),
+    [("burst", "head x32", "HEAD 4 KiB, 32 clients"), ("sdk", "4KiB trailer", "PUT 4 KiB, CRC32 trailer, 32 clients")],
+)
+def test_two_builds_alternate_and_give_ratios(group, job, title):
+    table, progress = compare("--against", BINARIES, "--rounds=2", "--groups", group, "--jobs", job)
+    assert re.findall(rf"s: (\w+), {title}", progress) == ["new", "old", "old", "new"]
+    median, least, most = map(float, re.fullmatch(r"(\S+) \((\S+) to (\S+)\)", rows(table)[title][0]).groups())
     assert 0 < least <= median <= most
 
 
@@ -126,4 +196,4 @@ def test_the_back_ends_are_compared():
 def test_a_page_without_markers_is_refused_before_measuring(output):
     (output / "README.md").write_text("# Buckets\n")
     _, message = compare("--output", output, status=1)
-    assert "README.md must have the lines" in message and "turn 1" not in message
+    assert "README.md must have the lines" in message and "round 1" not in message

@@ -66,6 +66,8 @@ struct Connection {
     exchange: Exchange,
     /// When the next request is due, if that is decided already.
     due: Option<Instant>,
+    /// Between two requests of an upload: where its latency begins.
+    upload_began: Option<Instant>,
     opened: bool,
     /// Time of the first failed attempt since the last successful one.
     failing_since: Option<Instant>,
@@ -102,6 +104,7 @@ pub(crate) fn run(given: Assignment<'_>) -> io::Result<Tally> {
             phase: Phase::Down { retry_at: Instant::now() },
             exchange: Exchange::new(number % servers),
             due: None,
+            upload_began: None,
             opened: false,
             failing_since: None,
         })
@@ -328,6 +331,10 @@ impl Thread<'_> {
 
     /// Sends the next request if it is due, or closes the connection if there is none.
     fn begin(&mut self, index: usize, connection: &mut Connection) {
+        if let Some(began) = connection.upload_began.take() {
+            connection.exchange.begin_request(&mut self.requests);
+            return self.start_sending(connection, Some(began));
+        }
         let now = Instant::now();
         let due = connection.due.take().unwrap_or_else(|| self.given.picker.workload.next_due(now));
         if due > now {
@@ -343,12 +350,17 @@ impl Thread<'_> {
         // A connection that has waited for this moment may be late only because of this client.
         let is_late = due < now && !matches!(connection.phase, Phase::Waiting);
         connection.exchange.begin(operation, &mut self.requests);
+        // If all connections were busy when the request was due, its latency begins there.
+        self.start_sending(connection, is_late.then_some(due));
+    }
+
+    /// `began`: where the latency begins, if that is in the past.
+    fn start_sending(&self, connection: &mut Connection, began: Option<Instant>) {
         let Some(stream) = &mut connection.stream else { unreachable!("the connection is open") };
         let now = Instant::now();
         // The rest is sent with the next event of the socket. An error is reported then, too.
         let sent = send(stream, &connection.exchange, 0, &self.given).unwrap_or(0) as u64;
-        // If all connections were busy when the request was due, its latency begins there.
-        let began = if is_late { due } else { now };
+        let began = began.unwrap_or(now);
         connection.phase = Phase::Busy { began, deadline: now + self.given.timeout, sent };
     }
 
@@ -359,15 +371,19 @@ impl Thread<'_> {
         };
         let exchange = &mut connection.exchange;
         let whole = sent == exchange.request_bytes();
-        let verdict = match exchange.verdict(self.given.picker.workload, self.given.endpoint.verify) {
-            Verdict::Good { .. } if !whole => {
-                Verdict::Refused("answered before the request was sent".to_owned())
-            }
-            verdict => verdict,
-        };
         let close = exchange.parser.head().is_some_and(|head| head.close) || !whole;
-        let ending = self.account.ended(exchange.operation.action, began, verdict);
-        self.given.picker.ended(index, &exchange.operation, ending);
+        if whole && exchange.advance_upload() {
+            connection.upload_began = Some(began);
+        } else {
+            let verdict = match exchange.verdict(self.given.picker.workload, self.given.endpoint.verify) {
+                Verdict::Good { .. } if !whole => {
+                    Verdict::Refused("answered before the request was sent".to_owned())
+                }
+                verdict => verdict,
+            };
+            let ending = self.account.ended(exchange.operation.action, began, verdict);
+            self.given.picker.ended(index, &exchange.operation, ending);
+        }
         if close {
             let now = Instant::now();
             connection.stream = None;
@@ -423,15 +439,15 @@ fn send(
     given: &Assignment<'_>,
 ) -> io::Result<usize> {
     let head_len = exchange.head.len() as u64;
-    let Some(body) = exchange.body.filter(|body| body.size > 0) else {
+    if exchange.payload.bytes() == 0 {
         return stream.write(&exchange.head.as_bytes()[sent as usize..]);
-    };
+    }
     let mut slices = Slices::default();
     if sent < head_len {
         slices.push(&exchange.head.as_bytes()[sent as usize..]);
     }
     let from = sent.saturating_sub(head_len);
-    given.picker.workload.content.slices(body, from, body.size, &mut slices);
+    exchange.payload.slices(&given.picker.workload.content, from, &mut slices);
     stream.write_vectored(slices.as_slice())
 }
 

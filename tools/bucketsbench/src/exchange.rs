@@ -4,19 +4,24 @@
 //! errors.
 
 use crate::measure::Verdict;
+use crate::payload::{CRC32_HEADER, Payload};
+use crate::upload::{Step, Upload};
 use crate::workload::{ABSENT, Action, Operation, Workload};
 use buckets_client::parser::{Head, Malformed, ResponseParser};
-use buckets_client::sigv4::{EMPTY_PAYLOAD, SignedParts, Signer, UNSIGNED_PAYLOAD, escape, escape_path};
+use buckets_client::sigv4::{SignedParts, Signer, UNSIGNED_PAYLOAD, escape, escape_path};
 use buckets_client::stream::TlsConfig;
 use buckets_tools::content::{Body, Content};
 use buckets_tools::credentials::Credentials;
 use memchr::memmem;
 use std::fmt::{self, Write};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Longest listing or error document that is stored, in bytes.
 const DOCUMENT_BYTES_MAX: usize = 16 << 20;
+/// What is signed in place of the hash of a body that has a trailer.
+const UNSIGNED_WITH_TRAILER: &str = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
 
 /// The signed part of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -28,6 +33,15 @@ pub(crate) enum Signing {
     Payload,
     /// Nothing
     None,
+}
+
+/// Where a request has the CRC32 of its body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Checksum {
+    /// Before the body; boto3 does this over HTTP, with a signed body
+    Header,
+    /// After the body, which is sent in chunks of 1 MiB; boto3 does this over HTTPS
+    Trailer,
 }
 
 /// A server that gets requests.
@@ -56,6 +70,9 @@ pub(crate) struct Endpoint {
     pub(crate) credentials: Option<Credentials>,
     pub(crate) region: String,
     pub(crate) signing: Signing,
+    pub(crate) checksum: Option<Checksum>,
+    /// Larger objects are put in parts of this size.
+    pub(crate) part_bytes: Option<u64>,
     /// Whether the contents of answers are checked.
     pub(crate) verify: bool,
     /// Whether the kernel discards the bodies of GETs.
@@ -85,20 +102,65 @@ impl<'a> Requests<'a> {
         Requests { endpoint, workload, signer, stem_path, path: String::new(), query: String::new() }
     }
 
-    /// Writes the head of a request to a server, which is given by its number, and returns the body.
-    fn write(
-        &mut self,
-        server: usize,
-        operation: &Operation,
-        token: Option<&str>,
-        head: &mut String,
-    ) -> Option<Body> {
+    /// Writes the payload of the exchange's present request, and returns the headers that describe it.
+    fn write_payload(&self, exchange: &mut Exchange) -> Vec<(&'static str, String)> {
+        exchange.payload.clear();
+        let Some(body) = exchange.body else { return Vec::new() };
+        let Some(upload) = &exchange.upload else { return self.write_contents(exchange, body, 0..body.size) };
+        match upload.step() {
+            Step::Create if self.endpoint.checksum.is_some() => {
+                vec![("x-amz-checksum-algorithm", "CRC32".to_owned())]
+            }
+            Step::Create => Vec::new(),
+            Step::Part(range) => self.write_contents(exchange, body, range),
+            Step::Complete => {
+                exchange.payload.push_text(upload.document());
+                Vec::new()
+            }
+        }
+    }
+
+    fn write_contents(
+        &self,
+        exchange: &mut Exchange,
+        body: Body,
+        range: Range<u64>,
+    ) -> Vec<(&'static str, String)> {
+        exchange.payload.push_contents(body, range.clone());
+        let Some(checksum) = self.endpoint.checksum else { return Vec::new() };
+        let crc32 = exchange.crc32.insert(exchange.payload.crc32(&self.workload.content));
+        match checksum {
+            Checksum::Header => vec![(CRC32_HEADER, crc32.clone())],
+            Checksum::Trailer => {
+                let decoded_bytes = exchange.payload.bytes();
+                exchange.payload.clear();
+                exchange.payload.push_chunks(body, range, crc32);
+                vec![
+                    ("content-encoding", "aws-chunked".to_owned()),
+                    ("x-amz-decoded-content-length", decoded_bytes.to_string()),
+                    ("x-amz-trailer", CRC32_HEADER.to_owned()),
+                ]
+            }
+        }
+    }
+
+    /// Writes the head and the payload of the exchange's present request.
+    fn write(&mut self, exchange: &mut Exchange) {
+        let described = self.write_payload(exchange);
+        let headers: Vec<(&str, &str)> =
+            described.iter().map(|(name, value)| (*name, value.as_str())).collect();
+        let Exchange { server, operation, head, payload, upload, token, .. } = exchange;
         let Requests { endpoint, workload, signer, stem_path, path, query } = self;
         let (path, query) = (&mut *path, &mut *query);
         path.clear();
         query.clear();
         head.clear();
         let method = match operation.action {
+            Action::Put
+                if matches!(upload.as_ref().map(Upload::step), Some(Step::Create | Step::Complete)) =>
+            {
+                "POST"
+            }
             Action::Put | Action::CreateBucket => "PUT",
             Action::Get | Action::List => "GET",
             Action::Head => "HEAD",
@@ -112,10 +174,11 @@ impl<'a> Requests<'a> {
             }
         }
         if operation.action == Action::List {
-            write_list_query(query, workload, operation, token);
+            write_list_query(query, workload, operation, token.as_deref());
         }
-        let body = (operation.action == Action::Put)
-            .then(|| workload.content.body(operation.number, operation.version));
+        if let Some(upload) = upload {
+            query.push_str(&upload.query());
+        }
 
         head.push_str(method);
         head.push(' ');
@@ -124,36 +187,36 @@ impl<'a> Requests<'a> {
             head.push('?');
             head.push_str(query);
         }
-        let host = &endpoint.servers[server].authority;
+        let host = &endpoint.servers[*server].authority;
         append(head, format_args!(" HTTP/1.1\r\nhost: {host}\r\n"));
         if let Some(signer) = signer {
             let hash;
-            let payload = match (endpoint.signing, body) {
-                (Signing::Payload, Some(body)) => {
-                    hash = workload.content.sha256(body);
-                    str::from_utf8(&hash).unwrap_or_default()
-                }
-                (Signing::Payload, None) => EMPTY_PAYLOAD,
-                _ => UNSIGNED_PAYLOAD,
+            let payload = if endpoint.signing == Signing::Payload {
+                hash = payload.sha256(&workload.content);
+                hash.as_str()
+            } else if headers.iter().any(|(name, _)| *name == "x-amz-trailer") {
+                UNSIGNED_WITH_TRAILER
+            } else {
+                UNSIGNED_PAYLOAD
             };
             let unix_seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
             signer.set_time(i64::try_from(unix_seconds).unwrap_or(i64::MAX));
             for (name, value) in
-                signer.sign(&SignedParts { method, host, path, query, headers: &[], payload })
+                signer.sign(&SignedParts { method, host, path, query, headers: &headers, payload })
             {
                 head.extend([name, ": ", value, "\r\n"]);
             }
         }
-        match (body, operation.action) {
-            (Some(body), _) => append(head, format_args!("content-length: {}\r\n", body.size)),
-            (None, Action::CreateBucket) => head.push_str("content-length: 0\r\n"),
-            _ => {}
+        for (name, value) in headers {
+            head.extend([name, ": ", value, "\r\n"]);
+        }
+        if matches!(operation.action, Action::Put | Action::CreateBucket) {
+            append(head, format_args!("content-length: {}\r\n", payload.bytes()));
         }
         if let Some((offset, len)) = operation.range.filter(|(_, len)| *len > 0) {
             append(head, format_args!("range: bytes={offset}-{}\r\n", offset + len - 1));
         }
         head.push_str("\r\n");
-        body
     }
 }
 
@@ -179,7 +242,15 @@ pub(crate) struct Exchange {
     pub(crate) server: usize,
     pub(crate) operation: Operation,
     pub(crate) head: String,
-    pub(crate) body: Option<Body>,
+    pub(crate) payload: Payload,
+    /// The object that is put.
+    body: Option<Body>,
+    /// Set if the object is put in parts.
+    upload: Option<Upload>,
+    /// The checksum that was sent last.
+    crc32: Option<String>,
+    /// The head of the answer, only in an upload. Some of the body may follow it.
+    answer_head: Vec<u8>,
     pub(crate) parser: ResponseParser,
     /// Received bytes of the answer's body.
     received: u64,
@@ -199,7 +270,11 @@ impl Exchange {
             server,
             operation,
             head: String::with_capacity(1024),
+            payload: Payload::default(),
             body: None,
+            upload: None,
+            crc32: None,
+            answer_head: Vec::new(),
             parser: ResponseParser::default(),
             received: 0,
             matches: true,
@@ -210,8 +285,42 @@ impl Exchange {
 
     pub(crate) fn begin(&mut self, operation: Operation, requests: &mut Requests<'_>) {
         self.operation = operation;
-        self.body = requests.write(self.server, &operation, self.token.as_deref(), &mut self.head);
-        self.parser.begin(operation.action == Action::Head);
+        self.body = (operation.action == Action::Put)
+            .then(|| requests.workload.content.body(operation.number, operation.version));
+        self.upload = match (self.body, requests.endpoint.part_bytes) {
+            (Some(body), Some(part_bytes)) if body.size > part_bytes => {
+                Some(Upload::new(body.size, part_bytes))
+            }
+            _ => None,
+        };
+        self.begin_request(requests);
+    }
+
+    /// Takes a complete answer. True if it has finished a step of an upload, and another request follows.
+    pub(crate) fn advance_upload(&mut self) -> bool {
+        let Some(upload) = &mut self.upload else { return false };
+        if !self.parser.head().is_some_and(|head| is_success(head.status)) {
+            return false;
+        }
+        match upload.step() {
+            Step::Create => {
+                let Some(id) = element(&self.document, "UploadId") else { return false };
+                upload.created(&id);
+            }
+            Step::Part(_) => {
+                let Some(etag) = header(&self.answer_head, "etag") else { return false };
+                upload.stored(&etag, self.crc32.as_deref());
+            }
+            Step::Complete => return false,
+        }
+        true
+    }
+
+    /// Encodes the next request of the operation.
+    pub(crate) fn begin_request(&mut self, requests: &mut Requests<'_>) {
+        requests.write(self);
+        self.parser.begin(self.operation.action == Action::Head);
+        self.answer_head.clear();
         self.received = 0;
         self.matches = true;
         self.document.clear();
@@ -219,11 +328,14 @@ impl Exchange {
 
     /// Bytes of the request, head and body.
     pub(crate) fn request_bytes(&self) -> u64 {
-        self.head.len() as u64 + self.body.map_or(0, |body| body.size)
+        self.head.len() as u64 + self.payload.bytes()
     }
 
     /// Processes received bytes of the answer. `verify`: the contents to compare them with.
     pub(crate) fn feed(&mut self, data: &[u8], verify: Option<&Content>) -> Result<(), Malformed> {
+        if self.upload.is_some() && self.parser.head().is_none() {
+            self.answer_head.extend_from_slice(data);
+        }
         let Exchange { operation, parser, received, matches, document, .. } = self;
         let expected = verify.map(|content| (content, content.body(operation.number, operation.version)));
         let first = operation.range.map_or(0, |(offset, _)| offset);
@@ -271,10 +383,13 @@ impl Exchange {
                     _ => refused,
                 }
             }
-            Action::Put => {
-                let bytes = self.body.map_or(0, |body| body.size);
-                Verdict::Good { bytes, keys: 0, more: false }
-            }
+            Action::Put => match self.upload.as_ref().map(Upload::step) {
+                Some(Step::Create) => Verdict::Wrong(format!("{}: no UploadId", name())),
+                Some(Step::Part(_)) => Verdict::Wrong(format!("{}: a part has no ETag", name())),
+                // S3 may send an error after the status 200.
+                Some(Step::Complete) if element(&self.document, "ETag").is_none() => self.refused(head),
+                _ => Verdict::Good { bytes: self.body.map_or(0, |body| body.size), keys: 0, more: false },
+            },
             Action::Get | Action::Head => {
                 let expected = range.map_or(workload.content.body(number, version).size, |(_, len)| len);
                 let length = if action == Action::Get { Some(self.received) } else { head.content_length };
@@ -337,6 +452,13 @@ fn is_success(status: u16) -> bool {
     (200..300).contains(&status)
 }
 
+/// The value of the first header with this name.
+fn header(head: &[u8], name: &str) -> Option<String> {
+    let text = String::from_utf8_lossy(head);
+    let mut headers = text.lines().filter_map(|line| line.split_once(':'));
+    headers.find(|(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim().to_owned())
+}
+
 /// The text of the first element with this name.
 fn element(document: &[u8], name: &str) -> Option<String> {
     let open = format!("<{name}>");
@@ -369,6 +491,8 @@ mod tests {
             credentials: Some(credentials),
             region: "us-east-1".to_owned(),
             signing,
+            checksum: None,
+            part_bytes: None,
             verify: true,
             discard: false,
             congestion: None,
@@ -469,6 +593,31 @@ mod tests {
         assert!(put.contains(&format!("x-amz-content-sha256: {hash}\r\n")), "{put}");
         let unsigned = request(operation(Action::Put), Signing::Head);
         assert!(unsigned.contains("x-amz-content-sha256: UNSIGNED-PAYLOAD\r\n"), "{unsigned}");
+    }
+
+    #[test]
+    fn an_upload_that_fails_after_the_status_200_is_an_error() {
+        let endpoint = Endpoint { part_bytes: Some(60), ..endpoint(Signing::None) };
+        let workload = workload(10);
+        let mut requests = Requests::new(&endpoint, &workload);
+        let mut exchange = Exchange::new(0);
+        exchange.begin(operation(Action::Put), &mut requests);
+        let created = answer(200, b"<UploadId>a+b</UploadId>");
+        let stored = b"HTTP/1.1 200 OK\r\nETag: x\r\ncontent-length: 0\r\n\r\n".to_vec();
+        for (query, bytes, reply) in [
+            ("?uploads= ", 0, &created),
+            ("?partNumber=1&uploadId=a%2Bb ", 60, &stored),
+            ("?partNumber=2&uploadId=a%2Bb ", 40, &stored),
+        ] {
+            assert!(exchange.head.contains(query), "{}", exchange.head);
+            assert_eq!(exchange.payload.bytes(), bytes);
+            exchange.feed(reply, None).unwrap();
+            assert!(exchange.advance_upload());
+            exchange.begin_request(&mut requests);
+        }
+        exchange.feed(&answer(200, b"<Error><Code>InternalError</Code></Error>"), None).unwrap();
+        assert!(!exchange.advance_upload());
+        assert_eq!(exchange.verdict(&workload, false), Verdict::Refused("200 InternalError".to_owned()));
     }
 
     #[test]

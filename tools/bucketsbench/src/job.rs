@@ -2,7 +2,8 @@
 //!
 //! Invariants: a [`Job`] is complete and checked. Job files support exactly the flags of the command line. Unknown flags are errors.
 
-use crate::exchange::{Server, Signing};
+use crate::exchange::{Checksum, Server, Signing};
+use crate::upload::PARTS_MAX;
 use crate::workload::{Access, Action, Flow, Mix};
 use buckets_client::stream::{self, TlsConfig};
 use buckets_tools::config::REGION_DEFAULT;
@@ -116,6 +117,13 @@ pub(crate) struct JobArgs {
     /// Get a random range of this size instead of the whole object
     #[arg(long, value_name = "SIZE", help_heading = "Workload")]
     range: Option<ByteSize>,
+    /// Put objects that are larger than this in parts of this size, one after the other. A whole upload counts as one put; a failed one is not
+    /// aborted
+    #[arg(long, value_name = "SIZE", conflicts_with = "engine", help_heading = "Workload")]
+    part_size: Option<ByteSize>,
+    /// Send the CRC32 of each body, as the SDKs of AWS do
+    #[arg(long, value_name = "WHERE", conflicts_with = "engine", help_heading = "Workload")]
+    checksum: Option<Checksum>,
     /// Keys per page of a listing
     #[arg(long, value_name = "N", default_value = "1000", value_parser = clap::value_parser!(u64).range(1..=1000),
           help_heading = "Workload")]
@@ -408,6 +416,15 @@ impl JobArgs {
         if self.range == Some(ByteSize(0)) {
             return Err(invalid("--range must be at least 1 byte".to_owned()));
         }
+        let part_bytes = self.part_size.map(|part| part.0);
+        if part_bytes.is_some_and(|part| part == 0 || size.most.div_ceil(part) > PARTS_MAX) {
+            return Err(invalid(format!(
+                "--part-size is too small: an upload has at most {PARTS_MAX} parts"
+            )));
+        }
+        if self.checksum == Some(Checksum::Trailer) && self.sign != Signing::Head {
+            return Err(invalid("--checksum trailer requires --sign head".to_owned()));
+        }
         let page_keys = self.page_keys;
         let read =
             |action| Flow::Read { action, access: self.access, range: self.range.map(|range| range.0) };
@@ -473,6 +490,8 @@ impl JobArgs {
             credentials,
             region: self.region,
             signing: self.sign,
+            checksum: self.checksum,
+            part_bytes,
             verify: self.verify,
         };
         Ok(Job {
@@ -641,6 +660,9 @@ mod tests {
             (&["--rw=mixed", "--objects=3", "--iodepth=4"], "each connection"),
             (&["--endpoint=ftp://localhost:1"], "endpoint"),
             (&["--endpoint=https://localhost:1", "--ca=/does/not/exist"], "--ca /does/not/exist"),
+            (&["--part-size=0"], "too small"),
+            (&["--size=1GiB", "--part-size=1KiB"], "too small"),
+            (&["--checksum=trailer", "--sign=payload"], "--sign head"),
             (&["--first=5"], "--rw put"),
             (&["--rw=walk", "--scatter"], "not both"),
             (&["--rate=0"], "at least 1"),

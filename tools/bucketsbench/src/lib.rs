@@ -9,11 +9,13 @@ mod exchange;
 mod job;
 mod measure;
 mod null_server;
+mod payload;
 mod phase;
 mod process_usage;
 mod report;
 #[cfg(test)]
 mod tests;
+mod upload;
 mod workload;
 
 use buckets_tools::content::Content;

@@ -308,7 +308,14 @@ fn describe(job: &Job) -> String {
     let rate = job.rate.map(|rate| format!(", {} requests/s", grouped(rate))).unwrap_or_default();
     let verified = if job.endpoint.verify { ", verified" } else { "" };
     let warmup = job.warmup.as_secs_f64();
-    format!("{what}, {}, {connections}{rate}, {until} after {warmup} s of warm-up{verified}", job.sizes)
+    let parts =
+        job.endpoint.part_bytes.map(|bytes| format!(" in parts of {}", buckets_tools::size::ByteSize(bytes)));
+    let parts = parts.unwrap_or_default();
+    let checksum = if job.endpoint.checksum.is_some() { " with CRC32" } else { "" };
+    format!(
+        "{what}, {}{parts}{checksum}, {connections}{rate}, {until} after {warmup} s of warm-up{verified}",
+        job.sizes
+    )
 }
 
 fn rate(per_second: f64) -> String {

@@ -1,4 +1,4 @@
-"""bucketsbench in a bucket that it cannot create."""
+"""bucketsbench with the requests of SDKs, and in a bucket that it cannot create."""
 
 import json
 
@@ -34,6 +34,18 @@ def test_keys_that_may_not_create_buckets_use_an_existing_one(server, s3, bucket
     s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Version": "2012-10-17", "Statement": [allow]}))
     check_that_it_runs_and_keeps_other_objects(s3, bucket, *keys)
     server.control("user", "remove", bucket, check=True)
+
+
+@pytest.mark.parametrize("how", ["--checksum=trailer", "--checksum=header --sign=payload", "--sign=head"])
+@pytest.mark.parametrize(("size", "parts"), [("0", ""), ("4KiB", ""), ("7000001", "2")])
+def test_checksums_and_parts_store_the_same_bytes(server, s3, bucket, how, size, parts):
+    keys = {"BUCKETS_ROOT_ACCESS_KEY": server.access_key, "BUCKETS_ROOT_SECRET_KEY": server.secret_key}
+    job = f"--rw get --size {size} --part-size 6MiB --objects 1 --ops 1 --verify {how}".split()
+    done = run("bucketsbench", "--endpoint", server.endpoint, "--bucket", bucket, *job, environment=keys)
+    assert done.returncode == 0, done.stdout + done.stderr
+    (entry,) = s3.list_objects_v2(Bucket=bucket)["Contents"]
+    assert entry["ETag"].strip('"').partition("-")[2] == parts
+    assert ("ChecksumCRC32" in s3.head_object(Bucket=bucket, Key=entry["Key"], ChecksumMode="ENABLED")) == ("checksum" in how)
 
 
 @pytest.mark.long

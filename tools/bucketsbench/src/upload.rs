@@ -1,0 +1,74 @@
+//! The steps of a multipart upload, whose requests follow each other on one connection. No I/O.
+//!
+//! Invariant: the parts cover the body in order, and the last request lists each with the ETag that the server gave it.
+
+use buckets_client::sigv4::escape;
+use std::ops::Range;
+
+/// S3's limit for the parts of an upload.
+pub(crate) const PARTS_MAX: u64 = 10_000;
+
+/// A request of an upload.
+pub(crate) enum Step {
+    Create,
+    /// Sends these bytes of the body.
+    Part(Range<u64>),
+    Complete,
+}
+
+pub(crate) struct Upload {
+    body_bytes: u64,
+    part_bytes: u64,
+    /// Escaped for a query; `None` until the server has created the upload.
+    id: Option<String>,
+    /// The XML element of each part that the server has stored.
+    parts: Vec<String>,
+}
+
+impl Upload {
+    pub(crate) fn new(body_bytes: u64, part_bytes: u64) -> Upload {
+        assert!(part_bytes > 0);
+        Upload { body_bytes, part_bytes, id: None, parts: Vec::new() }
+    }
+
+    pub(crate) fn step(&self) -> Step {
+        let start = self.parts.len() as u64 * self.part_bytes;
+        if self.id.is_none() {
+            Step::Create
+        } else if start < self.body_bytes {
+            Step::Part(start..self.body_bytes.min(start + self.part_bytes))
+        } else {
+            Step::Complete
+        }
+    }
+
+    /// The query of the present step, as it is signed.
+    pub(crate) fn query(&self) -> String {
+        let id = self.id.as_deref().unwrap_or_default();
+        match self.step() {
+            Step::Create => "uploads=".to_owned(),
+            Step::Part(_) => format!("partNumber={}&uploadId={id}", self.parts.len() + 1),
+            Step::Complete => format!("uploadId={id}"),
+        }
+    }
+
+    pub(crate) fn created(&mut self, id: &str) {
+        self.id = Some(escape(id));
+    }
+
+    pub(crate) fn stored(&mut self, etag: &str, crc32: Option<&str>) {
+        let number = self.parts.len() + 1;
+        let checksum = crc32.map(|crc| format!("<ChecksumCRC32>{crc}</ChecksumCRC32>")).unwrap_or_default();
+        self.parts
+            .push(format!("<Part><ETag>{etag}</ETag><PartNumber>{number}</PartNumber>{checksum}</Part>"));
+    }
+
+    /// The body of the last request.
+    pub(crate) fn document(&self) -> String {
+        let namespace = "http://s3.amazonaws.com/doc/2006-03-01/";
+        format!(
+            "<CompleteMultipartUpload xmlns=\"{namespace}\">{}</CompleteMultipartUpload>",
+            self.parts.concat()
+        )
+    }
+}

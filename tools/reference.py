@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes the generated parts of docs/commands.md and docs/configuration.md.
+"""Writes the generated parts of docs/reference/commands.md and docs/reference/configuration.md.
 
     tools/reference.py target/debug       # the folder with the programs
 
@@ -51,7 +51,7 @@ def read_structs() -> dict[str, list[Field]]:
 
 def comment_lines(text: str) -> list[str]:
     # A reference to a heading stays in one line, so that a search finds it.
-    text = re.sub(r'"[^"]+" in \S+', lambda found: found[0].replace(" ", "\0"), text.replace("docs/", ""))
+    text = re.sub(r'"[^"]+" in \S+', lambda found: found[0].replace(" ", "\0"), text.replace("docs/reference/", "").replace("docs/", "../"))
     lines = textwrap.wrap(text, 110, initial_indent="# ", subsequent_indent="# ", break_long_words=False, break_on_hyphens=False)
     return [line.replace("\0", " ") for line in lines]
 
@@ -212,7 +212,7 @@ def pages(binaries: pathlib.Path) -> dict[pathlib.Path, str]:
     """Both pages as they should be."""
     texts = {}
     for name, generated in {"commands.md": commands(binaries), "configuration.md": settings()}.items():
-        page = REPOSITORY / "docs" / name
+        page = REPOSITORY / "docs/reference" / name
         before, rest = page.read_text().split(BEGIN)
         _, after = rest.split(END)
         texts[page] = f"{before}{BEGIN}\n{generated}\n{END}{after}"

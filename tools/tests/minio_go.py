@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the functional tests of MinIO's Go SDK over HTTP and HTTPS, and writes the results to docs/clients.md. Needs Go, and the Go
+"""Runs the functional tests of MinIO's Go SDK over HTTP and HTTPS, and writes the results to docs/reference/clients.md. Needs Go, and the Go
 module proxy for the first run.
 
     ./test.sh e2e                                         # once: builds the binaries and the venv
@@ -28,7 +28,7 @@ from bucketsd import ACCESS_KEY, SECRET_KEY, TARGET, Bucketsd, free_port  # noqa
 from page import write_row  # noqa: E402
 from test_https import self_signed  # noqa: E402
 
-# For --aws: what AWS does where the tests expect something else, by a part of the message. docs/clients.md explains these.
+# For --aws: what AWS does where the tests expect something else, by a part of the message. docs/reference/clients.md explains these.
 NOT_AS_AWS = {
     "ListMultipartUploads-": "AWS lists uploads with their owner and storage class, and only those after the key of the marker",
     "The bucket does not allow ACLs": "AWS refuses or applies an access control list, and never ignores it",

@@ -30,7 +30,7 @@ storage:
   # directories of the system's disk.
   checkMounts: true
 
-# Further settings of node.toml: docs/configuration.md. `listen`, `metrics_listen` and `cluster` are set already.
+# Further settings of node.toml: docs/reference/configuration.md. `listen`, `metrics_listen` and `cluster` are set already.
 config: |
   [log]
   format = "json"

@@ -1,4 +1,4 @@
-//! What a query may be and may take. docs/select.md lists the same.
+//! What a query may be and may take. docs/reference/select.md lists the same.
 
 /// Of the SQL, as at AWS.
 pub const EXPRESSION_BYTES_MAX: usize = 256 << 10;

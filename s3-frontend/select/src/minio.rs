@@ -1,4 +1,4 @@
-//! How MinIO compares values, where AWS does it otherwise. docs/select.md lists the same.
+//! How MinIO compares values, where AWS does it otherwise. docs/reference/select.md lists the same.
 
 use crate::cast::{are_equal, differ_in_type, float, order};
 use crate::error::Result;

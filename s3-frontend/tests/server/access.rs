@@ -737,7 +737,7 @@ fn policies_ask_for_the_tags_of_buckets() {
     });
 }
 
-/// As docs/permissions.md says.
+/// As docs/reference/permissions.md says.
 #[test]
 fn a_policy_can_protect_a_tag_of_a_bucket() {
     with_bucket(|fixture, mut root| async move {

@@ -80,7 +80,7 @@ fn in_plain_words(cause: String) -> Option<String> {
         "received corrupt message of type InvalidContentType" => "it does not speak HTTPS".to_owned(),
         // The second is the error if a trusted CA has the same name.
         "invalid peer certificate: UnknownIssuer" | "invalid peer certificate: BadSignature" => {
-            format!("{cause}; see \"Trust a CA of your own\" in docs/tls.md")
+            format!("{cause}; see \"Trust a CA of your own\" in docs/reference/tls.md")
         }
         _ => cause,
     })

@@ -22,9 +22,9 @@ DEPLOY = REPOSITORY / "deploy"
 
 
 def metric_names():
-    """Those of docs/metrics.md, which test_metrics_page.py compares with a node."""
+    """Those of docs/reference/metrics.md, which test_metrics_page.py compares with a node."""
     names = set()
-    for name, kind in re.findall(r"^\| `(\w+)` \| (\w+) \|", (REPOSITORY / "docs/metrics.md").read_text(), re.M):
+    for name, kind in re.findall(r"^\| `(\w+)` \| (\w+) \|", (REPOSITORY / "docs/reference/metrics.md").read_text(), re.M):
         names |= {name + suffix for suffix in ("_bucket", "_sum", "_count")} if kind == "histogram" else {name}
     return names
 

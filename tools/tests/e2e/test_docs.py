@@ -58,14 +58,14 @@ def test_headings_that_messages_name_exist():
 
 def test_headings_that_released_versions_name_exist():
     named = {
-        "docs/configuration.md": {
+        "docs/reference/configuration.md": {
             "encryption-of-objects",
             "growing-and-shrinking",
             "replacing-the-deployment-key",
             "replacing-the-secret",
             "tls-between-nodes",
         },
-        "docs/runbooks.md": {"add-disks-or-nodes"},
+        "docs/reference/runbooks.md": {"add-disks-or-nodes"},
     }
     for page, headings in named.items():
         assert headings <= anchors(page), page
@@ -102,7 +102,7 @@ def test_alerts_link_to_runbooks():
     groups = yaml.safe_load((REPOSITORY / "deploy/prometheus/alerts.yml").read_text())["groups"]
     for rule in [rule for group in groups for rule in group["rules"]]:
         page, _, anchor = rule["annotations"]["runbook_url"].partition("#")
-        assert page.endswith("/docs/runbooks.md") and anchor in anchors("docs/runbooks.md"), rule["alert"]
+        assert page.endswith("/docs/reference/runbooks.md") and anchor in anchors("docs/reference/runbooks.md"), rule["alert"]
 
 
 @functools.cache
@@ -138,7 +138,7 @@ def test_commands_exist_with_their_flags(page):
             assert re.search(rf"{flag}\b(?!-)", help_of(*path)), f"{page}: bucketsctl {' '.join([*path, *words])}"
 
 
-@pytest.mark.parametrize(("page", "heading"), [("ARCHITECTURE.md", "what must hold"), ("docs/security.md", "attacker")])
+@pytest.mark.parametrize(("page", "heading"), [("ARCHITECTURE.md", "what must hold"), ("docs/design/security.md", "attacker")])
 def test_each_promise_has_a_test(page, heading):
     tables = re.findall(rf"^\| {heading} \|.*\n\|[-|]+\n((?:\|.*\n)+)", text_of(page), re.MULTILINE)
     assert tables, page
@@ -146,7 +146,7 @@ def test_each_promise_has_a_test(page, heading):
         assert re.search(r"`[\w./-]+\.(rs|py)`", row.split("|")[-2]), row
 
 
-@pytest.mark.parametrize("page", ["ARCHITECTURE.md", "docs/guarantees.md", "docs/security.md"])
+@pytest.mark.parametrize("page", ["ARCHITECTURE.md", "docs/design/guarantees.md", "docs/design/security.md"])
 def test_cited_tests_and_functions_exist(page):
     for line in text_of(page).splitlines():
         # In the last column of a table, every name behind a file is defined there. Elsewhere, only long ones are surely names of tests.

@@ -17,7 +17,7 @@ from bucketsd import BINARIES, REPOSITORY, TARGET, clean_environment, free_port,
 
 # The quick start is last, because it removes the cluster.
 NAMES = ["backup", "monitoring", "operations", "quotas", "runbooks", "scaling", "upgrading", "verifying", "start"]
-PAGES = [f"docs/{name}.md" for name in NAMES]
+PAGES = ["docs/guide/start.md" if name == "start" else f"docs/reference/{name}.md" for name in NAMES]
 # Shell commands: in a fence, indented after an empty line, or the first one in a row of a table.
 COMMANDS = re.compile(
     r"^( *)```sh\n(?P<fenced>.*?)^\1```$"

@@ -1,4 +1,4 @@
-"""docs/metrics.md lists all metrics.
+"""docs/reference/metrics.md lists all metrics.
 
 To write its tables again after a change of the metrics:
 
@@ -12,7 +12,7 @@ import urllib.request
 from bucketsd import REPOSITORY, free_port
 from deployment import Deployment
 
-PAGE = REPOSITORY / "docs/metrics.md"
+PAGE = REPOSITORY / "docs/reference/metrics.md"
 MARKER = "<!-- Everything below is written by tools/tests/e2e/test_metrics_page.py, which says how. -->\n"
 
 # Section titles and the beginnings of the names; a metric belongs to the first section that fits.

@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.long, pytest.mark.seconds(900)]
 
 SOURCES = pathlib.Path(__file__).parents[1] / "clients" / "madmin"
 
-# Refused here, as docs/minio-differences.md says. The step after each reads what was there before.
+# Refused here, as docs/reference/minio-differences.md says. The step after each reads what was there before.
 REFUSED = {"versioning: {} exclusions": "NotImplemented", "notification: {} reads": "InvalidArgument"}
 # MinIO does not return what was written.
 LOST_AT_MINIO = {"lifecycle: read uploads", "policy: read a principal"}

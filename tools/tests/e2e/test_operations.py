@@ -1,4 +1,4 @@
-"""The answer to every operation of S3 agrees with docs/s3.md."""
+"""The answer to every operation of S3 agrees with docs/reference/s3.md."""
 
 import datetime
 import re
@@ -13,8 +13,8 @@ ELSEWHERE = {"CreateSession", "ListDirectoryBuckets", "WriteGetObjectResponse"}
 
 
 def documented():
-    """The answer to each operation according to docs/s3.md."""
-    text = (REPOSITORY / "docs" / "s3.md").read_text()
+    """The answer to each operation according to docs/reference/s3.md."""
+    text = (REPOSITORY / "docs/reference" / "s3.md").read_text()
     rows = re.findall(r"^\| ([^|]+) \| ((?:[A-Z]\w+(?:, )?)+) \|$", text, re.MULTILINE)
     return {operation: answer for answer, operations in rows for operation in operations.split(", ")}
 

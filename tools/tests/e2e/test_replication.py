@@ -29,7 +29,7 @@ def rules(*, prefix="", delete_markers=True, target="other"):
     }
 
 
-# As docs/replication.md says.
+# As docs/reference/replication.md says.
 ACTIONS = """ListBucket GetBucketVersioning GetObject PutObject PutObjectTagging PutObjectVersionTagging DeleteObject
              AbortMultipartUpload ListMultipartUploadParts ReplicateObject ReplicateDelete ReplicateTags PutObjectRetention
              PutObjectLegalHold""".split()

@@ -1,4 +1,4 @@
-"""Every header and parameter in AWS's model of S3 has an effect, is refused, or is listed in docs/s3.md as harmless."""
+"""Every header and parameter in AWS's model of S3 has an effect, is refused, or is listed in docs/reference/s3.md as harmless."""
 
 import os
 import re
@@ -26,7 +26,7 @@ PART = "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</E
 
 def harmless():
     """The names that are ignored whatever their value."""
-    text = (REPOSITORY / "docs" / "s3.md").read_text()
+    text = (REPOSITORY / "docs/reference" / "s3.md").read_text()
     section = text.split("### Harmless to ignore")[1].split("\n#")[0]
     return set(re.findall(r"^\| `([\w-]+)` \|", section, re.MULTILINE))
 

@@ -1,4 +1,4 @@
-"""One folder of `bucketsd server` grows to three nodes, with the commands of docs/scaling.md."""
+"""One folder of `bucketsd server` grows to three nodes, with the commands of docs/reference/scaling.md."""
 
 import re
 import shlex
@@ -12,7 +12,7 @@ from server_command import NODE_PORT_OFFSET, Server
 @pytest.mark.long
 @pytest.mark.seconds(600)
 def test_one_folder_grows_to_three_nodes_and_may_then_be_lost():
-    section = (REPOSITORY / "docs/scaling.md").read_text().partition("### With `bucketsd server`")[2].partition("\n#")[0]
+    section = (REPOSITORY / "docs/reference/scaling.md").read_text().partition("### With `bucketsd server`")[2].partition("\n#")[0]
     name, restart, add, start = re.findall(r"^ {7}(.+)$", section, re.M)
     (recode,) = re.findall(r"`(bucketsctl set recode .+?)`", section)
 

@@ -120,7 +120,7 @@ def test_mc_manages_sites(tmp_path):
 
 
 def test_the_runbook_fails_over_and_back_and_replaces_a_site(tmp_path):
-    page = (REPOSITORY / "docs/sites.md").read_text()
+    page = (REPOSITORY / "docs/reference/sites.md").read_text()
     blocks = {
         section.partition("\n")[0]: [textwrap.dedent(block) for _, block in re.findall(r"^( *)```sh\n(.*?)^\1```$", section, re.M | re.S)]
         for section in re.split(r"^##+ ", page, flags=re.M)

@@ -258,7 +258,7 @@ def test_the_header_names_the_snapshot_of_the_source_of_a_copy(server, ctl, s3, 
 
 
 def test_the_keys_in_the_manual_reach_only_the_fork(server, ctl, s3, source, tmp_path, monkeypatch):
-    section = (REPOSITORY / "docs/snapshots.md").read_text().split("### Tables in a fork")[1]
+    section = (REPOSITORY / "docs/reference/snapshots.md").read_text().split("### Tables in a fork")[1]
     policy, commands = re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)[:2]
     monkeypatch.chdir(tmp_path)
     (tmp_path / "only-fork.json").write_text(policy)

@@ -24,7 +24,7 @@ class Vault:
         self.unseal()
         self.post("sys/mounts/transit", type="transit")
         # Exactly the permissions that the documentation asks for.
-        (policy,) = re.findall(r"```hcl\n(.*?)```", (REPOSITORY / "docs/encryption.md").read_text(), re.DOTALL)
+        (policy,) = re.findall(r"```hcl\n(.*?)```", (REPOSITORY / "docs/reference/encryption.md").read_text(), re.DOTALL)
         self.post("sys/policies/acl/buckets", policy=policy + 'path "transit/datakey/wrapped/forbidden" { capabilities = ["deny"] }')
 
     def post(self, path, **document):

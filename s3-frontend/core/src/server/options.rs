@@ -105,7 +105,7 @@ pub struct Options {
     pub limits: Limits,
 }
 
-/// Whose behaviour a server has in the places where AWS and MinIO differ that docs/minio-differences.md lists.
+/// Whose behaviour a server has in the places where AWS and MinIO differ that docs/reference/minio-differences.md lists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Compatibility {

@@ -17,7 +17,7 @@ pub(super) enum MasterKeyCommand {
     ///
     /// Run it if somebody may have had a master key together with a disk, or the memory of a node. Change the master key first: whoever has
     /// it can also decrypt the new key. Existing objects stay readable, and keep the former key until they are copied. The command refuses if
-    /// a node has different master keys or does not respond. See "Replace the deployment key" in docs/encryption.md.
+    /// a node has different master keys or does not respond. See "Replace the deployment key" in docs/reference/encryption.md.
     ReplaceDeploymentKey(ChangeArgs),
 }
 

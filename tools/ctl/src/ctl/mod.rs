@@ -214,7 +214,7 @@ enum Command {
     /// Copy from MinIO or its drives, or from any other S3 server
     ///
     /// Run it again until it has little left to copy: each time, it only copies what is missing. Then stop the applications that write to the
-    /// source, and run it a last time with --finish. "Migrating from MinIO" in docs/minio.md has all steps.
+    /// source, and run it a last time with --finish. "Migrating from MinIO" in docs/reference/minio.md has all steps.
     Migrate(migrate::MigrateArgs),
     /// Free the files of MinIO that a node serves in place
     #[command(subcommand)]
@@ -253,7 +253,7 @@ enum CtlError {
     #[error(transparent)]
     Cluster(#[from] buckets_tools_node::cluster::ClusterError),
     #[error(
-        "the deployment has nodes already, and a cluster file; to add another one, see \"Add nodes\" in docs/scaling.md"
+        "the deployment has nodes already, and a cluster file; to add another one, see \"Add nodes\" in docs/reference/scaling.md"
     )]
     HasNodes,
     #[error(

@@ -2,7 +2,7 @@
 
 use clap::Command;
 
-/// The commands under the headings of docs/commands.md.
+/// The commands under the headings of docs/reference/commands.md.
 const GROUPS: [(&str, &[&str]); 4] = [
     (
         "See what is going on",

@@ -7,7 +7,7 @@ use buckets_tools_node::verdict::Exit;
 pub(super) enum SecretCommand {
     /// Re-encrypt the stored secret keys of users with the current secret of the cluster file
     ///
-    /// Run it when all nodes use the new secret, before you remove the old one: see "Replace the secret" in docs/credentials.md.
+    /// Run it when all nodes use the new secret, before you remove the old one: see "Replace the secret" in docs/reference/credentials.md.
     Renew(ServerArgs),
 }
 

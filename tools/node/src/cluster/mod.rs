@@ -78,7 +78,7 @@ impl ClusterFile {
         is_exposed.then(|| {
             format!(
                 "the endpoints in {} use http: anybody who can read the traffic between the nodes can read the objects; use https to \
-                 encrypt it (see \"TLS between nodes\" in docs/tls.md)",
+                 encrypt it (see \"TLS between nodes\" in docs/reference/tls.md)",
                 self.path.display()
             )
         })

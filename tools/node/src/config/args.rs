@@ -13,7 +13,7 @@ use std::path::PathBuf;
 /// The flags of `bucketsd`. A flag overrides the same setting of the configuration file.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct NodeArgs {
-    /// Configuration file (TOML); docs/configuration.md describes every setting
+    /// Configuration file (TOML); docs/reference/configuration.md describes every setting
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// To try it out: create four disks with 2+2 below DIR unless they exist, and listen on 127.0.0.1
@@ -108,7 +108,7 @@ pub struct NodeArgs {
     /// Accept clients' encryption keys (SSE-C) over plain HTTP, where others on the network can read them
     #[arg(long)]
     pub sse_c_over_http: bool,
-    /// aws, or minio for applications that were written for MinIO: see "Compatibility with MinIO" in docs/minio.md [default: aws]
+    /// aws, or minio for applications that were written for MinIO: see "Compatibility with MinIO" in docs/reference/minio.md [default: aws]
     #[arg(long, value_name = "SERVER")]
     pub compatibility: Option<Compatibility>,
     /// Format of log lines [default: human]
@@ -120,7 +120,7 @@ pub struct NodeArgs {
     /// For tests: the length of a day for lifecycle rules, for example 2s
     #[arg(long, value_name = "TIME")]
     pub lifecycle_day: Option<AgeLimit>,
-    /// For tests: inject the disk faults that FILE describes (JSON: {"/mnt/disk1": {"slow_factor": 100}}; see docs/configuration.md)
+    /// For tests: inject the disk faults that FILE describes (JSON: {"/mnt/disk1": {"slow_factor": 100}}; see docs/reference/configuration.md)
     #[arg(long, value_name = "FILE")]
     pub disk_faults: Option<PathBuf>,
 }

@@ -1,6 +1,6 @@
 //! The configuration file, `node.toml`.
 //!
-//! `tools/reference.py` writes the settings in docs/configuration.md from the comments of these fields, and says which form they need.
+//! `tools/reference.py` writes the settings in docs/reference/configuration.md from the comments of these fields, and says which form they need.
 
 use super::disks::DiskSettings;
 use super::error::ConfigError;
@@ -39,7 +39,7 @@ pub struct ConfigFile {
     pub listen: Option<String>,
     /// As `--https-listen`. Example: `":9443"`.
     pub https_listen: Option<String>,
-    /// One section for each certificate for HTTPS: see docs/tls.md.
+    /// One section for each certificate for HTTPS: see docs/reference/tls.md.
     pub https: Vec<CertificateFiles>,
     /// As `--metrics-listen`. Example: `":9001"`.
     pub metrics_listen: Option<String>,
@@ -92,23 +92,23 @@ pub struct ConfigFile {
     pub compatibility: Option<Compatibility>,
     /// The log goes to stderr. While nobody reads it, lines are left out.
     pub log: LogSection,
-    /// Who did what: see "Audit log" in docs/monitoring.md.
+    /// Who did what: see "Audit log" in docs/reference/monitoring.md.
     pub audit: AuditSection,
-    /// Notifications of buckets: see docs/notifications.md.
+    /// Notifications of buckets: see docs/reference/notifications.md.
     pub events: EventsSection,
     pub replication: ReplicationSection,
     /// Traces for OpenTelemetry.
     pub telemetry: Option<TelemetrySection>,
-    /// Buckets as websites: see docs/websites.md.
+    /// Buckets as websites: see docs/reference/websites.md.
     pub websites: Option<WebsitesSection>,
-    /// Sends large downloads to the node that has their data: see docs/redirects.md.
+    /// Sends large downloads to the node that has their data: see docs/reference/redirects.md.
     pub redirects: Option<RedirectsSection>,
-    /// Sign-in with OpenID Connect: see docs/sso.md. For a single provider, `[openid]` works, too.
+    /// Sign-in with OpenID Connect: see docs/reference/sso.md. For a single provider, `[openid]` works, too.
     #[serde(deserialize_with = "toml_file::one_or_more")]
     pub openid: Vec<OpenIdSection>,
-    /// Keys for SSE-KMS: see docs/encryption.md. Nodes sign in with one of `token_file`, `approle` and `kubernetes`.
+    /// Keys for SSE-KMS: see docs/reference/encryption.md. Nodes sign in with one of `token_file`, `approle` and `kubernetes`.
     pub kms: Option<KmsSection>,
-    /// Sign-in with an LDAP directory: see docs/sso.md.
+    /// Sign-in with an LDAP directory: see docs/reference/sso.md.
     pub ldap: Option<LdapSection>,
     /// Root's keys, or the file that has them.
     pub credentials: CredentialsSection,
@@ -147,7 +147,7 @@ pub struct LimitsSection {
     pub requests_per_core_max: Option<u32>,
     /// Has no effect. Older files may have it.
     pub body_bytes_per_core_max: Option<ByteSize>,
-    /// The part of a core that busy callers keep: see "Fair shares" in docs/quotas.md. Default: `10`.
+    /// The part of a core that busy callers keep: see "Fair shares" in docs/reference/quotas.md. Default: `10`.
     pub busy_caller_percent_min: Option<u32>,
     /// Objects up to this size, at most 1 MiB, are stored with their metadata. A lower value saves disk writes, but costs CPU time.
     /// Default: `"8KiB"`.

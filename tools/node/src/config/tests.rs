@@ -70,7 +70,7 @@ fn every_setting_of_the_file_is_used() {
 
 #[test]
 fn the_documented_example_is_valid_and_has_the_default_limits() {
-    let page = include_str!("../../../../docs/configuration.md");
+    let page = include_str!("../../../../docs/reference/configuration.md");
     let example = page.split("```").find_map(|block| block.strip_prefix("toml\n")).unwrap();
     let (_directory, args) = config(example);
     let server = Limits::default();

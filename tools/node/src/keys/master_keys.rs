@@ -110,7 +110,7 @@ fn with_stored(key: &GivenKey, stored: Option<&Path>) -> Result<MasterKeys, Mast
         return parse(&given, "MINIO_KMS_SECRET_KEY");
     };
     tracing::warn!(
-        "the key in {} decrypts objects even without MINIO_KMS_SECRET_KEY: see \"Keys in the folders\" in docs/server.md",
+        "the key in {} decrypts objects even without MINIO_KMS_SECRET_KEY: see \"Keys in the folders\" in docs/reference/server.md",
         path.display()
     );
     let both = Zeroizing::new(format!("{}\n{}", *read_text(path)?, *given));

@@ -12,7 +12,7 @@ const AFTER_HELP: &str = "Examples:
   bucketsd server 'http://node{1...4}/mnt/disk{1...4}'  the same command on four nodes
 
 Root's keys are MINIO_ROOT_USER and MINIO_ROOT_PASSWORD; without them, a single node generates keys.
-docs/server.md lists the other variables.";
+docs/reference/server.md lists the other variables.";
 
 /// Runs a node with MinIO's command line and variables, and with --compatibility minio. The first start formats the folders.
 #[derive(Debug, Parser)]

@@ -41,14 +41,14 @@ pub enum ServerError {
     NoSetSize(String),
     #[error(
         "{0} contains the data of MinIO (.minio.sys), which has another format. Nothing was changed. To serve it in place and convert it in the \
-         background, stop MinIO and set BUCKETS_MINIO_VOLUME=on (see docs/minio-volume.md). To copy it to other folders instead, use \
+         background, stop MinIO and set BUCKETS_MINIO_VOLUME=on (see docs/reference/minio-volume.md). To copy it to other folders instead, use \
          `bucketsctl migrate --from-disks`"
     )]
     MinioData(String),
     #[error(
         "{0} contains the data of MinIO (.minio.sys), which only the first start of a single node can serve in place. Nothing was changed. Start \
          Buckets on folders without it, and copy everything while MinIO is stopped: bucketsctl migrate --from-disks 'DRIVES' --users \
-         (see \"Read the drives\" in docs/minio.md)"
+         (see \"Read the drives\" in docs/reference/minio.md)"
     )]
     ForeignMinioData(String),
     /// MinIO's files cannot be served in place any more.
@@ -77,7 +77,7 @@ pub enum ServerError {
     Listen { address: SocketAddr, error: io::Error },
     #[error(
         "the folders of this node are empty, but a server runs already at {0}, so nothing was formatted. Check that the disks are mounted. If \
-         they are lost, `bucketsctl info` at another node shows the command that replaces them. If this node is new, see \"Lost and new disks\" in docs/minio.md"
+         they are lost, `bucketsctl info` at another node shows the command that replaces them. If this node is new, see \"Lost and new disks\" in docs/reference/minio.md"
     )]
     AlreadyFounded(String),
     #[error(

@@ -129,7 +129,7 @@ impl Layout {
         let known: BTreeSet<_> = topology.disks().filter_map(|(.., disk)| disk.endpoint.node()).collect();
         warnings.extend(self.nodes().difference(&known).map(|node| {
             format!(
-                "{} is not a node of the deployment; see \"Lost and new disks\" in docs/minio.md",
+                "{} is not a node of the deployment; see \"Lost and new disks\" in docs/reference/minio.md",
                 node.name()
             )
         }));

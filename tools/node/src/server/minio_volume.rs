@@ -52,7 +52,7 @@ pub(super) fn check(
     check_drives(folders, &environment, static_key()?).map_err(|why| {
         ServerError::setting(
             VARIABLE,
-            format!("{why}. Nothing was changed; docs/minio.md has other ways to migrate"),
+            format!("{why}. Nothing was changed; docs/reference/minio.md has other ways to migrate"),
         )
     })?;
     Ok(MinioData::Serve)

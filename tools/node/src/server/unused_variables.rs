@@ -53,7 +53,7 @@ const REPLACEMENTS: &[(&[&str], &str)] = &[
     (&["KMS_"], "use [kms] or master_keys_command in the file of --config"),
     (
         &["IDENTITY_OPENID_REDIRECT"],
-        "register the console's address with /buckets/console/ at the provider; see docs/sso.md",
+        "register the console's address with /buckets/console/ at the provider; see docs/reference/sso.md",
     ),
     (
         &["IDENTITY_LDAP_TLS_SKIP", "NOTIFY_KAFKA_TLS_SKIP", "NOTIFY_NATS_TLS_SKIP", "NOTIFY_NATS_CERT_AUTH"],
@@ -73,7 +73,7 @@ const REPLACEMENTS: &[(&[&str], &str)] = &[
     ),
     (
         &["NOTIFY_WEBHOOK", "NOTIFY_KAFKA", "NOTIFY_NATS", "NOTIFY_AMQP", "AUDIT_"],
-        "its target is not enabled, or has no such setting; see docs/minio-variables.md",
+        "its target is not enabled, or has no such setting; see docs/reference/minio-variables.md",
     ),
     (&["NOTIFY_"], "events go only to webhooks, Kafka, NATS and AMQP"),
     (&["LOGGER_", "LOG_"], "the log goes to standard error; see --log-format and --log-level"),
@@ -100,9 +100,9 @@ const REPLACEMENTS: &[(&[&str], &str)] = &[
     (&["UPDATE", "CALLHOME", "SUBNET", "LICENSE"], "it is not needed, Buckets contacts no vendor"),
     (&["CI_CD", "ROOTDRIVE", "ROOTDISK"], "it is not needed, the folders may be on the disk of the system"),
     (&["ARGS", "ENDPOINTS"], "use MINIO_VOLUMES"),
-    (&["CONFIG"], "use --config with a TOML file, which docs/configuration.md describes"),
+    (&["CONFIG"], "use --config with a TOML file, which docs/reference/configuration.md describes"),
 ];
-const NO_REPLACEMENT: &str = "Buckets has no such setting; see \"Replacements\" in docs/minio.md";
+const NO_REPLACEMENT: &str = "Buckets has no such setting; see \"Replacements\" in docs/reference/minio.md";
 
 /// One warning for each variable that is set and has no effect. `names`: all variables of the process.
 pub(super) fn warnings(environment: &Environment<'_>, names: &[String], defaults: Defaults) -> Vec<String> {
@@ -127,7 +127,7 @@ pub(super) fn warnings(environment: &Environment<'_>, names: &[String], defaults
     if defaults == Defaults::First {
         warnings.push(format!(
             "this deployment keeps the defaults that it was created with: no CORS without a bucket's rule, no presets of MinIO's image, and \
-             certs/CAs only between nodes; {}=2 changes that, see \"Older deployments\" in docs/minio-variables.md",
+             certs/CAs only between nodes; {}=2 changes that, see \"Older deployments\" in docs/reference/minio-variables.md",
             defaults::VARIABLE
         ));
     }

@@ -42,7 +42,7 @@ pub fn check(folders: &[PathBuf]) -> Result<(), String> {
     Err(format!(
         "MinIO has written to {} since Buckets began to serve it, or the folder was copied without its times. Stop MinIO, and choose. To go \
          on with what Buckets has, run: bucketsctl volume accept {}. To begin again with what MinIO has, remove {SYSTEM_DIR} from each \
-         folder; that loses all that was written to Buckets, and all that was freed (see \"Go back\" in docs/minio-volume.md)",
+         folder; that loses all that was written to Buckets, and all that was freed (see \"Go back\" in docs/reference/minio-volume.md)",
         changed.display(),
         as_arguments(folders)
     ))

@@ -17,7 +17,7 @@ buckets_port: 9000
 # /metrics for Prometheus, without credentials: block this port, and that between nodes, for everybody else.
 buckets_metrics_port: 9001
 
-# Further lines of node.toml: see docs/configuration.md.
+# Further lines of node.toml: see docs/reference/configuration.md.
 buckets_settings: |
   [log]
   format = "json"

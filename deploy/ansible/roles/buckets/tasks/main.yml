@@ -30,7 +30,7 @@
     that: buckets_is_formatted or not buckets_deployment_runs
     fail_msg: >-
       The deployment runs, and no disk of this node is formatted. If they are not mounted, mount them. If they are new: see "A node is down"
-      in docs/runbooks.md, and "Add nodes" in docs/scaling.md.
+      in docs/reference/runbooks.md, and "Add nodes" in docs/reference/scaling.md.
 
 # The check before this one has to know all nodes.
 - name: Stop if nodes are left out

@@ -259,7 +259,7 @@ impl Changes {
     }
 
     /// Whether a node has not heard that half of the voters of a group were declared lost. Until it does, it may read stale objects from them:
-    /// see the assumptions in `docs/guarantees.md`.
+    /// see the assumptions in `docs/design/guarantees.md`.
     pub(super) fn has_missed_a_recovery(&self, store: &Store) -> bool {
         let known = store.topology();
         let is_lost = |topology: &TopologyJson, disk| topology.disk(disk).is_some_and(|disk| disk.is_lost);

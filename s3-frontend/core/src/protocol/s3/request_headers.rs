@@ -1,6 +1,6 @@
 //! What happens to each header that AWS, MinIO or Tigris defines for requests.
 //!
-//! What must hold: a header works, is refused by name, or is listed in docs/s3.md as harmless. Otherwise the client would believe that it
+//! What must hold: a header works, is refused by name, or is listed in docs/reference/s3.md as harmless. Otherwise the client would believe that it
 //! took effect. A test holds AWS's model of the API against [`treatment`].
 
 use crate::protocol::http::head::{Head, Method};

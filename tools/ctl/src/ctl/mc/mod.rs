@@ -1,7 +1,7 @@
 //! The commands of MinIO's client `mc` that set-up jobs use. The container image has them under that name.
 //!
 //! What must hold:
-//! - A command has the exit code and the effect of the real `mc`, except where docs/mc.md says otherwise. Every error exits with 1.
+//! - A command has the exit code and the effect of the real `mc`, except where docs/reference/mc.md says otherwise. Every error exits with 1.
 //! - Other commands and flags are refused by name, before anything is changed.
 //! - No secret key is printed, except that of a new service account.
 

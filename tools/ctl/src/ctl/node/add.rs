@@ -23,7 +23,7 @@ pub(in crate::ctl) fn add(args: AddArgs, out: &mut Output<'_>) -> Result<Exit, C
     let (disks, Some(_)) = deployment.own.clone().resolve()? else {
         return Err(CtlError::Other(
             "a new node needs the cluster file of the deployment: copy it here, and name it in the configuration or with --cluster (\"Add \
-             nodes\" in docs/scaling.md)"
+             nodes\" in docs/reference/scaling.md)"
                 .to_owned(),
         ));
     };

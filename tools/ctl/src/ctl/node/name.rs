@@ -67,7 +67,7 @@ pub(in crate::ctl) fn name(args: NameArgs, out: &mut Output<'_>) -> Result<Exit,
     }
     let next = format!(
         "restart bucketsd here with --cluster {} --node {} instead of --disks (`bucketsd server` keeps its folders; add \
-         --master-keys if --dev created that file); then copy these files to the machines that will join (\"Add nodes\" in docs/scaling.md)",
+         --master-keys if --dev created that file); then copy these files to the machines that will join (\"Add nodes\" in docs/reference/scaling.md)",
         path.display(),
         node.name()
     );

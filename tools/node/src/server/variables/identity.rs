@@ -32,7 +32,7 @@ pub(super) fn apply(
             return Err(directory.error("SERVER_ADDR", "another directory is configured; remove one of them"));
         }
         let advice = "users get the policies of the groups here that are named like theirs, not those of `mc idp ldap policy`";
-        warnings.push(format!("{}: {advice}; see docs/sso.md", directory.name("SERVER_ADDR")));
+        warnings.push(format!("{}: {advice}; see docs/reference/sso.md", directory.name("SERVER_ADDR")));
     }
     Ok(())
 }

@@ -1,19 +1,19 @@
-"""A preprocessor of mdBook: makes links to files outside of this folder lead to the repository."""
+"""A preprocessor of mdBook: replaces links to files outside of this folder with their paths in the repository."""
 
 import json
 import posixpath
 import re
 import sys
 
-REPOSITORY = "https://github.com/buckets/buckets/blob/main/"
-
 
 def to_source(text, page):
     def replace(link):
-        target = posixpath.normpath(posixpath.join("docs", posixpath.dirname(page), link[1]))
-        return link[0] if target.startswith("docs/") else f"]({REPOSITORY}{target}{link[2]})"
+        target = posixpath.normpath(posixpath.join("docs", posixpath.dirname(page), link[2]))
+        if target.startswith("docs/"):
+            return link[0]
+        return f"`{target}`" if link[1].strip("`") == target else f"{link[1]} (`{target}{link[3]}`)"
 
-    return re.sub(r"\]\((\.\./[^)#\s]*)([^)\s]*)\)", replace, text)
+    return re.sub(r"\[([^\[\]]*)\]\((\.\./[^)#\s]*)([^)\s]*)\)", replace, text)
 
 
 def change(items):

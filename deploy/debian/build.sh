@@ -39,7 +39,8 @@ version="$($emulator "$names/bucketsctl" --version | sed -n 's/^bucketsctl //p')
 if ! git -C "$here" describe --exact-match --tags >/dev/null 2>&1; then
     version="$version~git$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S)"
 fi
-maintainer="${DEBFULLNAME:-The Buckets developers} <${DEBEMAIL:-buckets@users.noreply.github.com}>"
+# The field needs an address, and the project has none. The domain .invalid is reserved, so mail to it reaches nobody.
+maintainer="${DEBFULLNAME:-The Buckets developers} <${DEBEMAIL:-nobody@buckets.invalid}>"
 
 # put MODE FILE PATH: installs a file; `-` is standard input.
 put() {
@@ -71,7 +72,7 @@ put 0644 "$here/copyright" "$doc/copyright"
 gzip -9n <<END | put 0644 - "$doc/changelog.gz"
 buckets ($version) stable; urgency=medium
 
-  * See https://github.com/buckets/buckets for what has changed.
+  * The Git history of the source says what has changed.
 
  -- $maintainer  $(LC_ALL=C date -R -u -d "@$SOURCE_DATE_EPOCH")
 END

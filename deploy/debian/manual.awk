@@ -52,5 +52,5 @@ BEGIN {
     printf ".TH %s 1 \"%s\" \"%s\"\n", toupper(program), date, version
     printf ".SH NAME\n%s \\- %s\n.SH DESCRIPTION\n", program, escaped(about)
     describe("")
-    print ".SH SEE ALSO\n.BR bucketsd (1),\n.BR bucketsctl (1),\n.BR bucketsbench (1),\nhttps://github.com/buckets/buckets"
+    print ".SH SEE ALSO\n.BR bucketsd (1),\n.BR bucketsctl (1),\n.BR bucketsbench (1)"
 }

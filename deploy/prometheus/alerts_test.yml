@@ -22,7 +22,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", job: "buckets", instance: "c:9000" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#a-node-is-down"
+              runbook_url: "docs/reference/runbooks.md#a-node-is-down"
               summary: "c:9000 does not respond"
               description: "No scrape succeeded for five minutes. Check `systemctl status bucketsd` and its log; if the start fails, the last line says why."
       - { eval_time: 20m, alertname: BucketsDown, exp_alerts: [] }
@@ -40,7 +40,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "critical", job: "buckets" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#a-node-is-down"
+              runbook_url: "docs/reference/runbooks.md#a-node-is-down"
               summary: "no node responds"
               description: "Check `systemctl status bucketsd` and its log on any node, and the network between the nodes and Prometheus. If Prometheus has no targets, its job must be called `buckets`."
 
@@ -59,7 +59,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#a-disk-or-node-is-slow"
+              runbook_url: "docs/reference/runbooks.md#a-disk-or-node-is-slow"
               summary: "half of all disks take 750ms or more to flush"
               description: "Every write waits for that. Clients write more than the disks can flush: `bucketsctl top` shows how much, `bucketsctl disk list` the latencies. Limit users or buckets, or add disks."
 
@@ -80,7 +80,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", node: "c:9100" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#a-node-is-down"
+              runbook_url: "docs/reference/runbooks.md#a-node-is-down"
               summary: "c:9100 is unreachable for 1 other node(s)"
               description: "Prometheus can reach all nodes, so the cause must be the network between the nodes. `bucketsctl node info c:9100` shows why connections fail; compare the output of several nodes."
       - eval_time: 20m
@@ -88,7 +88,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", node: "b:9100", path: "b:9100/mnt/disk1" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#a-disk-has-failed"
+              runbook_url: "docs/reference/runbooks.md#a-disk-has-failed"
               summary: "disk b:9100/mnt/disk1 is out of service"
               description: "It is missing, fenced after a failed write, or its metadata is damaged. `bucketsctl info` shows the reason and what to do."
       - eval_time: 20m
@@ -96,7 +96,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "critical", set: "0" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#a-disk-has-failed"
+              runbook_url: "docs/reference/runbooks.md#a-disk-has-failed"
               summary: "set 0 tolerates no further failure"
               description: "If another disk fails, data becomes unavailable. `bucketsctl info` lists the disks that are not ok."
       - { eval_time: 20m, alertname: BucketsSetNotReadable, exp_alerts: [] }
@@ -112,7 +112,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", job: "buckets", instance: "a:9000", path: "a:9100/mnt/disk2" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#damaged-data-was-found"
+              runbook_url: "docs/reference/runbooks.md#damaged-data-was-found"
               summary: "2 damaged chunks on disk a:9100/mnt/disk2 have not been repaired for two hours"
               description: "Too few other chunks can be read, or disks are missing or full. `bucketsctl info` names objects that cannot be repaired, and shows the state of the disks."
 
@@ -135,7 +135,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", job: "buckets", instance: "a:9000", path: "a:9100/mnt/disk1" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#a-disk-is-likely-to-fail"
+              runbook_url: "docs/reference/runbooks.md#a-disk-is-likely-to-fail"
               summary: "disk a:9100/mnt/disk1 had errors on 3 of the last 30 days"
               description: "It returned damaged data, or failed to read or write. Clients are not affected, but such disks often fail. Replace it soon."
       - eval_time: 5h
@@ -143,7 +143,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", job: "buckets", instance: "a:9000", path: "a:9100/mnt/disk1" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#a-disk-is-likely-to-fail"
+              runbook_url: "docs/reference/runbooks.md#a-disk-is-likely-to-fail"
               summary: "disk a:9100/mnt/disk1 is 90% worn"
               description: "This is the share of its rated writes that is used up. Plan to replace it."
       - eval_time: 5h
@@ -151,7 +151,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", job: "buckets", instance: "a:9000", path: "a:9100/mnt/disk2" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#a-disk-is-likely-to-fail"
+              runbook_url: "docs/reference/runbooks.md#a-disk-is-likely-to-fail"
               summary: "disk a:9100/mnt/disk2 is about to fail"
               description: "Its SMART status says so: it has too few spare blocks left, or no longer works reliably. Replace it soon."
       - eval_time: 5h
@@ -159,7 +159,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", job: "buckets", instance: "a:9000", path: "a:9100/mnt/disk2" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#damaged-data-was-found"
+              runbook_url: "docs/reference/runbooks.md#damaged-data-was-found"
               summary: "48 damaged blocks were found on disk a:9100/mnt/disk2 within a day"
               description: "They are rebuilt from other disks, and clients get the right data. `bucketsctl scrub status` shows what has been repaired. Replace the disk if there is more damage in the next few days."
 
@@ -188,7 +188,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", job: "buckets", instance: "a:9000", path: "a:9100/mnt/disk1" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#damaged-data-was-found"
+              runbook_url: "docs/reference/runbooks.md#damaged-data-was-found"
               summary: "not all data of disk a:9100/mnt/disk1 has been verified for 46d 2h 0m 0s"
               description: "The scrub is paused or off, or the disk is too busy for it. `bucketsctl scrub status` shows which; `bucketsctl scrub start` verifies everything now."
 
@@ -205,7 +205,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", job: "buckets", instance: "a:9000", path: "a:9100/mnt/disk2" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#a-disk-is-full"
+              runbook_url: "docs/reference/runbooks.md#a-disk-is-full"
               summary: "disk a:9100/mnt/disk2 will be full within a day at the current rate"
               description: "Uploads then fail with 507. `bucketsctl bucket history` shows what grows. Delete objects, or add disks or a set."
 
@@ -222,7 +222,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "critical", set: "0" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#a-disk-is-full"
+              runbook_url: "docs/reference/runbooks.md#a-disk-is-full"
               summary: "set 0 has no space for uploads, except for what is kept in case a node is lost"
               description: "Uploads fail with 507. Delete objects, or add disks or a set. `bucketsctl set reserve off` gives the remaining space to clients."
 
@@ -237,7 +237,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", job: "buckets", instance: "a:9000" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#clients-get-errors"
+              runbook_url: "docs/reference/runbooks.md#clients-get-errors"
               summary: "a:9000 restarts repeatedly"
               description: "`journalctl -u bucketsd` on that node shows why. If it says nothing, the kernel may have killed it for lack of memory: `systemctl status bucketsd`."
 
@@ -265,7 +265,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", work: "pack small bodies" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#background-work-fails"
+              runbook_url: "docs/reference/runbooks.md#background-work-fails"
               summary: "background work cannot pack small bodies"
               description: "It is tried again until it succeeds. `bucketsctl info` shows where it fails, and the last error."
       - eval_time: 30m
@@ -273,7 +273,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", job: "buckets", instance: "b:9000" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#requests-panic"
+              runbook_url: "docs/reference/runbooks.md#requests-panic"
               summary: "requests met a bug on b:9000"
               description: "Their connections were closed, and the node goes on. The log of bucketsd names the place in the source."
       - eval_time: 30m
@@ -281,7 +281,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "critical", job: "buckets", instance: "a:9000" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#objects-cannot-be-repaired"
+              runbook_url: "docs/reference/runbooks.md#objects-cannot-be-repaired"
               summary: "a:9000 found objects that cannot be repaired"
               description: "Too few of their chunks are left. Do not format or remove any disks: missing ones may have the chunks. `bucketsctl info` names the objects."
       - eval_time: 30m
@@ -289,7 +289,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", target: "orders" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#notifications-are-not-delivered"
+              runbook_url: "docs/reference/runbooks.md#notifications-are-not-delivered"
               summary: "events for orders have been waiting for 20m 0s"
               description: "`bucketsctl info` shows why. When 100,000 events for a target are waiting in a partition, writes to its buckets are refused, or events are dropped (events.when_full)."
       - eval_time: 30m
@@ -297,7 +297,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "critical", job: "buckets", instance: "a:9000" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#the-key-service-cannot-be-used"
+              runbook_url: "docs/reference/runbooks.md#the-key-service-cannot-be-used"
               summary: "a:9000 cannot use the key service"
               description: "Requests for objects with its keys (SSE-KMS) get 503. `bucketsctl info` shows why."
       - eval_time: 30m
@@ -305,7 +305,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", job: "buckets", instance: "b:9000" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#events-were-dropped"
+              runbook_url: "docs/reference/runbooks.md#events-were-dropped"
               summary: "b:9000 dropped events, because too many were waiting for a target, or it will never accept them"
               description: "The target never receives them, and objects that should have been copied are missing there. `bucketsctl info` or the log names the target and the reason."
       - eval_time: 30m
@@ -313,7 +313,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", job: "buckets", instance: "a:9000" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#objects-are-not-replicated"
+              runbook_url: "docs/reference/runbooks.md#objects-are-not-replicated"
               summary: "a:9000 did not replicate some objects"
               description: "The other deployment will never accept them as they are. The log of bucketsd names each object and the reason."
       - eval_time: 30m
@@ -321,7 +321,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", job: "buckets", instance: "b:9000" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#audit-log-entries-are-missing"
+              runbook_url: "docs/reference/runbooks.md#audit-log-entries-are-missing"
               summary: "lines are missing in the audit log of b:9000"
               description: "The disk of the log is full or too slow, or the webhook for the lines does not respond. The log of bucketsd shows which."
 
@@ -341,7 +341,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", path: "a:9100/mnt/disk1" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#a-disk-or-node-is-slow"
+              runbook_url: "docs/reference/runbooks.md#a-disk-or-node-is-slow"
               summary: "disk a:9100/mnt/disk1 has been much slower than the others for ten minutes"
               description: "Reads and writes avoid it, so new objects may have fewer data chunks. `bucketsctl disk list` shows how long its operations take. If it does not recover, replace it."
 
@@ -370,7 +370,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "critical", instance: "a:9000" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#clients-get-errors"
+              runbook_url: "docs/reference/runbooks.md#clients-get-errors"
               summary: "50% of the requests to a:9000 fail"
               description: "503 ServiceUnavailable means that there is no quorum; `bucketsctl info` shows why. s3_errors_total has the error codes."
 
@@ -391,7 +391,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", site: "west" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#a-site-is-away-or-behind"
+              runbook_url: "docs/reference/runbooks.md#a-site-is-away-or-behind"
               summary: "the site west does not answer"
               description: "Writes continue here, and it catches up when it is back. Until then, new data is not there."
       - eval_time: 30m
@@ -399,7 +399,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", site: "north" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#a-site-is-away-or-behind"
+              runbook_url: "docs/reference/runbooks.md#a-site-is-away-or-behind"
               summary: "the site north is 20m 0s behind"
               description: "It may lack what has changed here since then. Writes continue here. `bucketsctl site status` shows what waits."
       - eval_time: 30m
@@ -407,6 +407,6 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warning", site: "south" }
             exp_annotations:
-              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/reference/runbooks.md#a-site-is-away-or-behind"
+              runbook_url: "docs/reference/runbooks.md#a-site-is-away-or-behind"
               summary: "something cannot be copied to or from the site south"
               description: "`bucketsctl site status` says what, and why."

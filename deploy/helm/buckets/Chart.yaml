@@ -4,5 +4,4 @@ description: An S3-compatible object store on the local disks of Kubernetes node
 type: application
 version: 0.1.0
 appVersion: "0.1.0"
-home: https://github.com/buckets/buckets
 kubeVersion: ">=1.27.0-0"

@@ -14,6 +14,10 @@ from programs import program
 
 FILES = subprocess.run(["git", "ls-files"], cwd=REPOSITORY, capture_output=True, text=True, check=True).stdout.splitlines()
 PAGES = [file for file in FILES if file.endswith(".md")]
+MANUAL = [page for page in PAGES if page.startswith("docs/")]
+# Only these pages may speak of format levels, earlier releases and test files.
+WITH_HISTORY = ("docs/reference/upgrading.md", "docs/design/guarantees.md", "docs/developing.md", "docs/formats")
+GENERATED = re.compile(r"<!-- Written by tools/reference.py.*?(<!-- End of|\Z)", re.DOTALL)
 BLOCK = re.compile(r"^( *)(```|~~~).*?^\1\2$", re.MULTILINE | re.DOTALL)
 
 
@@ -52,8 +56,50 @@ def test_headings_that_messages_name_exist():
     for file in FILES:
         if file.startswith(("deploy/", "docs/", "s3-frontend/", "tools/")) and file.endswith((".md", ".rs", ".toml", ".yml")):
             text = re.sub(r"\\\n *", "", text_of(file))
-            for heading, page in re.findall(r'"([^"\\]+)\\?" in (?:docs/)?([\w-]+\.md)', text):
-                assert heading.lower().replace(" ", "-") in anchors(f"docs/{page}"), f"{file} names {heading!r} in {page}"
+            for heading, page in re.findall(r'"([^"\\]+)\\?" in ((?:docs/[\w/]*?)?[\w-]+\.md)', text):
+                path = page if page.startswith("docs/") else f"docs/reference/{page}"
+                assert heading.lower().replace(" ", "-") in anchors(path), f"{file} names {heading!r} in {page}"
+
+
+def found_in_sources(pattern):
+    """The matches in all tracked text files, each as FILE:MATCH."""
+    done = subprocess.run(["git", "grep", "-IoP", pattern], cwd=REPOSITORY, capture_output=True, text=True)
+    assert done.returncode in (0, 1), done.stderr
+    return done.stdout.splitlines()
+
+
+def test_pages_that_sources_name_exist():
+    named = found_in_sources(r"(?<![\w/])docs/[a-z0-9/-]+\.md")
+    assert named and [found for found in named if found.partition(":")[2] not in PAGES] == []
+
+
+def test_no_file_names_an_address_that_is_not_ours():
+    assert found_in_sources(r"(github\.com|ghcr\.io|docker\.io|quay\.io)/buckets\b|buckets@users\.noreply") == []
+
+
+@pytest.mark.parametrize(
+    "pattern",
+    [
+        r"\bformat levels?\b|\b(at|from|before|below|needs?) level \d",
+        # Without "of Buckets", a version is usually that of an object.
+        r"\b(earlier|older|former|first) (releases?|builds?|versions? of Buckets)\b|\bcommit `?[0-9a-f]{8}\b",
+        r"\btest_\w+\.py|\btests/[\w/]+\.rs|\btests\.rs",
+    ],
+    ids=["format levels", "earlier releases", "test files"],
+)
+def test_the_manual_describes_only_the_product_of_today(pattern):
+    found = {}
+    for page in MANUAL:
+        # Help texts and the output of commands are quoted as they are.
+        prose = re.sub(r"<!--.*?-->", "", BLOCK.sub("", GENERATED.sub("", text_of(page))))
+        if not page.startswith(WITH_HISTORY) and (match := re.search(pattern, prose, re.IGNORECASE)):
+            found[page] = match[0]
+    assert found == {}
+
+
+def test_each_earlier_level_has_its_steps_for_an_upgrade():
+    *earlier, _newest = re.findall(r"^\| (\d+) \| `[0-9a-f]{8}` \|", text_of("docs/formats.md"), re.MULTILINE)
+    assert earlier and {f"from-format-level-{level}" for level in earlier} <= anchors("docs/reference/upgrading.md")
 
 
 def test_headings_that_released_versions_name_exist():
@@ -65,7 +111,13 @@ def test_headings_that_released_versions_name_exist():
             "replacing-the-secret",
             "tls-between-nodes",
         },
+        "docs/reference/minio.md": {"compatibility-with-minio", "lost-and-new-disks", "read-the-drives", "replacements"},
+        "docs/reference/minio-variables.md": {"older-deployments"},
+        "docs/reference/minio-volume.md": {"go-back"},
         "docs/reference/runbooks.md": {"add-disks-or-nodes"},
+        "docs/reference/scaling.md": {"add-nodes"},
+        "docs/reference/server.md": {"keys-in-the-folders"},
+        "docs/reference/tls.md": {"tls-between-nodes", "trust-a-ca-of-your-own"},
     }
     for page, headings in named.items():
         assert headings <= anchors(page), page
@@ -80,29 +132,27 @@ def test_the_reference_of_commands_and_settings_is_up_to_date():
 
 def test_the_site_has_all_pages():
     listed = set(re.findall(r"\]\((.+)\)", text_of("docs/SUMMARY.md"))) | {"SUMMARY.md"}
-    assert listed == {page.removeprefix("docs/") for page in PAGES if page.startswith("docs/")}
+    assert listed == {page.removeprefix("docs/") for page in MANUAL}
 
 
 def test_links_of_the_site_lead_somewhere(tmp_path):
     done = subprocess.run([program("mdbook"), "build", REPOSITORY / "docs", "--dest-dir", tmp_path], capture_output=True, text=True)
     assert done.returncode == 0 and not re.search("WARN|ERROR", done.stderr), done.stderr
-    source = "https://github.com/buckets/buckets/blob/main/"
     pages = {page: page.read_text() for page in tmp_path.rglob("*.html") if page.name not in ("404.html", "print.html", "toc.html")}
     for page, text in pages.items():
         for link in re.findall(r'<a [^>]*href="([^"]+)"', text):
-            path, _, anchor = link.removeprefix(source).partition("#")
-            if link.startswith(source):
-                assert (REPOSITORY / path).exists(), f"{page.name} links to {link}"
-            elif not re.match("[a-z]+:", link):
+            path, _, anchor = link.partition("#")
+            if not re.match("[a-z]+:", link):
                 linked = page.parent.joinpath(path).resolve() if path else page
                 assert linked.exists() and (not anchor or f'id="{anchor}"' in pages[linked]), f"{page.name} links to {link}"
+    assert 'href="reference/runbooks.html"' in pages[tmp_path / "runbooks.html"], "the path in released alerts is redirected"
 
 
 def test_alerts_link_to_runbooks():
     groups = yaml.safe_load((REPOSITORY / "deploy/prometheus/alerts.yml").read_text())["groups"]
     for rule in [rule for group in groups for rule in group["rules"]]:
         page, _, anchor = rule["annotations"]["runbook_url"].partition("#")
-        assert page.endswith("/docs/reference/runbooks.md") and anchor in anchors("docs/reference/runbooks.md"), rule["alert"]
+        assert page == "docs/reference/runbooks.md" and anchor in anchors(page), rule["alert"]
 
 
 @functools.cache

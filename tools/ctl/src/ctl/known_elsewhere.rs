@@ -52,8 +52,14 @@ const TIPS: [(&[&str], &str); 18] = [
         &["encryption", "lifecycle", "ilm", "replicate", "retention"],
         "S3 clients change this, for example with `aws s3api put-bucket-encryption`, and so does the web console",
     ),
-    (&["config"], "the settings of a node are in its node.toml, which docs/reference/configuration.md describes"),
-    (&["metrics", "prometheus"], "each node serves /metrics for Prometheus, which docs/reference/metrics.md describes"),
+    (
+        &["config"],
+        "the settings of a node are in its node.toml, which docs/reference/configuration.md describes",
+    ),
+    (
+        &["metrics", "prometheus"],
+        "each node serves /metrics for Prometheus, which docs/reference/metrics.md describes",
+    ),
     (
         &["backup", "restore", "import"],
         "`bucketsctl export` saves users and settings for `bucketsctl apply`, and `bucketsctl version restore` brings back an object",

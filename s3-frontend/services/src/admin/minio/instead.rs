@@ -3,8 +3,7 @@
 use super::answer::{NOT_IMPLEMENTED, Refusal};
 
 const BATCH: &str = "Use `bucketsctl batch` to delete, copy, move, restore, tag or replicate many objects.";
-const CONFIGURATION: &str =
-    "Settings are in the configuration of bucketsd, not in the deployment: see docs/reference/configuration.md.";
+const CONFIGURATION: &str = "Settings are in the configuration of bucketsd, not in the deployment: see docs/reference/configuration.md.";
 const DISKS: &str =
     "Use `bucketsctl set add`, `set remove`, `node remove` or `disk remove`. Data moves automatically.";
 const EXPORT: &str = "`bucketsctl export` writes buckets, users, groups and policies to a file, without secrets, and `bucketsctl apply` reads it.";
@@ -13,8 +12,7 @@ const HEAL: &str =
 const IDENTITY_PROVIDERS: &str = "Identity providers are set in the configuration of bucketsd, under [openid] and [ldap]. Attach policies to groups with the names that the provider uses.";
 const KEYS: &str = "The master keys are in the configuration of bucketsd: see \"Encryption of objects\" in docs/reference/configuration.md.";
 const LOGS: &str = "Each node writes its log to its standard error: read it with `journalctl -u bucketsd`.";
-const MIGRATE: &str =
-    "`bucketsctl migrate` copies buckets, objects, users and policies from MinIO: see docs/reference/minio.md.";
+const MIGRATE: &str = "`bucketsctl migrate` copies buckets, objects, users and policies from MinIO: see docs/reference/minio.md.";
 const REPLICATION: &str = "`mc replicate status` and `bucketsctl info` show the changes that wait to be replicated: see docs/reference/replication.md.";
 const STATE: &str = "`bucketsctl info` shows the state of the deployment, and /metrics its counters.";
 
@@ -38,7 +36,10 @@ const INSTEAD: &[(&str, &str)] = &[
     ("idp-config", IDENTITY_PROVIDERS),
     ("log", LOGS),
     ("replication", REPLICATION),
-    ("site-replication", "All sites must run Buckets. `bucketsctl site` manages them: see docs/reference/sites.md."),
+    (
+        "site-replication",
+        "All sites must run Buckets. `bucketsctl site` manages them: see docs/reference/sites.md.",
+    ),
     ("top", STATE),
     ("metrics", STATE),
     ("healthinfo", "Use `bucketsctl diag`."),

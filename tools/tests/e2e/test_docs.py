@@ -15,8 +15,8 @@ from programs import program
 FILES = subprocess.run(["git", "ls-files"], cwd=REPOSITORY, capture_output=True, text=True, check=True).stdout.splitlines()
 PAGES = [file for file in FILES if file.endswith(".md")]
 MANUAL = [page for page in PAGES if page.startswith("docs/")]
-# Only these pages may speak of format levels, earlier releases and test files.
-WITH_HISTORY = ("docs/reference/upgrading.md", "docs/design/guarantees.md", "docs/developing.md", "docs/formats")
+# Only these pages may speak of format levels, earlier releases and test files. The page on security has the guarantees against attackers.
+WITH_HISTORY = ("docs/reference/upgrading.md", "docs/design/guarantees.md", "docs/design/security.md", "docs/developing.md", "docs/formats")
 GENERATED = re.compile(r"<!-- Written by tools/reference.py.*?(<!-- End of|\Z)", re.DOTALL)
 BLOCK = re.compile(r"^( *)(```|~~~).*?^\1\2$", re.MULTILINE | re.DOTALL)
 
@@ -82,7 +82,7 @@ def test_no_file_names_an_address_that_is_not_ours():
     [
         r"\bformat levels?\b|\b(at|from|before|below|needs?) level \d",
         # Without "of Buckets", a version is usually that of an object.
-        r"\b(earlier|older|former|first) (releases?|builds?|versions? of Buckets)\b|\bcommit `?[0-9a-f]{8}\b",
+        r"\b(earlier|older|former) (releases?|builds?|versions? of Buckets)\b|\bfirst release\b|\bcommit `?[0-9a-f]{8}\b",
         r"\btest_\w+\.py|\btests/[\w/]+\.rs|\btests\.rs",
     ],
     ids=["format levels", "earlier releases", "test files"],

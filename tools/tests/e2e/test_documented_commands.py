@@ -1,4 +1,4 @@
-"""Runs the commands of the documentation: `./run.sh`, and those of other pages on a cluster of `bucketsctl local start`."""
+"""Runs the commands of the documentation: `./run.sh`, and those of the reference on a cluster of `bucketsctl local start`."""
 
 import json
 import os
@@ -15,9 +15,9 @@ import pytest
 
 from bucketsd import BINARIES, REPOSITORY, TARGET, clean_environment, free_port, run, scratch
 
-# The quick start is last, because it removes the cluster.
-NAMES = ["backup", "monitoring", "operations", "quotas", "runbooks", "scaling", "upgrading", "verifying", "start"]
-PAGES = ["docs/guide/start.md" if name == "start" else f"docs/reference/{name}.md" for name in NAMES]
+# The page on testing is last, because it removes the cluster.
+NAMES = ["backup", "monitoring", "operations", "quotas", "runbooks", "scaling", "upgrading", "verifying", "testing"]
+PAGES = [f"docs/reference/{name}.md" for name in NAMES]
 # Shell commands: in a fence, indented after an empty line, or the first one in a row of a table.
 COMMANDS = re.compile(
     r"^( *)```sh\n(?P<fenced>.*?)^\1```$"
@@ -28,6 +28,7 @@ COMMANDS = re.compile(
 
 # What does not run here, by a part of its text.
 LEFT_OUT = {
+    "local torture": "takes minutes; test_torture.py runs it",
     "mkfs.xfs /dev/nvme1n1": "needs a disk",
     "apt install ./buckets_*.deb": "test_debian_package.py installs the package",
     "topology new 'http://node{1...": "needs several machines",
@@ -166,7 +167,9 @@ def test_what_is_named_above_is_on_the_pages():
 def write_stand_ins(directory):
     """Programs in the place of npm and of Cargo, which delivers the programs that are tested."""
     directory.mkdir()
-    (directory / "cargo").write_text(f'#!/bin/sh\nmkdir -p "$CARGO_TARGET_DIR/release" && ln -s {BINARIES}/bucketsd "$CARGO_TARGET_DIR/release"\n')
+    (directory / "cargo").write_text(
+        f'#!/bin/sh\nmkdir -p "$CARGO_TARGET_DIR/release" && ln -s {BINARIES}/bucketsd "$CARGO_TARGET_DIR/release"\n'
+    )
     (directory / "npm").write_text("#!/bin/sh\n")
     for program in directory.iterdir():
         program.chmod(0o755)

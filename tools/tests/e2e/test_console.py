@@ -75,7 +75,7 @@ def page(browser, server):
     context = browser.new_context(base_url=server.endpoint, locale="en-US")
     context.set_default_timeout(WAIT_MS_MAX)
     if DIST:
-        context.route(f"{server.endpoint}{CONSOLE}**", serve_dist)
+        context.route(f"http://*{CONSOLE}**", serve_dist)
     page = context.new_page()
     problems = []
     page.on("pageerror", lambda error: problems.append(str(error)))
@@ -410,6 +410,36 @@ def test_open_pages_follow_what_others_change(page, server, s3, bucket):
     server.control("user", "remove", f"user-{bucket}", check=True)
 
 
+def test_a_new_user_gets_the_chosen_password(page, server, bucket_name):
+    name = f"user-{bucket_name}"
+    sign_in(page, server.access_key, server.secret_key)
+    go(page, "Users and access")
+    dialog = page.get_by_role("dialog")
+    create = dialog.get_by_role("button", name="Create", exact=True)
+
+    def begin(password):
+        page.get_by_role("button", name="Create user").click()
+        for label, text in {"Name": name, "Password": password, "Your secret key": server.secret_key}.items():
+            dialog.get_by_role("textbox", name=label).fill(text)
+
+    begin("short    ")
+    expect(dialog).to_contain_text("at least 8 characters")
+    expect(create).to_be_disabled()
+    dialog.get_by_role("textbox", name="Password").fill(" grüne Wiese 7 ")
+    create.click()
+    expect(page.get_by_role("link", name=name)).to_be_visible()
+    expect(dialog).to_have_count(0)
+
+    begin("must not replace the first")
+    create.click()
+    expect(dialog.get_by_role("alert")).to_contain_text("already")
+    dialog.get_by_role("button", name="Cancel").click()
+    sign_out(page, "root")
+    sign_in(page, name, "grüne Wiese 7")
+    expect(page.get_by_role("button", name=name)).to_be_visible()
+    server.control("user", "remove", name, check=True)
+
+
 def test_a_new_user_sees_what_it_may_do(page, server, s3, bucket):
     s3.put_object(Bucket=bucket, Key="folder/report.csv", Body=b"name,count\nred,3\n")
     name = f"reader-{bucket}"
@@ -569,7 +599,9 @@ def test_everybody_can_use_the_pages(page, server, s3, bucket):
     s3.put_object(Bucket=bucket, Key="folder/notes.txt", Body=TEXT.encode())
     sign_in(page, server.access_key, server.secret_key)
     page.evaluate(AXE.read_text())
-    found = {name: barriers(page, "light", WCAG) + barriers(page, "dark", ["color-contrast"]) for name in pages(page, bucket, "folder/notes.txt")}
+    found = {
+        name: barriers(page, "light", WCAG) + barriers(page, "dark", ["color-contrast"]) for name in pages(page, bucket, "folder/notes.txt")
+    }
     sign_out(page, "root")
     found["sign in"] = barriers(page, "light", WCAG)
     assert not any(found.values()), json.dumps(found, indent=1)
@@ -583,7 +615,9 @@ def test_no_page_is_wider_than_a_phone(page, server, s3, bucket_name):
     page.set_viewport_size({"width": 390, "height": 844})
     sign_in(page, server.access_key, server.secret_key)
     # What sticks out of a section is cut off.
-    too_wide = "() => [...document.querySelectorAll('html, .section')].filter(it => it.scrollWidth > it.clientWidth).map(it => it.innerText)"
+    too_wide = (
+        "() => [...document.querySelectorAll('html, .section')].filter(it => it.scrollWidth > it.clientWidth).map(it => it.innerText)"
+    )
     found = {name: page.evaluate(too_wide) for name in pages(page, bucket, key)}
     assert not any(found.values()), json.dumps(found, indent=1)
     empty_bucket(s3, bucket)
@@ -594,7 +628,22 @@ def pages(page, bucket, key):
     """Opens one page after the other, and yields its name when everything on it is there."""
     objects = f"buckets/{bucket}"
     details = f"{objects}?prefix=folder/&object={key}"
-    for name in ("", "buckets", objects, details, f"{objects}/settings", f"{objects}/settings/access", "nodes", "jobs", "sites", "requests/slow", "requests", "logs", "access/policies", "access"):
+    for name in (
+        "",
+        "buckets",
+        objects,
+        details,
+        f"{objects}/settings",
+        f"{objects}/settings/access",
+        "nodes",
+        "jobs",
+        "sites",
+        "requests/slow",
+        "requests",
+        "logs",
+        "access/policies",
+        "access",
+    ):
         page.evaluate("name => location.hash = `#/${name}`", name)
         # Until then the former page is shown.
         page.evaluate("() => new Promise(requestAnimationFrame)")

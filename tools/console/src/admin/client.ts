@@ -12,6 +12,7 @@ import type {
   IdentityRequests,
   LiveRequests,
   LogWarning,
+  NewRemote,
   Quota,
   ReplicationTargetInfo,
   ServerInfo,
@@ -101,6 +102,15 @@ export function changeScrubs(change: "start" | "pause" | "resume"): Promise<{ un
 }
 
 export const getReplicationTargets = () => call<ReplicationTargetInfo[]>("replication/targets");
+
+export function addReplicationTarget(target: NewRemote): Promise<void> {
+  return call("replication/targets", { method: "POST", body: JSON.stringify({ add: target }) });
+}
+
+export function addTier(tier: NewRemote): Promise<void> {
+  return call("remotes", { method: "POST", body: JSON.stringify({ addTier: tier }) });
+}
+
 export const getSites = () => call<Sites>("sites");
 
 export function changeSites(change: SiteRequest): Promise<void> {

@@ -374,8 +374,31 @@ export interface BucketUsage {
 }
 
 /** A bucket of another server that replication rules can name. */
+export type RemoteService = "s3" | "azure" | "gcs" | "volume";
+
+/** In a request, an empty text counts as `null`. */
+export interface RemoteLocation {
+  service: RemoteService;
+  /** `null`: the public cloud. */
+  endpoint: string | null;
+  region: string | null;
+  /** The storage account of Azure. */
+  account: string | null;
+  bucket: string;
+  prefix: string;
+}
+
+export type RemoteKeys =
+  | { kind: "accessKey"; accessKey: string; secretKey: string }
+  | { kind: "accountKey"; key: string }
+  | { kind: "serviceAccount"; json: string };
+
+/** A tier or a target of replication. */
+export type NewRemote = { name: string; location: Partial<RemoteLocation>; keys: RemoteKeys };
+
 export interface ReplicationTargetInfo {
   name: string;
+  location: RemoteLocation;
   /** Why it cannot be used. */
   failure: string | null;
 }

@@ -1,4 +1,4 @@
-import { Button, Group, Switch, Table, TextInput } from "@mantine/core";
+import { Button, Group, PasswordInput, Switch, Table, TextInput } from "@mantine/core";
 import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
 import { askIdentities } from "../../admin/client";
@@ -15,6 +15,8 @@ import { NamesInput } from "./names_input";
 import { NewKey } from "./new_key";
 import { useOwnSecret } from "./own_secret";
 import { UserDetails } from "./user_details";
+
+const PASSWORD_BYTES_MIN = 8;
 
 export function Users({ selected }: { selected?: string }) {
   const users = useUsers();
@@ -96,13 +98,20 @@ function CreateUser({ onCreated, onClose }: { onCreated: (created: CreatedKey) =
   const knownPolicies = usePolicies();
   const knownGroups = useGroups();
   const secret = useOwnSecret();
-  const create = async () =>
-    onCreated(await askIdentities("addUser", { name: name.trim(), policies, groups }, await secret.signer()));
+  const [password, setPassword] = useState("");
+  const secretKey = password ? password.trim() : undefined;
+  const isTooShort = secretKey !== undefined && new TextEncoder().encode(secretKey).length < PASSWORD_BYTES_MIN;
+  const create = async () => {
+    const user = { name: name.trim(), secretKey, policies, groups };
+    const created = await askIdentities("addUser", user, await secret.signer());
+    // A password that somebody has chosen is not put on the screen.
+    if (!secretKey) onCreated(created);
+  };
   return (
     <ActionModal
       title="Create a user"
       action="Create"
-      isDisabled={!name.trim() || secret.isMissing}
+      isDisabled={!name.trim() || isTooShort || secret.isMissing}
       onConfirm={create}
       onClose={onClose}
     >
@@ -113,6 +122,14 @@ function CreateUser({ onCreated, onClose }: { onCreated: (created: CreatedKey) =
         onChange={event => setName(event.currentTarget.value)}
         autoComplete="off"
         data-autofocus
+      />
+      <PasswordInput
+        label="Password (optional)"
+        description="It is also the secret key for S3. Leave it empty to get a random one."
+        error={isTooShort && `It needs at least ${PASSWORD_BYTES_MIN} characters.`}
+        value={password}
+        onChange={event => setPassword(event.currentTarget.value)}
+        autoComplete="new-password"
       />
       <NamesInput
         label="Policies"

@@ -1,13 +1,26 @@
-import { Accordion, Checkbox, Group, SimpleGrid, Switch, Text, TextInput } from "@mantine/core";
+import { Accordion, Checkbox, Group, SimpleGrid, Stack, Switch, Text, TextInput } from "@mantine/core";
 import { describeRule, getLifecycle, hasAction, type LifecycleRule, NEW_RULE, setLifecycle } from "../../s3/lifecycle";
+import { Allowed } from "../../ui/allowed";
 import { BytesInput } from "../../ui/bytes_input";
 import { CountInput } from "../../ui/count_input";
 import { PairsEditor } from "../../ui/pairs_editor";
 import { RuleList } from "./rule_list";
 import { Setting } from "./setting";
+import { Tiers } from "./tiers";
 import { TransitionsEditor } from "./transitions_editor";
 
 export function LifecycleSettings({ bucket }: { bucket: string }) {
+  return (
+    <Stack>
+      <Rules bucket={bucket} />
+      <Allowed to="SetTier">
+        <Tiers />
+      </Allowed>
+    </Stack>
+  );
+}
+
+function Rules({ bucket }: { bucket: string }) {
   return (
     <Setting
       bucket={bucket}

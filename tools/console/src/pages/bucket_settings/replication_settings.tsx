@@ -1,15 +1,14 @@
-import { Accordion, Button, Checkbox, Group, SimpleGrid, Switch, Text, TextInput } from "@mantine/core";
-import { useQuery } from "@tanstack/react-query";
+import { Accordion, Button, Checkbox, Group, SimpleGrid, Stack, Switch, Text, TextInput } from "@mantine/core";
 import { useState } from "react";
-import { getReplicationTargets, startBatchJob } from "../../admin/client";
+import { startBatchJob } from "../../admin/client";
 import { pageLink, TextLink } from "../../router";
 import { useVersioning } from "../../s3/queries";
 import { getReplication, type ReplicationRule, setReplication } from "../../s3/replication";
 import { ActionModal } from "../../ui/action_modal";
 import { Allowed } from "../../ui/allowed";
 import { CountInput } from "../../ui/count_input";
-import { ErrorNotice } from "../../ui/error_notice";
 import { PairsEditor } from "../../ui/pairs_editor";
+import { ReplicationTargets } from "./replication_targets";
 import { RuleList } from "./rule_list";
 import { Setting } from "./setting";
 
@@ -26,13 +25,22 @@ const NEW_REPLICATION: ReplicationRule = {
 };
 
 export function ReplicationSettings({ bucket }: { bucket: string }) {
+  return (
+    <Stack>
+      <Rules bucket={bucket} />
+      <ReplicationTargets />
+    </Stack>
+  );
+}
+
+function Rules({ bucket }: { bucket: string }) {
   const versioning = useVersioning(bucket);
   const [isCopying, setCopying] = useState(false);
   return (
     <Setting
       bucket={bucket}
       title="Replication"
-      about="New objects are copied to targets, which are buckets of other deployments. Add one with “bucketsctl replication target add”."
+      about="New objects are copied to targets, which are buckets of other deployments."
       what="the replication rules"
       load={getReplication}
       save={setReplication}
@@ -46,9 +54,6 @@ export function ReplicationSettings({ bucket }: { bucket: string }) {
               <TextLink href={pageLink(["buckets", bucket, "settings"])}>General</TextLink> first.
             </Text>
           )}
-          <Allowed to="GetBucketTarget">
-            <Targets />
-          </Allowed>
           <RuleList
             rules={rules}
             onChange={next => set({ role, rules: next })}
@@ -82,25 +87,6 @@ export function ReplicationSettings({ bucket }: { bucket: string }) {
         </>
       )}
     </Setting>
-  );
-}
-
-function Targets() {
-  const { data, error } = useQuery({ queryKey: ["replication targets"], queryFn: getReplicationTargets });
-  if (!data) return error && <ErrorNotice error={error} what="see the targets" />;
-  return (
-    <div style={{ overflowWrap: "anywhere" }}>
-      <Text size="sm">
-        {data.length > 0 ? `Targets: ${data.map(({ name }) => name).join(", ")}` : "There is no target yet."}
-      </Text>
-      {data
-        .filter(({ failure }) => failure)
-        .map(({ name, failure }) => (
-          <Text key={name} size="sm" c="red">
-            {name} cannot be used: {failure}
-          </Text>
-        ))}
-    </div>
   );
 }
 

@@ -41,7 +41,7 @@ export function TransitionsEditor({ steps, onChange }: TransitionsEditorProps) {
         <Text size="sm" c="dimmed">
           {classes.length > 0
             ? `Storage classes of sets and tiers: ${classes.join(", ")}`
-            : "There is no other storage class yet. Add one with “bucketsctl tier add” or “bucketsctl set add --class”."}
+            : "There is no other storage class yet. An administrator can add a tier on this page, or disks with “bucketsctl set add --class”."}
         </Text>
       )}
       <Group gap="xs">

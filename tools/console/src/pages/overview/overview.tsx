@@ -7,11 +7,11 @@ import { isDenied, messageOf } from "../../ui/errors";
 import { capitalize, formatAge, formatDate, formatDuration, plural } from "../../ui/format";
 import { ShieldAlert, ShieldCheck, ShieldX } from "../../ui/icons";
 import { Page } from "../../ui/page";
+import { RemoteList } from "../../ui/remote_list";
 import { Section } from "../../ui/section";
 import { Attention } from "./attention_list";
 import { Capacity } from "./capacity";
 import { LargestBuckets } from "./largest_buckets";
-import { Remotes } from "./remotes";
 
 const ActivityCharts = lazy(() => import("./activity_charts"));
 
@@ -64,7 +64,11 @@ function DeploymentOverview() {
         {info.data && <Capacity info={info.data} />}
         <LargestBuckets />
       </SimpleGrid>
-      {info.data?.remotes?.length ? <Remotes remotes={info.data.remotes} /> : null}
+      {info.data?.remotes?.length ? (
+        <Section title="Remote stores" about="Tiers, gateway buckets, and the servers that buckets are migrated from.">
+          <RemoteList remotes={info.data.remotes} />
+        </Section>
+      ) : null}
       {!isDenied(info.error) && (
         <Suspense fallback={<Skeleton h={420} />}>
           <ActivityCharts />

@@ -1,12 +1,13 @@
 import { PasswordInput, SimpleGrid, Text, TextInput } from "@mantine/core";
-import { type ChangeEvent, useState } from "react";
+import { useState } from "react";
 import { changeSites } from "../../admin/client";
 import type { OtherSite } from "../../admin/types";
 import { ActionModal } from "../../ui/action_modal";
 import { BytesInput } from "../../ui/bytes_input";
+import { useFields } from "../../ui/use_fields";
 
 export function AddSite({ isSite, onClose }: { isSite: boolean; onClose: () => void }) {
-  const [typed, setTyped] = useState({
+  const { values, field } = useFields({
     name: "",
     url: "",
     accessKey: "",
@@ -14,18 +15,13 @@ export function AddSite({ isSite, onClose }: { isSite: boolean; onClose: () => v
     ownName: "main",
     ownUrl: location.origin,
   });
-  const field = (key: keyof typeof typed) => ({
-    value: typed[key],
-    onChange: (event: ChangeEvent<HTMLInputElement>) => setTyped({ ...typed, [key]: event.currentTarget.value.trim() }),
-    autoComplete: "off",
-  });
-  const { ownName, ownUrl, ...site } = typed;
+  const { ownName, ownUrl, ...site } = values;
   return (
     <ActionModal
       title="Add a site"
       action="Add"
       size="xl"
-      isDisabled={Object.values(typed).includes("")}
+      isDisabled={Object.values(values).includes("")}
       onConfirm={() => changeSites({ add: { own: isSite ? null : [ownName, ownUrl], sites: [site] } })}
       onClose={onClose}
     >

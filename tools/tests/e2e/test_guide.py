@@ -1,0 +1,64 @@
+"""The commands of the guide work as they are printed, and print what it shows. guide_pages.py has the rules."""
+
+import contextlib
+
+import pytest
+
+from guide_pages import GUIDE, Step, Terminal, is_as_printed, steps_of
+from programs import program
+
+# The pages that start a deployment, with those that continue on it.
+FOLLOWERS = {
+    "start": ["connect", "access", "protect", "console", "second-site"],
+    "from-minio": [],
+    "cluster": ["grow", "replace-disk", "watch", "upgrade"],
+}
+CLEAN_UP = "Clean up"
+
+
+def follow(first, *others):
+    """A reader cleans up after the first page at the very end."""
+    steps = [step for step in steps_of(first) if step.heading != CLEAN_UP]
+    steps += [step for page in others for step in steps_of(page)]
+    steps += [step for step in steps_of(first) if step.heading == CLEAN_UP]
+    if first != "start":
+        # It puts the programs on the PATH.
+        steps.insert(0, next(steps_of("start")))
+    with contextlib.closing(Terminal([program("minio"), program("mc")] if first == "from-minio" else [])) as terminal:
+        for step in steps:
+            terminal.follow(step)
+
+
+def test_the_first_page():
+    follow("start")
+
+
+@pytest.mark.long
+@pytest.mark.seconds(600)
+@pytest.mark.parametrize(("first", "page"), [(first, page) for first, pages in FOLLOWERS.items() for page in pages])
+def test_a_page_needs_only_the_one_that_it_names(first, page):
+    assert f"]({first}.md" in (GUIDE / f"{page}.md").read_text().partition("```")[0]
+    follow(first, page)
+
+
+@pytest.mark.long
+@pytest.mark.seconds(900)
+@pytest.mark.parametrize("first", FOLLOWERS)
+def test_the_pages_in_order(first):
+    follow(first, *FOLLOWERS[first])
+
+
+def test_no_page_is_left_out():
+    assert {page.stem for page in GUIDE.glob("*.md")} == set(FOLLOWERS).union(*FOLLOWERS.values())
+
+
+def test_only_times_sizes_and_ids_may_differ():
+    assert is_as_printed("6 disks ok, up 3 s\n...\nend\n", "6  disks ok, up 12 s\na\nb\nend\n")
+    assert not is_as_printed("6 disks ok\n...\n", "5 disks ok\n")
+    assert not is_as_printed("", "a warning\n")
+
+
+@pytest.mark.parametrize("commands", ["false\ntrue", "true # exits with 3", "echo unexpected", "if"])
+def test_a_wrong_step_fails(commands):
+    with contextlib.closing(Terminal()) as terminal, pytest.raises(AssertionError):
+        terminal.follow(Step("here", "", commands, ""))

@@ -170,7 +170,7 @@ def commands(text):
     code += [line for block in BLOCK.finditer(text) for line in block[0].splitlines()]
     code += re.findall(r"^ {4,}(.+)$", text, re.MULTILINE)
     for line in code:
-        for command in re.findall(r"\bbucketsctl ([^|;&)]+)", re.sub(r"(^|\s)#.*", "", line)):
+        for command in re.findall(r"\bbucketsctl ([^|;&)`]+)", re.sub(r"(^|\s)#.*", "", line)):
             try:
                 yield shlex.split(command)
             except ValueError:

@@ -1,4 +1,4 @@
-"""Each way of docs/reference/install.md gives programs that serve outside of the checkout. Those of the other architecture run in qemu-user."""
+"""Each way of docs/reference/install.md gives programs that serve outside of the checkout. The other architecture runs in qemu-user."""
 
 import json
 import subprocess

@@ -329,6 +329,8 @@ async fn repair(
             return Ok(Outcome::GaveWay);
         }
         core.env.sleep(times::REPAIR_INTERVAL).await;
+        // A new leader repairs the part, too, and two writers of a chunk make each other fail.
+        core.lead(group)?;
     }
     core.map.write_limit.take(bytes_to_write);
     let owner = record.owner.encode();

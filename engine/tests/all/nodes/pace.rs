@@ -158,7 +158,7 @@ fn a_disk_that_hangs_during_a_scrub_does_not_hold_up_a_rebuild() {
 #[test]
 fn packs_are_rebuilt_with_few_writes_and_in_few_turns_of_saturated_cores() {
     const TURN: Duration = Duration::from_millis(200);
-    const BODY: Content = Content { seed: 5, len: 16_000 };
+    const BODY: Content = Content { seed: 5, len: 17_000 };
     sweep(0..2, |seed| {
         run_partitions(seed, one_node(2, 2), 1, async |_, nodes, env| {
             fill(&with_bucket(nodes, &env).await, 100, BODY).await;

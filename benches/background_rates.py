@@ -10,8 +10,11 @@ data. The short form takes about a minute: it has 2 GiB, and measures only the r
 
 import argparse
 import pathlib
+import re
 import tempfile
 import time
+import urllib.request
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NamedTuple
 
@@ -21,6 +24,8 @@ REPAIRED, RECODED = "buckets_bytes_repaired_total", "buckets_bytes_recoded_total
 CLIENTS = ("--rw", "mixed", "--mix", "get=70,put=30", "--size", "64KiB", "--objects", "500", "--prefix", "clients/")
 # Work has ended when its counter has not changed for so many seconds.
 QUIET_SECONDS = 4
+# Clients do not write exactly as much to each disk.
+NOISE_BYTES = 1 << 20
 
 
 class Rate(NamedTuple):
@@ -29,16 +34,24 @@ class Rate(NamedTuple):
     seconds: float
 
 
-def rate(node: Any, metric: str, seconds_max: float = float("inf"), interval: float = 1) -> Rate:
+def rebuilt_bytes(node: Any) -> float:
+    """What the replaced disk has got more than the others, which clients write to as well. REPAIRED counts only whole parts."""
+    with urllib.request.urlopen(node.endpoint + "/metrics") as page:
+        series = re.findall(r'^buckets_disk_block_write_bytes_total\{.*/disk(\d)".* (\d+)$', page.read().decode(), re.MULTILINE)
+    written = {disk: int(value) for disk, value in series}
+    return written.pop("3") - sum(written.values()) / len(written)
+
+
+def rate(node: Any, progress: Callable[[Any], float], seconds_max: float = float("inf"), interval: float = 1) -> Rate:
     """Leaves out the end of the work. Looks rarely, because background work slows down for a moment after each request."""
-    before = node.metric(metric)
+    before = progress(node)
     deadline = time.monotonic() + 60
-    while (done := node.metric(metric)) == before and time.monotonic() < deadline:
+    while (done := progress(node)) == before and time.monotonic() < deadline:
         time.sleep(0.1)
     samples = [(done, time.monotonic(), node.cpu_seconds())]
     while time.monotonic() < min(samples[0][1] + seconds_max, samples[-1][1] + QUIET_SECONDS):
         time.sleep(interval)
-        if (done := node.metric(metric)) > samples[-1][0]:
+        if (done := progress(node)) > samples[-1][0] + NOISE_BYTES:
             samples.append((done, time.monotonic(), node.cpu_seconds()))
     if len(samples) < 3:
         return Rate(float("nan"), float("nan"), 0)
@@ -64,7 +77,7 @@ def requests_per_second(node: Any, clients: int, seconds: int) -> float:
 def rebuild(node: Any, name: str, goal: float, clients: int, seconds: int) -> Rate:
     """Returns the idle rate."""
     node.lose_disk()
-    idle = rate(node, REPAIRED)
+    idle = rate(node, rebuilt_bytes)
     show(f"rebuild, {name}: chunks written", idle)
     settle(node)
     alone = requests_per_second(node, clients, seconds)
@@ -73,7 +86,7 @@ def rebuild(node: Any, name: str, goal: float, clients: int, seconds: int) -> Ra
         load = pool.submit(requests_per_second, node, clients, seconds)
         # Only the time counts in which the clients surely run.
         time.sleep(0.3)
-        beside = rate(node, REPAIRED, seconds - 0.5, interval=0.2)
+        beside = rate(node, rebuilt_bytes, seconds - 0.5, interval=0.2)
     kept = f"{beside.bytes_per_second / idle.bytes_per_second:.0%} of the idle rate (goal: {goal:.0%})"
     show(f"the same beside {clients} clients, with their CPU time", beside, f"{kept}; clients keep {load.result() / alone:.0%} of theirs")
     settle(node)
@@ -107,13 +120,13 @@ def measure(node: Any, options: argparse.Namespace) -> None:
         print(f"| what the disks allow for that | {allowed / 1e6:,.0f} | | {reached} |", flush=True)
     if not options.short:
         node.control("set", "recode", "3+1")
-        show("recode to 3+1: bodies", rate(node, RECODED))
+        show("recode to 3+1: bodies", rate(node, lambda node: node.metric(RECODED)))
         settle(node)
     if options.short != "2+2":
         rebuild(node, "3+1, no redundancy left", 0.5, options.clients, seconds)
     if not options.short:
         add_set(node)
-        show("move to a new set: chunks written", rate(node, REPAIRED))
+        show("move to a new set: chunks written", rate(node, lambda node: node.metric(REPAIRED)))
 
 
 def main() -> None:

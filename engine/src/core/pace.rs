@@ -122,6 +122,15 @@ impl Pacer<'_> {
         self.began.set(self.began.get().after(self.core.env.now().since(since)));
     }
 
+    /// Does a step as [`Core::compute_as`] does. It has pauses of its own, which must not lengthen the next one.
+    pub(crate) async fn compute<T>(&self, work: impl Future<Output = T>) -> T {
+        let env = &self.core.env;
+        let began = env.now();
+        let result = env.with_share(|| self.core.share_of(self.class).recip().round() as u32, work).await;
+        self.leave_out(began);
+        result
+    }
+
     /// Waits until the throttle permits to write a block of so many bytes, if its class has to.
     pub(crate) async fn wait_to_write(&self, bytes: u64) {
         if matches!(self.class, Class::Clients) {

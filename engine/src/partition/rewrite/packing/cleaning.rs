@@ -14,8 +14,7 @@ use super::shared::{ask_to_leave, group_of_pack, pass_on_released, relatives};
 use super::{CLASS, CLEANING, Packer, Rounds, is_no_space, owner_of};
 use crate::api::ObjectError;
 use crate::core::Core;
-use crate::core::backlog::Work;
-use crate::core::pace::{Class, Pacer};
+use crate::core::pace::Pacer;
 use crate::marks::{self, Mark};
 use crate::net::message::Refusal;
 use crate::partition::holders::are_holders_there;
@@ -193,7 +192,7 @@ impl Packer<'_> {
             }
             Ok::<_, Refusal>(needed)
         };
-        let needed = core.compute_as(Class::Maintenance(Work::Pack), look_up).await?;
+        let needed = self.pacer.compute(look_up).await?;
         let has_any = !needed.is_empty();
         for entry in needed {
             let (start, from) = (u64::from(entry.offset), PackedAt { pack, offset: entry.offset });
@@ -246,7 +245,7 @@ impl Packer<'_> {
     /// As [`Packer::may_be_needed`], for all partitions.
     async fn is_referred_to(&self, pack: ObjectId) -> Result<bool, Refusal> {
         let core = self.core;
-        Ok(core.compute_as(Class::Maintenance(Work::Pack), self.may_be_needed(pack)).await?
+        Ok(self.pacer.compute(self.may_be_needed(pack)).await?
             || ask_to_leave(core, relatives(core, self.group), pack, None).await?)
     }
 

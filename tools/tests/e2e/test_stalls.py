@@ -4,7 +4,7 @@ import json
 import re
 import urllib.request
 
-from bucketsd import free_port, wait_until
+from bucketsd import free_port, run, wait_until
 from deployment import Deployment
 
 DELAY_MS = 40
@@ -21,7 +21,7 @@ def test_the_slow_log_of_another_node_is_named():
         slow.configure(f'metrics_listen = "127.0.0.1:{port}"\n')
         faults = deployment.directory / "faults.json"
         faults.write_text("{}")
-        slow.arguments = ["--disk-faults", faults]
+        slow.arguments += ["--disk-faults", faults]
         deployment.format().start()
         s3 = asked.client()
         s3.create_bucket(Bucket="stalls")
@@ -39,6 +39,11 @@ def test_the_slow_log_of_another_node_is_named():
         assert re.search(r"^log +device +\d+ ", asked.control("why", "--stalls", check=True).stdout, re.M)
         assert "STALLED" in asked.control("why", check=True).stdout
         assert "cannot be used with" in asked.control("why", "--stalls", "00000000000000FF").stderr
+
+        user = json.loads(asked.control("user", "add", "writer", "--policy", "readwrite", "--json", check=True).stdout)
+        keys = {"BUCKETS_ROOT_ACCESS_KEY": "writer", "BUCKETS_ROOT_SECRET_KEY": user["secretKey"]}
+        refused = run("bucketsctl", "why", "--stalls", "--endpoint", asked.endpoint, environment=keys)
+        assert refused.returncode != 0 and "admin:ServerTrace" in refused.stderr
 
         with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=10) as answer:
             metrics = answer.read().decode()

@@ -57,9 +57,9 @@ def main() -> None:
     os.sync()
     with running("--pack-after", "2s") as node:
         node.bench("--rw", "put", "--size", "4MiB", "--iodepth", "8", "--ops", "128", "--prefix", "large/")
-        rows = measure(node, "put", ("--warmup", "10s", "--runtime", "15s"), ("--runtime", "20s", "--first", "10000000"))
-        written = ("--objects", "10000", "--prepare=no")
-        rows += measure(node, "get", (*written, "--warmup", "2s", "--runtime", "4s"), (*written, "--runtime", "10s"))
+        rows = measure(node, "put", ("--warmup", "10s", "--runtime", "15s"), ("--runtime", "20s"))
+        keys = ("--objects", "10000")
+        rows += measure(node, "get", (*keys, "--warmup", "2s", "--runtime", "4s"), (*keys, "--prepare=no", "--runtime", "10s"))
         print("\n| beside | stalled | cause | count | total, ms |\n" + "|---" * 5 + "|", *rows, sep="\n", flush=True)
 
 

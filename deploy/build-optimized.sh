@@ -1,5 +1,5 @@
 #!/bin/sh
-# Builds the programs with profile-guided optimization. benches/README.md shows how much CPU time that saves.
+# Builds the programs with profile-guided optimization.
 #
 #   deploy/build-optimized.sh
 #

@@ -39,7 +39,7 @@ pub use voters::Voters;
 pub(crate) use voters::founding_voters;
 use xxhash_rust::xxh3::Xxh3;
 
-/// Default maximum size of a body stored inline with its manifest, in bytes. Measured (benches/README.md): below this a
+/// Default maximum size of a body stored inline with its manifest, in bytes. Below this (docs/design/performance.md), a
 /// PUT is 2 to 3 times as fast inline as in chunks, above it slower.
 pub const INLINE_BYTES_DEFAULT: usize = 8 << 10;
 /// The maximum that can be configured, in bytes: an inline body is one row of the index.

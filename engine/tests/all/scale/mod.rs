@@ -1,7 +1,7 @@
 //! How costs grow with the number of nodes: the map and the lookup of a key's disks (`placement`), the traffic between
 //! idle nodes and a page of a listing (`control`), and how soon all nodes know a new topology (`topology`). Without bodies.
 //!
-//! By default each test runs with few nodes and prints nothing. For the figures in benches/README.md:
+//! By default each test runs with few nodes and prints nothing. To see the figures:
 //!
 //!     BUCKETS_SCALE_NODES=1,3,10,30,100 cargo test --release -p buckets-engine --test all scale:: -- --nocapture --test-threads 1
 

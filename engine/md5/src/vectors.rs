@@ -21,7 +21,8 @@ pub(crate) struct Implementation {
 
 /// The supported implementations, the fastest first.
 pub(crate) fn implementations() -> impl Iterator<Item = Implementation> {
-    let (has_avx2, has_avx512) = (is_x86_feature_detected!("avx2"), is_x86_feature_detected!("avx512f"));
+    let has_avx2 = is_x86_feature_detected!("avx2");
+    let has_avx512 = is_x86_feature_detected!("avx512f") && is_x86_feature_detected!("avx512vl");
     let all = [
         (has_avx2 && has_avx512, Implementation { hash: avx512::hash, bodies_min: 2 }),
         (has_avx2, Implementation { hash: avx2::hash, bodies_min: 3 }),
@@ -326,8 +327,11 @@ mod avx512 {
         _mm512_set1_epi32, _mm512_add_epi32, _mm512_rol_epi32, _mm512_ternarylogic_epi32
     }
 
-    #[target_feature(enable = "avx2,avx512f")]
+    #[target_feature(enable = "avx2,avx512f,avx512vl")]
     pub(super) fn hash(states: &mut [[u32; LANES]; 4], inputs: &[&[[u8; BLOCK_BYTES]]; LANES], lanes: usize) {
+        if lanes <= 8 {
+            return super::eight_bodies::hash(states, inputs);
+        }
         let mut state = [splat(0); 4];
         for (word, lanes) in state.iter_mut().zip(&*states) {
             // SAFETY: the pointer is valid for 16 words, and needs no alignment.
@@ -335,7 +339,7 @@ mod avx512 {
         }
         for block in 0..inputs[0].len() {
             let one = words_of_eight(&inputs[..8], block);
-            let other = if lanes > 8 { words_of_eight(&inputs[8..], block) } else { one };
+            let other = words_of_eight(&inputs[8..], block);
             let mut words = [splat(0); 16];
             for (number, word) in words.iter_mut().enumerate() {
                 *word = _mm512_inserti64x4::<1>(_mm512_castsi256_si512(one[number]), other[number]);
@@ -345,6 +349,40 @@ mod avx512 {
         for (words, word) in states.iter_mut().zip(state) {
             // SAFETY: as above.
             unsafe { _mm512_storeu_si512(words.as_mut_ptr().cast(), word) };
+        }
+    }
+}
+
+/// The instructions of AVX-512 on registers of half the width, of which CPUs execute more at once.
+mod eight_bodies {
+    use super::{word, words_of_eight};
+    use crate::steps::all_steps;
+    use crate::{BLOCK_BYTES, LANES};
+    use std::arch::asm;
+    use std::arch::x86_64::{
+        __m256i, _mm256_add_epi32, _mm256_loadu_si256, _mm256_rol_epi32, _mm256_set1_epi32,
+        _mm256_storeu_si256, _mm256_ternarylogic_epi32,
+    };
+
+    operations! {
+        "avx512f,avx512vl", __m256i, ymm_reg,
+        _mm256_set1_epi32, _mm256_add_epi32, _mm256_rol_epi32, _mm256_ternarylogic_epi32
+    }
+
+    #[target_feature(enable = "avx2,avx512f,avx512vl")]
+    pub(super) fn hash(states: &mut [[u32; LANES]; 4], inputs: &[&[[u8; BLOCK_BYTES]]; LANES]) {
+        let mut state = [splat(0); 4];
+        for (word, lanes) in state.iter_mut().zip(&*states) {
+            // SAFETY: the pointer is valid for eight words, and needs no alignment.
+            *word = unsafe { _mm256_loadu_si256(lanes.as_ptr().cast()) };
+        }
+        for block in 0..inputs[0].len() {
+            let words = words_of_eight(&inputs[..8], block);
+            state = all_steps!(state, words);
+        }
+        for (lanes, word) in states.iter_mut().zip(state) {
+            // SAFETY: as above.
+            unsafe { _mm256_storeu_si256(lanes.as_mut_ptr().cast(), word) };
         }
     }
 }

@@ -169,6 +169,8 @@ async fn extend(core: &DiskCore) -> io::Result<bool> {
     if let Some(current) = core.segments.borrow_mut().current_mut() {
         current.segment.bytes = added.end;
     }
+    // The next segment may be due.
+    core.wake_housekeeping();
     Ok(true)
 }
 

@@ -62,11 +62,11 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
 }
 
 /// Whether a disk that grows on demand needs no spare segment and no reserve file yet. They let deletes go on when it is full: but it is far
-/// from full, and deletes would free less than they take.
+/// from full, and deletes would free less than they take. The second half of the first segment gives the time to fill the next one.
 fn is_little_used(core: &DiskCore, space: Option<DiskSpace>) -> bool {
     let segments = core.segments.borrow();
     segments.count() == 1
-        && segments.short_current().is_some()
+        && segments.current().is_some_and(|first| first.segment.bytes <= segments.segment_bytes() / 2)
         && core.chunks.used_bytes() < core.reserve.bytes()
         && space.is_none_or(|space| space.free_bytes >= 2 * core.options.space_reserve_bytes)
 }

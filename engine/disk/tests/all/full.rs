@@ -118,6 +118,24 @@ fn a_log_that_grows_on_demand_waits_for_space_and_gets_spare_segments() {
 }
 
 #[test]
+fn the_second_segment_is_ready_before_the_first_has_grown_to_its_size() {
+    let housekeeping_interval = Duration::from_secs(60);
+    let options = move || DiskOptions { grows_on_demand: true, housekeeping_interval, ..crate::rig::options() };
+    let (_simulation, node) = crate::rig::formatted_with(Simulation::new(1), &options());
+    node.run(0, move |env| async move {
+        let disk = Disk::open(&env, crate::rig::path(), options()).await.unwrap();
+        let replica = disk.replica(GroupId(1)).await.unwrap();
+        let quarter = options().wal_segment_bytes as usize / 4;
+        for (index, segments) in [(1, 1), (2, 2)] {
+            let appended = replica.append(&[entry(index, 1, quarter)], None, None).unwrap();
+            disk.wal().durable(appended).await.unwrap();
+            env.sleep(Duration::from_secs(1)).await;
+            assert_eq!(disk.wal_segments(), (1, segments));
+        }
+    });
+}
+
+#[test]
 fn a_chunk_may_be_fragmented() {
     let (_simulation, node) = crate::rig::formatted(2);
     node.disk(crate::rig::PATH).set_capacity(6 << 20);

@@ -422,6 +422,12 @@ fn disks_that(disks: &[&DiskInfo], one: &str, several: &str) -> String {
 
 fn of_slow_disks(info: &ServerInfo) -> Option<Concern> {
     let slow: Vec<&DiskInfo> = info.disks().filter(|disk| disk.slow).collect();
+    // Each core compares the disks for itself, so together they may name all of them.
+    if slow.len() > 1 && info.disks().all(|disk| disk.slow || !disk.condition.is_in_service()) {
+        let detail =
+            "the disks or the cores were probably overloaded; `bucketsctl why` says what requests waited for";
+        return Some(concern(Severity::Warning, "all disks were slow at times".to_owned(), detail));
+    }
     let detail =
         "reads and writes avoid disks that are much slower than the others; replace it if it stays slow";
     (!slow.is_empty()).then(|| concern(Severity::Warning, disks_that(&slow, "is slow", "are slow"), detail))
@@ -806,6 +812,14 @@ mod tests {
         assert!(detail.ends_with("add disks to n2:9100 or to new nodes"), "{detail}");
         info.sets[0].placements = Placements::new([vec![0, 2, 3, 4]]);
         assert_eq!(titles(&info), [works]);
+    }
+
+    #[test]
+    fn no_disk_is_to_be_replaced_if_all_are_slow() {
+        let mut info = healthy();
+        info.sets[0].disks.iter_mut().for_each(|disk| disk.slow = true);
+        assert_eq!(titles(&info), ["all disks were slow at times"]);
+        assert!(!concerns(&info)[0].detail.contains("replace"));
     }
 
     #[test]

@@ -285,6 +285,8 @@ pub(crate) const BACKLOG_PERIOD: Duration = Duration::from_secs(60);
 pub(crate) const DISK_BUDGET_HELD_MAX: Duration = Duration::from_millis(250);
 /// The longest wait between two packs of new bodies that are both due.
 pub(crate) const PACK_GAP_MAX: Duration = Duration::from_millis(250);
+/// The pause between two writes of a pack that yields to clients: the time for a few flushes of a log.
+pub(crate) const PACK_WRITE_PAUSE: Duration = Duration::from_millis(2);
 /// Other parts wait for the pauses of a move, with unfinished chunks.
 pub(crate) const MOVE_PART_PAUSE_MAX: Duration = Duration::from_secs(1);
 pub(crate) const MOVE_STRIPE_PAUSE_MAX: Duration = Duration::from_millis(100);

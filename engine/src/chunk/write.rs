@@ -352,6 +352,9 @@ impl<'a> PartWriter<'a> {
                 let left = writes.len() - 1;
                 wait_for_writes(&mut writes, left, &mut outcome).await;
             }
+            if writes.is_empty() && self.yields_to_clients() {
+                core.env.sleep(times::PACK_WRITE_PAUSE).await;
+            }
             next = match filled {
                 Ok(filled) if outcome.is_ok() => filled,
                 Ok(_) => None,
@@ -384,7 +387,9 @@ impl<'a> PartWriter<'a> {
         let has_small_stripes = self.codec.k().max(self.codec.m()) <= PAIRED_CHUNKS_MAX;
         let count = if self.is_pack {
             // Its blocks are small: as many as take the space of one block of another body.
-            StripeLayout::for_data_chunks(self.layout.k()).block_bytes() / self.layout.block_bytes()
+            let blocks =
+                StripeLayout::for_data_chunks(self.layout.k()).block_bytes() / self.layout.block_bytes();
+            if self.yields_to_clients() { blocks.div_ceil(2) } else { blocks }
         } else if has_small_stripes
             && first >= PAIRED_FROM
             && self.md5.get().is_none()
@@ -402,9 +407,15 @@ impl<'a> PartWriter<'a> {
         match self.md5.get() {
             // An MD5 takes longer than the disks, and needs one stripe after another.
             Some(_) => 1,
+            None if self.yields_to_clients() => 1,
             None if self.is_fast_upload() => FAST_STRIPES_MAX,
             None => USUAL_STRIPES_MAX,
         }
+    }
+
+    /// Whether it makes one short write at a time, and pauses after each.
+    fn yields_to_clients(&self) -> bool {
+        self.is_pack && self.core.do_packs_yield()
     }
 
     /// Whether a client waits for the body, and all its disks are fast.

@@ -1,8 +1,9 @@
 //! Who goes first: clients, then repairs, then maintenance.
 //!
 //! What must hold:
-//! - Only maintenance pauses for clients. It works for the share of the time that its backlog gives it ([`super::backlog`]). So it never stops,
+//! - Maintenance pauses for clients. It works for the share of the time that its backlog gives it ([`super::backlog`]). So it never stops,
 //!   and it does less where disks or cores are busy.
+//! - Packs of new bodies have to keep up with clients, so they pause only until they are far behind.
 //! - Repairs do not pause. Their share limits what they have in flight ([`super::disk_budgets`]).
 //! - Time in which it waits for the throttle is neither work nor pause.
 
@@ -56,6 +57,15 @@ impl Core {
             Work::Rewrite => self.current.has_clients(now) || repairs.len() > 0,
             Work::Repair | Work::Pack | Work::BucketScan => self.current.has_clients(now),
         }
+    }
+
+    /// Whether packs are written in short pieces with pauses, because a flush of a log waits for all that was written to its disk before. A hard
+    /// disk would seek for each piece.
+    pub(crate) fn do_packs_yield(&self) -> bool {
+        self.must_yield(Work::Pack)
+            && !self.options.hard_disks
+            && self.backlogs.of(Work::Pack, self.env.now()) < 1.0
+            && !self.partitions.unpacked_bodies.is_far_behind()
     }
 
     /// The share of the time that a task of this class has at present.

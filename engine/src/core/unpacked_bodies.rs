@@ -47,15 +47,16 @@ impl UnpackedBodies {
         self.exceeded.until(|| self.next()).await;
     }
 
-    /// Waits until clients have written half a pack since the last one began, or a partition has a third too much. Partitions fill equally fast,
+    /// Waits until clients have written half a pack since the last one began, or packing is far behind. Partitions fill equally fast,
     /// so without this gap all of them would be packed in one burst.
     pub(crate) async fn until_gap_ends(&self) {
-        let is_far_behind = |bytes: &usize| bytes.saturating_sub(self.bytes_max) > self.bytes_max / 3;
-        let has_ended = || {
-            self.bytes_since_pack.get() >= self.bytes_max / 2
-                || self.bytes.borrow().values().any(is_far_behind)
-        };
+        let has_ended = || self.bytes_since_pack.get() >= self.bytes_max / 2 || self.is_far_behind();
         self.exceeded.until(|| has_ended().then_some(())).await;
+    }
+
+    /// Whether a partition has a third too much.
+    pub(crate) fn is_far_behind(&self) -> bool {
+        self.bytes.borrow().values().any(|bytes| bytes.saturating_sub(self.bytes_max) > self.bytes_max / 3)
     }
 
     /// The partition with most, if it has too much. Its count begins anew.

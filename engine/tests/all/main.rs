@@ -23,6 +23,7 @@ mod moves_under_load;
 mod narrow_parts;
 mod nodes;
 mod one_node;
+mod pack_pace;
 mod packs;
 mod renames;
 mod scale;

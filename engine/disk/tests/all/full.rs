@@ -120,7 +120,8 @@ fn a_log_that_grows_on_demand_waits_for_space_and_gets_spare_segments() {
 #[test]
 fn the_second_segment_is_ready_before_the_first_has_grown_to_its_size() {
     let housekeeping_interval = Duration::from_secs(60);
-    let options = move || DiskOptions { grows_on_demand: true, housekeeping_interval, ..crate::rig::options() };
+    let options =
+        move || DiskOptions { grows_on_demand: true, housekeeping_interval, ..crate::rig::options() };
     let (_simulation, node) = crate::rig::formatted_with(Simulation::new(1), &options());
     node.run(0, move |env| async move {
         let disk = Disk::open(&env, crate::rig::path(), options()).await.unwrap();

@@ -43,7 +43,10 @@ def rebuilt_bytes(node: Any) -> float:
 
 
 def rate(node: Any, progress: Callable[[Any], float], seconds_max: float = float("inf"), interval: float = 1) -> Rate:
-    """Leaves out the end of the work. Looks rarely, because background work slows down for a moment after each request."""
+    """Leaves out the end of the work, and its start if enough samples remain: a disk of real size takes hours.
+
+    Looks rarely, because background work slows down for a moment after each request.
+    """
     before = progress(node)
     deadline = time.monotonic() + 60
     while (done := progress(node)) == before and time.monotonic() < deadline:
@@ -55,6 +58,8 @@ def rate(node: Any, progress: Callable[[Any], float], seconds_max: float = float
             samples.append((done, time.monotonic(), node.cpu_seconds()))
     if len(samples) < 3:
         return Rate(float("nan"), float("nan"), 0)
+    if len(samples) > 4:
+        del samples[0]
     done, seconds, cpu = (last - first for first, last in zip(samples[0], samples[-2], strict=True))
     return Rate(done / seconds, cpu / done * 1e9, seconds)
 

@@ -299,6 +299,12 @@ pub struct ServerInfo {
     pub failing_work: Vec<FailingWork>,
     /// What lifecycle rules have to do; `null` if nothing is due.
     pub expirations: Option<ExpirationInfo>,
+    /// The kinds of background work that are behind.
+    #[serde(default)]
+    pub backlogs: Vec<BacklogInfo>,
+    /// Bytes of bodies that the nodes keep in memory.
+    #[serde(default)]
+    pub cached_bytes: u64,
     /// Tiers, gateway buckets and the sources of live migrations, without their locations. They do not change the verdict.
     #[serde(default)]
     pub remotes: Vec<RemoteInfo>,
@@ -373,6 +379,18 @@ pub struct LateTarget {
     pub oldest_seconds: u64,
     /// Why the last one has to wait; `null` if not known.
     pub why: Option<String>,
+}
+
+/// A kind of background work, on the core where it is furthest behind.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BacklogInfo {
+    /// Its name, as in metrics.
+    pub work: String,
+    /// From 0 (on time) to 100 (far behind).
+    pub backlog_percent: u8,
+    /// The share of cores and disks that this gives it beside clients.
+    pub share_percent: u8,
 }
 
 /// Progress of lifecycle rules.

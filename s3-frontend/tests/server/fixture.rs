@@ -111,6 +111,8 @@ impl NodeAdmin for SharedReport {
             failing_work: Vec::new(),
             machines: Vec::new(),
             expirations: None,
+            backlogs: Vec::new(),
+            cached_bytes: 0,
             remotes: Vec::new(),
             sites: Vec::new(),
         };

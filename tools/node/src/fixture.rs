@@ -149,6 +149,8 @@ pub fn info(conditions: [DiskCondition; 4]) -> ServerInfo {
         failing_work: Vec::new(),
         machines: Vec::new(),
         expirations: None,
+        backlogs: Vec::new(),
+        cached_bytes: 0,
     }
 }
 

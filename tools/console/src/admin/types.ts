@@ -52,6 +52,8 @@ export interface ServerInfo {
   unreadable: string[];
   /** What lifecycle rules have to do; `null` if nothing is due. */
   expirations: ExpirationInfo | null;
+  backlogs: BacklogInfo[];
+  cachedBytes: number;
   remotes: RemoteInfo[];
 }
 
@@ -767,6 +769,13 @@ export interface BatchOutcome {
   result: BatchResult;
   missing?: boolean;
   why?: string;
+}
+
+/** A kind of background work that is behind. */
+export interface BacklogInfo {
+  work: string;
+  backlogPercent: number;
+  sharePercent: number;
 }
 
 /** What lifecycle rules have to look at. */

@@ -4,7 +4,9 @@ use super::replace_command::{Invocation, place_of};
 use super::terminal::{self, Look};
 use super::watch::{RepairRate, View};
 use super::{CtlError, Output, ServerArgs, describe};
-use buckets_admin_api::{AfterLoss, MachineInfo, ServerInfo, SetInfo, Severity, SharingInfo, Verdict};
+use buckets_admin_api::{
+    AfterLoss, BacklogInfo, MachineInfo, ServerInfo, SetInfo, Severity, SharingInfo, Verdict,
+};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_ring::MemberState;
 use buckets_tools_node::text::age::duration;
@@ -124,6 +126,9 @@ fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>)
         duration(info.uptime_seconds)
     )?;
     write_machines(out, &info.machines)?;
+    if info.cached_bytes > 0 {
+        writeln!(out, "cache: {} of objects in memory", ByteSize(info.cached_bytes))?;
+    }
     if let Some(key) = &info.deployment_key {
         writeln!(
             out,
@@ -150,6 +155,12 @@ fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>)
     }
     for line in describe::recoded(&info.recoded, info.repairs.as_ref(), rate) {
         writeln!(out, "{line}")?;
+    }
+    for BacklogInfo { work, backlog_percent, share_percent } in &info.backlogs {
+        writeln!(
+            out,
+            "{work} backlog: {backlog_percent} %, so its share beside clients is {share_percent} %"
+        )?;
     }
     for site in &info.sites {
         writeln!(out, "{}", super::site::summary(site))?;
@@ -337,6 +348,19 @@ space: objects take 768 MiB with their parity, and 1 GiB more of them fit (1 dis
         assert!(line(true, true).ends_with("1 GiB of objects is stored; then uploads are refused"));
         assert!(line(true, false).contains("this space is not kept free, because"));
         assert!(line(false, false).contains("bucketsctl set reserve on"));
+    }
+
+    #[test]
+    fn the_cache_and_backlogs_have_lines_unless_they_are_empty() {
+        let idle = info([DiskCondition::Ok; 4]);
+        let scrub = BacklogInfo { work: "scrub".to_owned(), backlog_percent: 50, share_percent: 19 };
+        let busy = text(ServerInfo { backlogs: vec![scrub], cached_bytes: 3 << 20, ..idle.clone() });
+        let idle = text(idle);
+        assert_eq!(
+            busy.lines().filter(|line| !idle.contains(line)).collect::<Vec<_>>(),
+            ["cache: 3 MiB of objects in memory", "scrub backlog: 50 %, so its share beside clients is 19 %"]
+        );
+        assert_eq!(busy.lines().count(), idle.lines().count() + 2);
     }
 
     #[test]

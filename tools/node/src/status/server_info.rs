@@ -8,16 +8,16 @@ use crate::topology::node_loss::FailureDomains;
 use crate::topology::recode::recoded_sets;
 use crate::verdict::{SetHealth, accepts_writes, overall};
 use buckets_admin_api::{
-    AfterLoss, ConnectionsInfo, DamageInfo, DeploymentKeyInfo, DiskCondition, DiskInfo, ExpirationInfo,
-    FailingWork, FullnessInfo, HealDelay, HealthInfo, KeyServiceFailure, LateTarget, LatencyInfo,
-    MachineInfo, NodeCondition, NodeInfo, PartitionsInfo, Placements, RepairInfo, ScrubInfo, ScrubState,
-    ServerInfo, SetInfo, SpaceInfo, Verdict,
+    AfterLoss, BacklogInfo, ConnectionsInfo, DamageInfo, DeploymentKeyInfo, DiskCondition, DiskInfo,
+    ExpirationInfo, FailingWork, FullnessInfo, HealDelay, HealthInfo, KeyServiceFailure, LateTarget,
+    LatencyInfo, MachineInfo, NodeCondition, NodeInfo, PartitionsInfo, Placements, RepairInfo, ScrubInfo,
+    ScrubState, ServerInfo, SetInfo, SpaceInfo, Verdict,
 };
 use buckets_engine::api::SITE_QUEUE;
 use buckets_engine::counters::{CoreCounters, RefusedConnections};
 use buckets_engine::map::{DiskState, NodeState};
 use buckets_engine::object::status::{DiskStatus, NodeStatus, PeerStatus, SetStatus};
-use buckets_engine::report::{self, FileSystem, Fullness, NodeReport, WaitingEvents};
+use buckets_engine::report::{self, FileSystem, Fullness, NodeReport, PaceReport, WaitingEvents};
 use buckets_engine::reserve::{DiskUsage, Reserve, kept_free};
 use buckets_env::DiskSpace;
 use buckets_ring::id::DiskUuid;
@@ -109,6 +109,8 @@ pub(crate) fn server_info(status: &NodeStatus) -> ServerInfo {
         late_targets: late_targets(status),
         failing_work: failing_work(status),
         expirations: expirations(status),
+        backlogs: backlogs(status),
+        cached_bytes: reports(status).map(|report| report.counters.block_cache_bytes).sum(),
         remotes: Vec::new(),
         sites: Vec::new(),
     }
@@ -179,6 +181,18 @@ fn expirations(status: &NodeStatus) -> Option<ExpirationInfo> {
     let objects_due = sum(|counters| counters.objects_due);
     let per_second = sum(|counters| counters.expirations_per_second);
     (objects_due > 0).then_some(ExpirationInfo { objects_due, per_second })
+}
+
+fn backlogs(status: &NodeStatus) -> Vec<BacklogInfo> {
+    let mut largest: BTreeMap<&str, PaceReport> = BTreeMap::new();
+    for (work, pace) in reports(status).flat_map(|report| &report.paces) {
+        let known = largest.entry(work).or_default();
+        *known = (*known).max(*pace);
+    }
+    let shown = |(work, PaceReport { backlog_percent, share_percent }): (&str, PaceReport)| {
+        (backlog_percent > 0).then(|| BacklogInfo { work: work.to_owned(), backlog_percent, share_percent })
+    };
+    largest.into_iter().filter_map(shown).collect()
 }
 
 /// What the nodes that answered in time reported.
@@ -1052,6 +1066,22 @@ mod tests {
         let text = metrics(&status);
         assert!(text.contains("\nbuckets_events_waiting{target=\"orders\"} 2\n"), "{text}");
         assert!(text.contains("\nbuckets_events_oldest_seconds{target=\"orders\"} 1.5\n"), "{text}");
+    }
+
+    #[test]
+    fn the_largest_backlog_and_the_sum_of_the_caches_are_shown() {
+        let report = |backlog_percent, share_percent| {
+            let on_time = PaceReport { backlog_percent: 0, share_percent: 5 };
+            let behind = PaceReport { backlog_percent, share_percent };
+            let paces = [("move".to_owned(), on_time), ("scrub".to_owned(), behind)].into();
+            let counters = CoreCounters { block_cache_bytes: 7, ..CoreCounters::default() };
+            Some(NodeReport { counters, paces, ..NodeReport::default() })
+        };
+        let mut status = status(NodeState::Up, report(50, 19));
+        status.nodes[0].report = report(75, 26);
+        let info = server_info(&status);
+        let expected = BacklogInfo { work: "scrub".to_owned(), backlog_percent: 75, share_percent: 26 };
+        assert_eq!((info.backlogs, info.cached_bytes), (vec![expected], 14));
     }
 
     #[test]

@@ -29,6 +29,7 @@ import { SaveBar } from "../../ui/save_bar";
 import { Section } from "../../ui/section";
 import { Moves, type PlannedChange, TopologyDialog } from "../../ui/topology_dialog";
 import { useDraft } from "../../ui/use_draft";
+import { BacklogSection } from "./backlogs";
 import { BatchSection } from "./batch_jobs";
 import { ScrubSection } from "./scrubs";
 import { WorkerSection } from "./workers";
@@ -61,6 +62,7 @@ export default function Jobs() {
           <ThrottleSection throttle={info.data.throttle} />
         </Allowed>
       )}
+      {!!info.data?.backlogs?.length && <BacklogSection backlogs={info.data.backlogs} />}
       {info.data && <WorkerSection />}
     </Page>
   );

@@ -103,7 +103,7 @@ function Disks({ info, onOpenNode, onOpenDisk, onPlan }: DisksProps) {
       ) : (
         sets.map(set => <SetSection key={set.set} set={set} {...ofSets} />)
       )}
-      {info.machines?.length > 0 && <Machines machines={info.machines} />}
+      {info.machines?.length > 0 && <Machines machines={info.machines} cachedBytes={info.cachedBytes} />}
       {info.nodes.length === 0 && (
         <Allowed to="Profiling">
           <Section title="CPU">

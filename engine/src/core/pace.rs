@@ -3,7 +3,7 @@
 //! What must hold:
 //! - Maintenance pauses for clients. It works for the share of the time that its backlog gives it ([`super::backlog`]). So it never stops,
 //!   and it does less where disks or cores are busy.
-//! - Packs of new bodies have to keep up with clients, so they pause only until they are far behind.
+//! - Packs of any class also pause between their writes, until packing is far behind.
 //! - Repairs do not pause. Their share limits what they have in flight ([`super::disk_budgets`]).
 //! - Time in which it waits for the throttle is neither work nor pause.
 

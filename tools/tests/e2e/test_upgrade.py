@@ -22,8 +22,8 @@ from test_growing_in_steps import topology
 from test_old_disks import check_upgrade
 from test_splits import here, new_disks
 
-RELEASE_COMMIT = "204d5ea0"
-OLD_LEVEL, OLD_COMMIT = 5, "93c8e020"
+RELEASE_COMMIT = "eb1b55b7"
+OLD_LEVEL, OLD_COMMIT = 6, RELEASE_COMMIT
 FIRST_LEVEL, FIRST_COMMIT = 1, "d18a0b8c"
 
 # Alone, because the build takes all CPUs for minutes.

@@ -305,6 +305,26 @@ impl Env {
         dispatch!(self, e => e.lock_directory(path).await)
     }
 
+    /// Opens a directory, and returns an environment in which `path` and the paths below it lead into this directory, whatever is renamed, linked
+    /// or mounted there later. It stays open until all clones of that environment are dropped.
+    pub async fn pin_directory(&self, path: &Path) -> io::Result<Env> {
+        match self {
+            Env::Real(env) => env.pin_directory(path).await.map(Env::Real),
+            // The simulator has no links and mounts, and renames no directories.
+            #[cfg(feature = "sim")]
+            Env::Sim(_) => Ok(self.clone()),
+        }
+    }
+
+    /// Which directory a path leads to. In the simulator, a path always leads to the same one.
+    pub async fn directory_id(&self, path: &Path) -> io::Result<DirectoryId> {
+        match self {
+            Env::Real(env) => env.directory_id(path).await,
+            #[cfg(feature = "sim")]
+            Env::Sim(_) => Ok(DirectoryId::default()),
+        }
+    }
+
     /// Creates a directory and its missing parents, durably.
     pub async fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         dispatch!(self, e => e.create_dir_all(path).await)
@@ -382,6 +402,18 @@ impl Env {
 pub struct FileLock {
     /// `None` in the simulator.
     _locked: Option<Arc<OwnedFd>>,
+}
+
+/// What tells a directory from another one that has had the same path.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DirectoryId {
+    /// The number of its device, which may change when it is mounted again.
+    pub device: u64,
+    /// Its number in the file system, which may be reused after it is removed and closed.
+    pub inode: u64,
+    /// When it was created, in seconds and nanoseconds. `None` if the file system does not say.
+    pub created: Option<(i64, u32)>,
 }
 
 /// What a disk says about itself. `None`: it does not say that, or only to root.

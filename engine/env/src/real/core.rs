@@ -12,6 +12,7 @@
 use super::backend::{self, IoBackend};
 use super::disk_call::QueueId;
 use super::executor::{Executor, Spawner};
+use super::location::Location;
 use super::long_slices::LongSlices;
 use super::reactor::Reactor;
 use super::recent_io::{InFlight, RecentIo};
@@ -21,7 +22,6 @@ use super::{CoreWaker, RealEnv, memory, watchdog, worker};
 use crate::{Env, core_queue};
 use futures::future::LocalBoxFuture;
 use std::cell::{Cell, RefCell};
-use std::ffi::CString;
 use std::future::Future;
 use std::io::{self, Write};
 use std::os::fd::OwnedFd;
@@ -371,13 +371,13 @@ impl Core {
     }
 
     /// Opens a file or directory with `flags` (`libc::O_*`). While no file descriptor is free, it waits: that says nothing about the disk.
-    pub(super) async fn open(&self, path: CString, flags: i32) -> io::Result<OwnedFd> {
+    pub(super) async fn open(&self, location: Location, flags: i32) -> io::Result<OwnedFd> {
         let mut has_waited = false;
         loop {
-            match self.reactor.open(path.clone(), flags).await {
+            match self.reactor.open(location.clone(), flags).await {
                 Err(error) if lacks_descriptor(&error) => {
                     if !std::mem::replace(&mut has_waited, true) {
-                        tracing::warn!(%error, path = %path.to_string_lossy(), "a file cannot be opened yet: raise LimitNOFILE");
+                        tracing::warn!(%error, path = %location.path.to_string_lossy(), "a file cannot be opened yet: raise LimitNOFILE");
                     }
                     self.timers.sleep(DESCRIPTOR_RETRY_INTERVAL).await;
                 }

@@ -4,23 +4,24 @@ use super::core::Core;
 use super::disk_call::{QueueId, ReadBuffer};
 use super::disk_health;
 use super::faults::faults_of;
-use super::file::{RealFile, c_path, is_transient};
+use super::file::{RealFile, is_transient};
 use super::file_lock;
 use super::kernel;
+use super::location::{Location, PinnedDirectories};
 use super::memory;
 use super::tcp::{RealListener, RealStream};
 use super::worker;
 use crate::stalls::Durations;
 use crate::{
-    AlignedBuf, DiskHealth, DiskSpace, File, FileLock, Instant, Listener, OpenMode, Overloaded, Stream,
-    WakeCore, WriteMode, core_queue,
+    AlignedBuf, DirectoryId, DiskHealth, DiskSpace, File, FileLock, Instant, Listener, OpenMode, Overloaded,
+    Stream, WakeCore, WriteMode, core_queue,
 };
 use futures::future::LocalBoxFuture;
+use rustix::fs::{self, AtFlags, Dir, OFlags, StatxFlags};
 use std::ffi::OsString;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -35,11 +36,12 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 #[derive(Clone)]
 pub struct RealEnv {
     core: Rc<Core>,
+    pinned: Rc<PinnedDirectories>,
 }
 
 impl RealEnv {
     pub(super) fn new(core: Rc<Core>) -> RealEnv {
-        RealEnv { core }
+        RealEnv { core, pinned: Rc::default() }
     }
 
     pub(crate) fn now(&self) -> Instant {
@@ -125,11 +127,33 @@ impl RealEnv {
     }
 
     pub(crate) async fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
-        Ok(File::Real(RealFile::open(&self.core, path, mode).await?))
+        Ok(File::Real(RealFile::open(&self.core, path, &self.pinned.locate(path)?, mode).await?))
     }
 
     pub(crate) async fn lock_directory(&self, path: &Path) -> io::Result<FileLock> {
-        file_lock::lock(&self.core, path).await
+        file_lock::lock(&self.core, self.pinned.locate(path)?).await
+    }
+
+    async fn open_directory(&self, path: &Path) -> io::Result<OwnedFd> {
+        self.core.open(self.pinned.locate(path)?, libc::O_RDONLY | libc::O_DIRECTORY).await
+    }
+
+    pub(crate) async fn pin_directory(&self, path: &Path) -> io::Result<RealEnv> {
+        let directory = self.open_directory(path).await?;
+        Ok(RealEnv { core: self.core.clone(), pinned: Rc::new(self.pinned.with(path, directory)) })
+    }
+
+    pub(crate) async fn directory_id(&self, path: &Path) -> io::Result<DirectoryId> {
+        let directory = self.open_directory(path).await?;
+        let status = fs::fstat(&directory)?;
+        // Some sandboxes have no statx.
+        let created = match fs::statx(&directory, c"", AtFlags::EMPTY_PATH, StatxFlags::BTIME) {
+            Ok(extended) if extended.stx_mask & StatxFlags::BTIME.bits() != 0 => {
+                Some((extended.stx_btime.tv_sec, extended.stx_btime.tv_nsec))
+            }
+            _ => None,
+        };
+        Ok(DirectoryId { device: status.st_dev, inode: status.st_ino, created })
     }
 
     pub(crate) async fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -137,9 +161,11 @@ impl RealEnv {
         let mut missing: Vec<PathBuf> = vec![path.to_owned()];
         let mut has_parent = false;
         while let Some(next) = missing.last() {
-            match self.core.reactor.make_dir(c_path(next)?).await {
+            match self.core.reactor.make_dir(self.pinned.locate(next)?).await {
                 Ok(()) => {}
-                Err(error) if error.kind() == io::ErrorKind::AlreadyExists && next.is_dir() => {}
+                Err(error)
+                    if error.kind() == io::ErrorKind::AlreadyExists
+                        && self.open_directory(next).await.is_ok() => {}
                 // A parent may exist and still refuse new names in this way: a mounted directory that was removed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && !has_parent => match next.parent() {
                     Some(parent) if parent != Path::new("") => {
@@ -162,10 +188,10 @@ impl RealEnv {
     async fn ask_disk<T: Send + 'static>(
         &self,
         path: &Path,
-        ask: fn(&Path) -> io::Result<T>,
+        ask: fn(&Location) -> io::Result<T>,
     ) -> io::Result<T> {
-        let path = path.to_owned();
-        self.core.on_thread(move || ask(&path)).await
+        let location = self.pinned.locate(path)?;
+        self.core.on_thread(move || ask(&location)).await
     }
 
     pub(crate) async fn list_dir(&self, path: &Path) -> io::Result<Vec<String>> {
@@ -173,23 +199,23 @@ impl RealEnv {
     }
 
     pub(crate) async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.core.reactor.rename(c_path(from)?, c_path(to)?).await
+        self.core.reactor.rename(self.pinned.locate(from)?, self.pinned.locate(to)?).await
     }
 
     pub(crate) async fn remove_file(&self, path: &Path) -> io::Result<()> {
         let _in_flight = self.core.begin_io(QueueId::NAMES, "remove", 0);
-        self.core.reactor.unlink(c_path(path)?).await
+        self.core.reactor.unlink(self.pinned.locate(path)?).await
     }
 
     pub(crate) async fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        let directory = self.core.open(c_path(path)?, libc::O_RDONLY | libc::O_DIRECTORY).await?;
+        let directory = self.open_directory(path).await?;
         let _in_flight = self.core.begin_io(QueueId::NAMES, "flush directory", 0);
         self.core.reactor.sync_all(QueueId::NAMES, &Arc::new(directory)).await
     }
 
     pub(crate) async fn read_file(&self, path: &Path) -> io::Result<Vec<u8>> {
         let reactor = &self.core.reactor;
-        let file = Arc::new(self.core.open(c_path(path)?, libc::O_RDONLY).await?);
+        let file = Arc::new(self.core.open(self.pinned.locate(path)?, libc::O_RDONLY).await?);
         let mut content = Vec::new();
         loop {
             let (buffer, piece) = (ReadBuffer::new(SMALL_READ_BYTES), (0, SMALL_READ_BYTES));
@@ -214,7 +240,7 @@ impl RealEnv {
         let temporary = path.with_file_name(temporary);
         let written = async {
             let flags = libc::O_WRONLY | libc::O_CREAT | libc::O_TRUNC;
-            let file = Arc::new(self.core.open(c_path(&temporary)?, flags).await?);
+            let file = Arc::new(self.core.open(self.pinned.locate(&temporary)?, flags).await?);
             let content = AlignedBuf::padded_copy(content).freeze().slice(0..content.len());
             let mut done = 0;
             while done < content.len() {
@@ -245,8 +271,9 @@ impl RealEnv {
     }
 
     pub(crate) async fn file_system_id(&self, path: &Path) -> io::Result<String> {
-        self.ask_disk(path, |path| {
-            let (boot, device) = (std::fs::read_to_string(BOOT_ID)?, std::fs::metadata(path)?.dev());
+        self.ask_disk(path, |location| {
+            let boot = std::fs::read_to_string(BOOT_ID)?;
+            let device = fs::statat(location.base(), &location.path, AtFlags::empty())?.st_dev;
             Ok(format!("{} {device}", boot.trim_end()))
         })
         .await
@@ -270,8 +297,8 @@ impl RealEnv {
 }
 
 /// File systems in memory that have no limit report a size of zero.
-fn space_of(path: &Path) -> io::Result<DiskSpace> {
-    let space = kernel::space(&c_path(path)?)?;
+fn space_of(location: &Location) -> io::Result<DiskSpace> {
+    let space = kernel::space(&location.open(OFlags::PATH)?)?;
     if space.total_bytes > 0 {
         return Ok(space);
     }
@@ -280,11 +307,12 @@ fn space_of(path: &Path) -> io::Result<DiskSpace> {
 }
 
 /// The names in a directory, sorted.
-fn names_in(path: &Path) -> io::Result<Vec<String>> {
+fn names_in(location: &Location) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
-    for entry in std::fs::read_dir(path)? {
+    for entry in Dir::new(location.open(OFlags::RDONLY | OFlags::DIRECTORY)?)? {
         names.push(entry?.file_name().to_string_lossy().into_owned());
     }
+    names.retain(|name| name != "." && name != "..");
     names.sort();
     Ok(names)
 }

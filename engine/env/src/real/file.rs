@@ -5,13 +5,13 @@ use super::direct_io;
 use super::disk_call::{FileStatus, QueueId, ReadBuffer};
 use super::faults::FaultInjector;
 use super::file_fallbacks::{self, BufferedFlushes};
+use super::location::Location;
 use crate::cpu_cache;
 use crate::stalls::Cause;
 use crate::{ALIGNMENT, AlignedBuf, AlignedBytes, Fault, OpenMode, WriteMode};
 use futures::future::{join_all, try_join_all};
 use rustix::fs::{FlockOperation, flock};
 use std::collections::BTreeMap;
-use std::ffi::CString;
 use std::io;
 use std::ops::Range;
 use std::os::fd::{AsFd, OwnedFd};
@@ -56,9 +56,13 @@ impl Drop for OpenFile {
 }
 
 impl RealFile {
-    pub(super) async fn open(core: &Rc<Core>, path: &Path, mode: OpenMode) -> io::Result<RealFile> {
-        let name = c_path(path)?;
-        let (descriptor, direct) = open_direct(core, &name, mode).await?;
+    pub(super) async fn open(
+        core: &Rc<Core>,
+        path: &Path,
+        location: &Location,
+        mode: OpenMode,
+    ) -> io::Result<RealFile> {
+        let (descriptor, direct) = open_direct(core, location, mode).await?;
         let handle = wait_for_previous_process(core, &descriptor).await?;
         let descriptor = Arc::new(descriptor);
         if !direct && mode == OpenMode::Existing {
@@ -282,20 +286,20 @@ impl RealFile {
 }
 
 /// Opens a file with O_DIRECT, or without it where the file system does not support that (`false`).
-async fn open_direct(core: &Rc<Core>, name: &CString, mode: OpenMode) -> io::Result<(OwnedFd, bool)> {
+async fn open_direct(core: &Rc<Core>, location: &Location, mode: OpenMode) -> io::Result<(OwnedFd, bool)> {
     let create = match mode {
         OpenMode::Existing => 0,
         OpenMode::CreateNew => libc::O_CREAT | libc::O_EXCL,
     };
-    match core.open(name.clone(), libc::O_RDWR | libc::O_DIRECT | create).await {
+    match core.open(location.clone(), libc::O_RDWR | libc::O_DIRECT | create).await {
         // The kernel checks O_DIRECT after it has created the file, so the file exists now.
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {
-            let descriptor = core.open(name.clone(), libc::O_RDWR | (create & libc::O_CREAT)).await?;
+            let descriptor = core.open(location.clone(), libc::O_RDWR | (create & libc::O_CREAT)).await?;
             Ok((descriptor, false))
         }
         Ok(direct) if direct_io::needs_larger_alignment(direct.as_fd()) => {
             core.reactor.close(direct);
-            Ok((core.open(name.clone(), libc::O_RDWR).await?, false))
+            Ok((core.open(location.clone(), libc::O_RDWR).await?, false))
         }
         other => Ok((other?, true)),
     }
@@ -366,13 +370,6 @@ async fn wait_for_previous_process(core: &Core, descriptor: &OwnedFd) -> io::Res
             Err(error) => return Err(error.into()),
         }
     }
-}
-
-/// A path as a C string.
-pub(super) fn c_path(path: &Path) -> io::Result<CString> {
-    use std::os::unix::ffi::OsStrExt;
-    CString::new(path.as_os_str().as_bytes())
-        .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, "a path with a zero byte"))
 }
 
 /// Waits for all of these writes, also after one has failed: a late one could overwrite what is written next. Returns the first error.

@@ -4,12 +4,11 @@
 //! nothing in this process refers to the open disk any more; then its file system can be unmounted, too.
 
 use super::core::Core;
-use super::file::c_path;
+use super::location::Location;
 use crate::FileLock;
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
@@ -28,8 +27,8 @@ pub fn try_lock(file: OwnedFd) -> io::Result<Option<FileLock>> {
 }
 
 /// Locks a directory, or shares the lock that this process has already. Waits for other processes.
-pub(super) async fn lock(core: &Core, path: &Path) -> io::Result<FileLock> {
-    let directory = Arc::new(core.open(c_path(path)?, libc::O_RDONLY | libc::O_DIRECTORY).await?);
+pub(super) async fn lock(core: &Core, location: Location) -> io::Result<FileLock> {
+    let directory = Arc::new(core.open(location, libc::O_RDONLY | libc::O_DIRECTORY).await?);
     let start = Instant::now();
     loop {
         if let Some(lock) = try_lock_shared(&directory)?.or(own_lock(&directory)?) {

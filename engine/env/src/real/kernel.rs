@@ -5,7 +5,6 @@
 #![expect(unsafe_code, reason = "system calls without a safe wrapper in std")]
 
 use crate::DiskSpace;
-use std::ffi::CStr;
 use std::io;
 use std::mem::MaybeUninit;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -16,11 +15,11 @@ pub(super) fn eventfd() -> io::Result<OwnedFd> {
     Ok(rustix::event::eventfd(0, rustix::event::EventfdFlags::CLOEXEC)?)
 }
 
-/// Free and total space of the file system of `path`.
-pub(super) fn space(path: &CStr) -> io::Result<DiskSpace> {
+/// Free and total space of the file system of `file`.
+pub(super) fn space(file: &OwnedFd) -> io::Result<DiskSpace> {
     let mut space = MaybeUninit::<libc::statvfs>::zeroed();
-    // SAFETY: both pointers live for the call.
-    check(unsafe { libc::statvfs(path.as_ptr(), space.as_mut_ptr()) })?;
+    // SAFETY: the pointer lives for the call.
+    check(unsafe { libc::fstatvfs(file.as_raw_fd(), space.as_mut_ptr()) })?;
     // SAFETY: zeroed integers to begin with, filled by the call.
     let space = unsafe { space.assume_init() };
     Ok(DiskSpace {

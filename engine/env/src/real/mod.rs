@@ -42,6 +42,7 @@ mod file;
 mod file_fallbacks;
 mod file_lock;
 mod kernel;
+mod location;
 mod long_slices;
 mod memory;
 mod preflight;

@@ -7,10 +7,10 @@ use super::backend::IoBackend;
 use super::disk_call::{FileStatus, QueueId, ReadBuffer, failed_flush};
 use super::disk_threads::DiskThreads;
 use super::epoll::Epoll;
+use super::location::Location;
 use super::ring::Ring;
 use crate::{AlignedBytes, WriteMode};
-use rustix::fs::{self, FallocateFlags, Mode, OFlags};
-use std::ffi::CString;
+use rustix::fs::{self, AtFlags, FallocateFlags, Mode, OFlags};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
@@ -173,12 +173,12 @@ impl Reactor {
     }
 
     /// Opens a file with `flags` (`libc::O_*`) and mode 0600.
-    pub(super) async fn open(&self, path: CString, flags: i32) -> io::Result<OwnedFd> {
+    pub(super) async fn open(&self, location: Location, flags: i32) -> io::Result<OwnedFd> {
         match self {
-            Reactor::Ring(ring) => ring.open(path, flags).await,
+            Reactor::Ring(ring) => ring.open(location, flags).await,
             Reactor::Epoll(_, disks) => {
-                let flags = OFlags::from_bits_retain(flags.cast_unsigned()) | OFlags::CLOEXEC;
-                disks.on_names(move || fs::open(&path, flags, Mode::RUSR | Mode::WUSR)).await
+                let flags = OFlags::from_bits_retain(flags.cast_unsigned());
+                disks.on_names(move || location.open(flags)).await
             }
         }
     }
@@ -191,26 +191,32 @@ impl Reactor {
         }
     }
 
-    pub(super) async fn rename(&self, from: CString, to: CString) -> io::Result<()> {
+    pub(super) async fn rename(&self, from: Location, to: Location) -> io::Result<()> {
         match self {
             Reactor::Ring(ring) => ring.rename(from, to).await,
-            Reactor::Epoll(_, disks) => disks.on_names(move || fs::rename(&from, &to)).await,
+            Reactor::Epoll(_, disks) => {
+                disks.on_names(move || fs::renameat(from.base(), &from.path, to.base(), &to.path)).await
+            }
         }
     }
 
     /// Removes a file.
-    pub(super) async fn unlink(&self, path: CString) -> io::Result<()> {
+    pub(super) async fn unlink(&self, location: Location) -> io::Result<()> {
         match self {
-            Reactor::Ring(ring) => ring.unlink(path).await,
-            Reactor::Epoll(_, disks) => disks.on_names(move || fs::unlink(&path)).await,
+            Reactor::Ring(ring) => ring.unlink(location).await,
+            Reactor::Epoll(_, disks) => {
+                disks.on_names(move || fs::unlinkat(location.base(), &location.path, AtFlags::empty())).await
+            }
         }
     }
 
     /// Creates a directory with mode 0700.
-    pub(super) async fn make_dir(&self, path: CString) -> io::Result<()> {
+    pub(super) async fn make_dir(&self, location: Location) -> io::Result<()> {
         match self {
-            Reactor::Ring(ring) => ring.make_dir(path).await,
-            Reactor::Epoll(_, disks) => disks.on_names(move || fs::mkdir(&path, Mode::RWXU)).await,
+            Reactor::Ring(ring) => ring.make_dir(location).await,
+            Reactor::Epoll(_, disks) => {
+                disks.on_names(move || fs::mkdirat(location.base(), &location.path, Mode::RWXU)).await
+            }
         }
     }
 }

@@ -14,11 +14,11 @@
 )]
 
 use super::disk_call::{FileStatus, QueueId, ReadBuffer, failed_flush};
+use super::location::Location;
 use crate::{AlignedBytes, WriteMode};
 use io_uring::{IoUring, cqueue, opcode, squeue, types};
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::ffi::CString;
 use std::future::Future;
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, IntoRawFd, OwnedFd};
@@ -65,11 +65,11 @@ pub(super) enum Resources {
         status: Box<libc::statx>,
     },
     Open {
-        _path: CString,
+        _location: Location,
     },
     Names {
-        _from: CString,
-        _to: Option<CString>,
+        _from: Location,
+        _to: Option<Location>,
     },
     Socket {
         _socket: Rc<OwnedFd>,
@@ -79,6 +79,10 @@ pub(super) enum Resources {
         file: OwnedFd,
     },
     Nothing,
+}
+
+fn base_of(location: &Location) -> types::Fd {
+    types::Fd(location.base().as_raw_fd())
 }
 
 /// Who waits for the completion.
@@ -338,13 +342,14 @@ impl Ring {
     }
 
     /// openat with `flags`, mode 0600.
-    pub(super) async fn open(self: &Rc<Self>, path: CString, flags: i32) -> io::Result<OwnedFd> {
-        let entry = opcode::OpenAt::new(types::Fd(libc::AT_FDCWD), path.as_ptr())
+    pub(super) async fn open(self: &Rc<Self>, location: Location, flags: i32) -> io::Result<OwnedFd> {
+        let entry = opcode::OpenAt::new(base_of(&location), location.path.as_ptr())
             .flags(flags | libc::O_CLOEXEC)
             .mode(0o600)
             .build();
-        // SAFETY: the path is kept alive.
-        let (result, _) = unsafe { self.start(QueueId::NAMES, entry, Resources::Open { _path: path }) }.await;
+        // SAFETY: the path and its base are kept alive.
+        let (result, _) =
+            unsafe { self.start(QueueId::NAMES, entry, Resources::Open { _location: location }) }.await;
         // SAFETY: a fresh descriptor that nothing else owns.
         result.map(|fd| unsafe { OwnedFd::from_raw_fd(fd as i32) })
     }
@@ -357,29 +362,29 @@ impl Ring {
     }
 
     /// renameat.
-    pub(super) async fn rename(self: &Rc<Self>, from: CString, to: CString) -> io::Result<()> {
-        let here = types::Fd(libc::AT_FDCWD);
-        let entry = opcode::RenameAt::new(here, from.as_ptr(), here, to.as_ptr()).build();
+    pub(super) async fn rename(self: &Rc<Self>, from: Location, to: Location) -> io::Result<()> {
+        let entry =
+            opcode::RenameAt::new(base_of(&from), from.path.as_ptr(), base_of(&to), to.path.as_ptr()).build();
         self.on_names(entry, from, Some(to)).await
     }
 
     /// unlinkat of a file.
-    pub(super) async fn unlink(self: &Rc<Self>, path: CString) -> io::Result<()> {
-        let entry = opcode::UnlinkAt::new(types::Fd(libc::AT_FDCWD), path.as_ptr()).build();
-        self.on_names(entry, path, None).await
+    pub(super) async fn unlink(self: &Rc<Self>, location: Location) -> io::Result<()> {
+        let entry = opcode::UnlinkAt::new(base_of(&location), location.path.as_ptr()).build();
+        self.on_names(entry, location, None).await
     }
 
     /// mkdirat, mode 0700.
-    pub(super) async fn make_dir(self: &Rc<Self>, path: CString) -> io::Result<()> {
-        let entry = opcode::MkDirAt::new(types::Fd(libc::AT_FDCWD), path.as_ptr()).mode(0o700).build();
-        self.on_names(entry, path, None).await
+    pub(super) async fn make_dir(self: &Rc<Self>, location: Location) -> io::Result<()> {
+        let entry = opcode::MkDirAt::new(base_of(&location), location.path.as_ptr()).mode(0o700).build();
+        self.on_names(entry, location, None).await
     }
 
     async fn on_names(
         self: &Rc<Self>,
         entry: squeue::Entry,
-        from: CString,
-        to: Option<CString>,
+        from: Location,
+        to: Option<Location>,
     ) -> io::Result<()> {
         let resources = Resources::Names { _from: from, _to: to };
         // SAFETY: these entries point to these strings, whose bytes do not move.
@@ -887,7 +892,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let pipe = directory.path().join("pipe");
         rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, rustix::fs::Mode::RWXU).unwrap();
-        let name = crate::real::file::c_path(&pipe).unwrap();
+        let name = Location::new(None, &pipe).unwrap();
         let open = |_| Box::pin(ring.open(name.clone(), libc::O_WRONLY | libc::O_CREAT));
         let mut hanging: Vec<_> = (0..IN_FLIGHT_PER_DEVICE_MAX).map(open).collect();
         assert!(hanging.iter_mut().all(|open| open.as_mut().now_or_never().is_none()));

@@ -393,3 +393,26 @@ fn files_are_opened_as_soon_as_a_descriptor_is_free() {
         assert_eq!((content.unwrap(), names.unwrap()), (b"content".to_vec(), vec!["a".to_owned()]));
     });
 }
+
+#[test]
+fn a_pinned_directory_is_reached_after_another_has_taken_its_path() {
+    with_directory(|env, place| async move {
+        let [path, moved] = ["disk", "moved"].map(|name| place.join(name));
+        env.create_dir_all(&path).await.unwrap();
+        let pinned = env.pin_directory(&path).await.unwrap();
+        env.rename(&path, &moved).await.unwrap();
+        assert!(pinned.disk_space(&path).await.unwrap().total_bytes > 0);
+        env.create_dir_all(&path).await.unwrap();
+
+        pinned.create_dir_all(&path.join("a/b")).await.unwrap();
+        pinned.write_file_durably(&path.join("small"), b"text").await.unwrap();
+        create(&pinned, &path.join("removed")).await;
+        pinned.remove_file(&path.join("removed")).await.unwrap();
+        assert_eq!(pinned.read_file(&path.join("small")).await.unwrap(), b"text");
+        assert_eq!(pinned.list_dir(&path).await.unwrap(), ["a", "small"]);
+        assert!(env.list_dir(&path).await.unwrap().is_empty());
+        let id = pinned.directory_id(&path).await.unwrap();
+        assert_eq!(id, env.directory_id(&moved).await.unwrap());
+        assert_ne!(id, env.directory_id(&path).await.unwrap());
+    });
+}

@@ -1,0 +1,58 @@
+//! Turns a path into what a system call takes: an open directory, and a path relative to it.
+//!
+//! What must hold: a path below a pinned directory never leads into another directory that has taken its name.
+
+use rustix::fs::{self, Mode, OFlags};
+use std::ffi::CString;
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Where a file or directory is. It keeps its base open, so an operation that owns it never meets a reused descriptor.
+#[derive(Clone)]
+pub(super) struct Location {
+    /// `None`: the working directory.
+    base: Option<Arc<OwnedFd>>,
+    pub(super) path: CString,
+}
+
+impl Location {
+    pub(super) fn new(base: Option<Arc<OwnedFd>>, path: &Path) -> io::Result<Location> {
+        let path = CString::new(path.as_os_str().as_bytes())
+            .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, "a path with a zero byte"))?;
+        Ok(Location { base, path })
+    }
+
+    pub(super) fn base(&self) -> BorrowedFd<'_> {
+        self.base.as_ref().map_or(fs::CWD, |base| base.as_fd())
+    }
+
+    /// Opens it with a blocking call. A new file gets mode 0600.
+    pub(super) fn open(&self, flags: OFlags) -> rustix::io::Result<OwnedFd> {
+        fs::openat(self.base(), &self.path, flags | OFlags::CLOEXEC, Mode::RUSR | Mode::WUSR)
+    }
+}
+
+/// Open directories, with the paths that they had when they were opened.
+#[derive(Clone, Default)]
+pub(super) struct PinnedDirectories(Vec<(PathBuf, Arc<OwnedFd>)>);
+
+impl PinnedDirectories {
+    pub(super) fn with(&self, path: &Path, directory: OwnedFd) -> PinnedDirectories {
+        let mut more = self.clone();
+        more.0.push((path.to_owned(), Arc::new(directory)));
+        more
+    }
+
+    /// Locates a path in the innermost directory that contains it.
+    pub(super) fn locate(&self, path: &Path) -> io::Result<Location> {
+        let containing =
+            self.0.iter().filter_map(|(pinned, base)| Some((base, path.strip_prefix(pinned).ok()?)));
+        match containing.min_by_key(|(_, rest)| rest.as_os_str().len()) {
+            Some((base, rest)) => Location::new(Some(base.clone()), &Path::new(".").join(rest)),
+            None => Location::new(None, path),
+        }
+    }
+}

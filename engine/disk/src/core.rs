@@ -2,6 +2,7 @@
 
 use crate::chunk::Chunks;
 use crate::counters::Counters;
+use crate::directories::DiskDirectories;
 use crate::fence::Fence;
 use crate::identity::Identity;
 use crate::limits::DiskOptions;
@@ -21,7 +22,11 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 pub(crate) struct DiskCore {
+    /// Leads into the directories that were opened.
     pub(crate) env: Env,
+    /// Leads to whatever is at the disk's paths now. Nothing is written through it.
+    pub(crate) unpinned_env: Env,
+    pub(crate) directories: RefCell<DiskDirectories>,
     pub(crate) path: PathBuf,
     /// Has the log, the indexes and the reserve file: `path`, or the disk's folder on the fast device.
     pub(crate) metadata_path: PathBuf,

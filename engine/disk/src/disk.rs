@@ -3,6 +3,7 @@
 use crate::chunk::Chunks;
 use crate::core::DiskCore;
 use crate::counters::CounterValues;
+use crate::directories::DiskDirectories;
 use crate::error::{DiskError, DiskFormatError, DiskOpenError, ReplicaError};
 use crate::identity::{self, FormatMode};
 use crate::limits::DiskOptions;
@@ -51,10 +52,28 @@ impl Disk {
         identity::read(env, path, None).await.map(|found| Rc::unwrap_or_clone(found.format))
     }
 
-    /// The identity in the disk's directory, which may be another disk now. If `format.json` or the superblock is damaged while the other one is
-    /// still that of this disk, it is written again.
+    /// The identity at the disk's path, which may be another disk now. A copy of this disk is an error. If its own `format.json` or superblock is
+    /// damaged while the other one is intact, it is written again.
     pub async fn check_identity(&self) -> Result<Rc<FormatJson>, DiskOpenError> {
-        identity::check(&self.core.env, &self.core.path, &self.core.identity).await
+        let core = &self.core;
+        let own = identity::check(&core.env, &core.path, &core.identity).await;
+        let mut directories = self.directories();
+        let in_place = directories.check_in_place(&core.unpinned_env).await;
+        directories.is_displaced = own.is_ok() && in_place.is_err();
+        core.directories.replace(directories);
+        let Err(displaced) = in_place else { return own };
+        let found = identity::read(&core.unpinned_env, &core.path, Some(&core.identity)).await?;
+        if found.format.disk == core.uuid { Err(displaced) } else { Ok(found.format) }
+    }
+
+    /// Which directories it consists of, for [`Disk::open_again`].
+    pub fn directories(&self) -> DiskDirectories {
+        self.core.directories.borrow().clone()
+    }
+
+    /// The environment in which [`Disk::path`] leads to this disk, even if another directory has taken that path.
+    pub fn env(&self) -> &Env {
+        &self.core.env
     }
 
     /// Writes the files of the disk's identity again: nobody would notice that they are damaged before the next start.
@@ -344,7 +363,9 @@ impl Disk {
         for index in indexes.into_iter().chain([core.chunks.inner.table.clone()]) {
             index.close().await;
         }
-        if outcome.is_ok() && core.is_use_recorded.get() {
+        // After a restart, a copy at its path must not be paired with the other half of the original.
+        let is_displaced = core.directories.borrow().is_displaced;
+        if (outcome.is_ok() || is_displaced) && core.is_use_recorded.get() {
             // If this fails, copies that were made while the disk was open are not detected here.
             let _ = self.record_use().await;
         }

@@ -81,7 +81,7 @@ pub(crate) fn system_dir(disk: &Path) -> PathBuf {
     disk.join(SYSTEM_DIR)
 }
 
-fn groups_dir(disk: &Path) -> PathBuf {
+pub(crate) fn groups_dir(disk: &Path) -> PathBuf {
     system_dir(disk).join(GROUPS_DIR)
 }
 

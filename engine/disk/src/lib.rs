@@ -8,13 +8,14 @@
 //!
 //! Modules, from the top: `open` (recovery, in order) and `disk` (the handle); `log_scrub` (verifies the log); `housekeeping` (frees and prepares log segments) and
 //! `flusher` (writes the log) with `group_commit` (when a write starts); `core` (the state that these share); `replica` (a Raft group's log and index) and `chunk` (chunk space
-//! and its table); `identity`, `superblock` and `use_count` (files that say which disk this is); `wal` (the log: one write commits everything that
+//! and its table); `directories` (which ones were opened); `identity`, `superblock` and `use_count` (files that say which disk this is); `wal` (the log: one write commits everything that
 //! waits); at the bottom `chunk_entry` and `raft_log` (what records consist of). docs/formats/disk.md describes the bytes.
 
 mod chunk;
 mod chunk_entry;
 mod core;
 mod counters;
+mod directories;
 mod disk;
 mod error;
 mod fence;
@@ -42,6 +43,7 @@ pub use chunk::scrub::{Scrub, Scrubbed, SpaceAudit};
 pub use chunk::{Chunks, PendingChunk, SpaceUse};
 pub use chunk_entry::ChunkId;
 pub use counters::CounterValues;
+pub use directories::DiskDirectories;
 pub use disk::Disk;
 pub use error::{ChunkReadError, ChunkWriteError, DiskError, DiskFormatError, DiskOpenError, ReplicaError};
 pub use identity::{FormatMode, fast_folder, use_count_file};

@@ -9,6 +9,7 @@
 use crate::chunk::recover::{ChunkBase, ChunkReplay, ChunkTail, RecoverError, recover};
 use crate::core::DiskCore;
 use crate::counters::{CounterCells, Counters, add};
+use crate::directories::DiskDirectories;
 use crate::disk::Disk;
 use crate::error::DiskOpenError;
 use crate::fence::Fence;
@@ -40,9 +41,25 @@ impl Disk {
     /// Opens the disk in `path`, and recovers from a crash. A disk must not be opened twice at a time. The caller decides whether it belongs
     /// there ([`Disk::uuid`]).
     pub async fn open(env: &Env, path: &Path, options: DiskOptions) -> Result<Disk, DiskOpenError> {
+        Disk::open_again(env, path, options, None).await
+    }
+
+    /// As [`Disk::open`]. If the disk was open before, with the directories `former`, any others are refused and stay unchanged.
+    pub async fn open_again(
+        unpinned_env: &Env,
+        path: &Path,
+        options: DiskOptions,
+        former: Option<&DiskDirectories>,
+    ) -> Result<Disk, DiskOpenError> {
         options.check()?;
         // Its errors say best what is wrong.
-        let before = identity::read(env, path, None).await?;
+        let before = identity::read(unpinned_env, path, None).await?;
+        let metadata_path = before.fast_folder().unwrap_or_else(|| path.to_owned());
+        let (pinned_env, directories) = DiskDirectories::pin(unpinned_env, path, &metadata_path).await?;
+        let env = &pinned_env;
+        if let Some(former) = former {
+            former.check_returned(env).await?;
+        }
         let lock = env.lock_directory(path).await;
         let lock = lock.map_err(|source| DiskOpenError::Io {
             path: path.to_owned(),
@@ -52,6 +69,10 @@ impl Disk {
         // Until now another process could format it.
         let identity = identity::read(env, path, Some(&before)).await?;
         let (mut locks, mut use_count, folder) = (vec![lock], 0, identity.fast_folder());
+        if folder != before.fast_folder() {
+            let source = io::Error::other("it has just been formatted");
+            return Err(DiskOpenError::Io { path: path.to_owned(), doing: "open it yet", source });
+        }
         if let Some(folder) = &folder {
             // A copy of the disk names the same folder.
             let lock = env.lock_directory(folder).await;
@@ -65,8 +86,10 @@ impl Disk {
         }
         let opening = Opening {
             env: env.clone(),
+            unpinned_env: unpinned_env.clone(),
+            directories,
             path: path.to_owned(),
-            metadata_path: folder.unwrap_or_else(|| path.to_owned()),
+            metadata_path,
             locks,
             use_count,
             identity,
@@ -100,6 +123,8 @@ impl Disk {
 
 struct Opening {
     env: Env,
+    unpinned_env: Env,
+    directories: DiskDirectories,
     path: PathBuf,
     /// See [`DiskCore::metadata_path`].
     metadata_path: PathBuf,
@@ -215,6 +240,8 @@ impl Opening {
         self.fence.wakes(&housekeeping_wait);
         Ok(Rc::new(DiskCore {
             env: self.env.clone(),
+            unpinned_env: self.unpinned_env.clone(),
+            directories: RefCell::new(self.directories.clone()),
             path: self.path.clone(),
             metadata_path: self.metadata_path.clone(),
             _locks: self.locks.clone(),

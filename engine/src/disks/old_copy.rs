@@ -73,14 +73,14 @@ pub(crate) async fn format_as_replacement(core: &Rc<Core>, index: DiskIndex, dis
     let mapped = core.map.disk(index);
     core.retire(index, DiskState::Absent, "it was an old copy of itself, and is being formatted");
     let _ = disk.close().await;
-    // Another disk may have been mounted meanwhile.
-    let found = Disk::identify(&core.env, &mapped.path).await.ok();
+    // Only the directory that has the mark is formatted: the original may have been put back at its path meanwhile.
+    let found = Disk::identify(disk.env(), &mapped.path).await.ok();
     let Some(old) = found.filter(|found| found.disk == mapped.uuid) else { return };
     let new = DiskUuid::from_random(core.env.random_id());
     let format = FormatJson { disk: new, sets: Vec::new(), replaces: Some(mapped.uuid), ..old };
     let (sizes, fast_device) = (core.options.disk_sizes, disk.fast_device());
     if let Err(error) =
-        format_disk_with(&core.env, &mapped.path, fast_device, &format, None, FormatMode::Overwrite, sizes)
+        format_disk_with(disk.env(), &mapped.path, fast_device, &format, None, FormatMode::Overwrite, sizes)
             .await
     {
         tracing::error!(disk = %mapped.path.display(), %error, "cannot format an old copy of a disk: replace it");

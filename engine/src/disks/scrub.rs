@@ -294,7 +294,7 @@ impl Pass<'_> {
     async fn verify_metadata(&mut self) -> bool {
         let (core, disk) = (self.core, self.disk);
         self.attempted("rewrite the identity of a disk", disk.rewrite_identity().await);
-        if !Disk::has_topology(&core.env, disk.path()).await {
+        if !Disk::has_topology(disk.env(), disk.path()).await {
             self.attempted("write the topology to a disk", disk.write_topology(&core.map.topology()).await);
         }
         let mut log = disk.scrub_log();

@@ -4,7 +4,7 @@
 //! - A disk is in service only after its log was replayed and its replicas run.
 //! - A disk that fails or hangs is out of service for all cores at once; the node goes on, or starts, with the others.
 //! - No disk is opened while an earlier attempt is under way: its writes may still take effect.
-//! - A disk that was missing at the start, or disappeared later, is opened as soon as it is found again.
+//! - A disk that was missing at the start, or disappeared later, is opened as soon as it is found again. A copy of a disk that was open is not.
 
 use crate::core::Core;
 use crate::core::workers::Next;
@@ -15,7 +15,7 @@ use crate::net::message::Leadership;
 use crate::records::format_level;
 use crate::stats::report::Fullness;
 use crate::times;
-use buckets_disk::{Disk, DiskError, DiskOpenError, DiskOptions};
+use buckets_disk::{Disk, DiskDirectories, DiskError, DiskOpenError, DiskOptions};
 use buckets_env::Env;
 use buckets_index::{IndexOptions, WriteBatch};
 use buckets_ring::format::FormatJson;
@@ -81,6 +81,8 @@ fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
     let mut was_fenced = false;
     // Since when the disk is an old copy that can be formatted.
     let mut dispensable_since = None;
+    // The directories that the disk had when it was last open.
+    let mut former = None;
     let mut checks = 0u64;
     core.work_every("disks", times::DISK_CHECK_INTERVAL, async move |core| {
         let mapped = core.map.disk(index);
@@ -99,6 +101,7 @@ fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
             (DiskState::Absent | DiskState::Fenced, Some(_)) => {}
             (_, Some(disk)) => {
                 let gone = why_gone(core, index, &disk).await;
+                former = Some(disk.directories());
                 was_fenced = disk.check_writable().is_err();
                 if let Some(reason) = gone {
                     core.retire(index, DiskState::Absent, &reason);
@@ -132,7 +135,7 @@ fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
                 }
             }
             (DiskState::Absent, None) if checks.is_multiple_of(ABSENT_CHECK_PERIOD) => {
-                let fails = look_for_disk(core, index, again).await;
+                let fails = look_for_disk(core, index, again, former.as_ref()).await;
                 fails_since = fails.then(|| fails_since.unwrap_or(core.env.now()));
             }
             (DiskState::Fenced, None) if core.env.now() >= reopen_at => {
@@ -140,7 +143,7 @@ fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
                 tracing::info!(disk = %mapped.path.display(), "trying to use the disk again");
                 opened_at = core.env.now();
                 reopen_at = opened_at.after(reopen_pause);
-                open_disk(core, index, again).await;
+                open_disk(core, index, again, former.as_ref()).await;
                 if mapped.state() == DiskState::Fenced {
                     reopen_pause = (reopen_pause * 2).min(times::REOPEN_PAUSE_MAX);
                 }
@@ -151,7 +154,12 @@ fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
 }
 
 /// Opens an absent disk if it is there again. Returns whether that fails.
-async fn look_for_disk(core: &Rc<Core>, index: DiskIndex, again: Opening) -> bool {
+async fn look_for_disk(
+    core: &Rc<Core>,
+    index: DiskIndex,
+    again: Opening,
+    former: Option<&DiskDirectories>,
+) -> bool {
     let mapped = core.map.disk(index);
     let found = Disk::identify(&core.env, &mapped.path).await;
     if let Ok(format) = &found
@@ -169,7 +177,14 @@ async fn look_for_disk(core: &Rc<Core>, index: DiskIndex, again: Opening) -> boo
     if !is_there || is_foreign {
         return false;
     }
-    open_disk(core, index, again).await;
+    // The time that a copy is here must not count as time in which the disk cannot be read.
+    if let Some(former) = former
+        && let Err(error) = former.check_returned(&core.env).await
+    {
+        note_not_opened(core, index, &error);
+        return false;
+    }
+    open_disk(core, index, again, former).await;
     let is_open = mapped.state() != DiskState::Absent;
     if is_open {
         tracing::info!(disk = %mapped.path.display(), "found the disk again");
@@ -184,7 +199,7 @@ pub(crate) async fn open_unless_it_hangs(
     opening: Opening,
 ) -> Option<(DiskIndex, LocalBoxFuture<'static, ()>)> {
     let inside = core.clone();
-    let mut open = async move { open_disk(&inside, index, opening).await }.boxed_local();
+    let mut open = async move { open_disk(&inside, index, opening, None).await }.boxed_local();
     let mapped = core.map.disk(index);
     if let Either::Left(_) = select(&mut open, pin!(until_it_hangs(&core.env, &mapped.path))).await {
         return None;
@@ -200,7 +215,7 @@ pub(crate) async fn open_unless_it_hangs(
     Some((index, rest.boxed_local()))
 }
 
-async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening) {
+async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening, former: Option<&DiskDirectories>) {
     let mapped = core.map.disk(index);
     let of_index = IndexOptions::new(core.caches.index.clone());
     let mut options = DiskOptions {
@@ -210,7 +225,7 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening) {
     };
     let (disks, groups) = (core.map.disks_of(core.map.own).count(), core.map.groups().count());
     core.options.sizing.limit_disk(&mut options, disks, groups, core.map.partitions_of(index).len());
-    let disk = match Disk::open(&core.env, &mapped.path, options).await {
+    let disk = match Disk::open_again(&core.env, &mapped.path, options, former).await {
         // Somebody has added a disk that was prepared for another deployment. The node would refuse it at its next start.
         Ok(foreign) if foreign.deployment() != core.map.deployment => {
             let reason = format!("it was formatted for another deployment, {}", foreign.deployment());
@@ -224,15 +239,7 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening) {
             mapped.set_state(DiskState::Absent, &format!("found disk {found}, expected {}", mapped.uuid));
             return;
         }
-        Err(error) => {
-            let reason = error.to_string();
-            // It is tried again every two seconds.
-            if mapped.reason() != reason {
-                tracing::error!(disk = %mapped.path.display(), reason, "cannot open a disk");
-            }
-            mapped.set_state(DiskState::Absent, &reason);
-            return;
-        }
+        Err(error) => return note_not_opened(core, index, &error),
     };
     let was_fenced = matches!(opening, Opening::Again { was_fenced: true, .. });
     if let Err(reason) = begin_to_use_fast_device(core, &disk).await {
@@ -240,7 +247,7 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening) {
         return mapped.set_state(if was_fenced { DiskState::Fenced } else { DiskState::Absent }, &reason);
     }
     // A replacement disk has no topology yet, and without one it would not be accepted after a restart.
-    if (was_fenced || !Disk::has_topology(&core.env, &mapped.path).await)
+    if (was_fenced || !Disk::has_topology(disk.env(), &mapped.path).await)
         && let Err(error) = disk.write_topology(&core.map.topology()).await
     {
         tracing::warn!(disk = %mapped.path.display(), %error, "cannot write the topology to a disk");
@@ -280,6 +287,16 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening) {
         Opening::Again { .. } => Vec::new(),
     };
     pending_chunks::resolve(core, index, disk, &pending);
+}
+
+fn note_not_opened(core: &Core, index: DiskIndex, error: &DiskOpenError) {
+    let mapped = core.map.disk(index);
+    let reason = error.to_string();
+    // It is tried again every two seconds.
+    if mapped.reason() != reason {
+        tracing::error!(disk = %mapped.path.display(), reason, "cannot open a disk");
+    }
+    mapped.set_state(DiskState::Absent, &reason);
 }
 
 /// Does nothing for a disk without a fast device. Errors: why the disk cannot go into service.

@@ -63,7 +63,7 @@ pub(crate) async fn measure(core: &Rc<Core>, disk: DiskIndex, bytes: u64) -> Res
     if bytes == 0 {
         return Err(Refusal::NoSpace);
     }
-    measure_in(&core.env, path, bytes).await.map_err(failed)
+    measure_in(own.env(), path, bytes).await.map_err(failed)
 }
 
 async fn measure_in(env: &Env, directory: &Path, bytes: u64) -> io::Result<DiskSpeed> {

@@ -2,6 +2,7 @@
 
 mod crash;
 mod damage;
+mod displaced;
 mod fast_device;
 mod full;
 mod hanging;

@@ -1,0 +1,93 @@
+//! A disk is the directories that were opened, not their paths. A rename, a link or a mount may put a copy at a path while the disk is open.
+//!
+//! What must hold:
+//! - An open disk reaches its files only through these directories. Otherwise its open files would be in the original and its new ones in
+//!   the copy, and neither would be complete.
+//! - A disk that is opened again must have the same directories. A copy lacks the last writes, and once it had writes of its own, neither
+//!   would have all.
+
+use crate::error::DiskOpenError;
+use crate::identity::{groups_dir, space_dir, system_dir, wal_dir};
+use buckets_env::{DirectoryId, Env};
+use std::io;
+use std::path::{Path, PathBuf};
+
+const OTHER_DIRECTORY: &str = "another directory is at this path now, and as a copy it may lack the last writes; put the original \
+                               back, or stop the node, copy the original again, and start the node";
+
+/// Which directories a disk consists of. It keeps nothing open, so the disk can be unmounted.
+#[derive(Clone, Debug)]
+pub struct DiskDirectories {
+    ids: Vec<(PathBuf, DirectoryId)>,
+    /// The disk still worked when its paths stopped leading to it.
+    pub(crate) is_displaced: bool,
+}
+
+impl DiskDirectories {
+    /// Opens the directories of a disk, and returns the environment that reaches its files. `metadata`: the folder with its log and indexes.
+    pub(crate) async fn pin(
+        env: &Env,
+        disk: &Path,
+        metadata: &Path,
+    ) -> Result<(Env, DiskDirectories), DiskOpenError> {
+        let mut env = env.clone();
+        let mut pinned = Vec::new();
+        let folders = if disk == metadata { vec![disk] } else { vec![disk, metadata] };
+        for folder in folders {
+            let system = system_dir(folder);
+            for path in [folder, &system] {
+                env = env.pin_directory(path).await.map_err(|source| unusable(path, source))?;
+            }
+            pinned.push(system);
+        }
+        for path in [space_dir(disk), wal_dir(metadata), groups_dir(metadata)] {
+            env = match env.pin_directory(&path).await {
+                // Recovery says what the disk lacks.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                other => other.map_err(|source| unusable(&path, source))?,
+            };
+            pinned.push(path);
+        }
+        let mut ids = Vec::new();
+        for path in pinned {
+            let id = id_at(&env, &path).await?;
+            ids.push((path, id));
+        }
+        Ok((env, DiskDirectories { ids, is_displaced: false }))
+    }
+
+    /// Fails unless the paths still lead to the directories, which are open.
+    pub(crate) async fn check_in_place(&mut self, env: &Env) -> Result<(), DiskOpenError> {
+        for (path, known) in &mut self.ids {
+            let found = id_at(env, path).await?;
+            if found.device != known.device || found.inode != known.inode {
+                return Err(unusable(path, io::Error::other(OTHER_DIRECTORY)));
+            }
+            // On overlayfs, the first write to a directory changes its time of creation.
+            *known = found;
+        }
+        Ok(())
+    }
+
+    /// Fails unless the paths lead to the directories again, after the disk was closed.
+    pub async fn check_returned(&self, env: &Env) -> Result<(), DiskOpenError> {
+        for (path, known) in &self.ids {
+            let found = id_at(env, path).await?;
+            // A drive that has failed may be plugged in again under another number. But only that number tells a snapshot of a working
+            // file system from its original.
+            let is_other_device = self.is_displaced && found.device != known.device;
+            if is_other_device || found.inode != known.inode || found.created != known.created {
+                return Err(unusable(path, io::Error::other(OTHER_DIRECTORY)));
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn id_at(env: &Env, path: &Path) -> Result<DirectoryId, DiskOpenError> {
+    env.directory_id(path).await.map_err(|source| unusable(path, source))
+}
+
+fn unusable(path: &Path, source: io::Error) -> DiskOpenError {
+    DiskOpenError::Io { path: path.to_owned(), doing: "use it", source }
+}

@@ -73,7 +73,15 @@ pub(super) fn change(
             match state.buckets.values().find(|record| record.info.id == id) {
                 Some(record) if record.deleting != Some(attempt) => {}
                 Some(_) => return Err(ObjectError::OperationAborted),
-                None => return Err(ObjectError::NoSuchBucket),
+                None => {
+                    // A record that cannot be read may have this id.
+                    let Some(name) = state.unreadable_buckets.first() else {
+                        return Err(ObjectError::NoSuchBucket);
+                    };
+                    let why =
+                        format!("the record of bucket {name} is damaged; to give it up, create it again");
+                    return Err(ObjectError::Unavailable(why));
+                }
             }
         }
         RootOp::UnmarkDeleting(removal) => {

@@ -11,17 +11,19 @@ use crate::verify::{change, check_clean, count_rows, damage_records, stop, verif
 use buckets_disk::FormatMode;
 use buckets_engine::api::WriteCondition;
 use buckets_engine::format::{DiskSizes, format_disk};
-use buckets_engine::manifest::RenameRecord;
+use buckets_engine::manifest::{BucketState, RenameRecord};
 use buckets_engine::map::DiskState;
 use buckets_engine::node::NodeOptions;
 use buckets_engine::object::store::Store;
 use buckets_engine::rows;
 use buckets_env::sim::{SimNode, Simulation};
+use buckets_index::WriteBatch;
 use buckets_ring::coding::Coding;
 use buckets_ring::id::{BucketId, DiskUuid, GroupId, ObjectId};
 use buckets_ring::plan::Change;
 use buckets_ring::rebuild_progress::RebuildProgress;
 use buckets_ring::topology::NewDisk;
+use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Duration;
@@ -455,4 +457,44 @@ fn the_removal_of_moved_chunks_continues_where_it_has_failed() {
         store.env().sleep(Duration::from_secs(20)).await;
         assert_eq!(store.topology().moves().count(), 0);
     });
+}
+
+/// A crash during a removal, which would have been refused, leaves a bucket sealed that has objects.
+#[test]
+fn a_sealed_bucket_whose_record_is_damaged_does_not_count_as_removed() {
+    let layout = Layout { cores: 1, coding: Coding::new(1, 1).unwrap(), partitions: 1 };
+    let (_simulation, node) = model::new_node(1, layout);
+    let cluster = model::start(&node, layout);
+    cluster.run(0, async |store| {
+        let large = Content { seed: 1, len: 100_000 };
+        store.create_bucket(BUCKET, "").await.unwrap();
+        put(&store, "from", large, WriteCondition::Always).await.unwrap();
+        rename(&store, "from", "to", large).await.unwrap();
+        stop(&store, &cluster).await;
+    });
+    node.crash();
+    for disk in 0..layout.disks() {
+        change(&node, disk, async |disk| {
+            let partition = disk.existing_replica(GroupId::partition(0)).unwrap();
+            let mut kept = partition.index().scan(Bound::Included(rows::all_kept().start), Bound::Unbounded);
+            let bucket = rows::parse_bucket(&kept.next().await.unwrap().unwrap().0).unwrap();
+            let sealed = BucketState { sealed_by: Some(1), ..BucketState::default() };
+            let mut seal = WriteBatch::new();
+            seal.put(rows::bucket_state(bucket), sealed.encode());
+            seal.put(rows::sealed_bucket(bucket), Bytes::new());
+            partition.index().apply(seal, partition.index().applied());
+            let root = disk.existing_replica(GroupId::ROOT).unwrap();
+            let mut damage = WriteBatch::new();
+            damage.put(rows::root_bucket(BUCKET), Bytes::from_static(b"damaged"));
+            root.index().apply(damage, root.index().applied());
+        });
+    }
+    let cluster = model::start(&node, layout);
+    cluster.run(0, async |store| {
+        store.env().sleep(Duration::from_secs(70)).await;
+        assert!(store.head(BUCKET, "to", None).await.is_err());
+        stop(&store, &cluster).await;
+    });
+    node.crash();
+    assert_eq!(count_rows(&node, layout, b"z"), 2);
 }

@@ -13,7 +13,7 @@
 
 use crate::api::{BucketSettings, ObjectError};
 use crate::core::Core;
-use crate::net::message::Refusal;
+use crate::net::message::{Refusal, root_op};
 use crate::partition::abandoned_parts::FORGET_AFTER_MS;
 use crate::partition::bucket::{has_rows, open_bucket, set_settings, state_of, unseal};
 use crate::partition::lock_clock::are_ages_known;
@@ -148,6 +148,12 @@ pub(in crate::partition) async fn clean_up_removed_buckets(
     for (bucket, (row, attempt)) in sealed {
         match existing.get(&bucket) {
             None => {
+                // This node's copy also lacks a bucket whose record is damaged, and may have been read without a majority.
+                match core.ask_root(root_op::CheckRemovalAborted { id: bucket, attempt }).await {
+                    Err(Refusal::Object(ObjectError::NoSuchBucket)) => {}
+                    Ok(()) | Err(Refusal::Object(ObjectError::OperationAborted)) => continue,
+                    Err(refusal) => return Err(refusal),
+                }
                 // The removal of its last snapshots may not have arrived here.
                 if state_of(core, &lead.view, group, bucket).await?.settings.sharing.is_some() {
                     set_settings(core, group, bucket, u64::MAX, BucketSettings::default()).await?;

@@ -24,6 +24,8 @@ pub(crate) struct RootState {
     pub(crate) version: u64,
     /// By name.
     pub(crate) buckets: RedBlackTreeMapSync<String, Arc<BucketRecord>>,
+    /// The names of the buckets whose records cannot be decoded. They are not passed on to other nodes.
+    pub(crate) unreadable_buckets: BTreeSet<String>,
     /// A new `Arc` with each change, so that copies know whether they are current.
     pub(crate) identities: Arc<IdentityRecords>,
     /// The length of all these records.
@@ -240,6 +242,9 @@ impl RootState {
         for (row, record) in changes {
             let Some(kind) = RowKind::of(row) else { continue };
             let name = String::from_utf8_lossy(&row[1..]).into_owned();
+            if kind == RowKind::RootBucket {
+                self.unreadable_buckets.remove(&name);
+            }
             match (kind, record) {
                 (RowKind::RootKey, sealed) => self.sealed_key = sealed.clone(),
                 (RowKind::RootTopology, Some(record)) => {
@@ -257,7 +262,8 @@ impl RootState {
                 (RowKind::RootBucket, Some(record)) => match decode_bucket(&name, record) {
                     Ok(record) => self.buckets.insert_mut(name, Arc::new(record)),
                     Err(error) => {
-                        tracing::error!(bucket = name, %error, "this version cannot read the bucket's record")
+                        tracing::error!(bucket = name, %error, "this version cannot read the bucket's record");
+                        self.unreadable_buckets.insert(name);
                     }
                 },
                 (RowKind::RootIdentity, record) => {

@@ -67,14 +67,14 @@ groups:
         annotations:
           runbook_url: "docs/reference/runbooks.md#nodes-refuse-each-others-connections"
           summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "After that, other nodes refuse its connections. Replace the files of [tls], and run `systemctl reload bucketsd`."
+          description: "After that, other nodes refuse its connections. Replace the files of [tls]."
       - alert: BucketsHttpsCertificateExpires
         expr: buckets_https_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: { severity: warning }
         annotations:
           runbook_url: "docs/reference/runbooks.md#clients-get-errors"
           summary: "a certificate for clients of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "After that, clients refuse HTTPS connections. Replace the files of [[https]], and run `systemctl reload bucketsd`."
+          description: "After that, clients refuse HTTPS connections. Replace the files of [[https]]."
       - alert: BucketsRepairsDoNotEnd
         expr: buckets_parts_to_repair - buckets_parts_to_move > 0
         for: 6h

@@ -1,9 +1,9 @@
 //! What all HTTP clients here share.
 
+use crate::ca_files::CaFile;
 use crate::{IntegrationsError, authorities, trust};
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Response, Url};
-use rustls::pki_types::CertificateDer;
 use serde::de::DeserializeOwned;
 use std::error::Error;
 use std::path::Path;
@@ -15,7 +15,7 @@ const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 /// A client whose requests take so long at most. It trusts the certificates that the machine trusts, and follows no redirects: a POST would
 /// become a GET without a body and count as delivered, or take its secrets to another host.
 pub(crate) fn client(timeout: Duration) -> Result<Client, String> {
-    build(Client::builder().timeout(timeout), Vec::new())
+    build(Client::builder().timeout(timeout), None)
 }
 
 /// The same, which also trusts the CAs in `ca_file`. `section`: that of the configuration, for errors.
@@ -29,15 +29,12 @@ pub(crate) fn client_with_ca(
 }
 
 /// Every HTTP client is built here, so that all trust the same certificates. `more`: CAs for this client only.
-pub(crate) fn build(
-    mut builder: ClientBuilder,
-    more: Vec<CertificateDer<'static>>,
-) -> Result<Client, String> {
+pub(crate) fn build(builder: ClientBuilder, more: Option<CaFile>) -> Result<Client, String> {
     // Fails if the process has one already.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    if let Some(config) = trust::custom_config(more).map_err(|error| causes(&error))? {
-        builder = builder.tls_backend_preconfigured(config);
-    }
+    let mut config = trust::client_config(more).map_err(|error| causes(&error))?;
+    config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    let builder = builder.tls_backend_preconfigured(config);
     builder.redirect(Policy::none()).build().map_err(|error| causes(&error))
 }
 

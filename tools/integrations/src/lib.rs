@@ -4,6 +4,7 @@
 
 #![allow(missing_docs, reason = "names that say everything need no comment")]
 
+mod ca_files;
 mod events;
 mod http;
 mod ldap;
@@ -20,6 +21,7 @@ use buckets_identity::{
     AuthorizationRequest, Credentials, IdentityProviders, ProviderSettings, SignInError, SignInMethods,
     SignInResult,
 };
+use ca_files::CaFile;
 pub use events::{EventsSection, WhenFull};
 use futures::FutureExt;
 use ldap::Directory;
@@ -28,8 +30,6 @@ pub use openid::{MinioOpenId, OpenIdSection};
 use openid::{Provider, RegisteredProviders};
 pub use remotes::RemoteClients;
 pub use replication::ReplicationSection;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -131,18 +131,12 @@ fn read_secret(setting: &str, path: &Path) -> Result<String, String> {
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// The certificates in the `ca_file` of a section; none without one.
-fn authorities(
-    section: &str,
-    ca_file: Option<&Path>,
-) -> Result<Vec<CertificateDer<'static>>, IntegrationsError> {
-    let Some(path) = ca_file else { return Ok(Vec::new()) };
-    let setting = format!("{section}.ca_file");
-    let text = read_secret(&setting, path).map_err(IntegrationsError)?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
-    let wrong =
-        || IntegrationsError(format!("{setting}: expected certificates in PEM format in {}", path.display()));
-    found.ok().filter(|found| !found.is_empty()).ok_or_else(wrong)
+/// Reads the `ca_file` of a section, if it has one.
+fn authorities(section: &str, ca_file: Option<&Path>) -> Result<Option<CaFile>, IntegrationsError> {
+    ca_file
+        .map(CaFile::open)
+        .transpose()
+        .map_err(|why| IntegrationsError(format!("{section}.ca_file: {why}")))
 }
 
 /// Starts a thread whose tasks wait for other services.

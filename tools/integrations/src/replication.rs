@@ -78,7 +78,7 @@ impl S3Client {
         if let Some(started) = &*started {
             return Ok(started.clone());
         }
-        let http = http::build(Client::builder().connect_timeout(CONNECT_TIMEOUT), Vec::new())?;
+        let http = http::build(Client::builder().connect_timeout(CONNECT_TIMEOUT), None)?;
         let runtime = start_thread("replication").map_err(|IntegrationsError(why)| why)?;
         Ok(started.insert((runtime, http)).clone())
     }

@@ -1,44 +1,41 @@
-//! The certificates that all outgoing connections trust besides the CAs of the machine.
+//! The certificates that outgoing connections trust.
 //!
-//! What must hold: the host name and the validity period of a server's certificate are always checked.
+//! What must hold:
+//! - The host name and the validity period of a server's certificate are always checked.
+//! - A new connection trusts what the files contained a few seconds ago at most, however old its client is.
 
+use crate::ca_files::{CaFile, CaSource, Certificates};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use buckets_s3_core::pem_file;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_name;
-use rustls::pki_types::pem::PemObject;
+use rustls::client::{Resumption, verify_server_name};
+use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use rustls_platform_verifier::Verifier;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+/// A handshake reads the CAs again if they were read longer ago.
+const TIME_TO_LIVE: Duration = Duration::from_secs(3);
 
 /// Like the CAs of the machine, they belong to the whole process.
-static ADDED: OnceLock<Vec<CertificateDer<'static>>> = OnceLock::new();
+static ADDED: OnceLock<Mutex<Vec<CaSource>>> = OnceLock::new();
 
-/// Makes clients that are created from now on trust the certificates in these files. Only the first call counts. Files without
+/// Makes all clients trust the certificates in these files and folders, also after they change. Only the first call counts. Files without
 /// certificates get a warning.
 pub fn trust_certificates(files: &[PathBuf]) {
-    let read_or_warn = |file: &PathBuf| {
-        read(file).inspect_err(|why| tracing::warn!("{} is not trusted as a CA: {why}", file.display())).ok()
-    };
-    ADDED.get_or_init(|| files.iter().filter_map(read_or_warn).flatten().collect());
+    ADDED.get_or_init(|| Mutex::new(files.iter().cloned().map(CaSource::new).collect()));
+    // The warnings belong to the start.
+    added();
 }
 
-fn read(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let text = pem_file::read(file).map_err(|error| error.to_string())?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
-    let found = found.ok().filter(|found| !found.is_empty()).ok_or("expected certificates in PEM format")?;
-    for certificate in &found {
-        RootCertStore::empty().add(certificate.clone()).map_err(|error| error.to_string())?;
-    }
-    Ok(found)
-}
-
-fn added() -> &'static [CertificateDer<'static>] {
-    ADDED.get().map_or(&[], Vec::as_slice)
+/// Reads the added certificates.
+pub(crate) fn added() -> Certificates {
+    let Some(sources) = ADDED.get() else { return Vec::new() };
+    sources.lock().unwrap_or_else(PoisonError::into_inner).iter_mut().flat_map(CaSource::current).collect()
 }
 
 /// For a library that takes no configuration of rustls. `None` if none were added.
@@ -49,26 +46,57 @@ pub(crate) fn added_as_pem() -> Option<String> {
     added().iter().map(block).reduce(|all, next| all + &next)
 }
 
-/// Like [`client_config`], but `None` where the defaults of a library are enough.
-pub(crate) fn custom_config(more: Vec<CertificateDer<'static>>) -> Result<Option<ClientConfig>, Error> {
-    if more.is_empty() && added().is_empty() { Ok(None) } else { client_config(more).map(Some) }
-}
-
 /// Trusts the CAs of the machine, the added certificates, and `more`.
-pub(crate) fn client_config(mut more: Vec<CertificateDer<'static>>) -> Result<ClientConfig, Error> {
-    more.extend_from_slice(added());
+pub(crate) fn client_config(more: Option<CaFile>) -> Result<ClientConfig, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = WithSelfSigned(Verifier::new_with_extra_roots(more, provider.clone())?);
+    // The machine's CAs include this file, but would lack its certificates while it is half written.
+    let of_machine = std::env::var_os("SSL_CERT_FILE").map(|path| CaFile::unread(path.into()));
+    let cache = Cache { files: more.into_iter().chain(of_machine).collect(), trusted: None };
+    let verifier = Arc::new(RenewingVerifier { provider: provider.clone(), cache: Mutex::new(cache) });
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     // `rustls` calls every verifier dangerous that is not its own.
-    Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
+    let mut config = builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
+    // A resumed session is not verified, so it would outlive the removal of its CA.
+    config.resumption = Resumption::disabled();
+    Ok(config)
 }
 
 /// Also accepts a server whose own certificate was added and is marked as a CA. `openssl req -x509` makes such certificates.
 #[derive(Debug)]
-struct WithSelfSigned(Verifier);
+struct RenewingVerifier {
+    provider: Arc<CryptoProvider>,
+    cache: Mutex<Cache>,
+}
 
-impl ServerCertVerifier for WithSelfSigned {
+#[derive(Debug)]
+struct Cache {
+    files: Vec<CaFile>,
+    trusted: Option<Arc<Trusted>>,
+}
+
+#[derive(Debug)]
+struct Trusted {
+    verifier: Verifier,
+    added: Certificates,
+    read_at: Instant,
+}
+
+impl RenewingVerifier {
+    fn trusted(&self) -> Result<Arc<Trusted>, Error> {
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(trusted) = &cache.trusted
+            && trusted.read_at.elapsed() < TIME_TO_LIVE
+        {
+            return Ok(trusted.clone());
+        }
+        let added = added();
+        let roots = cache.files.iter_mut().flat_map(CaFile::current).chain(added.clone());
+        let verifier = Verifier::new_with_extra_roots(roots, self.provider.clone())?;
+        Ok(cache.trusted.insert(Arc::new(Trusted { verifier, added, read_at: Instant::now() })).clone())
+    }
+}
+
+impl ServerCertVerifier for RenewingVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -77,11 +105,12 @@ impl ServerCertVerifier for WithSelfSigned {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match self.0.verify_server_cert(certificate, intermediates, name, ocsp, now) {
+        let trusted = self.trusted()?;
+        match trusted.verifier.verify_server_cert(certificate, intermediates, name, ocsp, now) {
             // webpki has checked the validity period before it returns this error.
             Err(Error::InvalidCertificate(CertificateError::Other(why)))
                 if format!("{why:?}").contains("CaUsedAsEndEntity")
-                    && added().iter().any(|known| known[..] == certificate[..]) =>
+                    && trusted.added.iter().any(|known| known[..] == certificate[..]) =>
             {
                 verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
                 Ok(ServerCertVerified::assertion())
@@ -96,7 +125,12 @@ impl ServerCertVerifier for WithSelfSigned {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls12_signature(message, certificate, signature)
+        verify_tls12_signature(
+            message,
+            certificate,
+            signature,
+            &self.provider.signature_verification_algorithms,
+        )
     }
 
     fn verify_tls13_signature(
@@ -105,10 +139,15 @@ impl ServerCertVerifier for WithSelfSigned {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls13_signature(message, certificate, signature)
+        verify_tls13_signature(
+            message,
+            certificate,
+            signature,
+            &self.provider.signature_verification_algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
+        self.provider.signature_verification_algorithms.supported_schemes()
     }
 }

@@ -168,6 +168,23 @@ def test_certificates_are_chosen_by_name_and_renewed_by_sighup(node):
     assert shown(node) == newer[0].read_text().split()
 
 
+@pytest.mark.long
+def test_each_pair_is_renewed_without_a_signal_once_it_is_whole(node):
+    before = shown(node)
+    newer = self_signed(node.directory / "newer", "localhost")
+    node.own[0].write_bytes(newer[0].read_bytes())
+    wait_until(lambda: "the old certificates stay in use" in node.log(), tell=node.log_tail)
+
+    linked = self_signed(node.directory / "linked", "files.example.org")
+    node.other[0].parent.rename(node.directory / "former")
+    node.other[0].parent.symlink_to(linked[0].parent)
+    wait_until(lambda: shown(node, "files.example.org") == linked[0].read_text().split(), tell=node.log_tail)
+    assert shown(node) == before
+
+    node.own[1].write_bytes(newer[1].read_bytes())
+    wait_until(lambda: shown(node) == newer[0].read_text().split(), tell=node.log_tail)
+
+
 def test_bucketsctl_trusts_the_ca_that_it_is_told(node):
     root = {"BUCKETS_ROOT_ACCESS_KEY": node.access_key, "BUCKETS_ROOT_SECRET_KEY": node.secret_key}
     command = ["info", "--endpoint", f"https://localhost:{node.https_port}"]

@@ -61,6 +61,36 @@ def notify(s3, target, event="s3:ObjectCreated:*"):
     s3.put_bucket_notification_configuration(Bucket="kept", NotificationConfiguration={"QueueConfigurations": [rule]})
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["certs/CAs/ca.crt", "machine.pem"])
+def test_outgoing_connections_follow_changed_cas(tmp_path, name):
+    authority, other = Authority(tmp_path), Authority(tmp_path, "other")
+    machine = shutil.copy(other.pem, tmp_path / "machine.pem")
+    with receiver(*authority.issue("hook")) as (url, received), Server("data", SSL_CERT_FILE=str(machine)) as node:
+        node.variables |= variables("NOTIFY_WEBHOOK", ENABLE="on", ENDPOINT=url)
+        node.arguments = ["--certs-dir", tmp_path / "certs"]
+        node.start().store_encrypted()
+        s3 = node.client()
+        notify(s3, "_")
+
+        def put_until(key, condition):
+            wait_until(lambda: s3.put_object(Bucket="kept", Key=key) and condition(), tell=node.log_tail)
+
+        def deliver(key):
+            s3.put_object(Bucket="kept", Key=key)
+            wait_until(lambda: any(key in body for _, _, body in received), tell=node.log_tail)
+
+        (file := tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(authority.pem, file)
+        deliver("after-adding")
+        file.write_text(other.pem.read_text()[:200])
+        put_until("any", lambda: "the old CAs of" in node.log())
+        deliver("half-written")
+        before = len(node.log())
+        shutil.copy(other.pem, file)
+        put_until("any", lambda: "UnknownIssuer" in node.log()[before:])
+
+
 def test_webhooks_for_events_and_the_audit_log(tmp_path):
     authority = Authority(tmp_path)
     with receiver(*authority.issue("hook")) as (url, received), Server("data") as node:

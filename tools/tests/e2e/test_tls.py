@@ -82,7 +82,7 @@ def test_nodes_with_certificates_of_the_ca_and_no_others_form_a_deployment():
         key.write_text("nothing of that kind")
         said_after_sighup(first, "the old files of [tls] stay in use: tls.key: ")
         deployment.authority.issue("node1", days=5)
-        said_after_sighup(first, " days; issue a new one and send SIGHUP")
+        wait_until(lambda: " days; issue a new one" in first.log(), tell=first.log_tail)
         assert first.metric(EXPIRY) - time.time() < 6 * 86400
         assert "use the reloaded files of [tls]" in first.log(), first.log_tail()
 

@@ -210,7 +210,7 @@ impl Destination for Topic {
     const TURN_TIMEOUT: Duration = Duration::from_secs(4);
 
     async fn connect(&self) -> Result<Partitions, String> {
-        let tls = self.has_tls.then(|| trust::client_config(Vec::new())).transpose();
+        let tls = self.has_tls.then(|| trust::client_config(None)).transpose();
         let tls = tls.map_err(|error| error.to_string())?.map(|config| TlsConnector::from(Arc::new(config)));
         // All at once, because one that hangs would take the time of the others.
         let asked = self.brokers.iter().map(|broker| Box::pin(self.partitions(broker, tls.as_ref())));

@@ -50,7 +50,8 @@ impl Destination for Subject {
             Some((name, password)) => options.user_and_password(name.clone(), password.clone()),
             None => options,
         };
-        if let Some(config) = trust::custom_config(Vec::new()).map_err(|error| error.to_string())? {
+        if self.has_tls || !trust::added().is_empty() {
+            let config = trust::client_config(None).map_err(|error| error.to_string())?;
             options = options.tls_client_config(config);
             if !self.has_tls {
                 // Otherwise the configuration alone would demand TLS.

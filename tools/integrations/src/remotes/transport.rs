@@ -158,7 +158,7 @@ impl Transport {
             .http1_only()
             .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(IDLE_TIMEOUT);
-        let client = http::build(builder.default_headers(headers.collect()), Vec::new());
+        let client = http::build(builder.default_headers(headers.collect()), None);
         let failed = |why| Failure::Unavailable(format!("this node has no HTTP client: {why}"));
         let client = client.map_err(failed)?;
         Ok(Transport(HttpClient::new(client.clone()), client))

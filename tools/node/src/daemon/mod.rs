@@ -7,6 +7,7 @@
 //! - After a signal, requests in progress are finished and disks are flushed; the exit code is 0. Only a second Ctrl-C ends the process at once.
 
 mod addresses;
+mod certificates;
 mod console;
 mod disk_faults;
 mod disks;
@@ -52,6 +53,7 @@ use buckets_ring::assembly::AssemblyError;
 use buckets_ring::endpoint::{NodeAddress, Scheme};
 use buckets_s3::server::{ConsoleFiles, Limits, Options, RootKey, Serves, Trace};
 use buckets_tls::ServedCertificates;
+use certificates::Certificates;
 use console::Files;
 use disk_faults::DiskFaultsError;
 use greeting::print_greeting;
@@ -59,8 +61,7 @@ use joining::Joining;
 use log_writer::{LogStyle, LogWriter};
 use recent_warnings::RecentWarnings;
 use renewal::{
-    load_https, may_create_master_keys, renew, renew_cluster_text, renew_https, renew_root_key,
-    renew_secrets, root_credentials, root_key, tls,
+    may_create_master_keys, renew_cluster_text, renew_root_key, renew_secrets, root_credentials, root_key,
 };
 use restart::{Program, Signalled};
 use rustix::process::{Resource, getrlimit};
@@ -205,7 +206,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
         }
         server.prepare(&mut config)?;
     }
-    let tls = tls(&config)?;
+    let certificates = Certificates::load(&config)?;
     let joining = Joining::of(&config);
     if let (Some(_), Some(cluster)) = (&joining, &mut config.cluster) {
         tracing::warn!(
@@ -213,7 +214,6 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
         );
         cluster.node = None;
     }
-    let certificates = config.https.as_ref().map(|https| load_https(&https.files)).transpose()?;
     if let Some(path) = &config.disk_faults {
         disk_faults::watch(path.clone())?;
     }
@@ -241,7 +241,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
     let map = Arc::new(map.ok_or(DaemonError::NoSets)?);
     config.minio_volume = server::open_volume(&config.disks, &assembly, &map)?;
     let network = match &config.cluster {
-        Some(cluster) => Some(network(cluster, &map, tls.clone())?),
+        Some(cluster) => Some(network(cluster, &map, certificates.between_nodes.clone())?),
         None => None,
     };
     for name in config.redirects.iter().flat_map(|redirects| redirects.urls.keys()) {
@@ -262,7 +262,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
     is_starting.store(false, Ordering::SeqCst);
     // SIGHUP reloads certificates, root's keys and the deployment's secret, and opens the audit log again. Without these, a process on a
     // terminal ends with the terminal.
-    let has_files = network.is_some() || certificates.is_some() || audit.is_some();
+    let has_files = network.is_some() || config.https.is_some() || audit.is_some();
     if has_files || !std::io::stderr().is_terminal() {
         signals.add_signal(SIGHUP).map_err(DaemonError::Core)?;
     }
@@ -283,15 +283,15 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
         (!steps.is_empty()).then(|| set_up::service(&s3_options)).transpose()?.unzip();
     let shared = Shared {
         set_up: set_up_service,
-        services: services(&config, certificates.as_ref(), s3_options),
+        services: services(&config, certificates.for_clients.as_ref(), s3_options),
         shutdown: config
             .limits
             .shutdown_seconds_max
             .map_or(SHUTDOWN_DEFAULT, |seconds| Duration::from_secs(seconds.into())),
         node_admin: StoreAdminOptions {
             last_status: LastAnswer::default(),
-            tls: tls.clone(),
-            https: certificates.clone(),
+            tls: certificates.between_nodes.clone(),
+            https: certificates.for_clients.clone(),
             is_setting_up: Arc::new(AtomicBool::new(set_up_client.is_some())),
             is_joining: joining.is_some(),
             block_checksum: assembly.block_checksum,
@@ -342,8 +342,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
             Ok(Progress::Done) => set_up = None,
             Ok(Progress::Signal(Some(SIGHUP))) => reload(
                 &config,
-                tls.as_ref(),
-                certificates.as_ref(),
+                &certificates,
                 (origin != Origin::MinioEnvironment).then_some(&root_key),
                 network.as_ref(),
                 &cluster_text,
@@ -428,19 +427,13 @@ fn node_options(config: &NodeConfig, origin: &Origin, sizing: Sizing) -> Result<
 /// After SIGHUP: reads keys and certificates again, and opens the audit log again. `root_key`: `None` if only a restart changes it.
 fn reload(
     config: &NodeConfig,
-    tls: Option<&Tls>,
-    certificates: Option<&ServedCertificates>,
+    certificates: &Certificates,
     root_key: Option<&ArcSwap<RootKey>>,
     network: Option<&Network>,
     cluster_text: &ArcSwapOption<String>,
     audit: Option<&AuditWriter>,
 ) {
-    if let Some(tls) = tls {
-        renew(config, tls);
-    }
-    if let (Some(https), Some(certificates)) = (&config.https, certificates) {
-        renew_https(&https.files, certificates);
-    }
+    certificates.reload();
     if let Some(root_key) = root_key {
         renew_root_key(config, root_key);
     }

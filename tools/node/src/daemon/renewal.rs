@@ -1,41 +1,17 @@
-//! The keys and certificates of a node: read at its start, and again after SIGHUP.
+//! The keys of a node: read at its start, and again after SIGHUP.
 //!
 //! What must hold: if something cannot be read again, the former one stays in use.
 
 use crate::cluster::ClusterFile;
 use crate::config::{ConfigFile, NodeCluster, NodeConfig};
 use crate::keys::credentials::{self, Credentials, CredentialsError, CredentialsSection, Origin};
-use crate::keys::https::{self, CertificateFiles, HttpsFilesError};
-use crate::keys::tls::TlsFilesError;
-use crate::text::age::unix_ms;
 use arc_swap::{ArcSwap, ArcSwapOption};
-use buckets_peer::{SharedSecrets, Tls};
+use buckets_peer::SharedSecrets;
 use buckets_ring::format::SYSTEM_DIR;
 use buckets_s3::server::RootKey;
 use buckets_s3::text_file;
-use buckets_tls::ServedCertificates;
 use std::error::Error;
 use std::sync::Arc;
-
-/// If a certificate expires in fewer days, a warning is logged.
-const DAYS_LEFT_MIN: u64 = 14;
-
-/// Loads the certificates for connections to other nodes.
-pub(crate) fn tls(config: &NodeConfig) -> Result<Option<Tls>, TlsFilesError> {
-    let Some(files) = &config.tls else { return Ok(None) };
-    if let Some(exposure) = files.exposure() {
-        tracing::warn!("{exposure}");
-    }
-    let own = config.cluster.as_ref().and_then(|cluster| cluster.node.as_ref());
-    let tls = files.load(own.map(|node| node.host.as_str()))?;
-    if let Some(days) = days_left(&tls).filter(|days| *days < DAYS_LEFT_MIN) {
-        tracing::warn!(
-            "tls.certificate: {} or an intermediate certificate expires in {days} days; issue a new one and send SIGHUP",
-            files.certificate.display()
-        );
-    }
-    Ok(Some(tls))
-}
 
 /// Root's credentials. `of_cluster`: those of the cluster file, which all nodes have. Only keys in this node's own configuration come before them.
 pub(crate) fn root_credentials(
@@ -113,54 +89,4 @@ pub(crate) fn renew_cluster_text(config: &NodeConfig, current: &ArcSwapOption<St
     {
         current.store(Some(Arc::new(text)));
     }
-}
-
-/// Reloads the certificates. If that fails, the former ones stay in use.
-pub(crate) fn renew(config: &NodeConfig, current: &Tls) {
-    match tls(config) {
-        Ok(Some(newer)) => {
-            current.renew(&newer);
-            tracing::info!(
-                days_left = days_left(current),
-                "new connections between nodes use the reloaded files of [tls]"
-            );
-        }
-        Ok(None) => {}
-        Err(error) => tracing::error!("the old files of [tls] stay in use: {error}"),
-    }
-}
-
-/// Reloads the certificates for clients. If that fails, the former ones stay in use.
-pub(crate) fn renew_https(files: &[CertificateFiles], current: &ServedCertificates) {
-    match load_https(files) {
-        Ok(newer) => {
-            current.renew(&newer);
-            tracing::info!("new HTTPS connections use the reloaded certificates");
-        }
-        Err(error) => tracing::error!("the old certificates stay in use: {error}"),
-    }
-}
-
-/// Days until the first certificate of the chain expires.
-pub(crate) fn days_left(tls: &Tls) -> Option<u64> {
-    Some(days_until(tls.expires_unix_s()?))
-}
-
-pub(crate) fn days_until(unix_s: u64) -> u64 {
-    unix_s.saturating_sub(unix_ms() / 1000) / 86_400
-}
-
-/// Loads the certificates for clients.
-pub(crate) fn load_https(files: &[CertificateFiles]) -> Result<ServedCertificates, HttpsFilesError> {
-    let certificates = https::load(files)?;
-    if let Some((number, expires)) = certificates.first_expiry()
-        && days_until(expires) < DAYS_LEFT_MIN
-    {
-        tracing::warn!(
-            "https: {} expires in {} days; renew it and send SIGHUP",
-            files[number].certificate.display(),
-            days_until(expires)
-        );
-    }
-    Ok(certificates)
 }

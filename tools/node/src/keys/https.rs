@@ -7,6 +7,7 @@ use buckets_tls::{BadPem, ServedCertificates};
 use serde::Deserialize;
 use std::io;
 use std::path::{Path, PathBuf};
+use zeroize::Zeroizing;
 
 /// One entry of `[[https]]`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -33,19 +34,34 @@ impl CertificateFiles {
             *path = directory.join(&*path);
         }
     }
+
+    pub(crate) fn read(&self) -> Result<PemPair, HttpsFilesError> {
+        let read = |path: &PathBuf| {
+            pem_file::read(path).map_err(|error| HttpsFilesError::Read { path: path.clone(), error })
+        };
+        Ok(PemPair { certificate: read(&self.certificate)?, key: read(&self.key)? })
+    }
+}
+
+/// The contents of [`CertificateFiles`].
+#[derive(Clone)]
+pub(crate) struct PemPair {
+    certificate: Zeroizing<Vec<u8>>,
+    key: Zeroizing<Vec<u8>>,
 }
 
 /// Reads and checks all files. Panics if there are none.
 pub fn load(files: &[CertificateFiles]) -> Result<ServedCertificates, HttpsFilesError> {
-    let read = |path: &PathBuf| {
-        pem_file::read(path).map_err(|error| HttpsFilesError::Read { path: path.clone(), error })
-    };
-    let mut texts = Vec::with_capacity(files.len());
-    for CertificateFiles { certificate, key } in files {
-        texts.push((read(certificate)?, read(key)?));
-    }
+    parse(files, &files.iter().map(CertificateFiles::read).collect::<Result<Vec<_>, _>>()?)
+}
+
+/// Checks the `texts` that were read from these files.
+pub(crate) fn parse(
+    files: &[CertificateFiles],
+    texts: &[PemPair],
+) -> Result<ServedCertificates, HttpsFilesError> {
     let pairs: Vec<(&[u8], &[u8])> =
-        texts.iter().map(|(certificate, key)| (&certificate[..], &key[..])).collect();
+        texts.iter().map(|PemPair { certificate, key }| (&certificate[..], &key[..])).collect();
     ServedCertificates::new(&pairs).map_err(|(number, error)| {
         let CertificateFiles { certificate, key } = &files[number];
         let path = if error.is_of_key() { key } else { certificate };

@@ -40,18 +40,16 @@ pub(super) fn find(folder: &Path) -> Result<Vec<CertificateFiles>, ServerError> 
     Ok(found)
 }
 
-/// The files that outgoing connections trust. As at MinIO, the node's own certificates are among them.
+/// The folder and the files that outgoing connections trust. As at MinIO, the node's own certificates are among them.
 pub(super) fn trusted(folder: &Path) -> Result<Vec<PathBuf>, ServerError> {
     let authorities = folder.join(CA_DIR);
-    let mut files = match pem_file::entries(&authorities) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-        Err(error) => {
-            let what = format!("{} cannot be read: {error}", authorities.display());
-            return Err(ServerError::setting("--certs-dir", what));
-        }
-    };
-    files.retain(|path| !path.is_dir());
+    if let Err(error) = pem_file::entries(&authorities)
+        && error.kind() != ErrorKind::NotFound
+    {
+        let what = format!("{} cannot be read: {error}", authorities.display());
+        return Err(ServerError::setting("--certs-dir", what));
+    }
+    let mut files = vec![authorities];
     files.extend(find(folder)?.into_iter().map(|own| own.certificate));
     Ok(files)
 }

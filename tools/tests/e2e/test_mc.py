@@ -323,6 +323,13 @@ def test_remove_takes_only_the_keys_without_a_file(job):
     assert [found["Key"] for found in job.s3.list_objects_v2(Bucket="odd")["Contents"]] == ["a", "a\nb"]
 
 
+def test_remove_keeps_the_keys_behind_links_that_are_not_followed(job):
+    job("mkdir -p links/a/folder && touch links/a/folder/b links/file links/file2 && mc mb s/links && mc mirror links s/links")
+    job("mv links/a/folder moved && ln -s $PWD/moved links/a/folder && ln -sf unmounted links/file && rm links/file2")
+    job("mc mirror --remove links s/links")
+    assert [found["Key"] for found in job.s3.list_objects_v2(Bucket="links")["Contents"]] == ["a/folder/b", "file"]
+
+
 def test_force_does_not_remove_a_locked_version(job):
     job("mc mb --with-lock s/locked")
     job.s3.put_object(Bucket="locked", Key="held", Body=b"held", ObjectLockLegalHoldStatus="ON")

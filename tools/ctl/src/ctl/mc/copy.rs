@@ -37,8 +37,8 @@ pub(super) fn copy(arguments: &Arguments) -> Result<(), CtlError> {
             _ if !arguments.has("recursive") => {
                 return Err(refused(format!("{source} is a folder; add --recursive")));
             }
-            _ if source.ends_with('/') => collect(&path, "", &mut files)?,
-            _ => collect(&path, &format!("{}/", name_of(&path)?), &mut files)?,
+            _ if source.ends_with('/') => drop(collect(&path, "", &mut files)?),
+            _ => drop(collect(&path, &format!("{}/", name_of(&path)?), &mut files)?),
         }
     }
     if files.is_empty() {
@@ -94,7 +94,7 @@ fn mirror_folder(arguments: &Arguments, source: &Path, remote: &Remote) -> Resul
     let mut uploader = Uploader::new(arguments, remote)?;
     let is_wanted = |name: &str| !arguments.values("exclude").any(|pattern| matches(pattern, name));
     let mut files = Files::new();
-    collect(source, "", &mut files)?;
+    let left_out = collect(source, "", &mut files)?;
     let folder = remote.folder();
     let mut objects = BTreeMap::<String, Version>::new();
     remote.for_each_page(&remote.listing(&folder), |page| {
@@ -114,7 +114,9 @@ fn mirror_folder(arguments: &Arguments, source: &Path, remote: &Remote) -> Resul
         }
     }
     if arguments.has("remove") {
-        objects.retain(|name, _| !name.is_empty() && is_wanted(name));
+        // A link may lead to a file system that is not mounted.
+        let is_unknown = |name: &str| left_out.iter().any(|entry| Path::new(name).starts_with(entry));
+        objects.retain(|name, _| !name.is_empty() && is_wanted(name) && !is_unknown(name));
         let surplus: Vec<Version> = objects.into_values().collect();
         remote.delete(&surplus)?;
         for object in surplus {
@@ -165,18 +167,25 @@ fn entries(folder: &Path) -> Result<Vec<PathBuf>, CtlError> {
     Ok(paths)
 }
 
-/// Adds the files below a folder. Links to folders are not followed, so the longest path limits the recursion.
-fn collect(folder: &Path, prefix: &str, files: &mut Files) -> Result<(), CtlError> {
+/// Adds the files below a folder, and returns the names of the entries that are left out. Links to folders are not followed, so the longest
+/// path limits the recursion.
+fn collect(folder: &Path, prefix: &str, files: &mut Files) -> Result<Vec<String>, CtlError> {
+    let mut left_out = Vec::new();
     for path in entries(folder)? {
         let name = format!("{prefix}{}", name_of(&path)?);
         match fs::metadata(&path) {
             Ok(found) if found.is_file() => drop(files.insert(name, path)),
-            Ok(found) if found.is_dir() && !path.is_symlink() => collect(&path, &format!("{name}/"), files)?,
+            Ok(found) if found.is_dir() && !path.is_symlink() => {
+                left_out.extend(collect(&path, &format!("{name}/"), files)?)
+            }
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(unreadable(&path, &error)),
-            _ => tell(format_args!("mc: {} is left out: it is no file or link to a file", path.display())),
+            _ => {
+                tell(format_args!("mc: {} is left out: it is no file or link to a file", path.display()));
+                left_out.push(name);
+            }
         }
     }
-    Ok(())
+    Ok(left_out)
 }
 
 /// `*` stands for any characters, slashes included, and `?` for one.

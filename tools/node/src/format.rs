@@ -82,7 +82,7 @@ pub struct PlannedDisk {
     /// The present contents, which will be destroyed.
     pub destroys: Option<Stored>,
     /// Held until the disk is formatted.
-    _lock: DiskLock,
+    lock: DiskLock,
 }
 
 /// A disk that is not changed.
@@ -309,7 +309,7 @@ pub fn plan(request: &FormatRequest) -> Result<FormatPlan, FormatDisksError> {
             endpoint,
             format: format_of(*uuid),
             destroys: claim.stored,
-            _lock: claim.lock,
+            lock: claim.lock,
         })
         .collect();
     FormatPlan { disks, kept: Vec::new(), topology, sizes: request.sizes, fast_device: None }
@@ -340,12 +340,19 @@ impl FormatPlan {
         plan.checked(force)
     }
 
-    /// Refuses disks without space for objects, and without force directories where a disk should be mounted.
+    /// Refuses disks of the deployment itself, disks without space for objects, and without force directories where a disk should be mounted.
     fn checked(self, force: bool) -> Result<FormatPlan, FormatDisksError> {
         // Grouped by file system, because several directories may share one.
         let mut file_systems: BTreeMap<u64, Vec<(&PlannedDisk, u64)>> = BTreeMap::new();
         let mut refused = Vec::new();
         for disk in &self.disks {
+            // An earlier look at the disk may have failed to read its files.
+            if let Some(Stored { format: Some(Ok(found)), .. }) = &disk.destroys
+                && found.deployment == self.topology.deployment
+            {
+                let obstacle = Obstacle::InDeployment(found.disk);
+                refused.push(RefusedFormat { endpoint: disk.endpoint.clone(), obstacle });
+            }
             match local_disks::free_bytes(&disk.endpoint) {
                 Ok((device, free)) => file_systems.entry(device).or_default().push((disk, free)),
                 Err(error) => refused.push(RefusedFormat {
@@ -499,8 +506,16 @@ async fn format_one(env: &Env, disk: &PlannedDisk, plan: &FormatPlan) -> Result<
     let mode = if disk.destroys.is_some() { FormatMode::Overwrite } else { FormatMode::New };
     let path = Path::new(disk.endpoint.path());
     let topology = Some(&plan.topology).filter(|_| !disk.format.sets.is_empty());
+    // The plan holds only for the directory that it has inspected. A disk may have been mounted over it while the operator was asked.
+    let env = env.pin_directory(path).await.map_err(|error| failed(disk, &error))?;
+    if !disk.lock.is_of(env.directory_id(path).await.map_err(|error| failed(disk, &error))?) {
+        return Err(failed(
+            disk,
+            &io::Error::other("another directory has taken its path, and may have data"),
+        ));
+    }
     format::format_disk_with(
-        env,
+        &env,
         path,
         plan.fast_device.as_deref(),
         &disk.format,
@@ -567,6 +582,41 @@ fn failed(disk: &PlannedDisk, error: &dyn std::error::Error) -> FormatDisksError
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn forced_plan(path: &Path) -> FormatPlan {
+        let request = FormatRequest {
+            disks: vec![path.display().to_string().parse().unwrap()],
+            coding: Coding::SINGLE,
+            block_checksum: BlockChecksum::default(),
+            partitions: None,
+            force: true,
+            create_missing: true,
+            sizes: DiskSizes::Tiny,
+        };
+        plan(&request).unwrap()
+    }
+
+    #[test]
+    fn a_directory_that_has_taken_the_path_since_the_plan_is_not_formatted() {
+        let place = tempfile::tempdir().unwrap();
+        let path = place.path().join("disk");
+        let plan = forced_plan(&path);
+        let system = local_disks::system_dir(&plan.disks[0].endpoint);
+        fs::rename(&path, place.path().join("away")).unwrap();
+        fs::create_dir_all(&system).unwrap();
+        fs::write(system.join("master.keys"), "key").unwrap();
+        assert!(execute(plan).unwrap_err().to_string().contains("another directory"));
+        assert!(system.join("master.keys").exists());
+    }
+
+    #[test]
+    fn no_plan_destroys_a_disk_of_its_own_deployment() {
+        let place = tempfile::tempdir().unwrap();
+        let mut plan = forced_plan(place.path());
+        let disk = &mut plan.disks[0];
+        disk.destroys = Some(Stored { format: Some(Ok(disk.format.clone())), bytes: 0 });
+        assert!(matches!(plan.checked(true), Err(FormatDisksError::Refused(_))));
+    }
 
     #[test]
     fn a_disk_is_not_mounted_if_others_are_mounted_below_its_file_system() {

@@ -2,8 +2,8 @@
 //!
 //! Invariants: inspecting a directory changes nothing. Only one process at a time uses a disk ([`DiskLock`]).
 
-use buckets_env::FileLock;
 use buckets_env::real::{self, StartError, Warning};
+use buckets_env::{DirectoryId, FileLock};
 use buckets_ring::Endpoint;
 use buckets_ring::assembly::{FoundDisk, FoundFile};
 use buckets_ring::format::{FORMAT_FILE, FormatError, FormatJson, SYSTEM_DIR};
@@ -11,6 +11,7 @@ use buckets_ring::topology::{TOPOLOGY_FILE, TopologyError, TopologyJson};
 use rustix::fs::{Mode, OFlags};
 use std::fs::{self, File};
 use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -41,11 +42,15 @@ pub(crate) fn first_start_mark(disk: &Endpoint) -> PathBuf {
 /// Removes the mark durably, if there is one.
 pub(crate) fn remove_first_start_mark(disk: &Endpoint) -> io::Result<()> {
     let mark = first_start_mark(disk);
-    if mark.exists() {
-        fs::remove_file(mark)?;
-        File::open(disk.path())?.sync_all()?;
+    // A file system that is read-only refuses even to remove what is not there. An error is no absence: with its mark, the next start would
+    // format the disk.
+    if matches!(mark.try_exists(), Ok(false)) {
+        return Ok(());
     }
-    Ok(())
+    match fs::remove_file(mark) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| File::open(disk.path())?.sync_all()),
+    }
 }
 
 /// Reads the identity files of a disk.
@@ -232,7 +237,6 @@ pub(crate) fn is_harmless(name: &str) -> bool {
 
 /// Space allocated by the files below a directory, in bytes.
 fn allocated_bytes(directory: &Path) -> io::Result<u64> {
-    use std::os::unix::fs::MetadataExt;
     let mut bytes = 0;
     let mut waiting = vec![directory.to_owned()];
     while let Some(directory) = waiting.pop() {
@@ -257,7 +261,6 @@ pub fn capacity_bytes(disk: &Endpoint) -> io::Result<u64> {
 
 /// The device number of a directory's file system and its free space in bytes. A file system without a size (ramfs) counts as unlimited.
 pub fn free_bytes(disk: &Endpoint) -> io::Result<(u64, u64)> {
-    use std::os::unix::fs::MetadataExt;
     let stats = rustix::fs::statvfs(disk.path())?;
     let free = if stats.f_blocks == 0 { u64::MAX / 2 } else { stats.f_bavail.saturating_mul(stats.f_frsize) };
     Ok((fs::metadata(disk.path())?.dev(), free))
@@ -265,14 +268,12 @@ pub fn free_bytes(disk: &Endpoint) -> io::Result<(u64, u64)> {
 
 /// The user that a directory belongs to, if root runs this process: root would leave files there that this user cannot open.
 pub fn foreign_owner(directory: &Path) -> Option<u32> {
-    use std::os::unix::fs::MetadataExt;
     let owner = fs::metadata(directory).map_or(0, |metadata| metadata.uid());
     (rustix::process::geteuid().is_root() && owner != 0).then_some(owner)
 }
 
 /// The device number of a directory's file system. `None` if it cannot be read.
 pub(crate) fn device(directory: &Path) -> Option<u64> {
-    use std::os::unix::fs::MetadataExt;
     Some(fs::metadata(directory).ok()?.dev())
 }
 
@@ -281,6 +282,8 @@ pub(crate) fn device(directory: &Path) -> Option<u64> {
 #[derive(Debug)]
 pub struct DiskLock {
     _locked: FileLock,
+    /// The device and the inode of the directory.
+    directory: (u64, u64),
     /// The file that is locked instead of the directory, removed on drop.
     stand_in: Option<PathBuf>,
 }
@@ -311,9 +314,17 @@ impl DiskLock {
         DiskLock::of(disk, file, Some(stand_in))
     }
 
+    /// Whether this is the directory that was locked.
+    pub(crate) fn is_of(&self, directory: DirectoryId) -> bool {
+        self.directory == (directory.device, directory.inode)
+    }
+
     fn of(disk: &Endpoint, file: File, stand_in: Option<PathBuf>) -> Result<DiskLock, LockError> {
+        let found = if stand_in.is_some() { fs::metadata(disk.path()) } else { file.metadata() };
+        let directory =
+            found.map(|found| (found.dev(), found.ino())).map_err(|error| not_opened(disk, error))?;
         match real::try_lock(file.into()).map_err(|error| not_opened(disk, error))? {
-            Some(locked) => Ok(DiskLock { _locked: locked, stand_in }),
+            Some(locked) => Ok(DiskLock { _locked: locked, directory, stand_in }),
             None => Err(LockError::InUse(disk.clone())),
         }
     }

@@ -213,7 +213,10 @@ impl LocalCluster {
                 || self.nodes.iter().any(|node| node.directory.ends_with(name))
         };
         let mut others: Vec<String> = names(&self.directory)?.into_iter().filter(|name| !own(name)).collect();
-        for node in self.nodes.iter().filter(|node| node.directory.exists()) {
+        for node in &self.nodes {
+            if !node.directory.try_exists().map_err(at("read", &node.directory))? {
+                continue;
+            }
             let of_node = names(&node.directory)?.into_iter().filter(|name| !belongs_to_node(name));
             others.extend(of_node.map(|name| format!("node{}/{name}", node.number)));
         }

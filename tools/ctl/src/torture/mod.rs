@@ -207,8 +207,10 @@ pub fn run(
     interrupts: &AtomicUsize,
     progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<Report, TortureError> {
-    if fs::symlink_metadata(&settings.directory).is_ok() {
-        return Err(TortureError::Exists(settings.directory.clone()));
+    match fs::symlink_metadata(&settings.directory) {
+        Ok(_) => return Err(TortureError::Exists(settings.directory.clone())),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+        Err(error) => return Err(TortureError::File { path: settings.directory.clone(), error }),
     }
     process::daemon()?;
     let running = Running(LocalCluster::open_or_create(&settings.directory, &settings.wanted)?);

@@ -138,11 +138,15 @@ fn create_dev_disks(config: &NodeConfig) -> Result<(), DaemonError> {
     };
     let unfinished = parent.join(UNFINISHED_FILE);
     let is_unfinished = unfinished.exists();
-    let any_formatted = config.disks.iter().any(|disk| local_disks::system_dir(disk).exists());
-    if any_formatted && !is_unfinished {
+    let failed = |error| DaemonError::Setup(format!("{} cannot be written: {error}", parent.display()));
+    let found: Vec<_> = config.disks.iter().map(|disk| local_disks::system_dir(disk).try_exists()).collect();
+    if found.iter().any(|found| matches!(found, Ok(true))) && !is_unfinished {
         return Ok(());
     }
-    let failed = |error| DaemonError::Setup(format!("{} cannot be written: {error}", parent.display()));
+    // An error is no absence: the file that is written next lets a later start destroy the disks.
+    if let Some(error) = found.into_iter().find_map(Result::err) {
+        return Err(failed(error));
+    }
     let sync = || File::open(parent).and_then(|parent| parent.sync_all());
     std::fs::create_dir_all(parent)
         .and_then(|()| File::create(&unfinished))

@@ -74,7 +74,7 @@ fn decide(endpoint: Endpoint, format: FormatJson, force: bool) -> Result<Decisio
         (lock, _) => lock,
     };
     let claim = claim_locked(&endpoint, lock.map_err(Obstacle::Lock)?, force)?;
-    Ok(Decision::Format(PlannedDisk { endpoint, format, destroys: claim.stored, _lock: claim.lock }))
+    Ok(Decision::Format(PlannedDisk { endpoint, format, destroys: claim.stored, lock: claim.lock }))
 }
 
 /// The `format.json` of a disk of this deployment.

@@ -235,7 +235,7 @@ fn decide(
     if any_formatted && !force {
         return Err(emptied());
     }
-    Ok(Decision::Format(PlannedDisk { endpoint, format: planned, destroys: claim.stored, _lock: claim.lock }))
+    Ok(Decision::Format(PlannedDisk { endpoint, format: planned, destroys: claim.stored, lock: claim.lock }))
 }
 
 #[cfg(test)]

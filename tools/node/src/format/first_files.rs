@@ -35,7 +35,9 @@ pub fn store(disk: &Endpoint, topology: &TopologyJson, cluster_file: Option<&str
         return Ok(());
     }
     // First, so that the disk still awaits its files after an interruption.
-    if let Some(text) = cluster_file.filter(|_| !system_dir(disk).join(CLUSTER_FILE).exists()) {
+    if let Some(text) = cluster_file
+        && !system_dir(disk).join(CLUSTER_FILE).try_exists()?
+    {
         write(disk, CLUSTER_FILE, text.as_bytes())?;
     }
     write(disk, TOPOLOGY_FILE, &topology.to_bytes())

@@ -145,7 +145,7 @@ pub fn plan(
     };
     let claimed = lock.map_err(Obstacle::Lock).and_then(|lock| claim_locked(&endpoint, lock, force));
     let claim = all_or_refused([(&endpoint, claimed)].into_iter())?.remove(0);
-    let disk = PlannedDisk { endpoint, format, destroys: claim.stored, _lock: claim.lock };
+    let disk = PlannedDisk { endpoint, format, destroys: claim.stored, lock: claim.lock };
     FormatPlan { disks: vec![disk], kept: Vec::new(), topology, sizes: LATER_SIZES, fast_device: None }
         .checked(force)
 }

@@ -124,7 +124,7 @@ pub fn load_own(
     create_file: bool,
 ) -> Result<Option<Arc<OnceLock<MasterKeys>>>, MasterKeysError> {
     let path = credentials_file.with_file_name(MASTER_KEYS_FILE);
-    if !create_file && !path.exists() {
+    if !create_file && is_missing(&path) {
         return Ok(None);
     }
     let keys = match read_or_create(&path) {
@@ -238,11 +238,16 @@ pub(crate) fn parse(text: &str, from: &str) -> Result<MasterKeys, MasterKeysErro
 
 /// Like [`read`], but creates a missing file with a new key.
 fn read_or_create(path: &Path) -> Result<MasterKeys, MasterKeysError> {
-    if !path.exists() {
+    if is_missing(path) {
         write_secret(path, &generate())
             .map_err(|error| MasterKeysError::Io { path: path.to_owned(), error })?;
     }
     read(path)
+}
+
+/// An error is no absence: a new key would overwrite the only one that decrypts the objects.
+fn is_missing(path: &Path) -> bool {
+    matches!(path.try_exists(), Ok(false))
 }
 
 /// The text of a file with a new key.

@@ -37,9 +37,12 @@ pub(super) fn is_due(folders: &[Endpoint]) -> bool {
     local_disks::ask_all(folders, has_served).iter().all(|has_served| *has_served == Some(false))
 }
 
-/// A folder that cannot be read cannot be marked either.
 fn has_served(folder: &Endpoint) -> bool {
-    system_dir(folder).symlink_metadata().is_ok() && !is_unfinished(folder)
+    match system_dir(folder).symlink_metadata().map_err(|error| error.kind()) {
+        // A folder that cannot be entered cannot be marked either, and that attempt says what is wrong.
+        Err(ErrorKind::NotFound | ErrorKind::PermissionDenied | ErrorKind::NotADirectory) => false,
+        _ => !is_unfinished(folder),
+    }
 }
 
 /// Whether the system directory is what an interrupted first start has left.

@@ -77,11 +77,11 @@ fn best(copies: &[KeyFile]) -> Option<&KeyFile> {
 
 fn read_all(disks: &[Endpoint], name: &'static str) -> Vec<KeyFile> {
     let read = move |disk: &Endpoint| {
-        let path = Some(system_dir(disk).join(name)).filter(|path| path.is_file())?;
+        let path = system_dir(disk).join(name);
         // Kubernetes opens all files of a volume to its `fsGroup` at each start. Some file systems have no modes.
         let _ = fs::set_permissions(&path, Permissions::from_mode(0o600));
         let text = text_file::read(&path).ok().map(Zeroizing::new).filter(|text| is_intact(name, text));
-        Some(KeyFile { path, text })
+        (text.is_some() || path.is_file()).then_some(KeyFile { path, text })
     };
     local_disks::ask_all(disks, read).into_iter().flatten().flatten().collect()
 }
@@ -119,7 +119,10 @@ pub(crate) fn copy_to_new_disks(map: Arc<NodeMap>) -> io::Result<()> {
             if present != complete {
                 let disks: Vec<Endpoint> =
                     present.iter().filter_map(|(_, path)| path.to_str()?.parse().ok()).collect();
-                match copy_missing(&disks) {
+                // A disk that was missing at the start may still have its mark, and holds data from now on.
+                let marked =
+                    disks.iter().filter(|disk| local_disks::remove_first_start_mark(disk).is_err()).count();
+                match copy_missing(&disks) && marked == 0 {
                     true => complete = present,
                     false => std::thread::sleep(RETRY_INTERVAL),
                 }

@@ -159,11 +159,11 @@ fn config_folder(arguments: &Arguments) -> PathBuf {
 /// Returns an object whose `aliases` are an object. Creates no file: health checks run in read-only containers.
 fn read_config(folder: &Path) -> Result<Value, CtlError> {
     let path = folder.join(CONFIG_FILE);
-    if !path.exists() {
+    let unusable = |why: String| refused(format!("{} cannot be used: {why}", path.display()));
+    if !path.try_exists().map_err(|error| unusable(error.to_string()))? {
         let local = json!({ "url": "http://localhost:9000", "api": "s3v4", "path": "auto" });
         return Ok(json!({ "version": "10", "aliases": { "local": local } }));
     }
-    let unusable = |why: String| refused(format!("{} cannot be used: {why}", path.display()));
     let text = read_text(&path).map_err(|error| unusable(error.to_string()))?;
     let config: Value = serde_json::from_str(&text).map_err(|error| unusable(error.to_string()))?;
     if config["aliases"].is_object() { Ok(config) } else { Err(unusable("it has no `aliases`".to_owned())) }

@@ -4,6 +4,11 @@
 //! - Every file that a person supplies passes [`decode`], or [`Layout`] if it is a list of keys.
 //! - An error names the cause, but quotes nothing: the file may be a secret.
 
+pub mod cause;
+pub mod json;
+pub mod placeholder;
+pub mod variables;
+
 use std::io;
 use std::path::Path;
 

@@ -5,12 +5,13 @@
 use super::error::ServerError;
 use crate::keys::credentials::{Credentials, CredentialsError};
 use buckets_s3::text_file;
+use buckets_s3::text_file::variables::{self, Variables};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::Path;
 
-const FILE_VARIABLE: &str = "MINIO_CONFIG_ENV_FILE";
+pub(super) const FILE_VARIABLE: &str = "MINIO_CONFIG_ENV_FILE";
 /// Where Docker mounts secrets. A relative path is looked up there first.
 const SECRETS_DIR: &str = "/run/secrets";
 /// The variables with root's user name and password: the present ones, then the former ones.
@@ -30,7 +31,7 @@ const PRESETS: [(&str, &str); 6] = [
 pub struct Environment<'a> {
     process: &'a dyn Fn(&str) -> Option<String>,
     /// As at MinIO, these override those of the process.
-    file: BTreeMap<String, String>,
+    file: Variables,
     /// The files of [`PRESETS`] that exist. All other variables override them.
     presets: BTreeMap<&'static str, String>,
     /// The names that were asked for. Other variables have no effect.
@@ -41,7 +42,7 @@ impl<'a> Environment<'a> {
     pub fn load(process: &'a dyn Fn(&str) -> Option<String>) -> Result<Environment<'a>, ServerError> {
         let mut environment = Environment {
             process,
-            file: BTreeMap::new(),
+            file: Variables::default(),
             presets: BTreeMap::new(),
             read: RefCell::default(),
         };
@@ -86,7 +87,7 @@ impl<'a> Environment<'a> {
             }
             text => text.map_err(|error| invalid(format!("cannot be read: {error}")))?,
         };
-        self.file = parse_file(&text).map_err(|line| invalid(format!("has no NAME=VALUE in line {line}")))?;
+        self.file = variables::parse(&text).map_err(|why| invalid(format!("is not valid: {why}")))?;
         Ok(())
     }
 
@@ -102,7 +103,7 @@ impl<'a> Environment<'a> {
     }
 
     fn given(&self, name: &str) -> Option<String> {
-        self.file.get(name).cloned().or_else(|| self.of_process(name))
+        self.file.values.get(name).cloned().or_else(|| self.of_process(name))
     }
 
     pub(super) fn was_read(&self, name: &str) -> bool {
@@ -125,7 +126,13 @@ impl<'a> Environment<'a> {
     }
 
     pub(super) fn names_in_file(&self) -> impl Iterator<Item = &String> {
-        self.file.keys()
+        self.file.values.keys()
+    }
+
+    /// Names each line of the file that a shell would read differently.
+    pub(super) fn unclear_lines(&self) -> Vec<String> {
+        let path = self.peek(FILE_VARIABLE).unwrap_or_default();
+        self.file.unclear.iter().map(|unclear| format!("in {path}, {unclear}")).collect()
     }
 
     /// A variable with several words, which may be quoted.
@@ -139,7 +146,7 @@ impl<'a> Environment<'a> {
 
     pub(super) fn switch(&self, name: &str) -> Result<Option<bool>, ServerError> {
         let Some(value) = self.get(name) else { return Ok(None) };
-        let invalid = || ServerError::setting(name, format!("`{value}` is neither on nor off"));
+        let invalid = || ServerError::setting(name, "it is neither on nor off");
         parse_switch(&value).map(Some).ok_or_else(invalid)
     }
 
@@ -220,16 +227,6 @@ pub(super) fn parse_switch(value: &str) -> Option<bool> {
         "off" | "false" | "f" | "disabled" | "no" | "0" => Some(false),
         _ => None,
     }
-}
-
-/// Errors: the number of an invalid line.
-fn parse_file(text: &str) -> Result<BTreeMap<String, String>, usize> {
-    let lines = text.lines().map(str::trim).zip(1..);
-    let assignment = |(line, number): (&str, usize)| {
-        let (name, value) = line.strip_prefix("export ").unwrap_or(line).split_once('=').ok_or(number)?;
-        Ok((name.trim().to_owned(), unquoted(value.trim()).to_owned()))
-    };
-    lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#')).map(assignment).collect()
 }
 
 fn unquoted(text: &str) -> &str {

@@ -53,6 +53,7 @@ impl Server {
         }
         let node = own_node::find(&self.layout, config.listen, self.node.as_deref())?;
         let folders = self.layout.folders_of(node.as_ref());
+        self.check_unclear_lines(&folders)?;
         let is_single = self.cluster.is_none() && node.is_none();
         let minio = minio_volume::check(&folders, || is_single && first_start::is_due(&folders))?;
         let cluster = match (&self.cluster, &node) {
@@ -82,6 +83,18 @@ impl Server {
             cluster.file.disk_sizes = DiskSizes::OnDemand;
         }
         config.tls = tls_files(self.tls.clone(), config.cluster.as_ref())?;
+        Ok(())
+    }
+
+    /// They prevent only the first start. Later, clients may depend on the literal value.
+    fn check_unclear_lines(&self, folders: &[Endpoint]) -> Result<(), ServerError> {
+        for line in &self.unclear_lines {
+            let error = ServerError::setting(environment::FILE_VARIABLE, line);
+            if first_start::is_due(folders) {
+                return Err(error);
+            }
+            tracing::warn!("{error}");
+        }
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use super::args::ServerArgs;
 use super::defaults::Defaults;
-use super::environment::Environment;
+use super::environment::{Environment, FILE_VARIABLE};
 use super::error::ServerError;
 use super::layout::Layout;
 use super::variables::bitnami;
@@ -30,6 +30,8 @@ pub struct Server {
     pub(super) trusted: Vec<PathBuf>,
     /// For the log, which does not exist yet.
     pub(super) warnings: Vec<String>,
+    /// Of the file of variables.
+    pub(super) unclear_lines: Vec<String>,
 }
 
 impl Server {
@@ -46,7 +48,16 @@ impl Server {
         {
             return Ok((server, config));
         }
-        Server::with_defaults(Defaults::Second, arguments, &environment.with_presets(Path::new("/"))?, names)
+        let environment = environment.with_presets(Path::new("/"))?;
+        Server::with_defaults(Defaults::Second, arguments, &environment, names).map_err(|error| {
+            // Such a line is the likely cause. An error about its value could quote a secret that follows on the line.
+            match environment.unclear_lines().first() {
+                Some(line) if !matches!(&error, ServerError::Usage(usage) if !usage.use_stderr()) => {
+                    ServerError::setting(FILE_VARIABLE, line)
+                }
+                _ => error,
+            }
+        })
     }
 
     fn with_defaults(
@@ -82,8 +93,17 @@ impl Server {
             ));
         }
         let root = root.filter(|_| !has_own_keys);
-        let mut server =
-            Server { root, is_quiet: args.quiet, layout, cluster, node, tls, trusted: Vec::new(), warnings };
+        let mut server = Server {
+            root,
+            is_quiet: args.quiet,
+            layout,
+            cluster,
+            node,
+            tls,
+            trusted: Vec::new(),
+            warnings,
+            unclear_lines: environment.unclear_lines(),
+        };
         server.use_certificates(&args, environment, &mut config)?;
         if defaults == Defaults::Second {
             if let Some(folder) = certificates_folder(&args, environment) {

@@ -87,7 +87,21 @@ impl<W: Write> Write for Escaped<W> {
 
 /// Writes a line to standard error. If that is closed, nobody reads it.
 pub fn tell(text: impl Display) {
-    let _ = writeln!(Escaped(io::stderr()), "{text}");
+    let _ = writeln!(Escaped(io::stderr()), "{}", without_passwords(&text.to_string()));
+}
+
+/// Hides the password of each URL: an error may quote a setting that should have had none. The examples in messages stay.
+fn without_passwords(text: &str) -> String {
+    let hidden = |word: &str| {
+        let (scheme, rest) = word.split_once("://")?;
+        let (keys, host) = rest.rsplit_once('@')?;
+        let (user, password) = keys.split_once(':')?;
+        let is_port = password.split_once('/').is_some_and(|(port, _)| port.parse::<u16>().is_ok());
+        let is_harmless =
+            is_port || user.contains(['/', '[']) || matches!(password, "PASSWORD" | "SECRET_KEY");
+        (!is_harmless).then(|| format!("{scheme}://{user}:***@{host}"))
+    };
+    text.split_inclusive(' ').map(|word| hidden(word).unwrap_or_else(|| word.to_owned())).collect()
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Reads TOML files that may contain secrets.
 //!
-//! Invariant: an error is one line with position and cause. It quotes no line of the file, which may be the secret.
+//! Invariant: an error is one line with position and cause. It quotes no line and no mistyped value, which may be the secret.
 
+use buckets_s3::text_file::{cause, placeholder};
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{DeserializeOwned, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -47,8 +48,36 @@ pub fn read(path: &Path) -> Result<String, TomlFileError> {
 
 /// Parses the text of a file. Errors: `Syntax`.
 pub fn parse<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T, TomlFileError> {
-    toml::from_str(text)
-        .map_err(|error| TomlFileError::Syntax { path: path.to_owned(), what: one_line(&error, text) })
+    let invalid = |what| TomlFileError::Syntax { path: path.to_owned(), what };
+    let parsed = toml::from_str(text).map_err(|error| invalid(one_line(&error, text)))?;
+    check_placeholders(text).map_err(invalid)?;
+    Ok(parsed)
+}
+
+/// Fails with position and cause if a value is something like `${SECRET}`.
+pub(crate) fn check_placeholders(text: &str) -> Result<(), String> {
+    match toml::from_str(text).ok().and_then(|file| line_of_placeholder(&file, text)) {
+        Some(line) => {
+            Err(format!("line {line}: it has a placeholder, which is not replaced; write the value itself"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// A value that is written with an escape, such as `\u0024` for `$`, is meant literally. A command is run by a shell.
+fn line_of_placeholder(value: &toml::Value, text: &str) -> Option<usize> {
+    match value {
+        toml::Value::String(value) if placeholder::is_in(value) => {
+            let has_value = |line: &str| !line.trim_start().starts_with('#') && line.contains(value.as_str());
+            Some(text.lines().position(has_value)? + 1)
+        }
+        toml::Value::Array(items) => items.iter().find_map(|item| line_of_placeholder(item, text)),
+        toml::Value::Table(table) => table
+            .iter()
+            .filter(|(name, _)| !name.ends_with("_command"))
+            .find_map(|(_, value)| line_of_placeholder(value, text)),
+        _ => None,
+    }
 }
 
 /// Reads a section that can be there once (`[name]`) or several times (`[[name]]`).
@@ -84,13 +113,7 @@ fn lines_before(error: &toml::de::Error, text: &str) -> usize {
 
 /// Position and cause, if the parser has stopped at what a web page or a word processor has put into the text.
 pub(crate) fn pasted(error: &toml::de::Error, text: &str) -> Option<String> {
-    let rest = text.get(error.span()?.start..)?;
-    let what = match rest.chars().next()? {
-        '\u{a0}' | '\u{202f}' | '\u{200b}' => "a no-break or invisible space; type an ordinary one",
-        '\u{2018}'..='\u{201f}' => "a typographic quote; type \"",
-        '`' if rest.starts_with("```") => "the ``` of Markdown; remove the line",
-        _ => return None,
-    };
+    let what = cause::pasted(text.get(error.span()?.start..)?)?;
     Some(format!("line {}: it has {what}", lines_before(error, text) + 1))
 }
 
@@ -103,12 +126,13 @@ fn one_line(error: &toml::de::Error, text: &str) -> String {
     let name =
         text.lines().nth(number).and_then(|line| line.split_once('=')).map_or("", |(name, _)| name.trim());
     let message = match error.message() {
+        message if message.starts_with("duplicate key") || message.starts_with("unknown field") => message,
         _ if name.contains("secret") => "not a quoted string",
         // As in `1GiB`, where the parser has read the number.
         message if message.starts_with("expected newline") => "text follows the value; text needs quotes",
         message => message,
     };
-    let message = misspelt(message).unwrap_or_else(|| message.replace('\n', ", "));
+    let message = misspelt(message).unwrap_or_else(|| cause::without_values(message).replace('\n', ", "));
     // The text before `=` may be the end of a secret, which base64 pads with `=`.
     let is_name = name.len() <= NAME_BYTES_MAX && name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
     if name.is_empty() || !is_name {
@@ -126,7 +150,9 @@ fn misspelt(message: &str) -> Option<String> {
     let likeness = |name: &str| strsim::jaro(unknown, name);
     let names = expected.split('`').skip(1).step_by(2);
     let likely = names.max_by(|one, other| likeness(one).total_cmp(&likeness(other)))?;
-    (likeness(likely) > LIKENESS_MIN).then(|| format!("unknown field `{unknown}`; did you mean `{likely}`?"))
+    // A much longer text is a name together with its value.
+    let is_typo = likeness(likely) > LIKENESS_MIN && unknown.len() < likely.len() + 8;
+    is_typo.then(|| format!("unknown field `{unknown}`; did you mean `{likely}`?"))
 }
 
 /// `[log]`, if this section begins with the line.

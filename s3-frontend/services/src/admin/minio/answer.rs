@@ -9,6 +9,7 @@ use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::error::{Code, S3Error};
 use buckets_s3_core::server::response::{RequestContext, Response};
 use buckets_s3_core::server::streams::live_requests::RequestStream;
+use buckets_s3_core::text_file::json::check_names;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -169,7 +170,8 @@ impl Refusal {
 
 /// Reads the JSON of a request.
 pub(super) fn parse<T: DeserializeOwned>(json: &[u8]) -> MinioResult<T> {
-    let parsed = serde_json::from_slice(json);
+    // `mc` sends the policy of a key as its file has it.
+    let parsed = check_names(json).and_then(|()| serde_json::from_slice(json));
     parsed.map_err(|error| INVALID_ARGUMENT.with_message(format!("The JSON is not valid: {error}.")))
 }
 

@@ -2,10 +2,11 @@
 //!
 //! What must hold: the result has given keys as values, and policies as the documents to store. No error quotes a secret key.
 
-use super::{Configuration, PolicyDialect, SETTINGS};
+use super::{Configuration, PolicyDialect, SETTINGS, xml};
 use crate::ctl::mc::anonymous::Access;
 use crate::ctl::{bucket_name, read_text};
 use buckets_policy::{PolicyKind, minio};
+use buckets_s3::text_file;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -16,13 +17,27 @@ pub(super) fn load(path: &Path) -> Result<Configuration, String> {
 
 fn read(path: &Path) -> Result<Configuration, String> {
     let text = read_text(path).map_err(|error| error.to_string())?;
-    let mut wanted: Configuration = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+    let mut wanted: Configuration = text_file::json::parse(&text)?;
+    refuse_lists(&text_file::json::parse(&text)?)?;
     let error = invalid_bucket_name(&wanted).or_else(|| unknown_setting(&wanted));
     if let Some(error) = error.or_else(|| misplaced_field(&wanted)) {
         return Err(error);
     }
     resolve(&mut wanted, path.parent().unwrap_or(Path::new("")), &mut BTreeSet::new())?;
     Ok(wanted)
+}
+
+/// The parser would take the items of a list for the fields of an entry, in their order: `["private"]` for the location of a bucket.
+fn refuse_lists(account: &Value) -> Result<(), String> {
+    let entries = |section: &str| account.get(section).and_then(Value::as_object).into_iter().flatten();
+    for section in ["buckets", "policies", "groups", "roles", "users", "accounts"] {
+        if let Some((name, _)) =
+            entries(section).find(|(_, entry)| entry.as_array().is_some_and(|list| !list.is_empty()))
+        {
+            return Err(format!("{section}: {name} is a list; write an object with named fields"));
+        }
+    }
+    entries("accounts").try_for_each(|(_, other)| refuse_lists(other))
 }
 
 /// Names a bucket whose requests would be about an object.
@@ -82,6 +97,9 @@ fn resolve(
             policy => Ok(policy),
         };
         let policy = policy.map_err(|error| format!("bucket {name}: {error}"))?;
+        for (setting, value) in settings.iter_mut() {
+            xml::normalize(value).map_err(|why| format!("bucket {name}: {setting}: {why}"))?;
+        }
         settings.extend(policy.map(|policy| ("policy".to_owned(), policy)));
     }
     for other in account.accounts.values_mut() {

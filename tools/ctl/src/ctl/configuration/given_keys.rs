@@ -2,7 +2,7 @@
 //!
 //! What must hold: neither an error nor `Debug` shows a secret key.
 
-use buckets_s3::text_file;
+use buckets_s3::text_file::{self, placeholder};
 use serde::Deserialize;
 use serde_json::Value;
 use std::fmt;
@@ -41,6 +41,9 @@ impl Source {
     /// Errors name neither the file nor the variable, which may be the key itself by mistake.
     fn read(self, folder: &Path) -> Result<String, String> {
         let text = match self {
+            Source::Text(text) if placeholder::is_in(&text) => {
+                return Err(r#"it is a placeholder, which is not replaced; write { "variable": "NAME" } or { "file": "PATH" }"#.to_owned());
+            }
             Source::Text(text) => text,
             Source::File { file } => {
                 let text = text_file::read(&folder.join(file));
@@ -50,6 +53,9 @@ impl Source {
                 std::env::var(variable).map_err(|_| "its variable is not set")?.trim().to_owned()
             }
         };
+        if text.contains('\n') {
+            return Err("it has a line break; give only the key".to_owned());
+        }
         if text.is_empty() { Err("it is empty".to_owned()) } else { Ok(text) }
     }
 }

@@ -65,6 +65,24 @@ fn with_attributes(start: &BytesStart<'_>, mut elements: Map<String, Value>, tex
     if elements.is_empty() { Value::String(text) } else { Value::Object(elements) }
 }
 
+/// Writes a setting as [`to_json`] would, so that both can be compared: numbers and switches as text, and a single element without a list.
+pub(super) fn normalize(value: &mut Value) -> Result<(), &'static str> {
+    match value {
+        Value::Null => return Err("null is not a value; leave the field out"),
+        Value::Bool(_) | Value::Number(_) => *value = value.to_string().into(),
+        Value::String(_) => {}
+        Value::Array(items) => {
+            items.iter_mut().try_for_each(normalize)?;
+            if let [only] = items.as_mut_slice() {
+                *value = only.take();
+            }
+        }
+        Value::Object(fields) if fields.is_empty() => *value = "".into(),
+        Value::Object(fields) => fields.values_mut().try_for_each(normalize)?,
+    }
+    Ok(())
+}
+
 /// The document with this root element.
 pub(super) fn to_xml(root: &str, value: &Value) -> Vec<u8> {
     let mut writer = Writer::new(Vec::new());

@@ -95,9 +95,15 @@ fn first_line(input: &mut dyn BufRead) -> io::Result<String> {
 
 /// Reads a policy from a file, or from standard input for `-`.
 fn read_policy(path: &Path) -> Result<String, CtlError> {
-    read_text(path).map_err(|error| {
-        CtlError::Other(format!("the policy cannot be read from {}: {error}", path.display()))
-    })
+    let failed =
+        |why: String| CtlError::Other(format!("the policy cannot be read from {}: {why}", path.display()));
+    let text = read_text(path).map_err(|error| failed(error.to_string()))?;
+    let policy = text.trim_start();
+    // The server would quote the beginning of another file, and cannot tell what a word processor has changed.
+    if !policy.starts_with('{') || !policy.is_ascii() {
+        text_file::json::parse::<serde_json::Map<_, _>>(&text).map_err(failed)?;
+    }
+    Ok(policy.to_owned())
 }
 
 /// `-` for an empty list.

@@ -6,7 +6,7 @@ use super::refused;
 use super::remote::{tolerate, with_retries};
 use crate::ctl::{CtlError, read_text};
 use buckets_client::{AdminClient, AdminClientError, Credentials};
-use buckets_s3::{decrypt_minio_answer, encrypt_minio_request};
+use buckets_s3::{decrypt_minio_answer, encrypt_minio_request, text_file};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::path::Path;
@@ -91,8 +91,8 @@ fn expiration(text: &str) -> Result<String, CtlError> {
 
 /// Refuses a policy without statements, which would give the key all permissions of its user.
 fn limiting_policy(file: &str) -> Result<Value, CtlError> {
-    let policy: Value = serde_json::from_str(&read_policy(file)?)
-        .map_err(|error| refused(format!("the policy in {file} is not JSON: {error}")))?;
+    let policy: Value = text_file::json::parse(&read_policy(file)?)
+        .map_err(|error| refused(format!("the policy in {file} cannot be used: {error}")))?;
     match policy["Statement"].is_null() || policy["Statement"] == json!([]) {
         true => Err(refused(format!("the policy in {file} has no statement"))),
         false => Ok(policy),

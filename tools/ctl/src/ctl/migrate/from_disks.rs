@@ -7,7 +7,6 @@ use buckets_minio_drives::{Drives, StaticKey};
 use buckets_ring::endpoint::expand_pattern;
 use buckets_tools_node::text::escape::tell;
 use buckets_tools_node::volume::Record;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 const KEY_VARIABLE: &str = "MINIO_KMS_SECRET_KEY";
@@ -81,8 +80,8 @@ fn static_key(file: Option<&Path>) -> Result<Option<StaticKey>, CtlError> {
     let (origin, text) = match (file, variable(KEY_VARIABLE).filter(|text| !text.is_empty())) {
         (Some(file), _) => {
             let name = file.display().to_string();
-            let text =
-                fs::read_to_string(file).map_err(|error| CtlError::Other(format!("{name}: {error}")))?;
+            let text = buckets_s3::text_file::read(file)
+                .map_err(|error| CtlError::Other(format!("{name}: {error}")))?;
             (name, text)
         }
         (None, Some(text)) => (KEY_VARIABLE.to_owned(), text),

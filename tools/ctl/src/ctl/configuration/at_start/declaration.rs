@@ -17,19 +17,27 @@ impl Declaration {
     pub(super) fn of(config: &NodeConfig) -> Result<Declaration, String> {
         let wanted = config.apply.as_deref().map(file::load).transpose()?.unwrap_or_default();
         let mut declaration = Declaration { wanted, origins: BTreeMap::new() };
-        // `docker run --env-file` keeps the quotes around a value.
-        let list = config.default_buckets.as_deref().unwrap_or_default().trim().trim_matches(['"', '\'']);
+        // `docker run --env-file` keeps the quotes around a value, and a comment after it.
+        let list = config.default_buckets.as_deref().and_then(|list| list.split('#').next());
+        let list = list.unwrap_or_default().trim().trim_matches(['"', '\'']);
+        let mut listed = BTreeMap::new();
         for entry in list.split([',', ';']).flat_map(str::split_whitespace) {
             let (name, access) = entry.split_once(':').unwrap_or((entry, "none"));
             if let Err(why) = bucket_name(name) {
                 tracing::warn!("{VARIABLE}: `{entry}` is ignored: {why}");
                 continue;
             }
+            if *listed.entry(name).or_insert(access) != access {
+                tracing::warn!("{VARIABLE}: bucket {name} gets no policy: it is listed with different ones");
+                listed.insert(name, "none");
+            }
+        }
+        for (name, access) in listed {
             let policy = file::anonymous_policy(name, access).unwrap_or_else(|why| {
                 tracing::warn!("{VARIABLE}: bucket {name} gets no policy: {why}");
                 None
             });
-            let settings = policy.map(|policy| [("policy".to_owned(), policy)].into());
+            let settings = Some(policy.into_iter().map(|policy| ("policy".to_owned(), policy)).collect());
             declaration.add(name, Bucket { settings, ..Bucket::default() }, VARIABLE);
         }
         for name in &config.bucket_folders.names {

@@ -5,6 +5,7 @@
 
 mod mutate;
 mod targets;
+mod variables_file;
 
 pub use mutate::Mutator;
 pub use targets::{TARGETS, Target};

@@ -55,6 +55,7 @@ pub const TARGETS: &[Target] = &[
         run: buckets_rpc::fuzz::connection,
         seeds: buckets_rpc::fuzz::connection_seeds,
     },
+    Target { name: "variables-file", run: crate::variables_file::run, seeds: crate::variables_file::seeds },
     Target { name: "format-file", run: format_file, seeds: format_files },
     Target { name: "topology", run: topology, seeds: topologies },
     Target { name: "policy", run: policy, seeds: policies },

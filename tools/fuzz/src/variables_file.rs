@@ -1,0 +1,24 @@
+//! The file of MINIO_CONFIG_ENV_FILE.
+
+use buckets_s3::text_file::{self, variables};
+
+/// Each value comes from the file. In single quotes, which the messages recommend, it is read again without a doubt.
+pub(crate) fn run(data: &[u8]) {
+    let Ok(text) = text_file::decode(data) else { return };
+    let Ok(read) = variables::parse(&text) else { return };
+    for value in read.values.values() {
+        assert!(text.contains(value));
+        if !value.contains('\'') {
+            let again = variables::parse(&format!("export\tMINIO_SECRET='{value}' # it's MINIO_B=c"));
+            assert!(again.is_ok_and(|again| again.unclear.is_empty() && again.values.values().eq([value])));
+        }
+    }
+}
+
+pub(crate) fn seeds() -> Vec<Vec<u8>> {
+    let texts = [
+        "\u{feff}# Root\r\nexport\tMINIO_ROOT_USER=\"a b\" # c\r\nMINIO_ROOT_PASSWORD='p#$\u{e4}'\r\n",
+        "MINIO_OPTS=--address :9000 # port\nMINIO_A=${B:-c};\nset MINIO_D=\u{201c}e\u{201d}\nMINIO_F=\"g\\\"",
+    ];
+    texts.map(Vec::from).into()
+}

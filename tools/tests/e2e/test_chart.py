@@ -232,6 +232,14 @@ def test_the_service_monitor_finds_the_service_for_s3():
         ("users: [{accessKey: app, existingSecret: passwords}]", "needs existingSecretKey"),
         ("svcaccts: [{accessKey: app, secretKey: password}]", "needs a user"),
         ("policies: [{name: a, statements: [{actions: [a], conditions: [{Bool: wrong}]}]}]", "write Bool as"),
+        ("buckets: [{name: photos, objectlocking: true}, {name: photos}]", "photos is given twice"),
+        ("policies: [{name: a, statements: [{actions: [a]}]}, {name: a, statements: [{actions: [b]}]}]", "a is given twice"),
+        ("""policies: [{name: a, statements: [{actions: [a], conditions: [{Bool: '"k": 1'}, {Bool: '"k": 2'}]}]}]""", "k is given twice"),
+        ("""policies: [{name: a, statements: [{actions: [a], conditions: [{Bool: '"k": 1, "k": 2'}]}]}]""", "k is given twice"),
+        ("users: [{accessKey: app, secretKey: password}, {accessKey: app, secretKey: different}]", "app is given twice"),
+        ("users: [{accessKey: app, secretKey: '${APP_SECRET}'}]", "placeholder"),
+        ("users: [{accessKey: app, secretKey: 12345678901234567890}]", "in quotes"),
+        ("users: [{accessKey: app, secretKey:password}]", "no field secretKey, only"),
     ],
 )
 def test_what_cannot_be_carried_out_is_refused(values, expected):

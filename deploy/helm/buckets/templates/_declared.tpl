@@ -8,9 +8,9 @@
     {{- fail (printf "buckets: %q is no valid name: use 3 to 63 lower-case letters, digits, dots and hyphens" $name) }}
   {{- end }}
   {{- $settings := dict }}
-  {{- if has .policy (list "download" "upload" "public") }}
+  {{- if has .policy (list "none" "private" "download" "upload" "public") }}
     {{- $_ := set $settings "policy" .policy }}
-  {{- else if and .policy (not (has .policy (list "none" "private" "custom"))) }}
+  {{- else if and .policy (ne (toString .policy) "custom") }}
     {{- fail (printf "buckets: the policy of %s must be none, download, upload or public" $name) }}
   {{- end }}
   {{- range $field, $value := pick . "versioning" "objectlocking" }}
@@ -19,7 +19,7 @@
   {{- if eq (toString .versioning) "true" }}{{ $_ := set $settings "versioning" (dict "Status" "Enabled") }}{{ end }}
   {{- $bucket := dict "objectLock" (eq (toString .objectlocking) "true") }}
   {{- if $settings }}{{ $_ := set $bucket "settings" $settings }}{{ end }}
-  {{- $_ := set $buckets $name $bucket }}
+  {{- include "buckets.setOnce" (list "buckets" $buckets $name $bucket) }}
 {{- end }}
 
 {{- $policies := dict }}
@@ -29,10 +29,11 @@
   {{- if has $name (list "readonly" "readwrite" "writeonly" "consoleAdmin" "diagnostics") }}
     {{- fail (printf "policies: %s is built in and cannot be replaced: choose another name" $name) }}
   {{- end }}
-  {{- $_ := set $policies $name (dict "document" (include "buckets.policy" . | mustFromJson)) }}
+  {{- include "buckets.setOnce" (list "policies" $policies $name (dict "document" (include "buckets.policy" . | mustFromJson))) }}
 {{- end }}
 
 {{- $users := dict }}
+{{- $secrets := dict }}
 {{- $keys := list }}
 {{- range $index, $user := .Values.users }}
   {{- include "buckets.checkFields" (list "users" . "accessKey secretKey existingSecret existingSecretKey policy") }}
@@ -40,6 +41,7 @@
   {{- $attached := regexSplit "[, ]+" (default "" .policy | join ",") -1 | compact }}
   {{- if not (hasKey $policies "none") }}{{ $attached = without $attached "none" }}{{ end }}
   {{- /* A user who is listed again gets further policies. */}}
+  {{- include "buckets.setOnce" (list "users" $secrets $key.accessKey (pick . "secretKey" "existingSecret" "existingSecretKey")) }}
   {{- if not (hasKey $users $key.accessKey) }}{{ $keys = append $keys (set $key "user" $key.accessKey) }}{{ end }}
   {{- $_ := set $users $key.accessKey (dict "policies" (concat $attached (dig $key.accessKey "policies" list $users) | uniq)) }}
 {{- end }}
@@ -68,6 +70,12 @@
 {{- if not $entry.existingSecret }}
   {{- $secret = include "buckets.text" $entry.secretKey }}
   {{- if lt (len $secret) 8 }}{{ fail (printf "%s: %s needs an existingSecret, or a secretKey of at least 8 characters" $list $name) }}{{ end }}
+  {{- if not (or (kindIs "string" $entry.secretKey) (kindIs "int64" $entry.secretKey) (regexMatch "^[0-9]{8,15}$" $secret)) }}
+    {{- fail (printf "%s: put the secretKey of %s in quotes, or YAML changes it" $list $name) }}
+  {{- end }}
+  {{- if regexMatch "[$][{][A-Za-z_][A-Za-z0-9_]*[}]|^[{][{].*[}][}]$" $secret }}
+    {{- fail (printf "%s: the secretKey of %s is a placeholder, which is not replaced: use existingSecret" $list $name) }}
+  {{- end }}
 {{- end }}
 {{- dict "accessKey" $name "secretKey" $secret | toJson }}
 {{- end }}
@@ -99,7 +107,13 @@
     {{- range $operator, $members := . }}
       {{- $parsed := printf "{%s}" $members | fromJson }}
       {{- if hasKey $parsed "Error" }}{{ fail (printf "conditions: write %s as a string such as '\"aws:username\": \"anna\"'" $operator) }}{{ end }}
-      {{- $_ := mergeOverwrite $condition (dict $operator $parsed) }}
+      {{- if not (hasKey $condition $operator) }}{{ $_ := set $condition $operator dict }}{{ end }}
+      {{- range $key, $value := $parsed }}
+        {{- if gt (len (regexFindAll (printf "%s\\s*:" (regexQuoteMeta (quote $key))) $members -1)) 1 }}
+          {{- fail (printf "conditions: %s is given twice: write its values as one list" $key) }}
+        {{- end }}
+        {{- include "buckets.setOnce" (list "conditions" (get $condition $operator) $key $value) }}
+      {{- end }}
     {{- end }}
   {{- end }}
   {{- with $condition }}{{ $_ := set $statement "Condition" . }}{{ end }}
@@ -108,12 +122,23 @@
 {{- dict "Version" "2012-10-17" "Statement" $statements | toJson }}
 {{- end }}
 
+{{/* Adds an entry to a map, but does not replace a different one. Takes the name of the list, the map, the key and the value. */}}
+{{- define "buckets.setOnce" -}}
+{{- $map := index . 1 }}
+{{- $key := index . 2 }}
+{{- if and (hasKey $map $key) (not (deepEqual (get $map $key) (last .))) }}
+  {{- fail (printf "%s: %s is given twice, with different values: merge the entries" (first .) $key) }}
+{{- end }}
+{{- $_ := set $map $key (last .) }}
+{{- end }}
+
 {{/* Refuses unknown fields: a misspelt one may have been meant to limit access. Takes the name of the list, an entry, and its fields. */}}
 {{- define "buckets.checkFields" -}}
 {{- $fields := splitList " " (last .) }}
 {{- if not (kindIs "map" (index . 1)) }}{{ fail (printf "%s: expected a map with %s" (first .) (join ", " $fields)) }}{{ end }}
 {{- range keys (index . 1) }}
-  {{- if not (has . $fields) }}{{ fail (printf "%s: there is no field %s, only %s" (first $) . (join ", " $fields)) }}{{ end }}
+  {{- /* Without a space after the colon, YAML takes the value for a part of the name. It may be a secret. */}}
+  {{- if not (has . $fields) }}{{ fail (printf "%s: there is no field %s, only %s" (first $) (regexFind "^[A-Za-z_]*" .) (join ", " $fields)) }}{{ end }}
 {{- end }}
 {{- end }}
 

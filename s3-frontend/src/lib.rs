@@ -8,6 +8,8 @@ pub use buckets_s3_core::bench;
 #[cfg(feature = "fuzz")]
 #[doc(hidden)]
 pub use buckets_s3_core::fuzz;
+#[doc(hidden)]
+pub use buckets_s3_core::server::unfinished_buckets;
 pub use buckets_s3_core::{Network, outgoing, parse_lifecycle_xml, pem_file, text_file, write_lifecycle_xml};
 #[doc(hidden)]
 pub use buckets_s3_services::{decrypt_minio_answer, encrypt_minio_request};

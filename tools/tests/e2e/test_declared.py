@@ -98,6 +98,35 @@ def test_a_start_only_creates_what_is_missing():
         assert "policy photos differs from its declaration" in node.log()
 
 
+@pytest.mark.long
+def test_a_narrower_declaration_is_named_and_an_unchanged_one_is_not():
+    settings = {
+        "lifecycle": {"Rule": [{"Status": "Enabled", "Filter": {}, "Expiration": {"Days": 30}}]},
+        "publicAccessBlock": {"BlockPublicAcls": True},
+        "encryption": {"Rule": {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}},
+        "cors": {"CORSRule": [{"AllowedOrigin": ["*"], "AllowedMethod": ["GET"]}]},
+    }
+    wanted = declaration()
+    wanted["buckets"]["logs"] = {"settings": settings, "quota": {"bytes": 9}}
+    wanted["keys"][0]["policy"] = policy(Action=["s3:GetObject", "s3:PutObject"], Resource="*")
+    with Server("data", MINIO_DEFAULT_BUCKETS="assets:public") as node:
+        declare(node, wanted)
+        assert node.start().terminate() == 0
+        assert "declar" not in node.start().beside("info", check=False)
+        assert node.terminate() == 0
+        node.variables["MINIO_DEFAULT_BUCKETS"] = "assets"
+        wanted["buckets"]["photos"]["settings"]["policy"] = "private"
+        wanted["buckets"]["logs"]["quota"]["bytes"] = 1
+        del settings["cors"]
+        wanted["keys"][0] |= {"policy": policy(Action="s3:GetObject", Resource="*"), "secretKey": "another-secret"}
+        file = declare(node, wanted)
+        info = node.start().beside("info", "--json", check=False)
+        for named in ("assets: policy", "photos: policy", "logs: quota", "logs: cors", "access key app"):
+            assert f"{named} differs" in info and f"{named} differs" in node.log()
+        (kept,) = json.loads(node.beside("apply", file, "--json"))["kept"]
+        assert "keeps its policy and secret key" in kept
+
+
 def test_the_variable_and_the_empty_folders_of_a_new_volume():
     with Server("disk{1...2}", MINIO_DEFAULT_BUCKETS="plain, assets:download;typo:pubic Wrong_Name,a/b,minio,buckets,") as node:
         for folder in ("disk1/uploads", "disk1/assets", "disk2/nested/inner", "disk1/lost+found", "disk1/No_Name", "disk2/full"):
@@ -117,7 +146,8 @@ def test_a_bucket_whose_setting_was_refused_is_completed_by_the_next_start():
     with Server("disk1") as node:
         (node.disks[0] / "uploads").mkdir(parents=True)
         declare(node, {"buckets": {"photos": {"settings": {"versioning": {"Status": "On"}}}}})
-        assert "bucket photos: versioning" in node.refusal()
+        for _ in range(2):
+            assert "bucket photos: versioning" in node.refusal()
         declare(node, declaration())
         check_complete(node.start(), declaration())
         assert names(node) == ["photos", "uploads"]
@@ -201,7 +231,7 @@ def test_https_and_policies_that_deny_requests():
             for setting, expected in (("versioning", "Enabled"), ("policy", "SecureTransport"), ("tagging", "NoSuchTagSet")):
                 assert expected in node.tool("curl", *signed, f"https://localhost:{node.port}/secure?{setting}=")
             assert node.terminate() == 0
-        assert "bucket office has its settings, but" in node.log()
+        assert "bucket office cannot be compared" in node.log() and "cannot be applied" not in node.log()
 
 
 def spawn_until(node, text):

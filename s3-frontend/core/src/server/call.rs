@@ -5,6 +5,7 @@ use super::access::bucket::BucketAccess;
 use super::response::{RequestContext, Response, ResponseBody};
 use super::socket::proxy::claims_https;
 use super::streams::receiver::Receiver;
+use super::unfinished_buckets;
 use crate::protocol::date::{self, DateText};
 use crate::protocol::http::head::Head;
 use crate::protocol::http::response::ResponseHead;
@@ -318,7 +319,16 @@ impl<'a> Call<'a> {
 
     /// Sets or removes a document of the bucket.
     pub(crate) async fn set_document(&self, document: BucketDocument, text: Option<Bytes>) -> S3Result<()> {
-        Ok(self.store.set_document(&self.allowed_bucket()?.info, document, text).await?)
+        let bucket = self.allowed_bucket()?;
+        if unfinished_buckets::decides_access(document) && !self.is_of_set_up() {
+            Box::pin(unfinished_buckets::remove_mark(&self.store, &bucket.info)).await?;
+        }
+        Ok(self.store.set_document(&bucket.info, document, text).await?)
+    }
+
+    /// Whether the starting node has sent this request to itself.
+    pub fn is_of_set_up(&self) -> bool {
+        self.node_admin.serves_set_up() && self.caller.as_deref().is_some_and(Caller::is_unlimited_root)
     }
 
     /// Who receives a response that lasts long. `bucket`: what it is about.

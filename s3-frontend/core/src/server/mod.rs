@@ -32,6 +32,7 @@ mod snapshot_names;
 pub mod socket;
 pub mod streams;
 pub mod telemetry;
+pub mod unfinished_buckets;
 mod website;
 
 pub use admission::NodeUsage;

@@ -12,6 +12,10 @@ use std::time::Duration;
 pub trait NodeAdmin {
     /// Whether requests can be served; a sentence why where they cannot.
     fn ready(&self) -> Result<(), String>;
+    /// Whether this server is the one through which a starting node creates what is declared.
+    fn serves_set_up(&self) -> bool {
+        false
+    }
     /// The state of the deployment. All nodes are asked if the last answer is older than `age_max`.
     fn info(&self, age_max: Duration) -> LocalBoxFuture<'_, Result<ServerInfo, ObjectError>>;
     /// What clients ask all nodes for; `age_max` as above.

@@ -22,6 +22,7 @@ mod replication_targets;
 mod requests;
 mod secrets;
 pub(super) mod session_key;
+mod set_up;
 mod sites;
 mod snapshots;
 mod stalls;
@@ -54,6 +55,7 @@ use buckets_s3_core::protocol::s3::names::RESERVED_BUCKET;
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::request_body::RequestBody;
 use buckets_s3_core::server::response::Response;
+use buckets_s3_core::server::unfinished_buckets;
 use futures::future::join3;
 use identity_change::ChangeError;
 use serde::de::DeserializeOwned;
@@ -145,6 +147,12 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
         (Method::Get, PERMISSIONS_PATH) => to_json(&permissions::list(call).await?),
         (Method::Get, PRESIGN_PATH) => to_json(&presign::presign(call)?),
         (Method::Get, BUCKETS_PATH) => to_json(&buckets::list(call).await?),
+        (Method::Get, unfinished_buckets::PATH) if call.is_of_set_up() => {
+            to_json(&set_up::unfinished_buckets(call).await?)
+        }
+        (Method::Delete, unfinished_buckets::PATH) if call.is_of_set_up() => {
+            return set_up::finish_bucket(call).await.map(|()| None);
+        }
         (Method::Get, USAGE_HISTORY_PATH) => to_json(&buckets::history(call).await?),
         (Method::Post, BUCKETS_PATH) => {
             let quota = read_json(body, SMALL_XML_BYTES_MAX).await?;
@@ -332,6 +340,7 @@ fn refuse_unknown_parameters(call: &Call<'_>, path: &str) -> S3Result<()> {
     let known: &[&str] = match path {
         BUCKETS_PATH | ETAGS_PATH | DEDUPLICATION_PATH | SNAPSHOTS_PATH => &["bucket"],
         COMPRESSION_PATH => &["bucket", buckets_admin_api::KEEP_PARAMETER],
+        unfinished_buckets::PATH => &["bucket"],
         DISK_SPEED_PATH => &[BYTES_PARAMETER],
         DRAIN_PATH => &[NODE_PARAMETER],
         PROFILE_PATH => &[NODE_PARAMETER, SECONDS_PARAMETER],

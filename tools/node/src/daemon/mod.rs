@@ -16,6 +16,7 @@ mod joining;
 mod log_filter;
 mod log_writer;
 mod recent_warnings;
+mod refused_start;
 mod renewal;
 mod restart;
 mod servers;
@@ -293,12 +294,15 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
             tls: certificates.between_nodes.clone(),
             https: certificates.for_clients.clone(),
             is_setting_up: Arc::new(AtomicBool::new(set_up_client.is_some())),
+            serves_set_up: false,
+            set_up_concerns: Arc::default(),
             is_joining: joining.is_some(),
             block_checksum: assembly.block_checksum,
             cluster_text: cluster_text.clone(),
             volume: config.minio_volume.clone(),
         },
     };
+    let concerns = shared.node_admin.set_up_concerns.clone();
     let running = servers::start(map.clone(), &options, network.as_ref(), shared)?;
     // The cores share these locks now. They release that of a disk that has failed, so that it can be unmounted.
     drop(locks);
@@ -308,6 +312,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
     if let Some(joining) = &joining {
         joining.watch(map.clone(), signals.handle()).map_err(DaemonError::Core)?;
     }
+    let own_disks: Vec<_> = assembly.members.iter().map(|member| member.endpoint.clone()).collect();
     let announce = || {
         tracing::info!(
             deployment = %assembly.deployment,
@@ -325,9 +330,11 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
             print_greeting(&config, &root, &origin);
         }
         systemd::notify_started();
+        refused_start::forget(&own_disks);
     };
     let announced = Once::new();
-    let mut set_up = set_up_client.map(|client| SetUp::start(steps, client)).transpose()?;
+    let mut set_up =
+        set_up_client.map(|client| SetUp::start(steps, client, &own_disks, concerns)).transpose()?;
     // Ends with a signal, or without one if the node is to restart.
     let ended = loop {
         let progress = match &set_up {

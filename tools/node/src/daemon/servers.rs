@@ -216,8 +216,11 @@ impl Core {
             && let Some(service) = &self.shared.set_up
         {
             // On this port, readiness tells the steps whether the deployment is available.
-            let node_admin =
-                StoreAdminOptions { is_setting_up: Arc::default(), ..self.shared.node_admin.clone() };
+            let node_admin = StoreAdminOptions {
+                is_setting_up: Arc::default(),
+                serves_set_up: true,
+                ..self.shared.node_admin.clone()
+            };
             let server = new_server(service, node_admin);
             let (address, certificates) = service.addresses[0].clone();
             server.spawn(env.listen(address)?, certificates);

@@ -11,12 +11,15 @@
 
 use super::DaemonError;
 use super::addresses::{Setting, free_address};
+use super::refused_start;
 use super::servers::{Running, Service};
 use crate::config::NodeConfig;
 use crate::keys::credentials::Credentials;
 use crate::random;
 use arc_swap::ArcSwap;
+use buckets_admin_api::Concern;
 use buckets_client::AdminClient;
+use buckets_ring::Endpoint;
 use buckets_s3::server::{MetricsAccess, MinioOptions, Options, RootKey, Serves};
 use buckets_tls::ServedCertificates;
 use signal_hook::iterator::Signals;
@@ -42,6 +45,7 @@ pub struct OwnNode {
     /// Signs as root.
     pub client: AdminClient,
     events: mpsc::Sender<Event>,
+    disks: Vec<Endpoint>,
 }
 
 impl OwnNode {
@@ -50,10 +54,26 @@ impl OwnNode {
         // Fails only if the node is stopping.
         let _ = self.events.send(Event::AdmitClients);
     }
+
+    /// Adds an entry to what `info` shows at this node, until it stops.
+    pub fn report(&self, concern: Concern) {
+        let _ = self.events.send(Event::Report(concern));
+    }
+
+    /// Records that the deployment has served no client yet, before a step fails.
+    pub fn record_never_served(&self) {
+        refused_start::record(&self.disks);
+    }
+
+    /// Whether an earlier start has recorded that, and this node has admitted no clients since.
+    pub fn has_never_served(&self) -> bool {
+        refused_start::is_recorded(&self.disks)
+    }
 }
 
 enum Event {
     AdmitClients,
+    Report(Concern),
     Ended(Result<(), String>),
 }
 
@@ -89,7 +109,10 @@ fn port_error(error: impl std::fmt::Display) -> DaemonError {
 }
 
 /// Steps that are running.
-pub(super) struct SetUp(mpsc::Receiver<Event>);
+pub(super) struct SetUp {
+    events: mpsc::Receiver<Event>,
+    concerns: Arc<ArcSwap<Vec<Concern>>>,
+}
 
 pub(super) enum Progress {
     /// The ports for clients were opened now.
@@ -100,16 +123,21 @@ pub(super) enum Progress {
 }
 
 impl SetUp {
-    pub(super) fn start(steps: Vec<Step>, client: AdminClient) -> Result<SetUp, DaemonError> {
+    pub(super) fn start(
+        steps: Vec<Step>,
+        client: AdminClient,
+        disks: &[Endpoint],
+        concerns: Arc<ArcSwap<Vec<Concern>>>,
+    ) -> Result<SetUp, DaemonError> {
         tracing::info!(at = client.url(), "the set-up begins");
         let (events, received) = mpsc::channel();
-        let node = OwnNode { client, events };
+        let node = OwnNode { client, events, disks: disks.to_vec() };
         let run = move || {
             let result = steps.into_iter().try_for_each(|step| step(&node));
             node.events.send(Event::Ended(result)).ok()
         };
         std::thread::Builder::new().name("set-up".to_owned()).spawn(run).map_err(DaemonError::Core)?;
-        Ok(SetUp(received))
+        Ok(SetUp { events: received, concerns })
     }
 
     pub(super) fn wait(&self, running: &Running, signals: &mut Signals) -> Result<Progress, DaemonError> {
@@ -118,8 +146,12 @@ impl SetUp {
             if signal.is_some() || signals.is_closed() {
                 return Ok(Progress::Signal(signal));
             }
-            match self.0.recv_timeout(SIGNAL_POLL_INTERVAL) {
+            match self.events.recv_timeout(SIGNAL_POLL_INTERVAL) {
                 Ok(Event::AdmitClients) => return running.admit_clients().map(|()| Progress::Admitted),
+                Ok(Event::Report(concern)) => {
+                    let all = self.concerns.load().iter().cloned().chain([concern]).collect();
+                    self.concerns.store(Arc::new(all));
+                }
                 Ok(Event::Ended(result)) => {
                     result.map_err(DaemonError::Setup)?;
                     return running.end_set_up().map(|()| Progress::Done);

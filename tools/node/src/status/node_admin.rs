@@ -6,10 +6,10 @@ use crate::status::server_info::{awaits_only_leaders, disk_usages, server_info};
 use crate::status::{attention, stop_check, workers};
 use crate::topology::{change, recode};
 use crate::volume::Volume;
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use buckets_admin_api::{
-    Activity, LatencyCount, NewDiskSettings, NodeActivity, ScrubChange, ScrubChanged, ServerInfo, StopCheck,
-    TopologyChange, TopologyMoves, Verdict, Workers,
+    Activity, Concern, LatencyCount, NewDiskSettings, NodeActivity, ScrubChange, ScrubChanged, ServerInfo,
+    StopCheck, TopologyChange, TopologyMoves, Verdict, Workers,
 };
 use buckets_engine::api::ObjectError;
 use buckets_engine::map::DiskState;
@@ -45,6 +45,10 @@ pub(crate) struct StoreAdminOptions {
     pub(crate) is_joining: bool,
     /// Whether steps of [`crate::daemon::set_up`] are still running.
     pub(crate) is_setting_up: Arc<AtomicBool>,
+    /// Whether this is the server for those steps.
+    pub(crate) serves_set_up: bool,
+    /// What those steps have reported.
+    pub(crate) set_up_concerns: Arc<ArcSwap<Vec<Concern>>>,
     pub(crate) block_checksum: BlockChecksum,
     /// The cluster file, if the node keeps it on its disks.
     pub(crate) cluster_text: Arc<ArcSwapOption<String>>,
@@ -157,6 +161,10 @@ impl NodeAdmin for StoreAdmin {
         }
     }
 
+    fn serves_set_up(&self) -> bool {
+        self.options.serves_set_up
+    }
+
     fn info(&self, age_max: Duration) -> LocalBoxFuture<'_, Result<ServerInfo, ObjectError>> {
         async move {
             let answer = self.settled_status(age_max).await?;
@@ -171,6 +179,7 @@ impl NodeAdmin for StoreAdmin {
             let not_ready = self.ready().err();
             let mut info = attention::explained(ServerInfo { verdict, not_ready, moves_wait_until, ..info });
             info.attention.extend(self.options.volume.iter().flat_map(|volume| volume.concerns(&self.store)));
+            info.attention.extend(self.options.set_up_concerns.load().iter().cloned());
             Ok(info)
         }
         .boxed_local()

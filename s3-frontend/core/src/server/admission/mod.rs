@@ -164,7 +164,10 @@ impl<'a> RequestPermit<'a> {
         let priority_since = shared.turns.begin_priority(&shared.env, sender, || shares.taken_by(sender));
         let mut permit =
             RequestPermit { shared, entry, sender, idle_since, priority_since, limited: Vec::new() };
-        if let Some(caller) = caller {
+        // A tenant that uses up its limits must not hold up the start of a node.
+        if let Some(caller) = caller
+            && !(shared.node_admin.serves_set_up() && caller.is_unlimited_root())
+        {
             // First that of the user: what it refuses must not use up the rate of the account.
             permit.limit(LimitHolder::User(&caller.limited_user), &caller.user_limits)?;
             permit.limit(LimitHolder::Account(&caller.identity.account), &caller.account_limits)?;

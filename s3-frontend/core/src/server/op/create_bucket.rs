@@ -12,6 +12,7 @@ use crate::server::call::{Call, NewValues};
 use crate::server::op::{acl, snapshots};
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
+use crate::server::unfinished_buckets;
 use buckets_engine::api::{AccountId, BucketDocument, NewBucket, ObjectError};
 use buckets_identity::{Caller, account_record};
 use bytes::Bytes;
@@ -76,6 +77,8 @@ pub(crate) async fn create_bucket(call: &Call<'_>, body: &mut RequestBody<'_>) -
     }
     if let Some(user) = call.caller.as_deref().and_then(Caller::user_id) {
         documents.push((BucketDocument::Creator, Bytes::copy_from_slice(user.as_bytes())));
+    } else if call.is_of_set_up() && call.header(unfinished_buckets::HEADER).is_some() {
+        documents.push((BucketDocument::Creator, unfinished_buckets::CREATOR.into()));
     }
     let owner = call.account();
     // Otherwise a bucket could outlive an account that is removed now.

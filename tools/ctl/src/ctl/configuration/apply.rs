@@ -126,21 +126,26 @@ struct Applied {
     /// Keys of new users and accounts; shown once.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     keys: Vec<CreatedKey>,
+    /// What differs from the file, and cannot be changed by it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    kept: Vec<String>,
 }
 
 pub(in crate::ctl) fn apply(args: ApplyArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     let wanted = file::load(&args.file).map_err(CtlError::Other)?;
     let client = args.server.connect()?;
-    let applied = Applied { changes: Vec::new(), is_dry_run: args.dry_run, keys: Vec::new() };
+    let applied =
+        Applied { changes: Vec::new(), is_dry_run: args.dry_run, keys: Vec::new(), kept: Vec::new() };
     let mut run = Run { out, client: &client, applied };
     let result = run.apply(&wanted);
     let Run { out, applied, .. } = run;
     // Also after an error: keys of new users are not shown again.
     if out.is_json && (result.is_ok() || !applied.changes.is_empty()) {
         write_json(out, &applied)?;
-    } else if result.is_ok() && applied.changes.is_empty() {
+    } else if result.is_ok() && applied.changes.is_empty() && applied.kept.is_empty() {
         writeln!(out, "nothing to change")?;
     }
+    applied.kept.iter().for_each(|sentence| note(sentence));
     result.map(|()| Exit::Ok)
 }
 
@@ -163,6 +168,7 @@ impl Run<'_, '_> {
         check_existing_buckets(wanted, &present)?;
         let settings = known.get(DEFAULT_ACCOUNT).cloned();
         let keys = key_changes::present(self.client, None, wanted)?;
+        self.applied.kept.extend(key_changes::differing(self.client, wanted, &keys)?);
         let own = self.differences(None, wanted, &Configuration { settings, ..present }, &keys);
         let mut of_accounts = vec![(self.client.clone(), own)];
         for (name, wanted) in &wanted.accounts {
@@ -178,6 +184,7 @@ impl Run<'_, '_> {
                 }
                 present = with_identities(self.client, Some(name), buckets)?;
                 keys = key_changes::present(self.client, Some(name), wanted)?;
+                self.applied.kept.extend(key_changes::differing(self.client, wanted, &keys)?);
             }
             check_existing_buckets(wanted, &present)?;
             let changes = self.differences(Some(name), wanted, &Configuration { settings, ..present }, &keys);
@@ -564,7 +571,7 @@ fn suspend_after_lifecycle(changes: &mut [Change]) {
 }
 
 /// Whether a setting has to be changed. The order of the grants in an access control list has no meaning, and the server chooses its own.
-fn differs(wanted: &Value, present: Option<&Value>) -> bool {
+pub(super) fn differs(wanted: &Value, present: Option<&Value>) -> bool {
     let with_sorted_grants = |value: &Value| {
         let mut value = value.clone();
         if let Some(Value::Array(grants)) = value.pointer_mut("/AccessControlList/Grant") {

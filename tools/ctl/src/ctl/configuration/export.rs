@@ -3,7 +3,7 @@
 use super::minio_policy::translate_bucket_policy;
 use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, SETTINGS, xml};
 use crate::ctl::{CtlError, Output, ServerArgs, write_json};
-use buckets_admin_api::{AccountInfo, Identities, IdentityRequest, LimitHolder, RemoteKind};
+use buckets_admin_api::{AccountInfo, BucketUsage, Identities, IdentityRequest, LimitHolder, RemoteKind};
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, retry};
 use buckets_tools_node::server::Environment;
@@ -192,15 +192,7 @@ pub(super) fn with_identities(
 ) -> Result<Configuration, CtlError> {
     for usage in allowed(client.buckets())?.unwrap_or_default() {
         if let Some(bucket) = buckets.get_mut(&usage.name) {
-            bucket.gateway = usage.is_gateway;
-            bucket.quota = Some(usage.quota);
-            bucket.compression = Some(usage.compression);
-            bucket.etags = Some(usage.etags);
-            bucket.deduplication = usage.deduplication.then_some(true);
-            bucket.snapshot_schedule = usage.snapshot_schedule;
-            let of = LimitHolder::Bucket(usage.name);
-            let limits = client.identities(&IdentityRequest::Limit { account: None, of, limits: None });
-            bucket.limits = allowed(limits)?;
+            add_usage(client, bucket, usage)?;
         }
     }
     let account = account.map(str::to_owned);
@@ -215,6 +207,24 @@ pub(super) fn with_identities(
         open_id_providers,
         ..Configuration::default()
     })
+}
+
+/// Adds what the admin API tells of one bucket.
+pub(super) fn add_usage(
+    client: &AdminClient,
+    bucket: &mut Bucket,
+    usage: BucketUsage,
+) -> Result<(), CtlError> {
+    bucket.gateway = usage.is_gateway;
+    bucket.quota = Some(usage.quota);
+    bucket.compression = Some(usage.compression);
+    bucket.etags = Some(usage.etags);
+    bucket.deduplication = usage.deduplication.then_some(true);
+    bucket.snapshot_schedule = usage.snapshot_schedule;
+    let of = LimitHolder::Bucket(usage.name);
+    let limits = client.identities(&IdentityRequest::Limit { account: None, of, limits: None });
+    bucket.limits = allowed(limits)?;
+    Ok(())
 }
 
 /// `None` if the caller may not see it: quotas and limits are for administrators of the deployment.
@@ -310,7 +320,11 @@ pub(super) fn read_bucket_with(
 }
 
 /// The document of a setting; `None` if it was never set, or if the server does not have it.
-fn read_setting(client: &AdminClient, path: &str, setting: &str) -> Result<Option<Value>, CtlError> {
+pub(super) fn read_setting(
+    client: &AdminClient,
+    path: &str,
+    setting: &str,
+) -> Result<Option<Value>, CtlError> {
     let document = match get(client, path, &[(setting, "")]) {
         Ok(document) => document,
         Err(AdminClientError::Refused { status: NOT_SET | 405 | 501, .. }) => return Ok(None),

@@ -1,12 +1,13 @@
 //! The changes that create given access keys.
 //!
-//! What must hold: a key that exists is never changed. A user with a given key gets no generated one.
+//! What must hold: a key that exists is never changed, but is named if it differs. A user with a given key gets no generated one.
 
 use super::{Action, Change};
 use crate::ctl::configuration::Configuration;
 use crate::ctl::configuration::given_keys::GivenKey;
 use buckets_admin_api::{Definition, IdentityRequest, KeyInfo};
 use buckets_client::{AdminClient, AdminClientError};
+use buckets_policy::{PolicyKind, minio};
 use serde_json::Value;
 
 /// The keys that an account has now. Asks only if the file gives keys, because that needs a further permission.
@@ -33,8 +34,9 @@ pub(in crate::ctl::configuration) fn missing(
         let is_own =
             account.is_none() && user == client.credentials().access_key && !wanted.users.contains_key(&user);
         // A key of root is still the declared one after root's access key has changed.
-        let is_owner =
-            |key: &KeyInfo| key.user.as_ref().is_none_or(|owner| owner.eq_ignore_ascii_case(&user));
+        let is_owner = |key: &KeyInfo| {
+            key.user.as_ref().map_or(!wanted.users.contains_key(&user), |owner| *owner == user)
+        };
         if present.iter().any(|key| key.access_key == access_key && (is_own || is_owner(key))) {
             continue;
         }
@@ -51,6 +53,42 @@ pub(in crate::ctl::configuration) fn missing(
         changes.push(Change { what, action: Action::Identity(request) });
     }
     changes
+}
+
+/// A sentence for each key that exists with another policy or secret key than the file gives it.
+pub(in crate::ctl::configuration) fn differing(
+    client: &AdminClient,
+    wanted: &Configuration,
+    present: &[KeyInfo],
+) -> Result<Vec<String>, AdminClientError> {
+    let mut sentences = Vec::new();
+    for GivenKey { access_key, secret_key, policy, .. } in &wanted.read_keys {
+        let Some(key) = present.iter().find(|key| key.access_key == *access_key) else { continue };
+        let request =
+            IdentityRequest::CompareSecret { access_key: access_key.clone(), secret_key: secret_key.clone() };
+        let has_secret = match client.identities(&request) {
+            // Whoever may list keys need not be allowed to compare their secrets.
+            Err(AdminClientError::Refused { status: 403, .. }) => true,
+            answer => answer?,
+        };
+        let has_policy = policy.as_ref().map(|policy| as_written(&policy.to_string()))
+            == key.policy.as_deref().map(as_written);
+        let what = match (has_policy, has_secret) {
+            (true, true) => continue,
+            (false, true) => "policy",
+            (true, false) => "secret key",
+            (false, false) => "policy and secret key",
+        };
+        sentences.push(format!(
+            "access key {access_key} differs from its declaration and keeps its {what}; to replace the key, first run `bucketsctl key remove {access_key}`"
+        ));
+    }
+    Ok(sentences)
+}
+
+/// The policy of a key without the translation that the server may have made.
+fn as_written(policy: &str) -> Value {
+    serde_json::from_str(&minio::original(policy, PolicyKind::Session)).unwrap_or_default()
 }
 
 /// Makes these changes create the chosen users without a generated key. They must be new.

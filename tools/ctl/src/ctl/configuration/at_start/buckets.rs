@@ -1,79 +1,95 @@
 //! Creates declared buckets with their settings, which takes several requests.
 //!
 //! A later start must tell a bucket whose creation was interrupted from one whose settings somebody has removed. So:
-//! 1. The bucket is created with the tag [`MARK`].
-//! 2. Every node that finds the tag writes the settings. The policy is the last one, because it may deny further requests.
-//! 3. The tag is removed.
+//! 1. The bucket is created with a mark that no client can set: see [`unfinished_buckets`].
+//! 2. Every node that finds the mark writes the settings. The policy is the last one, because it may deny further requests.
+//! 3. The mark is removed. If the node is going to serve, that also happens after a refused setting: a later start must not open a bucket
+//!    that clients have filled meanwhile.
 
-use super::{Account, Failure, Pass, within_limits};
-use crate::ctl::configuration::apply::{Change, bucket_differences, set};
+use super::failures::Failure;
+use super::{Account, Pass, within_limits};
+use crate::ctl::configuration::apply::{Action, Change, bucket_differences, set};
 use crate::ctl::configuration::{Bucket, xml};
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError};
+use buckets_policy::{Document, PolicyKind};
+use buckets_s3::unfinished_buckets;
 use serde_json::{Value, json};
-
-const MARK: &str = "buckets:unfinished";
 
 impl Pass<'_> {
     pub(super) fn create_buckets(&mut self, account: &Account<'_>) -> Result<(), Failure> {
-        let mut existing = Vec::new();
+        let mut buckets = Vec::new();
         for (name, wanted) in &account.wanted.buckets {
             let bucket = DeclaredBucket { owner: &account.owner, name, wanted };
-            if account.present_buckets.contains(name) {
-                existing.push(bucket);
-            } else if wanted.gateway {
-                self.warnings
+            let is_missing = !account.present_buckets.contains(name);
+            if is_missing && wanted.gateway {
+                self.differences
                     .insert(format!("bucket {name} is not created: add it with `bucketsctl gateway add`"));
-            } else if let Err(error) = bucket.create() {
-                self.fail_or_warn(name, Failure::of(&format!("bucket {name}: create"), error))?;
-            } else {
-                existing.push(bucket);
+            } else if is_missing {
+                let created =
+                    bucket.create().map_err(|error| Failure::of(&format!("bucket {name}: create"), error));
+                self.tolerate_for(name, created)?;
             }
+            buckets.push(bucket);
         }
+        let marked = marked_buckets(&account.owner).map_err(Failure::reading)?;
+        buckets.retain(|bucket| marked.iter().any(|name| name == bucket.name));
         // A bucket that receives logs may need its policy first.
-        existing.sort_by_key(|bucket| bucket.setting("logging").is_some());
-        for bucket in existing {
-            self.finish(&bucket).or_else(|failure| self.fail_or_warn(bucket.name, failure))?;
+        buckets.sort_by_key(|bucket| bucket.setting("logging").is_some());
+        for bucket in buckets {
+            let finished = self.finish(&bucket);
+            self.tolerate_for(bucket.name, finished)?;
         }
         Ok(())
     }
 
-    fn fail_or_warn(&mut self, bucket: &str, failure: Failure) -> Result<(), Failure> {
-        match self.declaration.origins.get(bucket) {
-            Some(origin) if !failure.is_unavailable() => {
-                self.warnings
-                    .insert(format!("{origin} is not applied ({}): {}", failure.what, failure.error));
-                Ok(())
-            }
-            _ => Err(failure),
-        }
+    fn tolerate_for(&mut self, bucket: &str, result: Result<(), Failure>) -> Result<(), Failure> {
+        let origin = self.declaration.origins.get(bucket);
+        self.failures
+            .tolerate(result.map_err(|failure| Failure { origin: origin.copied(), ..failure }))
+            .map(drop)
     }
 
     fn finish(&mut self, bucket: &DeclaredBucket<'_>) -> Result<(), Failure> {
         let name = bucket.name;
-        let failed = |error: AdminClientError| Failure::of(&format!("bucket {name}: tagging"), error);
-        if !bucket.is_marked().map_err(failed)? {
-            return Ok(());
-        }
-        if bucket.read("policy").map_err(failed)?.is_none() {
-            for change in bucket.changes() {
-                // Another node may have finished the bucket, and serve clients who change it.
-                if !bucket.is_marked().map_err(failed)? {
-                    return Ok(());
+        let failed = |error: AdminClientError| Failure::of(&format!("bucket {name}: finish"), error);
+        let will_serve = !self.is_new || self.declaration.origins.contains_key(name);
+        let changes = if bucket.has_policy().map_err(failed)? { Vec::new() } else { bucket.changes() };
+        let mut refusals = Vec::new();
+        for change in changes {
+            // Another node may have finished the bucket, and serve clients who change it.
+            if !marked_buckets(bucket.owner).map_err(failed)?.iter().any(|marked| marked == name) {
+                break;
+            }
+            if !refusals.is_empty() && needs_all_settings(&change.action) {
+                continue;
+            }
+            match self.change(bucket.owner, change) {
+                Err(failure) if will_serve && !failure.is_temporary() && self.failures.is_final(&failure) => {
+                    refusals.push(failure);
                 }
-                self.change(bucket.owner, change)?;
+                changed => changed?,
             }
         }
-        match bucket.remove_mark() {
-            Err(AdminClientError::Refused { status: 403, .. }) => {
-                self.warnings.insert(format!(
-                    "bucket {name} has its settings, but its policy does not let this node remove the tag {MARK}: remove it yourself"
-                ));
-                Ok(())
-            }
-            removed => removed.map_err(failed),
-        }
+        bucket.remove_mark().map_err(failed)?;
+        self.failures.given_up.extend(refusals);
+        Ok(())
     }
+}
+
+/// Whether a setting could expose or destroy objects if an earlier one is missing, such as a block of public access or versioning.
+fn needs_all_settings(action: &Action) -> bool {
+    let Action::SetBucket { name, setting, value } = action else { return false };
+    match setting.as_str() {
+        "policy" => Document::parse(&value.to_string(), PolicyKind::Bucket(name))
+            .is_ok_and(|policy| policy.is_public()),
+        other => matches!(other, "acl" | "lifecycle"),
+    }
+}
+
+fn marked_buckets(owner: &AdminClient) -> Result<Vec<String>, AdminClientError> {
+    let answer = within_limits(|| owner.send("GET", unfinished_buckets::PATH, &[], b""))?;
+    serde_json::from_slice(&answer).map_err(|error| owner.answer(error.to_string()))
 }
 
 struct DeclaredBucket<'a> {
@@ -91,11 +107,19 @@ impl DeclaredBucket<'_> {
         self.wanted.settings.as_ref()?.get(name)
     }
 
-    /// What follows the creation, without the tags. Each change can be repeated.
+    /// They are set with the creation, because PutBucketTagging cannot be repeated after `abac` is enabled.
+    fn tags(&self) -> Option<&Value> {
+        self.setting("tagging")?.get("TagSet")
+    }
+
+    /// What follows the creation. Each change can be repeated.
     fn changes(&self) -> Vec<Change> {
         let mut others = self.wanted.clone();
         if let Some(settings) = &mut others.settings {
-            settings.retain(|setting, _| setting != "policy" && setting != "tagging");
+            settings.remove("policy");
+            if self.tags().is_some() {
+                settings.remove("tagging");
+            }
         }
         let mut changes = Vec::new();
         bucket_differences(self.name, &others, Some(&Bucket::default()), &mut changes);
@@ -108,14 +132,14 @@ impl DeclaredBucket<'_> {
 
     fn create(&self) -> Result<(), AdminClientError> {
         let mut document = json!({ "LocationConstraint": self.wanted.location });
-        if self.setting("tagging").is_some() || !self.changes().is_empty() {
-            let mut tags = self.setting("tagging").map(tags_of).unwrap_or_default().to_vec();
-            tags.push(json!({ "Key": MARK, "Value": "true" }));
-            document["Tags"] = json!({ "Tag": tags });
+        if let Some(tags) = self.tags() {
+            document["Tags"] = tags.clone();
         }
         let lock = self.wanted.object_lock.then_some(("x-amz-bucket-object-lock-enabled", "true"));
+        let mark = (!self.changes().is_empty()).then_some((unfinished_buckets::HEADER, "true"));
+        let headers: Vec<_> = lock.into_iter().chain(mark).collect();
         let body = xml::to_xml("CreateBucketConfiguration", &document);
-        match within_limits(|| self.owner.send_with("PUT", &self.path(), &[], lock.as_slice(), &body)) {
+        match within_limits(|| self.owner.send_with("PUT", &self.path(), &[], &headers, &body)) {
             Ok(_) => tracing::info!("declared: bucket {}: create", self.name),
             Err(AdminClientError::Refused { code, .. }) if code == "BucketAlreadyOwnedByYou" => {}
             Err(error) => return Err(error),
@@ -123,34 +147,17 @@ impl DeclaredBucket<'_> {
         Ok(())
     }
 
-    /// `None` if it is not set, or if the bucket's policy hides it.
-    fn read(&self, setting: &str) -> Result<Option<Vec<u8>>, AdminClientError> {
-        match within_limits(|| self.owner.send("GET", &self.path(), &[(setting, "")], b"")) {
-            Err(AdminClientError::Refused { status: 403 | 404, code, .. }) if code != "NoSuchBucket" => {
-                Ok(None)
-            }
-            answer => answer.map(Some),
+    fn has_policy(&self) -> Result<bool, AdminClientError> {
+        match within_limits(|| self.owner.send("GET", &self.path(), &[("policy", "")], b"")) {
+            // Only a policy can deny something to the owner.
+            Ok(_) | Err(AdminClientError::Refused { status: 403, .. }) => Ok(true),
+            Err(AdminClientError::Refused { code, .. }) if code == "NoSuchBucketPolicy" => Ok(false),
+            Err(error) => Err(error),
         }
     }
 
-    fn is_marked(&self) -> Result<bool, AdminClientError> {
-        let tagging = self.read("tagging")?.and_then(|document| xml::to_json(&document));
-        Ok(tagging.is_some_and(|(_, tagging)| tags_of(&tagging).iter().any(|tag| tag["Key"] == MARK)))
-    }
-
     fn remove_mark(&self) -> Result<(), AdminClientError> {
-        let (method, body) = match self.setting("tagging") {
-            Some(tagging) => ("PUT", xml::to_xml("Tagging", tagging)),
-            None => ("DELETE", Vec::new()),
-        };
-        within_limits(|| self.owner.send(method, &self.path(), &[("tagging", "")], &body)).map(drop)
-    }
-}
-
-fn tags_of(tagging: &Value) -> &[Value] {
-    match &tagging["TagSet"]["Tag"] {
-        Value::Array(tags) => tags,
-        Value::Null => &[],
-        tag => std::slice::from_ref(tag),
+        within_limits(|| self.owner.send("DELETE", unfinished_buckets::PATH, &[("bucket", self.name)], b""))
+            .map(drop)
     }
 }

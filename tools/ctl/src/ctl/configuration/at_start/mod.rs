@@ -3,30 +3,32 @@
 //! A pass reads what exists, and creates the rest. After an error it is repeated, because another node may have been faster.
 //!
 //! What must hold:
-//! - What exists is not changed.
+//! - What exists is not changed. The log and `info` name what differs.
+//! - Only a deployment that has never served fails to start because a change is refused. In any other, a tenant may be the cause.
 //! - Any number of nodes may do this at once, and each may be killed at any moment. So an identity is created by one request, and a bucket is
 //!   marked until it has its settings.
 
 mod buckets;
+mod comparison;
 mod declaration;
+mod failures;
+mod report;
 
 use super::apply::{Action, Change, account_differences, differences, key_changes, new_account, perform};
 use super::export::{accounts, bucket_names};
-use super::{Configuration, DEFAULT_ACCOUNT};
-use crate::ctl::CtlError;
+use super::{AccountSettings, Configuration, DEFAULT_ACCOUNT};
 use buckets_admin_api::{Identities, IdentityRequest};
 use buckets_client::{AdminClient, AdminClientError, retry};
 use buckets_tools_node::config::NodeConfig;
 use buckets_tools_node::daemon::set_up::{OwnNode, Step};
 use declaration::Declaration;
+use failures::{Failure, Failures};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 const PASS_PAUSE: Duration = Duration::from_millis(100);
 /// The lowest limit is one request per second.
 const LIMIT_PAUSES_MS: [u64; 3] = [100, 1000, 1000];
-/// How often the same change may be refused before the start fails.
-const REFUSALS_MAX: usize = 8;
 /// How long an unavailable deployment keeps the ports for clients closed, and the time between the warnings about it.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -44,71 +46,69 @@ pub(in crate::ctl) fn plan(config: &NodeConfig) -> Result<Vec<Step>, String> {
 }
 
 fn create_missing(node: &OwnNode, declaration: &Declaration) -> Result<(), String> {
-    let mut refusals = BTreeMap::<String, usize>::new();
+    let root = &node.client;
+    let mut failures = Failures::default();
+    let mut is_new = node.has_never_served().then_some(true);
     let mut warned = Instant::now();
     loop {
-        let mut pass = Pass { root: &node.client, declaration, warnings: BTreeSet::new() };
-        let Err(failure) = pass.run() else {
-            for warning in pass.warnings {
-                tracing::warn!("{warning}");
+        failures.begin_pass();
+        let mut pass =
+            Pass { root, declaration, is_new: false, failures: &mut failures, differences: BTreeSet::new() };
+        let result = pass.run(&mut is_new);
+        match pass.failures.tolerate(result) {
+            Ok(accounts) if pass.failures.are_final() => {
+                return pass.conclude(node, &accounts.unwrap_or_default());
             }
-            tracing::info!("finished creating the declared buckets and identities");
-            return Ok(());
-        };
-        let Failure { what, error } = &failure;
-        if !failure.is_unavailable() {
-            let count = refusals.entry(what.clone()).or_default();
-            *count += 1;
-            if *count == REFUSALS_MAX {
-                return Err(format!(
-                    "a declaration cannot be applied ({what}): {error}; correct it, and start again"
-                ));
+            Ok(_) => {}
+            Err(Failure { error, .. }) if warned.elapsed() >= WARNING_INTERVAL => {
+                warned = Instant::now();
+                tracing::warn!(%error, "not ready: the declared buckets and identities wait for the deployment; see `bucketsctl info`");
+                node.admit_clients();
             }
-        } else if warned.elapsed() >= WARNING_INTERVAL {
-            warned = Instant::now();
-            tracing::warn!(%error, "not ready: the declared buckets and identities wait for the deployment; see `bucketsctl info`");
-            node.admit_clients();
+            Err(_) => {}
+        }
+        if is_new == Some(true) || !is_available(root) {
+            failures.keep_waiting();
         }
         std::thread::sleep(PASS_PAUSE);
     }
 }
 
+/// This needs a quorum, and makes the node fetch the newest identities. With older ones, what exists could seem to be missing.
+fn refresh(root: &AdminClient) -> Result<(), AdminClientError> {
+    root.send("GET", "/", &[("max-buckets", "1")], b"").map(drop)
+}
+
+fn is_available(root: &AdminClient) -> bool {
+    root.send("GET", "/minio/health/ready", &[], b"").is_ok()
+        && refresh(root).err().is_none_or(|error| is_limited(&error))
+}
+
+/// Whether the deployment has nothing that a client could have created.
+fn is_empty(root: &AdminClient) -> Result<bool, Failure> {
+    let identities = || root.identities::<Identities>(&IdentityRequest::Export { account: None });
+    Ok(bucket_names(root).map_err(Failure::reading)?.is_empty()
+        && accounts(root).map_err(Failure::reading)?.into_values().eq([AccountSettings::default()])
+        && identities().map_err(Failure::reading)? == Identities::default())
+}
+
+fn is_limited(error: &AdminClientError) -> bool {
+    matches!(error, AdminClientError::Refused { code, .. } if code == "SlowDown")
+}
+
 /// Repeats a request that exceeds the rate limit of a bucket or an account. A new pass would use up the limit before it gets this far.
 fn within_limits<T>(request: impl FnMut() -> Result<T, AdminClientError>) -> Result<T, AdminClientError> {
-    let is_limited = |error: &AdminClientError| matches!(error, AdminClientError::Refused { code, .. } if code == "SlowDown");
     retry(LIMIT_PAUSES_MS.map(Duration::from_millis), is_limited, request)
-}
-
-struct Failure {
-    what: String,
-    error: Box<CtlError>,
-}
-
-impl Failure {
-    fn of(what: &str, error: impl Into<CtlError>) -> Failure {
-        Failure { what: what.to_owned(), error: Box::new(error.into()) }
-    }
-
-    fn reading(error: impl Into<CtlError>) -> Failure {
-        Failure::of("reading what exists", error)
-    }
-
-    fn is_unavailable(&self) -> bool {
-        match &*self.error {
-            CtlError::Client(AdminClientError::Refused { status: 409, code, .. }) => {
-                code == "OperationAborted"
-            }
-            CtlError::Client(error) => error.is_temporary(),
-            _ => false,
-        }
-    }
 }
 
 struct Pass<'a> {
     root: &'a AdminClient,
     declaration: &'a Declaration,
-    /// Only those of the last pass are logged.
-    warnings: BTreeSet<String>,
+    /// Whether the deployment has never served.
+    is_new: bool,
+    failures: &'a mut Failures,
+    /// Only those of the last pass are reported.
+    differences: BTreeSet<String>,
 }
 
 /// An account of the declaration.
@@ -122,42 +122,79 @@ struct Account<'a> {
 }
 
 impl<'a> Pass<'a> {
-    fn run(&mut self) -> Result<(), Failure> {
-        // This needs a quorum, and makes the node fetch the newest identities. With older ones, what exists could seem to be missing.
-        self.root.send("GET", "/", &[("max-buckets", "1")], b"").map_err(Failure::reading)?;
-        let accounts = self.create_accounts()?;
+    /// `is_new`: `None` until a pass has found that out. Returns the accounts that could be read.
+    fn run(&mut self, is_new: &mut Option<bool>) -> Result<Vec<Account<'a>>, Failure> {
+        refresh(self.root).map_err(Failure::reading)?;
+        self.is_new = is_new.map_or_else(|| is_empty(self.root), Ok)?;
+        *is_new = Some(self.is_new);
+
+        let wanted = &self.declaration.wanted;
+        let known = if wanted.accounts.is_empty() {
+            BTreeMap::new()
+        } else {
+            accounts(self.root).map_err(Failure::reading)?
+        };
+        let others = wanted.accounts.iter().map(|(name, wanted)| (Some(name.as_str()), wanted));
+        let mut accounts = Vec::new();
         let mut changes = Vec::new();
-        for account in &accounts {
-            let request = IdentityRequest::Export { account: account.name.map(str::to_owned) };
-            let present: Identities = self.root.identities(&request).map_err(Failure::reading)?;
-            self.set_account(account, &present)?;
-            changes.extend(self.missing_identities(account, &present)?);
+        for (name, wanted) in std::iter::once((None, wanted)).chain(others) {
+            let prepared = self.prepare_account(name, wanted, &known);
+            if let Some((account, missing)) = self.failures.tolerate(prepared)? {
+                accounts.push(account);
+                changes.extend(missing);
+            }
         }
         // The policies of roles and buckets may name users of any account.
         changes.sort_by_key(|change| change.action.stage());
-        changes.into_iter().try_for_each(|change| self.change(self.root, change))?;
-        accounts.iter().try_for_each(|account| self.create_buckets(account))
+        for change in changes {
+            let changed = self.change(self.root, change);
+            self.failures.tolerate(changed)?;
+        }
+        for account in &accounts {
+            let created = self.create_buckets(account);
+            self.failures.tolerate(created)?;
+        }
+        Ok(accounts)
     }
 
-    fn create_accounts(&self) -> Result<Vec<Account<'a>>, Failure> {
-        let wanted = &self.declaration.wanted;
-        let account = |name, wanted, owner: AdminClient| {
-            let present_buckets = bucket_names(&owner).map_err(Failure::reading)?;
-            Ok::<_, Failure>(Account { name, wanted, owner, present_buckets })
-        };
-        let mut all = vec![account(None, wanted, self.root.clone())?];
-        if wanted.accounts.is_empty() {
-            return Ok(all);
+    /// Ends the last pass.
+    fn conclude(mut self, node: &OwnNode, accounts: &[Account<'_>]) -> Result<(), String> {
+        if self.is_new
+            && let Some(failure) = self.failures.last.iter().find(|failure| failure.origin.is_none())
+        {
+            node.record_never_served();
+            return Err(format!("{failure}; correct it, and start again"));
         }
-        let known = accounts(self.root).map_err(Failure::reading)?;
-        for (name, wanted) in &wanted.accounts {
+        self.compare_buckets(accounts);
+        report::failures(node, self.failures);
+        report::differences(node, self.differences);
+        tracing::info!("finished creating the declared buckets and identities");
+        Ok(())
+    }
+
+    /// Creates an account that is not `known`, with its settings. Also returns the changes that create its missing identities.
+    fn prepare_account(
+        &mut self,
+        name: Option<&'a str>,
+        wanted: &'a Configuration,
+        known: &BTreeMap<String, AccountSettings>,
+    ) -> Result<(Account<'a>, Vec<Change>), Failure> {
+        let reading = format!("account {}: reading what exists", name.unwrap_or(DEFAULT_ACCOUNT));
+        let mut owner = self.root.clone();
+        if let Some(name) = name {
             if !known.contains_key(name) {
                 self.change(self.root, new_account(name, wanted))?;
             }
-            let owner = self.root.as_root_of(name).map_err(Failure::reading)?;
-            all.push(account(Some(name.as_str()), wanted, owner)?);
+            owner = self.root.as_root_of(name).map_err(|error| Failure::of(&reading, error))?;
         }
-        Ok(all)
+        let present_buckets = bucket_names(&owner).map_err(|error| Failure::of(&reading, error))?;
+        let account = Account { name, wanted, owner, present_buckets };
+        let request = IdentityRequest::Export { account: name.map(str::to_owned) };
+        let present: Identities =
+            self.root.identities(&request).map_err(|error| Failure::of(&reading, error))?;
+        self.set_account(&account, &present)?;
+        let missing = self.missing_identities(&account, &present)?;
+        Ok((account, missing))
     }
 
     /// The settings of an account count as missing until it has a bucket or a user. So they come first.
@@ -198,10 +235,17 @@ impl<'a> Pass<'a> {
         present: &Identities,
     ) -> Result<Vec<Change>, Failure> {
         let wanted = account.wanted;
+        let mut present_roles = present.roles.clone();
+        for (name, role) in &mut present_roles {
+            // A declaration without a duration accepts any.
+            if wanted.roles.get(name).is_some_and(|wanted| wanted.session_seconds_max.is_none()) {
+                role.session_seconds_max = None;
+            }
+        }
         let missing = Configuration {
             policies: self.missing("policy", &wanted.policies, &present.policies),
             groups: self.missing("group", &wanted.groups, &present.groups),
-            roles: self.missing("role", &wanted.roles, &present.roles),
+            roles: self.missing("role", &wanted.roles, &present_roles),
             users: self.missing("user", &wanted.users, &present.users),
             open_id_providers: self.missing(
                 "OpenID provider",
@@ -215,6 +259,7 @@ impl<'a> Pass<'a> {
         key_changes::generate_none(&mut changes, |_| true);
         let keys = key_changes::present(self.root, account.name, wanted).map_err(Failure::reading)?;
         changes.extend(key_changes::missing(self.root, account.name, wanted, &keys));
+        self.differences.extend(key_changes::differing(self.root, wanted, &keys).map_err(Failure::reading)?);
         Ok(changes)
     }
 
@@ -236,9 +281,7 @@ impl<'a> Pass<'a> {
     }
 
     fn keep(&mut self, what: &str) {
-        self.warnings.insert(format!(
-            "{what} differs from its declaration and stays as it is; `bucketsctl apply` changes it"
-        ));
+        self.differences.insert(format!("{what} differs from its declaration"));
     }
 
     fn change(&self, owner: &AdminClient, Change { what, action }: Change) -> Result<(), Failure> {

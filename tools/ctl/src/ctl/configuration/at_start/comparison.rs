@@ -1,0 +1,129 @@
+//! Finds where a bucket that exists differs from its declaration. It only reads.
+
+use super::{Account, Pass};
+use crate::ctl::CtlError;
+use crate::ctl::configuration::Bucket;
+use crate::ctl::configuration::apply::{bucket_differences, differs};
+use crate::ctl::configuration::export::{add_usage, read_setting};
+use buckets_admin_api::BucketUsage;
+use buckets_client::AdminClient;
+use buckets_client::sigv4::escape_path;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// How long comparing may delay a start. Rate limits can make it slow.
+const DURATION_MAX: Duration = Duration::from_secs(20);
+
+/// The settings that open, delete or send objects. They are also compared if the declaration lacks them.
+const FAR_REACHING: &[&str] = &["policy", "acl", "cors", "website", "lifecycle", "replication"];
+
+impl Pass<'_> {
+    /// Compares the buckets that existed before this pass.
+    pub(super) fn compare_buckets(&mut self, accounts: &[Account<'_>]) {
+        let began = Instant::now();
+        let mut usages = Vec::new();
+        for account in accounts {
+            for name in &account.present_buckets {
+                let Some(wanted) = account.wanted.buckets.get(name) else { continue };
+                if began.elapsed() > DURATION_MAX {
+                    self.differences.insert(format!("for lack of time, the buckets from {name} on were not compared with their declarations"));
+                    return;
+                }
+                match self.compare_bucket(&account.owner, name, wanted, &mut usages) {
+                    Ok(differing) => differing.iter().for_each(|what| self.keep(what)),
+                    Err(error) => {
+                        self.differences.insert(format!(
+                            "bucket {name} cannot be compared with its declaration: {error}"
+                        ));
+                    }
+                }
+            }
+        }
+    }
+
+    /// `usages`: those of all buckets, which are read when they are first needed.
+    fn compare_bucket(
+        &self,
+        owner: &AdminClient,
+        name: &str,
+        wanted: &Bucket,
+        usages: &mut Vec<BucketUsage>,
+    ) -> Result<Vec<String>, CtlError> {
+        // Only the file can declare other settings.
+        let further =
+            if self.declaration.origins.contains_key(name) { &["policy"][..] } else { FAR_REACHING };
+        let mut differing = of_settings(owner, name, wanted, further)?;
+        if admin_fields(wanted) != Bucket::default() {
+            if usages.is_empty() {
+                *usages = self.root.buckets()?;
+            }
+            if let Some(usage) = usages.iter().find(|usage| usage.name == name) {
+                differing.extend(of_admin_fields(self.root, wanted, usage)?);
+            }
+        }
+        Ok(differing)
+    }
+}
+
+/// The S3 settings that differ, each as `bucket NAME: SETTING`. `further`: those to compare besides the declared ones.
+fn of_settings(
+    owner: &AdminClient,
+    name: &str,
+    wanted: &Bucket,
+    further: &[&str],
+) -> Result<Vec<String>, CtlError> {
+    let path = format!("/{}", escape_path(name));
+    let mut differing = BTreeSet::new();
+    if wanted.object_lock && read_setting(owner, &path, "object-lock")?.is_none() {
+        differing.insert("object-lock");
+    }
+    if let Some(settings) = &wanted.settings {
+        let compared: BTreeSet<&str> =
+            settings.keys().map(String::as_str).chain(further.iter().copied()).collect();
+        for setting in compared {
+            let is_same = match (settings.get(setting), read_setting(owner, &path, setting)?) {
+                (Some(wanted), Some(present)) if !matches!(setting, "policy" | "acl") => {
+                    without_defaults(wanted) == without_defaults(&present)
+                }
+                (Some(wanted), present) => !differs(wanted, present.as_ref()),
+                (None, present) => present.is_none(),
+            };
+            if !is_same {
+                differing.insert(setting);
+            }
+        }
+    }
+    Ok(differing.iter().map(|setting| format!("bucket {name}: {setting}")).collect())
+}
+
+/// Leaves out what the server adds to a document: the names of rules, and switches that are off.
+fn without_defaults(value: &Value) -> Value {
+    match value {
+        Value::Array(items) => items.iter().map(without_defaults).collect(),
+        Value::Object(fields) => fields
+            .iter()
+            .filter(|(name, value)| !name.eq_ignore_ascii_case("id") && *value != "false")
+            .map(|(name, value)| (name.clone(), without_defaults(value)))
+            .collect(),
+        other => other.clone(),
+    }
+}
+
+/// The fields of a bucket that the admin API has, such as its quota.
+fn admin_fields(bucket: &Bucket) -> Bucket {
+    Bucket { location: String::new(), object_lock: false, gateway: false, settings: None, ..bucket.clone() }
+}
+
+/// The [`admin_fields`] that differ.
+fn of_admin_fields(
+    root: &AdminClient,
+    wanted: &Bucket,
+    usage: &BucketUsage,
+) -> Result<Vec<String>, CtlError> {
+    let mut present = Bucket::default();
+    add_usage(root, &mut present, usage.clone())?;
+    let mut changes = Vec::new();
+    bucket_differences(&usage.name, &admin_fields(wanted), Some(&present), &mut changes);
+    Ok(changes.into_iter().map(|change| change.what).collect())
+}

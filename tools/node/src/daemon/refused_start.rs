@@ -1,0 +1,37 @@
+//! Remembers that the set-up of a new deployment has failed. What it has created so far is then no sign that clients were served.
+//!
+//! Invariant: the record is removed when the node admits clients.
+
+use crate::keys::credentials::write_secret;
+use crate::local_disks::{ask_all, system_dir};
+use buckets_ring::Endpoint;
+use std::fs::{self, File};
+
+/// In the system directory, without content.
+const FILE: &str = "never-served";
+
+pub(super) fn record(disks: &[Endpoint]) {
+    for error in
+        ask_all(disks, |disk| write_secret(&system_dir(disk).join(FILE), "").err()).iter().flatten().flatten()
+    {
+        tracing::warn!(%error, "{FILE} cannot be written, so the next start may serve without its declaration");
+    }
+}
+
+/// All disks must have the record: one may have been away while the node served.
+pub(super) fn is_recorded(disks: &[Endpoint]) -> bool {
+    let answers = ask_all(disks, |disk| system_dir(disk).join(FILE).exists());
+    !answers.is_empty() && answers.iter().all(|exists| *exists == Some(true))
+}
+
+pub(super) fn forget(disks: &[Endpoint]) {
+    let remove = |disk: &Endpoint| {
+        let folder = system_dir(disk);
+        fs::remove_file(folder.join(FILE)).and_then(|()| File::open(folder)?.sync_all()).err()
+    };
+    for error in ask_all(disks, remove).iter().flatten().flatten() {
+        if error.kind() != std::io::ErrorKind::NotFound {
+            tracing::warn!(%error, "{FILE} cannot be removed");
+        }
+    }
+}

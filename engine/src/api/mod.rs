@@ -49,8 +49,8 @@ pub use remote::{
 };
 pub use remote_s3::{ReadNeeds, RemoteParts, RemoteWritten, S3Body, S3Content, S3Request, StreamedBody};
 pub use sites::{
-    BucketSites, ChangeStamps, Heard, LockStamps, NULL_REMOVAL, RemovedVersion, SITE_NUMBER_MAX,
-    SITE_NUMBERS_RECORD, SITE_QUEUE, SiteBacklog, SiteChange, SiteChangeKind, heard_record,
+    BucketSites, ChangeStamps, Heard, LockStamps, NULL_REMOVAL, RemovedVersion, SITE_HISTORY_RECORD,
+    SITE_NUMBER_MAX, SITE_NUMBERS_RECORD, SITE_QUEUE, SiteBacklog, SiteChange, SiteChangeKind, heard_record,
     heard_until_unix_ms, site_of_queue,
 };
 pub(crate) use sites::{queue_of_site, queue_to_compare};

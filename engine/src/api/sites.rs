@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 
 /// The identity record with the [`BucketSites`] that new buckets get, as JSON.
 pub const SITE_NUMBERS_RECORD: &str = "site-numbers";
+/// The identity record by which sites notice that one of them was restored from a backup.
+pub const SITE_HISTORY_RECORD: &str = "site-history";
 /// The start of the names of the sites' queues, and of the jobs that record the work with them. The number of a site follows.
 pub const SITE_QUEUE: &str = "site/";
 /// The end of the name of the queue that tells this deployment itself which buckets it has to compare with a site.

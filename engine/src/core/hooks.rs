@@ -10,6 +10,7 @@ use std::rc::Rc;
 pub(crate) struct Hooks {
     /// Delivers events.
     pub(crate) event_handler: RefCell<Option<Rc<dyn EventHandler>>>,
+    pub(crate) is_site_confirmed: RefCell<Option<Box<dyn Fn() -> bool>>>,
     pub(crate) check_space: Cell<Option<CheckSpace>>,
     pub(crate) activity: RefCell<Option<CountActivity>>,
     pub(crate) trace: RefCell<Option<ReadTrace>>,

@@ -2,7 +2,7 @@
 
 use super::Core;
 use super::identity_turns::IdentityTurns;
-use crate::api::{BucketDocument, ObjectError};
+use crate::api::{BucketDocument, ObjectError, SITE_NUMBERS_RECORD};
 use crate::map::{CoreId, NodeState};
 use crate::net::message::results::Document;
 use crate::net::message::{Refusal, TypedRequest, request, root_op};
@@ -134,6 +134,7 @@ impl Core {
             // It comes from voters of a former root group that have returned.
             return;
         }
+        self.map.start.note_root(&state, self.env.unix_millis());
         self.root.state.rcu(|held| match state.is_better_than(held.version, held.is_partial) {
             true => state.clone(),
             false => held.clone(),
@@ -141,6 +142,12 @@ impl Core {
         if let Some(topology) = &state.topology {
             self.map.apply_topology(topology);
         }
+    }
+
+    /// Whether this is a site that may have started from a backup. Rules and deletions in remote stores wait meanwhile.
+    pub(crate) fn is_unconfirmed_site(&self) -> bool {
+        self.root.state.load().identities.contains_key(SITE_NUMBERS_RECORD)
+            && !self.hooks.is_site_confirmed.borrow().as_ref().is_some_and(|is_confirmed| is_confirmed())
     }
 
     /// Fails until this node knows the root group's state, and if its copy may be outdated.

@@ -13,6 +13,7 @@ mod disk;
 mod groups;
 mod node;
 mod places;
+mod process_start;
 mod throttle;
 mod voters;
 
@@ -97,6 +98,7 @@ pub struct NodeMap {
     pub(crate) block_limit: TokenBucket,
     /// For the rows among that, which new voters copy.
     rows_limit: TokenBucket,
+    pub(crate) start: process_start::ProcessStart,
     /// Held while a newer topology is applied.
     update_lock: Mutex<()>,
 }
@@ -135,6 +137,7 @@ impl NodeMap {
             write_limit: TokenBucket::default(),
             block_limit: TokenBucket::default(),
             rows_limit: TokenBucket::default(),
+            start: Default::default(),
             update_lock: Mutex::default(),
         };
         if own.is_none() {

@@ -118,6 +118,9 @@ async fn mirror(
     {
         return Ok(false);
     }
+    if core.is_unconfirmed_site() {
+        return Ok(false);
+    }
     changed.confirm(core, group).await?;
     let written = match found {
         Some(found) => write(store, remote, key.clone(), found).await,

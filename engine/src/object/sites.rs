@@ -1,6 +1,7 @@
 //! What the front end needs to keep a bucket equal at several sites: it reads what this site has, and merges what another one sends.
 
 mod receive;
+mod start;
 mod version;
 
 pub use receive::Receiver;

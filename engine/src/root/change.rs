@@ -7,7 +7,8 @@ mod snapshots;
 
 use crate::api::{
     AccountId, BucketDocument, BucketInfo, BucketLock, BucketSettings, DocumentId, IDENTITIES_MAX,
-    IdentityChange, JOB_BYTES_MAX, JOBS_MAX, NewBucket, ObjectError, SITE_QUEUE, SettingsChange, Versioning,
+    IdentityChange, JOB_BYTES_MAX, JOBS_MAX, NewBucket, ObjectError, SITE_HISTORY_RECORD, SITE_QUEUE,
+    SettingsChange, Versioning,
 };
 use crate::net::message::results::{BegunSettings, RemovalAttempt};
 use crate::net::message::{EndedPhase, Removal, Reply, RootOp, TypedRequest, root_op};
@@ -339,10 +340,12 @@ fn change_identities(
     state: &RootState,
     changes: Vec<IdentityChange>,
 ) -> Result<(), ObjectError> {
+    // Without this record, a site could not talk to the others.
+    let is_limited = changes.iter().any(|change| change.name != SITE_HISTORY_RECORD);
     let count = |records: &mut dyn Iterator<Item = &Option<Bytes>>| records.flatten().count();
     let added = count(&mut changes.iter().map(|change| &change.next));
     let removed = count(&mut changes.iter().map(|change| &change.present));
-    if added > removed && state.identities.size() + added - removed > IDENTITIES_MAX {
+    if is_limited && added > removed && state.identities.size() + added - removed > IDENTITIES_MAX {
         let message = format!("the maximum of {IDENTITIES_MAX} users, keys and policies is reached");
         return Err(ObjectError::Conflict(message));
     }
@@ -350,7 +353,7 @@ fn change_identities(
         |records: &mut dyn Iterator<Item = &Option<Bytes>>| records.flatten().map(Bytes::len).sum::<usize>();
     let added = bytes(&mut changes.iter().map(|change| &change.next));
     let removed = bytes(&mut changes.iter().map(|change| &change.present));
-    if added > removed && state.identity_bytes + added - removed > IDENTITIES_BYTES_MAX {
+    if is_limited && added > removed && state.identity_bytes + added - removed > IDENTITIES_BYTES_MAX {
         let message = "all users, keys and policies would take too many bytes in total";
         return Err(ObjectError::Conflict(message.to_owned()));
     }

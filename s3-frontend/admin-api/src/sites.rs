@@ -5,6 +5,8 @@ use std::fmt;
 
 /// GET: [`Sites`]. POST: a [`SiteRequest`].
 pub const SITES_PATH: &str = "/buckets/admin/v1/sites";
+/// POST, without a body: says in place of another site that this one was not restored from a backup.
+pub const SITE_CONFIRMATION_PATH: &str = "/buckets/admin/v1/sites/confirmation";
 
 /// This deployment and the other sites, as this one knows them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

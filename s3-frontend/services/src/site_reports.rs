@@ -23,7 +23,8 @@ pub(super) async fn other_sites(shared: &Shared) -> Option<Sites> {
 }
 
 /// Adds the sites to the state of the deployment. Whoever may see that need not be allowed to see their URLs.
-pub(super) fn with_sites(mut info: ServerInfo, sites: Option<Sites>) -> ServerInfo {
+pub(super) fn with_sites(shared: &Shared, mut info: ServerInfo, sites: Option<Sites>) -> ServerInfo {
+    info.attention.extend(sites::awaits_confirmation(shared).then(unconfirmed));
     match &sites {
         Some(sites) => {
             info.attention.extend(sites.others.iter().flat_map(concerns));
@@ -43,6 +44,16 @@ pub(super) fn with_sites(mut info: ServerInfo, sites: Option<Sites>) -> ServerIn
 fn warning(title: String, detail: String) -> Concern {
     let command = Some("bucketsctl site status".to_owned());
     Concern { severity: Severity::Warning, title, detail, command, node: None, disk: None, is_job: false }
+}
+
+fn unconfirmed() -> Concern {
+    let title = "no other site has confirmed since the start that this one is current";
+    let detail = "lifecycle rules, earlier batch jobs, and deletions in tiers and at replication targets wait; if this site was not \
+                  restored from a backup, you can confirm that yourself";
+    Concern {
+        command: Some("bucketsctl site confirm".to_owned()),
+        ..warning(title.to_owned(), detail.to_owned())
+    }
 }
 
 /// Only a note, because a site may be meant to keep everything on its disks.

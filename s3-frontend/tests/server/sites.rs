@@ -1,8 +1,10 @@
 //! Deployments that keep each other equal.
 
 mod access;
+pub mod backup;
 mod leftovers;
 mod refusals;
+mod restores;
 mod returning;
 pub mod world;
 

@@ -204,8 +204,11 @@ async fn check_next_keys(
     Ok(last)
 }
 
-/// The time up to which this site has all changes of the others that have a bucket.
+/// The time up to which this site has all changes of the others that have a bucket. The times in a backup prove nothing.
 fn heard_from_sites(core: &Core, bucket: BucketId, settings: &BucketSettings) -> u64 {
+    if core.is_unconfirmed_site() {
+        return 0;
+    }
     let root = core.root.state.load();
     let is_bucket = |name: &str| root.buckets.get(name).is_some_and(|record| record.info.id == bucket);
     let others = settings.sites().into_iter().flat_map(|sites| &sites.others);

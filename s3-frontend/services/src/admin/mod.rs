@@ -33,6 +33,7 @@ pub(super) mod verify;
 use crate::remotes::{list_in_time, with_remotes};
 use crate::site_reports::{other_sites, with_sites};
 use buckets_admin_api::REPLICATION_TARGETS_PATH;
+use buckets_admin_api::SITE_CONFIRMATION_PATH;
 use buckets_admin_api::{
     ACCESS_KEY_PARAMETER, ACTIVITY_PATH, AGE_MAX_PARAMETER, AdminError, BATCH_JOBS_PATH, BUCKETS_PATH,
     BYTES_PARAMETER, COMPRESSION_PATH, DEDUPLICATION_PATH, DEFAULT_ENCRYPTION_PATH, DISK_SPEED_PATH,
@@ -187,12 +188,15 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             return replication_targets::answer(call, body).await.map(|()| None);
         }
         (Method::Get, SITES_PATH) => to_json(&sites::status(call).await?),
+        (Method::Post, SITE_CONFIRMATION_PATH) => return sites::confirm(call).await.map(|()| None),
         (Method::Post, SITES_PATH) => return sites::answer(call, body).await.map(|()| None),
         (Method::Get, INFO_PATH) => {
             check(Action::ServerInfo)?;
             let info = call.node_admin.info(age_max(call));
             let (info, remotes, sites) = join3(info, list_in_time(&call.store), other_sites(call)).await;
-            to_json(&job_reports::with_jobs(call, with_sites(with_remotes(info?, remotes), sites)).await)
+            to_json(
+                &job_reports::with_jobs(call, with_sites(call, with_remotes(info?, remotes), sites)).await,
+            )
         }
         (Method::Get, ACTIVITY_PATH) => {
             check(Action::ServerInfo)?;
@@ -310,6 +314,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             | SHARING_PATH
             | REMOTES_PATH
             | SITES_PATH
+            | SITE_CONFIRMATION_PATH
             | REPLICATION_TARGETS_PATH
             | DEFAULT_ENCRYPTION_PATH
             | IDENTITIES_PATH

@@ -24,6 +24,15 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
     change(call, parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)?).await
 }
 
+/// Needs the permission to remove sites, which also lets the waiting deletions go on.
+pub(super) async fn confirm(call: &Call<'_>) -> AdminResult<()> {
+    call.note_details(|| json!({ "confirmSite": {} }));
+    check_deployment(call, Action::SiteReplicationRemove)?;
+    Box::pin(sites::confirm(call)).await?;
+    tracing::info!(by = call.caller_name(), "an administrator confirmed that this site is current");
+    Ok(())
+}
+
 /// Makes a change, if the sender may.
 pub(super) async fn change(call: &Call<'_>, request: SiteRequest) -> AdminResult<()> {
     // The sender may have lost the permission while the body arrived.

@@ -104,6 +104,13 @@ async fn run(shared: &Rc<Shared>, id: &str, active: &Active) {
         && let Some(record) = JobRecord::decode(&present)
         && record.shown.state == BatchState::Running
     {
+        if store.is_unconfirmed_site()
+            && record.may_be_from_backup(store.started_unix_ms().unwrap_or(u64::MAX))
+        {
+            active.note(id, false);
+            shared.env.sleep(CHECK_INTERVAL).await;
+            continue;
+        }
         if record.shown.expected.is_none() && record.keys.is_none() && !is_counted {
             is_counted = true;
             shared.env.spawn(count(shared.clone(), record.clone()));

@@ -118,6 +118,11 @@ impl JobRecord {
         serde_json::from_slice(record).ok()
     }
 
+    /// Whether it changes objects, and was on the disks when a site started at this time.
+    pub(crate) fn may_be_from_backup(&self, started_unix_ms: u64) -> bool {
+        self.position.migration.is_none() && self.shown.started_unix_ms < started_unix_ms
+    }
+
     /// Ends the job. Failed ones can be resumed.
     pub(crate) fn end(&mut self, state: BatchState, why: Option<String>, now_unix_ms: u64) {
         let shown = &mut self.shown;

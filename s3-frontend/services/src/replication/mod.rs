@@ -319,6 +319,12 @@ impl<'a> Replicator<'a> {
 
     /// Takes the next step of a change, and returns the rest.
     async fn advance(&self, change: &Change, confirm_lead: &ConfirmLead) -> Result<Option<Change>, Failure> {
+        if matches!(change.kind, ChangeKind::Delete | ChangeKind::Remove)
+            && self.shared.store.is_unconfirmed_site()
+        {
+            return Err(FailureKind::Passing
+                .because("deletions wait until another site confirms that this one is current"));
+        }
         if self.was_made(change).await? {
             // Before a crash. By now something newer may be there, or nothing.
             abandon(self.shared, self.target, change).await;

@@ -2,13 +2,15 @@
 //!
 //! What must hold:
 //! - Sites exchange the objects of a bucket only while they agree on when it was born.
-//! - No bucket with objects is removed for another site. If it still has some when all removals have arrived, it is born again everywhere.
+//! - No bucket with objects is removed for another site. If it still has some when all removals have arrived, it is born again everywhere,
+//!   unless it came back with a backup.
 //! - Buckets that two sites have created with one name become one, unless different accounts own them.
 
 pub(super) mod settings;
 
 use super::channel::Channel;
 use super::group::{Group, Site, record_change};
+use super::history_record;
 use super::known::{self, ABSENT, BUCKET, Item, Known, Now};
 use super::link::{self, Link, Scope};
 use super::message::{Failure, Message, NamedBucket};
@@ -98,7 +100,11 @@ pub(super) fn meant(shared: &Shared, named: &NamedBucket) -> Result<Option<Arc<B
     }
 }
 
-async fn record(shared: &Shared, name: &str, (before, known): (&Known, &Known)) -> Result<(), ObjectError> {
+pub(super) async fn record(
+    shared: &Shared,
+    name: &str,
+    (before, known): (&Known, &Known),
+) -> Result<(), ObjectError> {
     let (records, item) = (shared.access.callers.records(), item_name(name));
     if Known::of(&records, &item) != *before {
         return Err(ObjectError::OperationAborted);
@@ -117,7 +123,7 @@ async fn record(shared: &Shared, name: &str, (before, known): (&Known, &Known)) 
 }
 
 /// What is known once another bucket, or none, has the name.
-fn with_former(mut known: Known, before: &Known) -> Known {
+pub(super) fn with_former(mut known: Known, before: &Known) -> Known {
     known.former.clone_from(&before.former);
     if let Some(id) = serde_json::from_value(before.id.clone().into()).ok().filter(|_| known.id != before.id)
     {
@@ -130,6 +136,14 @@ fn with_former(mut known: Known, before: &Known) -> Known {
 /// Gives stamps to what has changed here about the bucket with this name, and returns what is known then.
 pub(super) async fn notice(shared: &Shared, name: &str, now: Now) -> Result<Known, ObjectError> {
     let (before, bucket) = (known(shared, name), shared_bucket(shared, name));
+    // A state that was read without a majority can lack a bucket. This lookup fails then.
+    if bucket.is_none()
+        && before.exists()
+        && let Ok(id) = serde_json::from_value(before.id.clone().into())
+        && shared.store.bucket_with_id(id).await?.is_some_and(|found| found.settings.may_have_sites())
+    {
+        return Err(ObjectError::OperationAborted);
+    }
     let present = settings::present_of(shared, bucket.as_deref()).await?;
     let mut known = before.clone();
     if let (Some(incoming), Some(present), Some(bucket)) = (known.incoming.take(), &present, &bucket) {
@@ -162,7 +176,7 @@ pub(super) async fn item(shared: &Shared, name: &str) -> Option<Item> {
     }
     let mut item = Item {
         name: item_name(name),
-        known: Known { id: String::new(), former: Vec::new(), ..known },
+        known: Known { id: String::new(), former: Vec::new(), is_outdated: false, ..known },
         ..Item::default()
     };
     if let Some(bucket) = bucket {
@@ -193,7 +207,7 @@ pub(super) async fn waits(
 }
 
 /// Whether another site has removed the bucket that is known here, and it still exists.
-fn is_removed_there(known: &Known, theirs: &Known) -> bool {
+pub(super) fn is_removed_there(known: &Known, theirs: &Known) -> bool {
     known.exists() && if theirs.exists() { theirs.after >= known.born } else { theirs.born >= known.born }
 }
 
@@ -216,7 +230,9 @@ pub(super) async fn have_removals_arrived(
     let waits = Message::Waits { bucket: name.to_owned(), born: known.born };
     let ask = async |site| Channel::to(shared, site).ok()?.ask::<bool>(&waits).await.ok();
     let answers = futures::future::join_all(group.others.iter().map(ask)).await;
-    answers.iter().all(|waits| *waits == Some(false)).then_some(known.born)
+    // Each site has given its verdict on this one by now.
+    let is_current = !history_record::read(shared).went_back();
+    (is_current && answers.iter().all(|waits| *waits == Some(false))).then_some(known.born)
 }
 
 /// Changes a bucket for an item of another site. `emptied`: from [`have_removals_arrived`].
@@ -236,6 +252,10 @@ pub(super) async fn merge(
             .ok_or("it has just changed")?;
         match shared.store.only(bucket.id).delete_bucket(name).await {
             Ok(()) => known = notice(shared, name, now).await?,
+            Err(ObjectError::BucketNotEmpty) if known.is_outdated => {
+                return Err("it was removed there, and came back here with a backup; it may have objects that no other site has had: \
+                            copy what you need to another bucket, and empty it here".into());
+            }
             Err(ObjectError::BucketNotEmpty) if emptied == Some(known.born) => has_more = true,
             Err(ObjectError::BucketNotEmpty) => {
                 return Err(

@@ -3,8 +3,11 @@
 //! A body is the length of a message (4 bytes), the message, and perhaps the bytes of an object. Messages and answers are encrypted with the
 //! secret key, because they have the secrets of users. An answer only fits its request.
 
+use super::greeting::{self, MARKS_HEADER, Marks};
 use super::group::Site;
-use super::message::{Failure, Message};
+use super::history::Mark;
+use super::history_record;
+use super::message::{Failure, Flow, GREET_FIRST, HELD_BACK, Message};
 use super::state::SiteState;
 use crate::replication::failure::RequestOutcome;
 use crate::replication::target::{Body, RemoteObject, UNREADABLE};
@@ -81,8 +84,11 @@ pub(super) struct Channel<'a> {
     seal: Seal,
     /// See [`RECEIVER`]; not known before it has joined.
     receiver: Option<String>,
-    /// The number of the site, and its limit.
-    limit: Option<(u8, NonZeroU64)>,
+    /// The number of the site; 0 before it has joined.
+    site: u8,
+    /// How often the site had gone back when the channel was opened. If it does so again, it has lost what was sent, and the channel fails.
+    pub(super) restores: u64,
+    limit: Option<NonZeroU64>,
 }
 
 /// A request that is being sent within a limit.
@@ -126,6 +132,8 @@ impl<'a> Channel<'a> {
             target: target_at(url, access_key, secret_key)?,
             seal: Seal::new(secret_key),
             receiver: None,
+            site: 0,
+            restores: 0,
             limit: None,
         })
     }
@@ -135,16 +143,61 @@ impl<'a> Channel<'a> {
         let secret =
             record.and_then(|record| shared.store.decrypt_secret(&site.access_key, &sealed_secret(&record)?));
         let secret = secret.ok_or("the key for that site is gone: repeat `bucketsctl site add`")?;
-        let limit = site.bytes_per_second_max.and_then(NonZeroU64::new).map(|limit| (site.number, limit));
+        let limit = site.bytes_per_second_max.and_then(NonZeroU64::new);
         let receiver = Some(site.address.deployment_id.clone());
-        Ok(Channel { receiver, limit, ..Channel::at(shared, &site.address.url, &site.access_key, &secret)? })
+        let restores = history_record::read(shared).peer(site.number).theirs.restores;
+        Ok(Channel {
+            receiver,
+            limit,
+            site: site.number,
+            restores,
+            ..Channel::at(shared, &site.address.url, &site.access_key, &secret)?
+        })
     }
 
     /// Sends a message, whatever the limit of bandwidth is.
     pub(super) async fn ask<T: DeserializeOwned>(&self, message: &Message) -> Result<T, Failure> {
+        let answer = async {
+            match self.exchange(message, None, Throttle::default()).await {
+                Err(failure) if failure.why == GREET_FIRST => {
+                    self.exchange(message, None, Throttle::default()).await
+                }
+                answer => answer,
+            }
+        };
+        self.shared.env.timeout(TIMEOUT, Box::pin(answer)).await.ok_or("it does not answer")?
+    }
+
+    /// Exchanges marks and verdicts with the site. Returns the last mark that was sent.
+    pub(super) async fn greet(&self) -> Result<Mark, Failure> {
+        let own = greeting::compose(self.shared, self.site).await?;
+        let last = *own.marks.last().ok_or("this site has left the others")?;
+        let message = Message::Greet(own);
         let answer =
-            self.shared.env.timeout(TIMEOUT, self.exchange(message, None, Throttle::default())).await;
-        answer.ok_or("it does not answer")?
+            self.shared.env.timeout(TIMEOUT, self.post(&message, None, None, Throttle::default())).await;
+        greeting::note_answer(self.shared, self.site, last, answer.ok_or("it does not answer")?).await?;
+        SiteState::of(self.shared).greeted.borrow_mut().insert(self.site, last);
+        Ok(last)
+    }
+
+    /// The marks for a message, after a greeting if one is due. Fails if the message must not be sent.
+    async fn marks(&self, flow: Flow) -> Result<Option<Marks>, Failure> {
+        if flow == Flow::Unmarked {
+            return Ok(None);
+        }
+        let greeted = SiteState::of(self.shared).greeted.borrow().get(&self.site).copied();
+        let sender = match greeted {
+            Some(mark) if history_record::read(self.shared).marks.last() == Some(&mark) => mark,
+            _ => Box::pin(self.greet()).await?,
+        };
+        let history = history_record::read(self.shared);
+        let theirs = history.peer(self.site).theirs;
+        let is_allowed =
+            if flow == Flow::ToReceiver { history.may_give(self.site) } else { history.may_take(self.site) };
+        if !is_allowed || theirs.restores != self.restores {
+            return Err(HELD_BACK.into());
+        }
+        Ok(Some(Marks { sender, receiver: theirs.marks.last().copied() }))
     }
 
     /// Sends a message and the bytes of an object.
@@ -155,7 +208,8 @@ impl<'a> Channel<'a> {
         length: u64,
     ) -> Result<T, Failure> {
         let (shared, body) = (self.shared, Some((Box::new(body), length)));
-        let Some((site, limit)) = self.limit else {
+        let site = self.site;
+        let Some(limit) = self.limit else {
             let exchange = self.exchange(message, body, Throttle::default());
             return match length <= SMALL_BYTES_MAX {
                 true => shared.env.timeout(TIMEOUT, exchange).await.ok_or("it does not answer")?,
@@ -178,12 +232,28 @@ impl<'a> Channel<'a> {
         object: Option<(Box<BodyStream>, u64)>,
         throttle: Throttle,
     ) -> Result<T, Failure> {
+        let marks = self.marks(message.flow()).await?;
+        let answer = self.post(message, marks, object, throttle).await;
+        if answer.as_ref().is_err_and(|failure| failure.why == GREET_FIRST) {
+            SiteState::of(self.shared).greeted.borrow_mut().remove(&self.site);
+        }
+        answer
+    }
+
+    async fn post<T: DeserializeOwned>(
+        &self,
+        message: &Message,
+        marks: Option<Marks>,
+        object: Option<(Box<BodyStream>, u64)>,
+        throttle: Throttle,
+    ) -> Result<T, Failure> {
         let remote =
             RemoteObject::at(self.shared, &self.target, PEER_KEY).ok_or("this node cannot send requests")?;
         let sealed = self.seal.close(&self.shared.env, &[], to_json(message));
         let head = [&(sealed.len() as u32).to_le_bytes()[..], &sealed].concat().into();
         let body = Body::Message { head, object, throttle };
-        let headers = self.receiver.iter().map(|id| (RECEIVER.to_owned(), id.clone())).collect();
+        let marks = marks.map(|marks| (MARKS_HEADER.to_owned(), serde_json::json!(marks).to_string()));
+        let headers = self.receiver.iter().map(|id| (RECEIVER.to_owned(), id.clone())).chain(marks).collect();
         let response =
             remote.with_answers_up_to(MESSAGE_BYTES_MAX).exchange("POST", vec![], headers, body).await;
         let mut response = response.map_err(|why| match why.starts_with(UNREADABLE) {

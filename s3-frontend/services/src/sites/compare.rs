@@ -7,6 +7,7 @@ use super::buckets;
 use super::channel::Channel;
 use super::group::{Group, Site};
 use super::held::{self, Held};
+use super::history_record;
 use super::link::{self, Comparison, Link, Scope};
 use super::message::{Failure, Keys, Message};
 use super::send::Sender;
@@ -189,7 +190,8 @@ impl Comparer<'_> {
             let has_failed =
                 !page.as_ref().is_ok_and(|page| !page.sent.iter().any(|(_, sent)| is_passing(sent)));
             if has_failed && attempts < ATTEMPTS_MAX {
-                attempts += u32::from(Link::of(shared, self.number).away_since_unix_ms.is_none());
+                let is_away = Link::of(shared, self.number).away_since_unix_ms.is_some();
+                attempts += u32::from(!is_away && history_record::read(shared).may_give(self.number));
                 shared.env.sleep(RETRY_PAUSE).await;
                 continue;
             }

@@ -1,13 +1,16 @@
 //! Takes over the buckets and identities of one other site, and records whether it answers.
 
+use super::buckets::settings;
 use super::channel::Channel;
 use super::group::{Group, Site};
+use super::history::{Peer, Verdict};
 use super::known::{self, BUCKET, Item, Now};
 use super::link::{self, Link, PROBLEMS_MAX};
-use super::message::{Behind, Differences, Failure, Items, Message};
+use super::message::{Behind, Differences, Failure, HELD_BACK, Items, Message};
+use super::restore::{catch_up, removed_buckets};
 use super::state::SiteState;
-use super::{buckets, denials, identities, join, survey};
-use buckets_engine::api::{Heard, heard_record};
+use super::{buckets, denials, history_record, identities, join, survey};
+use buckets_engine::api::{Heard, heard_record, heard_until_unix_ms};
 use buckets_env::Instant;
 use buckets_identity::sites::rank;
 use buckets_s3_core::server::Shared;
@@ -32,6 +35,8 @@ const ITEMS_AT_ONCE: usize = 500;
 /// An item that could not be taken over.
 struct Stuck {
     why: String,
+    /// It is a bucket whose lifecycle rules would act on outdated settings.
+    holds_rules: bool,
     since: Instant,
     tried: Instant,
 }
@@ -43,7 +48,7 @@ enum Pulled {
     Same,
     /// It has handed over all buckets that differ. They go on differing while one of the sites refuses a change.
     AllBuckets,
-    /// It has kept back a bucket that is changing.
+    /// It has kept back a bucket that is changing, or one of the sites is catching up after a restore.
     Partly,
 }
 
@@ -65,13 +70,22 @@ pub(super) async fn follow(
     {
         let fingerprint = noticed.get();
         let began_unix_ms = shared.env.unix_millis();
-        let pulled = pull(shared, &group, site, &mut stuck).await;
+        let peer = history_record::read(shared).peer(number);
+        let pulled = match pull(shared, &group, site, &peer, &mut stuck).await {
+            Err(failure) if failure.why == HELD_BACK => Ok(Pulled::Partly),
+            pulled => pulled,
+        };
         let (now, unix_ms) = (shared.env.now(), shared.env.unix_millis());
         // Otherwise it may have new lifecycle rules that it has not handed over yet.
         let has_settings = pulled.as_ref().is_ok_and(|pulled| *pulled != Pulled::Partly)
             && stuck.values().all(|stuck| now.since(stuck.since) >= PROBLEM_AFTER);
-        if has_settings && asked.is_none_or(|asked| now.since(asked) >= hearing_interval) {
-            asked = hear(shared, site, began_unix_ms).await.map(|()| now);
+        let advanced = catch_up::advance(shared, &group, site, &peer, has_settings).await;
+        shared.store.attempted("bring a restored site up to date", advanced);
+        if has_settings
+            && !history_record::read(shared).went_back()
+            && asked.is_none_or(|asked| now.since(asked) >= hearing_interval)
+        {
+            asked = hear(shared, site, began_unix_ms, &stuck).await.map(|()| now);
         }
         let lasting =
             stuck.iter().filter(|(_, stuck)| now.since(stuck.since) >= PROBLEM_AFTER).take(PROBLEMS_MAX);
@@ -120,7 +134,7 @@ pub(super) async fn follow(
 }
 
 /// Records up to when this site has all changes of another one, for lifecycle rules. It had its settings at `unix_ms`.
-async fn hear(shared: &Shared, site: &Site, unix_ms: u64) -> Option<()> {
+async fn hear(shared: &Shared, site: &Site, unix_ms: u64, stuck: &BTreeMap<String, Stuck>) -> Option<()> {
     let channel = Channel::to(shared, site).ok()?;
     let behind = match channel.ask::<Option<Behind>>(&Message::BehindByBucket).await {
         Err(failure) if failure.is_unknown_message() => Behind {
@@ -129,10 +143,15 @@ async fn hear(shared: &Shared, site: &Site, unix_ms: u64) -> Option<()> {
         },
         answer => answer.ok()??,
     };
-    let heard = Heard {
+    let mut heard = Heard {
         until_unix_ms: unix_ms.saturating_sub(behind.all_ms),
         held: behind.held_ms.into_iter().map(|(bucket, ms)| (bucket, unix_ms.saturating_sub(ms))).collect(),
     };
+    let before = heard_until_unix_ms(&shared.store.jobs(), site.number);
+    for (name, _) in stuck.iter().filter(|(_, stuck)| stuck.holds_rules) {
+        let until = heard.held.entry(name[BUCKET.len()..].to_owned()).or_insert(before);
+        *until = before.min(*until);
+    }
     let id = heard_record(site.number);
     let present = shared.store.jobs().get(&id).cloned();
     shared.store.change_job(&id, present, Some(heard.encode().into())).await.ok()
@@ -142,9 +161,13 @@ async fn pull(
     shared: &Shared,
     group: &Group,
     site: &Site,
+    peer: &Peer,
     stuck: &mut BTreeMap<String, Stuck>,
 ) -> Result<Pulled, Failure> {
     let (channel, day_ms) = (Channel::to(shared, site)?, shared.store.day_ms());
+    if peer.ours.verdict != Verdict::Current || peer.theirs.verdict != Verdict::Current {
+        channel.greet().await?;
+    }
     let since_unix_ms =
         (shared.env.unix_millis() / day_ms).saturating_sub(survey::REMOVAL_DAYS).max(1) * day_ms;
     let records = shared.access.callers.records();
@@ -154,6 +177,9 @@ async fn pull(
         let survey = Message::Survey { digests: digests.clone(), since_unix_ms, from };
         let found: Differences =
             shared.env.timeout(SURVEY_TIMEOUT, channel.ask(&survey)).await.ok_or("it does not answer")??;
+        if !found.checks_marks && !peer.theirs.is_older {
+            channel.greet().await?;
+        }
         if !found.removed.is_subset(&group.removed) {
             join::remove(shared, &found.removed).await?;
             return Ok(Pulled::Partly);
@@ -175,6 +201,7 @@ async fn pull(
     let pauses = |name: &String| before.get(name).is_some_and(|stuck| now.since(stuck.tried) < RETRY_PAUSE);
     let (paused, names): (Vec<_>, Vec<_>) = names.into_iter().partition(pauses);
     let (mut rest, mut failed) = (&names[..], Vec::new());
+    let mut with_outdated_rules = BTreeSet::new();
     let mut buckets_left = names.iter().filter(|name| name.starts_with(BUCKET)).count();
     while !rest.is_empty() {
         let asked = &rest[..rest.len().min(ITEMS_AT_ONCE)];
@@ -183,7 +210,9 @@ async fn pull(
             buckets_left.saturating_sub(items.iter().filter(|item| item.name.starts_with(BUCKET)).count());
         let handed: Vec<&str> =
             items.iter().filter_map(|item| denied.get(item.name.as_str()).copied()).collect();
-        let refused = take_over(shared, group, site.number, items).await;
+        let refused = take_over(shared, group, site.number, &items).await?;
+        with_outdated_rules
+            .extend(items.iter().filter(|item| lacks_rules(shared, item)).map(|item| item.name.clone()));
         for name in handed.into_iter().filter(|name| refused.iter().all(|(refused, _)| refused != name)) {
             denials::lift_accepted(shared, &records, site.number, name).await;
         }
@@ -191,9 +220,10 @@ async fn pull(
         rest = &rest[count.clamp(1, asked.len())..];
     }
     let since = |name: &String| before.get(name).map_or(now, |stuck| stuck.since);
-    stuck.extend(
-        failed.into_iter().map(|(name, why)| (name.clone(), Stuck { why, since: since(&name), tried: now })),
-    );
+    stuck.extend(failed.into_iter().map(|(name, why)| {
+        let holds_rules = with_outdated_rules.contains(&name);
+        (name.clone(), Stuck { why, holds_rules, since: since(&name), tried: now })
+    }));
     stuck.extend(before.into_iter().filter(|(name, _)| paused.contains(name)));
     Ok(match buckets_left {
         _ if is_same => Pulled::Same,
@@ -202,14 +232,28 @@ async fn pull(
     })
 }
 
+/// Whether an item is a bucket with a later change of what decides about expiry.
+fn lacks_rules(shared: &Shared, item: &Item) -> bool {
+    item.name.strip_prefix(BUCKET).map(|name| buckets::known(shared, name)).is_some_and(|known| {
+        known.is_outdated
+            || known.later_fields(&item.known).iter().any(|(field, _)| settings::decides_expiry(field))
+    })
+}
+
 /// Returns the names of the items that could not be taken over, and why.
-async fn take_over(shared: &Shared, group: &Group, from: u8, items: Vec<Item>) -> Vec<(String, String)> {
+async fn take_over(
+    shared: &Shared,
+    group: &Group,
+    from: u8,
+    items: &[Item],
+) -> Result<Vec<(String, String)>, Failure> {
     let (of_buckets, others): (Vec<_>, Vec<_>) =
-        items.into_iter().partition(|item| item.name.starts_with(BUCKET));
+        items.iter().cloned().partition(|item| item.name.starts_with(BUCKET));
     let now = || Now { unix_ms: shared.env.unix_millis(), site: group.own.number };
     let failed = identities::take_over(shared, group, from, &others, &shared.store.identity_turn(true)).await;
     let mut failed: Vec<_> = failed.into_iter().map(|(name, failure)| (name, failure.why)).collect();
     for item in &of_buckets {
+        removed_buckets::empty_if_outdated(shared, from, &item.name[BUCKET.len()..], &item.known).await?;
         // Without the lock: a site may be away.
         let emptied =
             buckets::have_removals_arrived(shared, group, &item.name[BUCKET.len()..], &item.known).await;
@@ -218,5 +262,5 @@ async fn take_over(shared: &Shared, group: &Group, from: u8, items: Vec<Item>) -
             failed.push((item.name.clone(), failure.why));
         }
     }
-    failed
+    Ok(failed)
 }

@@ -35,6 +35,9 @@ pub(super) struct Site {
     /// The key that it shares with this site, and with no other.
     pub(super) access_key: String,
     pub(super) bytes_per_second_max: Option<u64>,
+    /// When this deployment learned of it; 0 if an older release has written the record.
+    #[serde(default)]
+    pub(super) joined_unix_ms: u64,
 }
 
 pub(super) fn record_change(records: &IdentityRecords, name: &str, next: Option<Bytes>) -> IdentityChange {

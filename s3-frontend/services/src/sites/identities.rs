@@ -23,7 +23,11 @@ const OTHER_KEY: &str = "another account has an access key with its name here: r
 pub(super) type ItemChange = (String, Vec<IdentityChange>);
 
 /// What is known of an item, with stamps for what has changed here, and its fields. Fails if its record cannot be read.
-fn current(records: &IdentityRecords, name: &str, now: Now) -> Result<(Known, Option<Fields>), String> {
+pub(super) fn current(
+    records: &IdentityRecords,
+    name: &str,
+    now: Now,
+) -> Result<(Known, Option<Fields>), String> {
     let fields = match records.get(name).filter(|record| !sites::is_local(name, record)) {
         Some(record) => Some(sites::fields_of(name, record).ok_or("this version cannot read its record")?),
         None => sites::is_default_account(name).then(Fields::default),

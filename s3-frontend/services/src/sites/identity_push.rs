@@ -4,6 +4,7 @@
 //! merge an identity, because its record and its stamps change in one conditional write.
 
 use super::channel::Channel;
+use super::greeting::wait_for_start;
 use super::group::{ATTEMPTS_MAX, Group, Site};
 use super::identities;
 use super::known::{self, Item, Known, Now};
@@ -20,22 +21,26 @@ const NAMES_AT_ONCE: usize = 5000;
 /// Items in one message. A record and its stamps have at most 64 KiB each.
 const ITEMS_AT_ONCE: usize = 100;
 
-fn pushed_to(shared: &Shared, site: &Site) -> Rc<Pushed> {
+fn pushed_to(shared: &Shared, site: &Site, restores: u64) -> Rc<Pushed> {
     let mut all = SiteState::of(shared).pushed.borrow_mut();
-    if let Some(pushed) = all.get(&site.access_key) {
+    if let Some(pushed) = all.get(&site.access_key).filter(|pushed| pushed.restores == restores) {
         return pushed.clone();
     }
     let others = Group::of(shared).unwrap_or_default().others;
     all.retain(|access_key, _| others.iter().any(|other| other.access_key == *access_key));
-    all.entry(site.access_key.clone()).or_default().clone()
+    let pushed = Rc::new(Pushed { restores, ..Pushed::default() });
+    all.insert(site.access_key.clone(), pushed.clone());
+    pushed
 }
 
 /// Returns when the site has merged every change that this node knows, or denies the identities whose changes it refuses.
 pub(super) async fn push(channel: &Channel<'_>, site: &Site) -> Result<(), Failure> {
     let shared = channel.shared;
+    // No stamp may come before those of the changes that were found at the start.
+    wait_for_start(shared).await?;
     let needed = shared.store.root_version();
     let began = shared.env.now();
-    let pushed = pushed_to(shared, site);
+    let pushed = pushed_to(shared, site, channel.restores);
     let _one_at_a_time = pushed.one_at_a_time.lock().await;
     let version = shared.store.root_version();
     let records = shared.access.callers.records();

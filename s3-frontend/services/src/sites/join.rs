@@ -8,6 +8,7 @@
 use super::buckets::item_name;
 use super::channel::{Channel, target_at};
 use super::group::{self, Group, Site};
+use super::history_record;
 use super::link::{self, Link, Scope};
 use super::message::{Description, Failure, Membership, Message};
 use buckets_admin_api::{NewSite, SiteAddress, SiteRequest};
@@ -228,6 +229,11 @@ async fn plan<'a>(
 }
 
 async fn add(shared: &Shared, own: Option<(String, String)>, sites: &[NewSite]) -> Result<(), ObjectError> {
+    if history_record::read(shared).went_back() {
+        return refused(
+            "this site was restored from a backup and has not caught up: run the command at another site",
+        );
+    }
     // A lost site is replaced right after its removal.
     let cleaned_up = async {
         while Group::stored(&shared.access.callers.records()).is_some_and(|group| group.others.is_empty()) {
@@ -357,8 +363,10 @@ pub(super) async fn join(shared: &Shared, membership: &Membership) -> Result<(),
         }
         for (site, _) in new() {
             let bytes_per_second_max = group.other(site.number).and_then(|known| known.bytes_per_second_max);
+            let joined_unix_ms =
+                group.other(site.number).map_or(shared.env.unix_millis(), |known| known.joined_unix_ms);
             group.others.retain(|known| known.number != site.number);
-            group.others.push(Site { bytes_per_second_max, ..site.clone() });
+            group.others.push(Site { bytes_per_second_max, joined_unix_ms, ..site.clone() });
         }
         group.others.sort_by_key(|site| site.number);
         group.remove(&membership.removed);

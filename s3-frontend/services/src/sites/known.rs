@@ -50,6 +50,9 @@ pub(super) struct Known {
     /// What a bucket is being changed to, with its owner as the id. After a crash, that must not be taken for a new change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) incoming: Option<Box<Known>>,
+    /// The bucket came back with a backup, and another site has removed it. See [`super::restore::removed_buckets`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_outdated: bool,
 }
 
 /// An item as it is now.
@@ -139,6 +142,7 @@ impl Known {
         let Some(present) = present else {
             known.removed_unix_ms.get_or_insert(now.unix_ms);
             known.fields.clear();
+            known.is_outdated = false;
             return known;
         };
         if !known.exists() || known.id != present.id {

@@ -1,6 +1,7 @@
 //! What sites say to each other, as JSON.
 
 use super::group::Site;
+use super::history::Greeting;
 use super::known::Item;
 use buckets_engine::api::{ObjectError, RemovedVersion, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -8,6 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The answer of every release to a message that it does not know.
 pub(super) const UNKNOWN_MESSAGE: &str = "it runs a version that cannot read the request";
+
+/// The answer to a message whose marks the receiver does not know.
+pub(super) const GREET_FIRST: &str = "one of the sites has just started";
+/// Why a message is not sent or served although its marks are known.
+pub(super) const HELD_BACK: &str = "changes wait, because one of the sites was restored from a backup";
 
 /// The stamps of a bucket's access settings, by field.
 pub(super) type AccessStamps = BTreeMap<String, Timestamp>;
@@ -22,6 +28,8 @@ pub(super) enum Message {
     Join(Membership),
     /// Why the receiver cannot reach one of its other sites; `None` if it reaches all. The first builds with sites do not know it.
     Reach,
+    /// [`Greeting`]. Older releases do not know it.
+    Greet(Greeting),
     /// These sites were removed. Nothing.
     Removed(BTreeSet<u8>),
     /// The digests of the sender's groups of items, with the removals since a time. [`Differences`] from a group on.
@@ -53,14 +61,45 @@ pub(super) enum Message {
     },
 }
 
+/// Which way a message carries what a site believes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Flow {
+    /// It is a greeting or the command of an operator, which must work between any two histories.
+    Unmarked,
+    ToReceiver,
+    ToSender,
+}
+
 impl Message {
-    /// Whether it changes nothing at the receiver.
+    pub(super) fn flow(&self) -> Flow {
+        match self {
+            Message::Describe
+            | Message::Join(_)
+            | Message::Reach
+            | Message::Greet(_)
+            | Message::Removed(_) => Flow::Unmarked,
+            Message::Survey { .. }
+            | Message::Items(_)
+            | Message::Behind
+            | Message::BehindByBucket
+            | Message::Waits { .. }
+            | Message::Key { about: AboutKey::Find(_) | AboutKey::Send(_), .. } => Flow::ToSender,
+            Message::Offer(_)
+            | Message::Identities(_)
+            | Message::Deny(_)
+            | Message::Compare { .. }
+            | Message::Key { .. } => Flow::ToReceiver,
+        }
+    }
+
+    /// Whether it changes no bucket, object, identity or site at the receiver.
     pub(super) fn only_reads(&self) -> bool {
         match self {
             Message::Join(_) | Message::Removed(_) | Message::Identities(_) | Message::Deny(_) => false,
             Message::Key { about, .. } => matches!(about, AboutKey::Entries(_) | AboutKey::Find(_)),
             Message::Describe
             | Message::Reach
+            | Message::Greet(_)
             | Message::Survey { .. }
             | Message::Items(_)
             | Message::Offer(_)
@@ -132,6 +171,9 @@ pub(super) struct Differences {
     /// Whether the node that answers sends and merges changes of access before objects. Older releases do not.
     #[serde(default)]
     pub(super) orders_access: bool,
+    /// Whether the node that answers has checked the marks of the request. Older releases do not.
+    #[serde(default)]
+    pub(super) checks_marks: bool,
     /// The names and digests of the items in the groups that differ.
     pub(super) items: Vec<(String, u64)>,
     /// The group to continue with.

@@ -6,6 +6,7 @@
 //! What must hold:
 //! - Every message can be lost, repeated or late. Sites that have got the same changes are equal.
 //! - No object arrives before a change of access that was acknowledged before it was written ([`bucket_access`], [`identity_push`]).
+//! - A site that was restored from a backup spreads nothing until it has caught up ([`history`], [`restore`]).
 //! - No request of a client waits for another site, except a read of something that this one lacks ([`fetch`]).
 
 mod bucket_access;
@@ -16,8 +17,11 @@ mod deliver;
 mod denials;
 mod fetch;
 mod follow;
+mod greeting;
 mod group;
 mod held;
+mod history;
+mod history_record;
 mod identities;
 mod identity_push;
 mod ineffective;
@@ -25,6 +29,7 @@ mod join;
 mod known;
 mod link;
 mod message;
+mod restore;
 mod send;
 mod serve;
 mod state;
@@ -35,6 +40,8 @@ mod worker;
 pub(crate) use deliver::deliver;
 pub(crate) use fetch::fetch;
 pub(crate) use join::{change, check_ways_back};
+pub(crate) use restore::report::awaits_confirmation;
+pub(crate) use restore::start::confirm;
 pub(crate) use serve::serve;
 pub(crate) use state::SiteState;
 pub(crate) use status::{is_site, status};

@@ -1,6 +1,7 @@
 //! Answers the messages of other sites.
 
 use super::channel::{Channel, MESSAGE_BYTES_MAX, RECEIVER, Seal};
+use super::greeting::{self, MARKS_HEADER};
 use super::group::{Group, Site};
 use super::message::{AboutKey, Differences, Failure, Message, NamedBucket, UNKNOWN_MESSAGE};
 use super::send::Sender;
@@ -83,14 +84,17 @@ async fn answer(
     message: Message,
     body: &mut RequestBody<'_>,
 ) -> Result<Value, Failure> {
+    greeting::admit(call, site.number, call.header(MARKS_HEADER), message.flow()).await?;
     Ok(match message {
         Message::Describe | Message::Join(_) => unreachable!("answered by the caller"),
+        Message::Greet(theirs) => json!(greeting::answer(call, site, &theirs).await?),
         Message::Reach => json!(join::unreached(call, group).await),
         Message::Removed(numbers) => join::remove(call, &numbers).await.map(|()| Value::Null)?,
         Message::Survey { digests, since_unix_ms, from } => {
             json!(Differences {
                 removed: group.removed.clone(),
                 orders_access: true,
+                checks_marks: true,
                 ..survey::differences(call, &digests, since_unix_ms, from).await
             })
         }

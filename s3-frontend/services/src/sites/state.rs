@@ -1,5 +1,6 @@
 //! What one core remembers for the work between sites.
 
+use super::history::{History, Mark};
 use super::message::Failure;
 use crate::AllServices;
 use buckets_engine::api::IdentityRecords;
@@ -30,6 +31,13 @@ pub(crate) struct SiteState {
     pub(super) refusals: RefCell<HashMap<(u8, String), Range<Instant>>>,
     /// Held while buckets, identities or what is known of them change.
     pub(super) changing: FairLock,
+    /// See [`super::history_record::read`].
+    pub(super) history: OfRecords<Rc<History>>,
+    pub(super) changing_history: FairLock,
+    /// See [`super::history_record::start`].
+    pub(super) first_mark: Cell<Option<Mark>>,
+    /// By site: the last mark of this site that it is known to have recorded.
+    pub(super) greeted: RefCell<HashMap<u8, Mark>>,
     /// Whether all identities are known to agree with each other.
     pub(super) is_mended: Cell<bool>,
     /// Since when these identities refer to removed ones, as people are told.
@@ -49,6 +57,8 @@ impl SiteState {
 /// What one core has pushed to one site.
 #[derive(Default)]
 pub(super) struct Pushed {
+    /// See [`super::history::Theirs::restores`]. A site that goes back loses what it was pushed.
+    pub(super) restores: u64,
     pub(super) one_at_a_time: FairLock,
     /// The site has every change in these records, which are at least as new as this version of the root group.
     pub(super) done: RefCell<Option<(u64, Arc<IdentityRecords>)>>,

@@ -1,10 +1,12 @@
 //! How far the other sites are behind this one.
 
 use super::group::Group;
+use super::history::Verdict;
 use super::link::{Link, PROBLEMS_MAX};
 use super::message::Behind;
+use super::restore::report;
 use super::survey::fingerprint;
-use super::{denials, held, ineffective};
+use super::{denials, held, history_record, ineffective};
 use buckets_admin_api::{OtherSite, Sites};
 use buckets_engine::api::ObjectError;
 use buckets_s3_core::server::Shared;
@@ -20,17 +22,19 @@ pub(crate) fn is_site(shared: &Shared) -> bool {
     Group::of(shared).is_some()
 }
 
-/// For how long a site has lacked changes of objects here; `None` before its first comparison has ended.
+/// For how long a site has lacked changes of objects here; `None` before its first comparison has ended, and while it catches up after a restore.
 pub(super) async fn behind(shared: &Shared, site: u8) -> Result<Option<Behind>, ObjectError> {
     let backlog = shared.store.site_backlog(site, None).await?;
     shared.store.check_may_be_site().await?;
+    if history_record::read(shared).peer(site).theirs.verdict != Verdict::Current {
+        return Ok(None);
+    }
     // Before the link, because a bucket is released only after its comparison is recorded.
     let records = shared.access.callers.records();
     let (link, now) = (Link::of(shared, site), shared.env.unix_millis());
     let is_first = link.began_unix_ms.is_none() || link.compared_unix_ms.is_none() && link.running.is_some();
-    // Not what a comparison has failed to send: that may never change.
-    let missed =
-        link.scopes().filter(|scope| scope.due_unix_ms == 0).filter_map(|scope| scope.missed_unix_ms);
+    // Also what a comparison has failed to send: it may be the change that saves an object from a rule.
+    let missed = link.scopes().filter_map(|scope| scope.missed_unix_ms);
     let all_ms = missed.map(|unix_ms| now.saturating_sub(unix_ms)).fold(backlog.oldest_ms, u64::max);
     let held_ms = held::all(&records, site)
         .map(|(bucket, held)| (bucket.to_owned(), now.saturating_sub(held.since_unix_ms)))
@@ -83,7 +87,10 @@ pub(crate) async fn status(shared: &Shared) -> Result<Sites, ObjectError> {
             .iter()
             .filter(|third| third.number != site.number)
             .filter_map(|third| Link::of(shared, third.number).away_since_unix_ms);
-        let is_due = link.wanted.is_some() || link.began_unix_ms.is_none() || lost.max() > link.began_unix_ms;
+        let is_due = link.wanted.is_some()
+            || link.began_unix_ms.is_none()
+            || lost.max() > link.began_unix_ms
+            || report::may_differ(shared, site.number);
         OtherSite {
             address: site.address.clone(),
             bytes_per_second_max: site.bytes_per_second_max,
@@ -98,10 +105,15 @@ pub(crate) async fn status(shared: &Shared) -> Result<Sites, ObjectError> {
                 .map(|running| running.progress.clone())
                 .or_else(|| is_due.then(Default::default)),
             compared_unix_ms: link.compared_unix_ms,
-            warnings: link.is_older.then(|| OLDER_RELEASE.to_owned()).into_iter().collect(),
-            problems: link
-                .problems
+            warnings: link
+                .is_older
+                .then(|| OLDER_RELEASE.to_owned())
+                .or_else(|| report::warning(shared, site.number))
+                .into_iter()
+                .collect(),
+            problems: report::problems(shared, &group, site)
                 .iter()
+                .chain(&link.problems)
                 .chain(unsent)
                 .cloned()
                 .chain(denials::problems(&records, site.number).take(PROBLEMS_MAX))

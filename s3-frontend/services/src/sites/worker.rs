@@ -3,12 +3,15 @@
 use super::buckets::{self, settings};
 use super::follow::{Noticed, follow};
 use super::group::{self, Group, record_change};
+use super::history::Verdict;
 use super::known::{self, BUCKET, Known, Now};
 use super::link::{self, Link};
+use super::restore::{inspection, start};
 use super::state::SiteState;
-use super::{compare, denials, held, identities, survey};
+use super::{compare, denials, held, history_record, identities, survey};
 use buckets_engine::api::{
-    BucketInfo, FeatureChange, IdentityRecords, ObjectError, SITE_QUEUE, SettingsChange, heard_record,
+    BucketInfo, FeatureChange, IdentityRecords, ObjectError, SITE_HISTORY_RECORD, SITE_QUEUE, SettingsChange,
+    heard_record,
 };
 use buckets_engine::core::Next;
 use buckets_s3_core::server::Shared;
@@ -35,6 +38,8 @@ struct Leader {
 }
 
 pub(crate) fn work_with_sites(shared: &Rc<Shared>) {
+    start::keep_history(shared);
+    inspection::inspect_after_restores(shared);
     let leader = Rc::new(Leader::default());
     shared.start_worker("sites", Next::After(IDLE_INTERVAL), async move |shared| {
         if shared.draining.get() {
@@ -51,6 +56,9 @@ pub(crate) fn work_with_sites(shared: &Rc<Shared>) {
             }
             return Next::After(IDLE_INTERVAL);
         };
+        if history_record::start(shared).is_none() {
+            return Next::After(INTERVAL);
+        }
         match step(shared, &group, &leader).await {
             // A client was faster.
             Err(ObjectError::OperationAborted) => {}
@@ -191,6 +199,12 @@ async fn forget_items(shared: &Shared, before_unix_ms: Option<u64>) -> Result<()
 
 /// Forgets the removals that all sites know of, at most once a day.
 async fn forget_removals(shared: &Shared, group: &Group) -> Result<(), ObjectError> {
+    // What a comparison has sent to a site is lost if that goes back.
+    let has_restored_peer =
+        history_record::read(shared).peers.values().any(|peer| peer.theirs.verdict != Verdict::Current);
+    if has_restored_peer || !history_record::is_confirmed(shared) {
+        return Ok(());
+    }
     let day_ms = shared.store.day_ms();
     let complete = |link: Link| {
         link.compared_unix_ms
@@ -219,5 +233,6 @@ async fn clean_up(shared: &Shared) -> Result<(), ObjectError> {
     remove_links(shared, &left).await?;
     denials::lift(shared, &left).await?;
     forget_items(shared, None).await?;
-    shared.store.change_identities(vec![record_change(&records, group::RECORD, None)]).await
+    let last = [SITE_HISTORY_RECORD, group::RECORD].map(|name| record_change(&records, name, None));
+    shared.store.change_identities(last.into()).await
 }

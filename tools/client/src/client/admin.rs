@@ -21,7 +21,7 @@ use buckets_admin_api::{
     UsageSample, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
 };
 use buckets_admin_api::{REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo};
-use buckets_admin_api::{SITES_PATH, SiteRequest, Sites};
+use buckets_admin_api::{SITE_CONFIRMATION_PATH, SITES_PATH, SiteRequest, Sites};
 use buckets_ring::TopologyJson;
 use buckets_ring::id::GroupId;
 use serde::Serialize;
@@ -232,6 +232,11 @@ impl AdminClient {
     pub fn change_sites(&self, request: &SiteRequest) -> Result<(), AdminClientError> {
         let client = self.clone().with_answer_timeout(REMOTE_CHANGE_TIMEOUT);
         client.send("POST", SITES_PATH, &[], &to_json(request)).map(drop)
+    }
+
+    /// Says in place of another site that this one was not restored from a backup.
+    pub fn confirm_site(&self) -> Result<(), AdminClientError> {
+        self.send("POST", SITE_CONFIRMATION_PATH, &[], b"").map(drop)
     }
 
     /// What copies and deduplication save, and what snapshots hold.

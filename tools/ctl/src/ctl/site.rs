@@ -60,6 +60,13 @@ pub(super) enum SiteCommand {
         #[command(flatten)]
         server: ServerArgs,
     },
+    /// Confirm that this site was not restored from a backup, while no other site answers
+    ///
+    /// Its batch jobs, and its deletions in tiers and at replication targets, then go on.
+    Confirm {
+        #[command(flatten)]
+        server: ServerArgs,
+    },
     /// Remove sites; they keep what they have, and need not answer
     Remove {
         /// The sites; with the name of this one, it leaves the others
@@ -136,6 +143,16 @@ pub(super) fn run(command: SiteCommand, out: &mut Output<'_>) -> Result<Exit, Ct
                 writeln!(
                     out,
                     "the comparison runs in the background; `bucketsctl site status --wait` follows it"
+                )
+            })
+        }
+        SiteCommand::Confirm { server } => {
+            let client = server.connect()?;
+            client.confirm_site()?;
+            out.show(&client.sites()?, |out| {
+                writeln!(
+                    out,
+                    "confirmed; the lifecycle rules of shared buckets still wait for each site that is away"
                 )
             })
         }

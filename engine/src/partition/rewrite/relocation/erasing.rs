@@ -1,7 +1,7 @@
 //! Deletes bodies from tiers.
 //!
 //! What must hold: a body is deleted only while its row `E` is committed, and nothing can refer to it any more. The row goes after the last
-//! piece, unless the tier is abandoned.
+//! piece, unless the tier is abandoned. A site deletes nothing while its rows may be those of a backup.
 
 use crate::api::{ObjectError, RemoteId, RemoteRequest};
 use crate::core::Core;
@@ -24,6 +24,9 @@ const DELETED_AT_ONCE: usize = 32;
 /// Erases the bodies of a partition that are due. No body of it is being written to this tier meanwhile.
 pub(super) async fn erase_due(core: &Rc<Core>, group: GroupId, tier: RemoteId) -> Result<(), Refusal> {
     let is_abandoned = core.known_remotes().stores.get(&tier).is_some_and(|tier| tier.record.is_abandoned);
+    if core.is_unconfirmed_site() && !is_abandoned {
+        return Ok(());
+    }
     let due_unix_ms = if is_abandoned { u64::MAX } else { core.wall_unix_ms() };
     let (lead, due) = (core.lead(group)?, Queued::due(RowKind::ToErase, Some(tier), due_unix_ms));
     if read_page(core, &lead, group, due.clone(), 1).await?.0.is_empty() {
@@ -58,6 +61,9 @@ pub(super) async fn erase(
     }
     // Nothing is deleted in a tier that was removed or is abandoned.
     let remote = core.known_remotes().stores.get(&tier).filter(|tier| !tier.record.is_abandoned).cloned();
+    if remote.is_some() && core.is_unconfirmed_site() {
+        return Ok(());
+    }
     let pieces = bodies
         .iter()
         .flat_map(|(queued, bytes)| (0..bytes.div_ceil(PIECE_BYTES)).map(|number| (queued.id, number)));

@@ -44,6 +44,11 @@ pub(in crate::sites) fn access_hashes(bucket: &BucketInfo) -> impl Iterator<Item
     })
 }
 
+/// Whether a field decides what lifecycle rules remove.
+pub(in crate::sites) fn decides_expiry(field: &str) -> bool {
+    [VERSIONING, LOCK].contains(&field) || document_of(field) == Some(BucketDocument::Lifecycle)
+}
+
 fn document_of(field: &str) -> Option<BucketDocument> {
     BucketDocument::of_code(field.strip_prefix(DOCUMENT)?.parse().ok()?)
 }

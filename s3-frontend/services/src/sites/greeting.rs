@@ -1,0 +1,141 @@
+//! Exchanges the marks of two sites' [histories](super::history), and checks those that each message carries.
+
+use super::group::{Group, Site};
+use super::history::{Greeting, History, Mark, Verdict};
+use super::history_record::{read, start, update};
+use super::message::{Failure, Flow, GREET_FIRST, HELD_BACK};
+use buckets_engine::api::heard_until_unix_ms;
+use buckets_s3_core::server::Shared;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The header with [`Marks`], as JSON. Older releases neither send nor read it.
+pub(super) const MARKS_HEADER: &str = "x-buckets-marks";
+/// A process normally has its mark within a second.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+const RESTORED_WITH_RELEASE: &str =
+    "a site was restored together with an older release: upgrade it, and it will catch up";
+
+/// The last marks that the sender of a message knows.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Marks {
+    pub(super) sender: Mark,
+    pub(super) receiver: Option<Mark>,
+}
+
+/// Waits until this process has a mark, and returns its number.
+pub(super) async fn wait_for_start(shared: &Shared) -> Result<u64, Failure> {
+    let began = shared.env.now();
+    while shared.env.now().since(began) < START_TIMEOUT {
+        if let Some(start) = start(shared) {
+            return Ok(start);
+        }
+        shared.env.sleep(POLL_INTERVAL).await;
+    }
+    Err("a node has not recorded its start yet".into())
+}
+
+/// What this site tells another.
+pub(super) async fn compose(shared: &Shared, number: u8) -> Result<Greeting, Failure> {
+    wait_for_start(shared).await?;
+    let group = Group::of(shared).unwrap_or_default();
+    let site = group.other(number).ok_or("the site was removed")?;
+    let history = read(shared);
+    let peer = history.peer(number);
+    // What was removed before a site joined has never been there.
+    let has_all_until = heard_until_unix_ms(&shared.store.jobs(), number).max(site.joined_unix_ms);
+    Ok(Greeting {
+        marks: history.marks.clone(),
+        level: shared.store.topology().level,
+        lacks_ms: shared.env.unix_millis().saturating_sub(has_all_until),
+        has_settings: peer.ours.has_settings,
+        verdict: peer.theirs.verdict,
+        sites: group.others.iter().map(|site| (site.number, site.address.name.clone())).collect(),
+    })
+}
+
+fn learn(shared: &Shared, history: &mut History, site: u8, greeting: &Greeting) {
+    let forgotten = Group::of(shared).map_or(0, |group| group.forgets_before_unix_ms);
+    history.peer_mut(site).theirs.learn(greeting, shared.env.unix_millis(), forgotten);
+}
+
+/// Answers [`super::message::Message::Greet`].
+pub(super) async fn answer(shared: &Shared, site: &Site, greeting: &Greeting) -> Result<Greeting, Failure> {
+    update(shared, |history| learn(shared, history, site.number, greeting)).await?;
+    compose(shared, site.number).await
+}
+
+/// Records what a site has answered to the marks up to `sent`.
+pub(super) async fn note_answer(
+    shared: &Shared,
+    site: u8,
+    sent: Mark,
+    answer: Result<Greeting, Failure>,
+) -> Result<(), Failure> {
+    let answer = match answer {
+        Err(failure) if failure.is_unknown_message() => return note_older_release(shared, site, sent).await,
+        answer => answer?,
+    };
+    let group = Group::of(shared).unwrap_or_default();
+    let mut unknown = answer.sites.clone();
+    unknown.retain(|number, _| {
+        answer.verdict == Verdict::CatchingUp
+            && !group.removed.contains(number)
+            && group.all().all(|known| known.number != *number)
+    });
+    let note = |history: &mut History| {
+        learn(shared, history, site, &answer);
+        history.note_verdict(site, sent.number, answer.verdict);
+        history.peer_mut(site).ours.unknown_sites = unknown.values().cloned().collect();
+    };
+    Ok(update(shared, note).await?)
+}
+
+/// Such a site can give no verdict, and is not waited for.
+async fn note_older_release(shared: &Shared, site: u8, sent: Mark) -> Result<(), Failure> {
+    if read(shared).peer(site).theirs.must_have_marks() {
+        return Err(RESTORED_WITH_RELEASE.into());
+    }
+    let note = |history: &mut History| {
+        history.peer_mut(site).theirs.is_older = true;
+        history.note_verdict(site, sent.number, history.peer(site).ours.verdict);
+    };
+    Ok(update(shared, note).await?)
+}
+
+/// Fails unless a message of a site may be served. `header`: its [`MARKS_HEADER`].
+pub(super) async fn admit(
+    shared: &Shared,
+    site: u8,
+    header: Option<&str>,
+    flow: Flow,
+) -> Result<(), Failure> {
+    if flow == Flow::Unmarked {
+        return Ok(());
+    }
+    let start = wait_for_start(shared).await?;
+    if check_marks(&read(shared), site, start, header).is_err() {
+        // Another node may just have answered the greeting.
+        shared.store.check_may_be_site().await?;
+    }
+    let history = read(shared);
+    check_marks(&history, site, start, header)?;
+    match flow {
+        Flow::ToReceiver if !history.may_take(site) => Err(HELD_BACK.into()),
+        Flow::ToSender if !history.may_give(site) => Err(HELD_BACK.into()),
+        _ => Ok(()),
+    }
+}
+
+fn check_marks(history: &History, site: u8, start: u64, header: Option<&str>) -> Result<(), &'static str> {
+    let theirs = history.peer(site).theirs;
+    let Some(header) = header else {
+        return if theirs.must_have_marks() { Err(RESTORED_WITH_RELEASE) } else { Ok(()) };
+    };
+    let marks: Marks = serde_json::from_str(header).map_err(|_| "it cannot read the marks of the request")?;
+    let knows_start =
+        marks.receiver.is_some_and(|mark| mark.number >= start && history.marks.contains(&mark));
+    if knows_start && theirs.marks.contains(&marks.sender) { Ok(()) } else { Err(GREET_FIRST) }
+}

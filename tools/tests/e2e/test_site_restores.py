@@ -1,0 +1,92 @@
+"""What a site does in its tier and at its replication targets after a start, which may be one from a backup."""
+
+import contextlib
+import shutil
+
+import pytest
+
+from bodies import MIB, body
+from bucketsd import wait_until
+from deployment import Deployment
+from site_deployments import Site, deployments
+from test_replication import rules
+from test_replication_targets import adding, versioned
+
+pytestmark = pytest.mark.long
+
+BODY = body(2 * MIB, "restores")
+
+
+@contextlib.contextmanager
+def sites_with_a_tier():
+    """West has the object photos/cold in its tier."""
+    with deployments("east", "west", "remote") as (east, west, remote):
+        east.add(west)
+        remote.client().create_bucket(Bucket="tier")
+        keys = ("--remote-access-key", remote.access_key, "--remote-secret-file", remote.secret_file)
+        west.control("tier", "add", "COLD", "--remote-endpoint", remote.endpoint, "--bucket", "tier", *keys, check=True)
+        west.client().create_bucket(Bucket="photos")
+        west.client().put_object(Bucket="photos", Key="cold", Body=BODY, StorageClass="COLD")
+        wait_until(lambda: west.metric("buckets_bytes_moved_to_tiers_total") >= len(BODY))
+        west.wait_until_sent()
+        yield east, west, remote
+
+
+def commands(site):
+    return [concern.get("command") for concern in site.info()["attention"]]
+
+
+def test_deletions_in_a_tier_and_at_a_target_wait_after_a_start_until_it_is_confirmed(tmp_path):
+    with sites_with_a_tier() as (east, west, remote):
+        versioned("copied", west, remote)
+        west.control(*adding("backup", remote.endpoint, "copied", (remote.access_key, remote.secret_key), tmp_path), check=True)
+        west.client().put_bucket_replication(Bucket="copied", ReplicationConfiguration=rules(target="backup"))
+        west.client().put_object(Bucket="copied", Key="key", Body=b"x")
+        wait_until(lambda: remote.keys("copied"))
+        east.kill()
+        west.terminate()
+        west.start()
+        west.client().delete_object(Bucket="photos", Key="cold")
+        west.client().delete_object(Bucket="copied", Key="key")
+        # A site is reported after a minute, which is several times as long as these deletions take.
+        wait_until(lambda: "bucketsctl site status" in commands(west), seconds=180)
+        assert remote.keys("tier") and remote.keys("copied")
+        assert "bucketsctl site confirm" in commands(west)
+
+        west.control("site", "confirm", check=True)
+        wait_until(lambda: not remote.keys("tier") and not remote.keys("copied"), seconds=120)
+        assert "bucketsctl site confirm" not in commands(west)
+
+
+def test_a_restored_site_names_the_objects_that_its_tier_no_longer_has():
+    with sites_with_a_tier() as (east, west, remote):
+        west.terminate()
+        for disk in west.disks:
+            shutil.copytree(disk, disk.with_suffix(".backup"))
+        west.start()
+        west.control("tier", "empty", "COLD", check=True)
+        wait_until(lambda: not remote.keys("tier"), seconds=120)
+        west.kill()
+        for disk in west.disks:
+            shutil.rmtree(disk)
+            disk.with_suffix(".backup").rename(disk)
+        west.start()
+
+        wait_until(lambda: "photos/cold" in west.control("site", "status").stdout, seconds=120)
+        assert "up to date" not in west.control("site", "status").stdout
+        assert east.client().get_object(Bucket="photos", Key="cold")["Body"].read() == BODY
+        east.client().put_object(Bucket="photos", Key="cold", Body=BODY)
+        west.wait_until_sent()
+        assert west.client().get_object(Bucket="photos", Key="cold")["Body"].read() == BODY
+
+
+def test_the_start_of_one_node_needs_no_other_site():
+    with Deployment(disks=1, ec="2+1") as east, deployments("west") as (west,):
+        first, *_, last = east.format().start().nodes
+        keys = ("--remote-access-key", west.access_key, "--remote-secret-file", west.secret_file)
+        first.control("site", "add", "west", west.endpoint, *keys, check=True)
+        Site.wait_until_sent(first)
+        west.kill()
+        last.kill()
+        last.start(60)
+        wait_until(lambda: "bucketsctl site confirm" not in commands(last))

@@ -114,6 +114,15 @@ const FOUND: &[(u64, &str)] = &[
         1,
         "sites=1 nodes=1 disks=1 partitions=1 level=6 keys=3 sizes=1 day=3600 buckets=plain; put:0.0.0.1 crash-soon:0.0.0.609 snapshot:0.0.0.1 migrate:0.0.0.1",
     ),
+    // A site that was restored from a backup stayed behind: with a tier at level 6, and with several nodes.
+    (
+        1,
+        "sites=2 joined=1 nodes=1 disks=1 partitions=1 level=6 keys=3 sizes=24 queue=1000 day=30 buckets=plain,versioned; open-tier:1.0.0.1 put:1.0.1.1 share-across-tier:1.0.0.1 restore-site:1.0.0.1 share-across-tier:1.1.0.2 restore-site:1.1.0.2 restore-site:0.0.0.3",
+    ),
+    (
+        1,
+        "sites=2 joined=1 nodes=3 disks=1 partitions=2 level=7 keys=3 sizes=6 queue=1000 day=30 buckets=versioned; put:0.0.0.1 put:1.0.1.1 restore-site:1.0.0.4",
+    ),
     // A move that lost the race with a rename kept its loan.
     (
         31551,

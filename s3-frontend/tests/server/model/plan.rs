@@ -61,7 +61,7 @@ fn draw_setup(random: &mut SimRng, features: &BTreeSet<Feature>) -> Setup {
     let mut kinds = vec![BucketKind::Plain; 2];
     kinds.extend([BucketKind::Versioned; 2].iter().filter(|_| has(Feature::Versions)));
     kinds.extend([BucketKind::Locked; 2].iter().filter(|_| has(Feature::Locks)));
-    // Sites need the newest level, and refuse migrations. So these come first.
+    // Sites need level 6, and refuse migrations. So these come first.
     let joins_later =
         has(Feature::Upgrades) || has(Feature::Migration) && random.one_in(2) || random.one_in(6);
     Setup {
@@ -70,7 +70,7 @@ fn draw_setup(random: &mut SimRng, features: &BTreeSet<Feature>) -> Setup {
         nodes: if is_cluster { 3 } else { 1 },
         disks: if is_cluster { 1 } else { disks_min.max(*random.pick(&[1, 1, 1, 2, 3])) },
         partitions: *random.pick(&[1, 1, 2, 3]),
-        level: if has(Feature::Upgrades) { *random.pick(&[3, 4, 4, 5]) } else { LEVEL_NEWEST.into() },
+        level: if has(Feature::Upgrades) { *random.pick(&[3, 4, 4, 5, 6, 6]) } else { LEVEL_NEWEST.into() },
         buckets: (0..*random.pick(&[1, 2, 2, 3])).map(|_| *random.pick(&kinds)).collect(),
         keys: *random.pick(&[2, 3, 3, 4, 24]),
         // Most sharing needs one of the two longest sizes.

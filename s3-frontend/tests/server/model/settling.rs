@@ -201,7 +201,7 @@ impl Run {
     }
 
     /// Checks that all sites have the same settings of a bucket, and notes them.
-    fn compare_settings(&mut self, target: &Target) {
+    pub fn compare_settings(&mut self, target: &Target) {
         let names = ["versioning", "object-lock", "lifecycle", "policy", "encryption", "tagging"];
         let [(status, versioning), (lock_status, _), (_, rules), (_, policy), ..] = names
             .map(|name| self.read_everywhere(&Request::new("GET", &format!("/{}?{name}", target.bucket))));

@@ -6,6 +6,7 @@ pub mod classes;
 mod faults;
 pub mod migration;
 mod objects;
+mod rollback;
 mod sequences;
 pub mod sharing;
 pub mod sites;
@@ -138,6 +139,7 @@ pub static OPERATIONS: &[Operation] = &[
     operation("isolate-site", Sites, 2, AnyKey, sites::isolate),
     operation("conflict", Sites, 6, Object, sites::conflict),
     operation("compare-sites", Sites, 1, AnyKey, sites::compare),
+    operation("restore-site", Sites, 2, Object, rollback::restore_site),
     operation("settle", Sites, 5, AnyKey, sites::settle),
     operation("switch-policy", Access, 5, Object, access::switch_policy),
     operation("switch-reader", Access, 3, Object, access::switch_reader),

@@ -9,8 +9,10 @@ use crate::model::run::{Run, admin};
 use crate::model::state::Target;
 use crate::sites::world::name_of;
 use buckets_admin_api::{NewSite, SITES_PATH, SiteRequest};
-use buckets_ring::topology::LEVEL_NEWEST;
 use serde_json::json;
+
+/// Later steps may upgrade each site further.
+const LEVEL_OF_SITES: u16 = 6;
 
 /// The first site then copies what it has to the others.
 pub fn join(run: &mut Run, _: &Target) -> Option<()> {
@@ -20,10 +22,10 @@ pub fn join(run: &mut Run, _: &Target) -> Option<()> {
     }
     run.settle();
     for site in (0..run.setup.sites)
-        .filter(|site| run.sites[*site].topology().level < LEVEL_NEWEST)
+        .filter(|site| run.sites[*site].topology().level < LEVEL_OF_SITES)
         .collect::<Vec<_>>()
     {
-        topology::raise_level(run, site, LEVEL_NEWEST);
+        topology::raise_level(run, site, LEVEL_OF_SITES);
     }
     let url = |site: usize| format!("http://{}:{S3_PORT}", run.sites[site].nodes[0].machine.ip());
     let new = |site| NewSite {
@@ -57,7 +59,7 @@ fn cut_links(run: &mut Run, from: usize, to: usize) {
     }
 }
 
-fn other_site(run: &mut Run, site: usize) -> Option<usize> {
+pub fn other_site(run: &mut Run, site: usize) -> Option<usize> {
     run.pick(&Vec::from_iter(run.state.used_sites().filter(|other| *other != site)))
 }
 

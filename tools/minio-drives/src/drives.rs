@@ -3,6 +3,7 @@
 //! What must hold: `format.json` says where a drive belongs. The order of the paths means nothing.
 
 use crate::encryption::StaticKey;
+use crate::files::{is_absence, may_exist};
 use crate::folder::LargeFolders;
 use serde_json::Value;
 use std::fs;
@@ -21,6 +22,8 @@ pub struct Drives {
     pub(crate) static_key: Option<StaticKey>,
     pub(crate) large_folders: LargeFolders,
     skipped: Vec<String>,
+    /// A path that was skipped because its file system has failed, with the error.
+    pub(crate) failed: Option<String>,
 }
 
 /// Drives that share the shards of their objects.
@@ -52,12 +55,16 @@ impl Drives {
     /// Finds the drives at these paths. A path without a readable drive is skipped.
     pub fn open(paths: &[PathBuf], static_key: Option<StaticKey>) -> io::Result<Drives> {
         let (mut found, mut skipped) = (Vec::<(Format, PathBuf)>::new(), Vec::new());
+        let mut failed = None;
         for path in paths {
             let (format, root) =
                 match Format::read(path).and_then(|format| Ok((format, path.canonicalize()?))) {
                     Ok(drive) => drive,
                     Err(error) => {
                         skipped.push(format!("{}: {error}", path.display()));
+                        if !is_absence(&error) && error.kind() != io::ErrorKind::Other {
+                            failed = skipped.last().cloned();
+                        }
                         continue;
                     }
                 };
@@ -85,7 +92,7 @@ impl Drives {
         }
         let drive = |(position, id): (usize, &String)| {
             let (_, root) = found.iter().find(|(format, _)| format.drive == *id)?;
-            let is_healing = root.join(SYSTEM).join("buckets/.healing.bin").exists();
+            let is_healing = may_exist(&root.join(SYSTEM).join("buckets/.healing.bin"));
             Some(Drive { root: root.clone(), position, is_healing })
         };
         let set = |ids: &Vec<String>| Set {
@@ -93,7 +100,14 @@ impl Drives {
             size: ids.len(),
         };
         let sets = pools.iter().copied().flatten().map(set).collect();
-        Ok(Drives { sets, pools: pools.len(), static_key, large_folders: LargeFolders::default(), skipped })
+        Ok(Drives {
+            sets,
+            pools: pools.len(),
+            static_key,
+            large_folders: LargeFolders::default(),
+            skipped,
+            failed,
+        })
     }
 
     /// The paths without a readable drive, each with the reason.
@@ -118,6 +132,11 @@ impl Drives {
 }
 
 impl Set {
+    /// Whether so many drives can have a readable version that no other drive knows of.
+    pub(crate) fn can_hide_in(&self, drives: usize) -> bool {
+        2 * drives >= self.size
+    }
+
     /// Whether so many drives know every key of the set between them. Each write has reached more than half of it.
     pub(crate) fn is_covered_by(&self, drives: usize) -> bool {
         2 * drives >= self.size
@@ -127,7 +146,7 @@ impl Set {
 impl Format {
     fn read(root: &Path) -> io::Result<Format> {
         let text = fs::read(root.join(SYSTEM).join("format.json"))
-            .map_err(|error| io::Error::other(format!("{SYSTEM}/format.json: {error}")))?;
+            .map_err(|error| io::Error::new(error.kind(), format!("{SYSTEM}/format.json: {error}")))?;
         let json: Value = serde_json::from_slice(&text).unwrap_or_default();
         if json["format"] == "fs" {
             return Err(io::Error::other(

@@ -10,6 +10,7 @@
 //!   fit the others, if there is one.
 
 use crate::blocks::Blocks;
+use crate::files::is_file;
 use crate::xl_meta::{Layout, Part};
 use highway::{HighwayHash, HighwayHasher};
 use std::fs::File;
@@ -43,7 +44,9 @@ impl Place {
     pub(crate) fn find(inline: Option<&Arc<[u8]>>, key_folder: &Path, layout: &Layout) -> Place {
         let folder = key_folder.join(layout.folder.to_string());
         match (inline, &layout.parts[..]) {
-            (Some(shard), [only]) if !folder.join(format!("part.{}", only.number)).is_file() => {
+            (Some(shard), [only])
+                if matches!(is_file(&folder.join(format!("part.{}", only.number))), Ok(false)) =>
+            {
                 Place::Inline(shard.clone())
             }
             _ => Place::Folder(folder),
@@ -51,8 +54,21 @@ impl Place {
     }
 }
 
+/// Whether a further shard has to confirm those that are used.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Spare {
+    IfThereIsOne,
+    Required,
+}
+
 /// The stored bytes of a part, from the block with this number on.
-pub(crate) fn read(layout: &Layout, part: Part, shards: &[Shard], first_block: u64) -> impl Read + use<> {
+pub(crate) fn read(
+    layout: &Layout,
+    part: Part,
+    shards: &[Shard],
+    first_block: u64,
+    check: Spare,
+) -> impl Read + use<> {
     let (needed, block_bytes) = (layout.data_shards, layout.block_bytes);
     let mut shards = shards.to_vec();
     // Data shards need no computation.
@@ -91,7 +107,7 @@ pub(crate) fn read(layout: &Layout, part: Part, shards: &[Shard], first_block: u
                     Some(content == interpolate(&intact, shard.index))
                 })
                 .peekable();
-            if fits.peek().is_some() && !fits.any(|fits| fits) {
+            if (check == Spare::Required || fits.peek().is_some()) && !fits.any(|fits| fits) {
                 return Err(io::Error::other(format!(
                     "the shards of part {} do not fit together",
                     part.number

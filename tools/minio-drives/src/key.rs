@@ -8,6 +8,7 @@
 
 use crate::drives::{Drives, Set};
 use crate::erasure::{Place, Shard};
+use crate::files::{is_absence, is_file};
 use crate::folder::path_of;
 use crate::object::Object;
 use crate::xl_meta::{self, Record};
@@ -60,7 +61,7 @@ pub(crate) struct MetaFile {
     /// It has the name [`FREED_META`].
     pub(crate) is_freed: bool,
     /// Of its content; `None` if that cannot be read.
-    digest: Option<u128>,
+    pub(crate) digest: Option<u128>,
 }
 
 /// An upload or a deletion, and the drives of one set that have it.
@@ -72,6 +73,8 @@ struct Write {
     set_size: usize,
     /// Drives of the set that may have it, but cannot tell.
     unknown: usize,
+    /// Those of them whose file system has failed. They may answer the next time.
+    unread: usize,
 }
 
 impl Drives {
@@ -191,12 +194,14 @@ impl Key {
     fn read_set(&mut self, set: &Set, failure: &mut Option<io::Error>) -> io::Result<Vec<Write>> {
         let mut writes = BTreeMap::<(Uuid, i64), Vec<Write>>::new();
         let (mut unknown, mut failed) = (set.size - set.drives.len(), 0);
+        let mut unread = 0;
         for drive in &set.drives {
             let folder = self.folder(&drive.root);
             let Some((is_freed, content)) = read_meta(&folder) else {
                 unknown += usize::from(drive.is_healing);
                 continue;
             };
+            unread += usize::from(content.as_ref().is_err_and(|error| error.raw_os_error().is_some()));
             let digest = content.as_deref().ok().map(xxh3_128);
             self.files.push(MetaFile { folder: folder.clone(), is_freed, digest });
             let records = content
@@ -215,15 +220,16 @@ impl Key {
                         position,
                         set_size: set.size,
                         unknown: 0,
+                        unread: 0,
                     }),
                 }
             }
         }
         // A version may be on none of the other drives.
-        if failed > 0 && !set.is_covered_by(set.size - unknown) {
+        if set.can_hide_in(unread) || failed > 0 && !set.is_covered_by(set.size - unknown) {
             return Err(failure.take().unwrap_or_else(|| ErrorKind::InvalidData.into()));
         }
-        Ok(writes.into_values().flatten().map(|write| Write { unknown, ..write }).collect())
+        Ok(writes.into_values().flatten().map(|write| Write { unknown, unread, ..write }).collect())
     }
 }
 
@@ -234,13 +240,11 @@ fn read_meta(folder: &Path) -> Option<(bool, io::Result<Vec<u8>>)> {
         Err(error) if is_absence(&error) || error.kind() == ErrorKind::IsADirectory => None,
         content => Some(content),
     };
-    let old = || folder.join(OLD_META).is_file().then(|| (false, Err(xl_meta::too_old())));
+    let old = || match is_file(&folder.join(OLD_META)) {
+        Ok(is_there) => is_there.then(|| (false, Err(xl_meta::too_old()))),
+        Err(error) => Some((false, Err(error))),
+    };
     read(META).map(|content| (false, content)).or_else(|| Some((true, read(FREED_META)?))).or_else(old)
-}
-
-/// Whether the error says that there is no such file.
-pub(crate) fn is_absence(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
 }
 
 impl Write {
@@ -263,7 +267,7 @@ impl Write {
     }
 
     fn may_be_acknowledged(&self) -> bool {
-        self.holders.len() >= self.needed()
+        self.holders.len() + self.unread >= self.needed()
             || self.holders.len() + self.unknown >= self.needed().max(self.set_size / 2 + 1)
     }
 

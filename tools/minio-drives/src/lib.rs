@@ -12,23 +12,27 @@
 //! What must hold:
 //! - Only [`Drives::remove`] changes the drives.
 //! - Every byte that is returned has passed a checksum. What cannot be read is an error, never a guess.
+//! - An error of the file system is never taken for an absence.
 //! - No error contains a secret.
 
 mod blocks;
 mod drives;
 mod encryption;
 mod erasure;
+mod files;
 mod folder;
 mod key;
 mod object;
 mod removal;
 mod s2;
+mod strays;
 mod system;
 mod walk;
 mod xl_meta;
 
 pub use drives::Drives;
 pub use encryption::StaticKey;
+pub use files::may_exist;
 pub use key::{Key, Version};
 pub use object::{Body, Object};
 pub use walk::{Keys, is_storable};

@@ -3,7 +3,7 @@
 //! What must hold: the last byte of a part is only returned if the part has exactly the size that was uploaded.
 
 use crate::encryption::{self, Method, PACKAGE_BYTES, PACKAGE_CONTENT_BYTES, Sealed, Secret, StaticKey};
-use crate::erasure::{self, Shard};
+use crate::erasure::{self, Shard, Spare};
 use crate::s2;
 use crate::xl_meta::{Layout, Part, Record};
 use base64::Engine;
@@ -122,6 +122,20 @@ impl Object {
         self.key.is_none() && self.headers.contains_key("x-amz-server-side-encryption")
     }
 
+    /// Whether MinIO has compressed its body.
+    pub fn is_compressed(&self) -> bool {
+        !self.frames.is_empty()
+    }
+
+    /// Fails if it was stored with parity, and no spare shard shows that the others are in their places.
+    pub fn check_shards(&self) -> io::Result<()> {
+        let check = if self.layout.has_parity { Spare::Required } else { Spare::IfThereIsOne };
+        for part in &self.layout.parts {
+            io::copy(&mut erasure::read(&self.layout, *part, &self.shards, 0, check), &mut io::sink())?;
+        }
+        Ok(())
+    }
+
     fn read_part(&self, at: usize, start: u64) -> io::Result<Box<dyn Read>> {
         let part = self.layout.parts[at];
         let Some(index) = self.frames.get(at) else { return self.read_decrypted(part, start) };
@@ -142,7 +156,10 @@ impl Object {
 
     fn read_stored(&self, part: Part, start: u64) -> io::Result<Box<dyn Read>> {
         let block_bytes = self.layout.block_bytes;
-        skip(erasure::read(&self.layout, part, &self.shards, start / block_bytes), start % block_bytes)
+        skip(
+            erasure::read(&self.layout, part, &self.shards, start / block_bytes, Spare::IfThereIsOne),
+            start % block_bytes,
+        )
     }
 }
 

@@ -5,10 +5,12 @@
 //!   before. Afterwards it has no versions. So an interruption never leaves some of its versions, which would look like a change of the key.
 //! - The renamed files go last, because they name the others.
 //! - Only these files and the parts that they name are removed, and folders only if they are empty. Longer keys lie in the same folder.
-//! - Nothing is removed through a symbolic link.
+//! - Nothing is removed through a symbolic link, or while a drive cannot say what it has of the key.
 
 use crate::drives::Drives;
-use crate::key::{FREED_META, Key, META, OLD_META, is_absence};
+use crate::files::{is_absence, is_dir, is_file, is_link};
+use crate::key::{FREED_META, Key, META, OLD_META};
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,6 +24,12 @@ impl Drives {
     }
 
     fn parts_to_remove(&self, key: &Key) -> io::Result<Vec<PathBuf>> {
+        if let Some(why) = &self.failed {
+            return Err(io::Error::other(format!("{why}; repair or unmount this drive")));
+        }
+        if let Some(file) = key.files.iter().find(|file| file.digest.is_none()) {
+            return Err(named(&file.folder, &io::Error::other("its metadata cannot be read")));
+        }
         if self.key(&key.bucket, &key.name)?.files != key.files {
             return Err(io::Error::other("it has changed on the drives; is MinIO running?"));
         }
@@ -62,15 +70,15 @@ fn checked_parts(key: &Key, folder: &Path) -> io::Result<Vec<PathBuf>> {
         Err(error) if is_absence(&error) => return Ok(Vec::new()),
         real => (real? == folder).then_some(()).ok_or_else(link)?,
     }
-    if folder.join(META).is_symlink() || folder.join(FREED_META).is_symlink() {
+    if is_link(&folder.join(META))? || is_link(&folder.join(FREED_META))? {
         return Err(link());
-    } else if folder.join(FREED_META).is_dir() || folder.join(OLD_META).is_file() {
+    } else if is_dir(&folder.join(FREED_META))? || is_file(&folder.join(OLD_META))? {
         return Err(io::Error::other(format!("{FREED_META} or {OLD_META} is in the way")));
     }
     let mut parts = Vec::new();
     for body in key.body_folders.iter().map(|name| folder.join(name.to_string())) {
         let entries = match fs::read_dir(&body) {
-            _ if body.is_symlink() => return Err(link()),
+            _ if is_link(&body)? => return Err(link()),
             Err(error) if is_absence(&error) => continue,
             entries => entries?,
         };
@@ -80,13 +88,17 @@ fn checked_parts(key: &Key, folder: &Path) -> io::Result<Vec<PathBuf>> {
             if kind.is_symlink() {
                 return Err(link());
             }
-            let number = name.to_str().and_then(|name| name.strip_prefix("part."));
-            if kind.is_file() && number.is_some_and(|number| number.parse::<u32>().is_ok()) {
+            if kind.is_file() && is_part(&name) {
                 parts.push(entry.path());
             }
         }
     }
     Ok(parts)
+}
+
+pub(crate) fn is_part(name: &OsStr) -> bool {
+    let number = name.to_str().and_then(|name| name.strip_prefix("part."));
+    number.is_some_and(|number| number.parse::<u32>().is_ok())
 }
 
 /// A folder that stays does no harm.

@@ -6,8 +6,9 @@
 //! - Memory holds the names in the folders above the current key, and those in a few large folders.
 
 use crate::drives::{Drives, SYSTEM};
+use crate::files::{found, is_absence, is_dir, is_file, may_exist};
 use crate::folder::{Entry, FOLDER_SUFFIX, Folder, Kind, Names, Sets, path_of};
-use crate::key::{FREED_META, META, OLD_META, is_absence};
+use crate::key::{FREED_META, META, OLD_META};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
@@ -51,7 +52,10 @@ impl Drives {
                 for entry in fs::read_dir(&drive.root).map_err(failed)? {
                     let entry = entry.map_err(failed)?;
                     let name = entry.file_name().to_string_lossy().into_owned();
-                    if is_bucket_name(&name) && entry.path().is_dir() && !self.is_ours(&drive.root, &name) {
+                    if is_bucket_name(&name)
+                        && is_dir(&entry.path()).map_err(failed)?
+                        && !self.is_ours(&drive.root, &name)
+                    {
                         *counts.entry(name).or_default() += 1;
                     }
                 }
@@ -75,7 +79,8 @@ impl Drives {
 
     /// Whether Buckets keeps its own data in this folder of a drive. A bucket of MinIO may have keys that look like it, but has settings.
     fn is_ours(&self, root: &Path, name: &str) -> bool {
-        let has_settings = |root: &Path| root.join(format!("{SYSTEM}/buckets/{name}/.metadata.bin")).exists();
+        let has_settings =
+            |root: &Path| may_exist(&root.join(format!("{SYSTEM}/buckets/{name}/.metadata.bin")));
         root.join(name).join(".buckets.sys").exists() && !self.roots().any(has_settings)
     }
 
@@ -174,11 +179,11 @@ impl Keys<'_> {
         }
     }
 
-    /// A drive that fails here also fails when the folder is entered, and is counted there.
+    /// After an error it counts as a key, and [`Drives::key`] decides.
     fn is_key(&self, key: &str, sets: Sets) -> bool {
         let folder = format!("{}/{}", self.bucket, path_of(key));
         let drives = || sets.of(&self.drives.sets).flat_map(|(_, set)| &set.drives);
-        let has = |name| drives().any(|drive| drive.root.join(&folder).join(name).is_file());
+        let has = |name| drives().any(|drive| is_file(&drive.root.join(&folder).join(name)).unwrap_or(true));
         [META, FREED_META, OLD_META].into_iter().any(has)
     }
 
@@ -206,7 +211,9 @@ impl Keys<'_> {
                 let listed = list(&drive.root.join(path), number, max, &mut names);
                 if let Some(error) = listed.err().filter(|error| !is_absence(error)) {
                     answers -= 1;
-                    failure = if set.is_covered_by(answers) { failure } else { Some(error) };
+                    if !set.is_covered_by(answers) || set.can_hide_in(set.drives.len() - answers) {
+                        failure = Some(error);
+                    }
                 }
             }
         }
@@ -221,7 +228,9 @@ fn list(folder: &Path, set: usize, max: usize, names: &mut Names) -> io::Result<
             break;
         }
         let entry = entry?;
-        let (file_type, name) = (entry.file_type()?, entry.file_name());
+        // A name that was just removed must not end the listing.
+        let Some(file_type) = found(entry.file_type())? else { continue };
+        let name = entry.file_name();
         let kind = match name.to_str() {
             _ if file_type.is_symlink() => Kind::Link,
             _ if !file_type.is_dir() => continue,

@@ -45,6 +45,7 @@ pub(crate) struct Layout {
     /// The name of the folder with the parts.
     pub(crate) folder: Uuid,
     pub(crate) data_shards: usize,
+    pub(crate) has_parity: bool,
     pub(crate) block_bytes: u64,
     pub(crate) parts: Vec<Part>,
 }
@@ -154,7 +155,7 @@ fn object(fields: &Value, shards: &Value, position: usize) -> Option<Record> {
         return None;
     }
     let folder = Uuid::from_slice(fields["DDir"].as_slice()?).ok()?;
-    let layout = Layout { folder, data_shards: data as usize, block_bytes, parts };
+    let layout = Layout { folder, data_shards: data as usize, has_parity: parity > 0, block_bytes, parts };
     let record = version(fields)?;
     // The mark `inline-data` says nothing: a copy inherits it from its original, wherever its own shards are.
     let inline = shards[record.name().as_str()].as_slice().filter(|shard| !shard.is_empty()).map(Arc::from);

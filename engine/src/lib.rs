@@ -35,6 +35,7 @@ mod status;
 mod times;
 
 // The public paths of modules in private folders.
+pub use body::compression::compressed_len;
 pub use body::{encryption, key_service};
 pub use disks::rebuild as disk_rebuild;
 pub use net::{exchange, message, peers, wire};

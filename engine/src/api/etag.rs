@@ -26,7 +26,7 @@ pub enum ETagKind {
 
 impl ETag {
     /// The ETag that stands for one of another store: the same if it has the form of S3's, otherwise its hash.
-    pub(crate) fn of_token(token: &str) -> ETag {
+    pub fn of_token(token: &str) -> ETag {
         let (digits, parts) =
             token.split_once('-').map_or((token, None), |(digits, parts)| (digits, Some(parts)));
         let kind = match parts {

@@ -20,6 +20,9 @@ pub const LABELLED_CLASSES: [&str; 5] =
 /// Shorter bodies stay with their keys, whatever set has their class: their chunks would be mostly padding.
 pub const CLASS_BODY_BYTES_MIN: u64 = 128 << 10;
 
+/// The header in which a copy that `bucketsctl migrate` has made names its original.
+pub const MIGRATED_FROM: &str = "x-buckets-migrated-from";
+
 /// Tiers, gateway buckets and migrations together.
 pub const REMOTES_MAX: usize = 1000;
 
@@ -189,7 +192,33 @@ pub trait Remotes: Debug + Send + Sync {
     fn volume(&self) -> Option<&dyn SourceVolume> {
         None
     }
+
+    /// Tells the volume that these keys were copied up with these versions. Calls `done` when it has recorded that, or has failed to.
+    fn note_taken_over(&self, _address: &str, _keys: Vec<RemoteEntry>, done: Box<dyn FnOnce(()) + Send>) {
+        done(());
+    }
+
+    /// Asks the volume how one of its bodies is to be copied.
+    fn plan_copy(&self, _address: &str, _key: String, _version: Option<String>, answer: CopyFormAnswer) {
+        answer(Ok(CopyForm::Plain));
+    }
 }
+
+/// How the copy of a body on a volume is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CopyForm {
+    /// It is not compressed on the way.
+    Plain,
+    /// It is compressed, as the original is.
+    Compressed {
+        /// The space to reserve for it.
+        bytes: u64,
+    },
+}
+
+/// See [`Remotes::plan_copy`].
+pub type CopyFormAnswer = Box<dyn FnOnce(Result<CopyForm, ObjectError>) + Send>;
 
 /// A migration source on the same file systems as the node's disks. Its copies take space from clients until the originals are removed.
 /// Its methods return at once.

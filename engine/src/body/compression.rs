@@ -17,6 +17,7 @@ use buckets_md5::Md5;
 use bytes::{BufMut, Bytes};
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::io::{self, Read};
 use std::ops::{Range, RangeInclusive};
 use std::rc::Rc;
 use zstd::bulk::{Compressor, Decompressor};
@@ -72,6 +73,19 @@ impl Zstd {
     }
 }
 
+/// The length that a body has when it is stored compressed. This blocks, so it is not for a core.
+pub fn compressed_len(mut body: impl Read) -> io::Result<u64> {
+    let zstd = Zstd::default();
+    let mut block = Vec::new();
+    let mut len = 0;
+    while body.by_ref().take(BLOCK_BYTES).read_to_end(&mut block)? > 0 {
+        let stored = zstd.compress(&block).map_or(block.len(), |compressed| compressed.len());
+        len += LENGTH_BYTES + stored as u64 + ENTRY_BYTES;
+        block.clear();
+    }
+    Ok(len.saturating_sub(ENTRY_BYTES))
+}
+
 fn damaged() -> ObjectError {
     ObjectError::Internal("a compressed part is damaged".into())
 }
@@ -110,6 +124,19 @@ pub(crate) struct CompressingStream<'a> {
 }
 
 impl<'a> CompressingStream<'a> {
+    /// Compresses a body of this size, even if its first block does not get smaller.
+    pub(crate) async fn of(
+        zstd: &'a Zstd,
+        md5_lanes: &'a Md5Lanes,
+        size: u64,
+        body: &'a mut dyn BodySource,
+        digest: &'a mut BodyDigest,
+    ) -> Result<CompressingStream<'a>, ObjectError> {
+        let first = read_block(body).await?;
+        let stored = zstd.compress(&first).unwrap_or_else(|| first.clone());
+        CompressingStream::start(zstd, md5_lanes, (first, stored), size..=size, body, digest).await
+    }
+
     /// `first` is the first block of the body, which was already read, as it is and compressed. The length of the body must be in `sizes`.
     pub(crate) async fn start(
         zstd: &'a Zstd,

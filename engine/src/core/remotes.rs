@@ -9,8 +9,8 @@
 use super::Core;
 use super::budget::{Budget, Reservation};
 use crate::api::{
-    IdentityRecords, IntelligentTiering, ObjectError, RemoteAccess, RemoteEntry, RemoteId, RemoteListing,
-    RemoteObject, RemoteReply, RemoteRequest, Remotes, ReservedSpace, S3Content, SourceVolume,
+    CopyForm, IdentityRecords, IntelligentTiering, ObjectError, RemoteAccess, RemoteEntry, RemoteId,
+    RemoteListing, RemoteObject, RemoteReply, RemoteRequest, Remotes, ReservedSpace, S3Content, SourceVolume,
 };
 use crate::records::manifest::tier_folder;
 use crate::records::remote::{RemoteRecord, intelligent_tiering};
@@ -122,6 +122,11 @@ impl Core {
         known.clone()
     }
 
+    /// The store with this id, if it is a bucket of the volume.
+    pub(crate) fn remote_on_volume(&self, id: RemoteId) -> Option<Remote> {
+        self.known_remotes().stores.get(&id).filter(|remote| remote.volume(self).is_some()).cloned()
+    }
+
     /// A store that need not be recorded yet.
     pub(crate) fn new_remote(&self, record: RemoteRecord) -> Remote {
         let memory = Budget::new(self.remotes.bytes_max / 2);
@@ -182,6 +187,27 @@ impl Remote {
     /// The volume, if this store is one of its buckets.
     pub(crate) fn volume<'a>(&self, core: &'a Core) -> Option<&'a dyn SourceVolume> {
         core.remotes.volume().filter(|volume| volume.has(&self.record.address))
+    }
+
+    /// See [`Remotes::note_taken_over`]. Without this record the originals only stay, so a failure holds up nothing.
+    pub(crate) async fn note_taken_over(&self, core: &Core, keys: Vec<RemoteEntry>) {
+        if let (Some(client), Some(_)) = (&core.remotes.client, self.volume(core)) {
+            let note = |done| client.note_taken_over(&self.record.address, keys, done);
+            core.env.called_back(times::REMOTE_TIMEOUT, note).await;
+        }
+    }
+
+    /// See [`Remotes::plan_copy`].
+    pub(crate) async fn plan_copy(
+        &self,
+        core: &Core,
+        key: String,
+        version: Option<String>,
+    ) -> Result<CopyForm, ObjectError> {
+        let Some(client) = &core.remotes.client else { return Ok(CopyForm::Plain) };
+        let ask = |answer| client.plan_copy(&self.record.address, key, version, answer);
+        let answer = core.env.called_back(times::REMOTE_TIMEOUT, ask).await;
+        answer.unwrap_or_else(|| Err(self.unavailable("it does not answer")))
     }
 
     /// Reserves disk space for copies from this store. Only a volume ever refuses.

@@ -175,9 +175,28 @@ impl Store {
         bucket: BucketId,
         page: &MigrationPage,
     ) -> Vec<Result<(), ObjectError>> {
+        let results = self.copy_up_all(bucket, page).await;
+        // A crash may have come between an earlier copy-up and its record.
+        if self.source_volume().is_some()
+            && let Ok(Some(info)) = self.bucket_with_id(bucket).await
+            && let Some(source) = info.settings.migration_source_with_keys()
+            && let Some(volume) = self.core.remote_on_volume(source.remote)
+        {
+            let taken =
+                page.entries.iter().zip(&results).filter(|(_, result)| **result == Ok(KeyVersions::MayExist));
+            volume.note_taken_over(&self.core, taken.map(|(entry, _)| entry.clone()).collect()).await;
+        }
+        results.into_iter().map(|result| result.map(drop)).collect()
+    }
+
+    async fn copy_up_all(
+        &self,
+        bucket: BucketId,
+        page: &MigrationPage,
+    ) -> Vec<Result<KeyVersions, ObjectError>> {
         let taken = stream::iter(&page.entries).map(async |entry| {
             let listed = Some(&entry.versions).filter(|versions| versions.len() <= LISTED_VERSIONS_MAX);
-            self.copy_up(bucket, &entry.text, listed.cloned().unwrap_or_default()).await.map(drop)
+            self.copy_up(bucket, &entry.text, listed.cloned().unwrap_or_default()).await
         });
         taken.buffered(TAKEN_AT_ONCE).collect().await
     }
@@ -266,15 +285,14 @@ impl Store {
                         };
                         // Those that never can be are listed with their current objects.
                         let mut left = BTreeSet::new();
-                        for (entry, taken) in keys.entries.iter().zip(self.take_over_all(bucket, &keys).await)
-                        {
+                        for (entry, taken) in keys.entries.iter().zip(self.copy_up_all(bucket, &keys).await) {
                             let is_deleted =
                                 entry.versions.first().is_some_and(|newest| newest.is_delete_marker);
                             match taken {
                                 Err(ObjectError::Unsupported(_)) => {
                                     left.extend((!is_deleted).then_some(&*entry.text))
                                 }
-                                taken => taken?,
+                                taken => taken.map(drop)?,
                             }
                         }
                         let mut page = page_of((entries, has_more), true);

@@ -3,7 +3,7 @@
 use super::get::Purpose;
 use super::put::{BodyWriter, Stored, commit};
 use super::store::Store;
-use crate::api::{CustomerKey, ObjectError, ObjectInfo, RenameRequest, Versioning};
+use crate::api::{CustomerKey, MIGRATED_FROM, ObjectError, ObjectInfo, RenameRequest, Versioning};
 use crate::body::block_reader::BlockReader;
 use crate::body::encryption::DataKey;
 use crate::core::Core;
@@ -156,7 +156,10 @@ impl Store {
             Some(Stored::Inline(row)) if manifest.size > 0 => Some(row.clone()),
             _ => None,
         };
+        // With this header, `bucketsctl migrate --delete` would take it for the copy of a key that the source has deleted.
+        let headers = manifest.headers.iter().filter(|(name, _)| name != MIGRATED_FROM).cloned().collect();
         let version = Manifest {
+            headers,
             object: rename.object,
             is_being_renamed: false,
             encryption,

@@ -63,7 +63,9 @@ async fn copy_up_keys(
         && settings.notification.is_none()
         && settings.feed.is_none()
         && replaces_anything(op);
-    if settings.lower().is_empty() && (!is_migrated || needs_no_object) {
+    let is_on_volume =
+        settings.migration_source().is_some_and(|source| core.remote_on_volume(source.remote).is_some());
+    if settings.lower().is_empty() && (!is_migrated || needs_no_object && !is_on_volume) {
         return Ok(());
     }
     let replaces = matches!(
@@ -71,6 +73,11 @@ async fn copy_up_keys(
         PartitionOp::Delete { .. } | PartitionOp::Put { .. } | PartitionOp::CompleteUpload { .. }
     );
     let copies = stream::iter(keys).map(async |key| match is_migrated {
+        true if needs_no_object && is_on_volume => {
+            // A volume only frees what was taken over. A key that cannot be read may still be replaced, and its files then stay.
+            let _ = take_over(core, group, (bucket, key), Vec::new(), false).await;
+            Ok(())
+        }
         true => take_over(core, group, (bucket, key), Vec::new(), true).await.map(drop),
         false => copy_up(core, group, (bucket, key), settings.lower(), replaces).await,
     });

@@ -9,7 +9,7 @@
 
 use crate::api::{
     BucketSettings, DefaultEncryption, ETag, ETagKind, Encryption, Epoch, LABELLED_CLASSES, ObjectError,
-    Order, RemoteListing, RemoteObject, RemoteRequest, RemoteVersion, STORAGE_CLASS, Versioning,
+    Order, RemoteEntry, RemoteListing, RemoteObject, RemoteRequest, RemoteVersion, STORAGE_CLASS, Versioning,
 };
 use crate::core::Core;
 use crate::core::groups::Lead;
@@ -41,6 +41,8 @@ const PART_BYTES_MAX: u64 = 5 << 30;
 
 /// A version, with what has to be written for it.
 struct Migrated {
+    /// What it is at the former server.
+    original: RemoteVersion,
     /// The ids that an earlier attempt may have given it.
     ids: [ObjectId; 2],
     manifest: Manifest,
@@ -71,27 +73,33 @@ pub(in crate::partition) async fn take_over(
     }
     let mut batches = listed.chunks(VERSIONS_AT_ONCE).rev().peekable();
     let is_one_batch = listed.len() <= VERSIONS_AT_ONCE;
-    let mut has_any = false;
+    let mut originals = Vec::new();
     loop {
         let described = stream::iter(batches.next().unwrap_or_default().iter().rev())
             .map(|version| describe(own, &remote, &settings, version, is_one_batch));
         let versions: Vec<Option<Migrated>> = described.buffered(VERSIONS_AT_ONCE).try_collect().await?;
         let (versions, is_last): (Vec<_>, _) =
             (versions.into_iter().flatten().collect(), batches.peek().is_none());
-        if is_last && has_any && versions.is_empty() {
+        if is_last && !originals.is_empty() && versions.is_empty() {
             // None of the others would become current.
             return Err(remote
                 .unavailable("versions were removed there while they were taken over; retry the request")
                 .into());
         }
-        has_any |= !versions.is_empty();
-        if is_last && !has_any && !is_written {
+        originals.extend(versions.iter().map(|version| version.original.clone()));
+        if is_last && originals.is_empty() && !is_written {
             // A client may have written or deleted it meanwhile, and that was mirrored.
             core.confirm_leader(group, lead.term).await?;
             let is_covered = own.is_covered(Epoch::PRESENT).await?;
             return Ok(if is_covered { KeyVersions::MayExist } else { KeyVersions::Absent });
         }
-        if !add(own, &lead, &remote, versions, is_last).await? || is_last {
+        if !add(own, &lead, &remote, versions, is_last).await? {
+            return Ok(KeyVersions::MayExist);
+        }
+        if is_last {
+            originals.reverse();
+            let taken = RemoteEntry { text: key.to_owned(), object: None, versions: originals };
+            remote.note_taken_over(core, vec![taken]).await;
             return Ok(KeyVersions::MayExist);
         }
     }
@@ -165,7 +173,13 @@ async fn describe(
     let marker =
         Manifest { is_null: id == "null", ..Manifest::delete_marker(object, listed.modified_unix_ms) };
     if listed.is_delete_marker {
-        return Ok(Some(Migrated { ids, manifest: marker, inline: None, remote: None }));
+        return Ok(Some(Migrated {
+            original: listed.clone(),
+            ids,
+            manifest: marker,
+            inline: None,
+            remote: None,
+        }));
     }
     let body_bytes_max = REQUEST_BYTES_MIN.min(core.map.inline_bytes_max as u64);
     let describe = RemoteRequest::Describe {
@@ -174,7 +188,12 @@ async fn describe(
         body_bytes_max,
         is_migrated: true,
     };
+    let is_on_volume = remote.volume(core).is_some();
     let mut there = match remote.describe(core, describe).await {
+        // Only a listing gives a time, and nothing may remove a version from a volume before it is taken over.
+        Err(ObjectError::NoSuchKey) if is_on_volume && listed.modified_unix_ms > 0 => {
+            return Err(remote.unavailable("a version that was listed has disappeared").into());
+        }
         Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => return Ok(None),
         Err(ObjectError::Conflict(why) | ObjectError::Unsupported(why)) => {
             return Err(ObjectError::Unsupported(format!(
@@ -189,7 +208,8 @@ async fn describe(
     there.headers.retain(|(name, value)| name != STORAGE_CLASS || is_known(value));
     let encryption = new_key(own, settings, &there, object).await?;
     let etag = ETag::of_token(&there.token);
-    let is_md5 = etag.kind == ETagKind::Md5 && !there.is_encrypted;
+    // A volume verifies its bytes itself, and its ETags may come from other servers.
+    let is_md5 = etag.kind == ETagKind::Md5 && !there.is_encrypted && !is_on_volume;
     let is_intact = |body: &Bytes| !is_md5 || md5::Md5::digest(body)[..] == etag.digest;
     let inline = there.body.take().filter(|body| !body.is_empty() && encryption.is_none() && is_intact(body));
     let form = RemoteForm::Native {
@@ -214,6 +234,7 @@ async fn describe(
         ..marker
     };
     Ok(Some(Migrated {
+        original: RemoteVersion { modified_unix_ms: manifest.modified_unix_ms, ..listed.clone() },
         ids,
         manifest,
         inline: inline.map(|body| [object.as_bytes(), &body[..]].concat().into()),
@@ -291,7 +312,7 @@ async fn add(
     let mut order = newest.map_or(first, |newest| newest.order().next());
     let mut added = Vec::with_capacity(versions.len());
     let mut has_newest = false;
-    for Migrated { ids: [usual, of_migration], mut manifest, inline, remote: record } in
+    for Migrated { ids: [usual, of_migration], mut manifest, inline, remote: record, .. } in
         versions.into_iter().filter(|_| !has_own)
     {
         has_newest = false;

@@ -3,7 +3,7 @@
 //! What must hold:
 //! - A row `C` only asks for a look at a record. It is removed under the key's latch, after that very record was found in its place. So a row can
 //!   be added at any time, and any step can be repeated.
-//! - Parts move as they are stored, so no key of an object is needed. Only those of a former server are encrypted on the way.
+//! - Parts move as they are stored, so no key of an object is needed. Only those of a former server are encrypted or compressed on the way.
 //! - Whoever borrows a body is asked to look, too, after that has moved: a copy may have another class.
 //! - One task of a core works on each queue. So a slow store delays no other, and a body is never erased from a tier while it is written.
 
@@ -13,7 +13,7 @@ mod pieces;
 mod to_disks;
 mod to_tier;
 
-use crate::api::{RemoteId, ReservedSpace};
+use crate::api::{CopyForm, RemoteId, ReservedSpace};
 use crate::core::Core;
 use crate::net::message::Refusal;
 use crate::partition::classes::Location;
@@ -150,11 +150,16 @@ async fn work_on(core: &Rc<Core>, queue: Option<RemoteId>) -> bool {
 }
 
 /// `None` if the body has to wait for space. That is reserved for all of its parts, because half a copy lets nobody free the original.
-fn reserve_space(core: &Core, body: &Misplaced) -> Option<ReservedSpace> {
+fn reserve_space(core: &Core, body: &Misplaced, form: CopyForm) -> Option<ReservedSpace> {
     let parts = || body.parts.iter().flatten();
+    let plain_bytes: u64 = parts().map(BodyPart::body_len).sum();
+    let bytes = match form {
+        CopyForm::Plain => plain_bytes,
+        CopyForm::Compressed { bytes } => bytes.min(plain_bytes),
+    };
     let known = core.known_remotes();
     match parts().find_map(BodyPart::remote).and_then(|id| known.stores.get(&id)) {
-        Some(source) => source.reserve_space(core, parts().map(BodyPart::body_len).sum()),
+        Some(source) => source.reserve_space(core, bytes),
         None => Some(Box::new(())),
     }
 }
@@ -195,13 +200,14 @@ async fn relocate_page(core: &Rc<Core>, group: GroupId, mut rows: Vec<Row>) -> R
         large.extend(packs.into_values().flat_map(|bodies| to_tier::packs_of(core, bodies)));
         for (moves, at_once) in [(small, SMALL_AT_ONCE), (large, LARGE_AT_ONCE)] {
             let moves = stream::iter(moves).map(async |bodies: Vec<Misplaced>| {
-                let Some(_space) = reserve_space(core, &bodies[0]) else { return Ok(Vec::new()) };
+                let form = to_disks::form_of_copy(core, &bodies[0]).await?;
+                let Some(_space) = reserve_space(core, &bodies[0], form) else { return Ok(Vec::new()) };
                 match bodies[0].target {
                     Location::Tier(remote) => to_tier::move_readable(core, group, remote, &bodies).await?,
                     _ if bodies[0].owner.upload.is_some() => {
                         to_disks::move_upload(core, group, &bodies[0]).await?
                     }
-                    _ => to_disks::move_body(core, group, &bodies[0]).await?,
+                    _ => to_disks::move_body(core, group, &bodies[0], form).await?,
                 }
                 Ok(bodies)
             });

@@ -42,6 +42,9 @@ fn of_conversion(job: &BatchJob) -> Option<Concern> {
             );
             (Severity::Warning, "cannot read some keys", detail, format!("bucketsctl job show {id}"))
         }
+        (BatchState::Running, None) => {
+            (Severity::Note, "waits", job.why.clone()?, format!("bucketsctl job show {id}"))
+        }
         (BatchState::Failed, None) => {
             (Severity::Warning, "has stopped", job.why.clone().unwrap_or_default(), resume)
         }

@@ -108,7 +108,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
             if ignore_problems {
                 // The objects that were not copied vanish from the bucket.
                 call.check_all_objects(Action::DeleteObject, &present)?;
-                // Without the mark, `bucketsctl volume free` would take them for deleted, and remove their only copy.
+                // Without the mark, `bucketsctl volume free` of an earlier release would take them for deleted, and remove their only copy.
                 if is_on_volume(&call.store, &present.info)
                     && !call.node_admin.is_abandoned_on_volume(&bucket)
                 {

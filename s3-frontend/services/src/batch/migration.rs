@@ -215,7 +215,10 @@ impl Job<'_> {
             let results = store.take_over_all(bucket.id, &page).await;
             page.keep_failed(&results);
             let errors: Vec<ObjectError> = results.into_iter().filter_map(Result::err).collect();
-            let may_pass = errors.iter().any(|error| !matches!(error, ObjectError::Unsupported(_)));
+            // A volume does not tell a failed read from damage, so each of its keys gets a second attempt.
+            let repeats_all = pauses.len() == KEY_PAUSES.len() && is_on_volume(store, bucket);
+            let may_pass =
+                errors.iter().any(|error| repeats_all || !matches!(error, ObjectError::Unsupported(_)));
             if may_pass {
                 // These fail if it is not the fault of the keys.
                 store.keys_to_migrate(bucket, MigrationPass::Current, None, 1).await?;

@@ -1,7 +1,7 @@
 //! Gives each bucket on MinIO's volume its job, and ends its migration when that is done. No operator has begun these migrations, so none
 //! has to finish them.
 //!
-//! What must hold: a migration only ends here when all keys and bodies are converted. `bucketsctl volume free` relies on that.
+//! What must hold: a migration only ends here when all keys and bodies are converted.
 
 use super::CHECK_INTERVAL;
 use super::migration::{is_on_volume, job_id, new_record};

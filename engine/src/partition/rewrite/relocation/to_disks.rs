@@ -2,9 +2,10 @@
 
 use super::examine::Misplaced;
 use super::pieces::{self, Piece, Pieces, PiecesStream, Source};
-use crate::api::{BodyError, ChecksumAlgorithm, ETagDigest, ObjectError};
+use crate::api::{BodyError, BodySource, ChecksumAlgorithm, CopyForm, ETagDigest, ObjectError};
 use crate::body::block_reader::BlockReader;
-use crate::body::encryption::EncryptingBody;
+use crate::body::compression::CompressingStream;
+use crate::body::encryption::{DataKey, EncryptingBody};
 use crate::chunk::{Located, drop_part, lenders, write_part};
 use crate::core::Core;
 use crate::core::backlog::Work;
@@ -17,7 +18,7 @@ use crate::partition::classes::Location;
 use crate::partition::proposal::Proposal;
 use crate::partition::references;
 use crate::partition::rewrite::{check_disks, commit_copies, leave_at};
-use crate::records::manifest::{BodyPart, ChunkOwner, Extent, Manifest, Part, RemoteForm};
+use crate::records::manifest::{BodyPart, ChunkOwner, Manifest, Part, RemoteForm};
 use crate::records::packages;
 use crate::stats::counters::count;
 use crate::times;
@@ -32,7 +33,26 @@ const BATCH_PARTS_MAX: usize = 128;
 /// So many adjacent bytes of a large body go to the same partition.
 const SPREAD_BYTES: u64 = 128 << 20;
 
-pub(super) async fn move_body(core: &Rc<Core>, group: GroupId, body: &Misplaced) -> Result<(), Refusal> {
+/// What is compressed on a volume stays compressed, because its copy has to fit into the same space.
+pub(super) async fn form_of_copy(core: &Rc<Core>, body: &Misplaced) -> Result<CopyForm, Refusal> {
+    for part in body.parts.iter().flatten() {
+        if let Some(volume) = part.remote().and_then(|id| core.remote_on_volume(id))
+            && let Source::Stored(Located::Remote(stored), _) =
+                Pieces::of(core, &body.owner).at(Some(part), 0).await?.source
+            && let RemoteForm::Native { key, version, .. } = &stored.body().form
+        {
+            return Ok(volume.plan_copy(core, key.clone(), version.clone()).await?);
+        }
+    }
+    Ok(CopyForm::Plain)
+}
+
+pub(super) async fn move_body(
+    core: &Rc<Core>,
+    group: GroupId,
+    body: &Misplaced,
+    form: CopyForm,
+) -> Result<(), Refusal> {
     let (mut pieces, mut written) = (Pieces::of(core, &body.owner), Vec::<(Piece, BodyPart)>::new());
     let (mut moved, mut bytes, mut began) = (0, 0, core.env.now());
     for part in &body.parts {
@@ -51,7 +71,7 @@ pub(super) async fn move_body(core: &Rc<Core>, group: GroupId, body: &Misplaced)
                 (bytes, began) = (piece.extent.size, core.env.now());
             }
             let pacer = Pacer::begin(core, Class::Maintenance(Work::Relocation));
-            match write(core, group, body, &piece, moved).await {
+            match write(core, group, body, &piece, form, moved).await {
                 Ok(copy) => {
                     moved += piece.extent.size;
                     written.push((piece, copy));
@@ -75,7 +95,7 @@ pub(super) async fn move_upload(core: &Rc<Core>, group: GroupId, body: &Misplace
             target: body.target.clone(),
             parts: vec![Some(part.clone())],
         };
-        move_body(core, group, &of_part).await?;
+        move_body(core, group, &of_part, CopyForm::Plain).await?;
         marks::reach(Mark::UploadLeavesTier);
     }
     Ok(())
@@ -113,6 +133,7 @@ async fn write(
     group: GroupId,
     body: &Misplaced,
     piece: &Piece,
+    form: CopyForm,
     before: u64,
 ) -> Result<BodyPart, Refusal> {
     let (number, size) = (core.env.random_u64(), piece.extent.size);
@@ -132,6 +153,8 @@ async fn write(
     core.check_reserve(owner.bucket, &owner.key)?;
     let (is_native, md5) = match &piece.source {
         Source::Stored(Located::Remote(part), _) => match part.body().form {
+            // Earlier releases have taken the ETags on a volume for MD5s.
+            RemoteForm::Native { .. } if core.remote_on_volume(part.remote).is_some() => (true, None),
             RemoteForm::Native { has_md5, .. } => {
                 (true, (has_md5 && size == body.manifest.size).then_some(body.manifest.etag.digest))
             }
@@ -152,25 +175,13 @@ async fn write(
     } else {
         Some(core.wait_to_copy_body().await)
     };
-    let (object, mut source) =
-        (ObjectId::from_random(core.env.random_id()), BlockReader::new(PiecesStream::new(core, [piece])));
+    let mut source = BlockReader::new(PiecesStream::new(core, [piece]));
     let mut digest =
         md5.map_or_else(BodyDigest::off, |_| BodyDigest::new(ETagDigest::Md5, md5, ChecksumAlgorithm::Md5));
-    let (written, extent) = match data_key {
-        Some(key) => {
-            let extent = Extent {
-                size: packages::stored_len(size),
-                encrypted_as: Some(object),
-                uncompressed_len: None,
-            };
-            let mut encrypted = EncryptingBody::new(key.of_part(object), &mut source, &mut digest);
-            (
-                write_part(core, object, owner, Some(extent.size), &mut encrypted, &mut BodyDigest::off())
-                    .await,
-                extent,
-            )
-        }
-        None => (write_part(core, object, owner, Some(size), &mut source, &mut digest).await, piece.extent),
+    let written = if is_native && form != CopyForm::Plain {
+        Box::pin(write_compressed(core, owner, data_key.as_ref(), size, &mut source, &mut digest)).await
+    } else {
+        write_encrypted(core, owner, data_key.as_ref(), Some(size), &mut source, &mut digest).await
     };
     let written = written.map_err(|error| {
         if let ObjectError::Body(BodyError::Source(error)) = error { *error } else { error }
@@ -183,8 +194,11 @@ async fn write(
         ))
         .into());
     }
-    let copy =
-        Part { encrypted_as: extent.encrypted_as, uncompressed_len: extent.uncompressed_len, ..written };
+    let copy = Part {
+        encrypted_as: written.encrypted_as.or(piece.extent.encrypted_as),
+        uncompressed_len: written.uncompressed_len.or(piece.extent.uncompressed_len),
+        ..written
+    };
     match &home {
         Some(home) => Ok(leave_at(core, home, copy, None, &body.owner)
             .await?
@@ -192,4 +206,39 @@ async fn write(
             .into()),
         None => Ok(copy.into()),
     }
+}
+
+async fn write_compressed(
+    core: &Rc<Core>,
+    owner: &ChunkOwner,
+    key: Option<&DataKey>,
+    size: u64,
+    source: &mut dyn BodySource,
+    digest: &mut BodyDigest,
+) -> Result<Part, ObjectError> {
+    let _memory = core.reserve_compression_memory().await?;
+    let stream =
+        CompressingStream::of(&core.codecs.zstd, &core.codecs.md5_lanes, size, source, digest).await?;
+    let length = stream.stored_len();
+    let part =
+        write_encrypted(core, owner, key, length, &mut BlockReader::new(stream), &mut BodyDigest::off())
+            .await?;
+    Ok(Part { uncompressed_len: Some(size), ..part })
+}
+
+/// Writes a part, encrypted if there is a key.
+async fn write_encrypted(
+    core: &Rc<Core>,
+    owner: &ChunkOwner,
+    key: Option<&DataKey>,
+    length: Option<u64>,
+    source: &mut dyn BodySource,
+    digest: &mut BodyDigest,
+) -> Result<Part, ObjectError> {
+    let object = ObjectId::from_random(core.env.random_id());
+    let Some(key) = key else { return write_part(core, object, owner, length, source, digest).await };
+    let mut encrypted = EncryptingBody::new(key.of_part(object), source, digest);
+    let length = length.map(packages::stored_len);
+    let part = write_part(core, object, owner, length, &mut encrypted, &mut BodyDigest::off()).await?;
+    Ok(Part { encrypted_as: Some(object), ..part })
 }

@@ -67,7 +67,7 @@ pub fn tie_breaker(bucket: BucketId) -> String {
 }
 
 /// Names the version on another server that `bucketsctl migrate` has copied. Copies of the copy do not have it.
-pub const MIGRATED_FROM: &str = "x-buckets-migrated-from";
+pub const MIGRATED_FROM: &str = buckets_engine::api::MIGRATED_FROM;
 
 /// The start of the names of user metadata.
 pub(crate) const USER_METADATA: &str = "x-amz-meta-";

@@ -6,6 +6,7 @@
 //!   interrupted.
 //! - Only archived versions are ever passed over. They count as missing until they have a copy, and the newest version is copied again after them.
 //! - The current object is only replaced or deleted if it is a copy, and nobody has changed it.
+//! - A copy that `--free-source` has made may be the only one. That the source lacks its key proves no deletion.
 
 use crate::ctl::listing::Version;
 use buckets_engine::api::{INTELLIGENT_TIERING, LABELLED_CLASSES};
@@ -33,6 +34,8 @@ pub(super) struct Step {
 
 const WRITTEN_HERE: &str =
     "it was written here by somebody else; to replace it, delete it here, then run the command again";
+/// Stands before the ETag in the name of an original that is freed after it is copied.
+const MOVED: &str = "moved";
 const DELETED_THERE: &str = "it was deleted at the source; --delete deletes it here";
 
 /// Finds out what has to be done; `None`: nothing. An error is for the operator to decide. `may_delete`: also if the source has nothing left of the
@@ -53,6 +56,7 @@ pub(super) fn plan(source: &Key, here: &Key, may_delete: bool) -> Result<Option<
         return if source.objects.is_empty() { Ok(None) } else { Err(WRITTEN_HERE) };
     }
     match (wanted, current) {
+        (None, Some(current)) if source.is_empty() && current.is_moved() => return Ok(None),
         (None, Some(_)) if source.is_empty() && !may_delete => {
             return Err(DELETED_THERE);
         }
@@ -155,6 +159,20 @@ impl Version {
         format!("{}/{last_modified}/{version_id}/{etag}", size.unwrap_or_default())
     }
 
+    /// The name of a version that is freed after it is copied.
+    pub(super) fn moved_name(&self) -> String {
+        Version { etag: format!("{MOVED}/{}", self.etag), ..self.clone() }.name()
+    }
+
+    pub(super) fn has_name(&self, name: &str) -> bool {
+        name.ends_with(&self.etag) && (name == self.name() || name == self.moved_name())
+    }
+
+    /// Whether it is a copy whose original may have been freed.
+    pub(super) fn is_moved(&self) -> bool {
+        self.migrated_from.as_deref().is_some_and(|name| name.split('/').nth(3) == Some(MOVED))
+    }
+
     /// Whether its storage class may keep the body where the source cannot read it now. A restored version keeps its class.
     fn may_be_archived(&self) -> bool {
         self.storage_class
@@ -164,7 +182,7 @@ impl Version {
 
     fn is_copy_of(&self, original: &Version) -> bool {
         match &self.migrated_from {
-            Some(name) => name.ends_with(&original.etag) && *name == original.name(),
+            Some(name) => original.has_name(name),
             // Another program may have copied it.
             None => self.size == original.size && self.etag == original.etag,
         }

@@ -12,7 +12,7 @@ use crate::ctl::listing::Version;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_client::{AdminClientError, BodyBlocks, Response, S3Connection, S3Request, element};
-use buckets_engine::api::ChecksumAlgorithm;
+use buckets_engine::api::{ChecksumAlgorithm, MIGRATED_FROM};
 use buckets_engine::digest::ChecksumHasher;
 use time::OffsetDateTime;
 
@@ -35,8 +35,6 @@ const KEPT_HEADERS: [&str; 6] = [
 ];
 pub(super) const ENCRYPTION: &str = "x-amz-server-side-encryption";
 pub(super) const KMS_KEY: &str = "x-amz-server-side-encryption-aws-kms-key-id";
-/// The name of the original. Every copy has it.
-const MIGRATED_FROM: &str = "x-buckets-migrated-from";
 
 /// The connections of one thread.
 pub(super) struct Links<'a> {
@@ -51,6 +49,8 @@ pub(super) struct Original<'o> {
     pub(super) version: &'o Version,
     /// The ETag of the object that the destination has now.
     pub(super) current: Option<&'o str>,
+    /// Whether it is freed after it is copied.
+    pub(super) is_moved: bool,
 }
 
 impl<'a> Migration<'a> {
@@ -115,7 +115,7 @@ impl<'a> Migration<'a> {
         // The answer to an earlier attempt may have been lost.
         let head = S3Request { method: "HEAD", path: original.path, ..S3Request::default() };
         match self.attempt(links, |links| links.destination.exchange(&head)) {
-            Ok(found) if found.header(MIGRATED_FROM) == Some(original.version.name().as_str()) => {
+            Ok(found) if found.header(MIGRATED_FROM).is_some_and(|name| original.version.has_name(name)) => {
                 Ok(etag_of(&found).to_owned())
             }
             _ => Err(error),
@@ -291,7 +291,8 @@ impl Original<'_> {
     /// The name with the size of the body that was found: without versions, the object may have been replaced since it was listed. With another
     /// size, its copy would look as if somebody had appended to it.
     fn name_for_copy(&self, found: &Response) -> String {
-        Version { size: Some(self.length(found)), ..self.version.clone() }.name()
+        let version = Version { size: Some(self.length(found)), ..self.version.clone() };
+        if self.is_moved { version.moved_name() } else { version.name() }
     }
 
     /// The destination still has the same object, or none.
@@ -369,7 +370,7 @@ mod tests {
     #[test]
     fn a_copy_names_the_size_that_it_has() {
         let version = Version { size: Some(7), etag: "e".to_owned(), ..Version::default() };
-        let original = Original { path: "/b/a", version: &version, current: None };
+        let original = Original { path: "/b/a", version: &version, current: None, is_moved: false };
         let headers = vec![("content-length".to_owned(), "9".to_owned())];
         let found = Response { status: 200, length: 9, headers, body: Vec::new() };
         assert_eq!(original.name_for_copy(&found), "9///e");

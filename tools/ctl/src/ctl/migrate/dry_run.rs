@@ -30,7 +30,7 @@ impl<'a> Migration<'a> {
     ) -> Result<Vec<Foreseen>, (String, String)> {
         let mut copies = Vec::new();
         for version in step.missing {
-            let original = Original { path, version: &version, current: None };
+            let original = Original { path, version: &version, current: None, is_moved: self.frees_source };
             let read = match original.is_in_parts() {
                 true => self.read_parts(links, &original),
                 false => {

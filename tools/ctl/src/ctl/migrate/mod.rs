@@ -445,7 +445,10 @@ impl<'a> Migration<'a> {
                 return Ok(());
             }
             // After a failure, newer versions have to wait, so that none is missing between others.
-            let copied = self.copy(links, &Original { path, version, current: current.as_deref() });
+            let copied = self.copy(
+                links,
+                &Original { path, version, current: current.as_deref(), is_moved: self.frees_source },
+            );
             current = Some(copied.map_err(|error| (version.version_id.clone(), reason(error)))?);
             self.tally.versions.fetch_add(1, Ordering::Relaxed);
         }

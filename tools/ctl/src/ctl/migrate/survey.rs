@@ -8,7 +8,7 @@ use super::keys::{Keys, Pair, Pairs};
 use super::source::{Reader, Source};
 use super::{Job, Migration};
 use crate::ctl::configuration::SourceBucket;
-use crate::ctl::listing::{Listing, Page};
+use crate::ctl::listing::{Listing, Page, Version};
 use crate::ctl::progress::show_progress;
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_minio_drives::Drives;
@@ -19,6 +19,7 @@ use std::sync::mpsc::SyncSender;
 
 const LEFTOVERS: &str = "some drives have a version that was deleted or never completed; it is not copied, and the files of this key stay";
 const NEWER_HERE: &str = "the object here is a copy of a newer one than these drives have; to replace it, delete that version here, then run the command again";
+const MOVED_HERE: &str = "the object here came with --free-source, and may be the only copy; to replace it, delete it here, then run the command again";
 
 /// Which listings are compared.
 #[derive(Clone, Copy, PartialEq)]
@@ -154,6 +155,12 @@ impl<'a> Migration<'a> {
         // The drives are outdated, or those of another MinIO. The original of the copy may have been freed.
         if matches!(self.source, Source::Drives(_)) && step != Ok(None) && here.has_newer_than(&there) {
             return Err(NEWER_HERE.to_owned());
+        }
+        if matches!(step, Ok(Some(_)))
+            && !bucket.has_versions()
+            && here.current().is_some_and(Version::is_moved)
+        {
+            return Err(MOVED_HERE.to_owned());
         }
         Ok(Examined {
             step: step?,

@@ -549,7 +549,6 @@ def test_a_restart_with_new_owners_is_no_move_but_a_replaced_bucket_folder_is(tm
             os.chown(path, os.getuid(), os.getgid())
         volume(node.start(), "free")
         (tmp_path / "backup").rename(tmp_path / "d1/swapped")
-        (tmp_path / "d1/.buckets.sys/minio-inventory-swapped").write_text("damaged")
         volume(node, "free", status=1)
         assert keys_on_drives(tmp_path) == {"swapped/folder/key"}
 

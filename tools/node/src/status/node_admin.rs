@@ -178,7 +178,10 @@ impl NodeAdmin for StoreAdmin {
             let verdict = if is_well { info.verdict } else { info.verdict.max(Verdict::Degraded) };
             let not_ready = self.ready().err();
             let mut info = attention::explained(ServerInfo { verdict, not_ready, moves_wait_until, ..info });
-            info.attention.extend(self.options.volume.iter().flat_map(|volume| volume.concerns(&self.store)));
+            if let Some(volume) = &self.options.volume {
+                volume.refresh_audit(&self.store).await;
+                info.attention.extend(volume.concerns(&self.store));
+            }
             info.attention.extend(self.options.set_up_concerns.load().iter().cloned());
             Ok(info)
         }

@@ -8,8 +8,8 @@ use super::Volume;
 use super::objects::{described, listed, unix_ms};
 use super::source::read_key;
 use buckets_engine::api::{
-    ObjectError, RemoteEntry, RemoteListing, RemoteObject, RemoteReply, RemoteRequest, RemoteVersion,
-    rolled_up,
+    CopyForm, ObjectError, RemoteEntry, RemoteListing, RemoteObject, RemoteReply, RemoteRequest,
+    RemoteVersion, rolled_up,
 };
 use buckets_minio_drives::{Drives, Key, Object, Version};
 use std::fmt::Display;
@@ -32,8 +32,8 @@ pub(super) fn answer(
     let bucket = Bucket { volume, drives: &drives, name };
     let reply = match request {
         RemoteRequest::List(listing) => bucket.list(&listing),
-        RemoteRequest::Describe { key, version, body_bytes_max, .. } => {
-            bucket.describe(&key, version.as_deref(), body_bytes_max)
+        RemoteRequest::Describe { key, version, body_bytes_max, is_migrated } => {
+            bucket.describe(&key, version.as_deref(), body_bytes_max, is_migrated)
         }
         RemoteRequest::Read { key, version, token, range } => {
             bucket.read(&key, version.as_deref(), token, range)
@@ -47,6 +47,29 @@ pub(super) fn answer(
     reply
 }
 
+/// See [`buckets_engine::api::Remotes::plan_copy`].
+pub(super) fn plan_copy(
+    volume: &Volume,
+    bucket: &str,
+    name: &str,
+    id: Option<&str>,
+) -> Result<CopyForm, ObjectError> {
+    let drives = volume.drives().map_err(ObjectError::Unavailable)?;
+    let bucket = Bucket { volume, drives: &drives, name: bucket };
+    let key = bucket.key(name)?;
+    let (version, object) = find(&key, id).map_err(|_| unreadable(name, "they have disappeared"))?;
+    if !object.is_compressed() {
+        return Ok(CopyForm::Plain);
+    }
+    // A trial reads the body once more, so it is only made where it matters.
+    let bytes = if volume.space.has_plenty_for(object.bytes()) {
+        object.bytes()
+    } else {
+        volume.copy_sizes.of(bucket.name, name, version).map_err(|error| bucket.failed(name, error))?
+    };
+    Ok(CopyForm::Compressed { bytes })
+}
+
 fn unreadable(name: &str, why: impl Display) -> ObjectError {
     ObjectError::Unsupported(format!("MinIO's files of {} cannot be read: {why}", name.escape_debug()))
 }
@@ -56,11 +79,18 @@ impl Bucket<'_> {
         self.volume.source.key(self.drives, self.name, name).map_err(|error| unreadable(name, error))
     }
 
+    /// The key is read anew for the next attempt, because an error may have hidden some of its shards.
+    fn failed(&self, name: &str, error: io::Error) -> ObjectError {
+        self.volume.source.forget(self.name, name);
+        unreadable(name, error)
+    }
+
     fn describe(
         &self,
         name: &str,
         id: Option<&str>,
         body_bytes_max: u64,
+        is_migrated: bool,
     ) -> Result<RemoteReply, ObjectError> {
         let key = self.key(name)?;
         if id.is_none() && key.versions.iter().any(|version| version.id != "null") {
@@ -79,6 +109,9 @@ impl Bucket<'_> {
             // Otherwise the engine asks for the body later, and reports the error.
             described.body = bytes_of(object, 0..described.size).ok().map(Into::into);
         }
+        if is_migrated {
+            self.volume.receipts.note_read(self.name, name, version);
+        }
         Ok(RemoteReply::Object(Box::new(described)))
     }
 
@@ -94,7 +127,7 @@ impl Bucket<'_> {
         if token.is_some_and(|token| token != object.etag) {
             return Err(ObjectError::PreconditionFailed);
         }
-        Ok(RemoteReply::Bytes(bytes_of(object, range).map_err(|error| unreadable(name, error))?.into()))
+        Ok(RemoteReply::Bytes(bytes_of(object, range).map_err(|error| self.failed(name, error))?.into()))
     }
 
     fn list(&self, listing: &RemoteListing) -> Result<RemoteReply, ObjectError> {

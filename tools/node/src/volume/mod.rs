@@ -3,7 +3,7 @@
 //! 1. The first start formats the folders beside MinIO's files, and stores a [`Record`].
 //! 2. A set-up step of `bucketsctl` imports buckets, settings and users before any client is admitted. The record then says so, and no later
 //!    start repeats it.
-//! 3. The engine converts keys and bodies as long as that leaves space for clients.
+//! 3. The engine converts keys and bodies as long as that leaves space for clients. Each version gets its [`Receipts`].
 //! 4. `bucketsctl volume free` removes MinIO's files of what is converted.
 //!
 //! What must hold:
@@ -11,24 +11,32 @@
 //! - A key only counts as absent while the drives are here and MinIO has not run on them.
 
 mod answers;
+mod audit;
+mod copy_sizes;
 pub mod last_write;
 mod objects;
 mod readers;
+mod receipts;
 mod record;
 mod report;
 mod source;
 mod space;
 
-pub use objects::{headers_of, unix_ms};
+pub use copy_sizes::CopySizes;
+pub use objects::{headers_of, is_copy_at, unix_ms};
+pub use receipts::Receipts;
 pub use record::{Import, Record};
+pub use space::room_in_each;
 
 use crate::local_disks::system_dir;
+use audit::Audit;
 use buckets_admin_api::RemoteLocation;
 use buckets_engine::api::{ReservedSpace, SourceVolume};
 use buckets_engine::map::NodeMap;
-use buckets_minio_drives::{Drives, StaticKey};
+use buckets_minio_drives::{Drives, StaticKey, may_exist};
 use buckets_ring::Endpoint;
 pub(crate) use readers::with_volume;
+use receipts::ReceiptWriter;
 use source::Source;
 use space::Space;
 pub(crate) use space::bytes_for_clients;
@@ -48,6 +56,9 @@ pub struct Volume {
     record: Mutex<Record>,
     source: Source,
     space: Arc<Space>,
+    receipts: ReceiptWriter,
+    copy_sizes: CopySizes,
+    audit: Audit,
 }
 
 impl Volume {
@@ -63,6 +74,9 @@ impl Volume {
             source: Source::new(paths_of(folders), static_key),
             space: Space::watch(map, record.bytes_for_clients)?,
             record: Mutex::new(record),
+            receipts: ReceiptWriter::new(folders),
+            copy_sizes: CopySizes::default(),
+            audit: Audit::default(),
         })
     }
 
@@ -133,7 +147,16 @@ pub fn system_files(folders: &[Endpoint], name: &str) -> Vec<PathBuf> {
 
 /// The files that say that the conversion of a bucket was ended early.
 pub fn marks_of_abandoned(folders: &[Endpoint], bucket: &str) -> Vec<PathBuf> {
-    system_files(folders, &format!("minio-abandoned-{bucket}"))
+    system_files(folders, &mark_of_abandoned(bucket))
+}
+
+fn mark_of_abandoned(bucket: &str) -> String {
+    format!("minio-abandoned-{bucket}")
+}
+
+/// Unlike [`is_abandoned`], this is also true if a folder cannot tell.
+pub fn may_be_abandoned(folders: &[Endpoint], bucket: &str) -> bool {
+    folders.iter().any(|folder| may_exist(&system_dir(folder).join(mark_of_abandoned(bucket))))
 }
 
 pub fn is_abandoned(folders: &[Endpoint], bucket: &str) -> bool {

@@ -24,6 +24,11 @@ pub fn unix_ms(version: &Version) -> u64 {
     u64::try_from(version.modified_unix_ns / 1_000_000).unwrap_or(0)
 }
 
+/// Whether an object with the id of an original is its copy, given the times of both. Only the id `null` can come to name another object.
+pub fn is_copy_at(id: &str, original_unix_ms: u64, found_unix_ms: u64) -> bool {
+    id != "null" || found_unix_ms == original_unix_ms
+}
+
 /// What a listing shows.
 pub(super) fn listed(version: &Version) -> RemoteObject {
     let mut listed = RemoteObject { modified_unix_ms: unix_ms(version), ..RemoteObject::default() };

@@ -1,9 +1,10 @@
-//! The threads that read MinIO's files for the cores. Their queues are bounded by the engine's memory for remote stores.
+//! The threads that read MinIO's files for the cores. Their queues are bounded, because the engine waits for each answer.
 
-use super::answers::answer;
+use super::answers::{answer, plan_copy};
 use super::{Volume, bucket_at};
 use buckets_engine::api::{
-    ObjectError, RemoteAccess, RemoteAnswer, RemoteId, RemoteRequest, Remotes, SourceVolume,
+    CopyFormAnswer, ObjectError, RemoteAccess, RemoteAnswer, RemoteEntry, RemoteId, RemoteRequest, Remotes,
+    SourceVolume,
 };
 use buckets_env::panics::contain;
 use futures::FutureExt;
@@ -13,18 +14,17 @@ use std::{io, thread};
 const READ_THREADS: usize = 8;
 /// Listings have their own, because a large folder takes seconds.
 const LIST_THREADS: usize = 4;
+/// Plans have their own, because one may read a whole body.
+const PLAN_THREADS: usize = 2;
 
-struct Task {
-    bucket: String,
-    request: RemoteRequest,
-    reply: RemoteAnswer,
-}
+type Task = Box<dyn FnOnce(&Volume) + Send>;
 
 #[derive(Debug)]
 struct Readers {
     volume: Arc<Volume>,
     reads: mpsc::Sender<Task>,
     listings: mpsc::Sender<Task>,
+    plans: mpsc::Sender<Task>,
     others: Arc<dyn Remotes>,
 }
 
@@ -36,7 +36,8 @@ pub(crate) fn with_volume(
     let Some(volume) = volume else { return Ok(others) };
     let reads = start_threads(volume, READ_THREADS)?;
     let listings = start_threads(volume, LIST_THREADS)?;
-    Ok(Arc::new(Readers { volume: volume.clone(), reads, listings, others }))
+    let plans = start_threads(volume, PLAN_THREADS)?;
+    Ok(Arc::new(Readers { volume: volume.clone(), reads, listings, plans, others }))
 }
 
 fn start_threads(volume: &Arc<Volume>, count: usize) -> io::Result<mpsc::Sender<Task>> {
@@ -46,22 +47,27 @@ fn start_threads(volume: &Arc<Volume>, count: usize) -> io::Result<mpsc::Sender<
         let volume = volume.clone();
         let queue = queue.clone();
         let next = move || queue.lock().unwrap_or_else(PoisonError::into_inner).recv().ok();
-        let work = move || std::iter::from_fn(next).for_each(|task| serve(&volume, task));
+        let work = move || std::iter::from_fn(next).for_each(|task| task(&volume));
         thread::Builder::new().name("minio-volume".to_owned()).spawn(work)?;
     }
     Ok(sender)
 }
 
-fn serve(volume: &Volume, Task { bucket, request, reply }: Task) {
-    // The files may have any content.
-    reply(match contain(async { answer(volume, &bucket, request) }).now_or_never() {
+fn enqueue(queue: &mpsc::Sender<Task>, task: impl FnOnce(&Volume) + Send + 'static) {
+    // The threads run as long as their sender exists.
+    let _ = queue.send(Box::new(task));
+}
+
+/// Turns a panic into an error, because the files may have any content.
+fn contained<T>(read: impl FnOnce() -> Result<T, ObjectError>) -> Result<T, ObjectError> {
+    match contain(async { read() }).now_or_never() {
         Some(Ok(result)) => result,
         Some(Err(panic)) => {
             tracing::error!(location = panic.location, "reading MinIO's files panicked: this is a bug");
             Err(ObjectError::Unavailable("the request has failed because of a bug".to_owned()))
         }
         None => unreachable!("nothing is awaited"),
-    });
+    }
 }
 
 impl Remotes for Readers {
@@ -73,8 +79,26 @@ impl Remotes for Readers {
             RemoteRequest::List(listing) if !listing.is_one_key => &self.listings,
             _ => &self.reads,
         };
-        // The threads run as long as their sender exists.
-        let _ = queue.send(Task { bucket, request, reply });
+        enqueue(queue, move |volume| reply(contained(|| answer(volume, &bucket, request))));
+    }
+
+    fn note_taken_over(&self, address: &str, keys: Vec<RemoteEntry>, done: Box<dyn FnOnce(()) + Send>) {
+        let Some(bucket) = bucket_at(address) else {
+            return self.others.note_taken_over(address, keys, done);
+        };
+        enqueue(&self.reads, move |volume| {
+            volume.receipts.note_committed(&bucket, &keys);
+            done(());
+        });
+    }
+
+    fn plan_copy(&self, address: &str, key: String, version: Option<String>, reply: CopyFormAnswer) {
+        let Some(bucket) = bucket_at(address) else {
+            return self.others.plan_copy(address, key, version, reply);
+        };
+        enqueue(&self.plans, move |volume| {
+            reply(contained(|| plan_copy(volume, &bucket, &key, version.as_deref())))
+        });
     }
 
     fn is_s3(&self, address: &str) -> bool {

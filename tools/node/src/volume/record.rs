@@ -4,6 +4,7 @@
 
 use crate::keys::credentials::write_secret;
 use crate::local_disks::{self, system_dir};
+use buckets_minio_drives::may_exist;
 use buckets_ring::Endpoint;
 use buckets_ring::format::SYSTEM_DIR;
 use serde::{Deserialize, Serialize};
@@ -50,7 +51,12 @@ impl Record {
     pub fn is_served(folder: &Path) -> bool {
         match fs::read(folder.join(SYSTEM_DIR).join(FILE)) {
             Ok(text) => !serde_json::from_slice(&text).is_ok_and(|record: Record| record.import.is_none()),
-            Err(error) => error.kind() == ErrorKind::PermissionDenied && folder.join(SYSTEM_DIR).exists(),
+            // A drive that has failed as a whole is not read either.
+            Err(error) => {
+                error.kind() != ErrorKind::NotFound
+                    && may_exist(&folder.join(SYSTEM_DIR))
+                    && folder.join(super::MINIO_DIR).exists()
+            }
         }
     }
 

@@ -1,5 +1,6 @@
 //! What `info`, the console and the metrics say about the volume. The jobs of its buckets report the keys that cannot be read.
 
+use super::audit::Findings;
 use super::{MINIO_DIR, Volume, as_arguments, bucket_at, paths_of};
 use crate::text::size::ByteSize;
 use buckets_admin_api::{Concern, Severity};
@@ -25,6 +26,32 @@ impl Volume {
         addresses.filter(|address| bucket_at(address).is_some()).count()
     }
 
+    /// The volume only counts as converted once an audit has named all that was not taken over.
+    fn after_conversion(&self, free: &str) -> Concern {
+        match self.audit.findings() {
+            None => {
+                let detail = format!(
+                    "all buckets are done, and their folders are searched for what was left out; {free}"
+                );
+                concern(Severity::Note, "MinIO's volume is being checked", detail)
+            }
+            Some(Findings { count: 0, .. }) => {
+                let detail = format!("this is shown until a start without {MINIO_DIR}; {free}");
+                concern(Severity::Note, "MinIO's volume is converted", detail)
+            }
+            Some(Findings { count, named }) => {
+                let title = format!("MinIO's volume is converted, except for {count} keys or files");
+                let more =
+                    if count > named.len() as u64 { "; and more, which `volume free` names" } else { "" };
+                let detail = format!(
+                    "{}{more}; they stay in MinIO's folders, so copy out what you need; {free}",
+                    named.join("; ")
+                );
+                concern(Severity::Warning, title, detail)
+            }
+        }
+    }
+
     /// Freeing ends the way back, so its command is part of the text, and no [`Concern::command`].
     pub(crate) fn concerns(&self, store: &Store) -> Vec<Concern> {
         let Some(import) = self.import() else { return Vec::new() };
@@ -33,10 +60,7 @@ impl Volume {
             as_arguments(&paths_of(&self.folders))
         );
         let mut found = vec![match (self.buckets_left(store), self.space.lacking_for()) {
-            (0, _) => {
-                let detail = format!("this is shown until a start without {MINIO_DIR}; {free}");
-                concern(Severity::Note, "MinIO's volume is converted", detail)
-            }
+            (0, _) => self.after_conversion(&free),
             (_, Some(bytes)) => {
                 let detail = format!(
                     "all objects are served, but the next {} would take the space that is kept for clients; {free}",

@@ -47,6 +47,11 @@ impl Source {
         Ok(open.insert((present, Arc::new(drives))).1.clone())
     }
 
+    pub(super) fn forget(&self, bucket: &str, name: &str) {
+        let path = format!("{bucket}/{name}");
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner).retain(|(known, _)| *known != path);
+    }
+
     /// As [`read_key`], for a key that may be asked for again soon.
     pub(super) fn key(&self, drives: &Drives, bucket: &str, name: &str) -> io::Result<Arc<Key>> {
         let path = format!("{bucket}/{name}");

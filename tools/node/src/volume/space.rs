@@ -18,6 +18,8 @@ const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(15);
 const CLIENTS_DIVISOR: u64 = 20;
 /// A large disk leaves one byte free for so many of its chunks.
 const RESERVE_DIVISOR: u64 = 32;
+/// The engine copies a few large bodies at the same time.
+const PLENTY_COPIES: u64 = 8;
 
 /// All in bytes of objects, before erasure coding.
 #[derive(Default)]
@@ -47,6 +49,8 @@ struct FileSystem {
     total_bytes: u64,
     /// What is free beyond the reserve, and beyond the least space for objects.
     usable_bytes: u64,
+    /// What is missing of the reserve.
+    lacking_bytes: u64,
     /// How many of the node's folders are on it.
     folders: u64,
 }
@@ -63,6 +67,16 @@ pub(crate) fn bytes_for_clients(folders: &[PathBuf]) -> u64 {
     file_systems(folders).into_values().map(share).min().unwrap_or(0)
 }
 
+/// The bytes that the conversion may still write to each of these folders. Below 0, so much has to be freed first. `None` if no file
+/// system tells its size.
+pub fn room_in_each(folders: &[PathBuf], bytes_for_clients: u64) -> Option<i64> {
+    let room = |of: FileSystem| {
+        let usable = i64::try_from(of.usable_bytes).unwrap_or(i64::MAX);
+        usable.saturating_sub_unsigned(of.lacking_bytes + bytes_for_clients) / of.folders as i64
+    };
+    file_systems(folders).into_values().map(room).min()
+}
+
 /// By device. Those that do not answer, or have no size, are left out.
 fn file_systems(folders: &[PathBuf]) -> BTreeMap<u64, FileSystem> {
     let mut found = BTreeMap::new();
@@ -76,7 +90,12 @@ fn file_systems(folders: &[PathBuf]) -> BTreeMap<u64, FileSystem> {
         if total_bytes > 0 {
             found
                 .entry(file.dev())
-                .or_insert(FileSystem { total_bytes, usable_bytes, folders: 0 })
+                .or_insert(FileSystem {
+                    total_bytes,
+                    usable_bytes,
+                    lacking_bytes: reserve.saturating_sub(free_bytes),
+                    folders: 0,
+                })
                 .folders += 1;
         }
     }
@@ -102,9 +121,7 @@ impl Space {
         let in_service = self.map.disks_of(self.map.own).filter(|(index, _)| self.map.in_service(*index));
         let folders: Vec<PathBuf> = in_service.map(|(_, disk)| disk.path.to_path_buf()).collect();
         // Each folder gets one chunk of a copy at most.
-        let chunk_bytes =
-            |of: FileSystem| of.usable_bytes.saturating_sub(self.bytes_for_clients) / of.folders;
-        let least = file_systems(&folders).into_values().map(chunk_bytes).min();
+        let least = room_in_each(&folders, self.bytes_for_clients).map(|room| room.max(0) as u64);
         let least = least.unwrap_or(if folders.is_empty() { 0 } else { u64::MAX });
         let mut budget = self.budget();
         budget.room = least.saturating_mul(self.data_chunks());
@@ -129,6 +146,11 @@ impl Space {
         }
         budget.reserved += bytes;
         Some(Reservation { space: self.clone(), bytes })
+    }
+
+    /// Whether several copies of this length fit at once.
+    pub(super) fn has_plenty_for(&self, bytes: u64) -> bool {
+        bytes <= self.budget().room / PLENTY_COPIES
     }
 
     /// Whether a short body may be stored with its key. Then each replica has all of it.

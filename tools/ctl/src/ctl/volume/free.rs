@@ -1,38 +1,38 @@
 //! `bucketsctl volume free`: removes MinIO's files of converted keys, in rounds, because on a full volume each round makes room for the next.
 //!
 //! What must hold:
-//! - A key that the deployment lacks only counts as deleted in a bucket that was imported and not abandoned. Other buckets are left alone.
-//! - There is no state but the files and their [`Inventory`]. The command can be interrupted at any time, and clients may work meanwhile.
+//! - A version that the deployment lacks only counts as deleted with its [`Receipts`]. Buckets that were not imported, or were abandoned, are
+//!   left alone.
+//! - Nothing is removed unless the rest will fit.
+//! - The command keeps no state. It can be interrupted at any time, and clients may work meanwhile.
 
-use super::inventory::Inventory;
-use super::read_back::{ReadBack, stays};
+use super::fit::Fit;
+use super::read_back::{Evidence, ReadBack, retried, stays};
+use super::walk::for_each_key;
 use super::{Folders, failure};
 use crate::ctl::progress::show_progress;
 use crate::ctl::{Consent, CtlError, Output};
-use buckets_admin_api::BatchState;
-use buckets_client::{AdminClient, AdminClientError, S3Connection, retry};
+use buckets_admin_api::{BatchState, LiveMigration};
+use buckets_client::{AdminClient, AdminClientError, S3Connection};
 use buckets_minio_drives::Drives;
 use buckets_tools_node::text::escape::tell;
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
-use buckets_tools_node::volume::{Import, MINIO_DIR};
+use buckets_tools_node::volume::{Import, MINIO_DIR, Receipts};
 use serde::Serialize;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::fmt::Display;
 use std::hash::BuildHasher;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-/// Keys that are read back at the same time.
-const THREADS: usize = 8;
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 /// How long to wait for the conversion of another key.
 const PATIENCE: Duration = Duration::from_secs(120);
 /// If at most so many keys wait for so long, their files are read once: a damaged body is never converted.
 const SUSPECT_KEYS_MAX: u64 = 1000;
 const SUSPECT_AFTER: Duration = Duration::from_secs(15);
-const RETRY_PAUSES_MS: [u64; 5] = [0, 500, 1000, 2000, 4000];
 
 #[derive(Clone, Copy, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -51,8 +51,9 @@ struct Freeing<'a> {
     import: &'a Import,
     drives: Drives,
     client: &'a AdminClient,
-    /// By bucket.
-    inventories: HashMap<String, Inventory>,
+    removes_unrecorded: bool,
+    /// See [`Receipts::count_in`].
+    trusts_receipts: bool,
     /// Whether this round reads the bodies of the keys that wait.
     looks_for_damage: bool,
     summary: Mutex<Summary>,
@@ -63,19 +64,25 @@ struct Freeing<'a> {
 pub(super) fn run(
     folders: &Folders,
     client: &AdminClient,
+    removes_unrecorded: bool,
     consent: &Consent,
     out: &mut Output<'_>,
 ) -> Result<Exit, CtlError> {
     let import =
         folders.record.import.as_ref().ok_or_else(|| failure("the node has not finished its first start"))?;
     let drives = folders.drives_to_free()?;
-    consent.ask("MinIO's files of all converted objects are removed, so there is no way back to MinIO.")?;
+    let also =
+        if removes_unrecorded { " Objects that the conversion has missed are lost for good." } else { "" };
+    consent.ask(&format!(
+        "MinIO's files of all converted objects are removed, so there is no way back to MinIO.{also}"
+    ))?;
     let mut freeing = Freeing {
         folders,
         import,
         drives,
         client,
-        inventories: HashMap::new(),
+        removes_unrecorded,
+        trusts_receipts: Receipts::count_in(&client.topology()?),
         looks_for_damage: false,
         summary: Mutex::default(),
         reported: Mutex::default(),
@@ -109,17 +116,42 @@ impl Freeing<'_> {
         if let Some(why) = &self.import.users_unreadable {
             self.report(MINIO_DIR, format_args!("its users were not imported: {why}"));
         }
-        for bucket in &buckets {
-            self.inventories
-                .insert(bucket.clone(), Inventory::of(self.folders, &self.drives, bucket, self.import));
+        let mut imported = buckets.clone();
+        imported.retain(|bucket| self.import.buckets.contains(bucket));
+        self.check_fit(&imported)?;
+        self.free_in_rounds(&buckets)?;
+        for folder in buckets.iter().chain(&others) {
+            self.drives.find_strays(folder, &mut |path, why| self.report(&path.to_string_lossy(), why));
         }
+        Ok(())
+    }
+
+    fn check_fit(&self, buckets: &[String]) -> Result<(), CtlError> {
+        let conversions = self.conversions()?;
+        if conversions.is_empty() {
+            return Ok(());
+        }
+        let codings = self.client.info()?.sets.into_iter().map(|set| set.erasure);
+        let coding = codings.min_by_key(|coding| coding.k()).ok_or_else(|| failure("the node has no set"))?;
+        // An abandoned bucket neither needs room nor gives any.
+        let mut buckets = buckets.to_vec();
+        buckets.retain(|bucket| {
+            conversions.iter().any(|live| live.bucket == *bucket) || !self.folders.may_be_abandoned(bucket)
+        });
+        let evidence_for = &|bucket: &str| self.evidence_for(bucket, &conversions);
+        Fit { folders: self.folders, drives: &self.drives, client: self.client, coding, evidence_for }
+            .check(&buckets)
+    }
+
+    fn free_in_rounds(&mut self, buckets: &[String]) -> Result<(), CtlError> {
         let mut last_progress = Instant::now();
         let mut has_looked = false;
         loop {
-            let is_converting = self.is_converting()?;
+            let conversions = self.conversions()?;
+            let is_converting = self.is_converting(&conversions)?;
             let freed_before = self.summary().keys;
             self.summary().waiting = 0;
-            buckets.iter().try_for_each(|bucket| self.free_bucket(bucket))?;
+            buckets.iter().try_for_each(|bucket| self.free_bucket(bucket, &conversions))?;
             let Summary { keys, waiting, .. } = *self.summary();
             if keys > freed_before {
                 last_progress = Instant::now();
@@ -134,89 +166,95 @@ impl Freeing<'_> {
         }
     }
 
-    /// Whether further keys can be converted without an operator.
-    fn is_converting(&self) -> Result<bool, CtlError> {
-        let is_running = self.client.migrations()?.iter().any(|live| {
-            live.from.as_ref().is_some_and(|from| from.location.is_on_volume())
-                && live.job.as_ref().is_none_or(|job| job.state == BatchState::Running)
+    /// The buckets that still need MinIO's files.
+    fn conversions(&self) -> Result<Vec<LiveMigration>, CtlError> {
+        let mut all = self.client.migrations()?;
+        all.retain(|live| live.from.as_ref().is_some_and(|from| from.location.is_on_volume()));
+        Ok(all)
+    }
+
+    fn evidence_for(&self, bucket: &str, conversions: &[LiveMigration]) -> Result<Evidence, CtlError> {
+        let conversion = conversions.iter().find(|live| live.bucket == bucket);
+        let expects_receipts = conversion.is_some_and(|live| {
+            live.from.as_ref().is_some_and(|from| !from.has_all_keys)
+                && live.job.as_ref().is_none_or(|job| job.state != BatchState::Failed)
         });
+        let receipts = if self.trusts_receipts {
+            Receipts::read(&self.folders.all, bucket).map_err(failure)?
+        } else {
+            Receipts::default()
+        };
+        Ok(Evidence {
+            bucket: bucket.to_owned(),
+            receipts,
+            is_converting: conversion.is_some(),
+            expects_receipts,
+            imported_unix_ms: self.import.unix_ms,
+            removes_unrecorded: self.removes_unrecorded,
+        })
+    }
+
+    /// Whether further keys can be converted without an operator.
+    fn is_converting(&self, conversions: &[LiveMigration]) -> Result<bool, CtlError> {
+        let is_running = conversions
+            .iter()
+            .any(|live| live.job.as_ref().is_none_or(|job| job.state == BatchState::Running));
         Ok(is_running && !self.client.info()?.throttle.paused)
     }
 
     /// Goes through its keys once. Fails if the node does not answer.
-    fn free_bucket(&self, bucket: &str) -> Result<(), CtlError> {
-        if !self.import.buckets.iter().any(|imported| imported == bucket) || self.folders.is_abandoned(bucket)
+    fn free_bucket(&self, bucket: &str, conversions: &[LiveMigration]) -> Result<(), CtlError> {
+        if !self.import.buckets.iter().any(|imported| imported == bucket)
+            || self.folders.may_be_abandoned(bucket)
         {
             self.report(bucket, "it was not imported, or its conversion was abandoned");
             return Ok(());
         }
         let has_versioning = self.drives.settings(bucket).map_err(failure)?.contains_key("versioning");
-        let keys = Mutex::new(self.drives.keys(bucket, "").fuse());
-        let next = || keys.lock().unwrap_or_else(PoisonError::into_inner).next();
-        let work = || -> Result<(), CtlError> {
-            let mut connection = S3Connection::new(self.client);
-            while let Some(found) = next() {
-                self.folders.check_unchanged()?;
-                let (name, result) = match found {
-                    Ok(name) if self.is_reported(&format!("{bucket}/{name}")) => continue,
-                    Ok(name) => {
-                        let result = self.free_key(&mut connection, bucket, &name, has_versioning);
-                        (name, result)
-                    }
-                    Err((name, error)) => (name, Err(stays(error))),
-                };
-                match result {
-                    Ok(()) => {}
-                    Err(error @ AdminClientError::Unsuitable(_)) => {
-                        self.report(&format!("{bucket}/{name}"), error)
-                    }
-                    Err(error) => {
-                        // This fails, too, unless it is the fault of the key.
-                        self.client.migrations()?;
-                        self.report(&format!("{bucket}/{name}"), error);
-                    }
-                }
-                let Summary { keys, bytes, waiting, .. } = *self.summary();
-                show_progress(&format!(
-                    "{bucket}: {keys} keys ({}) removed, {waiting} wait for their conversion",
-                    ByteSize(bytes)
-                ));
+        let evidence = self.evidence_for(bucket, conversions)?;
+        for_each_key(&self.drives, bucket, self.client, |connection, name, listed| {
+            self.folders.check_unchanged()?;
+            let path = format!("{bucket}/{name}");
+            if self.is_reported(&path) {
+                return Ok(());
             }
+            match listed
+                .map_err(stays)
+                .and_then(|()| self.free_key(connection, &evidence, name, has_versioning))
+            {
+                Ok(()) => {}
+                Err(error @ AdminClientError::Unsuitable(_)) => self.report(&path, error),
+                Err(error) => {
+                    // This fails, too, unless it is the fault of the key.
+                    self.client.migrations()?;
+                    self.report(&path, error);
+                }
+            }
+            let Summary { keys, bytes, waiting, .. } = *self.summary();
+            show_progress(&format!(
+                "{bucket}: {keys} keys ({}) removed, {waiting} wait for their conversion",
+                ByteSize(bytes)
+            ));
             Ok(())
-        };
-        thread::scope(|scope| {
-            let threads: Vec<_> = (0..THREADS).map(|_| scope.spawn(work)).collect();
-            threads
-                .into_iter()
-                .try_for_each(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
         })
     }
 
     fn free_key(
         &self,
         connection: &mut S3Connection<'_>,
-        bucket: &str,
+        evidence: &Evidence,
         name: &str,
         has_versioning: bool,
     ) -> Result<(), AdminClientError> {
+        let bucket = &evidence.bucket;
         let key = self.drives.key(bucket, name).map_err(stays)?;
         if !has_versioning && key.versions.iter().any(|version| version.id != "null") {
             return Err(stays("it has versions, but its bucket has no versioning"));
         }
-        let mut read_back = ReadBack {
-            connection,
-            bucket,
-            name,
-            imported_unix_ms: self.import.unix_ms,
-            inventory: &self.inventories[bucket],
-        };
-        let may_pass = |error: &AdminClientError| {
-            error.is_temporary() && !matches!(error, AdminClientError::Unsuitable(_))
-        };
-        let confirm = || read_back.confirm(&key).inspect_err(|_| read_back.connection.close());
+        let mut read_back = ReadBack { connection, evidence, name };
         // The bucket may have been abandoned during this round.
-        if !retry(RETRY_PAUSES_MS.map(Duration::from_millis), may_pass, confirm)?
-            || self.folders.is_abandoned(bucket)
+        if !retried(&mut read_back, |read_back| read_back.confirm(&key))?
+            || self.folders.may_be_abandoned(bucket)
         {
             if self.looks_for_damage {
                 for object in key.versions.iter().flat_map(|version| &version.object) {

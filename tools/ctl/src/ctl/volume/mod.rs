@@ -1,9 +1,10 @@
 //! `bucketsctl volume`: MinIO's files in the folders of a node that serves them in place; see [`buckets_tools_node::volume`].
 
+mod fit;
 mod free;
 pub(super) mod import;
-mod inventory;
 mod read_back;
+mod walk;
 
 use super::migrate::from_disks::check_stopped;
 use super::{Confirmation, Consent, CtlError, Output, ServerArgs, bucket_name};
@@ -17,7 +18,7 @@ use buckets_tools_node::keys::credentials::write_secret;
 use buckets_tools_node::local_disks::system_dir;
 use buckets_tools_node::server::static_key;
 use buckets_tools_node::verdict::Exit;
-use buckets_tools_node::volume::{Record, is_abandoned, last_write, marks_of_abandoned, paths_of};
+use buckets_tools_node::volume::{Record, last_write, marks_of_abandoned, may_be_abandoned, paths_of};
 use std::fmt::Display;
 use std::fs;
 
@@ -29,6 +30,9 @@ pub(super) enum VolumeCommand {
     Free {
         #[command(flatten)]
         folders: FolderArgs,
+        /// Also remove the versions that the node lacks, without a record that it ever had them. They may be the only copies
+        #[arg(long)]
+        remove_unrecorded: bool,
         #[command(flatten)]
         consent: Consent,
         #[command(flatten)]
@@ -76,9 +80,9 @@ fn failure(why: impl Display) -> CtlError {
 
 pub(super) fn run(command: VolumeCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     match command {
-        VolumeCommand::Free { folders, consent, server } => {
+        VolumeCommand::Free { folders, remove_unrecorded, consent, server } => {
             let folders = folders.find()?;
-            free::run(&folders, &folders.connect(server)?, &consent, out)
+            free::run(&folders, &folders.connect(server)?, remove_unrecorded, &consent, out)
         }
         VolumeCommand::Abandon { folders, bucket, consent, server } => {
             let folders = folders.find()?;
@@ -166,7 +170,7 @@ impl Folders {
         last_write::check(&paths_of(&self.all)).map_err(failure)
     }
 
-    fn is_abandoned(&self, bucket: &str) -> bool {
-        is_abandoned(&self.all, bucket)
+    fn may_be_abandoned(&self, bucket: &str) -> bool {
+        may_be_abandoned(&self.all, bucket)
     }
 }

@@ -1,25 +1,65 @@
 //! Decides whether the files of a key may be removed.
 //!
-//! What must hold: each version was read back from the deployment's own disks with the same bytes, ETag and metadata, or a client or a rule
-//! has removed it there. Tags and locks are not compared, because clients may have changed them.
+//! What must hold: each version was read back from the deployment's own disks with the same bytes, ETag and metadata, or its receipts
+//! prove that the deployment had it, and so a client or a rule has removed it. Tags and locks are not compared, because clients may have
+//! changed them.
 
-use super::inventory::Inventory;
 use buckets_admin_api::{MIGRATED_VERSION_PATH, MigratedVersion};
 use buckets_client::sigv4::escape_path;
-use buckets_client::{AdminClientError, BodyBlocks, S3Connection, S3Request};
+use buckets_client::{AdminClientError, BodyBlocks, S3Connection, S3Request, retry};
+use buckets_engine::api::{ChecksumAlgorithm, ETag, ETagKind};
+use buckets_engine::digest::ChecksumHasher;
 use buckets_minio_drives::{Key, Object, Version};
-use buckets_tools_node::volume::{headers_of, unix_ms};
+use buckets_tools_node::volume::{Receipts, headers_of, is_copy_at, unix_ms};
 use std::fmt::Display;
 use std::io::Read;
 use std::sync::Arc;
+use std::time::Duration;
+
+const RETRY_PAUSES_MS: [u64; 5] = [0, 500, 1000, 2000, 4000];
+const WRITTEN_LATER: &str = "MinIO has written it after Buckets began, and there is no copy";
+const UNRECORDED: &str = "there is no copy, and no record that shows it as deleted; if it was deleted or replaced, add --remove-unrecorded";
+
+/// What decides about the versions that a bucket lacks.
+pub(super) struct Evidence {
+    pub(super) bucket: String,
+    pub(super) receipts: Receipts,
+    /// Whether the bucket still needs MinIO's files.
+    pub(super) is_converting: bool,
+    /// Whether its job had yet to go through the keys when the receipts were read. Then more of them may come.
+    pub(super) expects_receipts: bool,
+    /// See [`buckets_tools_node::volume::Import::unix_ms`].
+    pub(super) imported_unix_ms: u64,
+    /// The operator says that versions without receipts were deleted, too.
+    pub(super) removes_unrecorded: bool,
+}
+
+/// What has become of a version.
+pub(super) enum Fate {
+    /// It is not converted yet.
+    Waiting,
+    Copied,
+    /// Nothing has to be read back: it was deleted, or is a delete marker that was taken over.
+    Settled,
+    /// With the reason why its files stay.
+    Unproven(&'static str),
+}
 
 pub(super) struct ReadBack<'a, 'c> {
     pub(super) connection: &'a mut S3Connection<'c>,
-    pub(super) bucket: &'a str,
+    pub(super) evidence: &'a Evidence,
     pub(super) name: &'a str,
-    /// See [`buckets_tools_node::volume::Import::unix_ms`].
-    pub(super) imported_unix_ms: u64,
-    pub(super) inventory: &'a Inventory,
+}
+
+/// Asks the node until that succeeds, or fails for good.
+pub(super) fn retried<T>(
+    read_back: &mut ReadBack<'_, '_>,
+    ask: impl Fn(&mut ReadBack<'_, '_>) -> Result<T, AdminClientError>,
+) -> Result<T, AdminClientError> {
+    let may_pass =
+        |error: &AdminClientError| error.is_temporary() && !matches!(error, AdminClientError::Unsuitable(_));
+    let attempt = || ask(read_back).inspect_err(|_| read_back.connection.close());
+    retry(RETRY_PAUSES_MS.map(Duration::from_millis), may_pass, attempt)
 }
 
 /// Why the files of a key stay. Trying again does not help.
@@ -39,36 +79,69 @@ impl ReadBack<'_, '_> {
         }
         let mut copied = Vec::new();
         for version in &key.versions {
-            match self.state(version)? {
-                MigratedVersion::AtSource => return Ok(false),
-                state if is_copy(state, version) => copied.push(version),
-                _ if unix_ms(version) > self.imported_unix_ms => {
-                    return Err(stays("MinIO has written it after Buckets began, and there is no copy"));
-                }
-                // The conversion may have passed its key before, so it only looks deleted.
-                _ if version.object.is_some() && !self.inventory.has(key, version) => {
-                    return Err(stays(
-                        "its files may have been put here after Buckets began, and there is no copy; remove them yourself if it was deleted or replaced",
-                    ));
-                }
-                _ => {}
+            match self.fate(version)? {
+                Fate::Waiting => return Ok(false),
+                Fate::Copied => copied.push(version),
+                Fate::Settled => {}
+                Fate::Unproven(why) => return Err(stays(why)),
             }
         }
         for version in copied {
             let Some(object) = &version.object else { continue };
             if let Err(error) = self.compare(version, object) {
                 self.connection.close();
-                // Otherwise a client has just replaced it.
-                if is_copy(self.state(version)?, version) {
-                    return Err(error);
+                // A client may just have replaced it.
+                match self.fate(version)? {
+                    Fate::Settled => {}
+                    Fate::Waiting => return Ok(false),
+                    Fate::Copied | Fate::Unproven(_) => return Err(error),
                 }
             }
         }
         Ok(true)
     }
 
+    pub(super) fn fate(&mut self, version: &Version) -> Result<Fate, AdminClientError> {
+        let evidence = self.evidence;
+        Ok(match self.state(version)? {
+            MigratedVersion::AtSource => Fate::Waiting,
+            MigratedVersion::Here { modified_unix_ms }
+                if is_copy_at(&version.id, unix_ms(version), modified_unix_ms) =>
+            {
+                Fate::Copied
+            }
+            _ if evidence.receipts.prove(&evidence.bucket, self.name, version) => Fate::Settled,
+            _ if unix_ms(version) > evidence.imported_unix_ms => Fate::Unproven(WRITTEN_LATER),
+            _ if version.object.is_none() && self.has_marker(version)? => Fate::Settled,
+            _ if evidence.expects_receipts => Fate::Waiting,
+            _ if evidence.removes_unrecorded => Fate::Settled,
+            _ => Fate::Unproven(UNRECORDED),
+        })
+    }
+
+    fn path(&self) -> String {
+        escape_path(&format!("/{}/{}", self.evidence.bucket, self.name))
+    }
+
+    /// Whether the deployment has a delete marker with this id.
+    fn has_marker(&mut self, version: &Version) -> Result<bool, AdminClientError> {
+        let path = self.path();
+        let query = [("versionId", version.id.as_str())];
+        match self.connection.exchange(&S3Request {
+            method: "HEAD",
+            path: &path,
+            query: &query,
+            ..S3Request::default()
+        }) {
+            Err(AdminClientError::Refused { status: 405, .. }) => Ok(true),
+            Ok(_) | Err(AdminClientError::Refused { status: 404, .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
     fn state(&mut self, version: &Version) -> Result<MigratedVersion, AdminClientError> {
-        let query = [("bucket", self.bucket), ("key", self.name), ("version", version.id.as_str())];
+        let query =
+            [("bucket", self.evidence.bucket.as_str()), ("key", self.name), ("version", version.id.as_str())];
         let request =
             S3Request { method: "GET", path: MIGRATED_VERSION_PATH, query: &query, ..S3Request::default() };
         serde_json::from_slice(&self.connection.exchange(&request)?.body).map_err(stays)
@@ -76,7 +149,7 @@ impl ReadBack<'_, '_> {
 
     fn compare(&mut self, version: &Version, object: &Arc<Object>) -> Result<(), AdminClientError> {
         let differs = |what: &str| stays(format!("the copy of version {} differs in its {what}", version.id));
-        let path = escape_path(&format!("/{}/{}", self.bucket, self.name));
+        let path = self.path();
         let query = [("versionId", version.id.as_str())];
         let copy = self.connection.begin(&S3Request {
             method: "GET",
@@ -85,7 +158,8 @@ impl ReadBack<'_, '_> {
             ..S3Request::default()
         })?;
         let mut headers = headers_of(object).map_err(stays)?;
-        headers.push(("etag".to_owned(), format!("\"{}\"", object.etag)));
+        let etag = ETag::of_token(&object.etag);
+        headers.push(("etag".to_owned(), format!("\"{}\"", etag.text())));
         if let Some((name, _)) =
             headers.iter().find(|(name, value)| copy.header(name).map(str::trim) != Some(value.trim()))
         {
@@ -97,22 +171,30 @@ impl ReadBack<'_, '_> {
         let mut original = object.read_from(0).map_err(stays)?;
         let mut expected = Vec::new();
         let mut left = object.bytes();
+        let mut md5 = ChecksumHasher::new(ChecksumAlgorithm::Md5);
         loop {
             let block = self.connection.next_block()?;
             if block.is_empty() {
-                return if left == 0 { Ok(()) } else { Err(differs("size")) };
+                break;
             }
             expected.resize(block.len(), 0);
             original.read_exact(&mut expected).map_err(stays)?;
             if expected != block {
                 return Err(differs("bytes"));
             }
+            md5.update(block);
             left -= block.len() as u64;
         }
+        if left > 0 {
+            return Err(differs("size"));
+        }
+        // The ETag may come from another server. But a misplaced shard looks the same, and makes the bytes wrong on both sides.
+        let is_encrypted = object.headers.contains_key("x-amz-server-side-encryption");
+        if etag.kind == ETagKind::Md5 && !is_encrypted && md5.finish()[..] != etag.digest {
+            object.check_shards().map_err(|error| {
+                stays(format!("version {} does not match its ETag, and {error}", version.id))
+            })?;
+        }
+        Ok(())
     }
-}
-
-/// Only the id `null` can come to name another object.
-fn is_copy(state: MigratedVersion, version: &Version) -> bool {
-    matches!(state, MigratedVersion::Here { modified_unix_ms } if version.id != "null" || modified_unix_ms == unix_ms(version))
 }

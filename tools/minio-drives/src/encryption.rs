@@ -19,6 +19,8 @@ pub(crate) const PACKAGE_BYTES: u64 = PACKAGE_CONTENT_BYTES + (PACKAGE_HEADER_BY
 /// The pieces of MinIO's own files.
 const FRAGMENT_BYTES: usize = 16 << 10;
 const SEAL_ALGORITHM: &str = "DAREv2-HMAC-SHA256";
+/// The end of the error about a static key that is not the right one.
+pub(crate) const WRONG_KEY: &str = "does not decrypt it";
 
 pub(crate) type Secret = [u8; 32];
 
@@ -192,7 +194,7 @@ fn data_key(
             .try_into()
             .ok()
     };
-    unsealed().ok_or_else(|| refuse(&format!("and the given key `{}` does not decrypt it", key.name)))
+    unsealed().ok_or_else(|| refuse(&format!("and the given key `{}` {WRONG_KEY}", key.name)))
 }
 
 /// JSON without spaces, with the escapes that Go uses for web pages.

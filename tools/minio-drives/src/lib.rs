@@ -16,6 +16,7 @@
 //! - No error contains a secret.
 
 mod blocks;
+mod config;
 mod drives;
 mod encryption;
 mod erasure;
@@ -26,6 +27,7 @@ mod object;
 mod removal;
 mod s2;
 mod strays;
+mod survey;
 mod system;
 mod walk;
 mod xl_meta;
@@ -35,4 +37,5 @@ pub use encryption::StaticKey;
 pub use files::may_exist;
 pub use key::{Key, Version};
 pub use object::{Body, Object};
+pub use survey::has_plain_files;
 pub use walk::{Keys, is_storable};

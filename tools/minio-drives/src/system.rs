@@ -42,18 +42,6 @@ const BUILTIN_POLICIES: [(&str, &str); 5] = [
     ("readwrite", "s3:*"),
     ("writeonly", "s3:PutObject"),
 ];
-/// The keys of `mc admin config` that switch on a feature or limit access, each with its default. An empty value is the default, too.
-const CONFIG_KEYS: [(&str, &str); 9] = [
-    ("config_url", ""),
-    ("cors_allow_origin", "*"),
-    ("enable", "off"),
-    ("endpoints", ""),
-    ("name", ""),
-    ("region", "us-east-1"),
-    ("root_access", "on"),
-    ("server_addr", ""),
-    ("url", ""),
-];
 
 impl Drives {
     /// Describes the sets and pools of which so much is missing that their keys cannot even be named.
@@ -95,24 +83,6 @@ impl Drives {
         Ok(fields["QuotaConfigJSON"].as_slice().unwrap_or_default().to_vec())
     }
 
-    /// The features and limits of access that were set with `mc admin config`, such as `api root_access` or `notify_webhook:app enable`.
-    /// Their values may be secrets, and are left out.
-    pub fn configured(&self) -> io::Result<Vec<String>> {
-        let config = self.document("config/config.json")?.unwrap_or_default();
-        let mut found = Vec::new();
-        for (system, targets) in config.as_object().into_iter().flatten() {
-            for (target, pairs) in targets.as_object().into_iter().flatten() {
-                let name = if target == "_" { system.clone() } else { format!("{system}:{target}") };
-                let is_set = |(key, default): &(&str, &str)| {
-                    let mut pairs = pairs.as_array().into_iter().flatten();
-                    pairs.any(|pair| pair["key"] == *key && pair["value"] != "" && pair["value"] != *default)
-                };
-                found.extend(CONFIG_KEYS.into_iter().filter(is_set).map(|(key, _)| format!("{name} {key}")));
-            }
-        }
-        Ok(found)
-    }
-
     /// Users, groups, policies and access keys, as the files of `mc admin cluster iam export` have them, by the names of these without `.json`.
     /// Fails if one cannot be read, because it may deny something.
     pub fn identities(&self) -> io::Result<BTreeMap<&'static str, Value>> {
@@ -141,7 +111,7 @@ impl Drives {
     }
 
     /// A file with JSON, which is encrypted if MinIO had a key.
-    fn document(&self, path: &str) -> io::Result<Option<Value>> {
+    pub(crate) fn document(&self, path: &str) -> io::Result<Option<Value>> {
         let Some(mut file) = self.file(path)? else { return Ok(None) };
         if !file.starts_with(b"{") {
             file = decrypt_file(self.static_key.as_ref(), SYSTEM, &format!("{SYSTEM}/{path}"), &file)

@@ -7,6 +7,7 @@ import json
 import os
 import random
 import shutil
+import signal
 import subprocess
 import threading
 import time
@@ -31,10 +32,17 @@ FIELDS = ["ETag", "LastModified", "ContentType", "CacheControl", "ExpiresString"
 FIELDS += ["ObjectLockMode", "ObjectLockRetainUntilDate", "ObjectLockLegalHoldStatus"]
 
 
+def stop_minio(pid):
+    """After a kill, the node would first watch the drives."""
+    os.kill(pid, signal.SIGTERM)
+    os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+
+
 @contextlib.contextmanager
 def minio(directory, pattern=ONE, **settings):
-    with run_minio(program("minio"), directory, pattern, **settings) as (url, _):
+    with run_minio(program("minio"), directory, pattern, **settings) as (url, pid):
         yield client_of(url)
+        stop_minio(pid)
 
 
 def node_on(directory, pattern=ONE, **variables):
@@ -222,6 +230,7 @@ def test_minio_starts_again_with_its_old_state_and_then_the_node_refuses(node, w
 @pytest.mark.long
 def test_a_forgotten_static_key_is_reported_and_can_be_given_later(node, written, tmp_path):
     del node.variables["MINIO_KMS_SECRET_KEY"]
+    node.variables["BUCKETS_MINIO_LEAVE_OUT"] = "settings"
     with refused(501):
         body(node.start().client(), "bodies", "sealed/kms")
     wait_until(lambda: "cannot read some keys" in attention(node))
@@ -559,7 +568,7 @@ def test_keys_cannot_be_given_up_so_that_they_look_deleted(tmp_path):
         theirs.create_bucket(Bucket="sealed")
         theirs.put_object(Bucket="sealed", Key="key", Body=b"body", **SSE_S3)
     # The node lacks the static key, and `volume free` has it.
-    with node_on(tmp_path) as node, Wire(node.start()) as wire:
+    with node_on(tmp_path, BUCKETS_MINIO_LEAVE_OUT="settings") as node, Wire(node.start()) as wire:
         wait_until(lambda: "cannot read some keys" in attention(node))
         finish = json.dumps({"finish": {"bucket": "sealed", "ignoreProblems": True}})
         answer = wire.request("POST", "/buckets/admin/v1/migrations", body=finish.encode())
@@ -623,7 +632,7 @@ def test_users_that_are_imported_late_change_none_that_exist(tmp_path):
         url = theirs.meta.endpoint_url
         for name in ("alice", "bob"):
             mc(url, tmp_path, f"admin user add m {name} old-secret", f"admin policy attach m readwrite --user {name}")
-    with node_on(tmp_path) as node:
+    with node_on(tmp_path, BUCKETS_MINIO_LEAVE_OUT="settings") as node:
         mc(node.start().endpoint, tmp_path, "admin user add m alice new-secret", "admin user disable m alice")
         freed = volume(node, "free", status=None)
         assert node.terminate() == 0

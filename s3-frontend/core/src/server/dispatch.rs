@@ -134,6 +134,9 @@ pub(super) async fn dispatch<'a>(
         // After this error, Terraform asks S3 instead.
         Endpoint::UnsupportedControl => (Operation::S3Control, Err(Code::MethodNotAllowed.into())),
         Endpoint::Query(service) => {
+            if let Err(error) = before_change(shared) {
+                return Outcome::invalid(error);
+            }
             let request = query::Request { service, head, target, context };
             return shared.services.answer_query(shared, entry, request, body).await;
         }
@@ -336,6 +339,10 @@ async fn admit<'a>(
     RequestPermit::acquire(shared, entry, call.caller.as_deref(), client)
 }
 
+fn before_change(shared: &Shared) -> S3Result<()> {
+    shared.node_admin.before_change().map_err(|why| Code::ServiceUnavailable.with_message(why))
+}
+
 /// Performs an operation if its sender is allowed to. Unsigned requests come here, too.
 async fn authorize_and_perform(
     routed: S3Result<Operation>,
@@ -344,6 +351,9 @@ async fn authorize_and_perform(
     permit: &mut RequestPermit<'_>,
 ) -> S3Result<Response> {
     let operation = routed?;
+    if !matches!(call.head.method(), Method::Get | Method::Head) && operation != Operation::Preflight {
+        before_change(call.shared)?;
+    }
     if matches!(operation, Operation::Admin | Operation::S3Control) {
         return call.services.administer(call, body).await;
     }

@@ -46,6 +46,14 @@ pub trait NodeAdmin {
     fn is_abandoned_on_volume(&self, _bucket: &str) -> bool {
         false
     }
+    /// Whether a bucket of this name was taken over from MinIO's volume.
+    fn is_from_volume(&self, _bucket: &str) -> bool {
+        false
+    }
+    /// Is called before each request that may change something. An error refuses the request.
+    fn before_change(&self) -> Result<(), String> {
+        Ok(())
+    }
     /// Changes the topology and returns what moves because of that; a dry run changes nothing. Errors: `Conflict` with the reason if the
     /// change is impossible.
     fn change_topology(

@@ -300,6 +300,11 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
             block_checksum: assembly.block_checksum,
             cluster_text: cluster_text.clone(),
             volume: config.minio_volume.clone(),
+            former_volume: if config.minio_volume.is_none() {
+                server::former_volume(&assembly)
+            } else {
+                None
+            },
         },
     };
     let concerns = shared.node_admin.set_up_concerns.clone();

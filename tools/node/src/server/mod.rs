@@ -22,13 +22,14 @@ mod settings;
 mod tests;
 mod unused_variables;
 mod variables;
+mod volume_checks;
 
 pub use args::server_arguments;
 pub use environment::Environment;
 pub use error::ServerError;
 pub(crate) use key_files::{copy_to_new_disks, master_key_on_disks};
-pub(crate) use minio_volume::open_volume;
-pub use minio_volume::static_key;
+pub(crate) use minio_volume::{former_volume, open_volume};
+pub use minio_volume::{ignored_settings, static_key};
 pub use settings::{Server, local_access};
 pub(crate) use variables::client_options;
 
@@ -55,7 +56,8 @@ impl Server {
         let folders = self.layout.folders_of(node.as_ref());
         self.check_unclear_lines(&folders)?;
         let is_single = self.cluster.is_none() && node.is_none();
-        let minio = minio_volume::check(&folders, || is_single && first_start::is_due(&folders))?;
+        let start = minio_volume::Start { folders: &folders, is_single, has_root: self.root.is_some() };
+        let minio = start.prepare(|| first_start::is_due(&folders))?;
         let cluster = match (&self.cluster, &node) {
             (Some(file), _) => Some(file.clone()),
             (None, Some(node)) => Some(self.prepare_cluster(config, node, &folders)?),

@@ -5,7 +5,7 @@ use crate::status::metrics::{certificate_expiry, metrics, of_volume};
 use crate::status::server_info::{awaits_only_leaders, disk_usages, server_info};
 use crate::status::{attention, stop_check, workers};
 use crate::topology::{change, recode};
-use crate::volume::Volume;
+use crate::volume::{FormerVolume, Volume};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use buckets_admin_api::{
     Activity, Concern, LatencyCount, NewDiskSettings, NodeActivity, ScrubChange, ScrubChanged, ServerInfo,
@@ -53,6 +53,7 @@ pub(crate) struct StoreAdminOptions {
     /// The cluster file, if the node keeps it on its disks.
     pub(crate) cluster_text: Arc<ArcSwapOption<String>>,
     pub(crate) volume: Option<Arc<Volume>>,
+    pub(crate) former_volume: Option<Arc<FormerVolume>>,
 }
 
 /// The administration of the node, on one core.
@@ -183,6 +184,9 @@ impl NodeAdmin for StoreAdmin {
                 info.attention.extend(volume.concerns(&self.store));
             }
             info.attention.extend(self.options.set_up_concerns.load().iter().cloned());
+            info.attention.extend(self.options.volume.iter().flat_map(|volume| volume.concerns_of_start()));
+            info.attention
+                .extend(self.options.former_volume.iter().filter_map(|former| former.left_out.clone()));
             Ok(info)
         }
         .boxed_local()
@@ -267,6 +271,26 @@ impl NodeAdmin for StoreAdmin {
 
     fn is_abandoned_on_volume(&self, bucket: &str) -> bool {
         self.options.volume.as_ref().is_some_and(|volume| volume.is_abandoned(bucket))
+    }
+
+    fn is_from_volume(&self, bucket: &str) -> bool {
+        match &self.options.volume {
+            Some(volume) => volume.has_brought(bucket),
+            None => self
+                .options
+                .former_volume
+                .iter()
+                .flat_map(|former| &former.buckets)
+                .any(|name| name == bucket),
+        }
+    }
+
+    fn before_change(&self) -> Result<(), String> {
+        match &self.options.volume {
+            // A new first start would repeat the changes of the set-up.
+            Some(volume) if !self.options.serves_set_up => volume.before_change(),
+            _ => Ok(()),
+        }
     }
 
     fn new_disk_settings(&self) -> Option<NewDiskSettings> {

@@ -13,22 +13,30 @@
 mod answers;
 mod audit;
 mod copy_sizes;
+mod history;
 pub mod last_write;
 mod objects;
 mod readers;
 mod receipts;
 mod record;
 mod report;
+pub mod running_minio;
 mod source;
 mod space;
+mod start_report;
+pub(crate) mod stopped;
+pub mod untouched;
+mod watch;
 
 pub use copy_sizes::CopySizes;
+pub use history::History;
 pub use objects::{headers_of, is_copy_at, unix_ms};
 pub use receipts::Receipts;
 pub use record::{Import, Record};
 pub use space::room_in_each;
 
 use crate::local_disks::system_dir;
+use arc_swap::ArcSwap;
 use audit::Audit;
 use buckets_admin_api::RemoteLocation;
 use buckets_engine::api::{ReservedSpace, SourceVolume};
@@ -40,8 +48,10 @@ use receipts::ReceiptWriter;
 use source::Source;
 use space::Space;
 pub(crate) use space::bytes_for_clients;
+pub(crate) use start_report::FormerVolume;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The folder of MinIO's own files on each drive.
@@ -54,6 +64,10 @@ pub const ACCESS_SETTINGS: [(&str, &str); 2] =
 pub struct Volume {
     folders: Vec<Endpoint>,
     record: Mutex<Record>,
+    history: Mutex<History>,
+    seen: Arc<ArcSwap<watch::Seen>>,
+    /// Whether the mark of [`untouched`] is known to be gone.
+    is_touched: AtomicBool,
     source: Source,
     space: Arc<Space>,
     receipts: ReceiptWriter,
@@ -71,6 +85,9 @@ impl Volume {
     ) -> io::Result<Volume> {
         Ok(Volume {
             folders: folders.to_vec(),
+            history: Mutex::new(History::find(folders).unwrap_or_default()),
+            seen: watch::start(paths_of(folders))?,
+            is_touched: AtomicBool::new(!untouched::may_hold(folders)),
             source: Source::new(paths_of(folders), static_key),
             space: Space::watch(map, record.bytes_for_clients)?,
             record: Mutex::new(record),
@@ -94,6 +111,34 @@ impl Volume {
         let record = Record { import: Some(import), ..self.record().clone() };
         record.store(&self.folders)?;
         *self.record() = record;
+        Ok(())
+    }
+
+    pub fn history(&self) -> History {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Changes the history durably. Only the steps of the set-up do this, one after the other.
+    pub fn change_history(&self, change: impl FnOnce(&mut History)) -> Result<(), String> {
+        let mut history = self.history();
+        change(&mut history);
+        history.store(&self.folders)?;
+        *self.history.lock().unwrap_or_else(PoisonError::into_inner) = history;
+        Ok(())
+    }
+
+    /// Whether the import or a merge has created a bucket of this name.
+    pub(crate) fn has_brought(&self, bucket: &str) -> bool {
+        self.history().merged_buckets.contains(bucket)
+            || self.record().import.iter().flat_map(|import| &import.buckets).any(|name| name == bucket)
+    }
+
+    /// Records that a client is about to change something. Only the first change in a deployment waits for the disks.
+    pub(crate) fn before_change(&self) -> Result<(), String> {
+        if !self.is_touched.load(Ordering::Acquire) {
+            untouched::end(&self.folders)?;
+            self.is_touched.store(true, Ordering::Release);
+        }
         Ok(())
     }
 

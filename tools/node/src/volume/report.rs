@@ -6,9 +6,6 @@ use crate::text::size::ByteSize;
 use buckets_admin_api::{Concern, Severity};
 use buckets_engine::object::store::Store;
 
-/// The log of each start has all.
-const PROBLEMS_SHOWN_MAX: usize = 5;
-
 fn concern(severity: Severity, title: impl Into<String>, detail: String) -> Concern {
     Concern { severity, title: title.into(), detail, command: None, node: None, disk: None, is_job: false }
 }
@@ -59,7 +56,7 @@ impl Volume {
             "to remove MinIO's files of what is converted, with no way back to MinIO: bucketsctl volume free {}",
             as_arguments(&paths_of(&self.folders))
         );
-        let mut found = vec![match (self.buckets_left(store), self.space.lacking_for()) {
+        vec![match (self.buckets_left(store), self.space.lacking_for()) {
             (0, _) => self.after_conversion(&free),
             (_, Some(bytes)) => {
                 let detail = format!(
@@ -77,22 +74,6 @@ impl Volume {
                 let detail = format!("{left} of {all} buckets are left, see `bucketsctl job list`; {free}");
                 concern(Severity::Note, "MinIO's volume is being converted", detail)
             }
-        }];
-        if let Some(why) = import.users_unreadable {
-            let detail = format!("{why}; each start tries again");
-            found.push(concern(Severity::Warning, "MinIO's users were not imported", detail));
-        }
-        if !import.problems.is_empty() {
-            let count = import.problems.len();
-            let shown = import.problems[..count.min(PROBLEMS_SHOWN_MAX)].join("; ");
-            let detail =
-                format!("{shown}; the log of the start names all; set them yourself if you need them");
-            found.push(concern(
-                Severity::Warning,
-                format!("{count} of MinIO's settings were not imported"),
-                detail,
-            ));
-        }
-        found
+        }]
     }
 }

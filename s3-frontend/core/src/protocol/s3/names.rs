@@ -10,7 +10,7 @@ pub const RESERVED_BUCKET: &str = "buckets";
 pub const MINIO_BUCKET: &str = "minio";
 
 /// Whether a bucket may be created under this name: S3's rules for general purpose buckets.
-pub(crate) fn is_bucket_name(name: &str) -> bool {
+pub fn is_bucket_name(name: &str) -> bool {
     let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let bytes = name.as_bytes();
     (3..=63).contains(&bytes.len())

@@ -1,6 +1,7 @@
 //! `bucketsctl export`
 
 use super::minio_policy::translate_bucket_policy;
+pub(super) use super::notes::note;
 use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, SETTINGS, xml};
 use crate::ctl::{CtlError, Output, ServerArgs, write_json};
 use buckets_admin_api::{AccountInfo, BucketUsage, Identities, IdentityRequest, LimitHolder, RemoteKind};
@@ -115,7 +116,10 @@ pub(super) fn is_of_minio(buckets: &Value) -> bool {
 pub(super) fn translate_from_minio(buckets: &mut BTreeMap<String, Bucket>) {
     // A bucket's rule would override the variable.
     if Environment::load(&|name| std::env::var(name).ok()).is_ok_and(|minio| minio.limits_origins()) {
-        note("the buckets get no CORS rule for all origins, because MINIO_API_CORS_ALLOW_ORIGIN is set");
+        // This is no note, because the buckets behave as they did at MinIO.
+        buckets_tools_node::text::escape::tell(
+            "bucketsctl: the buckets get no CORS rule for all origins, because MINIO_API_CORS_ALLOW_ORIGIN is set",
+        );
     } else {
         allow_all_websites(buckets);
     }
@@ -366,11 +370,6 @@ pub(super) fn read_setting(
     }
     // An empty document says that nothing is set.
     Ok(Some(value).filter(|value| value.as_str() != Some("")))
-}
-
-/// Warns about what the file does not contain.
-pub(super) fn note(text: &str) {
-    buckets_tools_node::text::escape::tell(format_args!("bucketsctl: {text}"));
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ mod migration;
 mod minio_policy;
 mod minio_quota;
 mod minio_users;
+pub(super) mod notes;
 mod notification_targets;
 mod refusals;
 mod xml;

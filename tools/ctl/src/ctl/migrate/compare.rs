@@ -72,6 +72,44 @@ pub(super) fn plan(source: &Key, here: &Key, may_delete: bool) -> Result<Option<
     Ok((deletes || !missing.is_empty()).then_some(Step { missing, deletes }))
 }
 
+/// Like [`plan`], for a key that MinIO has written on its volume after `known`. Clients have been writing here since `served`.
+pub(super) fn plan_later_writes(
+    source: &Key,
+    here: &Key,
+    known: &str,
+    served: &str,
+) -> Result<Option<Step>, &'static str> {
+    // The conversion keeps the time of a version, in whole seconds.
+    let stands_for = |copy: &Version, original: &Version| {
+        copy.is_copy_of(original)
+            && (copy.migrated_from.is_some()
+                || second(&copy.last_modified) == second(&original.last_modified))
+    };
+    let is_missing = |original: &&Version| {
+        original.last_modified.as_str() >= known
+            && !here.objects.iter().any(|copy| stands_for(copy, original))
+    };
+    let missing: Vec<Version> = source.objects.iter().filter(is_missing).cloned().collect();
+    let deletes = source.is_deleted && (here.current().is_some() || !missing.is_empty());
+    if missing.is_empty() && !deletes {
+        return Ok(None);
+    }
+    if let Some(current) = here.current()
+        && second(&current.last_modified) >= second(served)
+        && !source.objects.iter().any(|original| stands_for(current, original))
+    {
+        return Err(
+            "it was also written here; MinIO's version stays in its files, and you can start MinIO to read it",
+        );
+    }
+    Ok(Some(Step { missing, deletes }))
+}
+
+/// A listed time without its fraction.
+fn second(time: &str) -> &str {
+    time.split(['.', 'Z']).next().unwrap_or_default()
+}
+
 impl Key {
     /// From its entries in a listing. Servers may repeat some, list delete markers apart from objects, or begin with the oldest one.
     pub(super) fn of(mut listed: Vec<Version>) -> Key {

@@ -39,6 +39,13 @@ pub(super) fn unreadable(why: impl Display) -> AdminClientError {
     AdminClientError::Unsuitable(why.to_string())
 }
 
+/// A time as listings have it. Such texts sort like their times.
+pub(super) fn listed_time(unix_ns: i128) -> String {
+    let format = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
+    let time = OffsetDateTime::from_unix_timestamp_nanos(unix_ns).ok();
+    time.and_then(|time| time.format(format).ok()).unwrap_or_default()
+}
+
 /// `None` for `STANDARD`.
 fn storage_class(object: &Object) -> Option<String> {
     let class = object.tier.as_ref().or(object.headers.get("x-amz-storage-class"));
@@ -64,19 +71,14 @@ impl<'a> DriveReader<'a> {
     }
 
     pub(super) fn listed(&self) -> compare::Key {
-        let listed = |(at, version): (usize, &buckets_minio_drives::Version)| {
-            let time = OffsetDateTime::from_unix_timestamp_nanos(version.modified_unix_ns.into()).ok();
-            let format =
-                format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
-            Version {
-                version_id: version.id.clone(),
-                is_latest: at == 0,
-                last_modified: time.and_then(|time| time.format(format).ok()).unwrap_or_default(),
-                size: version.object.as_deref().map(Object::bytes),
-                etag: version.object.as_ref().map(|object| object.etag.clone()).unwrap_or_default(),
-                storage_class: version.object.as_deref().and_then(storage_class),
-                ..Version::default()
-            }
+        let listed = |(at, version): (usize, &buckets_minio_drives::Version)| Version {
+            version_id: version.id.clone(),
+            is_latest: at == 0,
+            last_modified: listed_time(version.modified_unix_ns.into()),
+            size: version.object.as_deref().map(Object::bytes),
+            etag: version.object.as_ref().map(|object| object.etag.clone()).unwrap_or_default(),
+            storage_class: version.object.as_deref().and_then(storage_class),
+            ..Version::default()
         };
         compare::Key::of(self.key.versions.iter().enumerate().map(listed).collect())
     }

@@ -1,12 +1,12 @@
 //! `bucketsctl migrate --from-disks`: finds the drives of MinIO, and refuses them if reading or freeing them is not safe.
 
-use super::running_minio::{self, DriveUse};
 use crate::ctl::CtlError;
 use crate::ctl::target::variable;
 use buckets_minio_drives::{Drives, StaticKey};
 use buckets_ring::endpoint::expand_pattern;
 use buckets_tools_node::text::escape::tell;
 use buckets_tools_node::volume::Record;
+use buckets_tools_node::volume::running_minio::{self, DriveUse};
 use std::path::{Path, PathBuf};
 
 const KEY_VARIABLE: &str = "MINIO_KMS_SECRET_KEY";
@@ -46,7 +46,6 @@ pub(super) fn open(patterns: &[String], key_file: Option<&Path>) -> Result<Drive
 /// Fails if a MinIO uses the drives. If they are to be freed, it also fails if one may use them.
 pub(in crate::ctl) fn check_stopped(drives: &Drives, is_freed: bool) -> Result<(), CtlError> {
     match running_minio::find(Path::new("/proc"), drives.roots()) {
-        DriveUse::Unused => Ok(()),
         DriveUse::Used { process } => Err(CtlError::Other(format!(
             "MinIO is running on these drives, as process {process}; stop it, or migrate from its URL"
         ))),
@@ -57,6 +56,7 @@ pub(in crate::ctl) fn check_stopped(drives: &Drives, is_freed: bool) -> Result<(
             tell(format_args!("bucketsctl: MinIO may be running on these drives: {why}"));
             Ok(())
         }
+        _ => Ok(()),
     }
 }
 

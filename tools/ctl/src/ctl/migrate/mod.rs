@@ -15,8 +15,8 @@ mod finish;
 mod free;
 pub(super) mod from_disks;
 mod keys;
+pub(super) mod later_writes;
 mod live;
-mod running_minio;
 mod source;
 mod survey;
 

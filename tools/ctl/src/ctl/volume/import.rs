@@ -6,8 +6,9 @@
 //! - A bucket that would lack its versioning, object lock or encryption stops the start. Any other refused setting grants nothing, and is
 //!   reported at each start.
 
-use super::failure;
+use super::{failure, merge};
 use crate::ctl::CtlError;
+use crate::ctl::configuration::notes::{note, with_notes};
 use crate::ctl::configuration::{Existing, Outcome, SourceBucket, copy_stored_users, stored_buckets};
 use crate::ctl::migrate::from_disks::check_stopped;
 use buckets_admin_api::MigrationRequest;
@@ -15,11 +16,13 @@ use buckets_client::{AdminClient, AdminClientError, retry};
 use buckets_minio_drives::Drives;
 use buckets_tools_node::config::NodeConfig;
 use buckets_tools_node::daemon::set_up::{OwnNode, Step};
-use buckets_tools_node::volume::{ACCESS_SETTINGS, Import, Volume, last_write};
+use buckets_tools_node::server::ignored_settings;
+use buckets_tools_node::volume::{Import, Volume, last_write};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::iter::repeat_n;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// How often, and after which pause, the node is asked whether its partitions have leaders.
@@ -33,38 +36,54 @@ const PROGRESS_BUCKETS: usize = 100;
 pub(in crate::ctl) fn plan(config: &NodeConfig) -> Result<Vec<Step>, String> {
     let Some(volume) = config.minio_volume.clone() else { return Ok(Vec::new()) };
     let has_readable_users = || volume.drives().is_ok_and(|drives| drives.identities().is_ok());
-    if let Some(import) =
-        volume.import().filter(|import| import.users_unreadable.is_none() || !has_readable_users())
-    {
-        log_problems(&import);
-        return Ok(Vec::new());
+    let mut steps = Vec::new();
+    match volume.import().filter(|import| import.users_unreadable.is_none() || !has_readable_users()) {
+        Some(import) => log_problems(&import),
+        None => steps.push(step(volume.clone(), run)),
     }
-    let step: Step = Box::new(move |node: &OwnNode| {
-        run(&volume, &node.client)
+    if volume.history().merging.is_some() {
+        steps.push(step(volume, merge::run));
+    }
+    Ok(steps)
+}
+
+fn step(volume: Arc<Volume>, run: fn(&Volume, &AdminClient) -> Result<(), CtlError>) -> Step {
+    Box::new(move |node: &OwnNode| {
+        let ask_ready = || node.client.send("GET", "/minio/health/ready", &[], b"");
+        retry(repeat_n(READY_PAUSE, READY_ATTEMPTS), AdminClientError::is_temporary, ask_ready)
+            .map_err(CtlError::from)
+            .and_then(|_| run(&volume, &node.client))
             .map_err(|error| format!("MinIO's volume cannot be served, and its files are unchanged: {error}"))
-    });
-    Ok(vec![step])
+    })
 }
 
 fn run(volume: &Volume, client: &AdminClient) -> Result<(), CtlError> {
     let drives = volume.drives().map_err(failure)?;
     check_stopped(&drives, false)?;
     last_write::record(&drives.roots().map(Path::to_owned).collect::<Vec<_>>()).map_err(failure)?;
-    let ask_ready = || client.send("GET", "/minio/health/ready", &[], b"");
-    retry(repeat_n(READY_PAUSE, READY_ATTEMPTS), AdminClientError::is_temporary, ask_ready)?;
     let has_served = volume.import().is_some();
     let existing = if has_served { Existing::Keep } else { Existing::Update };
     let may_pass = |error: &CtlError| matches!(error, CtlError::Client(error) if is_temporary(error));
-    let import = retry(repeat_n(PAUSE, ATTEMPTS), may_pass, || {
+    let attempt = || {
         let mut import = volume.import().map_or_else(|| import_buckets(&drives, client), Ok)?;
         import.users_unreadable = drives.identities().err().map(|error| error.to_string());
         if import.users_unreadable.is_none() {
             let root = &client.credentials().access_key;
             import.problems.extend(problems_of(copy_stored_users(&drives, root, client, existing, false)?)?);
-            import.problems.extend(config_problems(&drives, has_served));
+        }
+        let mut ignored = ignored_settings(&drives).map_err(failure)?;
+        ignored.retain(|setting| !import.problems.contains(setting));
+        // Without the key, the settings are as unreadable as the users, and a later start names them.
+        if import.users_unreadable.is_none() || drives.configured().is_ok() {
+            import.problems.extend(ignored);
         }
         Ok(import)
-    })?;
+    };
+    let (import, notes) = with_notes(|| retry(repeat_n(PAUSE, ATTEMPTS), may_pass, attempt));
+    let import = import?;
+    // This fails if MinIO has written during the import.
+    volume.drives().map_err(failure)?;
+    volume.change_history(|history| history.differences.extend(notes)).map_err(failure)?;
     log_problems(&import);
     tracing::info!(
         buckets = import.buckets.len(),
@@ -82,6 +101,10 @@ fn import_buckets(drives: &Drives, client: &AdminClient) -> Result<Import, CtlEr
         users_unreadable: None,
         problems: Vec::new(),
     };
+    import.problems.extend(drives.other_state());
+    if drives.roots().count() < drives.expected() {
+        note(&format!("only {} of MinIO's {} drives are read", drives.roots().count(), drives.expected()));
+    }
     let reported = RefCell::new(Vec::new());
     let mut buckets = stored_buckets(drives, Vec::new(), &|name, why| {
         reported.borrow_mut().push((name.to_owned(), why.to_string()))
@@ -104,7 +127,9 @@ fn import_buckets(drives: &Drives, client: &AdminClient) -> Result<Import, CtlEr
         let problems = match bucket.apply(client, true, false) {
             Ok(outcomes) => problems_of(outcomes)?,
             Err(CtlError::Client(AdminClientError::Refused { code, .. })) if code == "InvalidBucketName" => {
-                import.problems.push(format!("folder {name}: no bucket can have this name"));
+                note(&format!(
+                    "bucket {name} is left out with all its objects: no bucket can have this name"
+                ));
                 continue;
             }
             Err(CtlError::Client(error)) if is_temporary(&error) => return Err(error.into()),
@@ -124,13 +149,6 @@ fn import_buckets(drives: &Drives, client: &AdminClient) -> Result<Import, CtlEr
         import.bucket_inodes.insert(name.clone(), drives.bucket_inodes(name));
     }
     Ok(import)
-}
-
-/// Names what was set with `mc admin config`. A first start has demanded variables for the limits of access.
-fn config_problems(drives: &Drives, has_served: bool) -> Vec<String> {
-    let mut settings = drives.configured().unwrap_or_else(|error| vec![error.to_string()]);
-    settings.retain(|setting| has_served || ACCESS_SETTINGS.iter().all(|(demanded, _)| setting != demanded));
-    settings.iter().map(|setting| format!("`mc admin config`: {setting}")).collect()
 }
 
 fn is_temporary(error: &AdminClientError) -> bool {

@@ -3,6 +3,7 @@
 mod fit;
 mod free;
 pub(super) mod import;
+mod merge;
 mod read_back;
 mod walk;
 
@@ -18,7 +19,9 @@ use buckets_tools_node::keys::credentials::write_secret;
 use buckets_tools_node::local_disks::system_dir;
 use buckets_tools_node::server::static_key;
 use buckets_tools_node::verdict::Exit;
-use buckets_tools_node::volume::{Record, last_write, marks_of_abandoned, may_be_abandoned, paths_of};
+use buckets_tools_node::volume::{
+    Record, last_write, marks_of_abandoned, may_be_abandoned, paths_of, untouched,
+};
 use std::fmt::Display;
 use std::fs;
 
@@ -149,7 +152,11 @@ impl Folders {
             self.all.iter().find_map(format).ok_or_else(|| failure("none of the folders is formatted"))?;
         let client = server.connect()?;
         match client.info()?.deployment_id {
-            found if found == format.deployment => Ok(client),
+            found if found == format.deployment => {
+                // After these commands, the conversion must not begin anew by itself.
+                untouched::end(&self.all).map_err(failure)?;
+                Ok(client)
+            }
             found => Err(CtlError::OtherServer { found, expected: format.deployment }),
         }
     }

@@ -11,7 +11,7 @@ mod duration;
 mod identity;
 mod instance;
 mod objects;
-mod refused;
+pub(super) mod refused;
 mod targets;
 
 use super::args::ServerArgs;

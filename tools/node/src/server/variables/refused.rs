@@ -21,11 +21,16 @@ const REFUSED: &[(&[&str], &str)] = &[
     (&["WORM"], "create buckets with object lock"),
 ];
 
+/// What to do instead, if this variable is refused.
+pub(in crate::server) fn replacement(name: &str) -> Option<&'static str> {
+    let rest = name.strip_prefix("MINIO_")?;
+    let refused = REFUSED.iter().find(|(starts, _)| starts.iter().any(|start| rest.starts_with(start)));
+    refused.map(|(_, instead)| *instead)
+}
+
 pub(super) fn check(environment: &Environment<'_>, names: &[String]) -> Result<(), ServerError> {
     for name in names {
-        let Some(rest) = name.strip_prefix("MINIO_") else { continue };
-        let refused = REFUSED.iter().find(|(starts, _)| starts.iter().any(|start| rest.starts_with(start)));
-        if let Some((_, instead)) = refused
+        if let Some(instead) = replacement(name)
             && environment.peek(name).is_some_and(|value| parse_switch(&value) != Some(false))
         {
             let what = format!(

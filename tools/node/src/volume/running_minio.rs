@@ -14,7 +14,8 @@ const FOLDER_VARIABLES: [&str; 3] = ["MINIO_ARGS", "MINIO_VOLUMES", "MINIO_ENDPO
 const FILE_VARIABLES: [&str; 2] = ["MINIO_CONFIG", "MINIO_CONFIG_ENV_FILE"];
 
 /// Whether a MinIO uses one of the drives.
-pub(super) enum DriveUse {
+#[non_exhaustive]
+pub enum DriveUse {
     Unused,
     Used { process: String },
     Unknown { why: String },
@@ -30,7 +31,7 @@ struct Folders {
 }
 
 /// Looks at all processes in `proc`, the mount point of procfs.
-pub(super) fn find<'a>(proc: &Path, drives: impl Iterator<Item = &'a Path>) -> DriveUse {
+pub fn find<'a>(proc: &Path, drives: impl Iterator<Item = &'a Path>) -> DriveUse {
     let drives: Vec<_> = drives.filter_map(identity).collect();
     let entries = match fs::read_dir(proc) {
         Ok(entries) => entries,

@@ -1,0 +1,24 @@
+//! Warnings about what an export or a migration leaves out or changes. They go to standard error, and an import also keeps them.
+
+use buckets_tools_node::text::escape::tell;
+use std::cell::RefCell;
+
+thread_local! {
+    static KEPT: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
+}
+
+pub(in crate::ctl) fn note(text: &str) {
+    tell(format_args!("bucketsctl: {text}"));
+    KEPT.with_borrow_mut(|kept| {
+        if let Some(kept) = kept {
+            kept.push(text.to_owned());
+        }
+    });
+}
+
+/// Also returns the notes that `work` has made on this thread.
+pub(in crate::ctl) fn with_notes<T>(work: impl FnOnce() -> T) -> (T, Vec<String>) {
+    let outer = KEPT.replace(Some(Vec::new()));
+    let result = work();
+    (result, KEPT.replace(outer).unwrap_or_default())
+}

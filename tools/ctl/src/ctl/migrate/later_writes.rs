@@ -1,0 +1,93 @@
+//! Copies what MinIO has written to its drives after a node began to serve them in place.
+//!
+//! What must hold:
+//! - Older versions are never copied, because a client may have deleted them here.
+//! - An object that a client has written here is not replaced. A key that the drives lack is not deleted.
+
+use super::compare::plan_later_writes;
+use super::copy::Links;
+use super::drive_reader::listed_time;
+use super::source::{Reader, Source};
+use super::{Migration, Tally};
+use crate::ctl::configuration::SourceBucket;
+use buckets_client::AdminClient;
+use buckets_client::sigv4::escape_path;
+use buckets_minio_drives::Drives;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, UNIX_EPOCH};
+
+const NS_PER_MS: i128 = 1_000_000;
+
+#[derive(Clone, Copy)]
+pub(in crate::ctl) struct Times {
+    /// Clients may have written here since then.
+    pub(in crate::ctl) served_unix_ms: u64,
+    /// MinIO's earlier writes are known here.
+    pub(in crate::ctl) known_unix_ms: u64,
+}
+
+/// `report` gets each key that was changed at MinIO and is not copied, with the reason.
+pub(in crate::ctl) fn copy(
+    drives: Drives,
+    buckets: &[SourceBucket],
+    destination: &AdminClient,
+    times: Times,
+    report: &dyn Fn(String),
+) {
+    let source = Source::Drives(drives);
+    let Source::Drives(drives) = &source else { unreachable!("it was just made of drives") };
+    let migration = Migration {
+        source: &source,
+        destination,
+        is_dry_run: false,
+        may_delete: false,
+        frees_source: false,
+        is_stopped: Arc::default(),
+        tally: Tally::default(),
+        reported: Mutex::default(),
+    };
+    let mut links = migration.links();
+    for bucket in buckets {
+        tracing::info!(bucket = bucket.name, "merging MinIO's later writes");
+        for found in drives.keys(&bucket.name, "") {
+            let copied = match found {
+                Ok(key) => {
+                    migration.copy_later_writes(&mut links, bucket, &key, times).map_err(|why| (key, why))
+                }
+                Err((prefix, why)) => Err((prefix, why.to_string())),
+            };
+            if let Err((key, why)) = copied {
+                report(format!("{}/{key}: {why}", bucket.name));
+            }
+        }
+    }
+}
+
+impl<'a> Migration<'a> {
+    fn copy_later_writes(
+        &self,
+        links: &mut Links<'a>,
+        bucket: &SourceBucket,
+        key: &str,
+        times: Times,
+    ) -> Result<(), String> {
+        let Reader::Drives(reader) = &mut links.source else { unreachable!("the source is drives") };
+        reader.load(bucket, key)?;
+        let known_unix_ns = i128::from(times.known_unix_ms) * NS_PER_MS;
+        if reader.key.versions.iter().all(|version| i128::from(version.modified_unix_ns) < known_unix_ns) {
+            if reader.key.is_changed_after(UNIX_EPOCH + Duration::from_millis(times.known_unix_ms)) {
+                return Err("MinIO has changed its tags, its locks or its older versions".to_owned());
+            }
+            return Ok(());
+        }
+        let here = self.find_here(bucket, key)?;
+        let served = listed_time(i128::from(times.served_unix_ms) * NS_PER_MS);
+        let Some(step) = plan_later_writes(&reader.listed(), &here, &listed_time(known_unix_ns), &served)?
+        else {
+            return Ok(());
+        };
+        let path = escape_path(&format!("/{}/{key}", bucket.name));
+        let current = here.current().map(|current| current.etag.clone());
+        self.carry_out(links, &path, &step, current).map_err(|(_, why)| why)
+    }
+}

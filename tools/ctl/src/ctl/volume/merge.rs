@@ -1,0 +1,94 @@
+//! The set-up step for `BUCKETS_MINIO_VOLUME=merge`: adds what MinIO has written since the import to what clients have written here.
+//!
+//! What must hold:
+//! - No client is admitted before the merge is recorded, and an interrupted one is repeated.
+//! - Users and the settings of existing buckets stay as they are here. MinIO's changes of them are named.
+//! - No object is copied into a bucket that a client has created here, because others may be allowed to read that.
+
+use super::failure;
+use crate::ctl::CtlError;
+use crate::ctl::configuration::{SourceBucket, stored_buckets};
+use crate::ctl::migrate::later_writes::{self, Times};
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_minio_drives::Drives;
+use buckets_tools_node::server::static_key;
+use buckets_tools_node::volume::Volume;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+/// How many problems `info` shows. The log has all.
+const PROBLEMS_KEPT_MAX: usize = 1000;
+const DELETIONS: &str =
+    "any object, version, bucket, user or access key that was removed at MinIO is still here";
+
+pub(super) fn run(volume: &Volume, client: &AdminClient) -> Result<(), CtlError> {
+    let import = volume.import().ok_or_else(|| failure("the node has not finished its first start"))?;
+    let history = volume.history();
+    let times = Times {
+        served_unix_ms: import.unix_ms,
+        known_unix_ms: history.merged_unix_ms.unwrap_or(import.unix_ms),
+    };
+    let roots: Vec<PathBuf> = volume.drives().map_err(failure)?.roots().map(Path::to_owned).collect();
+    let drives = Drives::open(&roots, static_key().map_err(failure)?).map_err(failure)?;
+    let problems = RefCell::new(BTreeSet::from([DELETIONS.to_owned()]));
+    let report = |problem: String| {
+        tracing::warn!("not merged from MinIO: {problem}");
+        let mut problems = problems.borrow_mut();
+        let is_full = problems.len() >= PROBLEMS_KEPT_MAX;
+        problems.insert(if is_full { "the log of the merge names more".to_owned() } else { problem });
+    };
+
+    let known: Vec<String> = import.buckets.into_iter().chain(history.merged_buckets).collect();
+    for path in drives.settings_changed_after(UNIX_EPOCH + Duration::from_millis(times.known_unix_ms), &known)
+    {
+        report(format!("{path}: repeat this change here"));
+    }
+    let mut buckets = Vec::new();
+    for mut bucket in
+        stored_buckets(&drives, Vec::new(), &|name, why| report(format!("bucket {name}: {why}")))?
+    {
+        bucket.remove_cors();
+        if known.contains(&bucket.name) || create(volume, client, &bucket)? {
+            buckets.push(bucket);
+        } else {
+            report(format!("bucket {}: its name is taken or not allowed here", bucket.name));
+        }
+    }
+    later_writes::copy(drives, &buckets, client, times, &report);
+    for bucket in buckets.iter().filter(|bucket| !known.contains(&bucket.name)) {
+        for (what, done) in bucket.apply(client, true, false)? {
+            if let Err(error) = done {
+                report(format!("{what}: {error}"));
+            }
+        }
+    }
+
+    let ended_unix_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+    // This fails if MinIO has written during the merge.
+    volume.drives().map_err(failure)?;
+    let ended = volume.change_history(|history| {
+        history.merged_buckets.extend(history.merging.take().unwrap_or_default());
+        history.merged_unix_ms = Some(ended_unix_ms);
+        history.not_merged.extend(problems.take());
+    });
+    ended.map_err(failure)
+}
+
+/// Creates a bucket that is new at MinIO, without the settings that would act on the copies. False if its name cannot be used.
+fn create(volume: &Volume, client: &AdminClient, bucket: &SourceBucket) -> Result<bool, CtlError> {
+    let name = &bucket.name;
+    if !volume.history().merging.is_some_and(|created| created.contains(name)) {
+        match client.send("GET", &format!("/{name}"), &[("location", "")], b"") {
+            Err(AdminClientError::Refused { code, .. }) if code == "NoSuchBucket" => {}
+            Err(error) if error.is_temporary() => return Err(error.into()),
+            _ => return Ok(false),
+        }
+        volume
+            .change_history(|history| history.merging.get_or_insert_default().extend([name.clone()]))
+            .map_err(failure)?;
+    }
+    bucket.apply(client, false, false)?;
+    Ok(true)
+}

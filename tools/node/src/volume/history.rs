@@ -1,0 +1,48 @@
+//! What imports and merges have found, beyond the [`super::Record`]. Each folder has a copy.
+
+use crate::keys::credentials::write_secret;
+use crate::local_disks::{self, system_dir};
+use buckets_ring::Endpoint;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::fs;
+
+const FILE: &str = "minio-history.json";
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct History {
+    /// The copy with the highest number counts.
+    sequence: u64,
+    /// What the import has left out on purpose, and what works differently here.
+    pub differences: BTreeSet<String>,
+    /// While a merge is unfinished: the buckets that it creates.
+    pub merging: Option<BTreeSet<String>>,
+    /// When the last merge ended.
+    pub merged_unix_ms: Option<u64>,
+    /// The buckets that finished merges have created.
+    pub merged_buckets: BTreeSet<String>,
+    /// The changes at MinIO that merges have not copied.
+    pub not_merged: BTreeSet<String>,
+}
+
+impl History {
+    /// `None` if an earlier release has imported the volume.
+    pub(crate) fn find(folders: &[Endpoint]) -> Option<History> {
+        let read = |folder: &Endpoint| {
+            serde_json::from_slice::<History>(&fs::read(system_dir(folder).join(FILE)).ok()?).ok()
+        };
+        local_disks::ask_all(folders, read).into_iter().flatten().flatten().max_by_key(|copy| copy.sequence)
+    }
+
+    pub(crate) fn store(&mut self, folders: &[Endpoint]) -> Result<(), String> {
+        self.sequence += 1;
+        let text = serde_json::to_string_pretty(self).map_err(|error| error.to_string())?;
+        for path in super::system_files(folders, FILE) {
+            write_secret(&path, &text)
+                .map_err(|error| format!("{} cannot be written: {error}", path.display()))?;
+        }
+        Ok(())
+    }
+}

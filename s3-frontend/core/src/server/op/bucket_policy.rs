@@ -26,6 +26,13 @@ pub(crate) async fn put_bucket_policy(call: &Call<'_>, body: &mut RequestBody<'_
     let malformed = |error: PolicyError| Code::MalformedPolicy.with_message(error.to_string());
     let kind = PolicyKind::Bucket(call.bucket());
     let bucket = call.allowed_bucket()?;
+    // The `mc` of Buckets sends this for commands that had no effect at MinIO.
+    if call.head.header_bytes("x-buckets-unless-migrated").is_some()
+        && (bucket.info.settings.migration_source().is_some()
+            || call.node_admin.is_from_volume(call.bucket()))
+    {
+        return Err(Code::PreconditionFailed.into());
+    }
     // Clients save the whole policy to change one statement. That must not lift a denial that holds for users now.
     let keeps_denial = call.is_minio_compatible()
         && bucket.policy.as_ref().is_some_and(|present| minio::denies_everybody(present.text()))

@@ -24,6 +24,8 @@ struct Alias {
     access_key: String,
     secret_key: String,
     session_token: String,
+    /// Whether `config host add` has stored it, which today's real `mc` does not know.
+    is_from_host_add: bool,
 }
 
 impl Alias {
@@ -49,6 +51,7 @@ impl Alias {
             access_key: next(),
             secret_key: next(),
             session_token: next(),
+            is_from_host_add: false,
         }
     }
 
@@ -100,6 +103,19 @@ fn is_name(name: &str) -> bool {
 
 /// `mc alias set`
 pub(super) fn set(arguments: &Arguments) -> Result<(), CtlError> {
+    define(arguments, false)
+}
+
+/// `mc config host add`
+pub(super) fn add_host(arguments: &Arguments) -> Result<(), CtlError> {
+    define(arguments, true)
+}
+
+pub(super) fn is_from_host_add(arguments: &Arguments, name: &str) -> Result<bool, CtlError> {
+    Ok(Alias::find(arguments, name)?.is_some_and(|alias| alias.is_from_host_add))
+}
+
+fn define(arguments: &Arguments, is_from_host_add: bool) -> Result<(), CtlError> {
     let name = arguments.operands[0].trim_end_matches('/');
     if !is_name(name) {
         return Err(refused("an alias begins with a letter, and has only letters, digits, - and _"));
@@ -118,13 +134,16 @@ pub(super) fn set(arguments: &Arguments) -> Result<(), CtlError> {
     if api.is_none() {
         Remote::new(client, name, "").send_unless("AccessDenied", "GET", &[], b"")?;
     }
-    let entry = json!({
+    let mut entry = json!({
         "url": alias.url,
         "accessKey": alias.access_key,
         "secretKey": alias.secret_key,
         "api": "s3v4",
         "path": "auto",
     });
+    if is_from_host_add {
+        entry["isFromHostAdd"] = true.into();
+    }
     store(&config_folder(arguments), name, entry)?;
     arguments.show(&[format!("Added `{name}` successfully.")], json!({ "alias": name, "URL": alias.url }));
     Ok(())

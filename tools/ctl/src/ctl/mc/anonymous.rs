@@ -2,11 +2,13 @@
 //!
 //! What must hold: access to other prefixes stays, and so do denials and statements with other principals or conditions.
 
-use super::alias::resolve;
+use super::alias::{is_from_host_add, resolve};
 use super::arguments::Arguments;
+use super::migrated::put_policy_unless_migrated;
 use super::refused;
 use crate::ctl::CtlError;
 use buckets_policy::{Action, ResourceType};
+use buckets_tools_node::text::escape::tell;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -47,7 +49,7 @@ fn new_policy(statements: &[Value]) -> Value {
 }
 
 /// One action that everybody may perform on one resource.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Grant {
     resource: String,
     /// The value that `s3:prefix` must have.
@@ -62,6 +64,17 @@ impl Grant {
 }
 
 pub(super) fn set(arguments: &Arguments) -> Result<(), CtlError> {
+    let alias = arguments.operands[1].split('/').next().unwrap_or_default();
+    set_access(arguments, is_from_host_add(arguments, alias)?.then_some("config host add"))
+}
+
+/// `mc policy set`
+pub(super) fn set_by_former_name(arguments: &Arguments) -> Result<(), CtlError> {
+    set_access(arguments, Some("policy set"))
+}
+
+/// `dropped`: a command of this job that has no effect with today's real `mc`.
+fn set_access(arguments: &Arguments, dropped: Option<&str>) -> Result<(), CtlError> {
     let permission = if arguments.operands[0] == "none" { "private" } else { arguments.operands[0].as_str() };
     let access = Access::named(permission)
         .ok_or_else(|| refused(format!("`{permission}` is not a permission; write {USAGE}")))?;
@@ -82,6 +95,7 @@ pub(super) fn set(arguments: &Arguments) -> Result<(), CtlError> {
             None => statements.push(statement.clone()),
         }
     }
+    let before = grants.clone();
     change(&mut grants, &remote.bucket, &remote.key, &access);
     statements.extend(statements_of(&grants));
     // The statements that stay may still let somebody in.
@@ -90,7 +104,20 @@ pub(super) fn set(arguments: &Arguments) -> Result<(), CtlError> {
         remote.send("DELETE", &query, b"")?;
     } else {
         policy["Statement"] = statements.into();
-        remote.send("PUT", &query, policy.to_string().as_bytes())?;
+        let policy = policy.to_string().into_bytes();
+        match dropped {
+            Some(command) if !grants.is_subset(&before) => {
+                if !put_policy_unless_migrated(&remote, &policy)? {
+                    // The job has always gone on after this line.
+                    tell(format_args!(
+                        "mc: access to `{operand}` is not widened: the bucket was migrated, and `{command}` has no effect with MinIO's \
+                         client. To open it, use `mc alias set` and `mc anonymous set`"
+                    ));
+                    return Ok(());
+                }
+            }
+            _ => drop(remote.send("PUT", &query, &policy)?),
+        }
     }
     let fields = json!({ "bucket": operand, "permission": permission });
     arguments.show(&[format!("Access permission for `{operand}` is set to `{permission}`")], fields);

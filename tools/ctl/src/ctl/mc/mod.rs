@@ -13,6 +13,7 @@ mod bucket;
 mod content_type;
 mod copy;
 mod list;
+mod migrated;
 mod remote;
 mod upload;
 
@@ -40,7 +41,7 @@ const COMMANDS: &[Command] = &[
         usage: "ALIAS URL [ACCESS_KEY SECRET_KEY [API]]",
         operands: 2..=5,
         flags: "api= path,lookup=",
-        run: alias::set,
+        run: alias::add_host,
     },
     Command {
         name: "ready",
@@ -96,7 +97,7 @@ const COMMANDS: &[Command] = &[
         usage: anonymous::USAGE,
         operands: 2..=2,
         flags: "recursive,r",
-        run: anonymous::set,
+        run: anonymous::set_by_former_name,
     },
     Command {
         name: "version enable",

@@ -1,9 +1,10 @@
 //! Policies and temporary credentials with `compatibility = "minio"`.
 
-use crate::access::{policy_of, put_policy, user};
+use crate::access::{identities, policy_of, put_policy, user};
 use crate::client::{Client, Reply, Request};
 use crate::fixture::{Fixture, with_options};
 use crate::sts::{allow, holder, trust};
+use buckets_policy::{PolicyKind, minio};
 use buckets_s3::server::{Compatibility, Options};
 use serde_json::{Value, json};
 
@@ -167,4 +168,58 @@ fn made_up_roles_and_white_space_are_ignored() {
         root.query("iam", "CreateRole", &role).await.expect(200);
         anna.query("sts", "AssumeRole", &made_up).await.expect(403);
     });
+}
+
+#[test]
+fn administration_stays_limited_to_its_buckets_however_the_policy_is_saved() {
+    with_both(async |fixture, mut root, _| {
+        root.put("/other", "").await.expect(200);
+        for (name, pattern, elsewhere) in [("some", "buck*", 403), ("all", "*", 200)] {
+            let statement = json!({ "Effect": "Allow", "Action": "admin:*", "Resource": format!("arn:aws:s3:::{pattern}") });
+            let text = policy_of([&statement]);
+            put_policy(&fixture, name, [&statement]).await;
+            let mut clients = vec![user(&fixture, name, &[name]).await];
+
+            let by_mc = format!("{name}-mc");
+            root.put(&format!("/minio/admin/v3/add-canned-policy?name={by_mc}"), text.clone())
+                .await
+                .expect(200);
+            clients.push(user(&fixture, &by_mc, &[&by_mc]).await);
+
+            let by_iam = format!("{name}-iam");
+            clients.push(user(&fixture, &by_iam, &[]).await);
+            let inline = [("UserName", &*by_iam), ("PolicyName", "own"), ("PolicyDocument", &text)];
+            root.query("iam", "PutUserPolicy", &inline).await.expect(200);
+
+            let key = identities(&fixture, json!({ "addKey": { "policy": text } })).await;
+            clients.push(
+                fixture
+                    .client_of(key["accessKey"].as_str().unwrap(), key["secretKey"].as_str().unwrap())
+                    .await,
+            );
+            clients.push(holder(&fixture, root.query("sts", "AssumeRole", &[("Policy", &text)]).await).await);
+
+            for mut client in clients {
+                client.get("/buckets/admin/v1/buckets?bucket=bucket").await.expect(200);
+                client.get("/buckets/admin/v1/buckets?bucket=other").await.expect(elsewhere);
+                client.get("/minio/admin/v3/list-canned-policies").await.expect(elsewhere);
+            }
+        }
+    });
+}
+
+#[test]
+fn imports_and_denials_keep_their_reach_and_show_no_limit_that_they_lack() {
+    let kind = PolicyKind::Identity;
+    let has_limit =
+        |text: &str| serde_json::from_str::<Value>(text).unwrap()["Statement"].to_string().contains("team-");
+    for field in ["Resource", "NotResource"] {
+        let text =
+            policy_of([json!({ "Effect": "Allow", "Action": "admin:*", field: "arn:aws:s3:::team-*" })]);
+        assert!(has_limit(&minio::translate(&text, kind).unwrap()));
+        assert!(!has_limit(&minio::translate(&text.replace("Allow", "Deny"), kind).unwrap()));
+        let imported = minio::translate_imported(&text, kind).unwrap();
+        assert!(!has_limit(&imported) && !has_limit(&minio::as_minio_returns(&imported, kind)));
+        assert!(minio::differences(&text, kind).concat().contains("allows it everywhere"));
+    }
 }

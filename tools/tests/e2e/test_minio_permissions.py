@@ -226,6 +226,7 @@ def test_after_a_migration_everybody_may_do_the_same_or_is_reported(minio, compa
         for text in (
             "policy no-lists differs from MinIO: listings of versions are denied",
             "policy uploader differs from MinIO: uploads with tags",
+            "policy watcher differs from MinIO: it names buckets for administration",
             "user former is disabled here",
             "policy readonly becomes readonly-minio",
             "policy long becomes long, long-part2",
@@ -238,13 +239,15 @@ def test_after_a_migration_everybody_may_do_the_same_or_is_reported(minio, compa
 def test_policies_that_are_written_for_minio_mean_the_same_and_no_more_after_a_switch(minio):
     # These are in the policy by name, but without effect at MinIO.
     named = {("versions", "data: delete version"), ("versions", "data: get tags")}
+    # MinIO ignores that this administrator is limited to one bucket.
+    refused = ALWAYS | {("watcher", "policies")}
     with node_with("minio") as node:
         fill(node)
-        assert compare(minio, node, CALLERS) == (named, ALWAYS)
+        assert compare(minio, node, CALLERS) == (named, refused)
         restart_as_aws(node)
         more, less = compare(minio, node, CALLERS)
         assert more == named
-        assert {pair for pair in without_missing_keys(less) if pair[0] != "reader"} == ALWAYS | AS_AWS
+        assert {pair for pair in without_missing_keys(less) if pair[0] != "reader"} == refused | AS_AWS
 
 
 def test_mc_and_the_sdk_read_back_what_they_read_from_minio(minio, tmp_path):

@@ -75,6 +75,12 @@ fn of_grant(statement: &Fields, meant: &ActionSet) -> Vec<String> {
     if meant.contains(Action::HeadBucket) && !meant.contains(Action::ListBucket) {
         found.push("HeadBucket needs s3:ListBucket here, not s3:HeadBucket".to_owned());
     }
+    if resources::limits_administration(statement) {
+        found.push(
+            "it names buckets for administration, but allows it everywhere, as at MinIO; save its original here to apply that limit"
+                .to_owned(),
+        );
+    }
     let is_for_all = |resource: &&str| ["arn:aws:s3:::*", "arn:aws:s3:::*/*"].contains(resource);
     let is_unnamed = texts(statement, "Action").contains(&"*") || statement.contains_key("NotAction");
     if is_unnamed && texts(statement, "Resource").iter().any(is_for_all) {

@@ -3,6 +3,7 @@
 //! What must hold:
 //! - Only the translation is stored and decides. So no decision depends on a setting or on the version of a node.
 //! - A name that a statement has stays in it. Where MinIO ignores one, the author's intent wins, and [`differences`] says so.
+//! - Administration that is allowed for some buckets stays limited to them, unless the policy is imported from a MinIO, where it was not.
 //! - The translation carries the original in its `Id`, if there is space. The original is only shown if it translates to exactly the document
 //!   that carries it: nobody can hide permissions behind it.
 
@@ -31,11 +32,35 @@ const VERSION: &str = "2012-10-17";
 
 type Fields = Map<String, Value>;
 
+/// Where a policy comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// Somebody saves it here.
+    Author,
+    /// It was in effect at a MinIO.
+    Import,
+}
+
 /// The policy to store for one that was written for MinIO. The caller checks it like any other.
 ///
 /// A policy that means the same to both, a translation, and one with a version that only AWS knows come back unchanged.
 pub fn translate<'a>(text: &'a str, kind: PolicyKind<'_>) -> Result<Cow<'a, str>, PolicyError> {
-    let Some((mut translated, original)) = translate_statements(text, kind)? else { return Ok(text.into()) };
+    translate_from(Origin::Author, text, kind)
+}
+
+/// As [`translate`], for a policy that was in effect at a MinIO. Its administrators keep what they could do there, and [`differences`] says so.
+pub fn translate_imported<'a>(text: &'a str, kind: PolicyKind<'_>) -> Result<Cow<'a, str>, PolicyError> {
+    translate_from(Origin::Import, text, kind)
+}
+
+fn translate_from<'a>(
+    origin: Origin,
+    text: &'a str,
+    kind: PolicyKind<'_>,
+) -> Result<Cow<'a, str>, PolicyError> {
+    let Some((mut translated, original)) = translate_statements(text, kind, origin)? else {
+        return Ok(text.into());
+    };
     let fits = |text: &str| match kind {
         PolicyKind::Bucket(_) => check_bucket_policy_size(text).is_ok(),
         _ => check_policy_size(text).is_ok(),
@@ -47,7 +72,7 @@ pub fn translate<'a>(text: &'a str, kind: PolicyKind<'_>) -> Result<Cow<'a, str>
 
 /// As [`translate`], for the policy of a session, which nobody reads back.
 pub fn translate_for_session(text: &str) -> Result<String, PolicyError> {
-    Ok(match translate_statements(text, PolicyKind::Session)? {
+    Ok(match translate_statements(text, PolicyKind::Session, Origin::Author)? {
         Some((translated, _)) => without_original(translated),
         // It becomes part of a token.
         None => significant_chars(text).collect(),
@@ -60,7 +85,11 @@ fn without_original(mut translated: Value) -> String {
 }
 
 /// The translation without an `Id`, and the original. `None` if the text is to be stored as it is.
-fn translate_statements(text: &str, kind: PolicyKind<'_>) -> Result<Option<(Value, Value)>, PolicyError> {
+fn translate_statements(
+    text: &str,
+    kind: PolicyKind<'_>,
+    origin: Origin,
+) -> Result<Option<(Value, Value)>, PolicyError> {
     let (written, policy) = spelling::read(text)?;
     let version = policy.get("Version");
     if has_mark(&written) || version.is_some_and(|version| version != VERSION) {
@@ -69,7 +98,7 @@ fn translate_statements(text: &str, kind: PolicyKind<'_>) -> Result<Option<(Valu
     let is_valid = Document::parse(text.trim_start(), kind).is_ok();
     let mut statements = Vec::new();
     for (index, one) in statements_of(&policy).enumerate() {
-        let translated = statement::translate(one.clone(), kind);
+        let translated = statement::translate(one.clone(), kind, origin);
         statements.extend(translated.map_err(|error| PolicyError { statement: Some(index + 1), ..error })?);
     }
     let is_same = !statements.is_empty() && statements.iter().eq(statements_of(&policy));
@@ -119,14 +148,14 @@ pub fn is_blank(text: &str) -> bool {
         .is_ok_and(|(_, policy)| !policy.contains_key("Version") && statements_of(&policy).next().is_none())
 }
 
-/// What a stored policy was translated from. If that is not known, the policy itself.
+/// What a stored policy was translated from. If that is not known, or has a limit that the translation lacks, the policy itself.
 pub fn original<'a>(stored: &'a str, kind: PolicyKind<'_>) -> Cow<'a, str> {
     let find = || {
         let mut policy: Value = serde_json::from_str(stored).ok()?;
         let id = policy.as_object_mut()?.remove("Id")?;
         let original = id.as_str()?.strip_prefix(MARK)?;
         // It may differ from what was written only in spelling, so that it needs no translation any more.
-        let translated = match translate_statements(original, kind).ok()? {
+        let translated = match translate_statements(original, kind, Origin::Author).ok()? {
             Some((translated, _)) => translated,
             None => {
                 let (_, mut same) = spelling::read(original).ok()?;

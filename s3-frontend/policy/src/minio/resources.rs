@@ -22,6 +22,19 @@ pub(super) fn translate_variables(statement: &mut Fields) {
     replace(statement, |resource| vec![with_our_variables(resource)]);
 }
 
+/// Whether a statement allows administration for some buckets only. MinIO ignores that limit.
+pub(super) fn limits_administration(statement: &Fields) -> bool {
+    let is_everything = |resource: &&str| matches!(resource.strip_prefix(S3_ARN_START), Some("*" | "*/*"));
+    let names_buckets = |field| {
+        let list = texts(statement, field);
+        !list.is_empty() && list.iter().all(|resource| resource.starts_with(S3_ARN_START))
+    };
+    is_allow(statement)
+        && actions::are_of_admin(statement)
+        && FIELDS.into_iter().any(names_buckets)
+        && !texts(statement, "Resource").iter().any(is_everything)
+}
+
 /// MinIO applies a statement for administrators whatever buckets it names.
 pub(super) fn remove_ignored(statement: &mut Fields) {
     for field in FIELDS {

@@ -1,7 +1,7 @@
 //! One statement of MinIO, and the statements that mean the same here.
 
 use super::conditions::Conditions;
-use super::{Fields, actions, resources, texts};
+use super::{Fields, Origin, actions, resources, texts};
 use crate::error::PolicyError;
 use crate::json::Json;
 use crate::key::KeyName;
@@ -12,7 +12,11 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 /// A statement that MinIO could not have, or that names somebody here, keeps the meaning that it has at AWS.
-pub(super) fn translate(mut statement: Fields, kind: PolicyKind<'_>) -> Result<Vec<Fields>, PolicyError> {
+pub(super) fn translate(
+    mut statement: Fields,
+    kind: PolicyKind<'_>,
+    origin: Origin,
+) -> Result<Vec<Fields>, PolicyError> {
     if !matches!(kind, PolicyKind::Bucket(_)) {
         statement.remove("Principal");
     }
@@ -23,7 +27,8 @@ pub(super) fn translate(mut statement: Fields, kind: PolicyKind<'_>) -> Result<V
         conditions.write(&mut statement)?;
         actions::add_implied(&mut statement);
         resources::translate_variables(&mut statement);
-        if actions::are_of_admin(&statement) {
+        let keeps_limit = origin == Origin::Author && resources::limits_administration(&statement);
+        if actions::are_of_admin(&statement) && !keeps_limit {
             resources::remove_ignored(&mut statement);
         }
         let for_buckets = resources::add_buckets(&mut statement);

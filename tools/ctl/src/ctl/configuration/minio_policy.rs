@@ -45,7 +45,7 @@ pub(super) fn differences(what: &str, policy: &Value, kind: PolicyKind<'_>) -> V
 
 pub(super) fn translate(policy: &Value, kind: PolicyKind<'_>) -> Result<Value, PolicyError> {
     let text = effective(policy).to_string();
-    let translated = minio::translate(&text, kind)?;
+    let translated = minio::translate_imported(&text, kind)?;
     Ok(serde_json::from_str(&translated).unwrap_or_default())
 }
 

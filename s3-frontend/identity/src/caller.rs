@@ -450,6 +450,15 @@ impl Caller {
             && self.lineage.root_secret == other.lineage.root_secret
     }
 
+    /// Whether it is the default account's root user, or a session of any kind that began with one of that user's keys.
+    pub fn descends_from_default_root(&self) -> bool {
+        let is_root = |arn: &str| {
+            arn.strip_prefix("arn:aws:iam::").and_then(|rest| rest.strip_suffix(":root"))
+                == Some(DEFAULT_ACCOUNT)
+        };
+        self.lineage.root_secret.is_some() || is_root(&self.identity.arn) || is_root(&self.limited_user)
+    }
+
     /// Whether it is a root user whose access key is not limited.
     pub fn is_unlimited_root(&self) -> bool {
         self.identity.kind == IdentityKind::Root && !self.is_limited()

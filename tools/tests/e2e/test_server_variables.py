@@ -4,6 +4,7 @@ import base64
 import io
 import shutil
 
+import boto3
 import httpx
 import pytest
 from minio import Minio
@@ -88,11 +89,16 @@ def test_without_root_access_only_users_get_in():
         node.tool("mc", "admin", "policy", "attach", "it", "consoleAdmin", "--user", "operator")
         node.tool("mc", "admin", "user", "svcacct", "add", "it", node.access_key, "--access-key", "of-root", "--secret-key", "12345678")
         session = AssumeRoleProvider(sts_endpoint=node.endpoint, access_key=node.access_key, secret_key=node.secret_key).retrieve()
+        federated = []
+        for keys in ((node.access_key, node.secret_key), ("of-root", "12345678")):
+            sts = boto3.Session(*keys).client("sts", "us-east-1", endpoint_url=node.endpoint)
+            token = sts.get_federation_token(Name="guest")["Credentials"]
+            federated.append(node.client(token["AccessKeyId"], token["SecretAccessKey"], session_token=token["SessionToken"]))
 
         restart(node, MINIO_API_ROOT_ACCESS="off", MINIO_PROMETHEUS_AUTH_TYPE="jwt")
         assert node.has_encrypted("operator", "its-password")
         of_session = node.client(session.access_key, session.secret_key, session_token=session.session_token)
-        for client in (node.client(), node.client("of-root", "12345678"), of_session):
+        for client in (node.client(), node.client("of-root", "12345678"), of_session, *federated):
             with refused(403, "InvalidAccessKeyId"):
                 client.list_buckets()
         form = node.client().generate_presigned_post("kept", "form")

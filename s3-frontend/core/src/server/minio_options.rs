@@ -3,8 +3,7 @@
 use super::console::address::ConsoleAddress;
 use crate::protocol::s3::error::{Code, S3Result};
 use buckets_engine::api::CompressionRules;
-use buckets_identity::{Caller, DEFAULT_ACCOUNT};
-use buckets_policy::IdentityKind;
+use buckets_identity::Caller;
 use std::sync::Arc;
 
 /// What `bucketsd server` takes from MinIO's variables.
@@ -37,8 +36,7 @@ pub enum MetricsAccess {
 impl MinioOptions {
     /// Fails if the sender of a request is root, and root is refused. Jobs that root has started are no requests, and go on.
     pub fn check_root_access(&self, caller: &Caller) -> S3Result<()> {
-        let identity = &caller.identity;
-        if self.refuses_root && identity.kind == IdentityKind::Root && identity.account == DEFAULT_ACCOUNT {
+        if self.refuses_root && caller.descends_from_default_root() {
             let message = "The root user is disabled by MINIO_API_ROOT_ACCESS=off.";
             return Err(Code::InvalidAccessKeyId.with_message(message));
         }

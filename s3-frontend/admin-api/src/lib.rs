@@ -113,7 +113,9 @@ pub use remotes::{
     GatewayCache, IntelligentTiering, REMOTES_PATH, RemoteChange, RemoteInfo, RemoteKind, RemoteUsage,
     Remotes,
 };
-pub use replication_targets::{REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo};
+pub use replication_targets::{
+    REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo, WithSourceBuckets,
+};
 pub use requests::{
     AFTER_PARAMETER, DiskTime, FILTER_PARAMETER, LIVE_REQUESTS_MAX, LiveRequest, LiveRequests, PartitionTime,
     REQUEST_PARAMETER, REQUESTS_PATH, SLOW_REQUESTS_PATH, SlowRequest, TraceFilter, Wait, WaitKind,

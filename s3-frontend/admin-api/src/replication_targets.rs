@@ -2,8 +2,9 @@
 
 use crate::remote_location::{RemoteKeys, RemoteLocation};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
-/// GET: a list of [`ReplicationTargetInfo`], by name. POST: a [`ReplicationTargetChange`].
+/// GET: a list of [`ReplicationTargetInfo`], by name. POST: a [`ReplicationTargetChange`]. Each is in a [`WithSourceBuckets`].
 pub const REPLICATION_TARGETS_PATH: &str = "/buckets/admin/v1/replication/targets";
 
 /// A target, as the node that answers sees it.
@@ -27,4 +28,22 @@ pub enum ReplicationTargetChange {
     Add { name: String, location: RemoteLocation, keys: RemoteKeys },
     /// Refused while a rule names it.
     Remove { name: String },
+}
+
+/// A target or its change, and the buckets whose rules may name the target.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct WithSourceBuckets<T> {
+    #[serde(flatten)]
+    pub target: T,
+    /// A change without any keeps those that the target has. If a target has none, only administrators give a bucket its first rule for it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub source_buckets: BTreeSet<String>,
+}
+
+impl<T> WithSourceBuckets<T> {
+    pub fn new(target: T, source_buckets: BTreeSet<String>) -> Self {
+        WithSourceBuckets { target, source_buckets }
+    }
 }

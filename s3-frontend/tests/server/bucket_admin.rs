@@ -179,6 +179,7 @@ fn a_new_replication_rule_needs_the_permission_to_read_every_object() {
         let mut root = fixture.client().await;
         root.put("/bucket", "").await.expect(200);
         root.put("/bucket?versioning", VERSIONED).await.expect(200);
+        root.put("/bucket?replication", RULES.replace("Enabled", "Disabled")).await.expect(200);
         let all = statement("Allow", "s3:*", "*");
         let mut limited =
             user_with(&fixture, "limited", [&all, &statement("Deny", "s3:GetObject", "bucket/private/*")])

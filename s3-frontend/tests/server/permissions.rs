@@ -138,7 +138,7 @@ fn requests() -> Vec<(&'static str, &'static str, Request)> {
         request("PutBucketReplication", "PutReplicationConfiguration", "PUT", "/bucket?replication"),
         (
             "PutBucketReplication",
-            "PutReplicationConfiguration GetObject admin:StartBatchJob",
+            "PutReplicationConfiguration GetObject DeleteObject admin:StartBatchJob admin:SetBucketTarget",
             Request::new("PUT", "/bucket?replication").body(with_existing),
         ),
         request("DeleteBucketReplication", "PutReplicationConfiguration", "DELETE", "/bucket?replication"),

@@ -1,5 +1,6 @@
 //! Copies of objects at other deployments.
 
+mod access;
 mod both_ways;
 mod versions;
 

@@ -82,6 +82,30 @@ def test_all_nodes_use_a_new_target_and_its_new_keys(sides, tmp_path):
         first.client().put_bucket_replication(Bucket="photos", ReplicationConfiguration=rules(target="backup"))
 
 
+def test_only_the_buckets_that_a_target_names_get_rules_for_it(sides, tmp_path):
+    deployment, other = sides
+    node = deployment.nodes[0]
+    versioned("payroll", node, other)
+    versioned("private", node)
+    add = adding("named", other.endpoint, "payroll", new_keys(other, "named"), tmp_path)
+    assert "exact name" in node.control(*add, "--source-bucket", "pay*").stderr
+    node.control(*add, "--source-bucket", "payroll", check=True)
+    node.control(*add, check=True)
+    assert targets(node)["named"]["sourceBuckets"] == ["payroll"]
+    user = node.client(*new_keys(node, "ann"))
+    user.put_bucket_replication(Bucket="payroll", ReplicationConfiguration=rules(target="named"))
+    for client in (user, node.client()):
+        with refused(403, "AccessDenied"):
+            client.put_bucket_replication(Bucket="private", ReplicationConfiguration=rules(target="named"))
+
+    # A rule that exists keeps working.
+    node.control(*add, "--source-bucket", "private", check=True)
+    for bucket in ("payroll", "private"):
+        user.put_bucket_replication(Bucket=bucket, ReplicationConfiguration=rules(target="named"))
+        user.put_object(Bucket=bucket, Key=bucket)
+    wait_for_keys(other, "payroll", ["payroll", "private"])
+
+
 def test_keys_are_stored_encrypted_and_outlast_the_secret(sides, tmp_path):
     _, other = sides
     keys = new_keys(other, "lasting")

@@ -224,6 +224,7 @@ def test_a_deleted_object_reappears_only_under_a_rule_for_existing_objects(here,
 @pytest.mark.long
 def test_a_user_without_permissions_for_versions_copies_current_objects(here, there, tmp_path):
     actions = ["s3:GetObject", "s3:ListBucket", "s3:GetBucket*", "s3:*ReplicationConfiguration", "s3:InitiateReplication", "admin:*"]
+    actions.append("s3:DeleteObject*")
     policy = tmp_path / "policy.json"
     policy.write_text(json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": actions, "Resource": "*"}]}))
     here.node.control("policy", "put", here.name, policy, check=True)

@@ -10,25 +10,30 @@ use super::{AdminResult, check_deployment, missing};
 use crate::replication::stored_targets::StoredTarget;
 use crate::replication::target::RemoteObject;
 use crate::replication::target::configured_target;
-use crate::replication::target::find_target;
-use buckets_admin_api::{RemoteKeys, RemoteLocation, ReplicationTargetChange, ReplicationTargetInfo};
+use crate::replication::target::{find_target, source_buckets};
+use buckets_admin_api::{
+    RemoteKeys, RemoteLocation, ReplicationTargetChange, ReplicationTargetInfo, WithSourceBuckets,
+};
 use buckets_engine::api::ObjectError;
 use buckets_policy::Action;
 use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
-use buckets_s3_core::protocol::s3::names::Resource;
+use buckets_s3_core::protocol::s3::names::{Resource, is_bucket_name};
 use buckets_s3_core::protocol::s3::replication::ReplicationRules;
 use buckets_s3_core::server::ReplicationTarget;
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::op::bucket_notification::{present_rules, rules_in};
 use buckets_s3_core::server::request_body::RequestBody;
 use futures::{StreamExt, stream};
+use serde::Deserialize;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Stored targets. Every node has them in memory, and a list asks each.
 const TARGETS_MAX: usize = 1000;
+/// Buckets that one target names.
+const SOURCE_BUCKETS_MAX: usize = 100;
 /// A name is a part of a header of each object that is copied.
 const NAME_BYTES_MAX: usize = 80;
 /// Targets that a list asks at the same time.
@@ -39,7 +44,9 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(3);
 const ADD_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// All targets, except those that were added for a bucket that the caller may not see.
-pub(super) async fn list_allowed(call: &Call<'_>) -> AdminResult<Vec<ReplicationTargetInfo>> {
+pub(super) async fn list_allowed(
+    call: &Call<'_>,
+) -> AdminResult<Vec<WithSourceBuckets<ReplicationTargetInfo>>> {
     check_deployment(call, Action::GetBucketTarget)?;
     let mut hidden = BTreeSet::new();
     for target in StoredTarget::all(call) {
@@ -49,7 +56,11 @@ pub(super) async fn list_allowed(call: &Call<'_>) -> AdminResult<Vec<Replication
             hidden.insert(target.name);
         }
     }
-    list(call, |name| !hidden.contains(name)).await
+    let with_buckets = |target: ReplicationTargetInfo| {
+        let buckets = source_buckets(call, &target.name);
+        WithSourceBuckets::new(target, buckets)
+    };
+    Ok(list(call, |name| !hidden.contains(name)).await?.into_iter().map(with_buckets).collect())
 }
 
 /// The targets whose names are wanted. The permission was checked.
@@ -83,10 +94,23 @@ async fn has_versioning(
     }
 }
 
+/// A [`WithSourceBuckets`] in which a misspelt field is an error.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct RequestedChange {
+    #[serde(flatten)]
+    target: ReplicationTargetChange,
+    #[serde(default)]
+    source_buckets: BTreeSet<String>,
+}
+
 pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<()> {
     check_deployment(call, Action::SetBucketTarget)?;
-    match parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)? {
-        ReplicationTargetChange::Add { name, location, keys } => add(call, &name, location, keys, None).await,
+    let change: RequestedChange = parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)?;
+    match change.target {
+        ReplicationTargetChange::Add { name, location, keys } => {
+            add(call, &name, location, keys, None, change.source_buckets).await
+        }
         ReplicationTargetChange::Remove { name } => remove(call, &name).await,
     }
 }
@@ -111,13 +135,14 @@ pub(super) fn is_same_bucket(one: &RemoteLocation, other: &RemoteLocation) -> bo
     (&one.endpoint, &one.bucket) == (&other.endpoint, &other.bucket)
 }
 
-/// Adds a target, or replaces its keys.
+/// Adds a target, or replaces its keys. `named`: the buckets that may use it; without any, it keeps those that it has.
 pub(super) async fn add(
     call: &Call<'_>,
     name: &str,
     location: RemoteLocation,
     keys: RemoteKeys,
     source_bucket: Option<&str>,
+    mut named: BTreeSet<String>,
 ) -> AdminResult<()> {
     // The sender may have lost the permission while the body arrived.
     let call = &call.with_newest_caller()?;
@@ -129,9 +154,19 @@ pub(super) async fn add(
         );
         return Err(Code::InvalidRequest.with_message(why).into());
     }
+    if named.len() > SOURCE_BUCKETS_MAX || !named.iter().all(|bucket| is_bucket_name(bucket)) {
+        let why =
+            format!("A target has up to {SOURCE_BUCKETS_MAX} source buckets, each with its exact name.");
+        return Err(Code::InvalidRequest.with_message(why).into());
+    }
+    for bucket in &named {
+        authorize_change(call, Some(bucket)).await?;
+    }
     let target = checked(location, &keys)?;
     let location = target.location();
-    call.note_details(|| json!({ "addReplicationTarget": { "name": name, "location": location } }));
+    call.note_details(
+        || json!({ "addReplicationTarget": { "name": name, "location": location, "sourceBuckets": named } }),
+    );
     call.store.check_stored_targets().await?;
     refuse_configured(call, name)?;
     let present = StoredTarget::find(call, name);
@@ -152,7 +187,10 @@ pub(super) async fn add(
         Ok(false) => return conflict(format!("{location} has no versioning; enable it there")),
         Err(why) => return conflict(format!("{location} cannot be used: {why}")),
     }
-    StoredTarget::put(call, name, (&location, &keys), source_bucket, present.as_ref()).await?;
+    if named.is_empty() {
+        named = present.as_ref().map(StoredTarget::source_buckets).unwrap_or_default();
+    }
+    StoredTarget::put(call, name, (&location, &keys), source_bucket, named, present.as_ref()).await?;
     tracing::info!(by = call.caller_name(), name, %location, "a target of replication was stored");
     Ok(())
 }

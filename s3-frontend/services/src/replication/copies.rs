@@ -4,13 +4,16 @@
 //! - The status of a version has the id that the target has returned for its copy: `COMPLETED: ID`.
 //! - At Buckets, a copy has the id of its original.
 //!
-//! What must hold: the id `null` alone proves nothing, because later writes and other buckets have it, too.
+//! What must hold:
+//! - Clients can write the id of an original. So that id can expose the version that carries it, but never the version that it names.
+//! - The id `null` alone proves nothing, because later writes and other buckets have it, too.
 
 use super::Replicator;
 use buckets_engine::api::{
     FormerVersion, ListEntry, ListedVersion, ObjectError, ObjectHeaders, REPLICATION_TO, VersionId,
 };
-use buckets_s3_core::protocol::s3::object_headers::{COMPLETED, header_of};
+use buckets_s3_core::protocol::s3::copy_ids::{COPIES, fingerprint, ids_in};
+use buckets_s3_core::protocol::s3::object_headers::{COMPLETED, SOURCE_VERSION, header_of};
 use buckets_s3_core::server::op::bucket_replication::{headers_of_marker, listing_of_versions, source_of};
 use buckets_s3_core::server::{HttpResponse, Shared};
 
@@ -100,11 +103,6 @@ pub(super) fn completed<'a>(ids: impl IntoIterator<Item = &'a str>) -> String {
     if ids.is_empty() { COMPLETED.to_owned() } else { format!("{COMPLETED}: {}", ids.join(" ")) }
 }
 
-fn ids_in(status: &str) -> impl Iterator<Item = &str> {
-    let ids = status.strip_prefix(COMPLETED).and_then(|rest| rest.strip_prefix(':'));
-    ids.unwrap_or_default().split_whitespace()
-}
-
 /// The ids of the copies of a version at a target, the newest first.
 pub(super) fn copies_at<'a>(headers: &'a ObjectHeaders, target: &str) -> Vec<&'a str> {
     ids_in(status_at(headers, target).unwrap_or_default()).collect()
@@ -116,9 +114,15 @@ pub(super) fn target_with_copy<'a>(headers: &'a ObjectHeaders, id: &str) -> Opti
     naming.find_map(|(name, _)| name.strip_prefix(REPLICATION_TO))
 }
 
-/// Whether a version names this id as that of its copy or of its original.
+/// Whether a version names this id as that of its copy or of its original. That is a reason to leave something alone, and no proof.
 pub(super) fn names(headers: &ObjectHeaders, id: &str) -> bool {
     id != NULL && (source_of(headers) == Some(id) || target_with_copy(headers, id).is_some())
+}
+
+/// Whether the version in a response itself says that it is the copy or the original of the version with this id.
+pub(super) fn confirms(there: &HttpResponse, id: &str) -> bool {
+    let is_original = there.header(COPIES).is_some_and(|copies| copies.contains(&fingerprint(id)));
+    id != NULL && (is_original || there.header(SOURCE_VERSION) == Some(id))
 }
 
 /// The id of the version that a response is about, if it is unique and can be stored.

@@ -43,11 +43,11 @@ use buckets_s3_core::protocol::s3::replication::{ReplicationRule, ReplicationRul
 use buckets_s3_core::server::HttpResponse;
 use buckets_s3_core::server::Shared;
 use bytes::Bytes;
-use copies::{completed, copies_at, has_etag, id_in, is_completed, names, status_at};
+use copies::{completed, confirms, copies_at, has_etag, id_in, is_completed, names, status_at};
 use failure::{Failure, FailureKind};
 use older::{Need, Older};
 use serde::{Deserialize, Serialize};
-use target::{Body, RemoteObject, UNREADABLE};
+use target::{Body, RemoteObject, UNREADABLE, replica};
 
 /// Of these only a few are copied at the same time, so that others do not wait for them.
 pub(super) const LARGE_BYTES_MIN: u64 = 16 << 20;
@@ -586,6 +586,14 @@ impl<'a> Replicator<'a> {
         };
         if id == before || !is_alike || self.history().await?.iter().any(|own| names(&own.headers, id)) {
             return Ok(None);
+        }
+        if change.kind == ChangeKind::Delete && newest.header("server") == Some("Buckets") {
+            // A delete marker names its original only if it is asked for by its id.
+            let marker =
+                self.remote.exchange("HEAD", vec![("versionId", id)], vec![replica()], Body::Empty).await?;
+            if change.version.as_deref().is_some_and(|own| confirms(&marker, own)) {
+                return Ok(Some(Attempt::made(newest)));
+            }
         }
         // It may also be the delete marker of a client, or the copy of an equal object of another bucket. So its id is not noted.
         Ok(Some(Attempt::Made(None)))

@@ -8,7 +8,7 @@
 //! - Once an older version was sent, the newest one follows, also if the job is cancelled or a node crashes. If the target refuses the
 //!   newest one, a key that had no object there gets a delete marker.
 
-use super::copies::{NULL, OwnVersion, copies_at, has_etag, id_in, is_completed, names, status_at};
+use super::copies::{NULL, OwnVersion, confirms, copies_at, has_etag, id_in, is_completed, names, status_at};
 use super::failure::Failure;
 use super::{Change, ChangeKind, Replicator, is_of_client};
 use buckets_engine::api::{ConfirmLead, FormerVersion, TAGGING, VersionId};
@@ -77,7 +77,8 @@ impl OwnVersion {
         }
     }
 
-    /// Whether the version in a response is proven to be its copy or its original.
+    /// Whether the version in a response is its copy or its original, if the writers of both are believed. That is enough to decide
+    /// which versions to add.
     pub(super) fn is_same_as(&self, there: &HttpResponse) -> bool {
         let source = there.header(SOURCE_VERSION).filter(|source| *source != NULL);
         id_in(there).is_some_and(|id| names(&self.headers, id))
@@ -216,8 +217,11 @@ impl Replicator<'_> {
     pub(super) async fn hide_older(&self, confirm_lead: &ConfirmLead) -> Result<(), Failure> {
         let newest = self.look(confirm_lead).await?;
         let history = self.history().await?;
-        if newest.status == 200 && history.iter().any(|own| !own.listed.is_latest && own.is_same_as(&newest))
-        {
+        let is_copied = |own: &OwnVersion| {
+            confirms(&newest, &own.listed.id().to_string())
+                || id_in(&newest).is_some_and(|id| copies_at(&own.headers, self.target).contains(&id))
+        };
+        if newest.status == 200 && history.iter().any(|own| !own.listed.is_latest && is_copied(own)) {
             self.delete(&newest, None).await?;
         }
         Ok(())

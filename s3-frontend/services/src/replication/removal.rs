@@ -6,7 +6,7 @@
 //! - A lock at the target is never bypassed.
 //! - If something stays there that may be the copy, the change counts as failed.
 
-use super::copies::{NULL, copies_at, names};
+use super::copies::{NULL, confirms, copies_at, names, target_with_copy};
 use super::failure::{Failure, FailureKind, RequestOutcome};
 use super::target::{Body, RemoteVersion, replica};
 use super::{Change, Replicator, is_of_client};
@@ -96,8 +96,10 @@ impl Replicator<'_> {
         let mut similar = self.remote.versions().await?;
         similar
             .retain(|there| there.is_delete_marker == removed.is_delete_marker && there.size == removed.size);
-        if let Some(named) = similar.iter().find(|there| names(&removed.headers, &there.id)) {
-            return Ok(vec![named.id.clone()]);
+        // A version that is named is the only candidate, but it needs a proof like any other.
+        let named = similar.iter().position(|there| names(&removed.headers, &there.id));
+        if let Some(at) = named {
+            similar = vec![similar.swap_remove(at)];
         }
         if similar.is_empty() {
             return Ok(Vec::new());
@@ -107,7 +109,7 @@ impl Replicator<'_> {
         let mut doubtful = None;
         for there in similar {
             self.shared.env.yield_if_needed().await;
-            if remaining.iter().any(|own| names(&own.headers, &there.id)) {
+            if named.is_none() && remaining.iter().any(|own| names(&own.headers, &there.id)) {
                 continue;
             }
             match self.proof(change, removed, &there).await? {
@@ -116,9 +118,11 @@ impl Replicator<'_> {
                 Proof::Other => {}
             }
         }
+        // An original learns the id of its copy a moment after the copy is written.
+        let kind = if named.is_some() { FailureKind::Doubtful } else { FailureKind::Lasting };
         match doubtful {
-            Some(id) if proven.is_empty() => Err(FailureKind::Lasting.because(format!(
-                "the version {id} stays at the target, because nothing proves that it is the copy of the removed version"
+            Some(id) if proven.is_empty() => Err(kind.because(format!(
+                "the version {id} stays at the target, because nothing proves that it is the copy or the original of the removed version"
             ))),
             _ => Ok(proven),
         }
@@ -140,13 +144,20 @@ impl Replicator<'_> {
             400 | 404 => return Ok(Proof::Other),
             _ => return Err(response.failure()),
         }
+        if change.version.as_deref().is_some_and(|own| confirms(&response, own)) {
+            return Ok(Proof::Same);
+        }
         let has_content = there.is_delete_marker || there.etag == removed.etag;
         let original = source_of(&removed.headers);
         let is_own = |source| change.version.as_deref() == Some(source);
         let is_marker_of_client = VersionId::parse(&there.id).is_some_and(|id| id.is_marker_of_client());
+        let was_returned = target_with_copy(&removed.headers, &there.id).is_some();
         Ok(match response.header(SOURCE_VERSION) {
-            Some(NULL) if is_own(NULL) || original == Some(NULL) => Proof::Missing,
-            Some(source) if is_own(source) || original == Some(source) => Proof::Same,
+            // The target has returned this id while it had another name.
+            Some(NULL) if was_returned && is_own(NULL) => Proof::Same,
+            None if was_returned && !is_of_client(&response) && !is_marker_of_client => Proof::Same,
+            _ if original == Some(there.id.as_str()) => Proof::Missing,
+            Some(source) if is_own(source) || original == Some(source) => Proof::Missing,
             Some(_) => Proof::Other,
             None if has_content && there.id == NULL && original == Some(NULL) => Proof::Missing,
             // The removed marker may be a copy of this one from a build that did not note that.

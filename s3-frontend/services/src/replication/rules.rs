@@ -1,6 +1,6 @@
 //! PutBucketReplication and DeleteBucketReplication.
 
-use crate::replication::target::find_target;
+use crate::replication::target::{find_target, source_buckets};
 use buckets_engine::api::Versioning;
 use buckets_policy::Action;
 use buckets_s3_core::protocol::limits::RULES_XML_BYTES_MAX;
@@ -21,6 +21,9 @@ pub(crate) async fn put_bucket_replication(
     let document = call.read_xml(body, RULES_XML_BYTES_MAX).await?;
     let mut rules = ReplicationRules::from_xml(&document, |name| find_target(call, name).is_some())?;
     let earlier = present_rules(call).await?.0.replication.unwrap_or_default();
+    for target in rules.targets().difference(&earlier.targets()) {
+        check_may_use(call, target).await?;
+    }
     if rules.copies_other_objects(&earlier) {
         // No policy for this bucket applies to the copies.
         let bucket = call.allowed_bucket()?;
@@ -36,7 +39,11 @@ pub(crate) async fn put_bucket_replication(
             rules.ask_for_no_more_existing_objects(&earlier);
         }
     }
+    if rules.copies_more_delete_markers(&earlier) {
+        call.check_all_objects(Action::DeleteObject, &*call.allowed_bucket()?)?;
+    }
     if rules.copies_more_removals(&earlier) {
+        call.check_all_objects(Action::DeleteObjectVersion, &*call.allowed_bucket()?)?;
         check_nodes_copy_removals(call).await?;
     }
     if call.allowed_bucket()?.info.settings.versioning != Versioning::Enabled {
@@ -46,6 +53,26 @@ pub(crate) async fn put_bucket_replication(
     }
     change_rules(call, |present| present.replication = Some(rules.clone())).await?;
     Ok((call.empty(200), asks_for_existing))
+}
+
+/// Fails unless the bucket may get its first rule for a target. Buckets that share a target can overwrite and hide each other's copies.
+async fn check_may_use(call: &Call<'_>, target: &str) -> S3Result<()> {
+    let bucket = call.bucket();
+    let named = source_buckets(call, target);
+    if named.contains(bucket) {
+        return Ok(());
+    }
+    if !named.is_empty() {
+        return Err(Code::AccessDenied.with_message(format!(
+            "The target {target} is for other buckets. An administrator can add it again with --source-bucket for those and for {bucket}."
+        )));
+    }
+    call.check_admin(Action::SetBucketTarget).map_err(|_| {
+        Code::AccessDenied.with_message(format!(
+            "The target {target} names no source buckets, so the first rule of {bucket} for it needs admin:SetBucketTarget for all buckets."
+        ))
+    })?;
+    call.check_deployment_admin_on(Action::SetBucketTarget, bucket).await
 }
 
 /// Fails while a node of an earlier build answers. It would drop the removals in its partitions without a word.

@@ -1,6 +1,6 @@
 //! The requests that copy a version, a delete marker or tags.
 
-use super::copies::{copies_at, id_in};
+use super::copies::{confirms, copies_at, id_in};
 use super::failure::{Failure, FailureKind, RequestOutcome};
 use super::target::{Body, SentParts, replica};
 use super::{Attempt, Change, Replicator, is_of_client};
@@ -195,12 +195,17 @@ impl Replicator<'_> {
         // Rules with tags may not have copied this version. Then an older one is there, or what a client has written.
         let source = present.header(SOURCE_VERSION);
         let own = info.version.map(|version| version.to_string());
-        // The object here may be a copy itself: of that one, or of the same version elsewhere. Or another program has copied it.
-        let origin = header_of(&info.headers, SOURCE_VERSION);
-        let is_same = source == own.as_deref()
-            || origin.is_some() && (origin == source || origin == present.header("x-amz-version-id"))
-            || source.is_none() && present.etag()? == format!("\"{}\"", info.etag);
-        if (source.is_some() || is_of_client(present)) && !is_same {
+        let is_copy = header_of(&info.headers, REPLICATION_STATUS).is_some();
+        let is_same = if is_copy {
+            // No rule has sent it, and its writer may have named any original.
+            own.as_deref().is_some_and(|own| confirms(present, own))
+        } else if source.is_some() {
+            source == own.as_deref()
+        } else {
+            // Another program may have copied it.
+            !is_of_client(present) || present.etag()? == format!("\"{}\"", info.etag)
+        };
+        if !is_same {
             return Ok(());
         }
         self.send_tags(&info.headers, present.header("x-amz-version-id")).await

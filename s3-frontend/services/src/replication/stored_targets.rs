@@ -9,6 +9,7 @@ use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::server::Shared;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 /// The start of the names of their records.
@@ -23,6 +24,9 @@ struct Record {
     sealed_keys: Vec<u8>,
     #[serde(skip_serializing_if = "Option::is_none")]
     source_bucket: Option<String>,
+    /// The buckets that may use it, besides `source_bucket`. Earlier builds ignore the field.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    source_buckets: BTreeSet<String>,
 }
 
 /// A target as it was read.
@@ -61,6 +65,11 @@ impl StoredTarget {
         self.record.source_bucket.as_deref()
     }
 
+    /// All buckets that may use it.
+    pub(crate) fn source_buckets(&self) -> BTreeSet<String> {
+        self.record.source_buckets.iter().chain(&self.record.source_bucket).cloned().collect()
+    }
+
     /// `None` if this node lacks the secret that they were encrypted with.
     pub(crate) fn keys(&self, shared: &Shared) -> Option<RemoteKeys> {
         let name = secret_name(&self.name, &self.record.address);
@@ -73,11 +82,13 @@ impl StoredTarget {
         name: &str,
         (location, keys): (&RemoteLocation, &RemoteKeys),
         source_bucket: Option<&str>,
+        source_buckets: BTreeSet<String>,
         present: Option<&StoredTarget>,
     ) -> Result<(), ObjectError> {
         let address = location.to_address();
         let sealed_keys = shared.store.encrypt_secret(&secret_name(name, &address), &keys.to_text()).to_vec();
-        let record = Record { address, sealed_keys, source_bucket: source_bucket.map(str::to_owned) };
+        let record =
+            Record { address, sealed_keys, source_bucket: source_bucket.map(str::to_owned), source_buckets };
         replace(shared, name, present, Some(&record)).await
     }
 

@@ -20,7 +20,7 @@ use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::channel::oneshot;
 use futures::future::{Either, select};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -51,6 +51,14 @@ pub(crate) fn find_target<'a>(shared: &'a Shared, name: &str) -> Option<Cow<'a, 
         let stored = StoredTarget::find(shared, name)?;
         ReplicationTarget::new(&stored.location, stored.keys(shared)?).map(Cow::Owned)
     })
+}
+
+/// The buckets that a target names as its sources. A target in the configuration names none.
+pub(crate) fn source_buckets(shared: &Shared, name: &str) -> BTreeSet<String> {
+    match (configured_target(shared, name), StoredTarget::find(shared, name)) {
+        (None, Some(stored)) => stored.source_buckets(),
+        _ => BTreeSet::new(),
+    }
 }
 
 /// Size and ETag of each part that an upload has.

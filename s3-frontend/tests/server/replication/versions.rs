@@ -15,7 +15,7 @@ fn rules_of_mc() -> String {
 }
 
 /// The path of each version and delete marker, in the order of the listing.
-fn versions(world: &World, side: usize) -> Vec<String> {
+pub(super) fn versions(world: &World, side: usize) -> Vec<String> {
     let listing = world.get(side, "/bucket?versions").expect(200);
     let named = listing.elements("Key").into_iter().zip(listing.elements("VersionId"));
     named.map(|(key, id)| format!("/bucket/{key}?versionId={id}")).collect()

@@ -20,7 +20,9 @@ use buckets_admin_api::{
     TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH,
     UsageSample, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
 };
-use buckets_admin_api::{REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo};
+use buckets_admin_api::{
+    REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo, WithSourceBuckets,
+};
 use buckets_admin_api::{SITE_CONFIRMATION_PATH, SITES_PATH, SiteRequest, Sites};
 use buckets_ring::TopologyJson;
 use buckets_ring::id::GroupId;
@@ -214,10 +216,25 @@ impl AdminClient {
         self.ask("GET", REPLICATION_TARGETS_PATH, &[], b"")
     }
 
+    /// The targets of replication, and the buckets that may use each.
+    pub fn replication_targets_with_sources(
+        &self,
+    ) -> Result<Vec<WithSourceBuckets<ReplicationTargetInfo>>, AdminClientError> {
+        self.ask("GET", REPLICATION_TARGETS_PATH, &[], b"")
+    }
+
     /// Adds or removes a target of replication.
     pub fn change_replication_target(
         &self,
         change: &ReplicationTargetChange,
+    ) -> Result<(), AdminClientError> {
+        self.change_replication_target_with_sources(&WithSourceBuckets::new(change.clone(), [].into()))
+    }
+
+    /// Changes a target of replication, and names the buckets that may use it.
+    pub fn change_replication_target_with_sources(
+        &self,
+        change: &WithSourceBuckets<ReplicationTargetChange>,
     ) -> Result<(), AdminClientError> {
         let client = self.clone().with_answer_timeout(REMOTE_CHANGE_TIMEOUT);
         client.send("POST", REPLICATION_TARGETS_PATH, &[], &to_json(change)).map(drop)

@@ -3,7 +3,9 @@
 use super::remote::read_secret;
 use super::table::Table;
 use super::{Confirmation, CtlError, Output, ServerArgs};
-use buckets_admin_api::{RemoteKeys, RemoteLocation, ReplicationTargetChange, ReplicationTargetInfo};
+use buckets_admin_api::{
+    RemoteKeys, RemoteLocation, ReplicationTargetChange, ReplicationTargetInfo, WithSourceBuckets,
+};
 use buckets_tools_node::verdict::Exit;
 use std::path::PathBuf;
 
@@ -35,6 +37,9 @@ pub(super) enum TargetCommand {
         /// File with the secret key (- for standard input)
         #[arg(long, value_name = "FILE")]
         remote_secret_file: PathBuf,
+        /// A bucket here that may use the target; repeat it to name all of them
+        #[arg(long = "source-bucket", value_name = "NAME")]
+        source_buckets: Vec<String>,
         #[command(flatten)]
         target: TargetArgs,
     },
@@ -61,6 +66,7 @@ pub(super) fn run(command: ReplicationCommand, out: &mut Output<'_>) -> Result<E
             remote_bucket,
             remote_access_key,
             remote_secret_file,
+            source_buckets,
             target: TargetArgs { name, server },
         } => {
             let secret_key = read_secret(&remote_secret_file)?;
@@ -74,7 +80,8 @@ pub(super) fn run(command: ReplicationCommand, out: &mut Output<'_>) -> Result<E
             let location = location.checked_with(&keys).map_err(CtlError::Other)?;
             let shown = location.to_string();
             let change = ReplicationTargetChange::Add { name: name.clone(), location, keys };
-            server.connect()?.change_replication_target(&change)?;
+            let change = WithSourceBuckets::new(change, source_buckets.into_iter().collect());
+            server.connect()?.change_replication_target_with_sources(&change)?;
             out.show(&Confirmation::Created(&name), |out| {
                 writeln!(
                     out,
@@ -83,7 +90,7 @@ pub(super) fn run(command: ReplicationCommand, out: &mut Output<'_>) -> Result<E
             })
         }
         TargetCommand::List(server) => {
-            let targets = server.connect()?.replication_targets()?;
+            let targets = server.connect()?.replication_targets_with_sources()?;
             out.show(&targets, |out| match targets.is_empty() {
                 true => writeln!(out, "there are no targets; `bucketsctl replication target add` adds one"),
                 false => table(&targets).write(out),
@@ -97,14 +104,15 @@ pub(super) fn run(command: ReplicationCommand, out: &mut Output<'_>) -> Result<E
     }
 }
 
-fn table(targets: &[ReplicationTargetInfo]) -> Table {
-    let mut table = Table::new(&["TARGET", "LOCATION", "STORED IN", "STATE"]);
-    for target in targets {
+fn table(targets: &[WithSourceBuckets<ReplicationTargetInfo>]) -> Table {
+    let mut table = Table::new(&["TARGET", "LOCATION", "STORED IN", "STATE", "SOURCE BUCKETS"]);
+    for WithSourceBuckets { target, source_buckets, .. } in targets {
         table.row(vec![
             target.name.clone(),
             target.location.to_string(),
             if target.is_configured { "configuration" } else { "deployment" }.to_owned(),
             target.failure.as_ref().map_or_else(|| "ok".to_owned(), |cause| format!("failing: {cause}")),
+            Vec::from_iter(source_buckets.iter().map(String::as_str)).join(", "),
         ]);
     }
     table

@@ -4,6 +4,7 @@ pub mod auth;
 pub(crate) mod aws_chunked;
 pub(crate) mod boolean;
 pub mod checksum;
+pub mod copy_ids;
 pub(crate) mod cors;
 pub mod error;
 pub(crate) mod key_filter;

@@ -9,6 +9,7 @@ use crate::protocol::s3::tags::Tags;
 use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::protocol::s3::xml::writer::XmlWriter;
 use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 /// What comes before the name of a target, which stands where AWS names a bucket.
@@ -73,6 +74,16 @@ impl ReplicationRule {
         self.minio_arn.clone().unwrap_or_else(|| format!("{ARN_BEGIN}{}", self.target))
     }
 
+    fn selection(&self) -> (&str, &str, &[String]) {
+        (&self.target, &self.prefix, &self.tags)
+    }
+
+    /// Whether both rules can select the same object for the same target.
+    fn overlaps(&self, other: &ReplicationRule) -> bool {
+        self.target == other.target
+            && (self.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&self.prefix))
+    }
+
     fn enables(&self, wanted: &str) -> bool {
         self.is_enabled && self.statuses.iter().any(|(element, is_on)| element == wanted && *is_on)
     }
@@ -133,8 +144,39 @@ impl ReplicationRules {
 
     /// Whether a rule copies removals that no earlier rule has copied.
     pub fn copies_more_removals(&self, earlier: &ReplicationRules) -> bool {
-        let copies = ReplicationRule::copies_removals;
-        !self.selections(copies).is_subset(&earlier.selections(copies))
+        self.applies_to_more(earlier, ReplicationRule::copies_removals)
+    }
+
+    /// Whether a rule copies delete markers that no earlier rule has copied.
+    pub fn copies_more_delete_markers(&self, earlier: &ReplicationRules) -> bool {
+        self.applies_to_more(earlier, |rule| rule.copies_delete_markers)
+    }
+
+    /// Whether a setting may apply to more objects than earlier: a rule with it is new, or a rule without it no longer takes precedence.
+    fn applies_to_more(&self, earlier: &ReplicationRules, has_setting: fn(&ReplicationRule) -> bool) -> bool {
+        let mut earlier = earlier.by_precedence();
+        for rule in self.by_precedence() {
+            let is_same = |other: &ReplicationRule| other.selection() == rule.selection();
+            if !has_setting(rule) {
+                // No later rule applies to these objects.
+                earlier.retain(|other| has_setting(other) || !is_same(other));
+                continue;
+            }
+            let deciding = earlier
+                .iter()
+                .find(|other| if has_setting(other) { is_same(other) } else { other.overlaps(rule) });
+            if !deciding.is_some_and(|other| has_setting(other)) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// The enabled rules. The first one that selects an object for a target applies.
+    fn by_precedence(&self) -> Vec<&ReplicationRule> {
+        let mut rules: Vec<_> = self.rules.iter().filter(|rule| rule.is_enabled).collect();
+        rules.sort_by_key(|rule| Reverse(rule.priority.unwrap_or(0)));
+        rules
     }
 
     /// The names of the targets of all rules.
@@ -150,7 +192,7 @@ impl ReplicationRules {
     /// The target, the prefix and the tags of each chosen rule.
     fn selections(&self, is_chosen: fn(&ReplicationRule) -> bool) -> BTreeSet<(&str, &str, &[String])> {
         let chosen = self.rules.iter().filter(|rule| is_chosen(rule));
-        chosen.map(|rule| (rule.target.as_str(), rule.prefix.as_str(), rule.tags.as_slice())).collect()
+        chosen.map(ReplicationRule::selection).collect()
     }
 
     /// From the body of PutBucketReplication. `has_target`: whether there is a target of this name.

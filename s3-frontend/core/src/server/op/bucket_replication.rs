@@ -1,5 +1,6 @@
 //! GetBucketReplication, what the rules mean for a new object, and what a target notes about the copies that it gets.
 
+use crate::protocol::s3::copy_ids::{COPIES, fingerprints};
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::object_headers::{PENDING, SOURCE_VERSION, header_of, is_replica};
 use crate::protocol::s3::route::{Operation, REPLICATION_METRICS, RESYNC_STATUS};
@@ -53,7 +54,7 @@ pub(crate) fn received_copy(call: &Call<'_>, length: Option<u64>) -> Option<(Buc
     if is_replica(call.head) { call.look_at_bucket(|bucket| (bucket.id, amount)) } else { None }
 }
 
-/// The id that the original of a copied version or delete marker has in another deployment.
+/// The id that the original of a copied version or delete marker has in another deployment, as its writer claims.
 pub fn source_of(headers: &ObjectHeaders) -> Option<&str> {
     header_of(headers, SOURCE_VERSION).or_else(|| header_of(headers, REPLICATION_TO))
 }
@@ -71,10 +72,11 @@ pub(crate) async fn note_source_of_marker(call: &Call<'_>, store: &Store, marker
     }
 }
 
-/// Adds the original of a delete marker to the answer for another deployment that has asked for the marker by its id.
-pub(crate) async fn with_source_of_marker(call: &Call<'_>, error: S3Error) -> S3Result<S3Error> {
+/// Adds the original and the copies of a delete marker to the answer for another deployment that has asked for the marker by its id.
+pub(crate) async fn with_source_of_marker(call: &Call<'_>, mut error: S3Error) -> S3Result<S3Error> {
     let Some(marker) = call.version()? else { return Ok(error) };
     let headers = headers_of_marker(&call.allowed_store()?, call.bucket(), call.key(), marker).await?;
+    error.headers.extend(headers.as_ref().and_then(fingerprints).map(|copies| (COPIES, copies)));
     Ok(match headers.as_ref().and_then(source_of) {
         Some(source) => error.with_header(SOURCE_VERSION, source.to_owned()),
         None => error,

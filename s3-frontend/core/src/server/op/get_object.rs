@@ -4,6 +4,7 @@ use crate::protocol::http::conditions::{ConditionResult, Conditions, if_range_ma
 use crate::protocol::http::range::ByteRange;
 use crate::protocol::http::response::ResponseHead;
 use crate::protocol::s3::checksum;
+use crate::protocol::s3::copy_ids::{COPIES, fingerprints};
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::lock_headers::add_lock;
 use crate::protocol::s3::object_error::error_of_object;
@@ -329,6 +330,11 @@ fn object_headers(call: &Call<'_>, info: &ObjectInfo, visible: VisibleDetails, h
         if is_replica(call.head) {
             head.header(WRITTEN, &written(call, info.modified_unix_ms));
         }
+    }
+    if is_replica(call.head)
+        && let Some(copies) = fingerprints(&info.headers)
+    {
+        head.header(COPIES, &copies);
     }
     if !call.target.query_is_empty() {
         for (name, value) in object_headers::other_overrides(call.target, &info.headers) {

@@ -19,6 +19,7 @@ use buckets_s3_core::server::request_body::RequestBody;
 use buckets_s3_core::server::response::Response;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 /// Objects that the job for existing objects copies at the same time.
 const PARALLEL: u16 = 16;
@@ -85,7 +86,7 @@ pub(super) async fn set_target(call: &Call<'_>, body: &mut RequestBody<'_>) -> M
         let arn = minio_arn(&name, &location.bucket);
         (name, arn)
     };
-    replication_targets::add(call, &name, location, keys, Some(bucket)).await?;
+    replication_targets::add(call, &name, location, keys, Some(bucket), BTreeSet::new()).await?;
     Ok(Answer::json(&arn))
 }
 

@@ -39,6 +39,7 @@ mod multipart;
 mod objects;
 mod permissions;
 mod presigned;
+mod proxies;
 mod quotas;
 mod replication;
 mod select;

@@ -1,4 +1,8 @@
 //! Who sent a request that came through a proxy.
+//!
+//! What must hold:
+//! - Each proxy appends its peer to `X-Forwarded-For`. So the list is believed from its end to the first address that is no trusted proxy.
+//! - Other forwarding headers may be the client's own. They can make an address unknown or a request unencrypted, but never the reverse.
 
 use crate::protocol::http::head::Head;
 use buckets_policy::Network;
@@ -12,21 +16,55 @@ pub(in crate::server) fn behind_proxy(
     peer: Option<SocketAddr>,
     is_encrypted: bool,
 ) -> (Option<SocketAddr>, bool) {
-    if !peer.is_some_and(|peer| trusted.iter().any(|proxies| proxies.contains(peer.ip()))) {
+    let is_trusted = |address: IpAddr| trusted.iter().any(|proxies| proxies.contains(address));
+    let is_proxy = |sender: Option<SocketAddr>| sender.is_some_and(|sender| is_trusted(sender.ip()));
+    if !is_proxy(peer) {
         return (peer, is_encrypted);
     }
-    // The last value is the proxy's own: the others may be what the client has sent, and need not be text.
-    let last = |wanted: &str| {
-        let values = head.sent_headers().filter(|(name, _)| *name == wanted);
-        values.last()?.1.rsplit(|byte| *byte == b',').next().map(<[u8]>::trim_ascii)
-    };
-    let client = match last("x-forwarded-for") {
+    let mut client = peer;
+    let mut hops = 0;
+    for entry in entries(head, "x-forwarded-for").into_iter().rev() {
         // Not the address of the proxy if it is unknown: policies may allow more to that.
-        Some(text) => address_in(text).map(|address| SocketAddr::new(address, 0)),
-        None => peer,
-    };
-    let is_encrypted = last("x-forwarded-proto").map_or(is_encrypted, |scheme| scheme == b"https");
-    (client, is_encrypted)
+        client = address_in(entry).map(|address| SocketAddr::new(address, 0));
+        hops += 1;
+        if !is_proxy(client) {
+            break;
+        }
+    }
+    if is_proxy(client) {
+        let mut others = entries(head, "x-real-ip").into_iter().chain(forwarded(head, "for="));
+        if others.any(|entry| !address_in(entry).is_some_and(is_trusted)) {
+            client = None;
+        }
+    }
+    (client, uses_tls(head, hops.max(1), is_encrypted))
+}
+
+/// Some proxies append to `X-Forwarded-Proto`, and others pass it on. So any of the last `hops` entries may be about the client's connection.
+fn uses_tls(head: &Head, hops: usize, is_encrypted: bool) -> bool {
+    let is_https = |scheme: &[u8]| scheme.eq_ignore_ascii_case(b"https");
+    let schemes = entries(head, "x-forwarded-proto");
+    if schemes.is_empty() {
+        let mut others = entries(head, "x-forwarded-scheme").into_iter().chain(forwarded(head, "proto="));
+        return is_encrypted && others.all(is_https);
+    }
+    schemes.into_iter().rev().take(hops).all(is_https)
+}
+
+/// The entries in all lines of a header. Those of a client need not be text.
+fn entries<'a>(head: &'a Head, wanted: &str) -> Vec<&'a [u8]> {
+    let lines = head.sent_headers().filter(|(name, _)| *name == wanted);
+    lines.flat_map(|(_, line)| line.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii).collect()
+}
+
+/// The values of the parameters in `Forwarded` (RFC 7239) that begin like this, without quotes.
+fn forwarded<'a>(head: &'a Head, start: &'static str) -> impl Iterator<Item = &'a [u8]> {
+    let pairs = entries(head, "forwarded").into_iter().flat_map(|entry| entry.split(|byte| *byte == b';'));
+    pairs.filter_map(move |pair| {
+        let (name, value) = pair.trim_ascii().split_at_checked(start.len())?;
+        let unquoted = value.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\""));
+        name.eq_ignore_ascii_case(start.as_bytes()).then_some(unquoted.unwrap_or(value))
+    })
 }
 
 /// Whether a proxy says that the client uses HTTPS. Anybody can send these headers, so no permission may depend on this.
@@ -56,7 +94,10 @@ pub(in crate::server) fn warn_of_untrusted_proxy(head: &Head, peer: Option<Socke
 /// Some proxies add the port: `192.0.2.1:5000`, `[2001:db8::1]:5000`.
 fn address_in(text: &[u8]) -> Option<IpAddr> {
     let text = std::str::from_utf8(text).ok()?;
-    text.parse().ok().or_else(|| text.parse::<SocketAddr>().ok().map(|address| address.ip()))
+    text.trim_matches(['[', ']'])
+        .parse()
+        .ok()
+        .or_else(|| text.parse::<SocketAddr>().ok().map(|address| address.ip()))
 }
 
 #[cfg(test)]

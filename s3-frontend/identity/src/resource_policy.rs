@@ -1,10 +1,11 @@
 //! Whom the policies of buckets and roles name.
 
 use crate::names::{names_in_arn, role_arn, user_arn};
-use crate::record::{Records, ResourcePolicy, Role, User, get_of_account};
+use crate::record::{Records, ResourcePolicy, Role, User, get_of_account, list_of_account};
 use buckets_policy::{Document, PolicyError, PolicyKind, Problem};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl ResourcePolicy {
     /// An ARN that nobody has stands for whoever gets it.
@@ -30,12 +31,19 @@ impl ResourcePolicy {
         }
     }
 
+    /// What a fork takes over of the policy of the bucket `source`. The unique ids stay, so that a user who was renamed is still meant.
+    pub fn for_fork(self, source: &str, fork: &str) -> Result<Option<ResourcePolicy>, PolicyError> {
+        let denials = self.document(PolicyKind::Bucket(source))?.for_fork(fork)?;
+        Ok(denials.map(|denials| ResourcePolicy { text: denials.text().to_owned(), ..self }))
+    }
+
     /// Ready for decisions.
     pub fn document(&self, kind: PolicyKind<'_>) -> Result<Document, PolicyError> {
         Ok(Document::parse(&self.text, kind)?.with_principal_ids(&self.ids))
     }
 
-    /// As clients see it: the text as it was sent, but with the unique ids of those who do not have their ARNs any more.
+    /// As clients see it: the text as it was sent, but with the unique ids of those who do not have their ARNs any more. A denial names a
+    /// renamed user by the new ARN, so that it also holds where an export is applied: users have other ids there.
     pub fn text(&self, records: &Records) -> String {
         let ids = self.ids.iter().map(|(arn, id)| (arn.as_str(), id.as_str()));
         let gone: BTreeMap<&str, &str> =
@@ -44,20 +52,36 @@ impl ResourcePolicy {
             return self.text.clone();
         }
         let mut document: Value = serde_json::from_str(&self.text).unwrap_or_default();
+        let renamed = LazyCell::new(|| present_arns(records, &gone));
         for statement in items(&mut document["Statement"]) {
+            let is_denial = statement["Effect"] == "Deny";
             for field in ["Principal", "NotPrincipal"] {
                 let Some(named) = statement.get_mut(field).and_then(|types| types.get_mut("AWS")) else {
                     continue;
                 };
                 for principal in items(named) {
                     if let Some(id) = principal.as_str().and_then(|arn| gone.get(arn)) {
-                        *principal = Value::from(*id);
+                        let arn = if is_denial { renamed.get(*id) } else { None };
+                        *principal = Value::from(arn.map_or(*id, String::as_str));
                     }
                 }
             }
         }
         document.to_string()
     }
+}
+
+/// The ARNs that users have now, by their unique ids. `former`: their ids by their former ARNs.
+fn present_arns(records: &Records, former: &BTreeMap<&str, &str>) -> BTreeMap<String, String> {
+    let ids: BTreeSet<&str> = former.values().copied().collect();
+    let accounts: BTreeSet<&str> = former.keys().filter_map(|arn| arn.split(':').nth(4)).collect();
+    let mut arns = BTreeMap::new();
+    for account in accounts {
+        let users =
+            list_of_account::<User>(records, account).filter(|(_, user)| ids.contains(user.id.as_str()));
+        arns.extend(users.map(|(name, user)| (user.id, user_arn(account, &user.path, name))));
+    }
+    arns
 }
 
 /// The values of a list, or the only one.

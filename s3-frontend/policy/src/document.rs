@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Document {
     text: Box<str>,
-    statements: Box<[Statement]>,
+    pub(crate) statements: Box<[Statement]>,
     /// One for each statement. They are side by side, so that statements that are ruled out are not even read from memory.
     fingerprints: Box<[Fingerprint]>,
     pub(crate) is_trust: bool,

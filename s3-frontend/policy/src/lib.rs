@@ -42,6 +42,7 @@ mod condition;
 mod decide;
 mod document;
 mod error;
+mod fork;
 mod json;
 mod key;
 pub mod minio;

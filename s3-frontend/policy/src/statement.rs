@@ -140,6 +140,12 @@ impl Statement {
         is_meant.then_some(matched)
     }
 
+    /// Whether it keeps somebody from reading or listing objects.
+    pub(crate) fn denies_reading(&self) -> bool {
+        let reads = ActionSet::matching("s3", "GetObject*").union(&ActionSet::matching("s3", "ListBucket*"));
+        !self.is_allow && !self.actions.intersection(&reads).is_empty()
+    }
+
     pub(crate) fn fingerprint(&self) -> Fingerprint {
         self.resources.as_ref().map(Resources::fingerprint).unwrap_or_default()
     }

@@ -20,6 +20,7 @@ mod documents;
 mod events;
 mod fixture;
 mod force_delete;
+mod fork_access;
 mod fuzz;
 mod gzip;
 mod headers;

@@ -64,6 +64,24 @@ def test_listed_origins_and_a_console_below_a_path():
         assert "sandbox" in s3.get_object(Bucket="pages", Key="page")["ResponseMetadata"]["HTTPHeaders"]["content-security-policy"]
 
 
+def test_snapshots_and_forks_follow_the_rules_of_their_bucket():
+    with Server("data", MINIO_DEFAULT_BUCKETS="intranet:download", MINIO_DOMAIN="s3.test") as node:
+        s3 = node.start().client()
+        s3.put_object(Bucket="intranet", Key="plan")
+        own, other = "https://app.test", "https://other.test"
+        rule = {"AllowedOrigins": [own], "AllowedMethods": ["GET", "PUT"], "AllowedHeaders": ["*"]}
+        s3.put_bucket_cors(Bucket="intranet", CORSConfiguration={"CORSRules": [rule]})
+        node.beside("snapshot", "create", "intranet", "daily")
+        node.beside("bucket", "fork", "intranet", "fork")
+        for name in ("intranet", "intranet--snapshot-daily", "intranet--snapshot-missing", "fork"):
+            url = f"{node.endpoint}/{name}/plan"
+            assert preflight(url, own) and not preflight(url, other)
+            for target, headers in ((url, {}), (url, {"Authorization": "wrong"}), (f"{node.endpoint}/plan", {"Host": f"{name}.s3.test"})):
+                for origin, expected in ((own, [own]), (other, [])):
+                    answer = web.get(target, headers={"Origin": origin, **headers})
+                    assert answer.headers.get_list("access-control-allow-origin") == expected, (name, headers)
+
+
 def test_the_defaults_and_a_bucket_with_its_own_rules():
     with Server("data") as node:
         node.arguments = ["--console-address", console := f"127.0.0.1:{free_port()}"]

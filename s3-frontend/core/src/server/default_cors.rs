@@ -1,9 +1,9 @@
 //! Cross-origin requests that no rule of a bucket decides. MinIO allows them for the whole server, so its applications set no rules.
 //!
-//! Invariant: if a bucket has CORS rules, only these count for it.
+//! Invariant: if a bucket has CORS rules, only these count for it and for its snapshots.
 
-use super::Shared;
 use super::response::Response;
+use super::{Shared, snapshot_names};
 use crate::protocol::http::head::{Head, Method};
 use crate::protocol::http::target::Target;
 use crate::protocol::s3::error::S3Result;
@@ -71,6 +71,7 @@ fn preflight_method(head: &Head) -> Option<&str> {
 fn allowed_origin<'a>(shared: &Shared, head: &'a Head, bucket: &str) -> Option<&'a str> {
     let origin = head.header("origin")?;
     let is_listed = shared.options.minio.cors_origins.iter().any(|pattern| matches(pattern, origin));
+    let bucket = snapshot_names::bucket_of(&shared.store, bucket);
     let has_rules = |info: &BucketInfo| info.document(BucketDocument::Cors).is_some();
     (is_listed && shared.store.look_at_bucket(bucket, has_rules) != Some(true)).then_some(origin)
 }

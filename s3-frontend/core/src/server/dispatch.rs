@@ -17,7 +17,7 @@ use super::services::query::{self, Service};
 use super::services::{ADMIN_PREFIX, MINIO_ADMIN_PREFIX, MINIO_KMS_PREFIX, control};
 use super::socket::connection_table::TrackedConnection;
 use super::telemetry::audit_log::AuditLog;
-use super::{Shared, default_cors, minio_spelling, quota, website};
+use super::{Shared, default_cors, minio_spelling, quota, snapshot_names, website};
 use crate::protocol::http::head::{Head, Method};
 use crate::protocol::http::target::Target;
 use crate::protocol::s3::auth::query_headers;
@@ -314,9 +314,13 @@ async fn serve_client<'a>(
     {
         error.headers.push(("x-minio-error-code", error.code.name().to_owned()));
     }
-    // Nobody makes this node look for unknown buckets without a signature.
-    if head.header_bytes("origin").is_some() && shared.store.cached_bucket(call.bucket()).is_some() {
-        Box::pin(bucket_cors::add_cors_headers(shared, head, call.bucket(), &mut result)).await;
+    if head.header_bytes("origin").is_some() {
+        // A request that has failed early still has the name of its snapshot.
+        let bucket = snapshot_names::bucket_of(&shared.store, call.bucket());
+        // Nobody makes this node look for unknown buckets without a signature.
+        if shared.store.cached_bucket(bucket).is_some() {
+            Box::pin(bucket_cors::add_cors_headers(shared, head, bucket, &mut result)).await;
+        }
     }
     Outcome { operation, result, permit, sender }
 }

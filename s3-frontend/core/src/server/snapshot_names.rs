@@ -13,6 +13,11 @@ pub(crate) fn split_name<'a>(store: &Store, name: &'a str) -> Option<(&'a str, &
     name.rsplit_once(INFIX).filter(|(bucket, _)| has_snapshots(bucket) && store.cached_bucket(name).is_none())
 }
 
+/// The bucket whose settings apply to a name.
+pub(crate) fn bucket_of<'a>(store: &Store, name: &'a str) -> &'a str {
+    split_name(store, name).map_or(name, |(bucket, _)| bucket)
+}
+
 /// Whether this can be the name of a snapshot, which may be too long for a bucket.
 pub(crate) fn may_be_name(name: &str) -> bool {
     name.rsplit_once(INFIX).is_some_and(|(bucket, _)| is_bucket_name(bucket))

@@ -1,6 +1,5 @@
 //! CreateBucket.
 
-use crate::protocol::json::to_json;
 use crate::protocol::limits::SMALL_XML_BYTES_MAX;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::object_headers::enables_object_lock;
@@ -9,7 +8,7 @@ use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::server::access::bucket::Ownership;
 use crate::server::authorize::permissions::{self, Feature};
 use crate::server::call::{Call, NewValues};
-use crate::server::op::{acl, snapshots};
+use crate::server::op::{acl, fork_settings, snapshots};
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use crate::server::unfinished_buckets;
@@ -51,10 +50,13 @@ pub(crate) async fn create_bucket(call: &Call<'_>, body: &mut RequestBody<'_>) -
     }
     snapshots::check_new_name(call)?;
     let (source, mut documents) = (snapshots::fork_source(call).await?, Vec::new());
-    // Otherwise a fork would make objects public whose lists have no effect in its source.
     if let Some((source, _)) = &source {
-        let block = source.public_access_block.iter();
-        documents.extend(block.map(|block| (BucketDocument::PublicAccessBlock, to_json(block).into())));
+        if tagging.is_some() && fork_settings::has_tags_for_policies(source) {
+            return Err(Code::InvalidRequest
+                .with_message("A fork begins with the tags of its source if policies can test them. Change them afterwards."));
+        }
+        documents = Box::pin(fork_settings::inherited(call, source)).await?;
+        // Otherwise a fork would make objects public whose lists have no effect in its source.
         if !source.has_acls() && requested.is_some() && ownership != source.ownership {
             return Err(Code::InvalidRequest
                 .with_message("A fork cannot begin with access control lists if its source has none."));
@@ -70,6 +72,9 @@ pub(crate) async fn create_bucket(call: &Call<'_>, body: &mut RequestBody<'_>) -
     let has_settings =
         source.is_some() || requested.is_some() || acl.is_some() || tagging.is_some() || has_lock;
     if let Some(acl) = acl {
+        if let Some((source, _)) = &source {
+            acl::check_public(call, source, &acl)?;
+        }
         documents.push((BucketDocument::Acl, acl.to_stored().into()));
     }
     if let Some(tagging) = tagging {

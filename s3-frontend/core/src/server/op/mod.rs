@@ -26,6 +26,7 @@ pub(crate) mod delete_object;
 pub(crate) mod delete_objects;
 pub mod encryption;
 mod force_delete;
+mod fork_settings;
 mod gateway;
 pub(crate) mod get_object;
 pub(crate) mod get_object_attributes;

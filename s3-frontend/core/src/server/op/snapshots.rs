@@ -253,7 +253,7 @@ pub(super) async fn fork_source(call: &Call<'_>) -> S3Result<Option<(Rc<BucketAc
         return snapshot.map_or(Ok(None), missing);
     };
     let source = managed_bucket(call, name, Action::ForkBucket).await?;
-    // No policy for the source applies to the fork.
+    // The caller's policies for the source do not apply to the fork.
     call.check_all_objects(Action::GetObject, &source)?;
     let epoch = match snapshot {
         Some(text) => Some(call.store.only(source.info.id).snapshot_named(name, text).await?.epoch),

@@ -5,12 +5,13 @@
 //! - A disk that fails or hangs is out of service for all cores at once; the node goes on, or starts, with the others.
 //! - No disk is opened while an earlier attempt is under way: its writes may still take effect.
 //! - A disk that was missing at the start, or disappeared later, is opened as soon as it is found again. A copy of a disk that was open is not.
+//! - An index or a log that cannot be read is given up only while other disks can rebuild it: the errors may end, however long they have lasted.
 
 use crate::core::Core;
 use crate::core::workers::Next;
 use crate::disks::replicas::{self, NoReplica};
 use crate::disks::{old_copy, pending_chunks, rebuild, replacement, root_copy, scrub};
-use crate::map::{DiskIndex, DiskState};
+use crate::map::{DiskIndex, DiskState, NodeMap};
 use crate::net::message::Leadership;
 use crate::records::format_level;
 use crate::stats::report::Fullness;
@@ -38,12 +39,17 @@ const ABSENT_CHECK_PERIOD: u64 = 4;
 /// Memory in which a hard disk gathers the blocks of chunks, in bytes. The disk writes as much in a fifth of a second.
 const GATHERED_BYTES_MAX: usize = 32 << 20;
 
+/// The way on for a disk that cannot be opened, and may have the last copy of some data.
+const NOT_GIVEN_UP: &str = "other disks may lack its data, so none of it is given up; if it has bad sectors, copy it to a healthy \
+                            disk with ddrescue, and mount that here";
+
 /// When a disk is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Opening {
     /// At the start of the only node: no write is in progress.
     AtStart,
-    /// While this node or others run. `gives_up`: what the disk still cannot read counts as lost. `was_fenced`: it has failed to write.
+    /// While this node or others run. `gives_up`: what the disk still cannot read counts as lost, if other disks can rebuild it.
+    /// `was_fenced`: it has failed to write.
     Again { gives_up: bool, was_fenced: bool },
 }
 
@@ -181,7 +187,7 @@ async fn look_for_disk(
     if let Some(former) = former
         && let Err(error) = former.check_returned(&core.env).await
     {
-        note_not_opened(core, index, &error);
+        note_not_opened(core, index, &error.to_string());
         return false;
     }
     open_disk(core, index, again, former).await;
@@ -218,8 +224,10 @@ pub(crate) async fn open_unless_it_hangs(
 async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening, former: Option<&DiskDirectories>) {
     let mapped = core.map.disk(index);
     let of_index = IndexOptions::new(core.caches.index.clone());
+    let is_overdue = matches!(opening, Opening::Again { gives_up: true, .. });
+    let gives_up_unreadable = is_overdue && can_others_rebuild(&core.map, index);
     let mut options = DiskOptions {
-        gives_up_unreadable: matches!(opening, Opening::Again { gives_up: true, .. }),
+        gives_up_unreadable,
         gathered_bytes_max: core.options.hard_disks.then_some(GATHERED_BYTES_MAX),
         ..core.options.disk_sizes.options_at(&core.env, &mapped.path, of_index).await
     };
@@ -239,7 +247,10 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening, former: 
             mapped.set_state(DiskState::Absent, &format!("found disk {found}, expected {}", mapped.uuid));
             return;
         }
-        Err(error) => return note_not_opened(core, index, &error),
+        Err(error) if is_overdue && !gives_up_unreadable => {
+            return note_not_opened(core, index, &format!("{error}; {NOT_GIVEN_UP}"));
+        }
+        Err(error) => return note_not_opened(core, index, &error.to_string()),
     };
     let was_fenced = matches!(opening, Opening::Again { was_fenced: true, .. });
     if let Err(reason) = begin_to_use_fast_device(core, &disk).await {
@@ -289,14 +300,28 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening, former: 
     pending_chunks::resolve(core, index, disk, &pending);
 }
 
-fn note_not_opened(core: &Core, index: DiskIndex, error: &DiskOpenError) {
+/// Whether the partitions of a disk have parity, and lack no other disk. A write may have reached only one disk more than a read needs.
+fn can_others_rebuild(map: &NodeMap, disk: DiskIndex) -> bool {
+    let topology = map.topology();
+    let has_chunks = |other: DiskIndex| other == disk || map.disk(other).state() == DiskState::InService;
+    map.partitions_with_chunks_on(disk).into_iter().all(|group| {
+        let partition = group.as_partition().unwrap_or_default();
+        let mut layouts = topology.partitions[usize::from(partition)].layouts();
+        layouts.all(|(coding, _)| coding.m() > 0)
+            && map.places(partition).all(|(_, place)| {
+                let copying = place.moving.filter(|moving| moving.is_copying && place.disk != disk);
+                has_chunks(place.disk) && copying.is_none_or(|moving| moving.from.is_some_and(has_chunks))
+            })
+    })
+}
+
+fn note_not_opened(core: &Core, index: DiskIndex, reason: &str) {
     let mapped = core.map.disk(index);
-    let reason = error.to_string();
     // It is tried again every two seconds.
     if mapped.reason() != reason {
         tracing::error!(disk = %mapped.path.display(), reason, "cannot open a disk");
     }
-    mapped.set_state(DiskState::Absent, &reason);
+    mapped.set_state(DiskState::Absent, reason);
 }
 
 /// Does nothing for a disk without a fast device. Errors: why the disk cannot go into service.

@@ -33,6 +33,7 @@ mod seen_versions;
 mod shadowed_bodies;
 mod single_disk;
 mod unknown_rows;
+mod unreadable_disks;
 mod uploads;
 mod verify;
 mod versions;

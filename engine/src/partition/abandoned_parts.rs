@@ -97,7 +97,8 @@ pub(super) async fn delete_old_abandoned(core: &Rc<Core>, group: GroupId) -> Res
         return Ok(());
     }
     let now = core.wall_unix_ms();
-    let noted_at = |value: &[u8]| decode_number("abandoned part", value).unwrap_or(0);
+    // A damaged row stays: its writer may still be paused.
+    let noted_at = |value: &[u8]| decode_number("abandoned part", value).unwrap_or(now);
     forget(core, group, rows::all_abandoned(), |value| now.saturating_sub(noted_at(value)) >= FORGET_AFTER_MS)
         .await
 }

@@ -498,3 +498,29 @@ fn a_sealed_bucket_whose_record_is_damaged_does_not_count_as_removed() {
     node.crash();
     assert_eq!(count_rows(&node, layout, b"z"), 2);
 }
+
+#[test]
+fn a_damaged_row_of_an_abandoned_part_does_not_count_as_old() {
+    let layout = Layout { cores: 1, coding: Coding::SINGLE, partitions: 1 };
+    let (_simulation, node) = model::new_node(1, layout);
+    // Ages count once the clock has been steady for an hour of such a day.
+    let options = NodeOptions { lifecycle_day: Duration::from_secs(240), ..model::options() };
+    let run_for = |seconds| {
+        let cluster = model::start_with(&node, layout, &options);
+        cluster.run(0, async |store| {
+            store.env().sleep(Duration::from_secs(seconds)).await;
+            stop(&store, &cluster).await;
+        });
+        node.crash();
+    };
+    run_for(0);
+    change(&node, 0, async |disk| {
+        let partition = disk.existing_replica(GroupId::partition(0)).unwrap();
+        let mut batch = WriteBatch::new();
+        batch.put(rows::abandoned(ObjectId::from_bytes([1; 16])), Bytes::new());
+        batch.put(rows::abandoned(ObjectId::from_bytes([2; 16])), Bytes::from_static(&[0; 8]));
+        partition.index().apply(batch, partition.index().applied());
+    });
+    run_for(130);
+    assert_eq!(count_rows(&node, layout, b"x"), 1);
+}

@@ -13,7 +13,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 const OTHER_DIRECTORY: &str = "another directory is at this path now, and as a copy it may lack the last writes; put the original \
-                               back, or stop the node, copy the original again, and start the node";
+                               back, or stop the node, copy the original again, and start the node; if this is the original, \
+                               restart the node";
 
 /// Which directories a disk consists of. It keeps nothing open, so the disk can be unmounted.
 #[derive(Clone, Debug)]

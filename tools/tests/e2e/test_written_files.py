@@ -1,10 +1,11 @@
 """A file that a person has written is understood, or refused with its cause. No error shows a secret."""
 
 import json
+import signal
 
 import pytest
 
-from bucketsd import run
+from bucketsd import Bucketsd, run, wait_until
 from server_command import Server
 
 SECRET = "the-password"
@@ -95,9 +96,56 @@ def test_variables_are_read_as_a_shell_reads_them_and_a_deployment_keeps_startin
 
 
 def test_neither_a_comment_nor_a_contradiction_in_the_variable_opens_a_bucket():
-    with Server("data", MINIO_DEFAULT_BUCKETS="twice:public,twice:none # was assets:public") as node:
-        assert [bucket["Name"] for bucket in node.start().client().list_buckets()["Buckets"]] == ["twice"]
+    with Server("data", MINIO_DEFAULT_BUCKETS="twice:public,twice:none # was assets:public\nwiki") as node:
+        assert [bucket["Name"] for bucket in node.start().client().list_buckets()["Buckets"]] == ["twice", "wiki"]
         assert node.ask("/twice")[0] == 403
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("part", "cause"),
+    [
+        ('"data": {"objectLock": true}, "data": {}}', "occurs twice"),
+        ('"data": {"settings": {"tagging": {"TagSet": {"Tag": {"Key": "a", "Value": null}}}}}}', "null is not a value"),
+        ('"data": {}}, "users": {"app": {}}, ' + with_key("${APP_SECRET}")[1:-1], "placeholder"),
+    ],
+)
+def test_an_unclear_declaration_stops_only_a_new_deployment(part, cause):
+    with Server("data", MINIO_DEFAULT_BUCKETS="data:public,other") as node:
+        (file := node.directory / "declared.json").write_text(unclear := '{"buckets": {' + part + "}")
+        node.arguments = ["--apply", file]
+        assert cause in node.refusal() and cause in node.refusal()
+        file.write_text("{}")
+        node.start().client().delete_bucket(Bucket="data")
+        assert node.terminate() == 0
+        file.write_text(unclear)
+        assert cause in node.start().beside("info", "--json", check=False)
+        assert [bucket["Name"] for bucket in node.client().list_buckets()["Buckets"]] == ["other"]
+        assert not json.loads(node.beside("export"))["users"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["node.toml", "keys.toml"])
+def test_a_placeholder_as_the_secret_of_root_stops_only_a_new_deployment(name):
+    with Bucketsd(k=1, m=0).format().configure('credentials.file = "keys.toml"') as node:
+
+        def write(secret):
+            section = "[credentials]\n" if name == "node.toml" else ""
+            (node.directory / name).write_text(f'{section}access_key = "root"\nsecret_key = "{secret}"')
+            (node.directory / name).chmod(0o600)
+
+        write("${ROOT_SECRET}")
+        refused = run("bucketsd", "--cores", 1, "--disks", node.pattern, "--listen", f"{node.host}:{node.port}", *node.arguments)
+        assert refused.returncode == 1 and "it has a placeholder" in refused.stderr
+        write(SECRET)
+        node.spawn(environment={}).wait_ready()
+        write("${ROOT_SECRET}")
+        node.process.send_signal(signal.SIGHUP)
+        wait_until(lambda: "old keys stay in use" in node.log())
+        node.client("root", SECRET).create_bucket(Bucket="data")
+        assert node.terminate() == 0
+        node.spawn(environment={}).wait_ready()
+        assert "takes a placeholder literally" in run("bucketsctl", "info", "--json", "--endpoint", node.endpoint, *node.arguments).stdout
 
 
 @pytest.mark.long

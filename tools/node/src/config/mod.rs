@@ -7,6 +7,7 @@ mod args;
 mod disks;
 mod error;
 mod file;
+mod placeholders;
 mod redirects;
 #[cfg(test)]
 mod tests;
@@ -180,6 +181,22 @@ pub struct WebsitesConfig {
     pub listen: SocketAddr,
     /// Domains whose subdomains are the websites of buckets.
     pub domains: Vec<String>,
+}
+
+impl NodeConfig {
+    /// A sentence for each TOML file of this node that has a value such as `${SECRET}`.
+    pub fn placeholders(&self) -> Vec<String> {
+        let cluster = self.cluster.as_ref().map(|cluster| &cluster.file);
+        let has_keys = self.credentials.has_keys()
+            || cluster.is_some_and(|file| file.credentials.has_keys())
+            || std::env::var(credentials::SECRET_KEY_VARIABLE).is_ok_and(|key| !key.is_empty());
+        let files = [
+            self.path.as_ref(),
+            cluster.map(|file| &file.path),
+            (!has_keys).then_some(&self.credentials_file),
+        ];
+        files.into_iter().flatten().filter_map(|path| placeholders::find(path)).collect()
+    }
 }
 
 impl NodeArgs {

@@ -43,6 +43,14 @@ pub(crate) fn root_key(root: &Credentials) -> RootKey {
 pub(crate) fn renew_root_key(config: &NodeConfig, current: &ArcSwap<RootKey>) {
     match newest_root_credentials(config) {
         Ok((root, _)) if root_key(&root) == **current.load() => {}
+        Ok((root, _))
+            if buckets_s3::text_file::placeholder::is_in(&root.secret_key)
+                && !config.placeholders().is_empty() =>
+        {
+            tracing::error!(
+                "root's old keys stay in use: the new secret key is a placeholder, which is not replaced"
+            );
+        }
         Ok((root, origin)) => {
             current.store(Arc::new(root_key(&root)));
             tracing::info!(access_key = root.access_key, %origin, "root has new keys, and the old ones are rejected");

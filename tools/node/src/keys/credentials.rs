@@ -265,8 +265,6 @@ fn read_private<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Creden
             "two lines of TOML are expected: access_key = \"...\" and secret_key = \"...\"".to_owned()
         }),
     };
-    crate::text::toml_file::check_placeholders(&text)
-        .map_err(|what| CredentialsError::Malformed { path: path.to_owned(), what })?;
     toml::from_str(&text).map_err(malformed)
 }
 

@@ -55,6 +55,11 @@ impl Server {
         let node = own_node::find(&self.layout, config.listen, self.node.as_deref())?;
         let folders = self.layout.folders_of(node.as_ref());
         self.check_unclear_lines(&folders)?;
+        if let Some(placeholder) = config.placeholders().first()
+            && first_start::is_due(&folders)
+        {
+            return Err(ServerError::setting("the configuration", placeholder));
+        }
         let is_single = self.cluster.is_none() && node.is_none();
         let start = minio_volume::Start { folders: &folders, is_single, has_root: self.root.is_some() };
         let minio = start.prepare(|| first_start::is_due(&folders))?;

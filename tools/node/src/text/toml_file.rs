@@ -2,7 +2,7 @@
 //!
 //! Invariant: an error is one line with position and cause. It quotes no line and no mistyped value, which may be the secret.
 
-use buckets_s3::text_file::{cause, placeholder};
+use buckets_s3::text_file::cause;
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{DeserializeOwned, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -48,36 +48,8 @@ pub fn read(path: &Path) -> Result<String, TomlFileError> {
 
 /// Parses the text of a file. Errors: `Syntax`.
 pub fn parse<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T, TomlFileError> {
-    let invalid = |what| TomlFileError::Syntax { path: path.to_owned(), what };
-    let parsed = toml::from_str(text).map_err(|error| invalid(one_line(&error, text)))?;
-    check_placeholders(text).map_err(invalid)?;
-    Ok(parsed)
-}
-
-/// Fails with position and cause if a value is something like `${SECRET}`.
-pub(crate) fn check_placeholders(text: &str) -> Result<(), String> {
-    match toml::from_str(text).ok().and_then(|file| line_of_placeholder(&file, text)) {
-        Some(line) => {
-            Err(format!("line {line}: it has a placeholder, which is not replaced; write the value itself"))
-        }
-        None => Ok(()),
-    }
-}
-
-/// A value that is written with an escape, such as `\u0024` for `$`, is meant literally. A command is run by a shell.
-fn line_of_placeholder(value: &toml::Value, text: &str) -> Option<usize> {
-    match value {
-        toml::Value::String(value) if placeholder::is_in(value) => {
-            let has_value = |line: &str| !line.trim_start().starts_with('#') && line.contains(value.as_str());
-            Some(text.lines().position(has_value)? + 1)
-        }
-        toml::Value::Array(items) => items.iter().find_map(|item| line_of_placeholder(item, text)),
-        toml::Value::Table(table) => table
-            .iter()
-            .filter(|(name, _)| !name.ends_with("_command"))
-            .find_map(|(_, value)| line_of_placeholder(value, text)),
-        _ => None,
-    }
+    toml::from_str(text)
+        .map_err(|error| TomlFileError::Syntax { path: path.to_owned(), what: one_line(&error, text) })
 }
 
 /// Reads a section that can be there once (`[name]`) or several times (`[[name]]`).

@@ -12,18 +12,27 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 pub(super) fn load(path: &Path) -> Result<Configuration, String> {
-    read(path).map_err(|error| format!("{} cannot be applied: {error}", path.display()))
+    let (wanted, doubt) = load_with_doubt(path)?;
+    doubt.map_or(Ok(wanted), Err)
 }
 
-fn read(path: &Path) -> Result<Configuration, String> {
+/// Also accepts a file that earlier releases have misread, and then says why it must not be applied.
+pub(super) fn load_with_doubt(path: &Path) -> Result<(Configuration, Option<String>), String> {
+    let sentence = |why: &String| format!("{} cannot be applied: {why}", path.display());
+    let mut doubts = Vec::new();
+    let wanted = read(path, &mut doubts).map_err(|error| sentence(doubts.first().unwrap_or(&error)))?;
+    Ok((wanted, doubts.first().map(sentence)))
+}
+
+fn read(path: &Path, doubts: &mut Vec<String>) -> Result<Configuration, String> {
     let text = read_text(path).map_err(|error| error.to_string())?;
-    let mut wanted: Configuration = text_file::json::parse(&text)?;
-    refuse_lists(&text_file::json::parse(&text)?)?;
+    let mut wanted: Configuration = serde_json::from_str(&text).or_else(|_| text_file::json::parse(&text))?;
+    doubts.extend(text_file::json::parse::<Value>(&text).and_then(|file| refuse_lists(&file)).err());
     let error = invalid_bucket_name(&wanted).or_else(|| unknown_setting(&wanted));
     if let Some(error) = error.or_else(|| misplaced_field(&wanted)) {
         return Err(error);
     }
-    resolve(&mut wanted, path.parent().unwrap_or(Path::new("")), &mut BTreeSet::new())?;
+    resolve(&mut wanted, path.parent().unwrap_or(Path::new("")), &mut BTreeSet::new(), doubts)?;
     Ok(wanted)
 }
 
@@ -77,9 +86,10 @@ fn resolve(
     account: &mut Configuration,
     folder: &Path,
     access_keys: &mut BTreeSet<String>,
+    doubts: &mut Vec<String>,
 ) -> Result<(), String> {
     for key in std::mem::take(&mut account.keys) {
-        let key = key.read(folder)?;
+        let key = key.read(folder, doubts)?;
         if !access_keys.insert(key.access_key.clone()) {
             return Err(format!("access key {} is given twice", key.access_key));
         }
@@ -98,13 +108,13 @@ fn resolve(
         };
         let policy = policy.map_err(|error| format!("bucket {name}: {error}"))?;
         for (setting, value) in settings.iter_mut() {
-            xml::normalize(value).map_err(|why| format!("bucket {name}: {setting}: {why}"))?;
+            doubts.extend(xml::normalize(value).err().map(|why| format!("bucket {name}: {setting}: {why}")));
         }
         settings.extend(policy.map(|policy| ("policy".to_owned(), policy)));
     }
     for other in account.accounts.values_mut() {
         other.policy_dialect = other.policy_dialect.or(account.policy_dialect);
-        resolve(other, folder, access_keys)?;
+        resolve(other, folder, access_keys, doubts)?;
     }
     Ok(())
 }

@@ -39,10 +39,13 @@ pub(super) enum Source {
 
 impl Source {
     /// Errors name neither the file nor the variable, which may be the key itself by mistake.
-    fn read(self, folder: &Path) -> Result<String, String> {
+    fn read(self, folder: &Path, mut doubt: impl FnMut(&str)) -> Result<String, String> {
         let text = match self {
             Source::Text(text) if placeholder::is_in(&text) => {
-                return Err(r#"it is a placeholder, which is not replaced; write { "variable": "NAME" } or { "file": "PATH" }"#.to_owned());
+                doubt(
+                    r#"it is a placeholder, which is not replaced; write { "variable": "NAME" } or { "file": "PATH" }"#,
+                );
+                text
             }
             Source::Text(text) => text,
             Source::File { file } => {
@@ -54,20 +57,23 @@ impl Source {
             }
         };
         if text.contains('\n') {
-            return Err("it has a line break; give only the key".to_owned());
+            doubt("it has a line break; give only the key");
         }
         if text.is_empty() { Err("it is empty".to_owned()) } else { Ok(text) }
     }
 }
 
 impl GivenKey<Source> {
-    /// `folder`: where relative paths begin.
-    pub(super) fn read(self, folder: &Path) -> Result<GivenKey<String>, String> {
+    /// `folder`: where relative paths begin. `doubts` gets a sentence for each key that is probably not the intended one.
+    pub(super) fn read(self, folder: &Path, doubts: &mut Vec<String>) -> Result<GivenKey<String>, String> {
         let GivenKey { user, access_key, secret_key, policy, description } = self;
-        let access_key =
-            access_key.read(folder).map_err(|why| format!("an access key of user {user}: {why}"))?;
-        let secret_key =
-            secret_key.read(folder).map_err(|why| format!("the secret key of {access_key}: {why}"))?;
+        let mut read = |source: Source, what: String| {
+            source
+                .read(folder, |why| doubts.push(format!("{what}: {why}")))
+                .map_err(|why| format!("{what}: {why}"))
+        };
+        let access_key = read(access_key, format!("an access key of user {user}"))?;
+        let secret_key = read(secret_key, format!("the secret key of {access_key}"))?;
         Ok(GivenKey { user, access_key, secret_key, policy, description })
     }
 }

@@ -11,15 +11,19 @@ pub(super) struct Declaration {
     pub(super) wanted: Configuration,
     /// Where the buckets come from that are not in the file. An invalid one is only a warning: MinIO and earlier releases start with it.
     pub(super) origins: BTreeMap<String, &'static str>,
+    /// Why the file is left out. All of it is, because the unclear part may be what limits the rest.
+    pub(super) doubt: Option<String>,
 }
 
 impl Declaration {
     pub(super) fn of(config: &NodeConfig) -> Result<Declaration, String> {
-        let wanted = config.apply.as_deref().map(file::load).transpose()?.unwrap_or_default();
-        let mut declaration = Declaration { wanted, origins: BTreeMap::new() };
+        let (wanted, doubt) =
+            config.apply.as_deref().map(file::load_with_doubt).transpose()?.unwrap_or_default();
+        let mut declaration = Declaration { wanted, origins: BTreeMap::new(), doubt };
         // `docker run --env-file` keeps the quotes around a value, and a comment after it.
-        let list = config.default_buckets.as_deref().and_then(|list| list.split('#').next());
-        let list = list.unwrap_or_default().trim().trim_matches(['"', '\'']);
+        let lines = config.default_buckets.as_deref().unwrap_or_default().lines();
+        let list = lines.filter_map(|line| line.split('#').next()).collect::<Vec<_>>().join(" ");
+        let list = list.trim().trim_matches(['"', '\'']);
         let mut listed = BTreeMap::new();
         for entry in list.split([',', ';']).flat_map(str::split_whitespace) {
             let (name, access) = entry.split_once(':').unwrap_or((entry, "none"));
@@ -42,6 +46,12 @@ impl Declaration {
         }
         for name in &config.bucket_folders.names {
             declaration.add(name, Bucket::default(), "an empty folder");
+        }
+        if declaration.doubt.is_some() {
+            // Only now, so that the variable cannot open a bucket that the file names.
+            let mut buckets = std::mem::take(&mut declaration.wanted).buckets;
+            buckets.retain(|name, _| declaration.origins.contains_key(name));
+            declaration.wanted.buckets = buckets;
         }
         Ok(declaration)
     }

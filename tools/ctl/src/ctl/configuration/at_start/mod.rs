@@ -4,7 +4,8 @@
 //!
 //! What must hold:
 //! - What exists is not changed. The log and `info` name what differs.
-//! - Only a deployment that has never served fails to start because a change is refused. In any other, a tenant may be the cause.
+//! - Only a deployment that has never served fails to start because a change is refused or a file is unclear. In any other, a tenant or
+//!   an upgrade may be the cause.
 //! - Any number of nodes may do this at once, and each may be killed at any moment. So an identity is created by one request, and a bucket is
 //!   marked until it has its settings.
 
@@ -35,17 +36,22 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 pub(in crate::ctl) fn plan(config: &NodeConfig) -> Result<Vec<Step>, String> {
     let folders = config.bucket_folders.clone();
     let declaration = Declaration::of(config)?;
-    if declaration.wanted == Configuration::default() {
+    let placeholders = config.placeholders();
+    // `bucketsd server` has refused placeholders before it formatted its folders.
+    let refusal = declaration.doubt.as_ref().or(placeholders.first().filter(|_| !config.is_server)).cloned();
+    if declaration.wanted == Configuration::default() && refusal.is_none() && placeholders.is_empty() {
         return Ok(Vec::new());
     }
     Ok(vec![Box::new(move |node: &OwnNode| {
-        create_missing(node, &declaration)?;
+        create_missing(node, &declaration, refusal.as_deref())?;
+        report::unclear_files(node, declaration.doubt.as_slice(), &placeholders);
         folders.forget();
         Ok(())
     })])
 }
 
-fn create_missing(node: &OwnNode, declaration: &Declaration) -> Result<(), String> {
+/// `refusal`: why a new deployment must not start.
+fn create_missing(node: &OwnNode, declaration: &Declaration, refusal: Option<&str>) -> Result<(), String> {
     let root = &node.client;
     let mut failures = Failures::default();
     let mut is_new = node.has_never_served().then_some(true);
@@ -54,7 +60,10 @@ fn create_missing(node: &OwnNode, declaration: &Declaration) -> Result<(), Strin
         failures.begin_pass();
         let mut pass =
             Pass { root, declaration, is_new: false, failures: &mut failures, differences: BTreeSet::new() };
-        let result = pass.run(&mut is_new);
+        let result = match (pass.begin(&mut is_new), refusal) {
+            (Ok(()), Some(refusal)) if pass.is_new => return Err(refusal.to_owned()),
+            (begun, _) => begun.and_then(|()| pass.run()),
+        };
         match pass.failures.tolerate(result) {
             Ok(accounts) if pass.failures.are_final() => {
                 return pass.conclude(node, &accounts.unwrap_or_default());
@@ -122,12 +131,16 @@ struct Account<'a> {
 }
 
 impl<'a> Pass<'a> {
-    /// `is_new`: `None` until a pass has found that out. Returns the accounts that could be read.
-    fn run(&mut self, is_new: &mut Option<bool>) -> Result<Vec<Account<'a>>, Failure> {
+    /// `is_new`: `None` until a pass has found that out.
+    fn begin(&mut self, is_new: &mut Option<bool>) -> Result<(), Failure> {
         refresh(self.root).map_err(Failure::reading)?;
         self.is_new = is_new.map_or_else(|| is_empty(self.root), Ok)?;
         *is_new = Some(self.is_new);
+        Ok(())
+    }
 
+    /// Returns the accounts that could be read.
+    fn run(&mut self) -> Result<Vec<Account<'a>>, Failure> {
         let wanted = &self.declaration.wanted;
         let known = if wanted.accounts.is_empty() {
             BTreeMap::new()

@@ -29,6 +29,18 @@ pub(super) fn differences(node: &OwnNode, differences: BTreeSet<String>) {
     tell(node, Severity::Note, "not everything was as declared when this node started", &items, advice);
 }
 
+pub(super) fn unclear_files(node: &OwnNode, declarations: &[String], placeholders: &[String]) {
+    for (title, items) in [
+        ("this node has started without its declaration", declarations),
+        ("this node takes a placeholder literally", placeholders),
+    ] {
+        for item in items {
+            tracing::warn!("{title}: {item}");
+        }
+        tell(node, Severity::Warning, title, items, "Correct the file, then restart the node");
+    }
+}
+
 fn tell(node: &OwnNode, severity: Severity, title: &str, items: &[String], advice: &str) {
     if items.is_empty() {
         return;

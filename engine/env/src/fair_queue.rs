@@ -6,12 +6,15 @@
 //! - A sender who has its share waits, and holds up nobody else.
 //! - A large request of a user who has nothing is not starved: those who have something get no more until it is served. Those who have
 //!   nothing may still pass it, because the others may never give anything back.
+//! - One request that takes the whole share of its account does not lock out the account's other users.
 
 use crate::{FairShares, Rotation, SenderId};
 use std::collections::VecDeque;
 
 /// Optional uses leave one part in so many of the limit free.
 const SPARE_DIVISOR: usize = 8;
+/// Beside a request that takes the whole share of their account, users leave one part in so many of what is kept.
+const ALWAYS_KEPT_DIVISOR: usize = 4;
 
 /// The limit, who has how much of it, and who waits. `T` wakes a request.
 #[derive(Debug)]
@@ -20,6 +23,8 @@ pub struct FairQueue<T> {
     waiting: Rotation<Rotation<VecDeque<Waiting<T>>>>,
     /// Whether an account that has nothing waits.
     is_account_starving: bool,
+    /// Whether a user who has nothing waits.
+    is_anybody_starving: bool,
 }
 
 /// A request that waits.
@@ -40,6 +45,8 @@ struct Amounts {
     /// An account that has something leaves so much for other accounts.
     kept: usize,
     shares: FairShares,
+    /// Who last took the whole share of an account with one request.
+    oversized: Option<SenderId>,
 }
 
 impl Amounts {
@@ -52,7 +59,19 @@ impl Amounts {
                 && self.shares.is_user_below_share(sender, left - self.kept)
     }
 
+    /// Whether a user who has nothing may take some of what is kept, because one other user has the whole share of their account.
+    fn allow_beside_oversized(&self, sender: SenderId, amount: usize) -> bool {
+        let Some(other) = self.oversized else { return false };
+        other.account == sender.account
+            && self.shares.taken_by(other) + self.kept >= self.limit
+            && self.shares.taken_by(sender) == 0
+            && self.free >= amount + self.kept / ALWAYS_KEPT_DIVISOR
+    }
+
     fn take(&mut self, sender: SenderId, amount: usize) {
+        if amount + self.kept >= self.limit {
+            self.oversized = Some(sender);
+        }
         self.free -= amount;
         self.shares.add(sender, amount);
     }
@@ -61,13 +80,23 @@ impl Amounts {
 impl<T> FairQueue<T> {
     /// An account that has something leaves `kept` for other accounts. That is needed if one request may take a large part of the limit.
     pub fn new(limit: usize, kept: usize) -> FairQueue<T> {
-        let amounts = Amounts { limit, free: limit, kept, shares: FairShares::default() };
-        FairQueue { amounts, waiting: Rotation::default(), is_account_starving: false }
+        let amounts = Amounts { limit, free: limit, kept, shares: FairShares::default(), oversized: None };
+        FairQueue {
+            amounts,
+            waiting: Rotation::default(),
+            is_account_starving: false,
+            is_anybody_starving: false,
+        }
     }
 
     /// What is not taken.
     pub fn free(&self) -> usize {
         self.amounts.free
+    }
+
+    /// Whether a user who has nothing waits, after [`FairQueue::serve_next`] has found no more requests.
+    pub fn is_anybody_starving(&self) -> bool {
+        self.is_anybody_starving
     }
 
     /// Takes `amount` if that needs no waiting, and returns how much was taken.
@@ -103,7 +132,8 @@ impl<T> FairQueue<T> {
 
     /// The next request that can be served. Its amount counts as taken. Requests that `has_given_up` are dropped, and take no turn.
     pub fn serve_next(&mut self, has_given_up: impl Fn(&T) -> bool) -> Option<Waiting<T>> {
-        let FairQueue { amounts, waiting, is_account_starving } = self;
+        let FairQueue { amounts, waiting, is_account_starving, is_anybody_starving } = self;
+        *is_anybody_starving = false;
         *is_account_starving = false;
         let next = waiting.find(|users| {
             let mut is_user_starving = false;
@@ -116,7 +146,8 @@ impl<T> FairQueue<T> {
                     let account_has_some = amounts.shares.taken_by_account(sender) > 0;
                     let gives_way =
                         user_has_some && is_user_starving || account_has_some && *is_account_starving;
-                    let is_served = !gives_way && amounts.allow(sender, amount);
+                    let is_served = !gives_way && amounts.allow(sender, amount)
+                        || amounts.allow_beside_oversized(sender, amount);
                     is_user_starving |= !is_served && !user_has_some;
                     *is_account_starving |= !is_served && !account_has_some;
                     is_served
@@ -124,6 +155,7 @@ impl<T> FairQueue<T> {
                 let next = if is_served { of_user.pop_front() } else { None };
                 (next, of_user.is_empty())
             });
+            *is_anybody_starving |= is_user_starving;
             (next, users.is_empty())
         })?;
         amounts.take(next.sender, next.amount);
@@ -167,6 +199,20 @@ mod tests {
         let taken: Vec<_> = (1..5).map(|number| take_all(&mut queue, user(1, number), 1)).collect();
         assert_eq!(taken, [12, 3, 1, 0]);
         assert_eq!(queue.try_take(user(2, 1), 8), Some(8));
+    }
+
+    #[test]
+    fn one_large_request_does_not_lock_out_the_other_users_of_its_account() {
+        let mut queue = FairQueue::new(24, 8);
+        assert_eq!(queue.try_take(user(1, 1), 21), Some(21));
+        queue.wait(user(1, 1), 1, "same user");
+        assert_eq!((served(&mut queue), queue.is_anybody_starving()), (vec![], false));
+        queue.wait(user(2, 1), 16, "large");
+        queue.wait(user(1, 2), 1, "second user");
+        queue.wait(user(1, 3), 1, "third user");
+        assert_eq!((served(&mut queue).len(), queue.is_anybody_starving()), (1, true));
+        queue.wait(user(3, 1), 2, "other account");
+        assert_eq!(served(&mut queue), ["other account"]);
     }
 
     #[test]

@@ -105,3 +105,38 @@ fn unread_queries_hold_only_the_share_of_their_user_and_more_of_them_wait() {
         assert_eq!(waited, 40 - 12);
     });
 }
+
+#[test]
+fn an_unread_query_gives_its_memory_to_others_and_still_sends_each_record_once() {
+    const ALL: &str = "SELECT * FROM S3Object";
+    let mut options = Options::default();
+    // Enough for one query.
+    options.limits.query_bytes_max = 20 << 20;
+    with_options(0, options, async |fixture| {
+        let env = &fixture.env;
+        let long: String = (0..300).map(|number| format!("{number:9999}\n").replace(' ', "x")).collect();
+        let mut root = fixture.client().await;
+        root.put("/bucket", "").await.expect(200);
+        root.put("/bucket/long", long.clone()).await.expect(200);
+        root.put("/bucket/short", "1\n").await.expect(200);
+        let (_, mut other_account) = account(&fixture, "other").await;
+        other_account.put("/other", "").await.expect(200);
+        other_account.put("/other/short", "1\n").await.expect(200);
+        let mut slow = user(&fixture, "slow", &["readwrite"]).await;
+
+        for (client, target) in [(&mut root, "/bucket/short"), (&mut other_account, "/other/short")] {
+            let signed = slow.sign(&query("/bucket/long", ALL));
+            slow.write([signed.head, document(ALL).into_bytes()].concat()).await;
+            env.sleep(Duration::from_secs(1)).await;
+            let reply = env.timeout(Duration::from_secs(10), client.send(query(target, ALL))).await;
+            let reply = reply.expect("the query does not wait for the slow client").expect(200);
+            assert!(events(&reply.body).contains(&("Records", &b"1\n"[..])));
+
+            let reply = slow.reply("POST").await.expect(200);
+            let events = events(&reply.body);
+            let records = events.iter().filter(|(kind, _)| *kind == "Records");
+            assert!(records.flat_map(|(_, records)| *records).eq(long.as_bytes()));
+            assert_eq!(events.last().unwrap().0, "End");
+        }
+    });
+}

@@ -11,9 +11,11 @@ use crate::server::streams::select::SelectStream;
 use crate::server::streams::tar::TarStream;
 use buckets_engine::api::{BodyBlock, ObjectError};
 use buckets_engine::object::get::BodyStream;
+use futures::future::{Either, select};
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::net::SocketAddr;
+use std::pin::pin;
 
 /// When and how a request came, and what its response is started with.
 pub struct RequestContext<'a> {
@@ -112,6 +114,23 @@ impl StreamedBody {
             StreamedBody::Events(stream) => Ok(stream.next(shared).await),
             StreamedBody::Requests(stream) => Ok(stream.next(shared).await),
             StreamedBody::Select(stream) => Ok(stream.next(shared).await),
+        }
+    }
+
+    /// Makes the next bytes while the previous ones are `sent`, and returns both results.
+    pub(crate) async fn next_beside<T>(
+        &mut self,
+        shared: &Shared,
+        sent: impl Future<Output = T>,
+    ) -> (T, Result<Option<BodyBlock>, ObjectError>) {
+        let mut sent = pin!(sent);
+        let next = match select(&mut sent, pin!(self.next(shared))).await {
+            Either::Left((result, next)) => return (result, next.await),
+            Either::Right((next, _)) => next,
+        };
+        match self {
+            StreamedBody::Select(stream) => (stream.wait_for_client(shared, sent).await, next),
+            _ => (sent.await, next),
         }
     }
 

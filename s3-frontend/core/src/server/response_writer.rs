@@ -176,7 +176,7 @@ impl<'a> ResponseWriter<'a> {
             }
             before.extend_from_slice(format!("{:x}\r\n", block.len()).as_bytes());
             let write = async { self.write_parts(&before, &block).await.map(|()| shared.env.now()) };
-            let (written, following) = join(write, body.next(shared)).await;
+            let (written, following) = body.next_beside(shared, write).await;
             // The client is not slower for the time in which it had nothing to receive.
             let idle = shared.env.now().since(written?);
             self.started = self.started.map(|started| started.after(idle));

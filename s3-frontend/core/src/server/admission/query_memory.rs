@@ -85,6 +85,11 @@ impl QueryMemory {
         Err(Turn { memory: self.clone(), served, is_wanted: Some(is_wanted) })
     }
 
+    /// Whether a user who has no query waits for memory.
+    pub(crate) fn is_anybody_starving(&self) -> bool {
+        self.lock().is_anybody_starving()
+    }
+
     fn lock(&self) -> MutexGuard<'_, FairQueue<Waker>> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -5,6 +5,8 @@
 //! - The queries of a node together have a bounded amount of memory. One that waits for it sends keep-alives, and is never refused.
 //! - A query never waits for memory while it holds some. One that needs more gives back what it has, and begins again. It then yields the
 //!   same bytes, because the object and the time are the same, and those that were sent already are dropped.
+//! - A slow client does not decide how long others wait. Its query gives back its memory to a user who has none, and begins again later.
+//!   It does so only once it has waited for the client for longer than it has worked, so the repeated work at most doubles its time.
 //! - The response ends with `End` only if the result is whole.
 
 use super::object_ranges::ObjectRanges;
@@ -16,12 +18,15 @@ use buckets_engine::api::BodyBlock;
 use buckets_env::{Overloaded, panics};
 use buckets_select::{Next, Request, Select, Stats};
 use futures::FutureExt;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// A message is sent when there are so many bytes of records, or after this time.
 const RECORDS_BYTES: usize = 64 << 10;
 const MESSAGE_INTERVAL: Duration = Duration::from_secs(1);
+/// A query keeps its memory until it has waited at least so long for its client.
+const CLIENT_WAIT_MIN: Duration = Duration::from_secs(3);
 /// How soon a computation is offered again if too many of its sender wait.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
@@ -96,6 +101,8 @@ impl Plan {
 enum State {
     Waiting(Turn),
     Running(Box<Query>),
+    /// It has given back its memory, and asks again when the client has read what was sent.
+    Preempted,
     Ended,
 }
 
@@ -106,6 +113,9 @@ pub struct SelectStream {
     /// The bytes of records that were sent, and the most that any attempt has counted.
     sent_bytes: u64,
     stats: Stats,
+    /// How long it has worked, and how long it has waited for the client, since it was last preempted.
+    worked: Duration,
+    waited: Duration,
 }
 
 impl SelectStream {
@@ -127,7 +137,15 @@ impl SelectStream {
                 State::Waiting(turn)
             }
         };
-        Ok(SelectStream { state, object, plan, sent_bytes: 0, stats: Stats::default() })
+        Ok(SelectStream {
+            state,
+            object,
+            plan,
+            sent_bytes: 0,
+            stats: Stats::default(),
+            worked: Duration::ZERO,
+            waited: Duration::ZERO,
+        })
     }
 
     /// The next messages; `None` at the end.
@@ -136,6 +154,7 @@ impl SelectStream {
         let result = match std::mem::replace(&mut self.state, State::Ended) {
             State::Waiting(turn) => self.wait(shared, turn, &mut out).await,
             State::Running(query) => self.advance(shared, query, &mut out).await,
+            State::Preempted => self.restart(shared, &mut out).await,
             State::Ended => return None,
         };
         if let Err(error) = result {
@@ -143,6 +162,35 @@ impl SelectStream {
             events::error(&mut out, error.code_for_client(), &error.message);
         }
         Some(BodyBlock::Inline(out.into()))
+    }
+
+    /// Waits until the client has taken the previous messages, and gives way to other users if that takes long.
+    pub(crate) async fn wait_for_client<T>(&mut self, shared: &Shared, sent: impl Future<Output = T>) -> T {
+        let memory = shared.options.usage.query_memory(shared.options.limits.query_bytes_max);
+        let mut sent = pin!(sent);
+        loop {
+            let began = shared.env.now();
+            let result = shared.env.timeout(MESSAGE_INTERVAL, &mut sent).await;
+            self.waited += shared.env.now().since(began);
+            if self.waited >= self.worked.max(CLIENT_WAIT_MIN) && memory.is_anybody_starving() {
+                self.preempt(shared).await;
+            }
+            if let Some(result) = result {
+                return result;
+            }
+        }
+    }
+
+    async fn preempt(&mut self, shared: &Shared) {
+        self.worked = Duration::ZERO;
+        self.waited = Duration::ZERO;
+        match std::mem::replace(&mut self.state, State::Preempted) {
+            // A failure has been logged, and the memory is free all the same.
+            State::Running(query) => drop(compute(shared, move || drop(query)).await),
+            // A place in the queue is given up, too, because it may have got its memory by now.
+            State::Waiting(_) | State::Preempted => {}
+            State::Ended => self.state = State::Ended,
+        }
     }
 
     /// Starts the query when it has its memory, or sends a keep-alive.
@@ -172,7 +220,8 @@ impl SelectStream {
 
     /// Runs the query until there is something to send, and keeps it if it goes on.
     async fn advance(&mut self, shared: &Shared, mut query: Box<Query>, out: &mut Vec<u8>) -> S3Result<()> {
-        let due = shared.env.now().after(MESSAGE_INTERVAL);
+        let began = shared.env.now();
+        let due = began.after(MESSAGE_INTERVAL);
         let is_done = loop {
             let step = move || (query.select.step(&mut query.records), query);
             let next;
@@ -198,6 +247,7 @@ impl SelectStream {
                 break Ok(false);
             }
         };
+        self.worked += shared.env.now().since(began);
         if !query.records.is_empty() {
             events::records(out, &query.records);
             self.sent_bytes += query.records.len() as u64;

@@ -4,11 +4,13 @@ import datetime
 import decimal
 import io
 import json
+import struct
 
 import pyarrow
 import pyarrow.parquet
 import pytest
 
+from parquet_tables import by_arrow
 from select_requests import PARQUET, stored
 
 ROWS = 700
@@ -93,3 +95,24 @@ def test_a_wrong_checksum_of_a_page_is_noticed(s3, bucket):
     file = io.BytesIO()
     pyarrow.parquet.write_table(pyarrow.table({"a": ["lamp"]}), file, write_page_checksum=True)
     stored(s3, bucket, file.getvalue().replace(b"lamp", b"lump"), PARQUET).select().assert_failed("ParquetParsingError", "checksum")
+
+
+def test_durations_that_are_stored_as_times_of_day(s3, bucket):
+    """As fastparquet stores them. The texts of the smallest and the largest of a row group do not enclose the others."""
+    hour = 3600 * 10**6
+    texts = {hour: "01:00:00", 72 * hour: "72:00:00", 100 * hour: "100:00:00", -90_250_000: "-00:01:30.250", -(2**63): None}
+    table = pyarrow.table({"a": pyarrow.array(list(texts), pyarrow.int64()).view(pyarrow.time64("us"))})
+    queried = stored(s3, bucket, by_arrow(table, row_group_size=3), PARQUET)
+    assert queried.select("SELECT COALESCE(a, 'None') FROM S3Object").text.split() == list(map(str, texts.values()))
+    assert queried.select("SELECT a FROM S3Object WHERE a = '72:00:00'").text == "72:00:00\n"
+
+
+@pytest.mark.parametrize(("micros", "text"), [(2**63 - 1, "+294247-01-10T04:00:54.775807Z"), (-(2**63), "-290308-12-21T19:59:05.224192Z")])
+def test_the_first_and_the_last_timestamp_of_spark(s3, bucket, micros, text):
+    epoch_day, micros_of_day = 2_440_588, 86_400 * 10**6
+    wrapped = (micros + epoch_day * micros_of_day + 2**63) % 2**64 - 2**63
+    days, rest = divmod(-wrapped, micros_of_day)
+    table = pyarrow.table({"a": pyarrow.array([0], pyarrow.timestamp("us"))})
+    data = by_arrow(table, use_deprecated_int96_timestamps=True, compression="none")
+    data = data.replace(struct.pack("<qi", 0, epoch_day), struct.pack("<qi", -rest * 1000, -days))
+    assert stored(s3, bucket, data, PARQUET).select().text == f"{text}\n"

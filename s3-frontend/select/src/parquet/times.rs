@@ -26,7 +26,12 @@ pub(super) fn instant(unix_nanos: i128, precision: Unit) -> Option<Value<'static
 pub(super) fn int96(bytes: &[u8; 12]) -> Option<Value<'static>> {
     let nanos = i128::from(little_endian(&bytes[..8]) as i64);
     let day = i128::from(little_endian(&bytes[8..]) as i32);
-    instant((day - UNIX_EPOCH_DAY) * NANOS_OF_DAY + nanos, Unit::Second)
+    let julian_nanos = day * NANOS_OF_DAY + nanos;
+    let unix_nanos = julian_nanos - UNIX_EPOCH_DAY * NANOS_OF_DAY;
+    // Spark counts microseconds in 64 bits. Adding the Julian epoch makes its last 6,682 years wrap around to before its first year.
+    let earliest_nanos = i128::from(i64::MIN) * 1000;
+    let has_wrapped = unix_nanos < earliest_nanos && julian_nanos >= earliest_nanos;
+    instant(if has_wrapped { unix_nanos + (1000 << 64) } else { unix_nanos }, Unit::Second)
 }
 
 /// With no, 3, 6 or 9 digits, as timestamps have it.
@@ -34,12 +39,18 @@ fn fraction(nanos: i128) -> String {
     format!(".{:09}", nanos % NANOS_OF_SECOND).trim_end_matches("000").trim_end_matches('.').to_owned()
 }
 
-/// These texts are in the order of their times.
-pub(super) fn time_of_day(nanos: i128) -> Option<String> {
-    let seconds = nanos / NANOS_OF_SECOND;
-    (0..=NANOS_OF_DAY).contains(&nanos).then(|| {
-        format!("{:02}:{:02}:{:02}{}", seconds / 3600, seconds / 60 % 60, seconds % 60, fraction(nanos))
-    })
+/// fastparquet stores durations as times of day, so they can be negative or longer than a day. Only within a day are these texts in the
+/// order of their times.
+pub(super) fn time_of_day(nanos: i128) -> String {
+    let sign = if nanos < 0 { "-" } else { "" };
+    let seconds = nanos.abs() / NANOS_OF_SECOND;
+    format!(
+        "{sign}{:02}:{:02}:{:02}{}",
+        seconds / 3600,
+        seconds / 60 % 60,
+        seconds % 60,
+        fraction(nanos.abs())
+    )
 }
 
 pub(super) fn interval(bytes: &[u8; 12]) -> String {

@@ -97,7 +97,9 @@ impl Meaning {
                 times::instant(count.checked_mul(nanos)?, precision)?
             }
             Meaning::Int96 => times::int96(bytes.try_into().ok()?)?,
-            Meaning::TimeOfDay(nanos) => text(times::time_of_day(signed(bytes)?.checked_mul(nanos)?)?),
+            // fastparquet writes the `NaT` of pandas so, in a column without nulls.
+            Meaning::TimeOfDay(_) if bytes == i64::MIN.to_le_bytes() => Value::Null,
+            Meaning::TimeOfDay(nanos) => text(times::time_of_day(signed(bytes)?.checked_mul(nanos)?)),
             Meaning::Interval => text(times::interval(bytes.try_into().ok()?)),
             Meaning::Uuid => {
                 let hex = format!("{:032x}", u128::from_be_bytes(bytes.try_into().ok()?));
@@ -113,6 +115,7 @@ impl Meaning {
     pub(super) fn bound(self, bytes: &[u8]) -> Option<Value<'static>> {
         match self {
             Meaning::Bool | Meaning::Int96 | Meaning::Interval | Meaning::Unmarked | Meaning::Binary => None,
+            Meaning::TimeOfDay(nanos) if !(0..=NANOS_OF_DAY / nanos).contains(&signed(bytes)?) => None,
             Meaning::Text | Meaning::Uuid | Meaning::TimeOfDay(_) => self.value(bytes),
             _ => self.value(bytes).filter(|value| !matches!(value, Value::Text(_))),
         }

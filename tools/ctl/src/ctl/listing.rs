@@ -2,6 +2,7 @@
 
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError};
+use buckets_s3::referenced_character;
 use percent_encoding::percent_decode_str;
 use quick_xml::Reader;
 use quick_xml::events::Event;
@@ -146,7 +147,10 @@ fn read_elements(document: &[u8]) -> Result<(BTreeMap<String, String>, Page), St
                     return Err(format!("it is no list of objects, but <{}>", open[0]));
                 }
             }
-            Event::Text(part) => text.push_str(&part.unescape().map_err(|error| error.to_string())?),
+            Event::Text(part) => text.push_str(&part.decode().map_err(|error| error.to_string())?),
+            Event::GeneralRef(name) => {
+                text.push(referenced_character(&name).ok_or("it has an unknown entity")?)
+            }
             Event::CData(part) => text.push_str(&String::from_utf8_lossy(&part)),
             Event::End(_) => {
                 let text = std::mem::take(&mut text);

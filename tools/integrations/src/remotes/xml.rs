@@ -1,6 +1,7 @@
 //! Reads the XML of remote stores. Unlike a deserializer, it keeps the spaces around a key, and the order of different elements.
 
 use super::failure::Failure;
+use buckets_s3_core::protocol::s3::xml::reader::referenced_character;
 use quick_xml::Reader;
 use quick_xml::events::Event;
 
@@ -30,7 +31,8 @@ impl Element {
                         start.try_get_attribute("Encoded").ok()?.is_some_and(|flag| *flag.value == *b"true");
                     open.push(Element { name, is_encoded, ..Element::default() });
                 }
-                (Event::Text(text), Some(element)) => element.text.push_str(&text.unescape().ok()?),
+                (Event::Text(text), Some(element)) => element.text.push_str(&text.decode().ok()?),
+                (Event::GeneralRef(name), Some(element)) => element.text.push(referenced_character(&name)?),
                 (Event::CData(text), Some(element)) => element.text.push_str(str::from_utf8(&text).ok()?),
                 (Event::End(_), _) => match (open.pop()?, open.last_mut()) {
                     (element, Some(parent)) => parent.children.push(element),

@@ -1,5 +1,6 @@
 //! S3's XML documents as JSON: an element is a string or an object, several of one name are a list, attributes begin with `@`.
 
+use buckets_s3::referenced_character;
 use quick_xml::events::{BytesDecl, BytesEnd, BytesStart, BytesText, Event};
 use quick_xml::{Reader, Writer};
 use serde_json::{Map, Value};
@@ -36,7 +37,11 @@ fn content(reader: &mut Reader<&[u8]>, start: &BytesStart<'_>, depth: usize) -> 
             }
             Event::Empty(child) => (name(&child), with_attributes(&child, Map::new(), String::new())),
             Event::Text(part) => {
-                text.push_str(&part.unescape().ok()?);
+                text.push_str(&part.decode().ok()?);
+                continue;
+            }
+            Event::GeneralRef(name) => {
+                text.push(referenced_character(&name)?);
                 continue;
             }
             Event::End(_) => return Some(with_attributes(start, elements, text)),

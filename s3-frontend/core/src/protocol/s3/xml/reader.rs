@@ -11,7 +11,8 @@ use super::documents::Schema;
 use crate::protocol::limits::{
     XML_DEPTH_MAX, XML_ELEMENTS_MAX, XML_NAME_BYTES_MAX, XML_NAMES_MAX, XML_TEXT_BYTES_MAX,
 };
-use quick_xml::events::{BytesStart, Event};
+use quick_xml::escape::resolve_xml_entity;
+use quick_xml::events::{BytesRef, BytesStart, Event};
 
 /// XML events (elements, texts, comments) between two pauses: about 5 us.
 const EVENTS_PER_PAUSE: usize = 32;
@@ -77,6 +78,15 @@ pub(crate) async fn read_with_pauses(
     }
 }
 
+/// The character that a reference such as `&amp;` or `&#13;` stands for. `name` is the part between `&` and `;`.
+pub fn referenced_character(name: &[u8]) -> Option<char> {
+    let name = std::str::from_utf8(name).ok()?;
+    match resolve_xml_entity(name) {
+        Some(text) => text.chars().next(),
+        None => BytesRef::new(name).resolve_char_ref().ok()?,
+    }
+}
+
 /// The state of reading a document.
 struct DocumentReader<'a> {
     reader: quick_xml::Reader<&'a [u8]>,
@@ -118,7 +128,10 @@ impl<'a> DocumentReader<'a> {
             }
             Event::End(_) => self.close(visit)?,
             Event::Text(text) if text.len() > self.text_bytes_max() => return Err(Fault::LongText),
-            Event::Text(text) => self.add_text(&text.unescape().map_err(|_| Fault::Syntax)?)?,
+            Event::Text(text) => self.add_text(&text.decode().map_err(|_| Fault::Syntax)?)?,
+            Event::GeneralRef(name) => {
+                self.add_text(referenced_character(&name).ok_or(Fault::Syntax)?.encode_utf8(&mut [0; 4]))?
+            }
             Event::CData(data) => self.add_text(std::str::from_utf8(&data).map_err(|_| Fault::Syntax)?)?,
             Event::Decl(_) | Event::Comment(_) | Event::PI(_) => {}
             Event::Eof if self.had_root && self.open.is_empty() => return Ok(false),

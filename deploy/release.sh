@@ -93,7 +93,8 @@ make_image() {
     sed -n '/^FROM scratch/,$p' deploy/container/Containerfile >"$work/$3/Containerfile"
     own_buildah build --quiet --isolation chroot --platform "linux/$3" --timestamp "$SOURCE_DATE_EPOCH" --build-arg RUN_AS=0 \
         --label "org.opencontainers.image.version=$4" --build-context "build=$work/$3" --tag buckets "$work/$3"
-    own_buildah push --quiet buckets "oci-archive:$work/made/$2.oci.tar:localhost/buckets:$4"
+    # The manual and the chart name this tag, so only the label has the time of the commit.
+    own_buildah push --quiet buckets "oci-archive:$work/made/$2.oci.tar:localhost/buckets:${4%-git*}"
     own_buildah rmi --all 2>/dev/null
 }
 
@@ -103,7 +104,6 @@ for architecture in ${architectures:-amd64 arm64}; do
     programs="${binaries:-$(build "$architecture")}"
     say "packing for $architecture"
     package="$(deploy/debian/build.sh --binaries "$programs" --out "$work/made")"
-    # The tag of an image cannot contain a tilde.
     version="$(dpkg-deb --field "$package" Version | tr '~' -)"
     make_tarball "$programs" "buckets-$version-linux-$architecture"
     make_image "$programs" "buckets-$version-linux-$architecture" "$architecture" "$version"

@@ -33,7 +33,7 @@ for program in bucketsd bucketsctl bucketsbench; do ln -s "$(realpath "$binaries
 SOURCE_DATE_EPOCH="${SOURCE_DATE_EPOCH:-$(git -C "$here" log -1 --format=%ct 2>/dev/null || date +%s)}"
 export SOURCE_DATE_EPOCH
 date="$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y-%m-%d)"
-version="$($emulator "$names/bucketsctl" --version | sed -n 's/^bucketsctl //p')"
+version="$($emulator "$names/bucketsctl" --version | sed -n 's/^bucketsctl \([^+]*\).*/\1/p')"
 [ -n "$version" ] || die "$binaries/bucketsd does not run as bucketsctl: build it again"
 # Before its release, each commit of a version is a package of its own. Otherwise apt and Ansible would take it for the installed one.
 if ! git -C "$here" describe --exact-match --tags >/dev/null 2>&1; then

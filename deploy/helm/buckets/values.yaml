@@ -16,7 +16,7 @@ disks: 4
 clusterSecret: buckets-cluster
 
 image:
-  repository: buckets
+  repository: localhost/buckets
   tag: ""        # default: the appVersion of the chart
   pullPolicy: IfNotPresent
   pullSecrets: []

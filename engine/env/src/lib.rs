@@ -21,6 +21,7 @@ mod net;
 mod notify;
 pub mod panics;
 pub mod real;
+pub mod release;
 mod rotation;
 #[cfg(feature = "sim")]
 pub mod sim;

@@ -50,7 +50,7 @@ impl Core {
         }
         let statuses = self.host.statuses();
         report.latencies = self.disk_latencies(&statuses);
-        report.version = env!("CARGO_PKG_VERSION").to_owned();
+        report.version = buckets_env::release::version().to_owned();
         report.machine = Some(self.machine());
         report.leads = Some(statuses.iter().filter(|status| status.role == Role::Leader).count() as u64);
         report.cpu_us = Some(u64::try_from(self.env.cpu_time().as_micros()).unwrap_or(u64::MAX));

@@ -27,7 +27,7 @@ const OBJECTS_DELETE_DEFAULT: u64 = 100_000;
 
 /// Measures S3 servers (or the engine in this process), like fio does for disks
 #[derive(Clone, Debug, Parser)]
-#[command(name = "bucketsbench", version, args_override_self = true, after_help = AFTER_HELP)]
+#[command(name = "bucketsbench", version = buckets_env::release::version(), args_override_self = true, after_help = AFTER_HELP)]
 pub(crate) struct Cli {
     /// Job file: sections of flags without dashes, with [global] for all jobs. The jobs run one after the other. Flags on the command line take
     /// precedence

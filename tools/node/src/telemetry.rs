@@ -31,7 +31,7 @@ impl TelemetrySection {
         let (spans, queue) = Spans::new(self.one_in.unwrap_or(ONE_IN_DEFAULT));
         let resource = json!({ "attributes": [
             attribute("service.name", "buckets"),
-            attribute("service.version", env!("CARGO_PKG_VERSION")),
+            attribute("service.version", buckets_env::release::version()),
             attribute("service.instance.id", node),
         ] });
         let thread = std::thread::Builder::new().name("telemetry".to_owned());

@@ -63,7 +63,7 @@ class Podman:
 
     def load_image(self):
         name = self("load", "--input", released(NATIVE, "oci.tar")).split()[-1]
-        self("tag", name, "buckets", "docker.io/library/buckets", "localhost/buckets:0.1.0")
+        self("tag", name, "buckets", "docker.io/library/buckets")
 
 
 @contextlib.contextmanager

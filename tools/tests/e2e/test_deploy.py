@@ -74,7 +74,7 @@ def test_files_are_well_formed():
 
 def test_the_chart_is_of_this_version():
     chart = yaml.safe_load((DEPLOY / "helm/buckets/Chart.yaml").read_text())
-    assert run("bucketsctl", "--version", check=True).stdout.split() == ["bucketsctl", chart["appVersion"]]
+    assert run("bucketsctl", "--version", check=True).stdout.startswith(f"bucketsctl {chart['appVersion']}+")
 
 
 def test_the_health_of_each_disk_is_written_to_a_file(tmp_path):

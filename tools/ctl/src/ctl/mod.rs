@@ -84,7 +84,7 @@ const LAST: usize = 900;
 
 /// Administers a Buckets deployment
 #[derive(Debug, Parser)]
-#[command(name = "bucketsctl", version, after_help = EXIT_CODES, propagate_version = true)]
+#[command(name = "bucketsctl", version = buckets_env::release::version(), after_help = EXIT_CODES, propagate_version = true)]
 pub struct Cli {
     /// Print JSON; commands that show something live print one line for each update
     #[arg(long, global = true, display_order = LAST)]

@@ -189,7 +189,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
     start_log(&config, trace.clone())?;
     let io = buckets_env::real::choose_io(config.io)?;
     tracing::info!(
-        version = env!("CARGO_PKG_VERSION"),
+        version = buckets_env::release::version(),
         "starting with {}, because {}",
         io.backend,
         io.reason

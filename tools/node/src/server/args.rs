@@ -19,7 +19,7 @@ docs/reference/server.md lists the other variables.";
 #[command(
     name = "bucketsd",
     bin_name = "bucketsd server",
-    version,
+    version = buckets_env::release::version(),
     no_binary_name = true,
     args_override_self = true
 )]

@@ -73,7 +73,7 @@ pub(crate) fn server_info(status: &NodeStatus) -> ServerInfo {
     let root = status.groups.iter().find(|of| of.group.as_partition().is_none());
     let is_root_unavailable = root.is_some_and(|root| !root.voters.intersects_every_quorum());
     ServerInfo {
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: buckets_env::release::version().to_owned(),
         deployment_id: status.deployment,
         generation: topology.generation,
         level: Some(topology.level),

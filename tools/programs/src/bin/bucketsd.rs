@@ -30,7 +30,7 @@ const EXAMPLES: &str = "Examples:
 /// are generated and stored with mode 0600; a terminal shows them once. After SIGTERM or SIGINT the node finishes requests in progress, flushes
 /// its disks and exits with 0.
 #[derive(Parser)]
-#[command(name = "bucketsd", version, max_term_width = 100, after_help = EXAMPLES)]
+#[command(name = "bucketsd", version = buckets_env::release::version(), max_term_width = 100, after_help = EXAMPLES)]
 struct Cli {
     #[command(flatten)]
     node: NodeArgs,
@@ -38,6 +38,7 @@ struct Cli {
 
 fn main() -> ExitCode {
     buckets_env::panics::abort_unless_contained();
+    buckets_env::release::set_commit(env!("SOURCE_COMMIT"));
     let called = PathBuf::from(std::env::args_os().next().unwrap_or_default());
     // A copy may have its version behind the name.
     match called.file_name().unwrap_or_default().to_string_lossy() {

@@ -159,7 +159,7 @@ fn run(arguments: &mut Arguments) -> Result<(), CtlError> {
     let words = words.map_err(|_| refused("an argument is not UTF-8"))?;
     match arguments.parse(COMMANDS, words)? {
         None if arguments.has("version") => {
-            print(concat!("mc version ", env!("CARGO_PKG_VERSION"), " of Buckets"))
+            print(format!("mc version {} of Buckets", buckets_env::release::version()))
         }
         None if arguments.has("help") => {
             print(

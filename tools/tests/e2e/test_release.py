@@ -1,0 +1,30 @@
+"""A build knows its number and its commit, and the manual and the chart name the image of that number."""
+
+import re
+import subprocess
+import tomllib
+
+import yaml
+
+from bucketsd import REPOSITORY, run
+
+NUMBER = tomllib.loads((REPOSITORY / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+
+
+def git(*arguments):
+    return subprocess.check_output(["git", *arguments], cwd=REPOSITORY, text=True).strip()
+
+
+def test_programs_and_nodes_show_number_and_commit(server):
+    version = run("bucketsd", "--version", check=True).stdout.split()[1]
+    number, commit = version.split("+")
+    assert number == NUMBER and git("cat-file", "-t", commit) == "commit"
+    assert run("bucketsctl", "--version", check=True).stdout == f"bucketsctl {version}\n"
+    info = server.info()
+    assert [info["version"], *(node["version"] for node in info["nodes"])] == [version] * 2
+
+
+def test_the_manual_and_the_chart_name_the_image_of_this_release():
+    assert set(re.findall(r"/buckets:([\d.]*\d)", git("grep", "-h", "/buckets:[0-9]"))) == {NUMBER}
+    values = yaml.safe_load((REPOSITORY / "deploy/helm/buckets/values.yaml").read_text())
+    assert values["image"]["repository"] == "localhost/buckets"

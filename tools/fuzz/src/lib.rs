@@ -4,6 +4,7 @@
 //! that it can be repeated.
 
 mod mutate;
+mod select;
 mod targets;
 mod variables_file;
 

@@ -1,5 +1,6 @@
 //! The fuzz targets with their valid inputs.
 
+use crate::select;
 use buckets_policy::{
     Action, BUILTIN_POLICIES, Document, Effort, Policies, PolicyKind, Principal, Request, Resource, decide,
 };
@@ -56,6 +57,21 @@ pub const TARGETS: &[Target] = &[
         seeds: buckets_rpc::fuzz::connection_seeds,
     },
     Target { name: "variables-file", run: crate::variables_file::run, seeds: crate::variables_file::seeds },
+    Target { name: "sql", run: select::sql, seeds: select::sql_seeds },
+    Target { name: "csv", run: select::csv, seeds: select::csv_seeds },
+    Target { name: "json", run: select::json, seeds: select::json_seeds },
+    Target { name: "parquet", run: select::parquet, seeds: select::parquet_seeds },
+    Target { name: "s2", run: select::s2, seeds: select::s2_seeds },
+    Target {
+        name: "token",
+        run: buckets_integrations::fuzz::token,
+        seeds: buckets_integrations::fuzz::token_seeds,
+    },
+    Target {
+        name: "minio-metadata",
+        run: buckets_minio_drives::fuzz::metadata,
+        seeds: buckets_minio_drives::fuzz::metadata_seeds,
+    },
     Target { name: "format-file", run: format_file, seeds: format_files },
     Target { name: "topology", run: topology, seeds: topologies },
     Target { name: "policy", run: policy, seeds: policies },

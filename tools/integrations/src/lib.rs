@@ -6,6 +6,9 @@
 
 mod ca_files;
 mod events;
+#[cfg(feature = "fuzz")]
+#[doc(hidden)]
+pub mod fuzz;
 mod http;
 mod ldap;
 mod openid;

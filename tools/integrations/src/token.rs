@@ -2,6 +2,8 @@
 //!
 //! What must hold: a token is only valid with a public key of the kind that its algorithm needs. There is no algorithm without a signature, and
 //! none with a shared secret, with which anybody who can verify a token could make one.
+//!
+//! The crate jsonwebtoken does not fit: version 12 lacks ES512, and brings a second implementation of RSA and the curves beside `ring`.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -22,6 +22,9 @@ mod encryption;
 mod erasure;
 mod files;
 mod folder;
+#[cfg(feature = "fuzz")]
+#[doc(hidden)]
+pub mod fuzz;
 mod key;
 mod object;
 mod removal;

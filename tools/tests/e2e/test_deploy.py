@@ -218,8 +218,8 @@ def test_the_settings_that_ansible_writes_are_understood(tmp_path):
 # Releases
 
 
-def test_the_release_workflow_has_no_faults_that_its_linter_finds():
-    done = subprocess.run([program("actionlint"), REPOSITORY / ".github/workflows/release.yml"], capture_output=True, text=True)
+def test_the_workflows_have_no_faults_that_their_linter_finds():
+    done = subprocess.run([program("actionlint"), *REPOSITORY.glob(".github/workflows/*.yml")], capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
 
 

@@ -7,7 +7,7 @@
 #   --arch      only this architecture; default: both
 #   --profile   Cargo's profile; default: dist
 #   --pgo       profile-guided optimization, for the architecture of this machine
-#   --binaries  packs the bucketsd in this folder, and builds nothing
+#   --binaries  packs the bucketsd in this folder, which must be built from this source
 #
 # Prints the folder. Needs Debian, Rust and, for packages that are missing, root or sudo.
 set -eu
@@ -60,7 +60,6 @@ build() (
     # shellcheck disable=SC2086 # one word per package
     install_packages $BUILD_PACKAGES
     find_cargo
-    build_console >&2
     # This variable makes Cargo build the libraries in C again, and all that uses them. So ./run.sh and the tests could share nothing.
     if [ "$profile" = release ]; then unset SOURCE_DATE_EPOCH; fi
     if ! is_native "$1"; then
@@ -79,6 +78,7 @@ build() (
 make_tarball() {
     install_programs "$1/bucketsd" "$work/$2/bin"
     install -m 0644 -t "$work/$2" LICENSE README.md deploy/node.toml
+    deploy/notices/print.sh >"$work/$2/NOTICES"
     install -m 0644 -D -t "$work/$2/systemd" deploy/systemd/*
     tar --create --gzip --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" \
         --file "$work/made/$2.tar.gz" --directory "$work" "$2"
@@ -99,6 +99,7 @@ make_image() {
 }
 
 install_packages binutils buildah
+build_console >&2
 for architecture in ${architectures:-amd64 arm64}; do
     install_cross_tools "$architecture"
     programs="${binaries:-$(build "$architecture")}"

@@ -48,6 +48,16 @@ find_cargo() {
     command -v cargo >/dev/null 2>&1 || die "cargo is not installed; get Rust from https://rustup.rs and run this again"
 }
 
+# install_crate NAME VERSION [OPTION OF CARGO...]: builds its program in cargo-tools/bin of the target folder, unless it is there.
+install_crate() (
+    root="${CARGO_TARGET_DIR:-target}/cargo-tools"
+    if [ "$("$root/bin/$1" --version 2>/dev/null)" = "$1 $2" ]; then return 0; fi
+    say "building $1"
+    crate="$1@$2"
+    shift 2
+    env -u RUSTC_WORKSPACE_WRAPPER CARGO_PROFILE_DEV_DEBUG=0 cargo install --locked --debug --root "$root" "$crate" "$@" >&2
+)
+
 # Builds the web console, which becomes a part of bucketsd, unless nothing has changed since the last time.
 build_console() {
     command -v npm >/dev/null 2>&1 || install_packages nodejs npm

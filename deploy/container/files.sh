@@ -82,6 +82,7 @@ ln -s ../local/bin/minio "$root/usr/bin/minio"
 ln -s ../local/bin/mc "$root/usr/bin/mc"
 ln -s ../local/bin/entrypoint "$root/usr/bin/docker-entrypoint.sh"
 install -m 0644 -D "$here/../../LICENSE" "$root/usr/share/doc/buckets/copyright"
+"$here/../notices/print.sh" >"$root/usr/share/doc/buckets/NOTICES"
 # A new volume takes over this mode, so that it works with any `user:`.
 install -d -m 0777 "$root/data" "$root/bitnami/minio/data"
 mkdir "$root/disks"

@@ -3,7 +3,7 @@
 #
 #   deploy/debian/build.sh [--out DIRECTORY] [--binaries target/release] [OPTION OF dpkg-deb...]
 #
-# Prints the path of the package. Needs dpkg-deb, binutils, gzip and awk, and qemu-user for programs of another architecture.
+# Prints the path of the package. Needs Rust, dpkg-deb, binutils, gzip and awk, and qemu-user for programs of another architecture.
 # README.Debian says what the package does on a machine.
 set -eu
 here="$(cd "$(dirname "$0")" && pwd)"
@@ -69,6 +69,7 @@ put 0644 "$here/needrestart.conf" etc/needrestart/conf.d/buckets.conf
 doc=usr/share/doc/buckets
 put 0644 "$here/README.Debian" "$doc/README.Debian"
 put 0644 "$here/copyright" "$doc/copyright"
+"$here/../notices/print.sh" >"$root/$doc/NOTICES"
 gzip -9n <<END | put 0644 - "$doc/changelog.gz"
 buckets ($version) stable; urgency=medium
 

@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
+import license from "rollup-plugin-license";
 import { defineConfig, type Plugin } from "vite";
 
 /** The node that `npm run dev` and `npm run preview` forward S3 and admin requests to. */
@@ -44,6 +45,7 @@ export default defineConfig(({ command }) => ({
     target: "es2022",
     chunkSizeWarningLimit: 600,
     rollupOptions: {
+      plugins: [license({ thirdParty: { output: "dist/notices.txt" } })],
       // "use client" in Mantine's files is for servers that render React.
       onwarn: (warning, warn) => warning.code === "MODULE_LEVEL_DIRECTIVE" || warn(warning),
     },

@@ -85,6 +85,8 @@ def directory():
     shutil.rmtree(directory)
 
 
+@pytest.mark.long
+@pytest.mark.seconds(1800)
 def test_the_package_installs_upgrades_and_leaves_data_alone(directory):
     if os.geteuid() != 0 or not all(map(shutil.which, ("dpkg-deb", "adduser", "unshare", "ip"))):
         pytest.skip("needs root and Debian")
@@ -93,6 +95,10 @@ def test_the_package_installs_upgrades_and_leaves_data_alone(directory):
         pytest.skip(f"no overlays or namespaces here: {probe.stderr}")
     build = [REPOSITORY / "deploy/debian/build.sh", "--binaries", BINARIES, "--out", directory, "-Znone"]
     package = subprocess.run(build, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+    read = 'dpkg-deb --fsys-tarfile "$0" | tar --extract --to-stdout ./usr/share/doc/buckets/NOTICES'
+    notices = subprocess.check_output(["sh", "-c", read, package], text=True)
+    for named in ("crates/glommio/", "crates/inferno/", "Intel Corporation", "Apache Arrow", "Name: react-dom"):
+        assert named in notices
     check_unit = CHECK_UNIT if shutil.which("systemd-analyze") else ""
     script = INSTALL + START + check_unit + UPGRADE_AND_REMOVE
     done = subprocess.run(

@@ -119,3 +119,6 @@ install_release_tools() (
 )
 
 install_image_tools() { install_release_tools && install_testcontainers; }
+
+# It reads the JSON of a few versions of rustdoc, so a newer Rust may need a newer one.
+install_semver_checks() { install_crate cargo-semver-checks 0.51.0; }

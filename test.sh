@@ -1,7 +1,9 @@
 #!/bin/sh
 # Runs the checks: formatting, lints, unit and simulator tests, and the binaries with real S3 clients.
 #
-#   ./test.sh                      all that must pass before a change lands
+#   ./test.sh                      the lints, and the tests that tools/tests/quick.txt lists
+#   ./test.sh full                 all that must pass before a change lands
+#   ./test.sh rest                 what `full` adds to the first command
 #   ./test.sh changed [COMMIT]     the checks for what has changed since the last run that passed, or since COMMIT
 #   ./test.sh rust                 only the checks in Rust
 #   ./test.sh e2e                  only the end-to-end suite
@@ -12,7 +14,7 @@
 #
 # Needs Rust and, for packages that are missing, root or sudo. Python packages are pinned and live in target/e2e-venv;
 # nothing outside this folder is written but the distribution's own packages, and the disks of the end-to-end suite, which are
-# folders in memory where 18 GiB of it are free. Ends with one line: N passed, N failed.
+# folders in memory where 18 GiB of it are free. Ends with the time of each phase, and one line: N passed, N failed.
 #
 # Everything is built once, and the tests by Clippy's compiler: lints of their own would have to read all crates a second time. The
 # end-to-end tests mostly wait, so the tests in Rust are built and run beside them, at low priority.
@@ -23,16 +25,18 @@ cd "$(dirname "$0")"
 . tools/tests/long.sh
 . tools/tests/sweep.sh
 
-stage="${1:-all}"
+stage="${1:-quick}"
 case "$stage" in
-all | changed | rust | e2e | epoll | long | sweep) ;;
-*) die "usage: ./test.sh [all|changed [COMMIT]|rust|e2e|epoll|long [GROUP...]|sweep [SEEDS] [TEST]]" ;;
+full) stage=all ;;
+quick | rest | all | changed | rust | e2e | epoll | long | sweep) ;;
+*) die "usage: ./test.sh [full|rest|changed [COMMIT]|rust|e2e|epoll|long [GROUP...]|sweep [SEEDS] [TEST]]" ;;
 esac
 if [ $# -gt 0 ]; then shift; fi
 if [ "$stage" = long ]; then check_group_names "$@"; fi
 
 target="${CARGO_TARGET_DIR:-target}"
 logs="$target/test-logs"
+phases="$logs/phases"
 venv="$target/e2e-venv"
 rm -rf "$logs"
 mkdir -p "$logs"
@@ -42,14 +46,30 @@ cargo_config=
 # The end-to-end tests that are run.
 e2e_files=tools/tests/e2e
 : >"$logs/failed"
+# Cargo's options for the crates whose tests are built.
+crates=--workspace
 began=$(date +%s)
+
+# phase NAME COMMAND...: notes when it began and how long it took. Phases may run side by side, but not within each other.
+phase() {
+    phase_name="$1"
+    phase_began=$(date +%s)
+    shift
+    "$@"
+    phase_status=$?
+    printf '%6d s %6d s  %s\n' "$((phase_began - began))" "$(($(date +%s) - phase_began))" "$phase_name" >>"$phases"
+    return "$phase_status"
+}
+
+# quick_list KIND: the names in those lines.
+quick_list() { sed -n "s/^$1 //p" tools/tests/quick.txt | xargs; }
 
 # check NAME COMMAND...: one more that passed or failed.
 check() {
     name="$1"
     shift
     say "$name"
-    if "$@"; then
+    if phase "$name" "$@"; then
         passed=$((passed + 1))
     else
         echo "$name" >>"$logs/failed"
@@ -58,7 +78,8 @@ check() {
 
 finish() {
     echo "$passed" >"$logs/passed"
-    printf '\ntook %d s\n' "$(($(date +%s) - began))"
+    sort -n -o "$phases" "$phases"
+    printf '%15d s  in all\n' "$(($(date +%s) - began))" >>"$phases"
     python3 tools/tests/results.py "$logs" || exit
     if $covers_tree; then echo "$tree" >"$target/passed-tree"; fi
     exit 0
@@ -106,22 +127,22 @@ make_room() {
 # ---- Rust ----
 
 # The programs that the end-to-end suite runs, built as the tests in Rust need them, too. The tests that come along bring them.
-build_programs() { cargo test $cargo_config --locked --workspace --test bucketsctl --test bucketsbench --no-run; }
+build_programs() { phase "building the programs" cargo test $cargo_config --locked --workspace --test bucketsctl --test bucketsbench --no-run; }
 
-build_tests() { "$@" cargo test $cargo_config --locked --workspace --tests --no-run; }
+build_tests() { "$@" cargo test $cargo_config --locked $crates --tests --no-run; }
 
 # Nothing is left to build, but Cargo repeats the warnings of the build.
 lint() { ! CARGO_TERM_COLOR=never build_tests 2>&1 | grep -A 20 '^warning'; }
 
 run_rust_tests() {
-    "$@" cargo test $cargo_config --config 'target."cfg(all())".runner="tools/tests/runner.py"' --locked --workspace --tests \
-        --no-fail-fast >"$logs/cargo-test.log" 2>&1
+    phase "the tests in Rust" "$@" cargo test $cargo_config --config 'target."cfg(all())".runner="tools/tests/runner.py"' \
+        --locked $crates --tests --no-fail-fast >"$logs/cargo-test.log" 2>&1
     echo $? >"$logs/cargo-test.status"
 }
 
 # Beside the end-to-end tests, which mostly wait.
 build_and_run_rust_tests() {
-    build_tests nice -n 19 >"$logs/build.log" 2>&1
+    phase "building the tests in Rust" build_tests nice -n 19 >"$logs/build.log" 2>&1
     run_rust_tests nice -n 19
 }
 
@@ -151,13 +172,13 @@ run_e2e_tests() {
     ulimit -l unlimited 2>/dev/null || ulimit -l "$(ulimit -H -l)" 2>/dev/null || true
     make_room
     say "end-to-end tests"
-    run_pytest e2e -m "$1" -n 4 --dist loadfile --no-loadscope-reorder
+    phase "the end-to-end tests${group:+ of $group}" run_pytest e2e -m "$1" -n 4 --dist loadfile --no-loadscope-reorder
 }
 
 # Those that measure times: beside nothing else.
 run_timed_e2e_tests() {
     say "end-to-end tests that measure times"
-    run_pytest e2e-alone -m "$1"
+    phase "the end-to-end tests${group:+ of $group} that run alone" run_pytest e2e-alone -m "$1"
 }
 
 # The usual ones under a seccomp filter, so that each node finds io_uring forbidden.
@@ -224,15 +245,31 @@ fail_build() {
     echo "the build" >>"$logs/failed"
     finish
 }
+# run_both_suites MARKERS
 run_both_suites() {
     build_and_run_rust_tests &
-    run_e2e_tests "not alone and not long"
+    run_e2e_tests "not alone and $1"
     say "tests in Rust"
     wait
     build_tests || fail_build
     check "the lints of cargo clippy" lint
     report_rust_tests
-    run_timed_e2e_tests "alone and not long"
+    run_timed_e2e_tests "alone and $1"
+}
+# prepare INSTALLATION CONSOLE: runs these two functions while the programs are built.
+prepare() {
+    phase "installing" "$1" >"$logs/install.log" 2>&1 &
+    installation=$!
+    phase "the web console" "$2" >"$logs/console.log" 2>&1 &
+    console=$!
+    # The next run must not meet an installation that goes on.
+    build_programs || { wait "$installation"; fail_build; }
+    wait "$installation" || echo "the installation of the S3 clients, see $logs/install.log" >>"$logs/failed"
+    wait "$console" || echo "the web console, see $logs/console.log" >>"$logs/failed"
+}
+lint_all() {
+    check "cargo fmt --check" cargo fmt --all --check
+    check "ruff, mypy and shellcheck" lint_scripts
 }
 case "$stage" in
 changed)
@@ -246,10 +283,10 @@ changed)
     check "the installation of the S3 clients" install_clients
     case "$lints" in *scripts*) check "ruff, mypy and shellcheck" lint_scripts ;; esac
     export BUCKETS_RUST_TESTS
-    run_both_suites
+    run_both_suites "not long"
     ;;
 rust)
-    build_tests || fail_build
+    phase "building the tests in Rust" build_tests || fail_build
     check "cargo fmt --check" cargo fmt --all --check
     check "the lints of cargo clippy" lint
     say "cargo test"
@@ -276,18 +313,23 @@ epoll)
     check "the installation of the S3 clients" install_clients
     run_e2e_tests_with_epoll
     ;;
+quick)
+    # With the features that the tests of the other crates switch on. Otherwise Cargo would build the large crates a second time.
+    crates="$(printf -- '--package %s ' $(quick_list rust)) --features buckets-engine/bench,buckets-s3/bench,buckets-tools-node/fixture"
+    e2e_files=$(printf 'tools/tests/e2e/test_%s.py ' $(quick_list e2e))
+    prepare install_quick_clients build_and_check_console
+    lint_all
+    run_both_suites quick
+    ;;
+rest)
+    export BUCKETS_RUST_SKIPPED="$(quick_list rust)"
+    prepare install_clients build_console
+    run_both_suites "not quick and not long"
+    ;;
 all)
-    install_clients >"$logs/install.log" 2>&1 &
-    installation=$!
-    build_and_check_console >"$logs/console.log" 2>&1 &
-    console=$!
-    # The next run must not meet an installation that goes on.
-    build_programs || { wait "$installation"; fail_build; }
-    check "cargo fmt --check" cargo fmt --all --check
-    check "the installation of the S3 clients, see $logs/install.log" wait "$installation"
-    check "the web console, see $logs/console.log" wait "$console"
-    check "ruff, mypy and shellcheck" lint_scripts
-    run_both_suites
+    prepare install_clients build_and_check_console
+    lint_all
+    run_both_suites "not long"
     ;;
 esac
 finish

@@ -77,11 +77,32 @@ install_brokers() {
     install_kafka
 }
 
+# install_from_pypi NAME ARGUMENT...: nothing happens if the last installation of this name had the same arguments and versions.
+install_from_pypi() {
+    pinned=tools/tests/e2e/requirements.txt
+    if ! cmp -s "$pinned" "$venv/pinned.txt"; then
+        rm -rf "$venv"
+        # The distribution's Python is built with profile-guided optimization. One that was built by hand mostly is not, and takes a third longer.
+        PATH="/usr/bin:$PATH" python3 -m venv "$venv" && cp "$pinned" "$venv/pinned.txt" || return 1
+    fi
+    installed="$venv/installed-$1"
+    shift
+    if [ "$(cat "$installed" 2>/dev/null)" = "$*" ]; then return 0; fi
+    "$venv/bin/python" -m pip install --quiet --no-compile --disable-pip-version-check --constraint "$pinned" "$@" && echo "$*" >"$installed"
+}
+
 # What every run needs.
-install_clients() {
+install_quick_clients() {
     install_packages python3-venv rclone curl iproute2 libfaketime openssl shellcheck
     # The first one needs less CPU time, but not every distribution has it.
     (install_packages chromium-headless-shell) || install_packages chromium
+    # shellcheck disable=SC2046 # one word per package
+    install_from_pypi quick $(quick_list python)
+}
+
+# What the other end-to-end tests need, too.
+install_clients() {
+    install_quick_clients || return 1
     unpack nats nats-server
     unpack prometheus prometheus
     unpack slapd slapd libltdl7 libwrap0
@@ -89,12 +110,7 @@ install_clients() {
     unpack nginx nginx
     install_from_conda_forge
     install_from_npm openid || return 1
-    if cmp -s tools/tests/e2e/requirements.txt "$venv/installed.txt"; then return 0; fi
-    rm -rf "$venv"
-    # The distribution's Python is built with profile-guided optimization. One that was built by hand mostly is not, and takes a third longer.
-    PATH="/usr/bin:$PATH" python3 -m venv "$venv" &&
-        "$venv/bin/python" -m pip install --quiet --no-compile --disable-pip-version-check -r tools/tests/e2e/requirements.txt &&
-        cp tools/tests/e2e/requirements.txt "$venv/installed.txt"
+    install_from_pypi all --requirement tools/tests/e2e/requirements.txt
 }
 
 # MinIO's modules of Testcontainers.

@@ -1,7 +1,7 @@
 """Summarizes test results: the ten slowest tests, the failed ones, and `N passed, N failed` as the last line.
 
     results.py FOLDER: reads cargo-test.log and the *.xml of pytest, if they exist; `failed` (other failures, one per line), `passed` (a number),
-    and `groups` (a table to print). Each group of long tests has a folder below it.
+    and `phases` and `groups` (tables to print). Each group of long tests has a folder below it.
 """
 
 import pathlib
@@ -58,6 +58,8 @@ def main(folder):
     print("\nthe slowest:")
     for took, name in sorted(seconds, reverse=True)[:10]:
         print(f"{took:7.1f} s  {name}")
+    if (phases := folder / "phases").exists():
+        print("\n   began     took\n" + phases.read_text())
     for failure in failures:
         print(f"FAILED: {failure}")
     if (groups := folder / "groups").exists():

@@ -2,7 +2,7 @@
 """Cargo's runner for test.sh: starts a test program with the tests and the number of seeds for its package.
 
 BUCKETS_RUST_TESTS, from changed.py, has parts of the names of tests by package. If Cargo itself were told the packages, it would build
-their dependencies again with other features.
+their dependencies again with other features. BUCKETS_RUST_SKIPPED names packages whose tests are left out.
 """
 
 import json
@@ -16,6 +16,8 @@ PART_DEFAULT = 2
 
 def main(command: list[str]) -> None:
     package = os.environ["CARGO_PKG_NAME"]
+    if package in os.environ.get("BUCKETS_RUST_SKIPPED", "").split():
+        return
     os.environ.setdefault("BUCKETS_SIM_PART", str(PART_OF_SEEDS.get(package, PART_DEFAULT)))
     selection = os.environ.get("BUCKETS_RUST_TESTS")
     if names := json.loads(selection).get(package) if selection else [""]:

@@ -8,11 +8,13 @@ import signal
 
 import pytest
 
-from bucketsd import BINARIES, DATA, DOMAIN
+from bucketsd import BINARIES, DATA, DOMAIN, REPOSITORY
 from deployment import Deployment
 from wire import Wire
 
 SECONDS_DEFAULT = 300
+QUICK_LINES = (REPOSITORY / "tools/tests/quick.txt").read_text().splitlines()
+QUICK_FILES = {f"test_{name}.py" for line in QUICK_LINES if line.startswith("e2e ") for name in line.split()[1:]}
 
 
 def pytest_configure():
@@ -32,6 +34,11 @@ def pytest_sessionfinish():
         DATA.rmdir()
     except OSError:
         pass
+
+
+def pytest_itemcollected(item):
+    if item.path.name in QUICK_FILES and not any(map(item.get_closest_marker, ("full", "long"))):
+        item.add_marker("quick")
 
 
 def pytest_collection_modifyitems(items):

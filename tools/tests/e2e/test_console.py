@@ -151,6 +151,7 @@ def test_the_first_page_is_small(page, server):
     assert len(sizes) > 3 and sum(sizes.values()) < FIRST_PAGE_BYTES_MAX, sizes
 
 
+@pytest.mark.full
 @pytest.mark.alone
 def test_the_first_page_is_there_at_once(page, server):
     cpu_seconds = cpu_meter(page)
@@ -1329,6 +1330,7 @@ def test_a_node_that_is_needed_is_only_drained_anyway(page, server):
     expect(dialog).to_be_hidden()
 
 
+@pytest.mark.full
 @pytest.mark.alone
 def test_a_deployment_of_1000_disks_stays_smooth(page, server):
     large = LargeDeployment(server.info())

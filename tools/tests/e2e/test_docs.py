@@ -135,6 +135,7 @@ def test_the_site_has_all_pages():
     assert listed == {page.removeprefix("docs/") for page in MANUAL}
 
 
+@pytest.mark.full
 def test_links_of_the_site_lead_somewhere(tmp_path):
     done = subprocess.run([program("mdbook"), "build", REPOSITORY / "docs", "--dest-dir", tmp_path], capture_output=True, text=True)
     assert done.returncode == 0 and not re.search("WARN|ERROR", done.stderr), done.stderr

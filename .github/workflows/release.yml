@@ -1,4 +1,4 @@
-# A tag such as v0.1.0 makes a draft release with the files of deploy/release.sh. A manual run only keeps them as an artifact.
+# A tag such as v0.2.0 makes a draft release with the files of deploy/release.sh. A manual run only keeps them as an artifact.
 name: release
 
 on:

@@ -10,6 +10,10 @@ use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::op::bucket_notification::{change_rules, is_sdk_of_minio, present_rules};
 use buckets_s3_core::server::request_body::RequestBody;
 use buckets_s3_core::server::response::Response;
+use std::cell::Cell;
+
+/// How often a request is checked while others change the rules.
+const ATTEMPTS_MAX: usize = 5;
 
 /// Also returns whether the sender has asked for more existing objects.
 pub(crate) async fn put_bucket_replication(
@@ -19,30 +23,55 @@ pub(crate) async fn put_bucket_replication(
     // The targets belong to the deployment: other accounts could overwrite there what is not theirs.
     call.check_deployment_admin()?;
     let document = call.read_xml(body, RULES_XML_BYTES_MAX).await?;
-    let mut rules = ReplicationRules::from_xml(&document, |name| find_target(call, name).is_some())?;
-    let earlier = present_rules(call).await?.0.replication.unwrap_or_default();
+    let wanted = ReplicationRules::from_xml(&document, |name| find_target(call, name).is_some())?;
+    for _ in 0..ATTEMPTS_MAX {
+        let earlier = present_rules(call).await?.0.replication;
+        let mut rules = wanted.clone();
+        let asks_for_existing = check_change(call, &mut rules, &earlier.clone().unwrap_or_default()).await?;
+        // The checks hold only for replacing these rules. Otherwise the sender could bring back one that was removed meanwhile.
+        let is_stored = Cell::new(false);
+        change_rules(call, |present| {
+            if present.replication == earlier {
+                present.replication = Some(rules.clone());
+            }
+            is_stored.set(present.replication.as_ref() == Some(&rules));
+        })
+        .await?;
+        if is_stored.get() {
+            return Ok((call.empty(200), asks_for_existing));
+        }
+    }
+    Err(Code::OperationAborted.into())
+}
+
+/// Checks what the rules add to the earlier ones. Returns whether they ask for more existing objects.
+async fn check_change(
+    call: &Call<'_>,
+    rules: &mut ReplicationRules,
+    earlier: &ReplicationRules,
+) -> S3Result<bool> {
     for target in rules.targets().difference(&earlier.targets()) {
         check_may_use(call, target).await?;
     }
-    if rules.copies_other_objects(&earlier) {
+    if rules.copies_other_objects(earlier) {
         // No policy for this bucket applies to the copies.
         let bucket = call.allowed_bucket()?;
         call.check_all_objects(Action::GetObject, &bucket)?;
     }
-    let asks_for_existing = rules.asks_for_more_existing_objects(&earlier);
+    let asks_for_existing = rules.asks_for_more_existing_objects(earlier);
     if asks_for_existing {
         // A batch job copies them.
         call.administered_bucket(Action::StartBatchJob, call.bucket()).await?;
         let bucket = call.allowed_bucket()?;
         if call.check_all_objects(Action::GetObjectVersion, &bucket).is_err() {
             // The job checks each version. With the setting, changes of clients would send older versions unchecked.
-            rules.ask_for_no_more_existing_objects(&earlier);
+            rules.ask_for_no_more_existing_objects(earlier);
         }
     }
-    if rules.copies_more_delete_markers(&earlier) {
+    if rules.copies_more_delete_markers(earlier) {
         call.check_all_objects(Action::DeleteObject, &*call.allowed_bucket()?)?;
     }
-    if rules.copies_more_removals(&earlier) {
+    if rules.copies_more_removals(earlier) {
         call.check_all_objects(Action::DeleteObjectVersion, &*call.allowed_bucket()?)?;
         check_nodes_copy_removals(call).await?;
     }
@@ -51,8 +80,7 @@ pub(crate) async fn put_bucket_replication(
             "Versioning must be 'Enabled' on the bucket to apply a replication configuration",
         ));
     }
-    change_rules(call, |present| present.replication = Some(rules.clone())).await?;
-    Ok((call.empty(200), asks_for_existing))
+    Ok(asks_for_existing)
 }
 
 /// Fails unless the bucket may get its first rule for a target. Buckets that share a target can overwrite and hide each other's copies.

@@ -7,7 +7,9 @@ use crate::access::user_with;
 use crate::client::Request;
 use crate::fixture::VERSIONED;
 use buckets_env::sim::sweep;
+use futures::future::join;
 use serde_json::json;
+use std::time::Duration;
 
 const REMOVALS: &str = "<DeleteReplication><Status>Enabled</Status></DeleteReplication>";
 const MARKERS: &str = "<DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>";
@@ -76,6 +78,25 @@ fn only_an_administrator_gives_a_bucket_a_target_that_names_none() {
         }
         root.put("/bucket?replication", RULES).await.expect(200);
         owner.put("/bucket?replication", rules(&[(1, "a", REMOVALS)])).await.expect(200);
+    });
+}
+
+#[test]
+fn a_rule_that_is_saved_during_its_removal_does_not_come_back() {
+    with_other(|fixture, mut root, _| async move {
+        let own = json!({ "Effect": "Allow", "Action": "s3:*", "Resource": "*" });
+        let mut owner = user_with(&fixture, "owner", [own]).await;
+        for exponent in 0..16 {
+            root.put("/bucket?replication", RULES).await.expect(200);
+            let save = async {
+                fixture.env.sleep(Duration::from_micros(1 << exponent)).await;
+                owner.put("/bucket?replication", RULES).await
+            };
+            let (removed, saved) = join(root.send(Request::new("DELETE", "/bucket?replication")), save).await;
+            removed.expect(204);
+            assert!(matches!(saved.status, 200 | 403), "{}", saved.text());
+            root.get("/bucket?replication").await.expect(404);
+        }
     });
 }
 

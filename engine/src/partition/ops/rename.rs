@@ -180,7 +180,9 @@ pub(in crate::partition) async fn end(
     proposal.adds_all_events = true;
     match &done {
         Some(done) => {
-            key.apply(&mut proposal, &lead, &open, Transition::rename_from(locked, done.is_copied)).await?;
+            let is_late = has_happened.is_none() || core.is_unconfirmed_site();
+            let transition = Transition::rename_from(locked, done.is_copied, is_late);
+            key.apply(&mut proposal, &lead, &open, transition).await?;
         }
         None => {
             proposal.batch.delete(row.clone());

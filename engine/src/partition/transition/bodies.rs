@@ -65,7 +65,7 @@ fn end_rename(key: &KeyTransaction<'_>, proposal: &mut Proposal, removed: &Manif
     proposal.batch.delete(rows::being_renamed(key.bucket, key.key.as_bytes()));
     // Only an object whose rename has a damaged record can be replaced.
     let is_damaged = !matches!(cause, Cause::RenameFrom { .. });
-    let is_copied = cause == Cause::RenameFrom { is_copied: true };
+    let is_copied = matches!(cause, Cause::RenameFrom { is_copied: true, .. });
     proposal.removes_damage |= is_damaged;
     match removed.body {
         Body::Chunked(_) if !is_copied => {

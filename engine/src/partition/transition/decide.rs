@@ -58,10 +58,10 @@ impl Transition {
     }
 
     /// Removes the current object, which has another key now.
-    pub(in crate::partition) fn rename_from(renamed: Manifest, is_copied: bool) -> Transition {
+    pub(in crate::partition) fn rename_from(renamed: Manifest, is_copied: bool, is_late: bool) -> Transition {
         Transition {
             steps: vec![Step::remove(FoundVersion::current(renamed))],
-            cause: Cause::RenameFrom { is_copied },
+            cause: Cause::RenameFrom { is_copied, is_late },
         }
     }
 }

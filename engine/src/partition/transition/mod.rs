@@ -67,7 +67,8 @@ pub(super) enum Cause {
     /// An object is renamed to this key.
     RenameTo,
     /// The current object has another key now. `is_copied`: that key has a copy of the body, and not the body itself.
-    RenameFrom { is_copied: bool },
+    /// `is_late`: the rename may have happened long ago.
+    RenameFrom { is_copied: bool, is_late: bool },
     /// The site with this number has a version that is new here, or later changes of one.
     Merge(u8),
     /// The server that the bucket is migrated from has these versions. For clients, they were there before.

@@ -4,6 +4,7 @@
 //! - The order of a new version is its timestamp. That is later than all versions and removals of its key, so it never is the order of one
 //!   that was removed.
 //! - What a lifecycle rule does gets no time, only the next timestamp. So all sites do the same, and no write that is on its way loses to it.
+//! - Neither does the late end of a rename get a time. It may come from a backup, and the former key may have been written since.
 //! - A site passes on the removals and changes that it gets, but not new versions: their writer sends these to all.
 
 use super::{Actor, Attribute, Cause, Step, Transition};
@@ -84,9 +85,11 @@ async fn stamp_newest(
     let is_by_rule = transition.cause == Cause::Delete(Actor::Rule);
     let current = transition.current_before();
     let last = last_order(key, settings.versioning, current).await?.timestamp();
+    let is_late = matches!(transition.cause, Cause::RenameFrom { is_late: true, .. });
+    let unix_ms = if is_late { 0 } else { key.core.wall_unix_ms() };
     let timestamp = match (is_by_rule, settings.versioning) {
         // The next one is left to the rules of other sites, even if the clock here is behind.
-        (false, _) => last.next(0, 0).next(key.core.wall_unix_ms(), sites.own),
+        (false, _) => last.next(0, 0).next(unix_ms, sites.own),
         (true, Versioning::Enabled) => last.next(0, 0),
         // Another order: the setting may differ between sites.
         (true, _) => last.next(0, u8::MAX),

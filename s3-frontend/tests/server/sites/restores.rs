@@ -6,6 +6,7 @@ use super::{ALICE, add_alice, expire, tags, two_sites};
 use crate::client::Request;
 use crate::fixture::{DAY, VERSIONED};
 use buckets_admin_api::{BATCH_JOBS_PATH, INFO_PATH, SITE_CONFIRMATION_PATH, SiteRequest};
+use buckets_engine::api::{ObjectError, RenameRequest, WriteCondition};
 use buckets_env::sim::sweep;
 use serde_json::json;
 
@@ -229,4 +230,45 @@ fn a_restart_causes_no_comparison() {
     }
     world.settle(0..2);
     assert_eq!(compared(&world), before);
+}
+
+/// Backs up site 1 after a crash at each I/O of `work` in turn, and restores it after `later`.
+fn restore_interrupted(work: impl AsyncFn(&World), later: impl Fn(&World), check: impl Fn(&World)) {
+    for io in 1.. {
+        let mut world = two_sites(1000);
+        world.write(0, "/plain/key", "former");
+        world.settle(0..2);
+        world.node(1).crash_at_io(io);
+        if world.node(1).try_run(0, |_| work(&world)).is_ok() {
+            assert!(io > 2, "the work has several steps");
+            return;
+        }
+        let backup = back_up(&mut world, 1);
+        world.wait(5000);
+        later(&world);
+        world.settle(0..2);
+        restore(&mut world, 1, &backup);
+        check(&world);
+    }
+}
+
+#[test]
+fn a_rename_from_a_backup_does_not_remove_a_later_object() {
+    let rename = async |world: &World| {
+        let request = RenameRequest {
+            bucket: "plain".into(),
+            from: "key".into(),
+            to: "renamed".into(),
+            condition: WriteCondition::default(),
+            customer_key: None,
+            token: None,
+            requester: None,
+        };
+        world.fixtures[1].store.rename(request, |_| Ok::<(), ObjectError>(())).await.unwrap();
+    };
+    let later = |world: &World| drop(world.write(0, "/plain/key", "later"));
+    restore_interrupted(rename, later, |world| {
+        world.expect_equal(0..2);
+        assert_eq!(world.get(0, "/plain/key").text(), "later");
+    });
 }

@@ -6,7 +6,7 @@ use super::{ALICE, add_alice, expire, tags, two_sites};
 use crate::client::Request;
 use crate::fixture::{DAY, VERSIONED};
 use buckets_admin_api::{BATCH_JOBS_PATH, INFO_PATH, SITE_CONFIRMATION_PATH, SiteRequest};
-use buckets_engine::api::{ObjectError, RenameRequest, WriteCondition};
+use buckets_engine::api::{ObjectError, RenameRequest, SettingsChange, Versioning, WriteCondition};
 use buckets_env::sim::sweep;
 use serde_json::json;
 
@@ -270,5 +270,23 @@ fn a_rename_from_a_backup_does_not_remove_a_later_object() {
     restore_interrupted(rename, later, |world| {
         world.expect_equal(0..2);
         assert_eq!(world.get(0, "/plain/key").text(), "later");
+    });
+}
+
+#[test]
+fn a_change_of_settings_from_a_backup_loses_to_a_later_one() {
+    let enable = async |world: &World| {
+        let store = &world.fixtures[1].store;
+        let bucket = store.bucket("plain").await.unwrap();
+        store.change_settings(&bucket, SettingsChange::Versioning(Versioning::Enabled)).await.unwrap();
+    };
+    let later = |world: &World| {
+        world.put(0, "/plain?versioning", VERSIONED.replace("Enabled", "Suspended")).expect(200);
+    };
+    restore_interrupted(enable, later, |world| {
+        // Any deployment ends an interrupted change within this time.
+        world.wait(125_000);
+        world.expect_equal(0..2);
+        assert_eq!(world.get(0, "/plain?versioning").elements("Status"), ["Suspended"]);
     });
 }

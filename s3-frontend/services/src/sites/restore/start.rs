@@ -25,6 +25,8 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The root group's leader greets the other sites at once, unless it runs an older release. Other cores do so at this interval.
 const GREETING_INTERVAL: Duration = Duration::from_secs(20);
 const GREETING_TIMEOUT: Duration = Duration::from_secs(3);
+/// After this time, a partition that does not answer no longer keeps the process from talking to other sites.
+const SETTINGS_PATIENCE_MS: u64 = 60_000;
 /// A running site adds a mark so often, so that a backup is also noticed that no start has followed.
 const MARK_INTERVAL_MS: u64 = 10 * 60_000;
 
@@ -62,6 +64,9 @@ async fn step(shared: &Shared, group: &Group, started_unix_ms: u64) -> Result<()
     let process = shared.store.process_id();
     let now = shared.env.unix_millis();
     let Some(start) = start(shared) else {
+        if now.abs_diff(started_unix_ms) < SETTINGS_PATIENCE_MS {
+            shared.store.finish_settings_at_start().await?;
+        }
         stamp_former_changes(shared, group).await?;
         update(shared, |history| history.add_start(process, started_unix_ms, now)).await?;
         shared.store.forget_state_at_start();

@@ -9,6 +9,7 @@ from bodies import MIB, body
 from bucketsd import wait_until
 from deployment import Deployment
 from site_deployments import Site, deployments
+from test_declared import SECRET, declare, names
 from test_replication import rules
 from test_replication_targets import adding, versioned
 
@@ -30,6 +31,19 @@ def sites_with_a_tier():
         wait_until(lambda: west.metric("buckets_bytes_moved_to_tiers_total") >= len(BODY))
         west.wait_until_sent()
         yield east, west, remote
+
+
+def back_up(site):
+    site.terminate()
+    for disk in site.disks:
+        shutil.copytree(disk, disk.with_suffix(".backup"))
+
+
+def restore(site):
+    site.kill()
+    for disk in site.disks:
+        shutil.rmtree(disk)
+        shutil.copytree(disk.with_suffix(".backup"), disk)
 
 
 def commands(site):
@@ -60,16 +74,11 @@ def test_deletions_in_a_tier_and_at_a_target_wait_after_a_start_until_it_is_conf
 
 def test_a_restored_site_names_the_objects_that_its_tier_no_longer_has():
     with sites_with_a_tier() as (east, west, remote):
-        west.terminate()
-        for disk in west.disks:
-            shutil.copytree(disk, disk.with_suffix(".backup"))
+        back_up(west)
         west.start()
         west.control("tier", "empty", "COLD", check=True)
         wait_until(lambda: not remote.keys("tier"), seconds=120)
-        west.kill()
-        for disk in west.disks:
-            shutil.rmtree(disk)
-            disk.with_suffix(".backup").rename(disk)
+        restore(west)
         west.start()
 
         wait_until(lambda: "photos/cold" in west.control("site", "status").stdout, seconds=120)
@@ -90,3 +99,37 @@ def test_the_start_of_one_node_needs_no_other_site():
         last.kill()
         last.start(60)
         wait_until(lambda: "bucketsctl site confirm" not in commands(last))
+
+
+def test_a_restored_site_does_not_declare_anew_what_the_others_have():
+    wanted = {
+        "buckets": {"assets": {"settings": {"policy": "download"}}},
+        "users": {"app": {"policies": ["readwrite"]}},
+        "keys": [{"user": "app", "accessKey": "app", "secretKey": SECRET}],
+    }
+    with deployments("east", "west") as (east, west):
+        east.add(west)
+        west.wait_until_sent()
+        back_up(west)
+        declare(west, wanted)
+        west.start(120).wait_until_sent()
+        assert east.ask("/assets")[0] == 200
+        east.client().delete_bucket_policy(Bucket="assets")
+        east.control("user", "disable", "app", check=True)
+        users = east.control("user", "list", "--json", check=True).stdout
+
+        restore(west)
+        wanted["buckets"]["added"] = {}
+        declare(west, wanted)
+        west.start(120).wait_until_sent()
+        assert names(east) == ["added", "assets"]
+
+        east.kill()
+        restore(west)
+        assert names(west.start(120)) == []
+        assert "bucket assets: create" in str(west.info()["attention"])
+        east.start()
+        wait_until(lambda: names(west) == ["added", "assets"], seconds=120)
+        west.wait_until_sent()
+        assert east.ask("/assets")[0] == west.ask("/assets")[0] == 403
+        assert east.control("user", "list", "--json").stdout == users

@@ -188,6 +188,9 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             return replication_targets::answer(call, body).await.map(|()| None);
         }
         (Method::Get, SITES_PATH) => to_json(&sites::status(call).await?),
+        (Method::Get, SITE_CONFIRMATION_PATH) if call.is_of_set_up() => {
+            to_json(&!crate::sites::may_lack_settings(call))
+        }
         (Method::Post, SITE_CONFIRMATION_PATH) => return sites::confirm(call).await.map(|()| None),
         (Method::Post, SITES_PATH) => return sites::answer(call, body).await.map(|()| None),
         (Method::Get, INFO_PATH) => {

@@ -41,7 +41,7 @@ pub(crate) use deliver::deliver;
 pub(crate) use fetch::fetch;
 pub(crate) use join::{change, check_ways_back};
 pub(crate) use restore::report::awaits_confirmation;
-pub(crate) use restore::start::confirm;
+pub(crate) use restore::start::{confirm, may_lack_settings};
 pub(crate) use serve::serve;
 pub(crate) use state::SiteState;
 pub(crate) use status::{is_site, status};

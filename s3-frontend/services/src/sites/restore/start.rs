@@ -7,7 +7,7 @@ use crate::sites::buckets::{self, settings};
 use crate::sites::channel::Channel;
 use crate::sites::greeting::wait_for_start;
 use crate::sites::group::{Group, record_change};
-use crate::sites::history::History;
+use crate::sites::history::{History, Verdict};
 use crate::sites::history_record::{has_answered, is_confirmed, read, start, update};
 use crate::sites::identities;
 use crate::sites::known::{self, Known, Now};
@@ -87,6 +87,19 @@ async fn step(shared: &Shared, group: &Group, started_unix_ms: u64) -> Result<()
         }
     };
     update(shared, change).await
+}
+
+/// Whether this may be a restored site that has not taken over the others' buckets and identities yet.
+///
+/// It does not wait for the objects. The others send those, and may reach only nodes that are ready.
+pub(crate) fn may_lack_settings(shared: &Shared) -> bool {
+    let history = read(shared);
+    let has_taken_over = start(shared).is_some()
+        && history
+            .peers
+            .values()
+            .any(|peer| peer.ours.verdict == Verdict::CatchingUp && peer.ours.has_settings);
+    shared.store.is_unconfirmed_site() && !has_taken_over
 }
 
 /// Confirms the starts so far on the word of an operator.

@@ -7,7 +7,7 @@
 //!    that clients have filled meanwhile.
 
 use super::failures::Failure;
-use super::{Account, Pass, within_limits};
+use super::{Account, Pass, sites, within_limits};
 use crate::ctl::configuration::apply::{Action, Change, bucket_differences, set};
 use crate::ctl::configuration::{Bucket, xml};
 use buckets_client::sigv4::escape_path;
@@ -26,8 +26,9 @@ impl Pass<'_> {
                 self.differences
                     .insert(format!("bucket {name} is not created: add it with `bucketsctl gateway add`"));
             } else if is_missing {
-                let created =
-                    bucket.create().map_err(|error| Failure::of(&format!("bucket {name}: create"), error));
+                let created = sites::check(self.is_current)
+                    .and_then(|()| bucket.create())
+                    .map_err(|error| Failure::of(&format!("bucket {name}: create"), error));
                 self.tolerate_for(name, created)?;
             }
             buckets.push(bucket);

@@ -14,6 +14,7 @@ mod comparison;
 mod declaration;
 mod failures;
 mod report;
+mod sites;
 
 use super::apply::{Action, Change, account_differences, differences, key_changes, new_account, perform};
 use super::export::{accounts, bucket_names};
@@ -58,8 +59,14 @@ fn create_missing(node: &OwnNode, declaration: &Declaration, refusal: Option<&st
     let mut warned = Instant::now();
     loop {
         failures.begin_pass();
-        let mut pass =
-            Pass { root, declaration, is_new: false, failures: &mut failures, differences: BTreeSet::new() };
+        let mut pass = Pass {
+            root,
+            declaration,
+            is_new: false,
+            is_current: false,
+            failures: &mut failures,
+            differences: BTreeSet::new(),
+        };
         let result = match (pass.begin(&mut is_new), refusal) {
             (Ok(()), Some(refusal)) if pass.is_new => return Err(refusal.to_owned()),
             (begun, _) => begun.and_then(|()| pass.run()),
@@ -115,6 +122,8 @@ struct Pass<'a> {
     declaration: &'a Declaration,
     /// Whether the deployment has never served.
     is_new: bool,
+    /// See [`sites::is_current`]. It is asked before anything is read.
+    is_current: bool,
     failures: &'a mut Failures,
     /// Only those of the last pass are reported.
     differences: BTreeSet<String>,
@@ -134,7 +143,8 @@ impl<'a> Pass<'a> {
     /// `is_new`: `None` until a pass has found that out.
     fn begin(&mut self, is_new: &mut Option<bool>) -> Result<(), Failure> {
         refresh(self.root).map_err(Failure::reading)?;
-        self.is_new = is_new.map_or_else(|| is_empty(self.root), Ok)?;
+        self.is_current = sites::is_current(self.root).map_err(Failure::reading)?;
+        self.is_new = self.is_current && is_new.map_or_else(|| is_empty(self.root), Ok)?;
         *is_new = Some(self.is_new);
         Ok(())
     }
@@ -298,7 +308,8 @@ impl<'a> Pass<'a> {
     }
 
     fn change(&self, owner: &AdminClient, Change { what, action }: Change) -> Result<(), Failure> {
-        within_limits(|| perform(self.root, owner, action.clone()))
+        sites::check(self.is_current)
+            .and_then(|()| within_limits(|| perform(self.root, owner, action.clone())))
             .map_err(|error| Failure::of(&what, error))?;
         tracing::info!("declared: {what}");
         Ok(())

@@ -11,7 +11,8 @@ from errors import refused
 from other_stores import run_minio
 from programs import program
 from test_migrate_disks import MIB, client_of, mc
-from test_minio_volume import FOUR, ONE, attention, body, listed, minio, node_on, stop_minio, volume, wait_converted
+from test_minio_volume import FOUR, ONE, attention, body, keys_on_drives, listed, minio, node_on, stop_minio, volume, wait_converted
+from test_volume_free import wait_for_info
 
 pytestmark = pytest.mark.long
 
@@ -143,3 +144,57 @@ def test_a_merge_keeps_the_writes_of_both(tmp_path, is_converted):
         assert body(ours, "fresh", "again") == b"again"
         with refused(404):
             body(ours, "plain", "theirs")
+
+
+@pytest.mark.parametrize("has_records", [True, False], ids=["records", "earlier release"])
+def test_merge_and_free_neither_destroy_nor_expose_anything(tmp_path, has_records):
+    tags = [{"Key": "a", "Value": "b"}]
+    with minio(tmp_path) as theirs:
+        for bucket in ("docs", "again", "history"):
+            theirs.create_bucket(Bucket=bucket)
+        put(theirs, "docs", draft=b"only copy", tagged=b"")
+        put(theirs, "history", key=b"first")
+    time.sleep(1)
+    with node_on(tmp_path) as node:
+        wait_converted(node.start())
+        ours = node.client(retries=3)
+        ours.rename_object(Bucket="docs", Key="final", RenameSource="draft")
+        ours.delete_bucket(Bucket="again")
+        time.sleep(1)
+        ours.create_bucket(Bucket="again")
+        node.kill()
+        if not has_records:
+            for name in ("minio-history.json", "minio-receipts-docs"):
+                (tmp_path / "d1/.buckets.sys" / name).unlink()
+        with minio(tmp_path) as theirs:
+            put(theirs, "docs", final=b"theirs", late=b"late")
+            put(theirs, "again", private=b"")
+            theirs.put_object_tagging(Bucket="docs", Key="tagged", Tagging={"TagSet": tags})
+            theirs.put_bucket_versioning(Bucket="history", VersioningConfiguration={"Status": "Enabled"})
+            theirs.delete_object(Bucket="history", Key="key")
+        node.variables["BUCKETS_MINIO_VOLUME"] = "merge"
+        said = attention(node.start(120))
+        assert contents(ours, "docs") == {"final": b"only copy", "late": b"late", "tagged": b""}
+        assert contents(ours, "history") == {"key": b"first"} and listed(ours, "again") == []
+        assert all(f"{name}: " in said for name in ("docs/final", "history/key", "bucket again")), said
+        assert "docs/tagged: not freed" in volume(node, "free", status=1).stderr
+        volume(node, "free", "--remove-unrecorded", status=1)
+        assert keys_on_drives(tmp_path) == {"docs/final", "docs/late", "again/private", "history/key"}
+
+
+def test_a_merge_takes_over_the_new_keys_that_the_conversion_has_passed(tmp_path):
+    with minio(tmp_path) as theirs:
+        theirs.create_bucket(Bucket="docs")
+    # The link stops the job at the end of the keys.
+    (tmp_path / "d1/docs/link").symlink_to("nowhere")
+    with node_on(tmp_path) as node:
+        ours = node.start().client(retries=3)
+        put(ours, "docs", ours=b"ours")
+        job = wait_for_info(node, "cannot read some keys").split("job resume ")[1].split(";")[0]
+        wait_until(lambda: "could not be taken over" in node.beside("job", "show", job, check=False))
+        node.kill()
+        with minio(tmp_path) as theirs:
+            put(theirs, "docs", late=b"late")
+        node.variables["BUCKETS_MINIO_VOLUME"] = "merge"
+        volume(node.start(120), "abandon", "--bucket", "docs")
+        assert contents(ours, "docs") == {"late": b"late", "ours": b"ours"}

@@ -4,7 +4,7 @@ use crate::keys::credentials::write_secret;
 use crate::local_disks::{self, system_dir};
 use buckets_ring::Endpoint;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 const FILE: &str = "minio-history.json";
@@ -23,13 +23,15 @@ pub struct History {
     pub merged_unix_ms: Option<u64>,
     /// The buckets that finished merges have created.
     pub merged_buckets: BTreeSet<String>,
+    /// When the import or a merge has created each bucket. Earlier releases did not record it.
+    pub created_unix_ms: BTreeMap<String, u64>,
     /// The changes at MinIO that merges have not copied.
     pub not_merged: BTreeSet<String>,
 }
 
 impl History {
     /// `None` if an earlier release has imported the volume.
-    pub(crate) fn find(folders: &[Endpoint]) -> Option<History> {
+    pub fn find(folders: &[Endpoint]) -> Option<History> {
         let read = |folder: &Endpoint| {
             serde_json::from_slice::<History>(&fs::read(system_dir(folder).join(FILE)).ok()?).ok()
         };

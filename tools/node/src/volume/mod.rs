@@ -53,6 +53,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// The folder of MinIO's own files on each drive.
 pub const MINIO_DIR: &str = ".minio.sys";
@@ -131,6 +132,22 @@ impl Volume {
     pub(crate) fn has_brought(&self, bucket: &str) -> bool {
         self.history().merged_buckets.contains(bucket)
             || self.record().import.iter().flat_map(|import| &import.buckets).any(|name| name == bucket)
+    }
+
+    /// Whether a bucket with a name from MinIO is still the one that the import or a merge has created.
+    pub fn is_same_bucket(&self, bucket: &str, created_unix_ms: u64) -> bool {
+        match self.history().created_unix_ms.get(bucket) {
+            Some(recorded) => *recorded == created_unix_ms,
+            None => {
+                // Archives keep only whole seconds.
+                let created = UNIX_EPOCH + Duration::from_secs(created_unix_ms / 1000);
+                Record::written(&self.folders).is_some_and(|written| created <= written)
+            }
+        }
+    }
+
+    pub fn receipts_of(&self, bucket: &str) -> io::Result<Receipts> {
+        Receipts::read(&self.folders, bucket)
     }
 
     /// Records that a client is about to change something. Only the first change in a deployment waits for the disks.

@@ -97,6 +97,11 @@ impl Receipts {
         self.has_all(&needed_for(bucket, key, version))
     }
 
+    /// Whether the conversion has read a version `null` with this time from this key.
+    pub fn has_read_null(&self, bucket: &str, key: &str, modified_unix_ms: u64) -> bool {
+        self.has_all(&[receipt(Step::Read, bucket, key, "null", modified_unix_ms)])
+    }
+
     pub(super) fn has_all(&self, needed: &[Receipt]) -> bool {
         needed.iter().all(|receipt| self.sorted.binary_search(receipt).is_ok())
     }

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
+use std::time::SystemTime;
 
 const FILE: &str = "minio-volume.json";
 
@@ -58,6 +59,12 @@ impl Record {
                     && folder.join(super::MINIO_DIR).exists()
             }
         }
+    }
+
+    /// When the oldest copy was written. The import had created its buckets by then.
+    pub(super) fn written(folders: &[Endpoint]) -> Option<SystemTime> {
+        let modified = |folder: &Endpoint| fs::metadata(system_dir(folder).join(FILE)).ok()?.modified().ok();
+        local_disks::ask_all(folders, modified).into_iter().flatten().flatten().min()
     }
 
     /// Writes the copies that differ, also if that fails for some.

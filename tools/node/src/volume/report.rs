@@ -40,8 +40,12 @@ impl Volume {
                 let title = format!("MinIO's volume is converted, except for {count} keys or files");
                 let more =
                     if count > named.len() as u64 { "; and more, which `volume free` names" } else { "" };
+                let merged = match self.history().merged_unix_ms {
+                    Some(_) => "; the copies that a merge has made do not count here",
+                    None => "",
+                };
                 let detail = format!(
-                    "{}{more}; they stay in MinIO's folders, so copy out what you need; {free}",
+                    "{}{more}{merged}; they stay in MinIO's folders, so copy out what you need; {free}",
                     named.join("; ")
                 );
                 concern(Severity::Warning, title, detail)

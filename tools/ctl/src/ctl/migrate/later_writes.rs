@@ -2,21 +2,36 @@
 //!
 //! What must hold:
 //! - Older versions are never copied, because a client may have deleted them here.
-//! - An object that a client has written here is not replaced. A key that the drives lack is not deleted.
+//! - An object that a client has written or renamed here is not replaced. A key that the drives lack is not deleted.
 
 use super::compare::plan_later_writes;
 use super::copy::Links;
 use super::drive_reader::listed_time;
 use super::source::{Reader, Source};
 use super::{Migration, Tally};
+use crate::ctl::CtlError;
 use crate::ctl::configuration::SourceBucket;
-use buckets_client::AdminClient;
+use buckets_admin_api::{MIGRATED_VERSION_PATH, MigratedVersion};
 use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, element};
 use buckets_minio_drives::Drives;
+use buckets_tools_node::volume::{Receipts, Volume};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
 const NS_PER_MS: i128 = 1_000_000;
+const NO_VERSIONING: &str =
+    "MinIO has added versions, but versioning is not enabled here; they stay in its files";
+const NOT_CONVERTED: &str =
+    "no record shows that the object here came from this key; MinIO's version stays in its files";
+
+/// Decides what a write would destroy in a bucket here.
+enum Replacing {
+    /// It has versioning.
+    Nothing,
+    /// The version `null`. The receipts tell whether that came from MinIO.
+    Null(Receipts),
+}
 
 #[derive(Clone, Copy)]
 pub(in crate::ctl) struct Times {
@@ -28,12 +43,13 @@ pub(in crate::ctl) struct Times {
 
 /// `report` gets each key that was changed at MinIO and is not copied, with the reason.
 pub(in crate::ctl) fn copy(
+    volume: &Volume,
     drives: Drives,
     buckets: &[SourceBucket],
     destination: &AdminClient,
     times: Times,
     report: &dyn Fn(String),
-) {
+) -> Result<(), CtlError> {
     let source = Source::Drives(drives);
     let Source::Drives(drives) = &source else { unreachable!("it was just made of drives") };
     let migration = Migration {
@@ -49,11 +65,20 @@ pub(in crate::ctl) fn copy(
     let mut links = migration.links();
     for bucket in buckets {
         tracing::info!(bucket = bucket.name, "merging MinIO's later writes");
+        let path = format!("/{}", bucket.name);
+        let versioning = migration.retry(|| destination.send("GET", &path, &[("versioning", "")], b""))?;
+        let replacing = if element(&versioning, "Status").is_some_and(|status| status == "Enabled") {
+            Replacing::Nothing
+        } else {
+            Replacing::Null(
+                volume.receipts_of(&bucket.name).map_err(|error| CtlError::Other(error.to_string()))?,
+            )
+        };
         for found in drives.keys(&bucket.name, "") {
             let copied = match found {
-                Ok(key) => {
-                    migration.copy_later_writes(&mut links, bucket, &key, times).map_err(|why| (key, why))
-                }
+                Ok(key) => migration
+                    .copy_later_writes(&mut links, bucket, &key, times, &replacing)
+                    .map_err(|why| (key, why)),
                 Err((prefix, why)) => Err((prefix, why.to_string())),
             };
             if let Err((key, why)) = copied {
@@ -61,6 +86,7 @@ pub(in crate::ctl) fn copy(
             }
         }
     }
+    Ok(())
 }
 
 impl<'a> Migration<'a> {
@@ -70,6 +96,7 @@ impl<'a> Migration<'a> {
         bucket: &SourceBucket,
         key: &str,
         times: Times,
+        replacing: &Replacing,
     ) -> Result<(), String> {
         let Reader::Drives(reader) = &mut links.source else { unreachable!("the source is drives") };
         reader.load(bucket, key)?;
@@ -80,14 +107,43 @@ impl<'a> Migration<'a> {
             }
             return Ok(());
         }
+        // The conversion may have passed this key already. A listing of versions takes it over, while others only show it.
+        self.ask_here(&format!("/{}", bucket.name), &[("max-keys", "1"), ("prefix", key), ("versions", "")])?;
         let here = self.find_here(bucket, key)?;
         let served = listed_time(i128::from(times.served_unix_ms) * NS_PER_MS);
         let Some(step) = plan_later_writes(&reader.listed(), &here, &listed_time(known_unix_ns), &served)?
         else {
             return Ok(());
         };
+        if let Replacing::Null(receipts) = replacing {
+            let versions = &reader.key.versions;
+            let mut later =
+                versions.iter().filter(|version| i128::from(version.modified_unix_ns) >= known_unix_ns);
+            if versions.len() > 1 && later.any(|version| version.id != "null") {
+                return Err(NO_VERSIONING.to_owned());
+            }
+            self.check_replaceable(&bucket.name, key, receipts)?;
+        }
         let path = escape_path(&format!("/{}/{key}", bucket.name));
         let current = here.current().map(|current| current.etag.clone());
         self.carry_out(links, &path, &step, current).map_err(|(_, why)| why)
+    }
+
+    /// An early time does not prove that an object came from this key, because a rename keeps it.
+    fn check_replaceable(&self, bucket: &str, key: &str, receipts: &Receipts) -> Result<(), String> {
+        let answer =
+            self.ask_here(MIGRATED_VERSION_PATH, &[("bucket", bucket), ("key", key), ("version", "null")])?;
+        match serde_json::from_slice::<MigratedVersion>(&answer).map_err(|error| error.to_string())? {
+            MigratedVersion::Here { modified_unix_ms }
+                if !receipts.has_read_null(bucket, key, modified_unix_ms) =>
+            {
+                Err(NOT_CONVERTED.to_owned())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn ask_here(&self, path: &str, query: &[(&str, &str)]) -> Result<Vec<u8>, String> {
+        self.retry(|| self.destination.send("GET", path, query, b"")).map_err(|error| error.to_string())
     }
 }

@@ -121,7 +121,7 @@ impl Fit<'_> {
     ) -> Result<Exchange, CtlError> {
         let mut read_back = ReadBack { connection, evidence, name };
         let mut needed = 0;
-        let mut stays = key.leftovers > 0;
+        let mut stays = key.leftovers > 0 || evidence.keeps_change_of(key);
         for version in &key.versions {
             let Some(object) = &version.object else { continue };
             if object.obstacle.is_some() {

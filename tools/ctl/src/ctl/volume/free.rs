@@ -18,7 +18,7 @@ use buckets_minio_drives::Drives;
 use buckets_tools_node::text::escape::tell;
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
-use buckets_tools_node::volume::{Import, MINIO_DIR, Receipts};
+use buckets_tools_node::volume::{History, Import, MINIO_DIR, Receipts};
 use serde::Serialize;
 use std::collections::HashSet;
 use std::fmt::Display;
@@ -49,6 +49,7 @@ struct Summary {
 struct Freeing<'a> {
     folders: &'a Folders,
     import: &'a Import,
+    history: History,
     drives: Drives,
     client: &'a AdminClient,
     removes_unrecorded: bool,
@@ -79,6 +80,7 @@ pub(super) fn run(
     let mut freeing = Freeing {
         folders,
         import,
+        history: History::find(&folders.all).unwrap_or_default(),
         drives,
         client,
         removes_unrecorded,
@@ -191,6 +193,7 @@ impl Freeing<'_> {
             expects_receipts,
             imported_unix_ms: self.import.unix_ms,
             removes_unrecorded: self.removes_unrecorded,
+            has_merged: self.history.merged_unix_ms.is_some(),
         })
     }
 
@@ -204,6 +207,10 @@ impl Freeing<'_> {
 
     /// Goes through its keys once. Fails if the node does not answer.
     fn free_bucket(&self, bucket: &str, conversions: &[LiveMigration]) -> Result<(), CtlError> {
+        if self.history.merged_buckets.contains(bucket) {
+            self.report(bucket, "a merge has copied it, except for the keys that it has named as not merged");
+            return Ok(());
+        }
         if !self.import.buckets.iter().any(|imported| imported == bucket)
             || self.folders.may_be_abandoned(bucket)
         {

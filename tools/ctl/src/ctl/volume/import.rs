@@ -83,7 +83,16 @@ fn run(volume: &Volume, client: &AdminClient) -> Result<(), CtlError> {
     let import = import?;
     // This fails if MinIO has written during the import.
     volume.drives().map_err(failure)?;
-    volume.change_history(|history| history.differences.extend(notes)).map_err(failure)?;
+    let created = if has_served {
+        BTreeMap::new()
+    } else {
+        retry(repeat_n(PAUSE, ATTEMPTS), may_pass, || merge::creation_times(client))?
+    };
+    let noted = volume.change_history(|history| {
+        history.differences.extend(notes);
+        history.created_unix_ms.extend(created);
+    });
+    noted.map_err(failure)?;
     log_problems(&import);
     tracing::info!(
         buckets = import.buckets.len(),

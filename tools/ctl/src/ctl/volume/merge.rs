@@ -14,7 +14,7 @@ use buckets_minio_drives::Drives;
 use buckets_tools_node::server::static_key;
 use buckets_tools_node::volume::Volume;
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -45,18 +45,26 @@ pub(super) fn run(volume: &Volume, client: &AdminClient) -> Result<(), CtlError>
     {
         report(format!("{path}: repeat this change here"));
     }
+    let existing = creation_times(client)?;
     let mut buckets = Vec::new();
     for mut bucket in
         stored_buckets(&drives, Vec::new(), &|name, why| report(format!("bucket {name}: {why}")))?
     {
         bucket.remove_cors();
-        if known.contains(&bucket.name) || create(volume, client, &bucket)? {
+        let is_known = known.contains(&bucket.name);
+        if is_known
+            && !existing
+                .get(&bucket.name)
+                .is_some_and(|created| volume.is_same_bucket(&bucket.name, *created))
+        {
+            report(format!("bucket {}: it was removed here, or removed and created again", bucket.name));
+        } else if is_known || create(volume, client, &bucket)? {
             buckets.push(bucket);
         } else {
             report(format!("bucket {}: its name is taken or not allowed here", bucket.name));
         }
     }
-    later_writes::copy(drives, &buckets, client, times, &report);
+    later_writes::copy(volume, drives, &buckets, client, times, &report)?;
     for bucket in buckets.iter().filter(|bucket| !known.contains(&bucket.name)) {
         for (what, done) in bucket.apply(client, true, false)? {
             if let Err(error) = done {
@@ -65,15 +73,23 @@ pub(super) fn run(volume: &Volume, client: &AdminClient) -> Result<(), CtlError>
         }
     }
 
+    let mut created = creation_times(client)?;
     let ended_unix_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
     // This fails if MinIO has written during the merge.
     volume.drives().map_err(failure)?;
     let ended = volume.change_history(|history| {
-        history.merged_buckets.extend(history.merging.take().unwrap_or_default());
+        let added = history.merging.take().unwrap_or_default();
+        history.created_unix_ms.extend(added.iter().filter_map(|name| created.remove_entry(name)));
+        history.merged_buckets.extend(added);
         history.merged_unix_ms = Some(ended_unix_ms);
         history.not_merged.extend(problems.take());
     });
     ended.map_err(failure)
+}
+
+/// Of all buckets, in Unix milliseconds.
+pub(super) fn creation_times(client: &AdminClient) -> Result<BTreeMap<String, u64>, CtlError> {
+    Ok(client.buckets()?.into_iter().map(|bucket| (bucket.name, bucket.created_unix_ms)).collect())
 }
 
 /// Creates a bucket that is new at MinIO, without the settings that would act on the copies. False if its name cannot be used.

@@ -14,10 +14,12 @@ use buckets_tools_node::volume::{Receipts, headers_of, is_copy_at, unix_ms};
 use std::fmt::Display;
 use std::io::Read;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 const RETRY_PAUSES_MS: [u64; 5] = [0, 500, 1000, 2000, 4000];
 const WRITTEN_LATER: &str = "MinIO has written it after Buckets began, and there is no copy";
+const MERGED: &str = "MinIO has written it after Buckets began; the merge has copied it unless it has named the key or its bucket as not merged";
+const NOT_MERGED: &str = "MinIO has changed its tags, locks or older versions, which no merge copies; to give that up, add --remove-unrecorded";
 const UNRECORDED: &str = "there is no copy, and no record that shows it as deleted; if it was deleted or replaced, add --remove-unrecorded";
 
 /// What decides about the versions that a bucket lacks.
@@ -32,6 +34,18 @@ pub(super) struct Evidence {
     pub(super) imported_unix_ms: u64,
     /// The operator says that versions without receipts were deleted, too.
     pub(super) removes_unrecorded: bool,
+    /// Whether the operator has chosen to keep MinIO's later writes.
+    pub(super) has_merged: bool,
+}
+
+impl Evidence {
+    /// Whether only the files of this key have a change that added no version.
+    pub(super) fn keeps_change_of(&self, key: &Key) -> bool {
+        self.has_merged
+            && !self.removes_unrecorded
+            && key.versions.iter().all(|version| unix_ms(version) <= self.imported_unix_ms)
+            && key.is_changed_after(UNIX_EPOCH + Duration::from_millis(self.imported_unix_ms))
+    }
 }
 
 /// What has become of a version.
@@ -77,6 +91,9 @@ impl ReadBack<'_, '_> {
         if key.leftovers > 0 {
             return Err(stays("some drives have a version that was deleted or never completed"));
         }
+        if self.evidence.keeps_change_of(key) {
+            return Err(stays(NOT_MERGED));
+        }
         let mut copied = Vec::new();
         for version in &key.versions {
             match self.fate(version)? {
@@ -111,7 +128,9 @@ impl ReadBack<'_, '_> {
                 Fate::Copied
             }
             _ if evidence.receipts.prove(&evidence.bucket, self.name, version) => Fate::Settled,
-            _ if unix_ms(version) > evidence.imported_unix_ms => Fate::Unproven(WRITTEN_LATER),
+            _ if unix_ms(version) > evidence.imported_unix_ms => {
+                Fate::Unproven(if evidence.has_merged { MERGED } else { WRITTEN_LATER })
+            }
             _ if version.object.is_none() && self.has_marker(version)? => Fate::Settled,
             _ if evidence.expects_receipts => Fate::Waiting,
             _ if evidence.removes_unrecorded => Fate::Settled,

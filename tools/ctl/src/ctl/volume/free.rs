@@ -193,7 +193,7 @@ impl Freeing<'_> {
             expects_receipts,
             imported_unix_ms: self.import.unix_ms,
             removes_unrecorded: self.removes_unrecorded,
-            has_merged: self.history.merged_unix_ms.is_some(),
+            merged_unix_ms: self.history.merged_unix_ms,
         })
     }
 
@@ -208,7 +208,10 @@ impl Freeing<'_> {
     /// Goes through its keys once. Fails if the node does not answer.
     fn free_bucket(&self, bucket: &str, conversions: &[LiveMigration]) -> Result<(), CtlError> {
         if self.history.merged_buckets.contains(bucket) {
-            self.report(bucket, "a merge has copied it, except for the keys that it has named as not merged");
+            self.report(
+                bucket,
+                "a merge has copied it, except for later writes and the keys that it has named",
+            );
             return Ok(());
         }
         if !self.import.buckets.iter().any(|imported| imported == bucket)

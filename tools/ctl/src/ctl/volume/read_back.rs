@@ -34,14 +34,14 @@ pub(super) struct Evidence {
     pub(super) imported_unix_ms: u64,
     /// The operator says that versions without receipts were deleted, too.
     pub(super) removes_unrecorded: bool,
-    /// Whether the operator has chosen to keep MinIO's later writes.
-    pub(super) has_merged: bool,
+    /// When the last merge of MinIO's later writes ended.
+    pub(super) merged_unix_ms: Option<u64>,
 }
 
 impl Evidence {
     /// Whether only the files of this key have a change that added no version.
     pub(super) fn keeps_change_of(&self, key: &Key) -> bool {
-        self.has_merged
+        self.merged_unix_ms.is_some()
             && !self.removes_unrecorded
             && key.versions.iter().all(|version| unix_ms(version) <= self.imported_unix_ms)
             && key.is_changed_after(UNIX_EPOCH + Duration::from_millis(self.imported_unix_ms))
@@ -129,7 +129,8 @@ impl ReadBack<'_, '_> {
             }
             _ if evidence.receipts.prove(&evidence.bucket, self.name, version) => Fate::Settled,
             _ if unix_ms(version) > evidence.imported_unix_ms => {
-                Fate::Unproven(if evidence.has_merged { MERGED } else { WRITTEN_LATER })
+                let is_merged = evidence.merged_unix_ms.is_some_and(|merged| unix_ms(version) <= merged);
+                Fate::Unproven(if is_merged { MERGED } else { WRITTEN_LATER })
             }
             _ if version.object.is_none() && self.has_marker(version)? => Fate::Settled,
             _ if evidence.expects_receipts => Fate::Waiting,

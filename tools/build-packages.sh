@@ -55,7 +55,7 @@ install_crate() (
     say "building $1"
     crate="$1@$2"
     shift 2
-    env -u RUSTC_WORKSPACE_WRAPPER CARGO_PROFILE_DEV_DEBUG=0 cargo install --locked --debug --root "$root" "$crate" "$@" >&2
+    env -u RUSTC_WORKSPACE_WRAPPER CARGO_PROFILE_RELEASE_LTO=false cargo install --locked --root "$root" "$crate" "$@" >&2
 )
 
 # Builds the web console, which becomes a part of bucketsd, unless nothing has changed since the last time.

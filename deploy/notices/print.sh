@@ -29,9 +29,7 @@ print_further_files() {
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
 find_cargo
-# Only the comparison of texts is optimized: the rest would take longer to build than it saves.
-install_crate cargo-about "$ABOUT_VERSION" --features cli \
-    --config profile.dev.package.spdx.opt-level=2 --config profile.dev.package.regex-automata.opt-level=2
+install_crate cargo-about "$ABOUT_VERSION" --features cli
 cargo fetch --locked --quiet
 
 echo "Buckets is licensed under the Apache License 2.0. Its programs contain Rust's standard library (Apache-2.0 or MIT), and the following."

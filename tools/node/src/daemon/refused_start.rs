@@ -27,7 +27,12 @@ pub(super) fn is_recorded(disks: &[Endpoint]) -> bool {
 pub(super) fn forget(disks: &[Endpoint]) {
     let remove = |disk: &Endpoint| {
         let folder = system_dir(disk);
-        fs::remove_file(folder.join(FILE)).and_then(|()| File::open(folder)?.sync_all()).err()
+        let path = folder.join(FILE);
+        // A file system that is read-only refuses to remove even a file that it does not have.
+        fs::metadata(&path)
+            .and_then(|_| fs::remove_file(&path))
+            .and_then(|()| File::open(folder)?.sync_all())
+            .err()
     };
     for error in ask_all(disks, remove).iter().flatten().flatten() {
         if error.kind() != std::io::ErrorKind::NotFound {

@@ -65,16 +65,19 @@ def test_freeing_keeps_what_was_missed_whichever_operation_fails(tmp_path, faili
     with node_on(tmp_path) as node:
         wait_converted(node.start())
         node.client().delete_object(Bucket="docs", Key="deleted")
-        for number in itertools.count(1):
-            shutil.copytree(tmp_path / "backup", folder, dirs_exist_ok=True)
-            environment = node.environment() | failing | {"FAIL_AT": str(number)}
-            done = run("bucketsctl", "volume", "free", *node.folders, "--yes", environment=environment)
-            assert done.returncode == 1, (number, done)
-            if keys_on_drives(tmp_path) != {"docs/missed"}:
-                volume(node, "free", status=1)
-            assert [path for path in folder.rglob("*") if path.is_file()] == [folder / "missed/xl.meta"], (number, done)
-            if len(failed_operations(tmp_path)) < number:
-                break
+        # Keys are freed side by side, so only the operations of one key have a fixed order.
+        for below in (folder / "copied", folder / "deleted", folder.parent):
+            before = len(failed_operations(tmp_path))
+            for number in itertools.count(1):
+                shutil.copytree(tmp_path / "backup", folder, dirs_exist_ok=True)
+                environment = node.environment() | failing | {"FAIL_AT": str(number), "FAIL_BELOW": str(below)}
+                done = run("bucketsctl", "volume", "free", *node.folders, "--yes", environment=environment)
+                assert done.returncode == 1, (number, done)
+                if keys_on_drives(tmp_path) != {"docs/missed"}:
+                    volume(node, "free", status=1)
+                assert [path for path in folder.rglob("*") if path.is_file()] == [folder / "missed/xl.meta"], (number, done)
+                if len(failed_operations(tmp_path)) < before + number:
+                    break
         assert set(failed_operations(tmp_path)) >= {"statx", "readdir64", "read", "pread64", "rename", "fsync", "unlink", "rmdir"}
         assert body(node.client(), "docs", "copied") == LONG, attention(node)
 

@@ -23,7 +23,7 @@ from test_old_disks import check_upgrade
 from test_splits import here, new_disks
 
 RELEASE_COMMIT = "eb1b55b7"
-OLD_LEVEL, OLD_COMMIT = 7, "f2066a98"
+OLD_LEVEL, OLD_COMMIT = 8, "e1febe74"
 FIRST_LEVEL, FIRST_COMMIT = 1, "d18a0b8c"
 
 # Alone, because the build takes all CPUs for minutes.

@@ -11,6 +11,7 @@ Commands and flags come from the programs' `-h`. Settings come from the doc comm
 
 import collections
 import dataclasses
+import itertools
 import pathlib
 import re
 import subprocess
@@ -26,6 +27,8 @@ BEGIN = "<!-- Written by tools/reference.py: change the code, and run that. -->\
 END = "<!-- End of what tools/reference.py writes. -->\n"
 # A flag that this many commands have with the same help is described once.
 SHARED_COMMANDS_MIN = 3
+# Help that is no longer than a reference to another command is repeated.
+REPEATED_WORDS_MAX = 4
 
 
 @dataclasses.dataclass(frozen=True)
@@ -163,7 +166,20 @@ def items(entries: list[Entry], indent: str = "") -> str:
     return "".join(item(entry.name, entry.text, indent) for entry in entries if entry.text)
 
 
-def command_items(command: Help, options: list[Entry], shared: list[Entry]) -> str:
+def option_items(command: Help, options: list[Entry], described_at: dict[Entry, str]) -> str:
+    """Flags that an earlier command has described refer to it. Adds the others to `described_at`."""
+    name = " ".join(itertools.takewhile(lambda word: word[0].isalpha(), command.usage.split()[1:]))
+    by_command = collections.defaultdict(list)
+    for entry in options:
+        is_long_flag = entry.flag and len(entry.text.split()) > REPEATED_WORDS_MAX
+        by_command[described_at.setdefault(entry, name) if is_long_flag else name].append(entry)
+    text = items(by_command.pop(name, []), "  ")
+    for earlier, entries in by_command.items():
+        text += item("`, `".join(entry.flag for entry in entries), f"As for `{earlier}`", "  ")
+    return text
+
+
+def command_items(command: Help, options: list[Entry], shared: list[Entry], described_at: dict[Entry, str]) -> str:
     """The usage names the arguments, so only those with a default get a line."""
     usage = command.usage
     for entry in options:
@@ -171,7 +187,7 @@ def command_items(command: Help, options: list[Entry], shared: list[Entry]) -> s
             usage = usage.replace(entry.name, entry.name[0] + values[1].replace(", ", "|") + entry.name[-1])
     named = ", ".join(f"`{entry.flag}`" for entry in options if entry in shared)
     own = [entry for entry in options if entry not in shared and (entry.flag or ("[default:" in entry.text and entry.name in usage))]
-    return item(usage, command.about + (f" ({named})" if named else "")) + items(own, "  ")
+    return item(usage, command.about + (f" ({named})" if named else "")) + option_items(command, own, described_at)
 
 
 def bucketsctl(binaries: pathlib.Path) -> str:
@@ -189,11 +205,12 @@ def bucketsctl(binaries: pathlib.Path) -> str:
         if count >= SHARED_COMMANDS_MIN and entry not in of_most:
             shared.setdefault(entry.flag, entry)
     text = ""
+    described_at: dict[Entry, str] = {}
     for heading, group in groups.items():
         text += f"## {heading}\n\n"
         for command in group:
             options = [entry for entry in command.all_options() if entry not in of_most]
-            text += command_items(command, options, list(shared.values()))
+            text += command_items(command, options, list(shared.values()), described_at)
         text += "\n"
     text += "## Common flags\n\nAll commands have `--json`, and those that talk to a server have the other flags of this list:\n\n"
     text += items(of_most)

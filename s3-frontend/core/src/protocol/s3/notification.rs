@@ -41,6 +41,10 @@ const MINIO_NAMES: &[(EventKind, &str)] = &[
 /// Reads are no events here, but `mc event add` names them by default.
 const READS: &str = "s3:ObjectAccessed:*";
 
+/// `mc event add --ignore-existing` sends a rule a second time, and recognizes the refusal by exactly this text.
+const REPEATED_RULE: &str = "An object key name filtering rule defined with overlapping prefixes, overlapping suffixes, or overlapping \
+                             combinations of prefixes and suffixes for the same event types.";
+
 /// What AWS distinguishes. Here the configuration says what a target is.
 const KINDS: &[(&str, &str)] = &[
     ("QueueConfiguration", "Queue"),
@@ -88,12 +92,14 @@ pub fn target_of(arn: &str) -> Option<&str> {
 fn unsupported_event(event: &str) -> S3Error {
     let message = match event {
         _ if event.starts_with("s3:ObjectAccessed:") => {
-            "Events for reads are not supported. With mc, name the others: mc event add --event put,delete"
+            "Events for reads are not supported: `mc admin trace` and the audit log show reads. With mc, name the others: \
+             mc event add --event put,delete"
         }
         "s3:ObjectCreated:PutTagging" | "s3:ObjectCreated:DeleteTagging" => {
             "The events about tags are called s3:ObjectTagging:Put and s3:ObjectTagging:Delete."
         }
-        _ => "A specified event is not supported for notifications.",
+        _ => "A specified event is not supported for notifications. Use s3:ObjectCreated:*, s3:ObjectRemoved:*, \
+             s3:LifecycleExpiration:*, s3:ObjectTagging:* or s3:ObjectAcl:Put; with mc, use put and delete.",
     };
     S3Error::invalid_argument(message, "Event", event)
 }
@@ -163,6 +169,26 @@ impl NotificationRule {
     }
 }
 
+/// Gives an unused id to each rule without one, unless it repeats an earlier rule. Rules with ids may be equal: buckets have stored such
+/// rules, and clients send them back.
+fn name_new_rules(rules: &mut [NotificationRule]) -> S3Result<()> {
+    for index in 0..rules.len() {
+        let rule = &rules[index];
+        if !rule.id.is_empty() {
+            continue;
+        }
+        let is_same = |other: &NotificationRule| {
+            other.arn == rule.arn && other.events == rule.events && other.prefix == rule.prefix && other.suffix == rule.suffix
+        };
+        if rules[..index].iter().any(is_same) {
+            return Err(Code::InvalidArgument.with_message(REPEATED_RULE));
+        }
+        let mut ids = (index + 1..).map(|number| format!("rule-{number}"));
+        rules[index].id = ids.find(|id| rules.iter().all(|other| other.id != *id)).unwrap_or_default();
+    }
+    Ok(())
+}
+
 impl NotificationRules {
     pub fn is_empty(&self) -> bool {
         self.rules.is_empty() && !self.has_feed && self.replication.is_none()
@@ -227,10 +253,8 @@ impl NotificationRules {
         if rules.len() > RULES_MAX {
             return Err(Code::MalformedXML.into());
         }
-        for (number, rule) in rules.iter_mut().enumerate() {
-            if rule.id.is_empty() {
-                rule.id = format!("rule-{}", number + 1);
-            }
+        name_new_rules(&mut rules)?;
+        for rule in &rules {
             if rule.events.is_empty() {
                 return Err(Code::MalformedXML.into());
             }

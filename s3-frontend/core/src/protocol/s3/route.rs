@@ -225,7 +225,7 @@ pub(crate) fn route(
 
 fn service(method: Method, target: &Target) -> S3Result<Operation> {
     match method {
-        Get if target.has_query("events") => Err(S3Error::not_implemented("events of all buckets")),
+        Get if target.has_query("events") => Ok(Operation::ListenBucketNotification),
         Get => Ok(Operation::ListBuckets),
         Method::Options => Err(Code::AccessForbidden.into()),
         _ => Err(not_allowed("SERVICE")),
@@ -359,6 +359,7 @@ mod tests {
     fn every_operation_is_reached() {
         for (method, line, expected) in [
             (Get, "/", Operation::ListBuckets),
+            (Get, "/?events=s3%3AObjectCreated%3A%2A", Operation::ListenBucketNotification),
             (Get, "/?x-id=ListBuckets&max-buckets=10", Operation::ListBuckets),
             (Put, "/b", Operation::CreateBucket),
             (Put, "/b/", Operation::CreateBucket),
@@ -438,7 +439,6 @@ mod tests {
             (Put, "/b/k?select&select-type=2"),
             (Get, "/b?session"),
             (Delete, "/b?logging"),
-            (Get, "/?events=s3%3AObjectCreated%3A%2A"),
             (Put, "/b/k?append&position=0"),
         ] {
             assert_eq!(ask(method, line), Err(Code::NotImplemented), "{method:?} {line}");

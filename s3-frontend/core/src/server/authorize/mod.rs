@@ -55,6 +55,13 @@ impl<'a> Call<'a> {
                 return Err(Code::AccessDenied.into());
             }
             Operation::ListBuckets | Operation::CreateBucket => return Ok(()),
+            // The operation then decides for each bucket.
+            Operation::ListenBucketNotification if self.bucket().is_empty() => {
+                return match is_anonymous {
+                    true => Err(Code::AccessDenied.into()),
+                    false => self.check_in_account(Action::ListenNotification),
+                };
+            }
             _ => {}
         }
         if !permissions::depend_on_body(self.operation) {

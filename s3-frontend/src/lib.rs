@@ -15,10 +15,13 @@ pub use buckets_s3_core::protocol::s3::xml::reader::referenced_character;
 pub use buckets_s3_core::server::unfinished_buckets;
 pub use buckets_s3_core::{Network, outgoing, parse_lifecycle_xml, pem_file, text_file, write_lifecycle_xml};
 #[doc(hidden)]
+pub use buckets_s3_services::{MinioKeys, TargetKind};
+#[doc(hidden)]
 pub use buckets_s3_services::{decrypt_minio_answer, encrypt_minio_request};
 
 /// The S3 server of one core, and its options.
 pub mod server {
+    pub use buckets_s3_core::server::event_targets::TargetAddress;
     pub use buckets_s3_core::server::{
         AuditEntries, AuditEntry, AuditLog, AuditScope, Compatibility, ConsoleFiles, Delivered, EventTarget,
         EventTargets, HttpClient, HttpRequest, HttpResponse, Limits, Metrics, NodeAdmin, NodeUrl, NodeUsage,

@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-/// GET: a list of [`EventTarget`], from the configuration of the node that answers.
+/// GET: a list of [`EventTarget`], as the node that answers knows them.
 pub const EVENT_TARGETS_PATH: &str = "/buckets/admin/v1/event-targets";
 
 /// A target of notifications, without its address and its secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct EventTarget {
-    /// Its name in the configuration.
+    /// Its name in rules.
     pub name: String,
     /// `webhook`, `kafka`, `nats`, `amqp` or `discard`.
     pub kind: String,

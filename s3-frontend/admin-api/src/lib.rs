@@ -25,6 +25,8 @@
 //! POST   buckets/default-encryption            -> 204: new objects of buckets without a default encryption are encrypted, too; DELETE ends that
 //! GET    remotes                               -> Remotes: tiers, gateway buckets, and the sources of live migrations
 //! POST   remotes                RemoteChange   -> 204; 409 if it is impossible, or the remote store does not work
+//! GET    notification/targets                  -> [NotificationTargetInfo]
+//! POST   notification/targets NotificationTargetChange -> 204; 409 if it is impossible
 //! GET    replication/targets                   -> [ReplicationTargetInfo]
 //! POST   replication/targets ReplicationTargetChange -> 204; 409 if it is impossible, or the target does not work
 //! GET    sites                                 -> Sites
@@ -70,6 +72,7 @@ mod identity;
 mod measurements;
 mod migration;
 mod new_disks;
+mod notification_targets;
 mod partitions;
 mod placements;
 mod remote_location;
@@ -105,6 +108,7 @@ pub use migration::{
     MigrationRequest,
 };
 pub use new_disks::{ADMIT_PATH, NEW_DISK_SETTINGS_PATH, NewDiskSettings};
+pub use notification_targets::{NOTIFICATION_TARGETS_PATH, NotificationTargetChange, NotificationTargetInfo};
 pub use partitions::{
     GROUP_PARAMETER, GiveUpPartitions, LOST_BODIES_PARAMETER, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH,
     LostObject, LostObjects, PartitionsGivenUp, PartitionsInfo,

@@ -1,7 +1,7 @@
 //! Knows which targets the rules of buckets name for an event, and tells them.
 
 use crate::replication::{self, Change, LARGE_BYTES_MIN};
-use crate::sites;
+use crate::{notification_targets, sites};
 use buckets_engine::api::{ConfirmLead, Event, EventHandler, Notifications, SiteChange, site_of_queue};
 use buckets_ring::id::BucketId;
 use buckets_s3_core::protocol::date::parse_iso8601_millis;
@@ -15,10 +15,6 @@ use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use serde_json::Value;
 use std::rc::{Rc, Weak};
-use std::time::Duration;
-
-/// For the answer of a target. It is longer than a target's own limits for connecting and for sending together.
-const TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Serves the partitions that one core leads.
 pub(super) struct EventSender(Weak<Shared>);
@@ -73,11 +69,8 @@ async fn replicate(
 }
 
 async fn send(shared: &Shared, target: &str, notification: &[u8]) -> Result<(), String> {
-    let targets = shared.options.event_targets.as_ref().filter(|targets| targets.has(target));
-    let targets = targets.ok_or("it is missing in the configuration of this node")?;
     let document = String::from_utf8_lossy(notification).into_owned();
-    let delivered = shared.env.called_back(TIMEOUT, |answer| targets.deliver(target, document, answer));
-    match delivered.await.ok_or("it does not answer")? {
+    match notification_targets::deliver(shared, target, document).await {
         Ok(()) => {}
         Err(Undelivered::ForNow(why)) => return Err(why),
         // It would hold up the later events of its key for ever, and in the end the writes to its bucket.

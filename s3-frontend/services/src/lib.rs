@@ -5,6 +5,7 @@
 mod admin;
 mod batch;
 mod events;
+mod notification_targets;
 mod remotes;
 mod replication;
 mod server;
@@ -16,6 +17,8 @@ mod usage_reports;
 pub use admin::minio::encryption::{decrypt_minio_answer, encrypt_minio_request};
 pub use admin::new_disks::decrypt_new_disk_settings;
 pub use admin::verify::answer_verification;
+#[doc(hidden)]
+pub use notification_targets::minio_keys::{MinioKeys, TargetKind};
 pub use server::Server;
 
 use admin::aws_query::{self, ReadingBodies};
@@ -97,6 +100,10 @@ impl Services for AllServices {
 
     fn replication_status<'a>(&self, call: &'a Call<'_>) -> LocalBoxFuture<'a, S3Result<Response>> {
         Box::pin(minio::replication_status(call))
+    }
+
+    fn is_target_shared(&self, shared: &Shared, name: &str) -> Option<bool> {
+        notification_targets::is_shared(shared, name)
     }
 
     fn fetch_from_site<'a>(

@@ -37,6 +37,7 @@ mod minio_policies;
 mod minio_spelling;
 mod model;
 mod multipart;
+mod notification_targets;
 mod objects;
 mod permissions;
 mod presigned;

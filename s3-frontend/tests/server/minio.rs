@@ -551,7 +551,7 @@ fn refusals_are_json_and_say_what_to_use_instead() {
             ("POST", "heal/bucket", "repaired automatically"),
             ("GET", "export-iam", "bucketsctl export"),
             ("PUT", "import-iam", "bucketsctl migrate"),
-            ("GET", "get-config-kv?key=api", "configuration of bucketsd"),
+            ("GET", "list-config-history-kv?count=10", "mc admin config set"),
             // What all commands of `mc support` ask for first.
             ("GET", "get-config-kv?key=subnet", "bucketsctl diag"),
             ("GET", "shuffle", "shuffle"),

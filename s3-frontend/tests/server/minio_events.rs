@@ -1,6 +1,6 @@
 //! Notifications and listeners, where MinIO differs from AWS.
 
-use crate::access::anonymous;
+use crate::access::{account, anonymous, user_with};
 use crate::client::{Client, Request};
 use crate::events::{CHANGE_FEED, Targets, rule};
 use crate::fixture::{ACCESS_KEY, DAY, Fixture, with_options};
@@ -63,6 +63,37 @@ fn keys_in(lines: &[String]) -> Vec<String> {
     documents
         .filter_map(|event| Some(event["Records"][0]["s3"]["object"]["key"].as_str()?.to_owned()))
         .collect()
+}
+
+#[test]
+fn a_listener_to_all_buckets_hears_those_that_it_may_until_there_is_a_new_one() {
+    const ALL: &str = "/?events=s3%3AObjectCreated%3A%2A";
+    with_targets(Compatibility::Minio, |fixture, mut root, _| async move {
+        let (_, mut tenant) = account(&fixture, "tenant").await;
+        tenant.put("/foreign", "").await.expect(200);
+        root.put("/second", "").await.expect(200);
+        anonymous(&fixture, "GET", ALL, "").await.expect(403);
+        root.get(&format!("{ALL}&events=s3%3ABucketCreated%3A%2A")).await.expect(501);
+        let statements = json!([
+            { "Effect": "Allow", "Action": "s3:*", "Resource": "*" },
+            { "Effect": "Deny", "Action": "s3:*", "Resource": "arn:aws:s3:::second" },
+        ]);
+        let mut limited = user_with(&fixture, "ann", statements).await;
+        let signed = limited.sign(&Request::new("GET", ALL));
+        limited.write(signed.head).await;
+        let unlimited = listen(&fixture, ALL).await;
+        fixture.env.sleep(Duration::from_secs(5)).await;
+        root.put("/bucket/a", "").await.expect(200);
+        root.put("/second/b", "").await.expect(200);
+        tenant.put("/foreign/c", "").await.expect(200);
+        fixture.env.sleep(Duration::from_secs(3)).await;
+        root.put("/third", "").await.expect(200);
+        for (mut listener, expected) in [(limited, "a"), (unlimited, "ab")] {
+            let lines =
+                Vec::from_iter(listener.reply("GET").await.expect(200).text().lines().map(str::to_owned));
+            assert_eq!(keys_in(&lines).concat(), expected);
+        }
+    });
 }
 
 #[test]

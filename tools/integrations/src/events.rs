@@ -14,6 +14,7 @@ use crate::url::{check_parameters, check_user, last_part, parameter, user};
 use crate::webhook::{Endpoint, PostError};
 use amqp::Exchange;
 use broker::Broker;
+use buckets_s3_core::server::event_targets::TargetAddress;
 use buckets_s3_core::server::{Delivered, EventTarget, EventTargets, Undelivered};
 use kafka::Topic;
 use nats::Subject;
@@ -23,9 +24,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
 
 /// For connecting to a broker, and for a message to it.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// The connections to a stored target are closed after it has got nothing for so long: it may have been removed.
+const IDLE_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -75,7 +80,7 @@ impl Target {
             "http" | "https" => Endpoint::new(url)
                 .and_then(|endpoint| endpoint.with_token(token))
                 .map(|endpoint| Target::Webhook(Arc::new(endpoint))),
-            _ if token.is_some() => Err("events.tokens is only for webhooks".to_owned()),
+            _ if token.is_some() => Err("a token is only for webhooks".to_owned()),
             "kafka" | "kafkas" => Topic::new(&url).map(|topic| Target::Kafka(Broker::new(topic))),
             "nats" | "tls" => Subject::new(&url).map(|subject| Target::Nats(Broker::new(subject))),
             "amqp" | "amqps" => Exchange::new(&url).map(|exchange| Target::Amqp(Broker::new(exchange))),
@@ -84,24 +89,75 @@ impl Target {
         };
         target.map_err(|what| wrong(&what))
     }
+
+    fn at(address: &TargetAddress) -> Result<Target, String> {
+        Target::new("the target is not valid", &address.url, address.token.as_deref())
+            .map_err(|error| error.0)
+    }
+
+    /// Fails unless the target acknowledges the document.
+    async fn deliver(self, document: String) -> Result<(), Undelivered> {
+        match self {
+            Target::Webhook(endpoint) => {
+                endpoint.post("application/json", document.into_bytes()).await.map_err(|error| match error {
+                    PostError::Failed(why) => Undelivered::ForNow(why),
+                    PostError::TooLong(_) | PostError::Unprocessable => {
+                        Undelivered::ForGood(error.to_string())
+                    }
+                })
+            }
+            Target::Kafka(topic) => topic.publish(document).await,
+            Target::Nats(subject) => subject.publish(document).await,
+            Target::Amqp(exchange) => exchange.publish(document).await,
+            Target::Discard => Ok(()),
+        }
+    }
 }
 
-/// The targets by their names.
+#[derive(Debug)]
+struct OpenTarget {
+    address: TargetAddress,
+    target: Target,
+    last_use: Instant,
+}
+
+/// The stored targets that were used lately, by their names.
+#[derive(Debug, Default)]
+struct OpenTargets(Mutex<BTreeMap<String, OpenTarget>>);
+
+impl OpenTargets {
+    async fn get(&self, name: String, address: TargetAddress) -> Result<Target, String> {
+        let mut all = self.0.lock().await;
+        let target = match all.get(&name) {
+            Some(open) if open.address == address => open.target.clone(),
+            _ => Target::at(&address)?,
+        };
+        all.insert(name, OpenTarget { address, target: target.clone(), last_use: Instant::now() });
+        Ok(target)
+    }
+
+    async fn close_idle(self: Arc<Self>) {
+        loop {
+            sleep(IDLE_MAX).await;
+            self.0.lock().await.retain(|_, open| open.last_use.elapsed() < IDLE_MAX);
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Targets {
     runtime: Handle,
-    all: BTreeMap<String, Target>,
+    /// The targets of the configuration, by their names.
+    all: BTreeMap<String, (Target, TargetAddress)>,
     shared: BTreeSet<String>,
+    stored: Arc<OpenTargets>,
 }
 
 impl EventsSection {
-    /// Checks the URLs and starts the threads for them; `None` if there are none. The targets need not run yet.
+    /// Checks the URLs and starts the threads, also if there are none: targets may be added later. The targets need not run yet.
     pub fn start(&self) -> Result<Option<Arc<dyn EventTargets>>, IntegrationsError> {
         if let Some(name) = self.tokens.keys().find(|name| !self.targets.contains_key(*name)) {
             return Err(IntegrationsError(format!("events.tokens: events.targets has no {name:?}")));
-        }
-        if self.targets.is_empty() {
-            return Ok(None);
         }
         let parse = |(name, text): (&String, &String)| {
             let target = Target::new(
@@ -114,11 +170,14 @@ impl EventsSection {
                 let what = "events.targets: a name has letters, digits, `-` and `_`";
                 return Err(IntegrationsError(format!("{what} (found {name:?})")));
             }
-            Ok((name.clone(), target))
+            Ok((name.clone(), (target, TargetAddress::new(text.clone(), self.tokens.get(name).cloned()))))
         };
         let all = self.targets.iter().map(parse).collect::<Result<_, _>>()?;
         let shared = self.shared.clone();
-        Ok(Some(Arc::new(Targets { runtime: start_pool("events")?, all, shared })))
+        let runtime = start_pool("events")?;
+        let stored = Arc::<OpenTargets>::default();
+        runtime.spawn(stored.clone().close_idle());
+        Ok(Some(Arc::new(Targets { runtime, all, shared, stored })))
     }
 }
 
@@ -132,7 +191,7 @@ impl EventTargets for Targets {
     }
 
     fn list(&self) -> Vec<EventTarget> {
-        let listed = |(name, target): (&String, &Target)| {
+        let listed = |(name, (target, _)): (&String, &(Target, TargetAddress))| {
             let (kind, has_token) = match target {
                 Target::Webhook(endpoint) => ("webhook", endpoint.has_token()),
                 Target::Kafka(_) => ("kafka", false),
@@ -151,24 +210,34 @@ impl EventTargets for Targets {
 
     /// Answers with an error unless the target acknowledges the document.
     fn deliver(&self, name: &str, document: String, answer: Box<dyn FnOnce(Result<(), Undelivered>) + Send>) {
-        let Some(target) = self.all.get(name).cloned() else {
+        let Some(target) = self.all.get(name).map(|(target, _)| target.clone()) else {
             return answer(Err(Undelivered::ForNow("there is no such target".to_owned())));
         };
+        self.runtime.spawn(async move { answer(target.deliver(document).await) });
+    }
+
+    fn address(&self, name: &str) -> Option<TargetAddress> {
+        self.all.get(name).map(|(_, address)| address.clone())
+    }
+
+    fn check(&self, address: TargetAddress, answer: Box<dyn FnOnce(Result<(), String>) + Send>) {
+        // The client of a webhook reads the trusted certificates, for which no core may wait.
+        self.runtime.spawn(async move { answer(Target::at(&address).map(drop)) });
+    }
+
+    fn deliver_to(
+        &self,
+        name: &str,
+        address: TargetAddress,
+        document: String,
+        answer: Box<dyn FnOnce(Result<(), Undelivered>) + Send>,
+    ) {
+        let stored = self.stored.clone();
+        let name = name.to_owned();
         self.runtime.spawn(async move {
-            answer(match target {
-                Target::Webhook(endpoint) => endpoint
-                    .post("application/json", document.into_bytes())
-                    .await
-                    .map_err(|error| match error {
-                        PostError::Failed(why) => Undelivered::ForNow(why),
-                        PostError::TooLong(_) | PostError::Unprocessable => {
-                            Undelivered::ForGood(error.to_string())
-                        }
-                    }),
-                Target::Kafka(topic) => topic.publish(document).await,
-                Target::Nats(subject) => subject.publish(document).await,
-                Target::Amqp(exchange) => exchange.publish(document).await,
-                Target::Discard => Ok(()),
+            answer(match stored.get(name, address).await {
+                Ok(target) => target.deliver(document).await,
+                Err(why) => Err(Undelivered::ForNow(why)),
             });
         });
     }

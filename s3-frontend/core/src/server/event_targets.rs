@@ -1,6 +1,9 @@
 //! What receives the notifications of buckets.
 
+use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
+
+const ONLY_CONFIGURED: &str = "this node reaches only the targets of its configuration";
 
 /// The result of a notification: an error says why the target did not accept it.
 pub type Delivered = Result<(), String>;
@@ -16,7 +19,30 @@ pub enum Undelivered {
     ForGood(String),
 }
 
-/// The targets that the configuration names.
+/// Where a target is, with its secrets. It is a part of the records of stored targets.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TargetAddress {
+    /// Its scheme says what kind of target it is.
+    pub url: String,
+    /// For the `Authorization` header of a webhook.
+    pub token: Option<String>,
+}
+
+impl TargetAddress {
+    /// An address that is not checked yet.
+    pub fn new(url: String, token: Option<String>) -> TargetAddress {
+        TargetAddress { url, token }
+    }
+}
+
+impl Debug for TargetAddress {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("TargetAddress").finish_non_exhaustive()
+    }
+}
+
+/// The targets that the configuration names, and the connections to those that the deployment stores.
 pub trait EventTargets: Debug + Send + Sync {
     /// Whether there is one of this name.
     fn has(&self, name: &str) -> bool;
@@ -31,5 +57,23 @@ pub trait EventTargets: Debug + Send + Sync {
     /// The same, for targets that can tell whether it helps to send a document again.
     fn deliver(&self, name: &str, document: String, answer: Box<dyn FnOnce(Result<(), Undelivered>) + Send>) {
         self.send(name, document, Box::new(|delivered| answer(delivered.map_err(Undelivered::ForNow))));
+    }
+    /// The address of a target of the configuration.
+    fn address(&self, _name: &str) -> Option<TargetAddress> {
+        None
+    }
+    /// Answers whether an address is well-formed. It makes no connection, and its error repeats no part of the address.
+    fn check(&self, _address: TargetAddress, answer: Box<dyn FnOnce(Result<(), String>) + Send>) {
+        answer(Err(ONLY_CONFIGURED.to_owned()));
+    }
+    /// As [`EventTargets::deliver`], for a stored target with this name and address.
+    fn deliver_to(
+        &self,
+        _name: &str,
+        _address: TargetAddress,
+        _document: String,
+        answer: Box<dyn FnOnce(Result<(), Undelivered>) + Send>,
+    ) {
+        answer(Err(Undelivered::ForNow(ONLY_CONFIGURED.to_owned())));
     }
 }

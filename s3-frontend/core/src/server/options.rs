@@ -49,6 +49,10 @@ impl std::fmt::Debug for RootKey {
 pub trait Process: Debug + Send + Sync {
     /// Has it started again when all requests in progress have ended. Returns at once.
     fn restart(&self);
+    /// The settings that it runs with, without passwords and tokens: the keys and values of each subsystem of `mc admin config`.
+    fn settings(&self) -> Vec<(String, Vec<(&'static str, String)>)> {
+        Vec::new()
+    }
 }
 
 /// The options of a server.

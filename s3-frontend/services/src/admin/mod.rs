@@ -15,6 +15,7 @@ mod measurements;
 mod migrations;
 pub(super) mod minio;
 pub(super) mod new_disks;
+mod notifications;
 mod permissions;
 mod presign;
 mod remotes;
@@ -32,6 +33,7 @@ pub(super) mod verify;
 
 use crate::remotes::{list_in_time, with_remotes};
 use crate::site_reports::{other_sites, with_sites};
+use buckets_admin_api::NOTIFICATION_TARGETS_PATH;
 use buckets_admin_api::REPLICATION_TARGETS_PATH;
 use buckets_admin_api::SITE_CONFIRMATION_PATH;
 use buckets_admin_api::{
@@ -234,7 +236,11 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
         }
         (Method::Get, EVENT_TARGETS_PATH) => {
             check(Action::ServerInfo)?;
-            to_json(&call.options.event_targets.as_ref().map(|targets| targets.list()).unwrap_or_default())
+            to_json(&crate::notification_targets::summaries(call))
+        }
+        (Method::Get, NOTIFICATION_TARGETS_PATH) => to_json(&notifications::list(call).await?),
+        (Method::Post, NOTIFICATION_TARGETS_PATH) => {
+            return notifications::answer(call, body).await.map(|()| None);
         }
         (Method::Post, DISK_SPEED_PATH) => {
             check(Action::OBDInfo)?;
@@ -316,6 +322,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             | STALLS_PATH
             | WARNINGS_PATH
             | EVENT_TARGETS_PATH
+            | NOTIFICATION_TARGETS_PATH
             | DISK_SPEED_PATH
             | NETWORK_SPEED_PATH
             | PROFILE_PATH

@@ -2,6 +2,7 @@
 
 use super::{AdminResult, check_deployment};
 use crate::admin::identity_change::change;
+use crate::notification_targets;
 use crate::replication::stored_targets::StoredTarget;
 use buckets_admin_api::{Concern, DeploymentKeyInfo, RenewedSecrets, ReplacedDeploymentKey, Severity};
 use buckets_engine::api::{DeploymentKeyStatus, ReplacedKey};
@@ -28,6 +29,7 @@ pub(super) async fn renew_secrets(call: &Call<'_>) -> AdminResult<RenewedSecrets
     }
     call.store.renew_remote_keys().await?;
     StoredTarget::renew_all(call).await?;
+    notification_targets::stored::StoredTarget::renew_all(call).await?;
     let renewed = RenewedSecrets { access_keys: outdated.len() };
     tracing::info!(by = call.caller_name(), keys = renewed.access_keys, "stored secrets were re-encrypted");
     Ok(renewed)

@@ -21,6 +21,7 @@ use buckets_admin_api::{
     TopologyMoves, TraceFilter, USAGE_HISTORY_PATH, UsageSample, VERIFY_PATH, VerifyRequest, WARNINGS_PATH,
     WORKERS_PATH, Workers,
 };
+use buckets_admin_api::{NOTIFICATION_TARGETS_PATH, NotificationTargetChange, NotificationTargetInfo};
 use buckets_admin_api::{
     REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo, WithSourceBuckets,
 };
@@ -215,6 +216,20 @@ impl AdminClient {
     pub fn change_remote(&self, change: &RemoteChange) -> Result<(), AdminClientError> {
         let client = self.clone().with_answer_timeout(REMOTE_CHANGE_TIMEOUT);
         client.send("POST", REMOTES_PATH, &[], &to_json(change)).map(drop)
+    }
+
+    /// The targets that notification rules can name, and what waits for each.
+    pub fn notification_targets(&self) -> Result<Vec<NotificationTargetInfo>, AdminClientError> {
+        self.ask("GET", NOTIFICATION_TARGETS_PATH, &[], b"")
+    }
+
+    /// Adds, replaces or removes a target of notifications.
+    pub fn change_notification_target(
+        &self,
+        change: &NotificationTargetChange,
+    ) -> Result<(), AdminClientError> {
+        let client = self.clone().with_answer_timeout(REMOTE_CHANGE_TIMEOUT);
+        client.send("POST", NOTIFICATION_TARGETS_PATH, &[], &to_json(change)).map(drop)
     }
 
     /// The targets that replication rules can name.

@@ -11,6 +11,7 @@ mod copy_headers;
 mod describe;
 mod diag;
 mod disk;
+mod event;
 mod first_files;
 mod format;
 mod gateway;
@@ -181,6 +182,9 @@ enum Command {
     /// Manage remote tiers: storage classes in S3, Azure or Google
     #[command(subcommand)]
     Tier(tier::TierCommand),
+    /// Manage the webhooks and message brokers that get events
+    #[command(subcommand)]
+    Event(event::EventCommand),
     /// Manage the targets that buckets are replicated to
     #[command(subcommand)]
     Replication(replication::ReplicationCommand),
@@ -365,6 +369,7 @@ impl Cli {
             Command::MasterKey(command) => master_key::run(command, out),
             Command::Secret(command) => secret::run(command, out),
             Command::Snapshot(command) => snapshot::run(command, out),
+            Command::Event(command) => event::run(command, out),
             Command::Replication(command) => replication::run(command, out),
             Command::Site(command) => site::run(command, out),
             Command::Tier(command) => tier::run(command, out),

@@ -16,6 +16,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
             "snapshot",
             "tier",
             "gateway",
+            "event",
             "replication",
             "site",
             "batch",

@@ -17,6 +17,8 @@ use xxhash_rust::xxh3::xxh3_128;
 
 /// "persistent": the broker stores the message on disk.
 const PERSISTENT: u8 = 2;
+/// The protocol gives the length of a name in one byte.
+const NAME_BYTES_MAX: usize = 255;
 
 pub(super) struct Exchange {
     url: String,
@@ -35,6 +37,12 @@ impl Exchange {
         let (name, routing_key) = (parameter(url, "exchange"), parameter(url, "routing_key"));
         if name.is_none() && routing_key.is_none() {
             return Err("expected the parameter routing_key or exchange".to_owned());
+        }
+        let lengths = name.iter().chain(&routing_key).map(String::len);
+        if lengths.chain([url.path().len()]).any(|bytes| bytes > NAME_BYTES_MAX) {
+            return Err(format!(
+                "expected a virtual host, an exchange and a routing key of up to {NAME_BYTES_MAX} bytes"
+            ));
         }
         Ok(Exchange {
             url: url.to_string(),

@@ -24,6 +24,7 @@ mod renewal;
 mod restart;
 mod servers;
 pub mod set_up;
+mod shown_settings;
 mod sizing;
 mod superseded;
 mod systemd;
@@ -311,7 +312,10 @@ fn run_node(
     let s3_options = Options {
         audit: audit.as_ref().map(|writer| writer.log.clone()),
         identity_providers: Some(identity_providers),
-        process: Some(Arc::new(Signalled(signals.handle()))),
+        process: Some(Arc::new(Signalled {
+            signals: signals.handle(),
+            settings: shown_settings::of(&config),
+        })),
         event_targets,
         replication,
         trace,

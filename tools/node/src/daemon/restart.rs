@@ -1,5 +1,6 @@
 //! Executes this program again in the same process, so that whatever started it notices nothing.
 
+use super::shown_settings::Entry;
 use buckets_s3::server::Process;
 use signal_hook::iterator::Handle;
 use std::io;
@@ -27,10 +28,17 @@ impl Program {
 
 /// Ends the wait for signals without one, which restarts the node.
 #[derive(Debug)]
-pub(crate) struct Signalled(pub(crate) Handle);
+pub(crate) struct Signalled {
+    pub(crate) signals: Handle,
+    pub(crate) settings: Vec<Entry>,
+}
 
 impl Process for Signalled {
     fn restart(&self) {
-        self.0.close();
+        self.signals.close();
+    }
+
+    fn settings(&self) -> Vec<Entry> {
+        self.settings.clone()
     }
 }

@@ -98,8 +98,10 @@ fn unsupported_event(event: &str) -> S3Error {
         "s3:ObjectCreated:PutTagging" | "s3:ObjectCreated:DeleteTagging" => {
             "The events about tags are called s3:ObjectTagging:Put and s3:ObjectTagging:Delete."
         }
-        _ => "A specified event is not supported for notifications. Use s3:ObjectCreated:*, s3:ObjectRemoved:*, \
-             s3:LifecycleExpiration:*, s3:ObjectTagging:* or s3:ObjectAcl:Put; with mc, use put and delete.",
+        _ => {
+            "A specified event is not supported for notifications. Use s3:ObjectCreated:*, s3:ObjectRemoved:*, \
+             s3:LifecycleExpiration:*, s3:ObjectTagging:* or s3:ObjectAcl:Put; with mc, use put and delete."
+        }
     };
     S3Error::invalid_argument(message, "Event", event)
 }
@@ -178,7 +180,10 @@ fn name_new_rules(rules: &mut [NotificationRule]) -> S3Result<()> {
             continue;
         }
         let is_same = |other: &NotificationRule| {
-            other.arn == rule.arn && other.events == rule.events && other.prefix == rule.prefix && other.suffix == rule.suffix
+            other.arn == rule.arn
+                && other.events == rule.events
+                && other.prefix == rule.prefix
+                && other.suffix == rule.suffix
         };
         if rules[..index].iter().any(is_same) {
             return Err(Code::InvalidArgument.with_message(REPEATED_RULE));

@@ -38,11 +38,10 @@ pub(crate) async fn put_bucket_notification(
     body: &mut RequestBody<'_>,
 ) -> S3Result<Response> {
     let document = call.read_xml(body, SMALL_XML_BYTES_MAX).await?;
-    let targets = call.options.event_targets.as_ref();
     // A target that is away can make the buckets that use it refuse writes, so not everybody may use each.
     let is_admin = call.check_deployment_admin().is_ok();
     let new = NotificationRules::from_xml(&document, call.options.is_as_minio(), |name| {
-        targets.is_some_and(|targets| targets.has(name) && (is_admin || targets.is_shared(name)))
+        call.services.is_target_shared(call, name).is_some_and(|is_shared| is_admin || is_shared)
     })?;
     change_rules(call, |rules| {
         let replication = rules.replication.take();

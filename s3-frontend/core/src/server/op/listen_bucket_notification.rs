@@ -40,8 +40,9 @@ pub(crate) async fn listen_bucket_notification(call: &Call<'_>) -> S3Result<Resp
 async fn listen_to_all(call: &Call<'_>, listener: Listener) -> S3Result<Option<EventStream>> {
     // `mc mirror --watch` asks for these. It would miss new buckets and their first objects in silence.
     if call.target.query_pairs().any(|(name, event)| name == "events" && event.starts_with("s3:Bucket")) {
-        return Err(Code::NotImplemented
-            .with_message("There are no events for created and removed buckets. Watch or mirror each bucket by its name."));
+        return Err(Code::NotImplemented.with_message(
+            "There are no events for created and removed buckets. Watch or mirror each bucket by its name.",
+        ));
     }
     let owner = call.account();
     let mut buckets = call.store.buckets().await?;
@@ -64,9 +65,12 @@ async fn listen_to_all(call: &Call<'_>, listener: Listener) -> S3Result<Option<E
         }
     }
     if feeds.is_empty() && !buckets.is_empty() {
-        return Err(Code::AccessDenied.with_message("Listening needs s3:ListenBucketNotification for a bucket."));
+        return Err(
+            Code::AccessDenied.with_message("Listening needs s3:ListenBucketNotification for a bucket.")
+        );
     }
-    let all = AllBuckets { receiver: call.receiver(None), ids: buckets.iter().map(|bucket| bucket.id).collect() };
+    let all =
+        AllBuckets { receiver: call.receiver(None), ids: buckets.iter().map(|bucket| bucket.id).collect() };
     Ok(EventStream::new(call.shared, owner, listener, feeds, Some(all)))
 }
 

@@ -59,6 +59,12 @@ pub trait Services: Any {
         Box::pin(async { Err(S3Error::not_implemented("the status of replication")) })
     }
 
+    /// Whether all accounts may use the target of notifications with this name; `None` if there is no such target.
+    fn is_target_shared(&self, shared: &Shared, name: &str) -> Option<bool> {
+        let targets = shared.options.event_targets.as_ref()?;
+        targets.has(name).then(|| targets.is_shared(name))
+    }
+
     /// Asks the other sites for the object with this bucket and key. Returns whether one has sent it.
     fn fetch_from_site<'a>(
         &self,

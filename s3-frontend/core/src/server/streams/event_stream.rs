@@ -145,7 +145,13 @@ impl EventStream {
 
 impl Feed {
     /// Appends the wanted events among the next changes, and returns whether there are more. `None`: the feed was switched off.
-    async fn read(&mut self, shared: &Shared, wanted: &NotificationRule, changes_max: usize, lines: &mut Vec<u8>) -> Option<bool> {
+    async fn read(
+        &mut self,
+        shared: &Shared,
+        wanted: &NotificationRule,
+        changes_max: usize,
+        lines: &mut Vec<u8>,
+    ) -> Option<bool> {
         let page = match shared.store.feed(&self.bucket.name, Some(&self.position), changes_max).await {
             Ok(page) => page?,
             Err(ObjectError::NoSuchBucket) => return None,
@@ -153,10 +159,13 @@ impl Feed {
             Err(_) => return Some(false),
         };
         for mut change in page.changes {
-            if !self.with_requester && let Some(requester) = &mut change.requester {
+            if !self.with_requester
+                && let Some(requester) = &mut change.requester
+            {
                 *requester = Requester::default();
             }
-            if let Some(event) = document(&shared.options, &self.bucket, wanted, &change, Recipient::Listener) {
+            if let Some(event) = document(&shared.options, &self.bucket, wanted, &change, Recipient::Listener)
+            {
                 lines.extend_from_slice(event.to_string().as_bytes());
                 lines.push(b'\n');
             }

@@ -19,6 +19,8 @@ pub(super) enum Answer {
     Done,
     /// Nothing, with the status 204: some clients insist on it.
     NoContent,
+    /// Nothing, but that a setting is in force without a restart.
+    Applied,
     Json(Vec<u8>),
     /// JSON that clients expect encrypted with the secret key of the sender. A key that was made for the body of the request is used again:
     /// making one takes long.
@@ -57,6 +59,7 @@ pub(super) const NO_SUCH_GROUP: ErrorCode = ErrorCode(404, "XMinioAdminNoSuchGro
 pub(super) const NO_SUCH_POLICY: ErrorCode = ErrorCode(404, "XMinioAdminNoSuchPolicy");
 pub(super) const NO_SUCH_SERVICE_ACCOUNT: ErrorCode = ErrorCode(404, "XMinioInvalidIAMCredentials");
 pub(super) const NO_SUCH_CONFIGURATION: ErrorCode = ErrorCode(404, "XMinioAdminNoSuchConfigTarget");
+pub(super) const CONFIG_ERROR: ErrorCode = ErrorCode(400, "XMinioConfigError");
 pub(super) const NO_SUCH_TIER: ErrorCode = ErrorCode(404, "XMinioAdminTierNotFound");
 pub(super) const NO_SUCH_TARGET: ErrorCode = ErrorCode(404, "XMinioAdminRemoteTargetNotFoundError");
 pub(super) const GROUP_NOT_EMPTY: ErrorCode = ErrorCode(400, "XMinioAdminGroupNotEmpty");

@@ -4,6 +4,7 @@
 
 use super::answer::{Answer, MinioResult};
 use super::policies::time_text;
+use crate::notification_targets::{arn, summaries};
 use crate::usage_reports;
 use buckets_admin_api::{BucketUsage, DiskCondition, DiskInfo, NodeCondition, NodeInfo, ServerInfo, SetInfo};
 use buckets_policy::Action;
@@ -24,10 +25,7 @@ pub(super) async fn info(call: &Call<'_>) -> MinioResult {
     let online = disks().filter(|disk| disk.condition.is_in_service()).count();
     let pools: BTreeMap<usize, Value> =
         info.sets.iter().enumerate().map(|(index, set)| (index, json!({ "0": erasure_set(set) }))).collect();
-    let targets = call.options.event_targets.iter().flat_map(|targets| targets.list());
-    let region = if call.options.accepts_any_region { "" } else { &call.options.region };
-    let arns: Vec<String> =
-        targets.map(|target| format!("arn:minio:sqs:{region}:{}:{}", target.name, target.kind)).collect();
+    let arns: Vec<String> = summaries(call).iter().map(|target| arn(call, target)).collect();
     Ok(Answer::json(&json!({
         "mode": "online",
         "region": call.options.region,

@@ -3,7 +3,8 @@
 use super::answer::{NOT_IMPLEMENTED, Refusal};
 
 const BATCH: &str = "Use `bucketsctl batch` to delete, copy, move, restore, tag or replicate many objects.";
-const CONFIGURATION: &str = "Settings are in the configuration of bucketsd, not in the deployment: see docs/reference/configuration.md.";
+const CONFIG_HISTORY: &str = "Earlier settings are not kept. The audit log shows who changed a target, and `mc admin config set` changes it back.";
+const CONFIG_IMPORT: &str = "Add each target of notifications with `mc admin config set`. All other settings are variables of the nodes: see docs/reference/minio-variables.md.";
 const DISKS: &str =
     "Use `bucketsctl set add`, `set remove`, `node remove` or `disk remove`. Data moves automatically.";
 const EXPORT: &str = "`bucketsctl export` writes buckets, users, groups and policies to a file, without secrets, and `bucketsctl apply` reads it.";
@@ -22,14 +23,10 @@ const INSTEAD: &[(&str, &str)] = &[
     ("update", "Install the new version on one machine at a time, then run `bucketsctl upgrade finish`."),
     ("heal", HEAL),
     ("background-heal", HEAL),
-    ("get-config-kv", CONFIGURATION),
-    ("set-config-kv", CONFIGURATION),
-    ("del-config-kv", CONFIGURATION),
-    ("help-config-kv", CONFIGURATION),
-    ("list-config-history-kv", CONFIGURATION),
-    ("restore-config-history-kv", CONFIGURATION),
-    ("clear-config-history-kv", CONFIGURATION),
-    ("config", CONFIGURATION),
+    ("list-config-history-kv", CONFIG_HISTORY),
+    ("restore-config-history-kv", CONFIG_HISTORY),
+    ("clear-config-history-kv", CONFIG_HISTORY),
+    ("config", CONFIG_IMPORT),
     ("pools", DISKS),
     ("rebalance", DISKS),
     ("idp", IDENTITY_PROVIDERS),

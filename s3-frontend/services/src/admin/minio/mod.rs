@@ -7,6 +7,7 @@ mod access_keys;
 mod account;
 mod answer;
 mod audit;
+mod config;
 mod encrypted_body;
 pub(crate) mod encryption;
 mod groups;
@@ -50,6 +51,11 @@ fn request_of<'a>(call: &Call<'a>) -> Option<&'a str> {
 pub(crate) async fn admin(call: &Call<'_>, body: &mut RequestBody<'_>) -> Response {
     let answered = match perform(call, body).await {
         Ok(Answer::Done) => return call.empty(200),
+        Ok(Answer::Applied) => {
+            let mut response = call.empty(200);
+            response.head.header("x-minio-config-applied", "true");
+            return response;
+        }
         Ok(Answer::NoContent) => return call.empty(204),
         Ok(Answer::Requests(stream)) => {
             let mut head = call.start_response(200);
@@ -145,6 +151,12 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         (Put, "site-replication/resync/op") => sites::resync(call, body).await,
 
         (Get, "get-config-kv") if call.query("key") == Some("subnet") => Err(instead::of_support()),
+        (Get, "get-config-kv") => config::get(call).await,
+        (Get, "config") => config::export(call).await,
+        (Get, "help-config-kv") => config::help(call),
+        (Put, "set-config-kv") => config::set(call, body).await,
+        (Delete, "del-config-kv") => config::reset(call, body).await,
+
         _ if call.key().starts_with(NEWER_VERSION_PREFIX) => Err(VERSION_MISMATCH
             .with_message("Buckets does not have this request in version 4 of the admin protocol.")),
         _ => Err(instead::refusal(request)),

@@ -1,5 +1,6 @@
 //! The settings of a bucket as the fields of an item. Its rules for replication are not among them: they name targets of one site.
 
+use crate::notification_targets;
 use crate::sites::known::{ABSENT, Present, hash};
 use crate::sites::message::Failure;
 use crate::sites::state::SiteState;
@@ -252,16 +253,14 @@ pub(super) async fn check(shared: &Shared, field: &str, value: &Value) -> Result
     if field == ENCRYPTION {
         shared.store.check_master_key().await?;
     } else if document_of(field) == Some(BucketDocument::Notification) {
-        let is_known =
-            |name: &&str| shared.options.event_targets.as_ref().is_some_and(|targets| targets.has(name));
         if let Some(name) = rules_of(value)?
             .rules
             .iter()
             .map(|rule| target_of(&rule.arn).unwrap_or_default())
-            .find(|name| !is_known(name))
+            .find(|name| !notification_targets::exists(shared, name))
         {
             return Err(format!(
-                "its notifications need the target {name} in the configuration of this site"
+                "its notifications need the target {name} at this site: run `bucketsctl event target add` there"
             )
             .into());
         }

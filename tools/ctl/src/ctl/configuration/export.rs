@@ -64,6 +64,11 @@ pub(in crate::ctl) fn export(args: ExportArgs, out: &mut Output<'_>) -> Result<E
                 "the targets of replication are left out; in another deployment, add them before `bucketsctl apply`",
             );
         }
+        if client.notification_targets().is_ok_and(|all| all.iter().any(|target| !target.is_configured)) {
+            note(
+                "the targets of notifications are left out; in another deployment, add them before `bucketsctl apply`",
+            );
+        }
         let accounts = accounts(&client)?;
         if accounts.is_empty() {
             note_denied("the settings of the account, and all other accounts");

@@ -6,22 +6,7 @@ use crate::config::NodeConfig;
 use crate::server::environment::Environment;
 use crate::server::error::ServerError;
 use buckets_integrations::{EventsSection, WhenFull};
-use buckets_s3::outgoing::escape;
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    Webhook,
-    Kafka,
-    Nats,
-    Amqp,
-}
-
-const KINDS: [(&str, Kind); 4] = [
-    ("MINIO_NOTIFY_WEBHOOK", Kind::Webhook),
-    ("MINIO_NOTIFY_KAFKA", Kind::Kafka),
-    ("MINIO_NOTIFY_NATS", Kind::Nats),
-    ("MINIO_NOTIFY_AMQP", Kind::Amqp),
-];
+use buckets_s3::{MinioKeys, TargetKind};
 
 pub(super) fn apply(
     environment: &Environment<'_>,
@@ -29,12 +14,13 @@ pub(super) fn apply(
     config: &mut NodeConfig,
     warnings: &mut Vec<String>,
 ) -> Result<(), ServerError> {
-    for (prefix, kind) in KINDS {
-        for target in Instance::all(environment, names, prefix, "ENABLE") {
+    for &kind in TargetKind::ALL {
+        let prefix = format!("MINIO_NOTIFY_{}", kind.name().to_ascii_uppercase());
+        for target in Instance::all(environment, names, &prefix, "ENABLE") {
             if !target.is_on("ENABLE")? {
                 continue;
             }
-            if kind == Kind::Nats && !target.is_on("JETSTREAM")? {
+            if kind == TargetKind::Nats && !target.is_on("JETSTREAM")? {
                 warnings.push(format!(
                     "{} is ignored: it needs {}=on",
                     target.name("ENABLE"),
@@ -64,65 +50,44 @@ pub(super) fn apply(
     Ok(())
 }
 
-fn add_target(events: &mut EventsSection, kind: Kind, target: &Instance<'_>) -> Result<(), ServerError> {
+fn add_target(
+    events: &mut EventsSection,
+    kind: TargetKind,
+    target: &Instance<'_>,
+) -> Result<(), ServerError> {
     // In an ARN, a target without an ID is called `_`.
     let id = target.id().unwrap_or("_");
-    let url = match kind {
-        Kind::Webhook => {
-            events.tokens.extend(target.secret("AUTH_TOKEN").map(|token| (id.to_owned(), token)));
-            target.http_url("ENDPOINT")?
-        }
-        Kind::Kafka => kafka_url(target)?,
-        Kind::Nats => nats_url(target)?,
-        Kind::Amqp => amqp_url(target)?,
-    };
-    match events.targets.insert(id.to_owned(), url) {
+    let address = kind.address(&Variables(target))?;
+    events.tokens.extend(address.token.map(|token| (id.to_owned(), token)));
+    match events.targets.insert(id.to_owned(), address.url) {
         None => Ok(()),
         Some(_) => Err(target.error("ENABLE", "another target has the same ID; give each its own")),
     }
 }
 
-fn kafka_url(target: &Instance<'_>) -> Result<String, ServerError> {
-    let scheme = if target.is_on("TLS")? { "kafkas" } else { "kafka" };
-    let brokers = target.list("BROKERS");
-    let (first, others) =
-        brokers.split_first().ok_or_else(|| target.error("BROKERS", "it is required, but not set"))?;
-    let mut parameters: Vec<String> = others.iter().map(|host| format!("hosts={}", escape(host))).collect();
-    let mut user = String::new();
-    if target.is_on("SASL")? {
-        user = user_part(&target.required("SASL_USERNAME")?, target.secret("SASL_PASSWORD").as_deref());
-        let mechanism = match target.text("SASL_MECHANISM").map(|name| name.to_ascii_lowercase()).as_deref() {
-            None | Some("plain") => "plain",
-            Some("sha256") => "scram-sha-256",
-            Some("sha512") => "scram-sha-512",
-            Some(_) => return Err(target.error("SASL_MECHANISM", "it must be plain, sha256 or sha512")),
-        };
-        parameters.push(format!("sasl={mechanism}"));
+/// The variables of a target, by the keys that `mc admin config` has for them.
+struct Variables<'a, 'b>(&'a Instance<'b>);
+
+impl MinioKeys for Variables<'_, '_> {
+    type Error = ServerError;
+
+    fn text(&self, key: &str) -> Option<String> {
+        self.0.text(&key.to_ascii_uppercase())
     }
-    Ok(format!("{scheme}://{user}{first}/{}?{}", escape(&target.required("TOPIC")?), parameters.join("&")))
-}
 
-fn nats_url(target: &Instance<'_>) -> Result<String, ServerError> {
-    let scheme = if target.is_on("TLS")? { "tls" } else { "nats" };
-    let user = match target.text("USERNAME") {
-        Some(name) => user_part(&name, target.secret("PASSWORD").as_deref()),
-        None => target.secret("TOKEN").map(|token| user_part(&token, None)).unwrap_or_default(),
-    };
-    Ok(format!("{scheme}://{user}{}/{}", target.required("ADDRESS")?, escape(&target.required("SUBJECT")?)))
-}
-
-fn amqp_url(target: &Instance<'_>) -> Result<String, ServerError> {
-    let url = target.required("URL")?;
-    if !url.starts_with("amqp://") && !url.starts_with("amqps://") {
-        return Err(target.error("URL", "it must begin with amqps:// or amqp://"));
+    fn secret(&self, key: &str) -> Option<String> {
+        self.0.secret(&key.to_ascii_uppercase())
     }
-    let separator = if url.contains('?') { '&' } else { '?' };
-    let [exchange, key] =
-        ["EXCHANGE", "ROUTING_KEY"].map(|key| escape(&target.text(key).unwrap_or_default()));
-    // For MinIO, a final slash means the default virtual host.
-    Ok(format!("{}{separator}exchange={exchange}&routing_key={key}", url.trim_end_matches('/')))
-}
 
-fn user_part(name: &str, password: Option<&str>) -> String {
-    format!("{}:{}@", escape(name), escape(password.unwrap_or_default()))
+    fn list(&self, key: &str) -> Vec<String> {
+        self.0.list(&key.to_ascii_uppercase())
+    }
+
+    fn is_on(&self, key: &str) -> Result<bool, ServerError> {
+        self.0.is_on(&key.to_ascii_uppercase())
+    }
+
+    fn error(&self, key: &str, what: &str) -> ServerError {
+        self.0.error(&key.to_ascii_uppercase(), what)
+    }
 }

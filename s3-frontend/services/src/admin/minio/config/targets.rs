@@ -1,0 +1,244 @@
+//! The subsystems `notify_*`: targets of notifications.
+//!
+//! What must hold:
+//! - No key makes a node open a file. `queue_dir` is accepted and forgotten, because events are always stored with their writes.
+//! - Keys that a change does not name keep their values, but a kept secret never goes to another host.
+
+use super::line::{Entry, NO_NAME, SECRET_KEYS, shown};
+use crate::admin::minio::answer::{CONFIG_ERROR, MinioResult, Refusal};
+use crate::admin::notifications;
+use crate::notification_targets::minio_keys::{MinioKeys, TargetKind, on_or_off};
+use crate::notification_targets::stored::Settings;
+use crate::notification_targets::url::{REDACTED, UrlParts};
+use crate::notification_targets::{is_configured, settings_of, summaries};
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::event_targets::TargetAddress;
+use std::collections::BTreeMap;
+
+const FILE_KEYS: [&str; 7] = [
+    "cert_authority",
+    "client_cert",
+    "client_key",
+    "client_tls_cert",
+    "client_tls_key",
+    "nkey_seed",
+    "user_credentials",
+];
+
+/// Switches that must stay off, and why.
+const REFUSED_SWITCHES: [(&str, &str); 2] = [
+    ("streaming", "NATS Streaming is not supported; use jetstream=on"),
+    ("tls_handshake_first", "the server must greet before TLS begins"),
+];
+
+/// Whether a key is accepted although it has no effect.
+fn is_without_effect(kind: TargetKind, key: &str) -> bool {
+    let of_kind = match kind {
+        TargetKind::Webhook => "",
+        TargetKind::Kafka => {
+            "batch_commit_timeout batch_size compression_codec compression_level tls_client_auth tls_skip_verify version"
+        }
+        TargetKind::Nats => {
+            "ping_interval streaming streaming_async streaming_cluster_id streaming_max_pub_acks_in_flight tls_handshake_first \
+             tls_skip_verify"
+        }
+        TargetKind::Amqp => {
+            "auto_deleted delivery_mode durable exchange_type immediate internal mandatory no_wait publisher_confirms"
+        }
+    };
+    of_kind.split(' ').chain(["queue_dir", "queue_limit"]).any(|known| known == key)
+}
+
+pub(super) fn subsystem_of(kind: TargetKind) -> String {
+    format!("notify_{}", kind.name())
+}
+
+pub(super) fn kind_of(subsystem: &str) -> Option<TargetKind> {
+    TargetKind::ALL.iter().copied().find(|kind| subsystem_of(*kind) == subsystem)
+}
+
+/// The keys that have an effect, with the values of a target that is not set up.
+pub(super) fn defaults(kind: TargetKind) -> Vec<(&'static str, String)> {
+    [vec![("enable", on_or_off(false))], kind.keys(&TargetAddress::new(String::new(), None))].concat()
+}
+
+fn keys_of(kind: TargetKind, settings: &Settings) -> Vec<(&'static str, String)> {
+    let mut keys = kind.keys(&settings.address);
+    keys.extend(settings.comment.clone().map(|comment| ("comment", comment)));
+    keys
+}
+
+/// All targets of a kind. As at MinIO, the one without a name is always there.
+pub(super) fn entries(call: &Call<'_>, kind: TargetKind) -> Vec<Entry> {
+    let subsystem = subsystem_of(kind);
+    let mut entries = vec![(subsystem.clone(), defaults(kind))];
+    for target in summaries(call).iter().filter(|target| target.kind == kind.name()) {
+        let Some(settings) = settings_of(call, &target.name) else { continue };
+        let mut keys = keys_of(kind, &settings);
+        keys.push(("enable", on_or_off(!settings.is_off)));
+        match target.name.as_str() {
+            NO_NAME => entries[0].1 = keys,
+            name => entries.push((format!("{subsystem}:{name}"), keys)),
+        }
+    }
+    entries
+}
+
+/// Programs recognize this text.
+pub(super) fn no_such_target(subsystem: &str, name: &str) -> Refusal {
+    CONFIG_ERROR.with_message(format!("there is no target `{name}` for subsystem `{subsystem}`"))
+}
+
+#[derive(Default)]
+struct Keys<'a>(BTreeMap<&'a str, String>);
+
+impl MinioKeys for Keys<'_> {
+    type Error = Refusal;
+
+    fn text(&self, key: &str) -> Option<String> {
+        self.0.get(key).filter(|value| !value.is_empty()).cloned()
+    }
+
+    fn secret(&self, key: &str) -> Option<String> {
+        self.text(key)
+    }
+
+    fn list(&self, key: &str) -> Vec<String> {
+        let text = self.text(key).unwrap_or_default();
+        text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect()
+    }
+
+    fn is_on(&self, key: &str) -> MinioResult<bool> {
+        match self.text(key).unwrap_or_default().to_ascii_lowercase().as_str() {
+            "on" | "true" | "t" | "enabled" | "yes" | "1" => Ok(true),
+            "off" | "false" | "f" | "disabled" | "no" | "0" | "" => Ok(false),
+            _ => Err(self.error(key, "it must be on or off")),
+        }
+    }
+
+    fn error(&self, key: &str, what: &str) -> Refusal {
+        CONFIG_ERROR.with_message(format!("{key}: {what}."))
+    }
+}
+
+impl<'a> Keys<'a> {
+    fn change(&mut self, kind: TargetKind, key: &'a str, value: &str) -> MinioResult<()> {
+        if FILE_KEYS.contains(&key) {
+            let what = "a target cannot name the files of a node; put a CA into certs/CAs, and sign in with a password or a token";
+            return if value.is_empty() { Ok(()) } else { Err(self.error(key, what)) };
+        }
+        let known = Vec::from_iter(defaults(kind).into_iter().map(|(key, _)| key).chain(["comment"]));
+        if !known.contains(&key) && !is_without_effect(kind, key) {
+            return Err(self.error(key, &format!("there is no such key; use {}", known.join(", "))));
+        }
+        // With these, a kept password would become another part of the URL.
+        if matches!(key, "address" | "brokers") && value.contains(['/', '?', '#', '@']) {
+            return Err(self.error(key, "it must be HOST:PORT, or several with commas between them"));
+        }
+        if !value.contains(REDACTED) {
+            self.0.insert(key, value.to_owned());
+        } else if self.0.get(key).is_none_or(|present| shown(key, present) != value) {
+            return Err(self.error(key, &format!("replace {REDACTED} with the secret that it stands for")));
+        }
+        Ok(())
+    }
+
+    fn check_switches(&self) -> MinioResult<()> {
+        if self.is_on("tls")? && self.is_on("tls_skip_verify")? {
+            return Err(
+                self.error("tls_skip_verify", "certificates are always verified; put the CA into certs/CAs")
+            );
+        }
+        for (key, why) in REFUSED_SWITCHES {
+            if self.is_on(key)? {
+                return Err(self.error(key, why));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Adds a target, or changes some of its keys. As at MinIO, that switches it on, unless a key says otherwise.
+pub(super) async fn set(
+    call: &Call<'_>,
+    kind: TargetKind,
+    name: &str,
+    pairs: &[(&str, &str)],
+) -> MinioResult<()> {
+    let stored = notifications::newest(call, name).await?;
+    let present = settings_of(call, name);
+    let mut keys = Keys::default();
+    if let Some(present) = &present
+        && let Some(present_kind) = TargetKind::of_url(&present.address.url)
+    {
+        if present_kind != kind {
+            let other = subsystem_of(present_kind);
+            return Err(CONFIG_ERROR
+                .with_message(format!("{other} has a target `{name}`. Give each target its own name.")));
+        }
+        keys = Keys(keys_of(kind, present).into_iter().collect());
+    }
+    keys.0.insert("enable", on_or_off(true));
+    for &(key, value) in pairs {
+        keys.change(kind, key, value)?;
+    }
+    keys.check_switches()?;
+    let is_off = !keys.is_on("enable")?;
+    let address = match kind.address(&keys) {
+        // A target that does not exist is off already.
+        Err(_) if is_off && stored.is_none() && present.is_none() => return Ok(()),
+        address => address?,
+    };
+    if let Some(present) = &present {
+        // Some set-up jobs repeat what the variables say.
+        if is_configured(call, name) && !is_off && kind.keys(&address) == kind.keys(&present.address) {
+            return Ok(());
+        }
+        refuse_moved_secrets(kind, &present.address, &address, pairs)?;
+    }
+    let is_shared = present.is_some_and(|present| present.is_shared);
+    let settings = Settings { address, is_shared, is_off, comment: keys.text("comment") };
+    Ok(notifications::put(call, name, stored.as_ref(), &settings).await?)
+}
+
+/// Whoever could move a secret to a host of their choice could read it.
+fn refuse_moved_secrets(
+    kind: TargetKind,
+    from: &TargetAddress,
+    to: &TargetAddress,
+    given: &[(&str, &str)],
+) -> MinioResult<()> {
+    let before = UrlParts::of(&from.url);
+    let after = UrlParts::of(&to.url);
+    if before.scheme == after.scheme && before.hosts() == after.hosts() {
+        return Ok(());
+    }
+    for (key, value) in kind.keys(to) {
+        if SECRET_KEYS.contains(&key) && !value.is_empty() && !given.contains(&(key, value.as_str())) {
+            return Err(CONFIG_ERROR.with_message(format!(
+                "The address changes, so set {key} again, or clear it with {key}=\"\"."
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Clears some keys of a target. Without any, it removes the target.
+pub(super) async fn reset(call: &Call<'_>, kind: TargetKind, name: &str, keys: &[&str]) -> MinioResult<()> {
+    let stored = notifications::newest(call, name).await?;
+    let present = settings_of(call, name);
+    let exists = match &present {
+        Some(present) => TargetKind::of_url(&present.address.url).is_none_or(|found| found == kind),
+        None => stored.is_some(),
+    };
+    if !exists {
+        return if name == NO_NAME { Ok(()) } else { Err(no_such_target(&subsystem_of(kind), name)) };
+    }
+    if keys.is_empty() {
+        return Ok(notifications::remove(call, name).await?);
+    }
+    let enable = on_or_off(present.is_some_and(|present| !present.is_off));
+    let mut pairs = vec![("enable", enable.as_str())];
+    pairs.extend(keys.iter().map(|key| (*key, "")));
+    set(call, kind, name, &pairs).await
+}

@@ -1,0 +1,216 @@
+//! The part of the admin API that is about the targets of notifications.
+//!
+//! What must hold:
+//! - Only administrators of the deployment name or see an address: the nodes send requests there.
+//! - An address is taken literally. Nothing in it names a file or a variable of a node.
+//! - Secrets get into no answer, error, log or audit entry.
+//! - Removing a target removes no event. Events that its checks have missed wait until the name is added again.
+
+use super::remotes::parse_with_keys;
+use super::{AdminResult, check_deployment, missing};
+use crate::notification_targets::stored::{Settings, StoredTarget};
+use crate::notification_targets::url::{REDACTED, UrlParts, without_secrets};
+use crate::notification_targets::{TIMEOUT, arn, is_configured, settings_of, summaries, usable};
+use buckets_admin_api::{NotificationTargetChange, NotificationTargetInfo};
+use buckets_engine::api::ObjectError;
+use buckets_engine::report::WaitingEvents;
+use buckets_policy::Action;
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
+use buckets_s3_core::protocol::s3::error::{Code, S3Result};
+use buckets_s3_core::protocol::s3::notification::target_of;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::event_targets::TargetAddress;
+use buckets_s3_core::server::op::bucket_notification::rules_in;
+use buckets_s3_core::server::request_body::RequestBody;
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Stored targets. Every node has them in memory, and connections to each.
+const TARGETS_MAX: usize = 1000;
+/// A name is a part of the row of each waiting event.
+const NAME_BYTES_MAX: usize = 80;
+/// The URL, the token and the comment together.
+const SETTINGS_BYTES_MAX: usize = 8 << 10;
+/// A removal waits so long for the last events of a target.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+const DRAIN_PAUSE: Duration = Duration::from_millis(250);
+
+/// Also to be called after a body was read: the sender may have lost the permission meanwhile.
+pub(super) fn authorize(call: &Call<'_>) -> S3Result<()> {
+    check_deployment(&call.with_newest_caller()?, Action::ConfigUpdate)
+}
+
+pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<NotificationTargetInfo>> {
+    authorize(call)?;
+    let mut queues = waiting_events(call).await?;
+    let mut listed = Vec::new();
+    for target in summaries(call) {
+        let settings = settings_of(call, &target.name);
+        let waiting = queues.remove(&target.name).unwrap_or_default();
+        let mut info = NotificationTargetInfo::default();
+        info.arn = arn(call, &target);
+        info.url = settings.as_ref().map(|settings| without_secrets(&settings.address.url));
+        info.is_shared = settings.is_some_and(|settings| settings.is_shared);
+        info.is_configured = is_configured(call, &target.name);
+        info.waiting = waiting.count;
+        info.failure = match usable(call, &target.name) {
+            Err(why) if !info.is_configured => Some(why.to_owned()),
+            _ => (waiting.count > 0 && !waiting.why.is_empty()).then_some(waiting.why),
+        };
+        info.name = target.name;
+        listed.push(info);
+        call.env.yield_if_needed().await;
+    }
+    Ok(listed)
+}
+
+/// What waits for each target at the nodes that answer.
+async fn waiting_events(call: &Call<'_>) -> AdminResult<BTreeMap<String, WaitingEvents>> {
+    let mut queues = BTreeMap::<String, WaitingEvents>::new();
+    let reports = call.store.status_of_all().await?.nodes.into_iter().filter_map(|node| node.report);
+    for (target, waiting) in reports.flat_map(|report| report.events) {
+        queues.entry(target).or_default().add(waiting);
+    }
+    Ok(queues)
+}
+
+pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<()> {
+    authorize(call)?;
+    match parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)? {
+        NotificationTargetChange::Add { name, url, token, is_shared } => {
+            let present = newest(call, &name).await?;
+            put(call, &name, present.as_ref(), &Settings::new(TargetAddress::new(url, token), is_shared))
+                .await
+        }
+        NotificationTargetChange::Remove { name } => remove(call, &name).await,
+        _ => invalid("This version does not know the change.".to_owned()),
+    }
+}
+
+/// The stored target with this name, as the root group has it now.
+pub(super) async fn newest(call: &Call<'_>, name: &str) -> AdminResult<Option<StoredTarget>> {
+    // This also fetches the newest records.
+    call.store.buckets().await?;
+    Ok(StoredTarget::find(call, name))
+}
+
+/// Adds a target, or replaces the `present` one.
+pub(super) async fn put(
+    call: &Call<'_>,
+    name: &str,
+    present: Option<&StoredTarget>,
+    settings: &Settings,
+) -> AdminResult<()> {
+    authorize(call)?;
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
+        return invalid(format!(
+            "The name of a target has up to {NAME_BYTES_MAX} letters, digits, `-`, `_` and `.`."
+        ));
+    }
+    refuse_configured(call, name)?;
+    check(call, settings).await?;
+    let UrlParts { scheme, host, .. } = UrlParts::of(&settings.address.url);
+    call.note_details(|| {
+        let Settings { is_shared, is_off, .. } = settings;
+        json!({ "addNotificationTarget": { "name": name, "scheme": scheme, "host": host, "isShared": is_shared, "isOff": is_off } })
+    });
+    if present.is_none() && StoredTarget::all(call).len() >= TARGETS_MAX {
+        return conflict(format!("there are {TARGETS_MAX} targets, which is the maximum"));
+    }
+    match StoredTarget::put(call, name, present, settings).await {
+        // Several copies of a set-up job may run at once.
+        Err(ObjectError::OperationAborted) if settings_of(call, name).as_ref() == Some(settings) => {}
+        stored => stored?,
+    }
+    tracing::info!(by = call.caller_name(), name, scheme, host, "a target of notifications was stored");
+    Ok(())
+}
+
+async fn check(call: &Call<'_>, settings: &Settings) -> AdminResult<()> {
+    let TargetAddress { url, token, .. } = &settings.address;
+    if to_json(settings).len() > SETTINGS_BYTES_MAX {
+        return invalid(format!("The settings of a target have up to {SETTINGS_BYTES_MAX} bytes."));
+    }
+    if url.contains(REDACTED) || token.as_deref() == Some(REDACTED) {
+        return invalid(format!("Replace {REDACTED} with the secret that it stands for."));
+    }
+    let has_gaps = url.contains(|letter: char| letter.is_whitespace() || letter.is_control());
+    if has_gaps || UrlParts::of(url).host.is_empty() && url != "discard:" {
+        return invalid(
+            "A target needs a URL with a host and without spaces, such as https://example.com/hook."
+                .to_owned(),
+        );
+    }
+    let Some(targets) = &call.options.event_targets else {
+        return conflict("this node cannot send events".to_owned());
+    };
+    match call.env.called_back(TIMEOUT, |answer| targets.check(settings.address.clone(), answer)).await {
+        Some(checked) => checked.or_else(invalid),
+        None => Err(ObjectError::Unavailable("the threads for events are busy".to_owned()).into()),
+    }
+}
+
+/// Removes a target that no rule names, and for which no event waits.
+pub(super) async fn remove(call: &Call<'_>, name: &str) -> AdminResult<()> {
+    authorize(call)?;
+    let Some(target) = newest(call, name).await? else {
+        refuse_configured(call, name)?;
+        return Err(missing(format!("There is no target {name:?}.")));
+    };
+    call.note_details(|| json!({ "removeNotificationTarget": { "name": name } }));
+    // Otherwise the target of the configuration has taken its place.
+    if !is_configured(call, name) {
+        refuse_if_named(call, name).await?;
+        wait_for_last_events(call, name).await?;
+    }
+    target.remove(call).await?;
+    tracing::info!(by = call.caller_name(), name, "a target of notifications was removed");
+    Ok(())
+}
+
+async fn refuse_if_named(call: &Call<'_>, name: &str) -> AdminResult<()> {
+    for bucket in call.store.buckets().await?.iter().filter(|bucket| bucket.settings.notification.is_some()) {
+        let (rules, _) = rules_in(&call.store, &bucket.name).await?;
+        if rules.rules.iter().any(|rule| target_of(&rule.arn) == Some(name)) {
+            return conflict(format!(
+                "a notification rule of the bucket {} names the target {name}; remove the rule first, for example with `mc event rm`",
+                bucket.name
+            ));
+        }
+    }
+    Ok(())
+}
+
+async fn wait_for_last_events(call: &Call<'_>, name: &str) -> AdminResult<()> {
+    let deadline = call.env.now().after(DRAIN_TIMEOUT);
+    while waiting_events(call).await?.get(name).is_some_and(|waiting| waiting.count > 0) {
+        if call.env.now() >= deadline {
+            return conflict(format!(
+                "events still wait for the target {name}; to give them up, first run `bucketsctl event target add {name} --url \
+                 discard:`"
+            ));
+        }
+        call.env.sleep(DRAIN_PAUSE).await;
+    }
+    Ok(())
+}
+
+fn refuse_configured(call: &Call<'_>, name: &str) -> AdminResult<()> {
+    if is_configured(call, name) {
+        return conflict(format!(
+            "the target {name} comes from the nodes' MINIO_NOTIFY_ variables or [events.targets]; change it there"
+        ));
+    }
+    Ok(())
+}
+
+fn invalid(why: String) -> AdminResult<()> {
+    Err(Code::InvalidRequest.with_message(why).into())
+}
+
+fn conflict(why: String) -> AdminResult<()> {
+    Err(ObjectError::Conflict(why).into())
+}

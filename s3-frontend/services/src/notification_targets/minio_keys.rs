@@ -1,0 +1,191 @@
+//! Translates between the address of a target and MinIO's keys for it, which its variables and `mc admin config` have in common.
+
+use super::url::{UrlParts, decoded};
+use buckets_s3_core::outgoing::escape;
+use buckets_s3_core::server::event_targets::TargetAddress;
+
+/// The mechanisms of SASL as MinIO calls them, and as URLs do.
+const MECHANISMS: [(&str, &str); 3] =
+    [("plain", "plain"), ("sha256", "scram-sha-256"), ("sha512", "scram-sha-512")];
+
+/// The values of one target, by keys in small letters.
+pub trait MinioKeys {
+    /// Says what is wrong with a key.
+    type Error;
+    /// `None` if it is empty or not set.
+    fn text(&self, key: &str) -> Option<String>;
+    /// The exact value, because quotes may be a part of it.
+    fn secret(&self, key: &str) -> Option<String>;
+    /// The parts between commas.
+    fn list(&self, key: &str) -> Vec<String>;
+    /// Whether a switch is set and on.
+    fn is_on(&self, key: &str) -> Result<bool, Self::Error>;
+    /// The error that says `what` about a key.
+    fn error(&self, key: &str, what: &str) -> Self::Error;
+}
+
+/// What receives events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TargetKind {
+    /// A URL that gets a POST.
+    Webhook,
+    /// A topic.
+    Kafka,
+    /// A subject that JetStream stores.
+    Nats,
+    /// An exchange.
+    Amqp,
+}
+
+impl TargetKind {
+    /// All kinds.
+    pub const ALL: &[TargetKind] =
+        &[TargetKind::Webhook, TargetKind::Kafka, TargetKind::Nats, TargetKind::Amqp];
+
+    /// The last part of an ARN.
+    pub fn name(self) -> &'static str {
+        match self {
+            TargetKind::Webhook => "webhook",
+            TargetKind::Kafka => "kafka",
+            TargetKind::Nats => "nats",
+            TargetKind::Amqp => "amqp",
+        }
+    }
+
+    pub(crate) fn of_url(url: &str) -> Option<TargetKind> {
+        match UrlParts::of(url).scheme.to_ascii_lowercase().as_str() {
+            "http" | "https" => Some(TargetKind::Webhook),
+            "kafka" | "kafkas" => Some(TargetKind::Kafka),
+            "nats" | "tls" => Some(TargetKind::Nats),
+            "amqp" | "amqps" => Some(TargetKind::Amqp),
+            _ => None,
+        }
+    }
+
+    /// The address that the keys describe. Only the keys that have an effect are read.
+    pub fn address<K: MinioKeys>(self, keys: &K) -> Result<TargetAddress, K::Error> {
+        Ok(match self {
+            TargetKind::Webhook => {
+                TargetAddress::new(url_in(keys, "endpoint", "http")?, keys.secret("auth_token"))
+            }
+            TargetKind::Kafka => TargetAddress::new(kafka_url(keys)?, None),
+            TargetKind::Nats => TargetAddress::new(nats_url(keys)?, None),
+            TargetKind::Amqp => TargetAddress::new(amqp_url(keys)?, None),
+        })
+    }
+
+    /// The keys that describe an address, with its secrets. The first one says where the receiver is.
+    pub(crate) fn keys(self, address: &TargetAddress) -> Vec<(&'static str, String)> {
+        let url = UrlParts::of(&address.url);
+        let (user, password) = url.user.split_once(':').unwrap_or((url.user, ""));
+        let value = |name: &str| url.values(name).into_iter().next().unwrap_or_default();
+        match self {
+            TargetKind::Webhook => vec![
+                ("endpoint", address.url.clone()),
+                ("auth_token", address.token.clone().unwrap_or_default()),
+            ],
+            TargetKind::Kafka => {
+                let mechanism = MECHANISMS.iter().find(|(_, in_url)| *in_url == value("sasl"));
+                vec![
+                    ("brokers", url.hosts()),
+                    ("topic", decoded(url.path.trim_matches('/'))),
+                    ("tls", on_or_off(url.scheme.eq_ignore_ascii_case("kafkas"))),
+                    ("sasl", on_or_off(!user.is_empty())),
+                    ("sasl_username", decoded(user)),
+                    ("sasl_password", decoded(password)),
+                    ("sasl_mechanism", mechanism.map_or("plain", |(name, _)| *name).to_owned()),
+                ]
+            }
+            TargetKind::Nats => vec![
+                ("address", url.hosts()),
+                ("subject", decoded(url.path.trim_matches('/'))),
+                ("tls", on_or_off(url.scheme.eq_ignore_ascii_case("tls"))),
+                ("username", decoded(if password.is_empty() { "" } else { user })),
+                ("password", decoded(password)),
+                ("token", decoded(if password.is_empty() { user } else { "" })),
+                ("jetstream", on_or_off(true)),
+            ],
+            TargetKind::Amqp => {
+                let others = url
+                    .parameters()
+                    .filter(|one| !one.starts_with("exchange=") && !one.starts_with("routing_key="));
+                let query = Vec::from_iter(others).join("&");
+                vec![
+                    ("url", UrlParts { query: &query, ..UrlParts::of(&address.url) }.to_url()),
+                    ("exchange", value("exchange")),
+                    ("routing_key", value("routing_key")),
+                ]
+            }
+        }
+    }
+}
+
+pub(crate) fn on_or_off(is_on: bool) -> String {
+    if is_on { "on" } else { "off" }.to_owned()
+}
+
+const REQUIRED: &str = "it is required, but not set";
+
+fn required<K: MinioKeys>(keys: &K, key: &str) -> Result<String, K::Error> {
+    keys.text(key).ok_or_else(|| keys.error(key, REQUIRED))
+}
+
+/// A URL with this scheme, or with its form for TLS.
+fn url_in<K: MinioKeys>(keys: &K, key: &str, scheme: &str) -> Result<String, K::Error> {
+    let url = required(keys, key)?;
+    match url.strip_prefix(scheme).is_some_and(|rest| rest.starts_with("://") || rest.starts_with("s://")) {
+        true => Ok(url),
+        false => Err(keys.error(key, &format!("it must begin with {scheme}s:// or {scheme}://"))),
+    }
+}
+
+/// The first host, and a parameter for each of the others.
+fn hosts_in<K: MinioKeys>(keys: &K, key: &str) -> Result<(String, Vec<String>), K::Error> {
+    let mut hosts = keys.list(key).into_iter();
+    let first = hosts.next().ok_or_else(|| keys.error(key, REQUIRED))?;
+    Ok((first, hosts.map(|host| format!("hosts={}", escape(&host))).collect()))
+}
+
+fn kafka_url<K: MinioKeys>(keys: &K) -> Result<String, K::Error> {
+    let scheme = if keys.is_on("tls")? { "kafkas" } else { "kafka" };
+    let (host, mut parameters) = hosts_in(keys, "brokers")?;
+    let mut user = String::new();
+    if keys.is_on("sasl")? {
+        user = user_part(&required(keys, "sasl_username")?, keys.secret("sasl_password"));
+        let wanted = keys.text("sasl_mechanism").unwrap_or_else(|| "plain".to_owned());
+        let mechanism = MECHANISMS.iter().find(|(name, _)| name.eq_ignore_ascii_case(&wanted));
+        let (_, mechanism) =
+            mechanism.ok_or_else(|| keys.error("sasl_mechanism", "it must be plain, sha256 or sha512"))?;
+        parameters.push(format!("sasl={mechanism}"));
+    }
+    Ok(format!("{scheme}://{user}{host}/{}?{}", escape(&required(keys, "topic")?), parameters.join("&")))
+}
+
+fn nats_url<K: MinioKeys>(keys: &K) -> Result<String, K::Error> {
+    if !keys.is_on("jetstream")? {
+        let what = "NATS acknowledges events only if a stream stores the subject; create the stream, and add jetstream=on";
+        return Err(keys.error("jetstream", what));
+    }
+    let scheme = if keys.is_on("tls")? { "tls" } else { "nats" };
+    let user = match keys.text("username") {
+        Some(name) => user_part(&name, keys.secret("password")),
+        None => keys.secret("token").map(|token| user_part(&token, None)).unwrap_or_default(),
+    };
+    let (host, parameters) = hosts_in(keys, "address")?;
+    let url =
+        format!("{scheme}://{user}{host}/{}?{}", escape(&required(keys, "subject")?), parameters.join("&"));
+    Ok(url.trim_end_matches('?').to_owned())
+}
+
+fn amqp_url<K: MinioKeys>(keys: &K) -> Result<String, K::Error> {
+    let url = url_in(keys, "url", "amqp")?;
+    let separator = if url.contains('?') { '&' } else { '?' };
+    let [exchange, key] = ["exchange", "routing_key"].map(|key| escape(&keys.text(key).unwrap_or_default()));
+    // For MinIO, a final slash means the default virtual host.
+    Ok(format!("{}{separator}exchange={exchange}&routing_key={key}", url.trim_end_matches('/')))
+}
+
+fn user_part(name: &str, password: Option<String>) -> String {
+    format!("{}:{}@", escape(name), escape(&password.unwrap_or_default()))
+}

@@ -1,0 +1,95 @@
+//! The targets of notifications: those of the node's configuration, and those that the deployment stores.
+//!
+//! What must hold:
+//! - The configuration wins if both have a name.
+//! - The events of a target that is missing, unreadable or switched off wait. Only the URL `discard:` gives them up.
+
+pub(crate) mod minio_keys;
+pub(crate) mod stored;
+pub(crate) mod url;
+
+use buckets_admin_api::EventTarget;
+use buckets_s3_core::server::Shared;
+use buckets_s3_core::server::event_targets::Undelivered::{self, ForNow};
+use minio_keys::TargetKind;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use stored::{Settings, StoredTarget};
+
+/// For the answer of a target. It is longer than a target's own limits for connecting and for sending together.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(25);
+
+pub(crate) fn is_configured(shared: &Shared, name: &str) -> bool {
+    shared.options.event_targets.as_ref().is_some_and(|targets| targets.has(name))
+}
+
+pub(crate) fn exists(shared: &Shared, name: &str) -> bool {
+    is_configured(shared, name) || StoredTarget::find(shared, name).is_some()
+}
+
+/// Whether all accounts may use a target; `None` if it does not exist.
+pub(crate) fn is_shared(shared: &Shared, name: &str) -> Option<bool> {
+    match &shared.options.event_targets {
+        Some(targets) if targets.has(name) => Some(targets.is_shared(name)),
+        _ => Some(
+            StoredTarget::find(shared, name)?.settings(shared).is_some_and(|settings| settings.is_shared),
+        ),
+    }
+}
+
+/// `None` if the target does not exist, or this node cannot decrypt it.
+pub(crate) fn settings_of(shared: &Shared, name: &str) -> Option<Settings> {
+    match &shared.options.event_targets {
+        Some(targets) if targets.has(name) => {
+            Some(Settings::new(targets.address(name)?, targets.is_shared(name)))
+        }
+        _ => StoredTarget::find(shared, name)?.settings(shared),
+    }
+}
+
+/// All targets, by name.
+pub(crate) fn summaries(shared: &Shared) -> Vec<EventTarget> {
+    let stored = StoredTarget::all(shared).into_iter().map(|target| {
+        let address = target.settings(shared).map(|settings| settings.address);
+        let kind = match &address {
+            Some(address) => TargetKind::of_url(&address.url).map_or("discard", TargetKind::name),
+            None => "unknown",
+        };
+        let has_token = address.is_some_and(|address| address.token.is_some());
+        EventTarget { name: target.name, kind: kind.to_owned(), has_token }
+    });
+    let configured = shared.options.event_targets.iter().flat_map(|targets| targets.list());
+    let all: BTreeMap<_, _> = stored.chain(configured).map(|target| (target.name.clone(), target)).collect();
+    all.into_values().collect()
+}
+
+pub(crate) fn arn(shared: &Shared, target: &EventTarget) -> String {
+    let region = if shared.options.accepts_any_region { "" } else { &shared.options.region };
+    format!("arn:minio:sqs:{region}:{}:{}", target.name, target.kind)
+}
+
+/// The settings of a stored target, or why it gets no events.
+pub(crate) fn usable(shared: &Shared, name: &str) -> Result<Settings, &'static str> {
+    let target = StoredTarget::find(shared, name)
+        .ok_or("this node does not know it; `bucketsctl event target add` adds it")?;
+    match target.settings(shared) {
+        None => Err("this node cannot decrypt it; add it again"),
+        Some(settings) if settings.is_off => {
+            Err("it is switched off; set enable=on with `mc admin config set`, or add it again")
+        }
+        Some(settings) => Ok(settings),
+    }
+}
+
+/// Returns when the target has acknowledged the document.
+pub(crate) async fn deliver(shared: &Shared, name: &str, document: String) -> Result<(), Undelivered> {
+    let later = |why: &str| ForNow(why.to_owned());
+    let targets =
+        shared.options.event_targets.as_ref().ok_or_else(|| later("this node cannot send events"))?;
+    let stored = if targets.has(name) { None } else { Some(usable(shared, name).map_err(later)?) };
+    let delivered = shared.env.called_back(TIMEOUT, |answer| match stored {
+        Some(settings) => targets.deliver_to(name, settings.address, document, answer),
+        None => targets.deliver(name, document, answer),
+    });
+    delivered.await.ok_or_else(|| later("it does not answer"))?
+}

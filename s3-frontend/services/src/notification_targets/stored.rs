@@ -1,0 +1,123 @@
+//! Targets that were added while running. They are among the identity records, so every node has them.
+//!
+//! What must hold: all settings are encrypted together, and for one name. Any part of a URL may be a secret.
+
+use buckets_engine::api::{IdentityChange, ObjectError};
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::server::Shared;
+use buckets_s3_core::server::event_targets::TargetAddress;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+const PREFIX: &str = "notification-target/";
+/// Builds of earlier format levels would not deliver to a stored target.
+const LEVEL: u16 = 9;
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Record {
+    /// [`Settings`] as JSON, encrypted for the name of the record.
+    sealed_settings: Vec<u8>,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Settings {
+    #[serde(flatten)]
+    pub(crate) address: TargetAddress,
+    /// Whether other accounts than the default one may use the target.
+    pub(crate) is_shared: bool,
+    /// Its events wait.
+    pub(crate) is_off: bool,
+    pub(crate) comment: Option<String>,
+}
+
+impl Settings {
+    pub(crate) fn new(address: TargetAddress, is_shared: bool) -> Settings {
+        Settings { address, is_shared, is_off: false, comment: None }
+    }
+}
+
+/// A target as it was read. A change fails with `OperationAborted` if somebody else has changed it since.
+pub(crate) struct StoredTarget {
+    pub(crate) name: String,
+    encoded: Bytes,
+}
+
+fn record_name(name: &str) -> String {
+    format!("{PREFIX}{name}")
+}
+
+impl StoredTarget {
+    pub(crate) fn find(shared: &Shared, name: &str) -> Option<StoredTarget> {
+        let encoded = shared.access.callers.records().get(&record_name(name))?.clone();
+        Some(StoredTarget { name: name.to_owned(), encoded })
+    }
+
+    /// By name.
+    pub(crate) fn all(shared: &Shared) -> Vec<StoredTarget> {
+        let records = shared.access.callers.records();
+        let targets = records.range(record_name("")..).map_while(|(name, encoded)| {
+            Some(StoredTarget { name: name.strip_prefix(PREFIX)?.to_owned(), encoded: encoded.clone() })
+        });
+        targets.collect()
+    }
+
+    fn sealed(&self) -> Option<Vec<u8>> {
+        Some(serde_json::from_slice::<Record>(&self.encoded).ok()?.sealed_settings)
+    }
+
+    /// `None` if this node lacks the secret that they were encrypted with.
+    pub(crate) fn settings(&self, shared: &Shared) -> Option<Settings> {
+        serde_json::from_str(&shared.store.decrypt_secret(&record_name(&self.name), &self.sealed()?)?).ok()
+    }
+
+    pub(crate) async fn put(
+        shared: &Shared,
+        name: &str,
+        present: Option<&StoredTarget>,
+        settings: &Settings,
+    ) -> Result<(), ObjectError> {
+        let level = shared.store.topology().level;
+        if level < LEVEL {
+            return Err(ObjectError::Conflict(format!(
+                "a target of notifications that is not in the configuration needs format level {LEVEL}, and the deployment has level \
+                 {level}: when all nodes and gateways run this version, run `bucketsctl upgrade finish`"
+            )));
+        }
+        let sealed =
+            shared.store.encrypt_secret(&record_name(name), &String::from_utf8_lossy(&to_json(settings)));
+        replace(shared, name, present, Some(sealed)).await
+    }
+
+    pub(crate) async fn remove(&self, shared: &Shared) -> Result<(), ObjectError> {
+        replace(shared, &self.name, Some(self), None).await
+    }
+
+    /// Encrypts all targets with the deployment's current secret.
+    pub(crate) async fn renew_all(shared: &Shared) -> Result<(), ObjectError> {
+        for target in StoredTarget::all(shared) {
+            if let Some(sealed) = target.sealed()
+                && let Some(renewed) = shared.store.renew_secret(&record_name(&target.name), &sealed)
+            {
+                replace(shared, &target.name, Some(&target), Some(renewed)).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn replace(
+    shared: &Shared,
+    name: &str,
+    present: Option<&StoredTarget>,
+    sealed: Option<Bytes>,
+) -> Result<(), ObjectError> {
+    let change = IdentityChange {
+        name: record_name(name),
+        present: present.map(|present| present.encoded.clone()),
+        next: sealed.map(|sealed| to_json(&Record { sealed_settings: sealed.to_vec() }).into()),
+        needs_no_buckets_of: None,
+    };
+    shared.store.change_identities(vec![change]).await
+}

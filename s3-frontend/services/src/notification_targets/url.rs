@@ -1,0 +1,86 @@
+//! The parts of a target's URL, and what may be shown of them.
+
+use percent_encoding::percent_decode_str;
+
+/// Stands for a secret.
+pub(crate) const REDACTED: &str = "*redacted*";
+/// Some services put a token into the path of a webhook. A part of this length counts as one if it has a digit or a capital letter.
+const TOKEN_BYTES_MIN: usize = 20;
+/// The parameters that are known to be no secrets.
+const SHOWN_PARAMETERS: [&str; 4] = ["hosts", "sasl", "exchange", "routing_key"];
+
+/// `SCHEME://USER@HOST/PATH?QUERY`. The parts are still percent-encoded.
+#[derive(Default)]
+pub(crate) struct UrlParts<'a> {
+    pub(crate) scheme: &'a str,
+    /// With the password.
+    pub(crate) user: &'a str,
+    /// With the port.
+    pub(crate) host: &'a str,
+    pub(crate) path: &'a str,
+    pub(crate) query: &'a str,
+}
+
+impl<'a> UrlParts<'a> {
+    /// A URL without a host has only its scheme.
+    pub(crate) fn of(url: &'a str) -> UrlParts<'a> {
+        let url = url.split('#').next().unwrap_or_default().trim();
+        let (scheme, rest) = url.split_once(':').unwrap_or_default();
+        let rest = rest.strip_prefix("//").unwrap_or_default();
+        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+        // HTTP clients take a backslash for a slash.
+        let is_http = scheme.to_ascii_lowercase().starts_with("http");
+        let path_start = rest.find(|letter: char| letter == '/' || is_http && letter == '\\');
+        let (authority, path) = rest.split_at(path_start.unwrap_or(rest.len()));
+        match authority.rsplit_once('@').unwrap_or(("", authority)) {
+            (_, "") => UrlParts { scheme, ..UrlParts::default() },
+            (user, host) => UrlParts { scheme, user, host, path, query },
+        }
+    }
+
+    /// Each as `NAME=VALUE`.
+    pub(crate) fn parameters(&self) -> impl Iterator<Item = &'a str> {
+        self.query.split('&').filter(|parameter| !parameter.is_empty())
+    }
+
+    /// The decoded values of a parameter.
+    pub(crate) fn values(&self, name: &str) -> Vec<String> {
+        let values =
+            self.parameters().filter_map(|parameter| parameter.strip_prefix(name)?.strip_prefix('='));
+        values.map(|value| decoded(&value.replace('+', " "))).collect()
+    }
+
+    /// The host, and the further hosts of a broker, separated by commas.
+    pub(crate) fn hosts(&self) -> String {
+        [vec![self.host.to_owned()], self.values("hosts")].concat().join(",")
+    }
+
+    pub(crate) fn to_url(&self) -> String {
+        let UrlParts { scheme, user, host, path, query } = self;
+        let slashes = if host.is_empty() { "" } else { "//" };
+        let at = if user.is_empty() { "" } else { "@" };
+        let question_mark = if query.is_empty() { "" } else { "?" };
+        format!("{scheme}:{slashes}{user}{at}{host}{path}{question_mark}{query}")
+    }
+}
+
+pub(crate) fn decoded(text: &str) -> String {
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
+}
+
+/// A URL without its user and password, its unknown parameters, and the tokens in its path.
+pub(crate) fn without_secrets(url: &str) -> String {
+    let parts = UrlParts::of(url);
+    let is_token = |part: &str| {
+        part.len() >= TOKEN_BYTES_MIN
+            && part.bytes().any(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase())
+    };
+    let is_shown =
+        |parameter: &str| parameter.split_once('=').is_some_and(|(name, _)| SHOWN_PARAMETERS.contains(&name));
+    let path = Vec::from_iter(parts.path.split('/').map(|part| if is_token(part) { REDACTED } else { part }))
+        .join("/");
+    let query =
+        Vec::from_iter(parts.parameters().map(|one| if is_shown(one) { one } else { REDACTED })).join("&");
+    let user = if parts.user.is_empty() { "" } else { REDACTED };
+    UrlParts { scheme: parts.scheme, user, host: parts.host, path: &path, query: &query }.to_url()
+}

@@ -1,0 +1,93 @@
+//! `bucketsctl event`
+
+use super::remote::read_secret;
+use super::table::Table;
+use super::{Confirmation, CtlError, Output, ServerArgs};
+use buckets_admin_api::{NotificationTargetChange, NotificationTargetInfo};
+use buckets_tools_node::verdict::Exit;
+use std::path::PathBuf;
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum EventCommand {
+    /// Manage the targets that notification rules can name
+    #[command(subcommand)]
+    Target(TargetCommand),
+}
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum TargetCommand {
+    /// Add a target, or replace all settings of one
+    ///
+    /// All nodes use it at once, also for the events that are waiting. The receiver need not run yet.
+    Add {
+        /// The URL of the webhook or the broker
+        #[arg(long, value_name = "URL", required_unless_present = "url_file")]
+        url: Option<String>,
+        /// File with a URL that contains a password (- for standard input)
+        #[arg(long, value_name = "FILE", conflicts_with = "url")]
+        url_file: Option<PathBuf>,
+        /// File with the token of a webhook (- for standard input)
+        #[arg(long, value_name = "FILE")]
+        token_file: Option<PathBuf>,
+        /// Let all accounts use the target
+        #[arg(long)]
+        shared: bool,
+        #[command(flatten)]
+        target: TargetArgs,
+    },
+    /// List the targets, and the events that wait for them
+    List(ServerArgs),
+    /// Remove a target that no rule names and no event waits for
+    Remove(TargetArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct TargetArgs {
+    /// The name of the target; rules write it as arn:minio:sqs::NAME:webhook
+    name: String,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+pub(super) fn run(command: EventCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let EventCommand::Target(command) = command;
+    match command {
+        TargetCommand::Add { url, url_file, token_file, shared, target: TargetArgs { name, server } } => {
+            let url = url_file.as_deref().map(read_secret).transpose()?.or(url).unwrap_or_default();
+            let token = token_file.as_deref().map(read_secret).transpose()?;
+            let change = NotificationTargetChange::Add { name: name.clone(), url, token, is_shared: shared };
+            server.connect()?.change_notification_target(&change)?;
+            out.show(&Confirmation::Created(&name), |out| {
+                writeln!(out, "target {name} stored; `bucketsctl event target list` shows its ARN for rules")
+            })
+        }
+        TargetCommand::List(server) => {
+            let targets = server.connect()?.notification_targets()?;
+            out.show(&targets, |out| match targets.is_empty() {
+                true => writeln!(out, "there are no targets; `bucketsctl event target add` adds one"),
+                false => table(&targets).write(out),
+            })
+        }
+        TargetCommand::Remove(TargetArgs { name, server }) => {
+            let change = NotificationTargetChange::Remove { name: name.clone() };
+            server.connect()?.change_notification_target(&change)?;
+            out.show(&Confirmation::Removed(&name), |out| writeln!(out, "target {name} removed"))
+        }
+    }
+}
+
+fn table(targets: &[NotificationTargetInfo]) -> Table {
+    let mut table = Table::new(&["TARGET", "ARN", "URL", "STORED IN", "SHARED", "WAITING", "PROBLEM"]);
+    for target in targets {
+        table.row(vec![
+            target.name.clone(),
+            target.arn.clone(),
+            target.url.as_deref().unwrap_or("unknown").to_owned(),
+            if target.is_configured { "configuration" } else { "deployment" }.to_owned(),
+            if target.is_shared { "yes" } else { "no" }.to_owned(),
+            target.waiting.to_string(),
+            target.failure.clone().unwrap_or_default(),
+        ]);
+    }
+    table
+}

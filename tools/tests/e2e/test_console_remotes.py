@@ -1,4 +1,4 @@
-"""Tiers and targets of replication are added in the console, and then receive objects."""
+"""Tiers and targets are added in the console, and then receive objects or events."""
 
 import contextlib
 import json
@@ -15,6 +15,7 @@ from bucketsd import Bucketsd, free_port, wait_until
 from guide_pages import GUIDE, PRINTED_PORTS, Terminal, steps_of
 from site_deployments import deployments
 from test_console import AXE, CONSOLE, WCAG, barriers, go, sign_in
+from test_notification_targets import webhook
 
 pytestmark = pytest.mark.long
 browser = test_console.browser
@@ -111,6 +112,37 @@ def test_a_new_target_receives_objects(page, server, s3, bucket):
         expect(page.get_by_role("button", name="Save")).to_be_hidden()
         s3.put_object(Bucket=bucket, Key="new", Body=b"new")
         wait_until(lambda: other.keys("copies") == ["new"])
+
+
+def test_a_target_of_notifications_is_added_changed_and_removed(page, server, s3, bucket):
+    with webhook() as (url, received):
+        dialog = open_dialog(page, server, bucket, "notifications", "Add a target")
+        right = {"Name": "orders", "URL": f"{url}/down", "Token": "hidden"}
+        expect_refusals(dialog, right, [({"Name": "a b"}, "letters"), ({"URL": "orders"}, "needs a URL")])
+        submit(dialog, right)
+        expect(dialog).to_be_hidden()
+        page.get_by_role("button", name="Add a rule").click()
+        page.get_by_label("Name of the target").fill("orders")
+        page.get_by_role("button", name="Save").click()
+        expect(page.get_by_role("button", name="Save")).to_be_hidden()
+        s3.put_object(Bucket=bucket, Key="new")
+        wait_until(lambda: "503" in server.control("event", "target", "list").stdout)
+        page.reload()
+        expect(page.get_by_role("listitem").filter(has_text=url)).to_contain_text("status 503")
+
+        page.get_by_role("button", name="Change orders").click()
+        dialog.get_by_role("textbox", name="URL").fill(f"{url}/up")
+        dialog.get_by_role("textbox", name="Token").fill("other")
+        dialog.get_by_role("button", name="Change").click()
+        expect(dialog).to_be_hidden()
+        wait_until(lambda: ("/up", "Bearer other", f"{bucket}/new") in received)
+
+        page.get_by_role("button", name="Remove orders").click()
+        dialog.get_by_role("button", name="Remove").click()
+        expect(dialog.get_by_role("alert")).to_contain_text("names the target")
+        s3.put_bucket_notification_configuration(Bucket=bucket, NotificationConfiguration={})
+        dialog.get_by_role("button", name="Remove").click()
+        expect(page.get_by_text("There is no target yet.")).to_be_visible()
 
 
 def test_only_administrators_are_offered_tiers_and_targets(page, server, bucket):

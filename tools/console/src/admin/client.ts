@@ -13,6 +13,8 @@ import type {
   LiveRequests,
   LogWarning,
   NewRemote,
+  NotificationTargetChange,
+  NotificationTargetInfo,
   Quota,
   ReplicationTargetInfo,
   ServerState,
@@ -99,6 +101,12 @@ export function drainNode(node: string, isDraining: boolean): Promise<void> {
 
 export function changeScrubs(change: "start" | "pause" | "resume"): Promise<{ unreached: string[] }> {
   return call("scrub", { method: "POST", body: JSON.stringify(change) });
+}
+
+export const getNotificationTargets = () => call<NotificationTargetInfo[]>("notification/targets");
+
+export function changeNotificationTarget(change: NotificationTargetChange): Promise<void> {
+  return call("notification/targets", { method: "POST", body: JSON.stringify(change) });
 }
 
 export const getReplicationTargets = () => call<ReplicationTargetInfo[]>("replication/targets");

@@ -407,6 +407,20 @@ export type RemoteKeys =
 /** A tier or a target of replication. */
 export type NewRemote = { name: string; location: Partial<RemoteLocation>; keys: RemoteKeys };
 
+/** A webhook or a message broker that notification rules can name. */
+export interface NotificationTargetInfo {
+  name: string;
+  /** Without its secrets. */
+  url: string | null;
+  isShared: boolean;
+  isConfigured: boolean;
+  waiting: number;
+  failure: string | null;
+}
+
+export type NotificationTargetChange =
+  { add: { name: string; url: string; token: string | null; isShared: boolean } } | { remove: { name: string } };
+
 export interface ReplicationTargetInfo {
   name: string;
   location: RemoteLocation;

@@ -7,6 +7,7 @@ import {
   setNotifications,
   targetOf,
 } from "../../s3/notifications";
+import { NotificationTargets } from "./notification_targets";
 import { RuleList } from "./rule_list";
 import { Setting } from "./setting";
 
@@ -21,10 +22,19 @@ const LABELS: Record<string, string> = {
 
 export function NotificationSettings({ bucket }: { bucket: string }) {
   return (
+    <Stack>
+      <Rules bucket={bucket} />
+      <NotificationTargets />
+    </Stack>
+  );
+}
+
+function Rules({ bucket }: { bucket: string }) {
+  return (
     <Setting
       bucket={bucket}
       title="Notifications"
-      about="Webhooks and message brokers get a message when something happens to objects. Their names and URLs are in the configuration of the nodes."
+      about="Webhooks and message brokers get a message when something happens to objects. Administrators add them as targets."
       what="the notifications"
       load={getNotifications}
       save={setNotifications}

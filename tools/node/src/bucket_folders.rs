@@ -15,6 +15,8 @@ use std::path::Path;
 
 /// In the system directory, with one name on each line.
 const RECORD_FILE: &str = "first-buckets";
+/// An empty file in a data folder, with this prefix before the name of a bucket, asks `bucketsd server` to create it. The node then removes the file.
+pub const REQUEST_PREFIX: &str = ".buckets-create-";
 /// How many levels of empty folders a folder may contain.
 const DEPTH_MAX: usize = 8;
 
@@ -46,7 +48,7 @@ fn foreign_entries(disk: &Endpoint) -> impl Iterator<Item = DirEntry> {
 }
 
 /// The server checks the name when it creates the bucket.
-fn bucket_name(entry: &DirEntry) -> Option<String> {
+pub(crate) fn bucket_name(entry: &DirEntry) -> Option<String> {
     let name = entry.file_name().into_string().ok()?;
     (!name.starts_with('.') && !name.contains(char::is_control) && is_empty_folder(entry, DEPTH_MAX))
         .then_some(name)

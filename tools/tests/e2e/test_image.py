@@ -103,7 +103,7 @@ def test_the_image_takes_the_place_of_that_of_mc(podman, tmp_path):
     podman(*with_variable, "--quiet", "mb", "store/first")
     podman(*with_variable, "cp", BODY, "store/first/body")
     check_get(podman, node, signed())
-    assert "`mc rm` is not supported" in podman.attempt(*with_variable, "rm", "-r", "--force", "store/first").stdout
+    assert "`mc du` is not supported" in podman.attempt(*with_variable, "du", "store/first").stdout
     assert podman(*with_variable, "ls", BODY) == BODY
     podman(*with_file, *set_alias)
     assert podman(*with_file, "ls", "kept/first").endswith(" body")

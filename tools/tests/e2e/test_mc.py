@@ -45,6 +45,57 @@ SCRIPTS = {
         0= mc admin policy create store reader read.json
         0= mc admin policy attach store reader --user=app
         0= MC_HOST_app=http://app:app-secret@$HOST mc ls app
+        0= mc admin user info store app
+        0= mc stat store/one >/dev/null && mc rm -r --force store/one/sub | cut -d'(' -f1
+    """,
+    "stat": """
+        1 mc stat s
+        1 mc stat s/one
+        0 mc mb s/one && mc mb -l s/two && mc anonymous set download s/two
+        0= mc stat s/one s/two | grep -E 'Name|Type|Versioning|Location|Anonymous|ILM'
+        0= mc stat --json s/two | grep -oE '"(name|status|location|enabled)":"[^"]+"' | sort
+        1 mc stat s/one/
+        0 mc cp -r --attr 'Who=me;Cache-Control=no-cache' --tags a=1 seed/ s/one
+        0= mc stat s/one/sub/b.json s/one/a.txt | grep -v Date | sort
+        0= mc stat --json s/one/a.txt | grep -oE '"(name|size|etag|type|X-Amz-Meta-Who)":[^,}]+' | sort
+        0= mc stat s s/one/ s/one/su s/one/sub/ | grep Name
+        0= mc stat -r s/one s/one/ s/one/sub | grep Name
+        0= mc stat --no-list s/one/sub/b.json | grep Name
+        1 mc stat --no-list s/one/a
+        1 mc stat s/one/missing
+        1 mc stat s/missing/
+        1 MC_HOST_a=$URL mc stat a/one
+        0 MC_HOST_a=$URL mc stat a/two
+    """,
+    "removals": """
+        0 mc mb s/one s/two s/one/marked && for to in a ab b c d; do mc cp -r seed/ s/one/$to/; done
+        1 mc rm -r --force s/missing
+        0= mc rm -r --force s/two s/one/missing/ 's/one/*'
+        1 mc rm -r s/one
+        1 mc rm --versions s/one/a/a.txt
+        1 mc rm -r --force s/one/a --older-than soon
+        1 mc rm -r --force s
+        1 mc rm -r --force s/
+        1 mc rm --force s/missing
+        0= mc rm --force s/one
+        1 mc rm --force s/one/a/a
+        1= mc rm s/one/missing s/one/b/a.txt
+        0= mc rm s/one/b s/one/c/ s/one/marked
+        0= mc rm -r --force --dry-run s/one/b && mc rm --dry-run s/one/c/a.txt
+        0= mc rm -r --force --older-than 1d2h s/one && mc rm --older-than 1h s/one/c/a.txt
+        0= mc rm -r --force --newer-than 0s s/one
+        0= mc ls -r s
+        0= mc rm -r --force --newer-than 1h s/one/b/ && mc rm -r --force --older-than 0d s/one/c/sub
+        0= mc rm --recursive --force s/one/a
+        0= mc rm --json s/one/d/a.txt | grep -oE '"(status|key|deleteMarker|dryRun)":[^,}]+' | sort
+        0 mc version enable s/two && for key in a a ab c c; do mc cp read.json s/two/$key; done
+        0= mc rm s/two/c | cut -d= -f1
+        1 mc rm s/two/c
+        0= mc rm --versions --force s/two/a | cut -d= -f1
+        0 mkdir many && touch many/{1..340} && for round in 1 2 3; do mc cp -r many s/two; done
+        0= mc rm -r --force --versions s/two/many/ | wc -l
+        0= mc ls -r s
+        0= mc rm -r --force --dangerous s | wc -l
     """,
     "aliases": """
         1 mc alias set a $URL $ACCESS wrong-secret
@@ -165,6 +216,9 @@ SCRIPTS = {
         1 mc admin policy attach s reader --user missing
         1 mc admin policy attach s reader
         0= $REAL admin group add s team app && mc admin policy attach s readwrite --group team && mc ls app/two
+        0= mc admin user info s app && mc admin user info s piped
+        0= mc admin user info s app --json | python3 -m json.tool --sort-keys
+        1 mc admin user info s missing
         0= mc admin user svcacct add --access-key limited --secret-key limited-secret --policy read.json s $ACCESS
         1 mc admin user svcacct add --access-key limited --secret-key limited-secret s $ACCESS
         0= mc alias set limited $URL limited limited-secret && mc ls limited/one
@@ -178,6 +232,7 @@ SCRIPTS = {
     "region": """
         0= mc alias set a $URL $ACCESS $SECRET && mc mb a/one && mc mb --region eu-west-1 a/two
         0 mc cp seed/sub/*.PNG a/one && mc mirror seed a/two && mc mb a/three/folder
+        0= mc stat a/two | grep Location && mc stat a/two/a.txt | grep Name && mc rm a/two/a.txt
         0= mc anonymous set download a/one && mc admin user add a app app-secret && mc rb --force a/two && mc ls a
     """,
 }
@@ -293,7 +348,12 @@ def test_the_older_names_of_commands_work(job):
 def test_everything_else_is_refused_by_name_and_changes_nothing(job):
     job("mc mb s/kept && mc cp read.json s/kept/folder/")
     for line, reason in {
-        "mc rm -r --force s/kept": "`mc rm` is not supported",
+        "mc mv s/kept/folder/read.json s/kept": "`mc mv` is not supported",
+        "mc rm -r --force --incomplete s/kept": "`--incomplete` is not supported",
+        "mc rm -r --force s/kept s/kept/$UNSET/": "a part of the path is empty",
+        "mc rm -r --force --older-than '' s/kept": "needs an age",
+        "mc rm -r --force seed": "no alias `seed`",
+        "mc config host add old $URL $ACCESS $SECRET && mc rm -r --force old/kept": "nothing is removed",
         "mc admin user remove s app": "`mc admin user remove` is not supported",
         "mc anonymous set-json read.json s/kept": "`mc anonymous set-json` is not supported",
         "mc mirror --remove --dry-run seed s/kept": "`--dry-run` is not supported",
@@ -334,6 +394,7 @@ def test_force_does_not_remove_a_locked_version(job):
     job("mc mb --with-lock s/locked")
     job.s3.put_object(Bucket="locked", Key="held", Body=b"held", ObjectLockLegalHoldStatus="ON")
     job("mc rb --force s/locked", 1)
+    job("mc rm -r --force --versions s/locked", 1)
     assert job.s3.get_object(Bucket="locked", Key="held")["Body"].read() == b"held"
 
 
@@ -358,6 +419,29 @@ def test_aliases_that_are_set_together_are_all_kept_in_a_private_file(job):
     file = job.directory / ".mc/config.json"
     assert json.loads(file.read_text())["aliases"].keys() == {*"abcdef", "local"}
     assert file.stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.long
+def test_a_new_folder_in_the_data_folder_becomes_a_bucket_once(tmp_path):
+    with new_server() as server:
+        job, data = Job(tmp_path, server.endpoint), server.directory / "data"
+
+        def wait_for(*names):
+            wait_until(lambda: {bucket["Name"] for bucket in job.s3.list_buckets()["Buckets"]} == set(names), tell=server.log_tail)
+
+        job(f"mc mb {data}/early")
+        server.start()
+        job(f"cd {data} && mc mb -p one && mc stat s/one && mc mb {data}/two/inner && mc mb -p one ./one/")
+        job(f"mc mb {data}/Not_Valid", 1)
+        job(f"mc mb --with-lock {data}/locked", 1)
+        job(f"cd {data} && touch file && mkdir Not_Valid made && $REAL mb -p real")
+        wait_for("early", "one", "two", "made", "real")
+        job(f"mc cp read.json s/one && mc rb s/early s/two s/made s/real && mc mb {data}/two")
+        wait_for("one", "two")
+        assert server.ask("/one/read.json")[0] == 403 and server.terminate() == 0
+        job(f"mc mb {data}/stopped")
+        server.start()
+        wait_for("one", "two", "stopped")
 
 
 def test_a_server_takes_requests_as_soon_as_it_is_live():

@@ -31,6 +31,11 @@ impl Server {
         with_retries(|| self.0.send(method, &format!("/minio/admin/v3/{request}"), query, body))
     }
 
+    fn read(&self, request: &str, query: &[(&str, &str)]) -> Result<Value, AdminClientError> {
+        let answer = self.send("GET", request, query, b"")?;
+        serde_json::from_slice(&answer).map_err(|error| self.0.answer(error.to_string()))
+    }
+
     fn encrypt(&self, body: &Value) -> Vec<u8> {
         let salt = Sha256::digest(Uuid::new_v4().as_bytes()).into();
         encrypt_minio_request(body.to_string().as_bytes(), &self.0.credentials().secret_key, salt)
@@ -48,6 +53,41 @@ pub(super) fn add_user(arguments: &Arguments) -> Result<(), CtlError> {
     server.send("PUT", "add-user", &[("accessKey", access_key.as_str())], &body)?;
     arguments.show(&[format!("Added user `{access_key}` successfully.")], json!({ "accessKey": access_key }));
     Ok(())
+}
+
+pub(super) fn show_user(arguments: &Arguments) -> Result<(), CtlError> {
+    let server = Server::of(arguments)?;
+    let name = arguments.operands[1].as_str();
+    let user = server.read("user-info", &[("accessKey", name)])?;
+    let status = user["status"].as_str().unwrap_or_default();
+    let policies = user["policyName"].as_str().unwrap_or_default();
+    let groups: Vec<&str> =
+        user["memberOf"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let mut fields = json!({ "accessKey": name, "userStatus": status });
+    if !policies.is_empty() {
+        fields["policyName"] = policies.into();
+    }
+    if !groups.is_empty() {
+        let described: Result<Vec<Value>, _> =
+            groups.iter().map(|group| describe_group(&server, group)).collect();
+        fields["memberOf"] = described?.into();
+    }
+    let lines = [
+        format!("AccessKey: {name}"),
+        format!("Status: {status}"),
+        format!("PolicyName: {policies}"),
+        format!("MemberOf: [{}]", groups.join(" ")),
+    ];
+    arguments.show(&lines, fields);
+    Ok(())
+}
+
+fn describe_group(server: &Server, name: &str) -> Result<Value, AdminClientError> {
+    let group = server.read("group", &[("group", name)])?;
+    Ok(match group["policy"].as_str() {
+        None | Some("") => json!({ "name": name }),
+        Some(policies) => json!({ "name": name, "policies": Vec::from_iter(policies.split(',')) }),
+    })
 }
 
 pub(super) fn add_service_account(arguments: &Arguments) -> Result<(), CtlError> {

@@ -1,9 +1,9 @@
 //! `mc mb`, `mc rb` and `mc version enable`
 
-use super::alias::resolve;
+use super::alias::{is_remote, resolve};
 use super::arguments::Arguments;
-use super::refused;
 use super::remote::{Remote, tolerate, with_retries};
+use super::{data_folder, refused};
 use crate::ctl::CtlError;
 use crate::ctl::listing::{Listing, Page};
 use crate::ctl::progress::show_progress;
@@ -15,20 +15,29 @@ const VERSIONING: &[u8] = b"<VersioningConfiguration><Status>Enabled</Status></V
 
 pub(super) fn make(arguments: &Arguments) -> Result<(), CtlError> {
     arguments.for_each_operand(|operand| {
-        let remote = resolve(arguments, operand)?.require_bucket()?;
-        if !remote.key.is_empty() {
-            make_folder(arguments, &remote)?;
-        } else if arguments.has("ignore-existing") {
-            tolerate(EXISTS, create(arguments, &remote))?;
+        if !is_remote(arguments, operand)? && data_folder::is_path(operand) {
+            data_folder::make(arguments, operand)?;
         } else {
-            create(arguments, &remote)?;
-        }
-        if arguments.has("with-versioning") {
-            remote.send("PUT", &[("versioning", "")], VERSIONING)?;
+            make_at_server(arguments, operand)?;
         }
         arguments.show(&[format!("Bucket created successfully `{operand}`.")], json!({ "bucket": operand }));
         Ok(())
     })
+}
+
+fn make_at_server(arguments: &Arguments, operand: &str) -> Result<(), CtlError> {
+    let remote = resolve(arguments, operand)?.require_bucket()?;
+    if !remote.key.is_empty() {
+        make_folder(arguments, &remote)?;
+    } else if arguments.has("ignore-existing") {
+        tolerate(EXISTS, create(arguments, &remote))?;
+    } else {
+        create(arguments, &remote)?;
+    }
+    if arguments.has("with-versioning") {
+        remote.send("PUT", &[("versioning", "")], VERSIONING)?;
+    }
+    Ok(())
 }
 
 pub(super) fn create(arguments: &Arguments, remote: &Remote) -> Result<(), AdminClientError> {

@@ -5,7 +5,7 @@ use super::arguments::Arguments;
 use super::remote::Remote;
 use crate::ctl::CtlError;
 use crate::ctl::listing::{Listing, Version};
-use buckets_client::{AdminClientError, element};
+use buckets_client::AdminClientError;
 use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -21,18 +21,12 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CtlError> {
 }
 
 fn list_buckets(arguments: &Arguments, server: &Remote) -> Result<(), AdminClientError> {
-    let document = server.send("GET", &[], b"")?;
-    let document = String::from_utf8_lossy(&document);
-    if !document.contains("<ListAllMyBucketsResult") {
-        return Err(server.client.answer("it is no list of buckets".to_owned()));
-    }
-    for bucket in document.split("<Bucket>").skip(1) {
-        let field = |name: &str| element(bucket.as_bytes(), name).unwrap_or_default();
-        let folder = format!("{}/", field("Name"));
+    for (name, created) in server.buckets()? {
+        let folder = format!("{name}/");
         if arguments.has("recursive") {
             list_objects(arguments, &server.with_bucket(&folder), &folder)?;
         } else {
-            show(arguments, &folder, &Version { last_modified: field("CreationDate"), ..Version::default() });
+            show(arguments, &folder, &Version { last_modified: created, ..Version::default() });
         }
     }
     Ok(())
@@ -60,19 +54,24 @@ fn show(arguments: &Arguments, name: &str, entry: &Version) {
     let size = entry.size.unwrap_or(0);
     // Folders have neither a size nor a class.
     let storage_class = storage_class.as_deref().or(entry.size.map(|_| "STANDARD")).unwrap_or_default();
-    let time = last_modified.split(['.', 'Z']).next().unwrap_or_default().replace('T', " ");
-    let columns = format!("[{time} UTC]{:>7} {storage_class}", short_size(size));
+    let columns =
+        format!("[{}]{:>7} {storage_class}", shown_time(last_modified), shown_size(size).replace(' ', ""));
     let kind = if name.ends_with('/') { "folder" } else { "file" };
     let fields =
         json!({ "type": kind, "lastModified": last_modified, "size": size, "key": name, "etag": etag });
     arguments.show(&[format!("{} {name}", columns.trim_end())], fields);
 }
 
-/// A size as one word, such as `1.5KiB` or `17MiB`.
-fn short_size(bytes: u64) -> String {
+/// A time of a listing as `2026-01-31 12:00:00 UTC`.
+pub(super) fn shown_time(time: &str) -> String {
+    time.split(['.', 'Z']).next().unwrap_or_default().replace('T', " ") + " UTC"
+}
+
+/// A size such as `1.5 KiB` or `17 MiB`.
+pub(super) fn shown_size(bytes: u64) -> String {
     const UNITS: [&str; 7] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     let power = bytes.max(1).ilog(1024);
     let number = (bytes as f64 / 1024_u64.pow(power) as f64 * 10.0).round() / 10.0;
     let decimals = usize::from(power > 0 && number < 10.0);
-    format!("{number:.decimals$}{}", UNITS[power as usize])
+    format!("{number:.decimals$} {}", UNITS[power as usize])
 }

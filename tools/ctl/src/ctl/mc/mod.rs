@@ -12,9 +12,12 @@ mod arguments;
 mod bucket;
 mod content_type;
 mod copy;
+mod data_folder;
 mod list;
 mod migrated;
 mod remote;
+mod remove;
+mod stat;
 mod upload;
 
 use super::CtlError;
@@ -72,6 +75,20 @@ const COMMANDS: &[Command] = &[
         run: list::run,
     },
     Command {
+        name: "stat",
+        usage: "ALIAS[/BUCKET[/PREFIX]]...",
+        operands: 1..=MANY,
+        flags: "recursive,r no-list",
+        run: stat::run,
+    },
+    Command {
+        name: "rm",
+        usage: "ALIAS/BUCKET[/KEY]...",
+        operands: 1..=MANY,
+        flags: "recursive,r force dangerous versions older-than= newer-than= dry-run,fake",
+        run: remove::run,
+    },
+    Command {
         name: "cp",
         usage: "FILE... ALIAS/BUCKET[/KEY]",
         operands: 2..=MANY,
@@ -112,6 +129,13 @@ const COMMANDS: &[Command] = &[
         operands: 1..=3,
         flags: "",
         run: admin::add_user,
+    },
+    Command {
+        name: "admin user info",
+        usage: "ALIAS USER",
+        operands: 2..=2,
+        flags: "",
+        run: admin::show_user,
     },
     Command {
         name: "admin user svcacct add",

@@ -6,7 +6,7 @@ use crate::ctl::listing::{Listing, Page, Version};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_client::sigv4::escape_path;
-use buckets_client::{AdminClient, AdminClientError, retry};
+use buckets_client::{AdminClient, AdminClientError, Response, S3Connection, S3Request, element, retry};
 use buckets_engine::api::ChecksumAlgorithm;
 use buckets_engine::digest::ChecksumHasher;
 use std::time::Duration;
@@ -65,14 +65,41 @@ impl Remote {
 
     /// Whether the key is written as a folder, or has objects below it.
     pub(super) fn is_folder(&self) -> Result<bool, AdminClientError> {
+        Ok(self.folder() == self.key || self.has_objects_below()?)
+    }
+
+    pub(super) fn has_objects_below(&self) -> Result<bool, AdminClientError> {
         let folder = self.folder();
-        if folder == self.key {
-            return Ok(true);
-        }
         let query = [("list-type", "2"), ("max-keys", "1"), ("prefix", folder.as_str())];
         // Some users may only upload.
         let page = self.send_unless("AccessDenied", "GET", &query, b"")?;
-        Ok(page.is_some_and(|page| buckets_client::element(&page, "Key").is_some()))
+        Ok(page.is_some_and(|page| element(&page, "Key").is_some()))
+    }
+
+    /// The names of all buckets of the server, and when each was created.
+    pub(super) fn buckets(&self) -> Result<Vec<(String, String)>, AdminClientError> {
+        let document = self.with_bucket("").send("GET", &[], b"")?;
+        let document = String::from_utf8_lossy(&document);
+        if !document.contains("<ListAllMyBucketsResult") {
+            return Err(self.client.answer("it is no list of buckets".to_owned()));
+        }
+        let read = |bucket: &str| {
+            Some((
+                element(bucket.as_bytes(), "Name")?,
+                element(bucket.as_bytes(), "CreationDate").unwrap_or_default(),
+            ))
+        };
+        Ok(document.split("<Bucket>").skip(1).filter_map(read).collect())
+    }
+
+    /// The headers of an object, or of the bucket for an empty key. `None` if it does not exist.
+    pub(super) fn head(&self, key: &str) -> Result<Option<Response>, AdminClientError> {
+        let path = self.object_path(key);
+        let request = S3Request { method: "HEAD", path: &path, ..S3Request::default() };
+        match with_retries(|| S3Connection::new(&self.client).exchange(&request)) {
+            Err(AdminClientError::Refused { status: 404, .. }) => Ok(None),
+            result => result.map(Some),
+        }
     }
 
     /// Sends a request about the bucket.
@@ -106,19 +133,33 @@ impl Remote {
         listing: &Listing<'_>,
         mut visit: impl FnMut(Page),
     ) -> Result<(), AdminClientError> {
-        let mut marker = None;
-        loop {
-            let mut page = with_retries(|| Page::fetch(&self.client, listing, marker.as_ref()))?;
-            marker = page.next.take();
+        self.try_each_page(listing, |page| {
             visit(page);
-            if marker.is_none() {
-                return Ok(());
-            }
+            Ok(())
+        })
+    }
+
+    /// Fetches the next page before it visits one, so that `visit` may delete the version that the marker names.
+    pub(super) fn try_each_page(
+        &self,
+        listing: &Listing<'_>,
+        mut visit: impl FnMut(Page) -> Result<(), AdminClientError>,
+    ) -> Result<(), AdminClientError> {
+        let mut page = with_retries(|| Page::fetch(&self.client, listing, None))?;
+        while let Some(marker) = page.next.take() {
+            let next = with_retries(|| Page::fetch(&self.client, listing, Some(&marker)))?;
+            visit(std::mem::replace(&mut page, next))?;
         }
+        visit(page)
     }
 
     /// Deletes listed objects or versions. It is an error if one of them stays.
     pub(super) fn delete(&self, versions: &[Version]) -> Result<(), AdminClientError> {
+        versions.chunks(DELETED_KEYS_MAX).try_for_each(|batch| self.delete_batch(batch).map(drop))
+    }
+
+    /// The same for at most a page. Returns the server's list of what it has deleted.
+    pub(super) fn delete_batch(&self, batch: &[Version]) -> Result<Vec<u8>, AdminClientError> {
         let element = |version: &Version| {
             // A parser of XML turns a bare carriage return into a line feed, which would name another key.
             let key = quick_xml::escape::escape(version.key.as_str()).replace('\r', "&#13;");
@@ -127,16 +168,13 @@ impl Remote {
                 id => format!("<Object><Key>{key}</Key><VersionId>{id}</VersionId></Object>"),
             }
         };
-        for batch in versions.chunks(DELETED_KEYS_MAX) {
-            let objects: String = batch.iter().map(element).collect();
-            let body = format!("<Delete><Quiet>true</Quiet>{objects}</Delete>").into_bytes();
-            let md5 = content_md5(&body);
-            let headers = [("content-md5", md5.as_str())];
-            with_retries(|| {
-                self.client.send_long("POST", &self.bucket_path(), &[("delete", "")], &headers, &body)
-            })?;
-        }
-        Ok(())
+        let objects: String = batch.iter().map(element).collect();
+        let body = format!("<Delete>{objects}</Delete>").into_bytes();
+        let md5 = content_md5(&body);
+        let headers = [("content-md5", md5.as_str())];
+        with_retries(|| {
+            self.client.send_long("POST", &self.bucket_path(), &[("delete", "")], &headers, &body)
+        })
     }
 }
 

@@ -1,0 +1,68 @@
+//! `mc mb` for a local path. The real `mc` only creates the folder, which MinIO takes for a bucket if it is in its data folder.
+//!
+//! The folder may be left from a bucket that was deleted, so a file asks the node for the bucket. Its removal says that the bucket exists.
+
+use super::arguments::Arguments;
+use super::refused;
+use crate::ctl::CtlError;
+use buckets_ring::format::SYSTEM_DIR;
+use buckets_s3::is_bucket_name;
+use buckets_tools_node::bucket_folders::REQUEST_PREFIX;
+use buckets_tools_node::text::escape::tell;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+/// The node may be started only after this command.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Whether an operand without an alias is meant as a path. `typo/bucket` is not.
+pub(super) fn is_path(operand: &str) -> bool {
+    match operand.trim_end_matches('/').split_once('/') {
+        Some((first, _)) => first.is_empty() || Path::new(first).is_dir(),
+        None => !operand.is_empty(),
+    }
+}
+
+pub(super) fn make(arguments: &Arguments, operand: &str) -> Result<(), CtlError> {
+    if arguments.has("with-lock") || arguments.has("with-versioning") {
+        return Err(refused("a folder has neither object lock nor versioning; write ALIAS/BUCKET"));
+    }
+    let failed = |error: io::Error| refused(format!("the folder cannot be created: {error}"));
+    let path = std::path::absolute(operand).map_err(failed)?;
+    let Some((data, name)) = bucket_of(&path) else {
+        fs::create_dir_all(&path).map_err(failed)?;
+        tell(format_args!(
+            "mc: `{operand}` begins with no alias, so it is a local folder; it becomes a bucket only in the data folder of a new server"
+        ));
+        return Ok(());
+    };
+    if !is_bucket_name(name) {
+        return Err(refused(format!("`{name}` is not a valid name of a bucket")));
+    }
+    // Beside MinIO's data, a folder would look like one of its buckets.
+    if !data.join(".minio.sys").exists() {
+        fs::create_dir_all(&path).map_err(failed)?;
+    }
+    let request = data.join(format!("{REQUEST_PREFIX}{name}"));
+    match fs::File::create_new(&request) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(failed(error)),
+        _ => {}
+    }
+    let began = Instant::now();
+    while request.exists() && began.elapsed() < WAIT_MAX {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    if request.exists() {
+        tell(format_args!("mc: `{name}` becomes a bucket as soon as `bucketsd server` is ready"));
+    }
+    Ok(())
+}
+
+/// The data folder that contains a path, and the name of its subfolder that does.
+fn bucket_of(path: &Path) -> Option<(&Path, &str)> {
+    let folder =
+        path.ancestors().find(|folder| folder.parent().is_some_and(|data| data.join(SYSTEM_DIR).is_dir()))?;
+    Some((folder.parent()?, folder.file_name()?.to_str()?))
+}

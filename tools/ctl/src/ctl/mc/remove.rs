@@ -1,0 +1,163 @@
+//! `mc rm`
+//!
+//! What must hold: it removes nothing that the real `mc` would keep. Where the two could read a command differently, it is refused, before
+//! anything is removed. Buckets and local files are never removed.
+
+use super::alias::{is_from_host_add, resolve};
+use super::arguments::Arguments;
+use super::refused;
+use super::remote::Remote;
+use crate::ctl::CtlError;
+use crate::ctl::listing::{Listing, Version};
+use buckets_client::{AdminClientError, element};
+use buckets_tools_node::text::escape::tell;
+use serde_json::json;
+use time::format_description::well_known::{Rfc2822, Rfc3339};
+use time::{Duration, OffsetDateTime};
+
+const UNIT_SECONDS: [(char, i64); 6] =
+    [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400), ('w', 7 * 86_400), ('y', 365 * 86_400)];
+
+struct Removal<'a> {
+    arguments: &'a Arguments,
+    began: OffsetDateTime,
+    older_than: Option<Duration>,
+    newer_than: Option<Duration>,
+}
+
+pub(super) fn run(arguments: &Arguments) -> Result<(), CtlError> {
+    let is_listed = arguments.has("recursive") || arguments.has("versions");
+    if is_listed && !arguments.has("force") {
+        return Err(refused("--recursive and --versions need --force, because nothing can be brought back"));
+    }
+    let removal = Removal {
+        arguments,
+        began: OffsetDateTime::now_utc(),
+        older_than: age(arguments, "older-than")?,
+        newer_than: age(arguments, "newer-than")?,
+    };
+    arguments.for_each_operand(|operand| check(arguments, operand))?;
+    arguments.for_each_operand(|operand| {
+        let remote = resolve(arguments, operand)?;
+        if remote.key.is_empty() && !arguments.has("recursive") {
+            remote.head("")?.ok_or_else(|| refused("the bucket does not exist"))?;
+            tell(format_args!("mc: nothing is removed from `{operand}` without --recursive"));
+        } else if !is_listed {
+            removal.remove_one(&remote)?;
+        } else if remote.bucket.is_empty() {
+            for (bucket, _) in remote.buckets()? {
+                removal.remove_listed(&remote.with_bucket(&bucket))?;
+            }
+        } else {
+            removal.remove_listed(&remote)?;
+        }
+        Ok(())
+    })
+}
+
+fn check(arguments: &Arguments, operand: &str) -> Result<(), CtlError> {
+    let remote = resolve(arguments, operand)?;
+    // Such a job has removed nothing since the real `mc` has dropped that command.
+    if is_from_host_add(arguments, &remote.alias)? {
+        return Err(refused(
+            "nothing is removed, because MinIO's mc no longer knows `config host add`; define the alias with `mc alias set`",
+        ));
+    }
+    // In `store/bucket/$FOLDER/`, a variable that is not set must not stand for the whole bucket.
+    if operand.contains("//") || operand.split('/').any(|part| part == "." || part == "..") {
+        return Err(refused("a part of the path is empty, `.` or `..`"));
+    }
+    if remote.bucket.is_empty() && !(arguments.has("recursive") && arguments.has("dangerous")) {
+        return Err(refused(
+            "the bucket is missing; to empty all buckets, write --recursive --force --dangerous",
+        ));
+    }
+    Ok(())
+}
+
+/// An empty value is refused: ignoring it would remove objects of any age.
+fn age(arguments: &Arguments, flag: &'static str) -> Result<Option<Duration>, CtlError> {
+    let invalid = || refused(format!("--{flag} needs an age such as 7d10h30m"));
+    arguments.values(flag).next_back().map(|text| parse_age(text).ok_or_else(invalid)).transpose()
+}
+
+fn parse_age(text: &str) -> Option<Duration> {
+    let mut seconds: i64 = 0;
+    for part in text.split_inclusive(|character: char| !character.is_ascii_digit()) {
+        let (number, unit) =
+            UNIT_SECONDS.iter().find_map(|(name, unit)| Some((part.strip_suffix(*name)?, *unit)))?;
+        seconds = seconds.checked_add(number.parse::<i64>().ok()?.checked_mul(unit)?)?;
+    }
+    (!text.is_empty()).then_some(Duration::seconds(seconds))
+}
+
+impl Removal<'_> {
+    /// Whether the flags choose what was modified then. An unknown time fits no age.
+    fn is_chosen(&self, modified: Option<OffsetDateTime>) -> bool {
+        let age = modified.map(|time| OffsetDateTime::now_utc() - time);
+        self.older_than.is_none_or(|limit| age.is_some_and(|age| age >= limit))
+            && self.newer_than.is_none_or(|limit| age.is_some_and(|age| age < limit))
+            && (!self.arguments.has("versions") || modified.is_some_and(|time| time < self.began))
+    }
+
+    /// Of a folder, this removes only the empty object that marks it.
+    fn remove_one(&self, remote: &Remote) -> Result<(), CtlError> {
+        let head = remote.head(&remote.key)?;
+        let key = match head {
+            Some(_) => remote.key.clone(),
+            None if remote.has_objects_below()? => remote.folder(),
+            None => return Err(refused("Object does not exist")),
+        };
+        let modified =
+            head.and_then(|head| OffsetDateTime::parse(head.header("last-modified")?, &Rfc2822).ok());
+        if self.is_chosen(modified) {
+            self.remove(remote, &[Version { key, ..Version::default() }])?;
+        }
+        Ok(())
+    }
+
+    /// With `--recursive`, the key is a prefix, so `logs` also stands for `logs2`.
+    fn remove_listed(&self, remote: &Remote) -> Result<(), AdminClientError> {
+        let is_recursive = self.arguments.has("recursive");
+        let has_versions = self.arguments.has("versions");
+        let listing = Listing { has_versions, ..remote.listing(&remote.key) };
+        remote.try_each_page(&listing, |mut page| {
+            page.versions.retain(|version| {
+                (is_recursive || version.key == remote.key)
+                    && self.is_chosen(OffsetDateTime::parse(&version.last_modified, &Rfc3339).ok())
+            });
+            self.remove(remote, &page.versions)
+        })
+    }
+
+    fn remove(&self, remote: &Remote, versions: &[Version]) -> Result<(), AdminClientError> {
+        if self.arguments.has("dry-run") {
+            versions.iter().for_each(|version| self.show(remote, &version.key, &version.version_id, false));
+        } else if !versions.is_empty() {
+            let answer = remote.delete_batch(versions)?;
+            for deleted in String::from_utf8_lossy(&answer).split("<Deleted>").skip(1) {
+                let field = |name: &str| element(deleted.as_bytes(), name).unwrap_or_default();
+                let escaped = field("Key");
+                let key = quick_xml::escape::unescape(&escaped).unwrap_or(escaped.as_str().into());
+                let is_marker = field("DeleteMarker") == "true" && field("VersionId").is_empty();
+                let version = field(if is_marker { "DeleteMarkerVersionId" } else { "VersionId" });
+                self.show(remote, key.trim_end_matches('/'), &version, is_marker);
+            }
+        }
+        Ok(())
+    }
+
+    fn show(&self, remote: &Remote, key: &str, version: &str, is_new_marker: bool) {
+        let path = format!("{}/{}/{key}", remote.alias, remote.bucket);
+        let is_dry_run = self.arguments.has("dry-run");
+        let done = match (is_dry_run, is_new_marker) {
+            (true, _) => "DRYRUN: Removing",
+            (false, true) => "Created delete marker",
+            (false, false) => "Removed",
+        };
+        let detail = if version.is_empty() { String::new() } else { format!(" (versionId={version})") };
+        let fields =
+            json!({ "key": path, "deleteMarker": is_new_marker, "versionID": version, "dryRun": is_dry_run });
+        self.arguments.show(&[format!("{done} `{path}`{detail}.")], fields);
+    }
+}

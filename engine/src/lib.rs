@@ -41,5 +41,5 @@ pub use disks::rebuild as disk_rebuild;
 pub use net::{exchange, message, peers, wire};
 pub use placement::reserve;
 pub use records::{lifecycle_rules as lifecycle, manifest, rows};
-pub use stats::{activity, counters, replication, report, slow_commits, timings, verified};
+pub use stats::{activity, counters, figures, replication, report, slow_commits, timings, verified};
 pub use status::{disk_speed, network_speed};

@@ -22,6 +22,7 @@ pub use buckets_s3_services::{decrypt_minio_answer, encrypt_minio_request};
 /// The S3 server of one core, and its options.
 pub mod server {
     pub use buckets_s3_core::server::event_targets::TargetAddress;
+    pub use buckets_s3_core::server::telemetry::tally::{RequestCounts, RequestFigures};
     pub use buckets_s3_core::server::{
         AuditEntries, AuditEntry, AuditLog, AuditScope, Compatibility, ConsoleFiles, Delivered, EventTarget,
         EventTargets, HttpClient, HttpRequest, HttpResponse, Limits, Metrics, NodeAdmin, NodeUrl, NodeUsage,

@@ -19,13 +19,14 @@ use crate::map::{CoreId, NodeIndex, NodeMap, NodeState};
 use crate::net::message::{Answer, LinkRequest, NodeRequest, PrivateRequest, Refusal, Request, TypedRequest};
 use crate::net::process_gate::ProcessGate;
 use crate::net::wire::{self, Notice};
+use crate::stats::figures::Totals;
 use crate::stats::report::LinkStats;
 use crate::times;
 use buckets_env::{Env, Instant};
 use buckets_meta::GroupMessage;
 use buckets_peer::{
-    Gate, Handoff, Identity, NodeId, Peer, PeerAddress, PeerOptions, PeerServer, RequestError, SharedSecrets,
-    Target,
+    Gate, Handoff, Identity, Message, NodeId, Peer, PeerAddress, PeerOptions, PeerServer, RequestError,
+    SharedSecrets, Target,
 };
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -163,6 +164,8 @@ pub(crate) struct Nodes {
     /// Raft messages, sent after all tasks that are ready have run.
     outbox: RefCell<BTreeMap<CoreId, Outgoing>>,
     is_flush_due: Cell<bool>,
+    /// What this core adds to the figures that other nodes ask for.
+    pub(crate) totals: RefCell<Totals>,
 }
 
 struct Connection {
@@ -211,6 +214,7 @@ impl Nodes {
             options: network.map(|network| network.network.options.clone()).unwrap_or_default(),
             peers: RefCell::default(),
             outbox: RefCell::default(),
+            totals: RefCell::default(),
             is_flush_due: Cell::new(false),
         })
     }
@@ -375,7 +379,8 @@ impl Nodes {
         // What follows a heartbeat stays on its connection: after a cut, no other may work yet.
         let to = if goes_directly(request) { to } else { self.partner_for(to, traffic).unwrap_or(to) };
         let peer = self.peer(to, traffic).ok_or(RequestError::Unreachable)?;
-        let answer = peer.request(wire::encode_request(request), limit).await?;
+        let answer = peer.request(self.count_sent(wire::encode_request(request)), limit).await?;
+        let answer = self.count_received(answer);
         // The request was executed, with an unknown result.
         Ok(wire::decode_answer(answer).unwrap_or_else(|error| {
             tracing::error!(node = self.map.node(to.node).name, %error, "another node sent a reply that this version cannot read");
@@ -417,9 +422,24 @@ impl Nodes {
         let outbox = std::mem::take(&mut *self.outbox.borrow_mut());
         for (to, Outgoing { messages, .. }) in outbox {
             if let Some(peer) = self.peer(to, Traffic::Control) {
-                let _ = peer.send_once_connected(wire::encode_notice(&Notice::Groups(messages)));
+                let notice = wire::encode_notice(&Notice::Groups(messages));
+                let _ = peer.send_once_connected(self.count_sent(notice));
             }
         }
+    }
+
+    pub(crate) fn count_sent(&self, message: Message) -> Message {
+        self.totals.borrow_mut().sent_bytes += message.bytes() as u64;
+        message
+    }
+
+    pub(crate) fn count_received(&self, message: Message) -> Message {
+        self.totals.borrow_mut().received_bytes += message.bytes() as u64;
+        message
+    }
+
+    pub(crate) fn totals(&self) -> Totals {
+        *self.totals.borrow()
     }
 
     /// The state of this core's connections, by node.

@@ -67,6 +67,7 @@ impl Service for ServeNodes {
         // The sender then knows that nothing happened.
         let decline = || async { None }.boxed_local();
         let Some(core) = self.core.upgrade() else { return decline() };
+        let message = core.nodes.count_received(message);
         let bytes = message.bytes();
         let request = match wire::decode_any_request(message) {
             Ok(AnyRequest::Public(request)) => request,
@@ -109,7 +110,8 @@ impl Service for ServeNodes {
         }
         Box::pin(async move {
             let _credit = credit;
-            Some(wire::encode_answer(&serve(&core, request).await))
+            let answer = wire::encode_answer(&serve(&core, request).await);
+            Some(core.nodes.count_sent(answer))
         })
     }
 
@@ -119,7 +121,7 @@ impl Service for ServeNodes {
 
     fn take(&self, from: Remote, message: Message) {
         let Some(core) = self.core.upgrade() else { return };
-        match wire::decode_notice(message) {
+        match wire::decode_notice(core.nodes.count_received(message)) {
             Ok(Notice::Groups(messages)) => {
                 messages.into_iter().for_each(|message| pass_on::deliver(&core, message));
             }
@@ -151,6 +153,11 @@ async fn serve_for_node(core: &Rc<Core>, request: NodeRequest) -> Answer {
         NodeRequest::AdmitEmptyDisks => admission::admit(core).await.map(|()| true)?,
         NodeRequest::Announce { name, location, process, is_accepted } => {
             addresses::learn(core, &name, &location, process, is_accepted)
+        }
+        NodeRequest::GetFigures { query } => {
+            let collect = core.hooks.figures.borrow().clone();
+            let Some(collect) = collect else { return Ok(Reply::Document(None)) };
+            return Ok(Reply::Document(collect(query).await));
         }
     };
     Ok(Reply::Bool(is_done))

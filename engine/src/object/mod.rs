@@ -6,6 +6,7 @@ mod copy;
 mod decrypt;
 mod delete;
 mod feed;
+mod figures;
 mod forks;
 mod gateway;
 pub mod get;

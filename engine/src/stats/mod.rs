@@ -2,6 +2,7 @@
 
 pub mod activity;
 pub mod counters;
+pub mod figures;
 pub mod replication;
 pub mod report;
 pub mod slow_commits;

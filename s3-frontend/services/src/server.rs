@@ -2,10 +2,14 @@
 
 use crate::events::EventSender;
 use crate::{AllServices, batch, sites};
+use buckets_engine::api::{AccountId, BucketDocument, NewBucket, ObjectError};
 use buckets_engine::object::store::Store;
 use buckets_env::{Env, Listener};
+use buckets_s3_core::protocol::s3::names::is_bucket_name;
+use buckets_s3_core::server::access::bucket::Ownership;
 use buckets_s3_core::server::{self, Balancer, Metrics, NodeAdmin, Options};
 use buckets_tls::ServedCertificates;
+use bytes::Bytes;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,6 +52,33 @@ impl Server {
         batch::run_jobs(self.0.shared());
         batch::volume::convert_buckets(self.0.shared());
         sites::work_with_sites(self.0.shared());
+    }
+
+    /// Creates a private bucket of the default account, unless one has this name. Fails with the reason, also while the node is not ready.
+    pub async fn create_missing_bucket(&self, name: &str) -> Result<(), String> {
+        let shared = self.0.shared();
+        if !is_bucket_name(name) {
+            return Err(format!("`{name}` is not a valid name of a bucket"));
+        }
+        // Declared and imported buckets come first, because they have settings.
+        shared.node_admin.ready()?;
+        if shared.store.cached_bucket(name).is_some() {
+            return Ok(());
+        }
+        shared.node_admin.before_change()?;
+        let acls = (BucketDocument::Ownership, Bytes::from_static(Ownership::ObjectWriter.name().as_bytes()));
+        let bucket = NewBucket {
+            name: name.to_owned(),
+            location: String::new(),
+            owner: AccountId::DEFAULT,
+            needs_record: None,
+            has_lock: false,
+            documents: Vec::from_iter(shared.options.new_buckets_have_acls.then_some(acls)),
+        };
+        match shared.store.add_bucket(bucket).await {
+            Ok(()) | Err(ObjectError::BucketExists) => Ok(()),
+            Err(error) => Err(error.to_string()),
+        }
     }
 
     /// See [`server::Server::drain`].

@@ -41,9 +41,12 @@ pub(crate) enum NodeRequest {
     /// The node with this name listens at `location`, which is `host:port`. `process` is random for each start. `is_accepted`: whether most other
     /// nodes have accepted that process.
     Announce { name: String, location: String, process: u64, is_accepted: bool },
+    /// The reply is not a bool, but a document: see [`crate::stats::figures`].
+    GetFigures { query: String },
 }
 
 impl NodeRequest {
-    /// The format level that has added these requests.
+    /// The format level that has added the first two requests.
     pub(crate) const LEVEL: u16 = 8;
+    pub(crate) const FIGURES_LEVEL: u16 = 9;
 }

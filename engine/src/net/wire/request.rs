@@ -64,6 +64,7 @@ pub(super) const FIRST_FOR_NODE: u8 = 60;
 wire! { enum NodeRequest "request" {
     60 => AdmitEmptyDisks,
     61 => Announce { name, location, process, is_accepted },
+    65 => GetFigures { query },
 } }
 
 wire! { enum RefoundStep "step in founding the root group" {

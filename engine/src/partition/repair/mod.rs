@@ -352,6 +352,10 @@ async fn repair(
         }
         reconstructed => reconstructed,
     };
+    if (work.lost_chunks > 0 || record.is_damaged) && !lacking.is_empty() {
+        let is_done = reconstructed.as_ref().is_ok_and(|chunks| chunks.len() == lacking.len());
+        core.nodes.totals.borrow_mut().count_repair(is_done, core.env.unix_millis());
+    }
     let bytes_written =
         reconstructed.as_ref().map_or(0, |chunks| bytes_of(part, bits_of(chunks.iter().copied())));
     core.map.write_limit.give_back(bytes_to_write - bytes_written);

@@ -19,7 +19,7 @@ use super::default_cors;
 use super::early_response::EarlyResponse;
 use super::logs::audit;
 use super::logs::outcome::Outcome;
-use super::logs::record::record;
+use super::logs::record::{record, tally};
 use super::request_body::{RequestBody, UnreadBody};
 use super::response::{RequestContext, Response, error_response};
 use super::response_writer::{ResponseWriter, SendFailed};
@@ -28,6 +28,7 @@ use super::socket::connection_table::{ConnectionState, TableEntry};
 use super::socket::proxy::{behind_proxy, warn_of_untrusted_proxy};
 use super::socket::read_buffer::ReadBuffer;
 use super::socket::transport::Transport;
+use super::telemetry::tally::RequestCounts;
 use super::{Shared, dispatch};
 use crate::protocol::http::head::Head;
 use crate::protocol::http::target::Target;
@@ -328,6 +329,7 @@ impl Connection {
         let sent_bytes = writer.sent_bytes();
         // A read that fails may end long after the last write.
         let now = if sent.is_ok() { writer.ended() } else { shared.env.now() };
+        let first_byte = writer.first_byte().unwrap_or(now).since(started);
         // The rest depends on the client alone: no other request may wait for it.
         let had_permit = permit.is_some();
         let sent_by = permit.map_or_else(|| sender_of(shared, None, client), |permit| permit.end(now));
@@ -337,7 +339,9 @@ impl Connection {
             shared.turns.note(sent_by, now);
         }
         let took = now.since(started);
-        let host_bucket = shared.options.bucket_of(head);
+        let resource = Resource::locate(shared.options.bucket_of(head), target.path());
+        let counts = RequestCounts::of_one(status, first_byte, sent.is_err());
+        tally(shared, operation, resource.bucket(), &RequestCounts { received_bytes, sent_bytes, ..counts });
         // The timings are borrowed only for this call: they change while the rest of the request is read.
         record(
             shared,
@@ -349,7 +353,7 @@ impl Connection {
                 head,
                 target,
                 context: &context,
-                resource: Resource::locate(host_bucket, target.path()),
+                resource,
                 operation,
                 sender: sender.as_ref(),
                 took,

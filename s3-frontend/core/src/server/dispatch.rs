@@ -104,7 +104,7 @@ pub(super) async fn dispatch<'a>(
             // Everybody reaches the port for clients, so it names buckets only if the operator has asked for that.
             let with_buckets = shared.options.serves == Serves::Metrics
                 || shared.options.minio.metrics == MetricsAccess::Public;
-            let text = Box::pin(metrics(shared, with_buckets)).await;
+            let text = Box::pin(metrics(shared, target.path(), with_buckets)).await;
             (Operation::Metrics, Ok(plain_text(context, 200, text)))
         }
         Endpoint::Console => {
@@ -248,7 +248,7 @@ fn minio_endpoint(serves: Serves, method: Method, key: &str, target: &Target) ->
         | "prometheus/metrics"
             if is_read =>
         {
-            // All answer the same, but who asks for buckets wants their names.
+            // Who asks for buckets wants their names.
             let is_for_everybody = match serves {
                 Serves::Everything => key != "v2/metrics/bucket",
                 _ => serves == Serves::Metrics,
@@ -341,7 +341,7 @@ async fn admit<'a>(
             call.caller = newest;
         }
     }
-    RequestPermit::acquire(shared, entry, call.caller.as_deref(), client)
+    Ok(RequestPermit::acquire(shared, entry, call.caller.as_deref(), client)?.counted_as(call.operation))
 }
 
 fn before_change(shared: &Shared) -> S3Result<()> {
@@ -371,7 +371,8 @@ async fn authorize_and_perform(
     if operation == Operation::Metrics {
         call.check_admin(Action::Prometheus)?;
         call.check_deployment_admin()?;
-        return Ok(plain_text(call.context, 200, Box::pin(metrics(call.shared, true)).await));
+        let text = Box::pin(metrics(call.shared, call.target.path(), true)).await;
+        return Ok(plain_text(call.context, 200, text));
     }
     if snapshots::may_be_named(call)
         && let Some(response) = Box::pin(snapshots::select(call)).await?
@@ -440,10 +441,11 @@ async fn authorize_and_perform(
     }
 }
 
-/// The metrics of this node, and those of all buckets with their names.
-async fn metrics(shared: &Shared, with_buckets: bool) -> String {
+/// The metrics of this node, and those of all buckets with their names. MinIO's paths add its series.
+async fn metrics(shared: &Shared, path: &str, with_buckets: bool) -> String {
     let audit = shared.options.audit.as_ref().map_or_else(String::new, AuditLog::metrics);
     let metrics = shared.metrics.to_text() + &audit + &shared.node_admin.metrics().await;
+    let metrics = metrics + &shared.node_admin.minio_metrics(path, with_buckets).await;
     if with_buckets { metrics + &shared.services.named_metrics(shared).await } else { metrics }
 }
 

@@ -63,4 +63,8 @@ pub trait NodeAdmin {
     ) -> LocalBoxFuture<'_, Result<TopologyMoves, ObjectError>>;
     /// The engine's metrics in Prometheus' text format, each line ended.
     fn metrics(&self) -> LocalBoxFuture<'_, String>;
+    /// The series that MinIO serves at this path, in the same format. `with_buckets`: whether they may name buckets. By default, there are none.
+    fn minio_metrics<'a>(&'a self, _path: &'a str, _with_buckets: bool) -> LocalBoxFuture<'a, String> {
+        Box::pin(async { String::new() })
+    }
 }

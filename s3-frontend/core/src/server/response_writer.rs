@@ -31,6 +31,8 @@ pub(super) struct ResponseWriter<'a> {
     path: &'a str,
     /// When the first write began, later by the time that the throttle has taken.
     started: Option<Instant>,
+    /// When the first write began.
+    first_byte: Option<Instant>,
     /// When the last write ended.
     ended: Option<Instant>,
     sent_bytes: u64,
@@ -46,12 +48,27 @@ impl<'a> ResponseWriter<'a> {
         path: &'a str,
     ) -> ResponseWriter<'a> {
         let (started, ended) = (None, None);
-        ResponseWriter { shared, stream, entry, throttle, timings, path, started, ended, sent_bytes: 0 }
+        ResponseWriter {
+            shared,
+            stream,
+            entry,
+            throttle,
+            timings,
+            path,
+            started,
+            first_byte: None,
+            ended,
+            sent_bytes: 0,
+        }
     }
 
     /// Bytes of the body that were sent.
     pub(super) fn sent_bytes(&self) -> u64 {
         self.sent_bytes
+    }
+
+    pub(super) fn first_byte(&self) -> Option<Instant> {
+        self.first_byte
     }
 
     /// When the last write ended; now, if there was none.
@@ -219,6 +236,7 @@ impl<'a> ResponseWriter<'a> {
     async fn write_now(&mut self, head: &[u8], body: &[u8]) -> Result<(), SendFailed> {
         let limits = &self.shared.options.limits;
         let now = self.shared.env.now();
+        self.first_byte.get_or_insert(now);
         let started = *self.started.get_or_insert(now);
         // These bytes are only counted when all of them are written.
         let latest = started.after(limits.body_allowance(self.sent_bytes + body.len() as u64));

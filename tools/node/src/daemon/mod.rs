@@ -18,6 +18,7 @@ mod joining;
 mod log_filter;
 mod log_writer;
 mod network;
+mod new_folders;
 mod recent_warnings;
 mod refused_start;
 mod renewal;
@@ -251,6 +252,7 @@ fn run_node(
         Some(empty) => (empty.assembly.clone(), Vec::new()),
         None => disks::open(&config, flush)?,
     };
+    let new_folders = config.is_server.then(|| new_folders::NewFolders::from_now(&assembly));
     let flush = flush_mode::decide(flush, &config, &assembly).map_err(DaemonError::Setup)?;
     config.bucket_folders = bucket_folders::Recorded::read(&assembly);
     addresses::choose(&mut config)?;
@@ -330,6 +332,8 @@ fn run_node(
         (!steps.is_empty()).then(|| set_up::service(&s3_options)).transpose()?.unzip();
     let shared = Shared {
         set_up: set_up_service,
+        address: config.https.as_ref().map_or(config.listen, |https| https.listen),
+        new_folders,
         services: services(&config, certificates.for_clients.as_ref(), s3_options),
         shutdown: config
             .limits

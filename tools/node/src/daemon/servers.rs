@@ -2,7 +2,9 @@
 
 use super::DaemonError;
 use super::addresses::{Setting, free_address};
+use super::new_folders::NewFolders;
 use crate::cores::Cores;
+use crate::status::minio_metrics::MinioMetrics;
 use crate::status::node_admin::{StoreAdmin, StoreAdminOptions};
 use buckets_engine::api::ObjectError;
 use buckets_engine::map::NodeMap;
@@ -42,6 +44,10 @@ pub(super) struct Shared {
     /// How long requests in progress may take to finish at the end.
     pub(super) shutdown: Duration,
     pub(super) node_admin: StoreAdminOptions,
+    /// Where S3 clients reach this node.
+    pub(super) address: SocketAddr,
+    /// Only `bucketsd server` turns folders into buckets.
+    pub(super) new_folders: Option<NewFolders>,
 }
 
 /// A message to all cores. Each core answers it with a report, except for `Close`.
@@ -220,8 +226,10 @@ impl Core {
                 ProfileError::Failed(_) => ObjectError::Unavailable(error.to_string()),
             })
         }));
+        let map = self.shared.node_admin.map.clone();
+        let minio_metrics = MinioMetrics::start(store, map, self.metrics.clone(), self.shared.address);
         let new_server = |service: &Service, node_admin: StoreAdminOptions| {
-            let node_admin = Box::new(StoreAdmin::new(store.clone(), node_admin));
+            let node_admin = Box::new(StoreAdmin::new(store.clone(), node_admin, minio_metrics.clone()));
             let options = service.options.clone();
             Server::new(env.clone(), store.clone(), node_admin, self.metrics.clone(), self.index, options)
         };
@@ -256,6 +264,11 @@ impl Core {
         }
         if let Some((s3, _)) = servers.for_clients.last() {
             s3.work_on_jobs();
+            if self.index == 0
+                && let Some(new_folders) = self.shared.new_folders.clone()
+            {
+                new_folders.watch(env, s3.clone())?;
+            }
         }
         Ok(servers)
     }

@@ -487,6 +487,6 @@ fn labels(disk: &DiskStatus) -> String {
     format!("disk=\"{}\",path=\"{}\"", disk.uuid, escaped(&disk.endpoint))
 }
 
-fn escaped(label: &str) -> String {
+pub(super) fn escaped(label: &str) -> String {
     label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }

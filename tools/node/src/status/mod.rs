@@ -8,6 +8,7 @@ mod free_space;
 pub(crate) mod last_answer;
 mod master_key;
 pub(crate) mod metrics;
+pub(crate) mod minio_metrics;
 pub(crate) mod node_admin;
 pub(crate) mod partitions;
 pub(crate) mod server_info;

@@ -6,6 +6,7 @@ use crate::status::last_answer::{Answer, Asker, LastAnswer};
 use crate::status::metrics::{
     certificate_expiry, metrics, of_flushes, of_future_snapshots, of_links, of_volume,
 };
+use crate::status::minio_metrics::MinioMetrics;
 use crate::status::server_info::{awaits_only_leaders, disk_usages, server_info};
 use crate::status::{attention, broken_links, changed_nodes, master_key, stop_check, workers};
 use crate::topology::{change, recode};
@@ -30,6 +31,7 @@ use buckets_tls::ServedCertificates;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -71,12 +73,17 @@ pub(crate) struct StoreAdmin {
     /// Each answer is a request to all nodes.
     statuses: Asker<NodeStatus>,
     options: StoreAdminOptions,
+    minio_metrics: Rc<MinioMetrics>,
 }
 
 impl StoreAdmin {
-    pub(crate) fn new(store: Store, options: StoreAdminOptions) -> StoreAdmin {
+    pub(crate) fn new(
+        store: Store,
+        options: StoreAdminOptions,
+        minio_metrics: Rc<MinioMetrics>,
+    ) -> StoreAdmin {
         store.check_space_with(change::check_space);
-        StoreAdmin { store, statuses: Asker::new(options.last_status.clone()), options }
+        StoreAdmin { store, statuses: Asker::new(options.last_status.clone()), options, minio_metrics }
     }
 
     async fn status(&self, age_max: Duration) -> Result<Arc<Answer<NodeStatus>>, ObjectError> {
@@ -407,6 +414,10 @@ impl NodeAdmin for StoreAdmin {
             Ok(moves)
         }
         .boxed_local()
+    }
+
+    fn minio_metrics<'a>(&'a self, path: &'a str, with_buckets: bool) -> LocalBoxFuture<'a, String> {
+        self.minio_metrics.scrape(path, with_buckets).map(Option::unwrap_or_default).boxed_local()
     }
 
     fn metrics(&self) -> LocalBoxFuture<'_, String> {

@@ -22,6 +22,7 @@ pub use usage::NodeUsage;
 use super::Shared;
 use super::socket::connection_table::{ConnectionState, TrackedConnection};
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::route::Operation;
 use adaptive_limit::AdaptiveLimit;
 use buckets_env::{Env, FairShares, Instant, NO_ACCOUNT};
 use buckets_identity::{Caller, RateLimits};
@@ -125,6 +126,8 @@ pub struct RequestPermit<'a> {
     /// Since when it has priority, if its sender is quiet.
     priority_since: Option<Instant>,
     limited: Vec<Limited>,
+    /// As what the metrics count it.
+    operation: Option<Operation>,
 }
 
 /// A request that counts against the limits of an account, a user or a bucket.
@@ -162,8 +165,15 @@ impl<'a> RequestPermit<'a> {
         shared.counters().in_flight(true);
         let idle_since = entry.begin_request().filter(|_| sender.account == NO_ACCOUNT);
         let priority_since = shared.turns.begin_priority(&shared.env, sender, || shares.taken_by(sender));
-        let mut permit =
-            RequestPermit { shared, entry, sender, idle_since, priority_since, limited: Vec::new() };
+        let mut permit = RequestPermit {
+            shared,
+            entry,
+            sender,
+            idle_since,
+            priority_since,
+            limited: Vec::new(),
+            operation: None,
+        };
         // A tenant that uses up its limits must not hold up the start of a node.
         if let Some(caller) = caller
             && !(shared.node_admin.serves_set_up() && caller.is_unlimited_root())
@@ -173,6 +183,13 @@ impl<'a> RequestPermit<'a> {
             permit.limit(LimitHolder::Account(&caller.identity.account), &caller.account_limits)?;
         }
         Ok(permit)
+    }
+
+    /// Counts the request as in progress for this operation. Must be called only once.
+    pub(super) fn counted_as(mut self, operation: Operation) -> RequestPermit<'a> {
+        self.shared.counters().operation_in_flight(operation, true);
+        self.operation = Some(operation);
+        self
     }
 
     /// Counts the request against more limits.
@@ -241,6 +258,9 @@ impl Drop for RequestPermit<'_> {
             self.shared.turns.end_priority(since, self.shared.env.now());
         }
         self.shared.counters().in_flight(false);
+        if let Some(operation) = self.operation {
+            self.shared.counters().operation_in_flight(operation, false);
+        }
         self.entry.end_request(self.idle_since.unwrap_or_else(|| self.shared.env.now()));
     }
 }

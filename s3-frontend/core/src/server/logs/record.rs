@@ -8,7 +8,18 @@ use crate::server::Shared;
 use crate::server::options::Serves;
 use crate::server::socket::transport::Transport;
 use crate::server::telemetry::slow_requests::{SLOW_AFTER, SlowEntry};
+use crate::server::telemetry::tally::RequestCounts;
 use buckets_env::Instant;
+
+/// Counts a request for MinIO's metrics.
+pub(in crate::server) fn tally(shared: &Shared, operation: Operation, bucket: &str, request: &RequestCounts) {
+    if operation.is_of_clients() {
+        // MinIO does not count the request that creates a bucket for that bucket.
+        let exists =
+            || operation != Operation::CreateBucket && shared.store.look_at_bucket(bucket, |_| ()).is_some();
+        shared.counters().tally().count(operation, bucket, request, exists);
+    }
+}
 
 /// Records a request that ended `now`. `had_permit`: it was admitted ([`crate::server::admission::RequestPermit`]).
 pub(in crate::server) fn record(

@@ -2,6 +2,7 @@
 //!
 //! What must hold: each core writes only its own counters, without atomic additions; a reader sums over the cores.
 
+use super::tally::{RequestFigures, Tally};
 use crate::protocol::http::response::STATUSES;
 use crate::protocol::s3::error::Code;
 use crate::protocol::s3::route::Operation;
@@ -9,6 +10,7 @@ use crate::server::admission::Refusal;
 use buckets_engine::activity::Activity;
 use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Upper bounds of the histogram of durations, in microseconds.
@@ -39,6 +41,7 @@ struct OperationCounters {
     /// Not cumulative; the last one is for durations above all bounds.
     durations: [Counter; BUCKETS_US.len() + 1],
     duration_us: Counter,
+    in_flight: Counter,
 }
 
 impl OperationCounters {
@@ -48,6 +51,7 @@ impl OperationCounters {
             errors: std::array::from_fn(|_| Counter::default()),
             durations: std::array::from_fn(|_| Counter::default()),
             duration_us: Counter::default(),
+            in_flight: Counter::default(),
         }
     }
 }
@@ -55,6 +59,7 @@ impl OperationCounters {
 /// The counters of one core.
 pub struct CoreMetrics {
     operations: Vec<OperationCounters>,
+    tally: Mutex<Tally>,
     pub(crate) received_bytes: Counter,
     pub(crate) sent_bytes: Counter,
     auth_success: Counter,
@@ -80,6 +85,7 @@ impl CoreMetrics {
     fn new() -> CoreMetrics {
         CoreMetrics {
             operations: Operation::ALL.iter().map(|_| OperationCounters::new()).collect(),
+            tally: Mutex::default(),
             received_bytes: Counter::default(),
             sent_bytes: Counter::default(),
             auth_success: Counter::default(),
@@ -131,6 +137,15 @@ impl CoreMetrics {
 
     pub(crate) fn in_flight(&self, begins: bool) {
         if begins { self.in_flight.add(1) } else { self.in_flight.subtract(1) }
+    }
+
+    pub(crate) fn operation_in_flight(&self, operation: Operation, begins: bool) {
+        let counter = &self.operations[operation as usize].in_flight;
+        if begins { counter.add(1) } else { counter.subtract(1) }
+    }
+
+    pub(crate) fn tally(&self) -> MutexGuard<'_, Tally> {
+        self.tally.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// All requests of clients together.
@@ -186,6 +201,29 @@ impl Metrics {
 
     fn sum(&self, counter: impl Fn(&CoreMetrics) -> &Counter) -> u64 {
         self.cores.iter().map(|core| counter(core).read()).fold(0, u64::wrapping_add)
+    }
+
+    /// Drops what was counted for buckets that no longer exist.
+    pub fn forget_deleted_buckets(&self, exists: &dyn Fn(&str) -> bool) {
+        self.cores.iter().for_each(|core| core.tally().forget_deleted(exists));
+    }
+
+    /// The requests of clients to all cores, with those to the busiest of the wanted buckets.
+    pub fn request_figures(&self, is_wanted: &dyn Fn(&str) -> bool) -> RequestFigures {
+        let wrong_signatures = self.sum(|core| &core.auth_failure);
+        let mut figures = RequestFigures { wrong_signatures, ..RequestFigures::default() };
+        self.cores.iter().for_each(|core| core.tally().add_to(&mut figures, is_wanted));
+        figures.keep_busiest_buckets();
+        for operation in Operation::ALL.iter().filter(|operation| operation.is_of_clients()) {
+            let at = *operation as usize;
+            figures.wrong_times +=
+                self.sum(|core| &core.operations[at].errors[Code::RequestTimeTooSkewed as usize]);
+            let in_flight = self.sum(|core| &core.operations[at].in_flight);
+            if in_flight > 0 || figures.operations.contains_key(operation.name()) {
+                figures.in_flight.insert(operation.name().to_owned(), in_flight);
+            }
+        }
+        figures
     }
 
     /// All of them, summed over the cores, in Prometheus' text format.

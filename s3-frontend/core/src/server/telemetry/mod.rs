@@ -5,4 +5,5 @@ pub mod log_limit;
 pub mod metrics;
 pub mod slow_requests;
 pub(super) mod span_queue;
+pub mod tally;
 pub(super) mod trace;

@@ -1,0 +1,43 @@
+//! Carries [figures](crate::stats::figures) between the nodes.
+
+use super::store::Store;
+use crate::map::NodeState;
+use crate::net::message::{NodeRequest, Reply};
+use crate::stats::figures::{CollectFigures, Totals};
+use crate::times;
+use bytes::Bytes;
+use futures::future::join_all;
+
+impl Store {
+    /// Sets who collects the figures of this node when another one asks.
+    pub fn collect_figures_with(&self, collect: CollectFigures) {
+        self.core.hooks.figures.replace(Some(collect));
+    }
+
+    /// The figures of the other nodes that answer within a second. Nodes of older releases are not asked.
+    pub async fn figures_of_others(&self, query: &str) -> Vec<Bytes> {
+        let core = &self.core;
+        let request = NodeRequest::GetFigures { query: query.to_owned() };
+        let asked = core.map.other_nodes().filter(|index| {
+            let node = core.map.node(*index);
+            node.state() == NodeState::Up && node.newest_level() >= NodeRequest::FIGURES_LEVEL
+        });
+        let requests: Vec<_> =
+            asked.map(|node| core.nodes.send_to_node(node, &request, times::QUESTION_TIMEOUT)).collect();
+        let figures = join_all(requests).await.into_iter().filter_map(|answer| match answer {
+            Ok(Reply::Document(figures)) => figures,
+            _ => None,
+        });
+        figures.collect()
+    }
+
+    /// The sums over the cores of this node; `None` if one does not answer.
+    pub async fn totals(&self) -> Option<Totals> {
+        let ask = |number| self.core.call(number, async |core| core.nodes.totals());
+        let mut sum = Totals::default();
+        for totals in join_all((0..self.core.cores()).map(ask)).await {
+            sum.add(totals.ok()?);
+        }
+        Some(sum)
+    }
+}

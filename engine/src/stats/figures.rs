@@ -1,0 +1,41 @@
+//! Figures for a scrape that covers all nodes. The program collects and encodes those of its node; the engine carries them, and adds totals.
+
+use bytes::Bytes;
+use futures::future::LocalBoxFuture;
+use serde::{Deserialize, Serialize};
+use std::rc::Rc;
+
+/// Returns the figures of this node for a query. `None`: it cannot tell them.
+pub type CollectFigures = Rc<dyn Fn(String) -> LocalBoxFuture<'static, Option<Bytes>>>;
+
+/// What a core or a node has counted since its start, beside [`super::counters::CoreCounters`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct Totals {
+    /// Bytes of messages to other nodes.
+    pub sent_bytes: u64,
+    /// Bytes of messages from other nodes.
+    pub received_bytes: u64,
+    /// Parts whose lost or damaged chunks were written again. Moves do not count.
+    pub repairs_done: u64,
+    /// Attempts at that which could not write all chunks.
+    pub repairs_failed: u64,
+    /// When the last attempt ended.
+    pub last_repair_unix_ms: Option<u64>,
+}
+
+impl Totals {
+    pub(crate) fn add(&mut self, other: Totals) {
+        self.sent_bytes += other.sent_bytes;
+        self.received_bytes += other.received_bytes;
+        self.repairs_done += other.repairs_done;
+        self.repairs_failed += other.repairs_failed;
+        self.last_repair_unix_ms = self.last_repair_unix_ms.max(other.last_repair_unix_ms);
+    }
+
+    pub(crate) fn count_repair(&mut self, is_done: bool, unix_ms: u64) {
+        self.repairs_done += u64::from(is_done);
+        self.repairs_failed += u64::from(!is_done);
+        self.last_repair_unix_ms = Some(unix_ms);
+    }
+}

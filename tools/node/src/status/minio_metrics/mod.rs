@@ -1,0 +1,236 @@
+//! The series that MinIO serves at its paths for metrics, so that its dashboards and alerts keep working.
+//!
+//! Invariants:
+//! - A value that is not known has no sample. A node that does not answer has no series.
+//! - Paths that need no token name no bucket, and make each core ask the other nodes at most once a second.
+//! - The text is written on another thread, because it grows with nodes, buckets and operations.
+
+mod disks;
+mod page;
+mod requests;
+mod route;
+mod system;
+mod usage;
+
+use crate::status::last_answer::{Asker, LastAnswer};
+use crate::status::server_info::server_info;
+use buckets_admin_api::SetInfo;
+use buckets_engine::figures::Totals;
+use buckets_engine::map::NodeMap;
+use buckets_engine::object::status::NodeStatus;
+use buckets_engine::object::store::Store;
+use buckets_s3::server::{Metrics, RequestFigures};
+use futures::FutureExt;
+use futures::future::{OptionFuture, join3};
+use page::{Page, Samples};
+use route::Route;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use usage::BucketUsage;
+
+const SURVEY_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// What only a node itself knows. Other nodes get it as JSON, so a new field needs a default.
+#[derive(Deserialize, Serialize)]
+struct NodeFigures {
+    node: String,
+    /// The label `server`: its host, and its port for S3.
+    server: String,
+    version: String,
+    unix_ms: u64,
+    requests: RequestFigures,
+    totals: Option<Totals>,
+    readings: system::Readings,
+    inodes: BTreeMap<String, system::Inodes>,
+}
+
+/// What a scrape needs to know of the deployment.
+struct Survey {
+    status: NodeStatus,
+    /// The [`NodeFigures`] of the other nodes, still encoded.
+    others: Vec<Vec<u8>>,
+    usage: Option<Vec<BucketUsage>>,
+}
+
+/// Answers the scrapes on one core.
+pub(crate) struct MinioMetrics {
+    store: Store,
+    map: Arc<NodeMap>,
+    metrics: Arc<Metrics>,
+    address: SocketAddr,
+    started_unix_ms: u64,
+    cluster_surveys: Asker<Survey>,
+    resource_surveys: Asker<Survey>,
+}
+
+impl MinioMetrics {
+    /// From now on, other nodes get the figures of this one. `address`: where it listens for S3.
+    pub(crate) fn start(
+        store: &Store,
+        map: Arc<NodeMap>,
+        metrics: Arc<Metrics>,
+        address: SocketAddr,
+    ) -> Rc<Self> {
+        // Alerts take a change of this time for a restart, so all cores have the same.
+        static STARTED_UNIX_MS: std::sync::OnceLock<u64> = std::sync::OnceLock::new();
+        let started = Rc::new(MinioMetrics {
+            store: store.clone(),
+            map,
+            metrics,
+            address,
+            started_unix_ms: *STARTED_UNIX_MS.get_or_init(|| store.env().unix_millis()),
+            cluster_surveys: Asker::new(LastAnswer::default()),
+            resource_surveys: Asker::new(LastAnswer::default()),
+        });
+        let weak = Rc::downgrade(&started);
+        store.collect_figures_with(Rc::new(move |path: String| {
+            let metrics = weak.upgrade();
+            let collect = async move {
+                let figures = metrics?.own_figures(Route::of(&path)?).await?;
+                serde_json::to_vec(&figures).ok().map(Into::into)
+            };
+            collect.boxed_local()
+        }));
+        started
+    }
+
+    /// `None` if the path is not one of MinIO, or the node is too busy to tell its state.
+    pub(crate) async fn scrape(&self, path: &str, with_buckets: bool) -> Option<String> {
+        let route = Route::of(path).filter(|route| with_buckets || !route.may_name_buckets())?;
+        let env = self.store.env();
+        let unshared = Asker::new(LastAnswer::default());
+        let surveys = match route {
+            Route::Cluster => &self.cluster_surveys,
+            Route::Resource => &self.resource_surveys,
+            _ => &unshared,
+        };
+        let ask = self.survey(&route, path).map(|survey| survey.ok_or(())).boxed_local();
+        let survey = surveys.answer(SURVEY_AGE_MAX, || env.now(), ask).await.ok()?;
+        let own = self.own_figures(route.clone()).await?;
+        let age = env.now().since(survey.at);
+        self.store.compute(move || write(route, &survey.content, own, age)).await.ok()
+    }
+
+    async fn survey(&self, route: &Route, path: &str) -> Option<Survey> {
+        let store = &self.store;
+        let status =
+            async { if route.has_all_disks() { store.status_of_all().await } else { store.status().await } };
+        let others = OptionFuture::from(route.has_all_nodes().then(|| store.figures_of_others(path)));
+        let usage =
+            OptionFuture::from(route.has_usage().then(|| usage::collect(store, route.may_name_buckets())));
+        let (status, others, usage) = join3(status, others, usage).await;
+        let others = others.into_iter().flatten().map(Vec::from).collect();
+        Some(Survey { status: status.ok()?, others, usage: usage.flatten() })
+    }
+
+    async fn own_figures(&self, route: Route) -> Option<NodeFigures> {
+        if route.may_name_buckets() {
+            self.metrics.forget_deleted_buckets(&|name| self.store.look_at_bucket(name, |_| ()).is_some());
+        }
+        let totals = self.store.totals().await;
+        let unix_ms = self.store.env().unix_millis();
+        let started_unix_ms = self.started_unix_ms;
+        let server = self.server_label();
+        let map = self.map.clone();
+        let metrics = self.metrics.clone();
+        let collect = move || {
+            let mut inodes = BTreeMap::new();
+            if matches!(route, Route::Node | Route::Resource | Route::V3(_)) {
+                for (_, disk) in map.disks_of(map.own).filter(|(index, _)| map.in_service(*index)) {
+                    inodes.extend(
+                        system::inodes(&disk.path).map(|found| (disk.path.display().to_string(), found)),
+                    );
+                }
+            }
+            NodeFigures {
+                node: map.own_node().name.clone(),
+                server,
+                version: buckets_env::release::version().to_owned(),
+                unix_ms,
+                requests: metrics.request_figures(&|bucket| route.has_requests_to(bucket)),
+                totals,
+                readings: system::read(started_unix_ms, unix_ms),
+                inodes,
+            }
+        };
+        self.store.compute(collect).await.ok()
+    }
+
+    fn server_label(&self) -> String {
+        let port = self.address.port();
+        match self.map.own_node().name.rsplit_once(':') {
+            Some((host, _)) => format!("{host}:{port}"),
+            None if self.address.ip().is_unspecified() => format!("127.0.0.1:{port}"),
+            None => self.address.to_string(),
+        }
+    }
+}
+
+fn write(route: Route, survey: &Survey, own: NodeFigures, age: Duration) -> String {
+    let sets = server_info(&survey.status).sets;
+    let mut page = Page::new(route);
+    write_deployment(&mut page.unlabelled().and(["server", ""], &own.server), survey, &sets, age);
+    let others = survey.others.iter().filter_map(|json| serde_json::from_slice::<NodeFigures>(json).ok());
+    let nodes: Vec<NodeFigures> = std::iter::once(own).chain(others).collect();
+    for node in &nodes {
+        // Containers on one host may have the same port for S3.
+        let is_unique = nodes.iter().filter(|other| other.server == node.server).count() == 1;
+        let server = if is_unique { &node.server } else { &node.node };
+        write_node(&mut page.unlabelled().and(["server"; 2], server), &survey.status, &sets, node);
+    }
+    page.into_text()
+}
+
+fn write_deployment(out: &mut Samples<'_>, survey: &Survey, sets: &[SetInfo], age: Duration) {
+    let route = out.route().clone();
+    if matches!(route, Route::Cluster | Route::Node | Route::V3(_)) {
+        disks::write_node_counts(out, &survey.status);
+    }
+    if matches!(route, Route::Node | Route::V3(_)) {
+        disks::write_parity(out, sets);
+    }
+    if matches!(route, Route::Cluster | Route::V3(_)) {
+        disks::write_cluster(out, &survey.status, sets);
+    }
+    let Some(buckets) = &survey.usage else { return };
+    if route != Route::Buckets {
+        usage::write_sums(out, buckets, age);
+    }
+    if route.may_name_buckets() {
+        usage::write_buckets(out, buckets, age);
+    }
+}
+
+fn write_node(out: &mut Samples<'_>, status: &NodeStatus, sets: &[SetInfo], node: &NodeFigures) {
+    let route = out.route().clone();
+    requests::write_buckets(out, &node.requests);
+    if matches!(route, Route::Cluster | Route::Node | Route::V3(_)) {
+        requests::write_node(out, &node.requests);
+        out.with(["version"; 2], &node.version).gauge(
+            ["software_version_info", ""],
+            "The release of Buckets.",
+            0,
+        );
+        if let Some(totals) = &node.totals
+            && status.nodes.len() > 1
+        {
+            requests::write_traffic_between_nodes(out, totals);
+        }
+    }
+    if matches!(route, Route::Cluster | Route::V3(_)) {
+        system::write_process(out, &node.readings);
+        if let Some(totals) = &node.totals {
+            requests::write_repairs(out, totals, node.unix_ms);
+        }
+    }
+    if matches!(route, Route::Node | Route::Resource | Route::V3(_)) {
+        disks::write_node(out, status, sets, &node.node, &node.inodes);
+    }
+    if matches!(route, Route::Resource | Route::V3(_)) {
+        system::write_machine(out, &node.readings);
+    }
+}

@@ -17,6 +17,7 @@ mod access_key;
 mod account;
 mod account_limit;
 mod caller;
+pub mod directory;
 mod edit;
 mod error;
 mod group;
@@ -56,7 +57,7 @@ pub use record::{
 pub use renewal::keys_to_renew;
 pub use session::{Session, SessionKey, SessionOf, SessionPolicies};
 pub use sign_in::{
-    AuthorizationRequest, Credentials, IdentityProviders, ProviderSettings, SignInError, SignInMethods,
-    SignInResult, SignedIn,
+    AuthorizationRequest, Credentials, IdentityProviders, LookupResult, ProviderSettings, SignInError,
+    SignInMethods, SignInResult, SignedIn,
 };
 pub use tags::{TAGS_MAX, Tagged};

@@ -1,7 +1,8 @@
 //! Sign-ins: an identity provider says who somebody is.
 
+use crate::directory::{DirectoryEntry, EntryKind, group_for, is_dn};
 use crate::policy::policy_text;
-use crate::record::{Group, OpenIdProvider, Record, Records, get_of_account, other_spelling};
+use crate::record::{Group, OpenIdProvider, Permissions, Records, get_of_account};
 use crate::session::SessionOf;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -41,7 +42,7 @@ pub struct SignedIn {
     pub audience: String,
     /// The managed policies that the provider gives them.
     pub policies: Vec<String>,
-    /// The groups to which they belong, as the provider says.
+    /// The groups to which they belong, as the provider says. A directory adds the DNs of the user and of these groups.
     pub groups: Vec<String>,
     /// What else the provider says of them, by the names of condition keys: `jwt:email`.
     pub claims: Vec<(String, String)>,
@@ -114,7 +115,19 @@ pub trait IdentityProviders: Debug + Send + Sync {
         request: AuthorizationRequest,
         answer: Box<dyn FnOnce(Result<String, SignInError>) + Send>,
     );
+    /// Looks up a DN, or the name with which a user signs in. `answer` is called later, on any thread.
+    fn find_in_directory(
+        &self,
+        _kind: EntryKind,
+        _name: String,
+        answer: Box<dyn FnOnce(LookupResult) + Send>,
+    ) {
+        answer(Err(SignInError::NotConfigured));
+    }
 }
+
+/// `None`: the directory has no such entry.
+pub type LookupResult = Result<Option<DirectoryEntry>, SignInError>;
 
 impl SignedIn {
     /// Whose permissions they have in an account: those of the policies and groups with the names that the provider gives. `None` if the account has none
@@ -124,20 +137,20 @@ impl SignedIn {
         let policies: Vec<String> = policies.cloned().collect();
         let groups = self.groups_in(records, account);
         let [provider, subject] = [&self.provider, &self.subject].map(String::clone);
-        let has_any = !policies.is_empty() || !groups.is_empty();
+        // The group of a DN stays after its last policy is detached, because removing it would end sessions.
+        let counts = |name: &str, group: &Group| !is_dn(name) || group.permissions != Permissions::default();
+        let has_any = !policies.is_empty() || groups.iter().any(|(name, group)| counts(name, group));
+        let groups = groups.into_iter().map(|(name, group)| (name, group.id)).collect();
         let claims = self.claims.clone();
         has_any.then_some(SessionOf::Federated { provider, subject, policies, groups, claims })
     }
 
-    /// The names and ids of their groups that exist in an account. A directory ignores case, and its names may have spaces, which are `-` here.
-    fn groups_in(&self, records: &Records, account: &str) -> Vec<(String, String)> {
-        let group = |name: String| Some((name.clone(), get_of_account::<Group>(records, account, &name)?.id));
-        let alike = |name: &str| {
-            let name = name.split_whitespace().collect::<Vec<_>>().join("-");
-            group(other_spelling(records, Group::KIND, account, &name).unwrap_or(name))
+    /// Their groups that exist in an account, by name.
+    fn groups_in(&self, records: &Records, account: &str) -> BTreeMap<String, Group> {
+        let named = |name: &String| match self.provider.as_str() {
+            "ldap" => group_for(records, account, name),
+            _ => Some((name.clone(), get_of_account(records, account, name)?)),
         };
-        let named =
-            |name: &String| group(name.clone()).or_else(|| alike(name).filter(|_| self.provider == "ldap"));
-        self.groups.iter().filter_map(named).collect::<BTreeMap<_, _>>().into_iter().collect()
+        self.groups.iter().filter_map(named).collect()
     }
 }

@@ -5,7 +5,8 @@
 mod entry;
 
 use crate::{IntegrationsError, SignIns, authorities, path_text, read_secret, trust};
-use buckets_identity::{SignInError, SignInResult, SignedIn};
+use buckets_identity::directory::{DirectoryEntry, EntryKind, is_dn, normalized_dn};
+use buckets_identity::{LookupResult, SignInError, SignInResult, SignedIn};
 use entry::{Entry, GROUP_NUMBER};
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, Scope, ldap_escape, parse_filter};
 use reqwest::Url;
@@ -19,6 +20,8 @@ use std::time::Duration;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// LDAP's code for a wrong password.
 const INVALID_CREDENTIALS: u32 = 49;
+/// Its codes for a DN that names nothing, and for an invalid one.
+const NO_SUCH_ENTRY: [u32; 2] = [32, 34];
 /// Nested groups of one user. Active Directory allows about a thousand.
 const GROUPS_MAX: usize = 2000;
 /// Groups whose own groups are looked up with one search.
@@ -50,7 +53,7 @@ pub struct LdapSection {
     pub user_filter: Option<String>,
     /// Where groups are. Their `cn` is the name of a group of this deployment. Example: `"ou=groups,dc=example,dc=com"`.
     pub groups: String,
-    /// The attribute with the DNs of their members, or `memberUid`, which has their names. Default: `"member"`.
+    /// The attribute with the DNs of their members, or `memberUid`, which has their names; empty: no groups. Default: `"member"`.
     #[serde(default = "group_member_default")]
     pub group_member: String,
     /// Finds the groups of a user, instead of `group_member`. `%d` is their DN, and `%s` their name. Example: `"(uniqueMember=%d)"`.
@@ -136,6 +139,10 @@ impl LdapSection {
         }
     }
 
+    fn has_groups(&self) -> bool {
+        self.group_filter.is_some() || !self.group_member.is_empty()
+    }
+
     fn has_posix_groups(&self) -> bool {
         self.group_filter.is_none() && self.group_member.eq_ignore_ascii_case("memberUid")
     }
@@ -163,6 +170,9 @@ impl LdapSection {
         for (setting, [one, other], example) in
             [("user", users, "(uid=%s)"), ("group", groups, "(member=%d)")]
         {
+            if setting == "group" && !self.has_groups() {
+                continue;
+            }
             if one == other || !one.starts_with('(') || parse_filter(&one).is_err() {
                 return Err(format!(
                     "ldap.{setting}_filter: expected a filter such as {example} (found {one:?})"
@@ -222,7 +232,8 @@ impl Directory {
         let found = search(&mut ldap, users, &filter, &[user_name, GROUP_NUMBER]).await?;
         let [user] = found.as_slice() else { return Err(wrong()) };
         let name = user.name().ok_or_else(wrong)?;
-        let groups = self.groups_of(&mut ldap, user, name).await?;
+        let mut groups = self.groups_of(&mut ldap, user, name).await?;
+        groups.push(user.dn.clone());
         let bound = ldap.simple_bind(&user.dn, password).await.map_err(unavailable)?;
         match bound.rc {
             0 => {}
@@ -242,6 +253,32 @@ impl Directory {
             ],
             token_claims: Vec::new(),
         })
+    }
+
+    /// The entry with this DN, if it is where entries of its kind are. Users are also found by their names.
+    pub(crate) async fn find(&self, kind: EntryKind, name: &str) -> LookupResult {
+        let LdapSection { users, user_name, groups, .. } = &self.settings;
+        let is_user = kind == EntryKind::User;
+        let attributes = [user_name.as_str(), GROUP_NUMBER];
+        let mut ldap = self.connect().await?;
+        let found = match (is_dn(name), is_user) {
+            (false, true) => {
+                search(&mut ldap, users, &self.settings.filter_for_user(name.trim()), &attributes).await?
+            }
+            (true, true) if is_below(name, users) => read(&mut ldap, name, &attributes).await?,
+            (true, false) if self.settings.has_groups() && is_below(name, groups) => {
+                read(&mut ldap, name, &["cn"]).await?
+            }
+            _ => Vec::new(),
+        };
+        let [entry] = found.as_slice() else { return Ok(None) };
+        let groups = match entry.name() {
+            _ if !is_user => Vec::new(),
+            Some(name) => self.groups_of(&mut ldap, entry, name).await?,
+            None => return Ok(None),
+        };
+        let _ = ldap.unbind().await;
+        Ok(normalized_dn(&entry.dn).map(|dn| DirectoryEntry::new(dn, groups)))
     }
 
     /// A connection as the account that looks up users.
@@ -265,9 +302,12 @@ impl Directory {
         Ok(ldap)
     }
 
-    /// The names of the groups of a user. `name`: as the directory writes it, because `memberUid` does not ignore case.
+    /// The names and the DNs of the groups of a user. `name`: as the directory writes it, because `memberUid` does not ignore case.
     async fn groups_of(&self, ldap: &mut Ldap, user: &Entry, name: &str) -> Result<Vec<String>, SignInError> {
         let settings = &self.settings;
+        if !settings.has_groups() {
+            return Ok(Vec::new());
+        }
         let mut filters = vec![settings.filter_for_groups(&user.dn, name)];
         if settings.has_posix_groups() {
             filters = vec![format!("(memberUid={})", ldap_escape(name))];
@@ -280,7 +320,9 @@ impl Directory {
         while !filters.is_empty() {
             let any = filters.split_off(filters.len().saturating_sub(GROUPS_PER_SEARCH)).concat();
             for group in search(ldap, &settings.groups, &format!("(|{any})"), &["cn"]).await? {
-                names.extend(group.name().cloned());
+                // A group must not get the policies of another entry by having its DN as a name.
+                names.extend(group.name().filter(|name| !is_dn(name)).cloned());
+                names.insert(group.dn.clone());
                 // Groups may contain each other. One must not get the groups of a user with its name, so its DN stands for that, too.
                 if settings.nested_groups && seen.insert(group.dn.clone()) {
                     filters.push(settings.filter_for_groups(&group.dn, &group.dn));
@@ -296,6 +338,21 @@ impl Directory {
 
 fn unavailable(error: impl Into<LdapError>) -> SignInError {
     SignInError::Unavailable(error.into().to_string())
+}
+
+fn is_below(dn: &str, base: &str) -> bool {
+    let [dn, base] = [dn, base].map(|text| normalized_dn(text).unwrap_or_default().to_lowercase());
+    base.is_empty() || dn == base || dn.ends_with(&format!(",{base}"))
+}
+
+/// The entry with this DN, or none.
+async fn read(ldap: &mut Ldap, dn: &str, attributes: &[&str]) -> Result<Vec<Entry>, SignInError> {
+    let found = ldap.search(dn, Scope::Base, "(objectClass=*)", attributes).await.map_err(unavailable)?;
+    if NO_SUCH_ENTRY.contains(&found.1.rc) {
+        return Ok(Vec::new());
+    }
+    let (found, _) = found.success().map_err(unavailable)?;
+    Ok(found.into_iter().filter_map(Entry::of).collect())
 }
 
 /// The entries below `base` that match. Fails if the server leaves some out.

@@ -20,9 +20,10 @@ mod url;
 mod vault;
 mod webhook;
 
+use buckets_identity::directory::EntryKind;
 use buckets_identity::{
-    AuthorizationRequest, Credentials, IdentityProviders, ProviderSettings, SignInError, SignInMethods,
-    SignInResult,
+    AuthorizationRequest, Credentials, IdentityProviders, LookupResult, ProviderSettings, SignInError,
+    SignInMethods, SignInResult,
 };
 use ca_files::CaFile;
 pub use events::{EventsSection, WhenFull};
@@ -198,6 +199,16 @@ impl IdentityProviders for Integrations {
                     directory.sign_in(&user, &password).await
                 }
             }
+        };
+        self.answer(work, answer);
+    }
+
+    fn find_in_directory(&self, kind: EntryKind, name: String, answer: Box<dyn FnOnce(LookupResult) + Send>) {
+        let directory = self.ldap.clone();
+        let work = async move {
+            let directory = directory.ok_or(SignInError::NotConfigured)?;
+            let _sign_in = directory.sign_ins.begin()?;
+            directory.find(kind, &name).await
         };
         self.answer(work, answer);
     }

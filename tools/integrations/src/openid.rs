@@ -52,7 +52,7 @@ pub struct OpenIdSection {
     /// Whether the console offers this provider. Default: `true`.
     #[serde(default = "console_default")]
     pub console: bool,
-    /// Where the discovery document is, if nodes cannot read it below `issuer`. Example: `"https://..."`.
+    /// Where the discovery document is, if nodes reach the provider by another name than `issuer`. Example: `"https://..."`.
     pub discovery_url: Option<String>,
     /// Where the keys are, if nodes cannot read them where that document says. Example: `"https://..."`.
     pub keys_url: Option<String>,
@@ -64,7 +64,7 @@ pub struct OpenIdSection {
     pub minio: Option<MinioOpenId>,
 }
 
-/// A provider from MinIO's variables. These name no issuer, so the one in the discovery document counts. They may name a URL with http.
+/// A provider from MinIO's variables. These need not name an issuer, so the one in the discovery document counts, too. They may name a URL with http.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MinioOpenId {
     pub client_secret: Option<String>,
@@ -90,6 +90,17 @@ impl OpenIdSection {
             token_file: None,
             minio: None,
         }
+    }
+
+    /// The URL by which nodes reach the provider.
+    fn internal_url(&self) -> &str {
+        let url = self.discovery_url.as_deref().and_then(|url| url.split_once("/.well-known/"));
+        url.map_or(&self.issuer, |(base, _)| base)
+    }
+
+    /// Whether the provider may call itself by that URL, as Keycloak does without a fixed host name. Its keys must come from there, too.
+    fn may_have_two_names(&self) -> bool {
+        self.keys_url.is_none() && self.internal_url() != self.issuer
     }
 
     /// A relative path is relative to the configuration file.
@@ -190,7 +201,10 @@ pub(crate) fn issuer_of<'a>(providers: &'a [Provider], token: &str) -> Result<&'
     let issuers = providers.iter().filter(|provider| provider.is_issuer(claims));
     // Each client of a provider can have a section of its own.
     let found = issuers.max_by_key(|provider| meant(claims, &provider.settings.audience));
-    let foreign = || SignInError::Rejected("the token is from an unknown identity provider".to_owned());
+    let foreign = || {
+        let advice = "if the provider has two names, set `issuer` or MINIO_IDENTITY_OPENID_ISSUER to the one in the token";
+        SignInError::Rejected(format!("the token is from an unknown identity provider; {advice}"))
+    };
     found.ok_or_else(foreign)
 }
 
@@ -251,7 +265,7 @@ pub(crate) struct Provider {
     /// The issuer without its scheme, as AWS names providers.
     name: String,
     http: Client,
-    /// See [`MinioOpenId`].
+    /// What the provider calls itself when a node asks. Tokens may name it instead of the issuer in the settings.
     discovered_issuer: OnceLock<String>,
     /// The keys that were read last, and when. Locked only for a moment.
     keys: Mutex<Option<(Instant, KeySet)>>,
@@ -317,12 +331,13 @@ impl Provider {
         })
     }
 
-    fn issuer(&self) -> &str {
-        self.discovered_issuer.get().unwrap_or(&self.settings.issuer)
+    fn is_named(&self, issuer: &str) -> bool {
+        issuer == self.settings.issuer || self.discovered_issuer.get().is_some_and(|known| known == issuer)
     }
 
     fn lacks_issuer(&self) -> bool {
-        self.settings.minio.is_some() && self.discovered_issuer.get().is_none()
+        (self.settings.minio.is_some() || self.settings.may_have_two_names())
+            && self.discovered_issuer.get().is_none()
     }
 
     pub(crate) async fn discover_issuer(&self) {
@@ -334,7 +349,7 @@ impl Provider {
 
     /// Whether a token names this provider, and no other one beside it, as its issuer.
     fn is_issuer(&self, claims: &Claims) -> bool {
-        claims.get("iss").and_then(Value::as_str) == Some(self.issuer())
+        claims.get("iss").and_then(Value::as_str).is_some_and(|issuer| self.is_named(issuer))
     }
 
     /// Who has the token.
@@ -386,7 +401,8 @@ impl Provider {
         request: &AuthorizationRequest,
     ) -> Result<String, SignInError> {
         let found = self.discover().await.map_err(SignInError::Unavailable)?;
-        let mut url = self.endpoint("authorization_endpoint", found.authorization_endpoint)?;
+        let page = found.authorization_endpoint.map(|page| self.for_browsers(&found.issuer, page));
+        let mut url = self.endpoint("authorization_endpoint", page)?;
         url.query_pairs_mut().extend_pairs([
             ("response_type", "code"),
             ("client_id", &self.settings.audience),
@@ -399,11 +415,21 @@ impl Provider {
         Ok(url.into())
     }
 
+    /// A provider that calls itself by its internal name also has that name in the address of its page.
+    fn for_browsers(&self, discovered_issuer: &str, page: String) -> String {
+        match page.strip_prefix(discovered_issuer) {
+            Some(path) if discovered_issuer == self.settings.internal_url() && path.starts_with('/') => {
+                format!("{}{path}", self.settings.issuer.trim_end_matches('/'))
+            }
+            _ => page,
+        }
+    }
+
     /// Fails if a code is from another provider. Otherwise one could send browsers on to another one, and would get the code of that
     /// (RFC 9207). Not all providers say who they are, so the console also has another redirect URI for each.
     pub(crate) fn check_issuer(&self, issuer: Option<&str>) -> Result<(), SignInError> {
         match issuer {
-            Some(issuer) if issuer != self.issuer() => {
+            Some(issuer) if !self.is_named(issuer) => {
                 Err(SignInError::Rejected("the code is from another identity provider".to_owned()))
             }
             _ => Ok(()),
@@ -519,11 +545,11 @@ impl Provider {
         let usual = || format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
         let document = self.settings.discovery_url.clone().unwrap_or_else(usual);
         let found: Discovery = self.read(&document).await?;
-        let issuer = match self.settings.minio {
-            Some(_) => self.discovered_issuer.get_or_init(|| found.issuer.clone()).as_str(),
-            None => issuer,
-        };
-        if found.issuer != issuer {
+        let is_internal = self.settings.may_have_two_names() && found.issuer == self.settings.internal_url();
+        if self.settings.minio.is_some() || is_internal || found.issuer == issuer {
+            self.discovered_issuer.get_or_init(|| found.issuer.clone());
+        }
+        if !self.is_named(&found.issuer) {
             return Err(format!(
                 "{document} has another issuer: expected {issuer:?} (found {:?})",
                 found.issuer
@@ -565,7 +591,9 @@ impl Provider {
     /// An address of the discovery document. Only a provider that is reached with http may name one without https: others could have the node send
     /// requests to any service here.
     fn address(&self, url: &str) -> Option<Url> {
-        let uses_http = self.settings.issuer.starts_with("http://");
+        let uses_http = [self.settings.issuer.as_str(), self.settings.internal_url()]
+            .iter()
+            .any(|url| url.starts_with("http://"));
         Url::parse(url).ok().filter(|url| match url.scheme() {
             "http" => uses_http && (is_safe(url) || self.settings.minio.is_some()),
             scheme => scheme == "https",

@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa, utils
 from bucketsd import Bucketsd
 from certificates import Authority
 from programs import Service
+from server_command import Server
 
 # Nodes outside of the cluster cannot reach it by this name, and never try.
 ISSUER = "https://localhost/cluster"
@@ -115,3 +116,35 @@ def test_each_algorithm_is_verified(node, algorithm):
 )
 def test_a_token_names_its_client_as_audience_or_as_authorized_party(node, claims, expected):
     assert expected in sign_in(node, token(**claims))
+
+
+class TwoNames(Service):
+    """Like Keycloak without a fixed host name, it calls itself by the name under which it is asked."""
+
+    def do_GET(self):
+        own = f"http://{self.headers['host']}/realms/main"
+        discovery = {"issuer": own, "jwks_uri": f"{own}/certs", "authorization_endpoint": f"{own}/auth"}
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(json.dumps({"keys": [published("RS256", RSA)]} if self.path.endswith("/certs") else discovery).encode())
+
+
+@pytest.mark.parametrize("named_by", ["setting", "variable"])
+def test_a_provider_with_two_names(named_by):
+    with TwoNames.run() as url:
+        internal, public = f"{url}/realms/main", f"{url}/realms/main".replace("http://127.0.0.1", "https://localhost")
+        discovery = f"{internal}/.well-known/openid-configuration"
+        if named_by == "setting":
+            node = Bucketsd().configure(f'[openid]\nissuer = "{public}"\naudience = "buckets"\ndiscovery_url = "{discovery}"\n').format()
+        else:
+            settings = {"ISSUER": public, "CLIENT_ID": "buckets", "CONFIG_URL": discovery}
+            node = Server("data", **{f"MINIO_IDENTITY_OPENID_{key}": value for key, value in settings.items()})
+        with node:
+            node.start()
+            for issuer in (internal, public):
+                assert f"<Provider>{public.removeprefix('https://')}<" in sign_in(node, token(iss=issuer, aud="buckets"))
+            assert "MINIO_IDENTITY_OPENID_ISSUER" in sign_in(node, token(iss=f"{url}/realms/other", aud="buckets"))
+            console = f"{node.endpoint}/buckets/console/"
+            answer = httpx.get(f"{console}openid", params={"redirect_uri": console}, timeout=60)
+            assert answer.headers["location"].startswith(f"{public}/auth?")
+            assert "is ignored" not in node.log()

@@ -77,7 +77,7 @@ member: uid=anna,ou=people,dc=org
 """
 
 
-def directory_server(folder, port):
+def directory_server(folder, port, more=""):
     """OpenLDAP, with these entries."""
     libraries = ":".join(map(str, [*SLAPD.glob("usr/lib/*-linux-gnu"), SLAPD / "usr/lib/ldap"]))
     environment = {**os.environ, "LD_LIBRARY_PATH": libraries}
@@ -85,7 +85,7 @@ def directory_server(folder, port):
         pytest.skip("there is no slapd")
     entries, configuration, data = folder / "entries.ldif", folder / "slapd.conf", folder / "directory"
     data.mkdir()
-    entries.write_text(ENTRIES)
+    entries.write_text(ENTRIES + more)
     configuration.write_text(SLAPD_CONF.format(SLAPD, data))
     slapd = (SLAPD / "usr/sbin/slapd", "-f", configuration)
     subprocess.run([*slapd[:1], "-Tadd", *slapd[1:], "-l", entries], env=environment, check=True)

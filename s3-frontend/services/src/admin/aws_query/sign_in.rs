@@ -9,6 +9,7 @@ use super::sts::{
     FoundRole, ROLE_SECONDS_MAX, account_of_role, assumed_role_user, assumed_seconds, check_not_denied,
     check_supported, credentials, find_role, keys_of_session, session_name, session_policies,
 };
+use buckets_identity::directory::is_dn;
 use buckets_identity::{
     Caller, Credentials, DEFAULT_ACCOUNT, OpenIdProvider, Session, SessionOf, SignInError, SignedIn,
     list_of_account, openid_provider_arn,
@@ -172,6 +173,7 @@ fn session_of_policies(
     let policies = session_policies(call, &records, DEFAULT_ACCOUNT, parameters)?;
     let of = who.permissions(&records, DEFAULT_ACCOUNT).ok_or_else(|| {
         let SignedIn { subject, policies, groups, .. } = who;
+        let groups: Vec<_> = groups.iter().filter(|name| who.provider != "ldap" || !is_dn(name)).collect();
         let message = format!(
             "{subject} has no permissions: the identity provider names the policies {policies:?} and groups {groups:?}, but none of them \
              exists here."

@@ -14,6 +14,7 @@ mod groups;
 mod identity_providers;
 mod info;
 mod instead;
+mod ldap;
 mod owner;
 mod policies;
 mod quota;
@@ -119,6 +120,14 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         (Post, "idp/builtin/policy/attach") => policies::associate(call, body, true).await,
         (Post, "idp/builtin/policy/detach") => policies::associate(call, body, false).await,
         (Get, "idp/builtin/policy-entities") => policies::entities(call),
+
+        (Post, "idp/ldap/policy/attach") => ldap::associate(call, body, true).await,
+        (Post, "idp/ldap/policy/detach") => ldap::associate(call, body, false).await,
+        (Get, "idp/ldap/policy-entities") => ldap::entities(call).await,
+        (Get, "idp/ldap/list-access-keys") => ldap::keys_of_one(call).await,
+        (Get, "idp/ldap/list-access-keys-bulk") => ldap::keys_of_many(call).await,
+        (Put, "idp/ldap/add-service-account") => Err(ldap::no_lasting_keys()),
+        (Get, "temporary-account-info") => Err(ldap::no_stored_sessions()),
 
         (Get, request) if request.starts_with(identity_providers::PREFIX) => {
             identity_providers::get(call, request)

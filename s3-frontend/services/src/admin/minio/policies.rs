@@ -22,12 +22,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// What a client wants to attach or detach.
 #[derive(Deserialize)]
-struct Association {
-    policies: Vec<String>,
+pub(super) struct Association {
+    pub(super) policies: Vec<String>,
     #[serde(default)]
-    user: String,
+    pub(super) user: String,
     #[serde(default)]
-    group: String,
+    pub(super) group: String,
 }
 
 /// By name. What this version cannot read is left out.
@@ -150,7 +150,7 @@ pub(super) async fn replace(call: &Call<'_>) -> MinioResult {
     Ok(Answer::Done)
 }
 
-fn check_exists<'a>(
+pub(super) fn check_exists<'a>(
     records: &Records,
     account: &str,
     names: impl IntoIterator<Item = &'a str>,

@@ -17,7 +17,7 @@ pub(super) fn apply(
             continue;
         }
         let section = openid(&provider)?;
-        if section.issuer.starts_with("http://") {
+        if section.discovery_url.as_ref().is_some_and(|url| url.starts_with("http://")) {
             let name = provider.name("CONFIG_URL");
             warnings
                 .push(format!("{name} has no TLS: anybody who can change the network traffic can sign in"));
@@ -31,8 +31,6 @@ pub(super) fn apply(
         if config.ldap.replace(ldap(&directory)?).is_some() {
             return Err(directory.error("SERVER_ADDR", "another directory is configured; remove one of them"));
         }
-        let advice = "users get the policies of the groups here that are named like theirs, not those of `mc idp ldap policy`";
-        warnings.push(format!("{}: {advice}; see docs/reference/sso.md", directory.name("SERVER_ADDR")));
     }
     Ok(())
 }
@@ -41,6 +39,10 @@ fn openid(provider: &Instance<'_>) -> Result<OpenIdSection, ServerError> {
     let url = provider.http_url("CONFIG_URL")?;
     let issuer = url.split_once("/.well-known/").map_or(url.as_str(), |(issuer, _)| issuer);
     let mut section = OpenIdSection::new(issuer, &provider.required("CLIENT_ID")?);
+    // MinIO has no such variable, because it accepts any issuer.
+    if provider.text("ISSUER").is_some() {
+        section.issuer = provider.http_url("ISSUER")?;
+    }
     section.name =
         provider.text("DISPLAY_NAME").unwrap_or_else(|| provider.id().unwrap_or_default().to_owned());
     section.discovery_url = Some(url);
@@ -70,6 +72,8 @@ fn ldap(directory: &Instance<'_>) -> Result<LdapSection, ServerError> {
     let user_filter = directory.required("USER_DN_SEARCH_FILTER")?;
     let user_name = user_filter.split_once("=%s").and_then(|(before, _)| before.rsplit('(').next());
     let no_name = || directory.error("USER_DN_SEARCH_FILTER", "it must be a filter such as (uid=%s)");
+    let has_groups =
+        ["GROUP_SEARCH_BASE_DN", "GROUP_SEARCH_FILTER"].iter().any(|key| directory.text(key).is_some());
     Ok(LdapSection {
         url: format!("{scheme}://{}", directory.required("SERVER_ADDR")?),
         start_tls,
@@ -80,9 +84,9 @@ fn ldap(directory: &Instance<'_>) -> Result<LdapSection, ServerError> {
         users: base("USER_DN_SEARCH_BASE_DN")?,
         user_name: user_name.ok_or_else(no_name)?.to_owned(),
         user_filter: Some(user_filter),
-        groups: base("GROUP_SEARCH_BASE_DN")?,
-        group_member: "member".to_owned(),
-        group_filter: Some(directory.required("GROUP_SEARCH_FILTER")?),
+        groups: if has_groups { base("GROUP_SEARCH_BASE_DN")? } else { String::new() },
+        group_member: if has_groups { "member" } else { "" }.to_owned(),
+        group_filter: has_groups.then(|| directory.required("GROUP_SEARCH_FILTER")).transpose()?,
         nested_groups: false,
     })
 }

@@ -1,0 +1,108 @@
+//! Users and groups of an LDAP directory, by their distinguished names (DNs).
+//!
+//! The policies of such an entry are those of the group here whose name is its DN. So they are stored, exported and sent to other
+//! sites like those of any group.
+
+use crate::record::{Group, Record, Records, get_of_account, other_spelling};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum EntryKind {
+    User,
+    Group,
+}
+
+/// A user or a group that the directory has.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DirectoryEntry {
+    pub dn: String,
+    /// The names and the DNs of a user's groups.
+    pub groups: Vec<String>,
+}
+
+impl DirectoryEntry {
+    pub fn new(dn: String, groups: Vec<String>) -> DirectoryEntry {
+        DirectoryEntry { dn, groups }
+    }
+}
+
+/// One spelling of a DN (RFC 4514): attributes in lower case, no needless spaces or escapes. `None` if the text is not a DN.
+pub fn normalized_dn(text: &str) -> Option<String> {
+    let digit = |byte: &u8| char::from(*byte).to_digit(16).map(|digit| digit as u8);
+    let mut dn = String::new();
+    let mut pair = Vec::new();
+    let mut rest = text.as_bytes();
+    while let [byte, after @ ..] = rest {
+        rest = after;
+        match (byte, after) {
+            (b',' | b'+', _) => {
+                add_pair(&mut dn, &std::mem::take(&mut pair))?;
+                dn.push(char::from(*byte));
+            }
+            (b'\\', [first, after @ ..]) => {
+                let coded = digit(first).zip(after.first().and_then(digit));
+                pair.push(coded.map_or(*first, |(high, low)| high << 4 | low));
+                rest = &after[usize::from(coded.is_some())..];
+            }
+            _ => pair.push(*byte),
+        }
+    }
+    add_pair(&mut dn, &pair)?;
+    Some(dn)
+}
+
+/// Adds `attribute=value`, which has no escapes yet.
+fn add_pair(dn: &mut String, pair: &[u8]) -> Option<()> {
+    let (attribute, value) = str::from_utf8(pair).ok()?.split_once('=')?;
+    let attribute = attribute.trim().to_ascii_lowercase();
+    if attribute.is_empty()
+        || !attribute.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte))
+    {
+        return None;
+    }
+    dn.push_str(&attribute);
+    dn.push('=');
+    for (at, character) in value.trim_matches(' ').char_indices() {
+        if ",+\"\\<>;".contains(character) || (at, character) == (0, '#') {
+            dn.push('\\');
+        }
+        dn.push(character);
+    }
+    Some(())
+}
+
+/// Whether a name is the DN of an entry below another one.
+pub fn is_dn(name: &str) -> bool {
+    name.contains(',') && normalized_dn(name).is_some()
+}
+
+/// The group here for a name or a DN of the directory. A directory ignores case, and spaces in its names are `-` here.
+pub fn group_for(records: &Records, account: &str, name: &str) -> Option<(String, Group)> {
+    let group = |name: String| get_of_account::<Group>(records, account, &name).map(|group| (name, group));
+    let alike = |name: String| group(other_spelling(records, Group::KIND, account, &name).unwrap_or(name));
+    match is_dn(name) {
+        true => alike(normalized_dn(name)?),
+        false => {
+            group(name.to_owned()).or_else(|| alike(name.split_whitespace().collect::<Vec<_>>().join("-")))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dn_has_one_spelling() {
+        for (text, expected) in [
+            ("UID = Anna , DC=org", Some("uid=Anna,dc=org")),
+            (r"cn=Example\2C J\C3\B6rg+uid=j,dc=org", Some(r"cn=Example\, Jörg+uid=j,dc=org")),
+            (r"cn=a\,ou=b,dc=org", Some(r"cn=a\,ou=b,dc=org")),
+            ("anna", None),
+            ("cn=a,", None),
+        ] {
+            assert_eq!(normalized_dn(text).as_deref(), expected, "{text}");
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! `mc idp ldap policy` and `mc idp ldap accesskey`. The policies of a DN are those of the group that has the DN as its name.
+//!
+//! What must hold: a policy is attached only to a DN that the directory confirms, in its spelling. Otherwise a Deny could miss its
+//! holder. Detaching from a DN needs no directory, because the entry may be gone.
+
+use super::answer::{
+    Answer, CONFLICT, INVALID_ARGUMENT, MinioResult, NO_SUCH_GROUP, NO_SUCH_USER, NOT_IMPLEMENTED,
+    POLICY_UNCHANGED, Refusal, parse,
+};
+use super::encrypted_body;
+use super::policies::{Association, check_exists, time_text};
+use crate::admin::identity_change::change;
+use buckets_identity::directory::{DirectoryEntry, EntryKind, group_for, is_dn, normalized_dn};
+use buckets_identity::{
+    DEFAULT_ACCOUNT, Group, Holder, IdentityProviders, Records, SignInError, list_of_account,
+};
+use buckets_policy::Action;
+use buckets_s3_core::protocol::s3::error::Code;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::console::sign_in::PROVIDER_TIMEOUT;
+use buckets_s3_core::server::request_body::RequestBody;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Nodes of earlier levels sign users in without the policies of DNs, which may deny something.
+const LEVEL_OF_DN_POLICIES: u16 = 9;
+/// The paths of the groups here. They only decide whether a DN is listed as a user or as a group.
+const USER_PATH: &str = "/ldap/users/";
+const GROUP_PATH: &str = "/ldap/groups/";
+
+/// Attaches or detaches policies. It is an error if that changes nothing.
+pub(super) async fn associate(call: &Call<'_>, body: &mut RequestBody<'_>, is_attach: bool) -> MinioResult {
+    let (text, key) = encrypted_body::read(call, body).await?;
+    call.check_admin(Action::AttachUserOrGroupPolicy)?;
+    directory(call)?;
+    let Association { policies, user, group } = parse(&text)?;
+    let (kind, name, path, missing) = match (user.is_empty(), group.is_empty()) {
+        (false, true) => (EntryKind::User, user, USER_PATH, NO_SUCH_USER),
+        (true, false) => (EntryKind::Group, group, GROUP_PATH, NO_SUCH_GROUP),
+        _ => return Err(INVALID_ARGUMENT.with_message("Name either a user or a group.")),
+    };
+    let records = call.access.callers.records();
+    if is_attach {
+        check_level(call)?;
+        check_exists(&records, DEFAULT_ACCOUNT, policies.iter().map(String::as_str))?;
+    }
+    let dn = if !is_attach && is_dn(&name) && group_for(&records, DEFAULT_ACCOUNT, &name).is_some() {
+        name
+    } else {
+        let message = format!("The directory has no {name} below the configured base DN.");
+        find(call, kind, &name).await?.ok_or_else(|| missing.with_message(message))?.dn
+    };
+    // The body and the directory may have taken long.
+    let call = &call.with_newest_caller()?;
+    call.check_admin(Action::AttachUserOrGroupPolicy)?;
+    let changed = change(call, |edit| {
+        let (name, group) = match group_for(edit.records(), DEFAULT_ACCOUNT, &dn) {
+            Some(found) => found,
+            None if !is_attach || policies.is_empty() => return Ok(BTreeSet::new()),
+            None => (dn.clone(), edit.create_group(DEFAULT_ACCOUNT, &dn, path)?),
+        };
+        let has = group.permissions.attached;
+        let changed: BTreeSet<&String> =
+            policies.iter().filter(|policy| has.contains(*policy) != is_attach).collect();
+        for policy in &changed {
+            match is_attach {
+                true => edit.attach_policy(DEFAULT_ACCOUNT, Holder::Group(&name), policy)?,
+                false => edit.detach_policy(DEFAULT_ACCOUNT, Holder::Group(&name), policy)?,
+            }
+        }
+        Ok(changed)
+    })
+    .await?;
+    if changed.is_empty() {
+        return Err(POLICY_UNCHANGED.with_message("The specified policy change is already in effect."));
+    }
+    let field = if is_attach { "policiesAttached" } else { "policiesDetached" };
+    Ok(Answer::encrypted(&json!({ field: changed, "updatedAt": time_text(call.context.unix_ms) }), Some(key)))
+}
+
+fn check_level(call: &Call<'_>) -> MinioResult<()> {
+    if call.store.topology().level >= LEVEL_OF_DN_POLICIES {
+        return Ok(());
+    }
+    Err(CONFLICT.with_message(format!(
+        "Policies of DNs need format level {LEVEL_OF_DN_POLICIES}: when all nodes run this version, run `bucketsctl upgrade finish`."
+    )))
+}
+
+/// The policies of the chosen users and groups, and the holders of the chosen policies. Without a choice, those of all policies.
+pub(super) async fn entities(call: &Call<'_>) -> MinioResult {
+    for action in [Action::ListGroups, Action::ListUsers, Action::ListUserPolicies] {
+        call.check_admin(action)?;
+    }
+    directory(call)?;
+    let [users, groups, policies] = ["user", "group", "policy"].map(|parameter| chosen(call, parameter));
+    let shows_all = users.is_empty() && groups.is_empty() && policies.is_empty();
+    let records = call.access.callers.records();
+    let mut of_users = Vec::new();
+    for name in users {
+        let removed = || normalized_dn(name).map(|dn| DirectoryEntry::new(dn, Vec::new()));
+        let Some(user) = find(call, EntryKind::User, name).await?.or_else(removed) else { continue };
+        let own = policies_of(&records, &user.dn).map(|(_, policies)| policies);
+        let inherited = group_mappings(&records, user.groups.iter().map(String::as_str));
+        if own.is_some() || !inherited.is_empty() {
+            of_users.push(json!({ "user": user.dn, "policies": own, "memberOfMappings": inherited }));
+        }
+    }
+    // The users and the groups of each policy.
+    let mut holders: BTreeMap<String, [Option<Vec<&str>>; 2]> = BTreeMap::new();
+    for (dn, group) in with_policies(&records) {
+        for policy in group.permissions.attached {
+            holders.entry(policy).or_default()[usize::from(group.path != USER_PATH)]
+                .get_or_insert_default()
+                .push(dn);
+        }
+    }
+    holders.retain(|policy, _| shows_all || policies.contains(policy.as_str()));
+    let of_policies: Value = holders
+        .iter()
+        .map(|(policy, [users, groups])| json!({ "policy": policy, "users": users, "groups": groups }))
+        .collect();
+    let answer = json!({
+        "timestamp": time_text(call.context.unix_ms),
+        "userMappings": of_users,
+        "groupMappings": group_mappings(&records, groups.into_iter()),
+        "policyMappings": of_policies,
+    });
+    Ok(Answer::encrypted(&answer, None))
+}
+
+/// The name of the group here, and its policies. `None` if it has none.
+fn policies_of(records: &Records, name: &str) -> Option<(String, BTreeSet<String>)> {
+    let (name, group) = group_for(records, DEFAULT_ACCOUNT, name)?;
+    (!group.permissions.attached.is_empty()).then_some((name, group.permissions.attached))
+}
+
+fn group_mappings<'a>(records: &Records, names: impl Iterator<Item = &'a str>) -> Vec<Value> {
+    let found: BTreeMap<_, _> = names.filter_map(|name| policies_of(records, name)).collect();
+    found.iter().map(|(name, policies)| json!({ "group": name, "policies": policies })).collect()
+}
+
+/// The DNs that have policies.
+fn with_policies(records: &Records) -> impl Iterator<Item = (&str, Group)> {
+    list_of_account::<Group>(records, DEFAULT_ACCOUNT)
+        .filter(|(name, group)| is_dn(name) && !group.permissions.attached.is_empty())
+}
+
+/// The access keys of a user, for older clients.
+pub(super) async fn keys_of_one(call: &Call<'_>) -> MinioResult {
+    match listed_users(call, "userDN").await?.is_empty() {
+        true => Err(NO_SUCH_USER.with_message("")),
+        false => Ok(Answer::encrypted(&json!({}), None)),
+    }
+}
+
+/// Users of the directory with their lasting access keys, of which they have none.
+pub(super) async fn keys_of_many(call: &Call<'_>) -> MinioResult {
+    let mut users = listed_users(call, "userDNs").await?;
+    if call.query("listType") == Some("svcacc-only") {
+        users.clear();
+    }
+    let answer: BTreeMap<String, Value> = users.into_iter().map(|dn| (dn, json!({}))).collect();
+    Ok(Answer::encrypted(&answer, None))
+}
+
+/// The DNs of the named users, of all who have policies of their own, or of the sender.
+async fn listed_users(call: &Call<'_>, parameter: &str) -> MinioResult<Vec<String>> {
+    directory(call)?;
+    if call.query("listType") == Some("sts-only") {
+        return Err(no_stored_sessions());
+    }
+    let named = chosen(call, parameter);
+    if named.is_empty() && call.query("all") != Some("true") {
+        call.refuse_if_denied(Action::ListServiceAccounts)?;
+        let keys = call.caller.iter().flat_map(|caller| &caller.identity.keys);
+        return Ok(keys
+            .filter(|(key, _)| &*key.detail == "ldap:user")
+            .filter_map(|(_, dn)| normalized_dn(dn))
+            .collect());
+    }
+    // After exactly this message, `mc` asks for the sender's own keys.
+    call.check_admin(Action::ListServiceAccounts)
+        .map_err(|_| Code::AccessDenied.with_message("Access Denied."))?;
+    if named.is_empty() {
+        let records = call.access.callers.records();
+        let users = with_policies(&records).filter(|(_, group)| group.path == USER_PATH);
+        return Ok(users.map(|(dn, _)| dn.to_owned()).collect());
+    }
+    let mut users = Vec::new();
+    for name in named {
+        users.extend(find(call, EntryKind::User, name).await?.map(|user| user.dn));
+    }
+    Ok(users)
+}
+
+pub(super) fn no_lasting_keys() -> Refusal {
+    NOT_IMPLEMENTED.with_message(
+        "Users of the directory get only temporary credentials, with AssumeRoleWithLDAPIdentity. For a lasting key, use \
+         `mc admin user add`.",
+    )
+}
+
+pub(super) fn no_stored_sessions() -> Refusal {
+    NOT_IMPLEMENTED.with_message(
+        "Temporary credentials are not stored. Use `aws sts get-caller-identity` with them, or find their requests in the audit log.",
+    )
+}
+
+fn chosen<'a>(call: &Call<'a>, parameter: &str) -> BTreeSet<&'a str> {
+    let pairs = call.target.query_pairs().filter(|(name, value)| *name == parameter && !value.is_empty());
+    pairs.map(|(_, value)| value).collect()
+}
+
+/// Fails without a directory, and for other accounts than the one into which its users sign in.
+fn directory<'a>(call: &'a Call<'_>) -> MinioResult<&'a dyn IdentityProviders> {
+    call.check_deployment_admin()?;
+    match &call.options.identity_providers {
+        Some(providers) if providers.methods().ldap => Ok(&**providers),
+        _ => Err(NOT_IMPLEMENTED.with_message(
+            "No directory is configured. Set the variables MINIO_IDENTITY_LDAP_*, or [ldap] in the configuration of bucketsd.",
+        )),
+    }
+}
+
+async fn find(call: &Call<'_>, kind: EntryKind, name: &str) -> MinioResult<Option<DirectoryEntry>> {
+    let directory = directory(call)?;
+    let found = call
+        .env
+        .called_back(PROVIDER_TIMEOUT, |answer| directory.find_in_directory(kind, name.to_owned(), answer))
+        .await;
+    let found = found.unwrap_or_else(|| Err(SignInError::Unavailable("it does not answer".to_owned())));
+    // `mc` would repeat a request with the status 503 for minutes, and then drop the message.
+    found.map_err(|error| CONFLICT.with_message(format!("The lookup of {name} failed: {error}.")))
+}

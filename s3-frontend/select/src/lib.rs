@@ -9,6 +9,7 @@ mod aggregate;
 mod cast;
 mod csv;
 mod csv_signs;
+mod decompressed;
 mod decompressor;
 mod error;
 mod evaluate;
@@ -31,6 +32,7 @@ mod text;
 mod timestamp;
 mod value;
 
+pub use decompressed::Decompressed;
 pub use error::{Code, Error};
 pub use request::{Dialect, Request, RequestReader};
 pub use run::Next;

@@ -1,5 +1,8 @@
 """What browsers and proxies get from `bucketsd server`."""
 
+import os
+import pathlib
+
 import httpx
 import pytest
 from playwright.sync_api import expect, sync_playwright
@@ -8,7 +11,9 @@ from bucketsd import ACCESS_KEY, SECRET_KEY, TARGET, free_port
 from other_stores import run_minio
 from programs import Service, launch_browser, program, running
 from server_command import Server
+from test_deploy import NGINX
 from test_sign_in import Provider
+from wire import Wire
 
 ORIGINS = "https://*.shop.test:*,http://app?.test,http://localhost:3000"
 ALLOWED = ["https://a.b.shop.test:8443", "http://app1.test", "http://localhost:3000"]
@@ -142,3 +147,50 @@ def test_a_browser_signs_in_with_openid_through_a_proxy():
             page.get_by_role("link", name="kept").click()
             expect(page.get_by_role("link", name="object", exact=True)).to_be_visible(timeout=30_000)
             assert page.url.startswith(f"{proxy}/ui/")
+
+
+def test_a_signature_for_the_public_host_counts_behind_a_proxy():
+    with Server("data", MINIO_BROWSER_REDIRECT_URL="https://Console.test:443", MINIO_DOMAIN="s3.test") as node:
+        node.start().client().create_bucket(Bucket="photos")
+        for signed, sent, expected in [
+            ("console.test", "upstream:9000", 200),
+            ("upstream:9000", "upstream:9000", 200),
+            ("other.test", "upstream:9000", 403),
+            ("console.test", "photos.s3.test", 403),
+        ]:
+            with Wire(node) as wire:
+                headers = wire.signer.sign("GET", "/", [], {"host": signed}) | {"host": sent}
+                assert wire.send("GET", "/", headers=headers).status == expected, (signed, sent)
+        for host, is_console in (("console.test", True), ("console.test.other.test", False)):
+            answer = web.get(f"{node.endpoint}/buckets/console/openid", params={"redirect_uri": f"https://{host}/buckets/console/"})
+            assert ("not the address of this console" not in answer.text) == is_console
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("directive", ["", "proxy_set_header Host $host;"])
+def test_the_console_works_behind_nginx_without_its_host(tmp_path, directive):
+    port, console = free_port(), f"127.0.0.1:{free_port()}"
+    public = f"http://127.0.0.1:{port}"
+    site = f"server {{ listen 127.0.0.1:{port}; {directive} location / {{ proxy_pass http://{console}; }} }}"
+    (tmp_path / "buckets.conf").write_text(site)
+    # Its workers may not write temporary files here.
+    (tmp_path / "nginx.conf").write_text(NGINX.format(tmp_path).replace("access_log off;", "access_log off; proxy_max_temp_file_size 0;"))
+    (note := tmp_path / "my note.txt").write_text("through the proxy")
+    libraries = {"LD_LIBRARY_PATH": os.pathsep.join(map(str, (TARGET / "nginx").glob("usr/lib/*-linux-gnu")))}
+    nginx = running([program("nginx"), "-p", tmp_path, "-c", tmp_path / "nginx.conf"], port, env=libraries)
+    with nginx, Server("data", MINIO_BROWSER_REDIRECT_URL=public, MINIO_CONSOLE_ADDRESS=console) as node:
+        node.start().client().create_bucket(Bucket="notes")
+        with sync_playwright() as playwright, launch_browser(playwright) as browser:
+            page = browser.new_page()
+            page.set_default_timeout(90_000)
+            page.goto(public)
+            page.get_by_label("Access key").fill(node.access_key)
+            page.get_by_role("textbox", name="Secret key").fill(node.secret_key)
+            page.get_by_role("button", name="Sign in").click()
+            page.get_by_role("navigation").get_by_role("link", name="Buckets").click()
+            page.get_by_role("link", name="notes").click()
+            page.get_by_label("Files", exact=True).set_input_files(note)
+            page.get_by_role("link", name=note.name).click()
+            with page.expect_download() as saved:
+                page.get_by_role("dialog", name=note.name).get_by_text("Download", exact=True).click()
+            assert pathlib.Path(saved.value.path()).read_text() == "through the proxy"

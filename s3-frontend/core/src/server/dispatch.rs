@@ -22,7 +22,7 @@ use crate::protocol::http::head::{Head, Method};
 use crate::protocol::http::target::Target;
 use crate::protocol::s3::auth::query_headers;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
-use crate::protocol::s3::names::{MINIO_BUCKET, RESERVED_BUCKET, Resource};
+use crate::protocol::s3::names::{MINIO_BUCKET, RESERVED_BUCKET, Resource, bucket_of_host};
 use crate::protocol::s3::object_headers::{MIGRATED_FROM, is_replica};
 use crate::protocol::s3::request_headers;
 use crate::protocol::s3::route::{Operation, route};
@@ -164,6 +164,13 @@ fn settle_headers(shared: &Shared, head: &mut Head, target: &Target) -> S3Result
     if !target.query_is_empty() {
         query_headers::add(head, target)?;
         request_headers::ignore_blank(head, is_as_minio);
+    }
+    // Neither host may name a bucket: otherwise a signature for one object would be valid for another.
+    if let Some(host) = shared.options.minio.console.public_host()
+        && shared.options.bucket_of(head).is_none()
+        && bucket_of_host(host, &shared.options.domains).is_none()
+    {
+        head.set_public_host(host);
     }
     Ok(())
 }

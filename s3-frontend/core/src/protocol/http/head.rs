@@ -112,6 +112,8 @@ pub struct Head {
     method: Method,
     method_text: Range<u32>,
     target: Range<u32>,
+    /// Range in `bytes`: see [`Head::public_host`].
+    public_host: Range<u32>,
     headers: Vec<HeaderSpan>,
     /// Headers that count as absent. Signatures still cover them.
     ignored: Vec<HeaderSpan>,
@@ -163,6 +165,7 @@ impl Head {
         self.headers.clear();
         self.ignored.clear();
         self.name_filter = 0;
+        self.public_host = 0..0;
         self.method = match method {
             "GET" => Method::Get,
             "HEAD" => Method::Head,
@@ -314,6 +317,17 @@ impl Head {
         let start = self.bytes.len() as u32;
         self.bytes.extend_from_slice(value.trim_ascii().as_bytes());
         self.push_header(name, start..self.bytes.len() as u32);
+    }
+
+    /// The host that the client may have sent, before a proxy replaced it. Empty unless the configuration names one.
+    pub(crate) fn public_host(&self) -> &[u8] {
+        self.slice(&self.public_host)
+    }
+
+    pub(crate) fn set_public_host(&mut self, host: &str) {
+        let start = self.bytes.len() as u32;
+        self.bytes.extend_from_slice(host.as_bytes());
+        self.public_host = start..self.bytes.len() as u32;
     }
 
     /// From now on these headers count as absent, except for [`Head::values`] and [`Head::ignored_headers`].

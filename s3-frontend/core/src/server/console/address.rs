@@ -23,6 +23,11 @@ impl ConsoleAddress {
         format!("{}{PATH}", self.prefix)
     }
 
+    /// The host that browsers send to the proxy, and sign.
+    pub(in crate::server) fn public_host(&self) -> Option<&str> {
+        Some(self.origin.as_ref()?.split_once("://")?.1)
+    }
+
     /// Whether a proxy serves objects at the console's origin, even if the node serves them at another port.
     pub(in crate::server) fn shares_origin(&self) -> bool {
         !self.prefix.is_empty()

@@ -29,14 +29,15 @@ pub(in crate::server) async fn serve(
     }
 }
 
-/// Whether a URL is the console, at the address that the client uses. With another one somebody could have the code sent to a page of theirs.
+/// Whether a URL is the console, at its public address or the one in `Host`. With another one somebody could have the code sent to a page of theirs.
 /// Its query tells the console which provider has sent the code.
 pub fn is_console(console: &ConsoleAddress, head: &Head, url: &str) -> bool {
     let url = url.split_once('?').map_or(url, |(address, _)| address);
     let address = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
     let host = head.header("host").filter(|host| !host.is_empty());
     let path = address.zip(host).and_then(|(address, host)| address.strip_prefix(host));
-    path.is_some_and(|path| path == PATH || path == console.page())
+    let public_path = console.origin.as_ref().and_then(|origin| url.strip_prefix(origin.as_str()));
+    [path, public_path].into_iter().flatten().any(|path| path == PATH || path == console.page())
 }
 
 fn methods(shared: &Shared, context: &RequestContext<'_>) -> Response {

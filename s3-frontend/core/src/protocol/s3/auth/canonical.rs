@@ -23,6 +23,8 @@ pub(super) enum Variant {
     AsSpecified,
     /// The headers as they probably were before a proxy changed them.
     BeforeProxies,
+    /// The public host of the console, which a proxy has replaced.
+    PublicHost,
     /// The parameters sorted by name only, as minio-go does it.
     SortedByName,
     /// The host without its port, as git-annex does it.
@@ -46,6 +48,7 @@ pub(super) fn other_variants(
         str::from_utf8(value).is_ok_and(|text| text.contains(|one: char| one != ' ' && one.is_whitespace()))
     });
     [
+        (!head.public_host().is_empty(), Variant::PublicHost),
         (signs_what_proxies_change, Variant::BeforeProxies),
         (repeats_a_name, Variant::SortedByName),
         (has_port, Variant::WithoutPort),
@@ -127,9 +130,12 @@ fn header(head: &Head, name: &[u8], variant: Variant, out: &mut Vec<u8>) {
     out.extend_from_slice(name);
     out[start..].make_ascii_lowercase();
     out.push(b':');
-    if variant == Variant::BeforeProxies
-        && let Some(value) = before_proxies(head, name)
-    {
+    let replaced = match variant {
+        Variant::BeforeProxies => before_proxies(head, name),
+        Variant::PublicHost if name.eq_ignore_ascii_case(HOST.as_bytes()) => Some(head.public_host()),
+        _ => None,
+    };
+    if let Some(value) = replaced {
         out.extend_from_slice(value);
         out.push(b'\n');
         return;

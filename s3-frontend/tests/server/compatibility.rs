@@ -124,8 +124,11 @@ fn as_minio_only_lists_of_new_objects_are_ignored_and_only_where_lists_are_disab
         let public = |target: &str| Request::new("PUT", target).header("x-amz-acl", "public-read");
         root.send(public("/bucket/key")).await.expect(200);
         for target in ["/bucket?acl", "/bucket/key?acl"] {
-            root.send(public(target)).await.expect_error(400, "AccessControlListNotSupported");
+            root.send(public(target)).await.expect_error(501, "NotImplemented");
         }
+        root.send(public("/other")).await.expect(200);
+        root.put("/other?ownershipControls", ENABLE_ACLS).await.expect(200);
+        anonymous(&fixture, "GET", "/other", "").await.expect_error(403, "AccessDenied");
         root.put("/bucket?ownershipControls", ENABLE_ACLS).await.expect(200);
         root.send(public("/bucket/key")).await.expect(200);
         anonymous(&fixture, "GET", "/bucket/key", "").await.expect(200);

@@ -17,7 +17,7 @@ use super::services::query::{self, Service};
 use super::services::{ADMIN_PREFIX, MINIO_ADMIN_PREFIX, MINIO_KMS_PREFIX, control};
 use super::socket::connection_table::TrackedConnection;
 use super::telemetry::audit_log::AuditLog;
-use super::{Shared, default_cors, minio_spelling, quota, snapshot_names, website};
+use super::{Shared, default_cors, minio_errors, minio_spelling, quota, snapshot_names, website};
 use crate::protocol::http::head::{Head, Method};
 use crate::protocol::http::target::Target;
 use crate::protocol::s3::auth::query_headers;
@@ -160,6 +160,7 @@ fn settle_headers(shared: &Shared, head: &mut Head, target: &Target) -> S3Result
     request_headers::ignore_blank(head, is_as_minio);
     if is_as_minio {
         minio_spelling::ignore_unsigned_grants(shared, head, target);
+        minio_spelling::ignore_announced_checksum(head, target);
     }
     if !target.query_is_empty() {
         query_headers::add(head, target)?;
@@ -315,13 +316,7 @@ async fn serve_client<'a>(
     {
         error.details.push(("Method", head.method_text().to_owned()));
     }
-    // The answer to HEAD has no body, so MinIO's SDKs look for the code in a header.
-    if let Err(error) = &mut result
-        && shared.options.is_as_minio()
-        && head.method() == Method::Head
-    {
-        error.headers.push(("x-minio-error-code", error.code.name().to_owned()));
-    }
+    result = result.map_err(|error| minio_errors::with_headers(call, minio_errors::translate(call, error)));
     if head.header_bytes("origin").is_some() {
         // A request that has failed early still has the name of its snapshot.
         let bucket = snapshot_names::bucket_of(&shared.store, call.bucket());

@@ -39,6 +39,17 @@ pub(super) fn ignore_unsigned_grants(shared: &Shared, head: &mut Head, target: &
     }
 }
 
+/// Removes the header that only announces a checksum: MinIO does not miss one that never comes. One that does come is verified.
+pub(super) fn ignore_announced_checksum(head: &mut Head, target: &Target) {
+    const NAME: &str = "x-amz-sdk-checksum-algorithm";
+    // The one in the query would be added in its place, and the signature would cover both.
+    if head.header_bytes(NAME).is_some()
+        && !target.query_pairs().any(|(name, _)| name.eq_ignore_ascii_case(NAME))
+    {
+        head.ignore_headers(|name, _| name == NAME);
+    }
+}
+
 impl Call<'_> {
     /// Whether [`Call::read_keys_as_minio`] can change something.
     pub(super) fn has_keys_of_minio(&self) -> bool {

@@ -17,6 +17,7 @@ pub mod event_rules;
 pub mod event_targets;
 pub(crate) mod form;
 pub mod logs;
+mod minio_errors;
 mod minio_options;
 mod minio_spelling;
 mod node_admin;

@@ -14,7 +14,7 @@ export interface Session extends Signer {
 
 const STORAGE_KEY = "buckets-session";
 /** Codes of answers after which no further request with these credentials can succeed. */
-const ENDED = ["ExpiredToken", "InvalidToken", "InvalidAccessKeyId", "InvalidClientTokenId"];
+const ENDED = ["ExpiredToken", "InvalidToken", "InvalidTokenId", "InvalidAccessKeyId", "InvalidClientTokenId"];
 
 let session = load();
 let endMessage: string | undefined;

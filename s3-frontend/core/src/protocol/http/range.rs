@@ -37,6 +37,13 @@ impl ByteRange {
         }
     }
 
+    /// Whether the value of a `Range` header ends before it begins.
+    pub(crate) fn is_reversed(value: &str) -> bool {
+        let ends = value.strip_prefix("bytes=").and_then(|ends| ends.split_once('-'));
+        ends.and_then(|(first, last)| number(first).zip(number(last)))
+            .is_some_and(|(first, last)| first > last)
+    }
+
     /// The requested bytes of an object of `size` bytes. They are empty only for the end of an empty object.
     pub(crate) fn resolve(self, size: u64) -> Result<Range<u64>, Unsatisfiable> {
         let range = match self {

@@ -2,7 +2,7 @@
 //! those of documents are computed here.
 
 use crate::protocol::http::head::Head;
-use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::error::{Cause, Code, S3Error, S3Result};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use buckets_engine::api::{Checksum, ChecksumAlgorithm, ChecksumKind, ChecksumRequest};
@@ -180,7 +180,9 @@ pub(crate) fn for_completed_upload(
 }
 
 fn invalid_value(names: &Names) -> S3Error {
-    Code::InvalidRequest.with_message(format!("Value for {} header is invalid.", names.header))
+    Code::InvalidRequest
+        .with_message(format!("Value for {} header is invalid.", names.header))
+        .caused_by(Cause::InvalidChecksum)
 }
 
 /// The checksum to verify over an uploaded body. Its value comes in a header or in a trailer.
@@ -277,13 +279,15 @@ pub(crate) async fn check_document(
 
 /// The error for a body that does not match its checksum.
 pub(crate) fn mismatch(algorithm: ChecksumAlgorithm) -> S3Error {
-    Code::BadDigest.with_message(format!(
-        "The {} you specified did not match the calculated checksum.",
-        names(algorithm).name
-    ))
+    Code::BadDigest
+        .with_message(format!(
+            "The {} you specified did not match the calculated checksum.",
+            names(algorithm).name
+        ))
+        .caused_by(Cause::WrongChecksum)
 }
 
-async fn compute(algorithm: ChecksumAlgorithm, data: &[u8], pause: impl AsyncFn()) -> Vec<u8> {
+pub(crate) async fn compute(algorithm: ChecksumAlgorithm, data: &[u8], pause: impl AsyncFn()) -> Vec<u8> {
     let mut hasher = ChecksumHasher::new(algorithm);
     for slice in data.chunks(HASH_SLICE_BYTES) {
         hasher.update(slice);

@@ -137,17 +137,36 @@ pub struct S3Error {
     pub(crate) details: Vec<(&'static str, String)>,
     /// Additional headers (`ETag` of a failed condition, `Content-Range` of a bad range).
     pub(crate) headers: Vec<(&'static str, String)>,
+    pub(crate) cause: Option<Cause>,
+}
+
+/// Causes for which MinIO has another code, while AWS gives them the same one as other causes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    Locked,
+    WrongChecksum,
+    InvalidChecksum,
+    NoParts,
+    NotXml,
+    CopiedDeleteMarker,
+    CopiedRangeAfterEnd,
 }
 
 /// A detail with this name is the code that the client gets. Logs and metrics have the general one.
-const CLOSER_CODE: &str = "Code";
+pub(crate) const CLOSER_CODE: &str = "Code";
 
 pub type S3Result<T> = Result<T, S3Error>;
 
 impl From<Code> for S3Error {
     #[cold]
     fn from(code: Code) -> S3Error {
-        S3Error { code, message: Cow::Borrowed(code.message()), details: Vec::new(), headers: Vec::new() }
+        S3Error {
+            code,
+            message: Cow::Borrowed(code.message()),
+            details: Vec::new(),
+            headers: Vec::new(),
+            cause: None,
+        }
     }
 }
 
@@ -177,6 +196,15 @@ impl S3Error {
     pub(crate) fn with_header(mut self, name: &'static str, value: impl Into<String>) -> S3Error {
         self.headers.push((name, value.into()));
         self
+    }
+
+    #[cold]
+    pub(crate) fn caused_by(self, cause: Cause) -> S3Error {
+        S3Error { cause: Some(cause), ..self }
+    }
+
+    pub(crate) fn detail(&self, name: &str) -> Option<&str> {
+        self.details.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_str())
     }
 
     /// `InvalidArgument` with the name and value of the argument, as in S3.
@@ -215,7 +243,7 @@ impl S3Error {
     }
 
     pub(crate) fn code_for_client(&self) -> &str {
-        self.details.iter().find(|(name, _)| *name == CLOSER_CODE).map_or(self.code.name(), |(_, code)| code)
+        self.detail(CLOSER_CODE).unwrap_or(self.code.name())
     }
 
     /// The XML document of the error.
@@ -264,7 +292,11 @@ impl From<MalformedXml> for S3Error {
 
 impl From<XmlError> for S3Error {
     fn from(error: XmlError) -> S3Error {
-        Code::MalformedXML.with_message(format!("{}: {error}", Code::MalformedXML.message()))
+        let message = format!("{}: {error}", Code::MalformedXML.message());
+        S3Error {
+            cause: error.is_of_syntax().then_some(Cause::NotXml),
+            ..Code::MalformedXML.with_message(message)
+        }
     }
 }
 

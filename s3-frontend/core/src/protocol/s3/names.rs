@@ -108,7 +108,7 @@ pub(crate) enum CopySourceSyntax {
     /// `+` is a space.
     #[default]
     Aws,
-    /// `+` is a plus, and an empty version is none.
+    /// `+` is a plus, what cannot be decoded was not encoded, and an empty version is none.
     Minio { drops_slashes: bool },
 }
 
@@ -121,9 +121,10 @@ pub(crate) fn split_copy_source(header: &str, syntax: CopySourceSyntax) -> Optio
     };
     let (path, version) = match syntax {
         CopySourceSyntax::Aws => (decode(path).ok()?, version),
-        CopySourceSyntax::Minio { .. } => {
-            (decode_key(path).ok()?, version.filter(|version| !version.is_empty()))
-        }
+        CopySourceSyntax::Minio { .. } => (
+            decode_key(path).unwrap_or_else(|_| path.to_owned()),
+            version.filter(|version| !version.is_empty()),
+        ),
     };
     let path = path.strip_prefix('/').unwrap_or(&path);
     match (syntax, path.split_once('/')) {

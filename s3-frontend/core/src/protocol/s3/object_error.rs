@@ -3,7 +3,7 @@
 use crate::protocol::date;
 use crate::protocol::limits::PUT_BYTES_MAX;
 use crate::protocol::s3::checksum;
-use crate::protocol::s3::error::{Code, S3Error};
+use crate::protocol::s3::error::{Cause, Code, S3Error};
 use buckets_engine::api::{BodyError, ObjectError, VersionId};
 
 impl From<ObjectError> for S3Error {
@@ -28,7 +28,7 @@ impl From<ObjectError> for S3Error {
             ),
             ObjectError::KeyRefused(why) => Code::KmsNotFoundException.with_message(why),
             ObjectError::Locked => {
-                Code::AccessDenied.with_message("Access Denied because object protected by object lock.")
+                Code::AccessDenied.with_message("Access Denied because object protected by object lock.").caused_by(Cause::Locked)
             }
             ObjectError::NoObjectLock => {
                 Code::InvalidRequest.with_message("Bucket is missing Object Lock Configuration")

@@ -78,7 +78,7 @@ const STANDARD: &str = "STANDARD";
 const WRITE_OFFSET: &str = "x-amz-write-offset-bytes";
 
 /// With this metadata, MinIO stores the files in a tar archive as objects. Its clients would not notice that only the archive is stored.
-const AUTO_EXTRACT: &str = "snowball-auto-extract";
+pub(crate) const AUTO_EXTRACT: &str = "x-amz-meta-snowball-auto-extract";
 
 /// The headers to store with a new object. `has_class`: whether objects may have a storage class.
 pub(crate) fn stored_headers(head: &Head, has_class: impl Fn(&str) -> bool) -> S3Result<ObjectHeaders> {
@@ -104,8 +104,11 @@ pub(crate) fn stored_headers(head: &Head, has_class: impl Fn(&str) -> bool) -> S
         };
         if let Some(metadata) = metadata {
             metadata_bytes += metadata.len() + value.len();
-            if metadata == AUTO_EXTRACT && is_true(Some(&value)) {
-                return Err(S3Error::not_implemented("to extract archives"));
+            if name == AUTO_EXTRACT && is_true(Some(&value)) {
+                return Err(Code::NotImplemented.with_message(
+                    "An archive is only extracted with compatibility = \"minio\", and from a single PutObject: use `mc cp \
+                     --disable-multipart`, or upload the files separately.",
+                ));
             }
         }
         let value = match name {

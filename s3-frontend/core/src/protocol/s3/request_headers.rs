@@ -168,6 +168,9 @@ fn refusal(name: &str) -> S3Error {
             "a fork cannot be merged, so copy its changes to the source before you remove it"
         }
         "x-tigris-rebase" => "a fork cannot be rebased, so create a new fork and copy the changes to it",
+        "x-minio-extract" => {
+            "files in zip archives are not served, so download the archive without --zip, or upload its files as objects"
+        }
         "x-tigris-rename" => "use RenameObject",
         FORKS_OF => "`bucketsctl snapshot list` shows the forks of a bucket",
         _ => return S3Error::unsupported_header(name),

@@ -25,13 +25,11 @@ pub(crate) async fn put_bucket_acl(call: &Call<'_>, body: &mut RequestBody<'_>) 
     let document = call.read_document(body, SMALL_XML_BYTES_MAX).await?;
     let bucket = call.allowed_bucket()?;
     let owner = bucket.info.owner;
-    let acl = requested(call, &document, owner, owner)?;
+    let acl = requested(call, &document, owner, owner);
     if !bucket.has_acls() {
-        return match acl == Acl::private(owner) {
-            true => Ok(call.empty(200)),
-            false => Err(Code::AccessControlListNotSupported.into()),
-        };
+        return without_lists(call, acl, owner);
     }
+    let acl = acl?;
     check_public(call, &bucket, &acl)?;
     call.set_document(BucketDocument::Acl, Some(acl.to_stored().into())).await?;
     Ok(call.empty(200))
@@ -51,17 +49,30 @@ pub(crate) async fn put_object_acl(call: &Call<'_>, body: &mut RequestBody<'_>) 
     let bucket = call.allowed_bucket()?;
     let present = of_object(&bucket, &info.headers);
     let owner = AccountId::parse(&present.owner).unwrap_or(bucket.info.owner);
-    let acl = requested(call, &document, owner, bucket.info.owner)?;
+    let acl = requested(call, &document, owner, bucket.info.owner);
     if !bucket.has_acls() {
-        return match acl == Acl::private(owner) {
-            true => Ok(call.empty(200)),
-            false => Err(Code::AccessControlListNotSupported.into()),
-        };
+        return without_lists(call, acl, owner);
     }
+    let acl = acl?;
     check_public(call, &bucket, &acl)?;
     let value = Some(acl.to_stored());
     // Only of this object: another one can have another owner.
     set_header(call, (ChangeableHeader::Acl, value), Some(info), 200).await
+}
+
+/// The response to a new list in a bucket that has no lists.
+fn without_lists(call: &Call<'_>, requested: S3Result<Acl>, owner: AccountId) -> S3Result<Response> {
+    match requested {
+        Ok(acl) if acl == Acl::private(owner) => Ok(call.empty(200)),
+        Err(error) if error.code == Code::MissingSecurityHeader => Err(error),
+        // Applications that were written for MinIO go on after this code only.
+        _ if call.options.is_as_minio() => Err(Code::NotImplemented.with_message(
+            "This bucket has no access control lists. Use a bucket policy, as `mc anonymous` does, or enable them with \
+             PutBucketOwnershipControls.",
+        )),
+        Ok(_) => Err(Code::AccessControlListNotSupported.into()),
+        Err(error) => Err(error),
+    }
 }
 
 fn of_object(bucket: &BucketAccess, headers: &ObjectHeaders) -> Acl {
@@ -124,6 +135,10 @@ pub(crate) fn add_to_new_object(call: &Call<'_>, headers: &mut ObjectHeaders) ->
 
 /// The list of a new bucket of the caller.
 pub(crate) fn of_new_bucket(call: &Call<'_>, ownership: Ownership) -> S3Result<Option<Acl>> {
+    if call.options.is_as_minio() && ownership == Ownership::BucketOwnerEnforced {
+        // As in MinIO, the bucket is created, and is private.
+        return Ok(None);
+    }
     let owner = call.account();
     let find = |id: &str| call.access.callers.account_of_canonical_id(id);
     let acl = Acl::from_headers(call.head, owner, owner, &find)?.filter(|acl| *acl != Acl::private(owner));

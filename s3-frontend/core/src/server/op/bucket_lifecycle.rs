@@ -312,7 +312,10 @@ impl RuleBuilder {
     /// The rule, if S3 would accept it, or MinIO.
     fn build(self, is_as_minio: bool) -> S3Result<LifecycleRule> {
         if let Some(action) = self.extension {
-            return Err(S3Error::not_implemented(action));
+            return Err(Code::NotImplemented.with_message(format!(
+                "{action} is not supported. Expire current and old versions separately, with `mc ilm rule add --expire-days DAYS \
+                 --noncurrent-expire-days DAYS`, and add a rule with --expire-delete-marker."
+            )));
         }
         let mut rule = self.rule;
         rule.id = self.id.unwrap_or_default();

@@ -79,8 +79,9 @@ pub(super) fn read_versioning(document: &[u8]) -> S3Result<(Versioning, bool)> {
         Ok(())
     })?;
     if let Some(element) = extension {
-        return Err(S3Error::not_implemented(&format!(
-            "{element}; a lifecycle rule can remove old versions"
+        return Err(Code::NotImplemented.with_message(format!(
+            "{element} is not supported. Enable versioning for the whole bucket, and let a lifecycle rule remove old versions: \
+             `mc ilm rule add --prefix PREFIX --noncurrent-expire-days 1 --expire-delete-marker`."
         )));
     }
     match status {

@@ -4,7 +4,7 @@ use crate::protocol::http::conditions::unquoted;
 use crate::protocol::http::target::Slash;
 use crate::protocol::limits::{COMPLETE_XML_BYTES_MAX, LIST_KEYS_MAX, PART_NUMBER_MAX, SMALL_XML_BYTES_MAX};
 use crate::protocol::s3::checksum;
-use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::error::{Cause, Code, S3Error, S3Result};
 use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::{Call, new_version_header};
@@ -30,8 +30,12 @@ pub(crate) async fn complete_multipart_upload(
     let document = body.read_document(COMPLETE_XML_BYTES_MAX).await?;
     let pause = async || call.env.yield_if_needed().await;
     checksum::check_md5(call.head, &document, &pause).await?;
-    let parts = read_parts(&document, &pause).await?;
+    let mut parts = read_parts(&document, &pause).await?;
     drop(document);
+    if call.options.is_as_minio() {
+        // Some applications quote an ETag that has quotes already.
+        parts.iter_mut().for_each(|part| part.etag.retain(|character| character != '"'));
+    }
     // The sender may have lost the permission while the body arrived.
     call.authorize_again().await?;
     encryption::check_of_upload(call, upload).await?;
@@ -181,7 +185,11 @@ pub(super) async fn read_parts(document: &[u8], pause: impl AsyncFn()) -> S3Resu
         Ok(())
     };
     reader::read_with_pauses(document, pause, visit).await?;
-    if parts.is_empty() { Err(Code::MalformedXML.into()) } else { Ok(parts) }
+    if parts.is_empty() {
+        Err(S3Error::from(Code::MalformedXML).caused_by(Cause::NoParts))
+    } else {
+        Ok(parts)
+    }
 }
 
 #[cfg(test)]

@@ -48,6 +48,10 @@ pub async fn copy_object_if(
     // Objects that were stored before there was this setting are encrypted by copying them onto themselves.
     let is_encrypted_by_default = call.store.default_encryption(&bucket.info.settings).is_some();
     if source.is(&call.resource) && !changes_something && !is_encrypted_by_default {
+        if call.options.is_as_minio() {
+            // MinIO reports a missing source first.
+            source.open(call).await?;
+        }
         return Err(Code::InvalidRequest.with_message(
             "This copy request is illegal because it is trying to copy an object to itself without changing the object's \
              metadata, storage class, website redirect location or encryption attributes.",

@@ -1,7 +1,7 @@
 //! The source of a copy and the conditions on it.
 
 use crate::protocol::http::conditions::{ConditionResult, Conditions};
-use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::error::{Cause, Code, S3Error, S3Result};
 use crate::protocol::s3::names::{CopySourceSyntax, Resource, check_key, is_bucket_name, split_copy_source};
 use crate::protocol::s3::object_error::error_of_object;
 use crate::protocol::s3::request_headers::SNAPSHOT_VERSION;
@@ -87,12 +87,14 @@ impl CopySource {
             // Who may not list the keys must not find out either which ones there are.
             call.may_know_key(self.subject()).await?;
         }
-        let object = opened.map_err(|error| match error {
+        let object = opened.map_err(|error| {
+            match error {
             ObjectError::DeleteMarker { .. } if self.version.is_some() => Code::InvalidRequest.with_message(
                 "The source of a copy request may not specifically refer to a delete marker by version id.",
-            ),
+            ).caused_by(Cause::CopiedDeleteMarker),
             ObjectError::NoSuchBucket => Code::NoSuchBucket.with_detail("BucketName", &self.bucket),
             error => error_of_object(&self.key, self.version, error),
+        }
         })?;
         call.check_found(action, self.subject(), object.info()).await?;
         let key = encryption::copy_source_key(call)?;

@@ -12,6 +12,7 @@ use crate::server::authorize::Subject;
 use crate::server::authorize::permissions::{self, Feature};
 use crate::server::call::Call;
 use crate::server::logs::requester::requester;
+use crate::server::minio_errors;
 use crate::server::op::write_condition;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
@@ -54,6 +55,7 @@ pub(crate) async fn delete_objects(call: &Call<'_>, body: &mut RequestBody<'_>) 
                 xml.close("Deleted");
             }
             Err(error) => {
+                let error = minio_errors::translate(call, error);
                 errors.open("Error");
                 errors.text("Key", &object.key);
                 if let Some(version) = &object.version {

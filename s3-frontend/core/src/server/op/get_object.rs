@@ -198,7 +198,9 @@ fn describe(
     remote: Option<&RemoteParts>,
     visible: VisibleDetails,
 ) -> S3Result<Described> {
-    let conditions = Conditions::of_request(call.head, call.context.unix_seconds());
+    // MinIO also compares with dates in the future.
+    let latest = if call.options.is_as_minio() { i64::MAX } else { call.context.unix_seconds() };
+    let conditions = Conditions::of_request(call.head, latest);
     match conditions.evaluate(&info.etag, info.modified_unix_ms) {
         ConditionResult::Met => {}
         ConditionResult::NotModified(_) => {
@@ -257,7 +259,11 @@ fn describe(
 /// The requested range, which is empty for an empty part or object; `None` for the whole object.
 fn requested_range(call: &Call<'_>, info: &ObjectInfo, parts: Parts<'_>) -> S3Result<Option<Range<u64>>> {
     let range = call.header("range").and_then(ByteRange::parse);
-    if call.query("partNumber").is_some() {
+    let is_as_minio = call.options.is_as_minio();
+    if range.is_none() && is_as_minio && call.header("range").is_some_and(ByteRange::is_reversed) {
+        return Err(Code::InvalidRange.into());
+    }
+    if call.query("partNumber").is_some_and(|number| !number.is_empty() || !is_as_minio) {
         if range.is_some() {
             return Err(Code::InvalidRequest
                 .with_message("Cannot specify both Range header and partNumber query parameter"));

@@ -10,7 +10,7 @@ use crate::server::access::acl::Owner;
 use crate::server::access::initiator::Initiator;
 use crate::server::call::Call;
 use crate::server::op::list_objects::{KeyEncoding, behind_prefix};
-use crate::server::op::list_parts::number;
+use crate::server::op::list_parts::page_size;
 use crate::server::options::Compatibility;
 use crate::server::response::Response;
 use buckets_engine::api::{ACL, ListUploadsRequest};
@@ -22,8 +22,7 @@ pub(crate) async fn list_multipart_uploads(call: &Call<'_>) -> S3Result<Response
     let delimiter = call.query("delimiter").filter(|delimiter| !delimiter.is_empty());
     let key_marker = call.query("key-marker").unwrap_or_default();
     let upload_marker = call.query("upload-id-marker").unwrap_or_default();
-    let max =
-        number(call.query("max-uploads"), "max-uploads")?.map_or(LIST_KEYS_MAX, |max| max.min(LIST_KEYS_MAX));
+    let max = page_size(call, "max-uploads")?.map_or(LIST_KEYS_MAX, |max| max.min(LIST_KEYS_MAX));
     // Without a key, the marker of an upload is ignored.
     let after_upload = Some(upload_marker).filter(|marker| !marker.is_empty() && !key_marker.is_empty());
     let after_upload = after_upload.map(|marker| {

@@ -8,7 +8,7 @@ use crate::protocol::s3::object_headers::{USER_METADATA, capitalized, header_of,
 use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::access::acl::Owner;
 use crate::server::call::{Call, parse_version};
-use crate::server::op::list_parts::number;
+use crate::server::op::list_parts::page_size;
 use crate::server::op::listed_restores;
 use crate::server::response::Response;
 use base64::Engine;
@@ -193,7 +193,7 @@ struct ListParameters<'a> {
 
 impl<'a> ListParameters<'a> {
     fn read(call: &Call<'a>, with_owner: bool) -> S3Result<ListParameters<'a>> {
-        let max_keys = number(call.query("max-keys"), "max-keys")?.unwrap_or(LIST_KEYS_MAX);
+        let max_keys = page_size(call, "max-keys")?.unwrap_or(LIST_KEYS_MAX);
         let bucket = call.allowed_bucket()?;
         // As at AWS, anonymous callers do not learn who the owners are.
         let with_owner = with_owner && call.caller.is_some();

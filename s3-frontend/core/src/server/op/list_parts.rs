@@ -18,8 +18,7 @@ use buckets_engine::api::ACL;
 pub(crate) async fn list_parts(call: &Call<'_>) -> S3Result<Response> {
     let upload = requested_upload(call)?;
     let after = number(call.query("part-number-marker"), "part-number-marker")?.unwrap_or(0);
-    let max =
-        number(call.query("max-parts"), "max-parts")?.map_or(LIST_KEYS_MAX, |max| max.min(LIST_KEYS_MAX));
+    let max = page_size(call, "max-parts")?.map_or(LIST_KEYS_MAX, |max| max.min(LIST_KEYS_MAX));
     // Part numbers are far below 65,535: a larger marker is past the end.
     let marker = u16::try_from(after).unwrap_or(u16::MAX);
     let store = call.allowed_store()?;
@@ -64,6 +63,12 @@ pub(crate) async fn list_parts(call: &Call<'_>) -> S3Result<Response> {
     let mut head = call.start_response(200);
     abort_headers(call, &mut head, upload).await;
     Ok(call.document_with(head, xml))
+}
+
+/// The parameter that limits a page. MinIO takes numbers of 64 bits, which applications send for "all".
+pub(crate) fn page_size(call: &Call<'_>, name: &str) -> S3Result<Option<u32>> {
+    let is_huge = |text: &str| text.parse::<i64>().is_ok_and(|count| count > i64::from(i32::MAX));
+    number(call.query(name).filter(|text| !(call.options.is_as_minio() && is_huge(text))), name)
 }
 
 /// A parameter of a listing that is a number from 0 to 2^31 - 1; empty counts as absent.

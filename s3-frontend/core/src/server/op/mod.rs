@@ -42,6 +42,7 @@ pub(crate) mod object_lock;
 pub(crate) mod object_tagging;
 pub(crate) mod post_object;
 pub mod public_access;
+mod put_archive;
 pub mod put_object;
 mod redirect;
 pub(crate) mod rename_object;
@@ -49,6 +50,7 @@ pub(crate) mod restore_object;
 mod select_object;
 pub(crate) mod settings;
 pub mod snapshots;
+mod tar_reader;
 pub(crate) mod upload_part;
 pub(crate) mod write_condition;
 
@@ -67,6 +69,9 @@ pub(super) async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Re
         Operation::ListObjectsV2 => Box::pin(list_objects::list_objects_v2(call)).await,
         Operation::GetObject => pin_in_place(|| get_object::get_object(call)).await,
         Operation::HeadObject => get_object::head_object(call).await,
+        Operation::PutObject if put_archive::is_asked_for(call) => {
+            pin_in_place(|| put_archive::put_archive(call, body)).await
+        }
         Operation::PutObject => pin_in_place(|| put_object::put_object(call, body)).await,
         Operation::DeleteObject => delete_object::delete_object(call).await,
         Operation::UploadPart => Box::pin(upload_part::upload_part(call, body)).await,

@@ -2,7 +2,7 @@
 
 use crate::protocol::limits::PART_NUMBER_MAX;
 use crate::protocol::s3::checksum;
-use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::error::{Cause, Code, S3Error, S3Result};
 use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::Call;
 use crate::server::op::checked_body::CheckedBody;
@@ -106,7 +106,8 @@ fn source_range(text: &str, size: u64) -> S3Result<Range<u64>> {
     match parsed {
         Some((first, last)) if last < size => Ok(first..last + 1),
         Some((first, _)) if first >= size => Err(Code::InvalidRequest
-            .with_message("The specified copy range is invalid for the source object size")),
+            .with_message("The specified copy range is invalid for the source object size")
+            .caused_by(Cause::CopiedRangeAfterEnd)),
         Some(_) => {
             let message = format!("Range specified is not valid for source object of size: {size}");
             Err(S3Error::invalid_argument(message, "x-amz-copy-source-range", text))

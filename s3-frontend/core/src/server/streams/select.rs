@@ -31,7 +31,7 @@ const CLIENT_WAIT_MIN: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
 /// Runs `work` on a thread for computations. A panic, such as that of a library about a damaged file, ends only this query.
-async fn compute<T: Send + 'static>(
+pub(in crate::server) async fn compute<T: Send + 'static>(
     shared: &Shared,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> S3Result<T> {

@@ -30,6 +30,12 @@ pub struct XmlError {
     path: String,
 }
 
+impl XmlError {
+    pub(crate) fn is_of_syntax(&self) -> bool {
+        self.fault == Fault::Syntax
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum Fault {
     #[error("invalid XML")]

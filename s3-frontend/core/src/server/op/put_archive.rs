@@ -1,0 +1,233 @@
+//! PutObject with a tar archive whose files become objects: MinIO's "snowball" upload.
+//!
+//! What must hold:
+//! - Nothing is stored before the whole archive has arrived, its checksums are verified, and the sender may write each of its keys. So
+//!   it is held in memory, which it shares with queries, and is read twice.
+//! - Each file is authorized and stored as a PutObject of its own. A failure of the store or a quota can leave some of them stored.
+
+use crate::protocol::http::head::Head;
+use crate::protocol::s3::boolean::is_true;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::names::{Resource, check_key};
+use crate::protocol::s3::object_headers::{
+    AUTO_EXTRACT, REPLICATION_STATUS, USER_METADATA, refuse_write_offset,
+};
+use crate::protocol::s3::{auth, checksum};
+use crate::server::admission::Reserved;
+use crate::server::call::{Call, SignaturePlace};
+use crate::server::op::checked_body::CheckedBody;
+use crate::server::op::put_object::new_object;
+use crate::server::op::tar_reader::{Member, TarReader, invalid};
+use crate::server::request_body::RequestBody;
+use crate::server::response::Response;
+use buckets_engine::api::{BodySource, ChecksumAlgorithm, Created};
+use buckets_select::Decompressed;
+use bytes::Bytes;
+use futures::future::join_all;
+use serde_json::json;
+use std::time::Duration;
+
+const PREFIX: &str = "x-amz-meta-minio-snowball-prefix";
+const IGNORE_FOLDERS: &str = "x-amz-meta-minio-snowball-ignore-dirs";
+
+const ARCHIVE_BYTES_MAX: u64 = 512 << 20;
+const FILES_MAX: usize = 100_000;
+/// Small files are written together, so that they share flushes.
+const BATCH_FILES_MAX: usize = 32;
+const SMALL_FILE_BYTES_MAX: u64 = 128 << 10;
+const MEMORY_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// The beginnings of the headers of the request that count for each file.
+const INHERITED: [&str; 10] = [
+    "referer",
+    "user-agent",
+    "x-amz-acl",
+    "x-amz-content-sha256",
+    "x-amz-expected-bucket-owner",
+    "x-amz-grant-",
+    "x-amz-object-lock-",
+    "x-amz-security-token",
+    "x-amz-server-side-encryption",
+    "x-amz-storage-class",
+];
+/// The headers that a file can have in the archive, besides user metadata.
+const OF_FILE: [&str; 8] = [
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-type",
+    "expires",
+    "x-amz-storage-class",
+    "x-amz-tagging",
+];
+
+pub(super) fn is_asked_for(call: &Call<'_>) -> bool {
+    call.options.is_as_minio() && is_true(call.header(AUTO_EXTRACT))
+}
+
+pub(super) async fn put_archive(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
+    check_request(call)?;
+    let length = body.length().ok_or(Code::MissingContentLength)?;
+    let _memory = reserve(call, length).await?;
+    let archive = receive(call, body, length as usize).await?;
+    let files = check_files(call, TarReader::new(call, archive.clone())?).await?;
+    call.note_details(|| json!({ "extractedFiles": files }));
+    store_files(call, TarReader::new(call, archive.clone())?).await?;
+
+    let md5 =
+        checksum::compute(ChecksumAlgorithm::Md5, &archive, async || call.env.yield_if_needed().await).await;
+    let mut response = call.empty(200);
+    response.head.etag(&md5.iter().map(|byte| format!("{byte:02x}")).collect::<String>());
+    Ok(response)
+}
+
+fn check_request(call: &Call<'_>) -> S3Result<()> {
+    // Whoever signs a URL means to allow one key.
+    if let Some(signature) = call.signature
+        && (signature.place != SignaturePlace::Header
+            || auth::signs_header(call.head, call.target, AUTO_EXTRACT) != Some(true))
+    {
+        let message = "To extract an archive, sign the request with version 4 in the Authorization header.";
+        return Err(Code::AccessDenied.with_message(message));
+    }
+    match call.head.headers().find(|(name, _)| name.starts_with("if-") || *name == REPLICATION_STATUS) {
+        Some((name, _)) => Err(S3Error::unsupported_header(name)),
+        None => refuse_write_offset(call.head),
+    }
+}
+
+async fn reserve(call: &Call<'_>, length: u64) -> S3Result<Reserved> {
+    const WORKING_BYTES: u64 = Decompressed::MEMORY_BYTES + BATCH_FILES_MAX as u64 * SMALL_FILE_BYTES_MAX;
+    let memory = call.options.usage.query_memory(call.options.limits.query_bytes_max);
+    let length_max = ARCHIVE_BYTES_MAX.min(memory.query_bytes_max() / 2);
+    if length > length_max {
+        let message =
+            format!("This node extracts archives of up to {length_max} bytes. Send several smaller ones.");
+        return Err(Code::EntityTooLarge.with_message(message));
+    }
+    match memory.reserve(&call.env, call.store.sender(), length + WORKING_BYTES) {
+        Ok(reserved) => Ok(reserved),
+        Err(turn) => {
+            let busy = || {
+                Code::ServiceUnavailable.with_message("Queries and other archives use the memory. Try again.")
+            };
+            call.env.timeout(MEMORY_WAIT_MAX, turn.wait()).await.ok_or_else(busy)
+        }
+    }
+}
+
+async fn receive(call: &Call<'_>, body: &mut RequestBody<'_>, length: usize) -> S3Result<Bytes> {
+    // One more byte than expected, to find the end.
+    let mut archive = vec![0; length + 1];
+    let mut filled = 0;
+    while let count @ 1.. = body.read(&mut archive[filled..]).await? {
+        filled += count;
+    }
+    archive.truncate(filled);
+    let pause = async || call.env.yield_if_needed().await;
+    checksum::check_md5(call.head, &archive, &pause).await?;
+    checksum::check_document(call.head, body.trailing_checksum(), &archive, &pause).await?;
+    Ok(archive.into())
+}
+
+/// Returns how many objects the archive has.
+async fn check_files(call: &Call<'_>, mut reader: TarReader<'_>) -> S3Result<usize> {
+    let mut count = 0;
+    while let Some(member) = reader.next_member().await? {
+        let Some(file) = File::of(call, member)? else { continue };
+        new_object(&file.authorized(call).await?, Created::Put, Some(file.size)).await?;
+        count += 1;
+        if count > FILES_MAX {
+            return Err(invalid(format!("it has more than {FILES_MAX} files")));
+        }
+    }
+    Ok(count)
+}
+
+async fn store_files(call: &Call<'_>, mut reader: TarReader<'_>) -> S3Result<()> {
+    let mut batch: Vec<(File, Vec<u8>)> = Vec::new();
+    while let Some(member) = reader.next_member().await? {
+        let Some(file) = File::of(call, member)? else { continue };
+        // Of two files with the same name, the later one counts.
+        if batch.len() == BATCH_FILES_MAX || batch.iter().any(|(earlier, _)| earlier.key == file.key) {
+            store_batch(call, std::mem::take(&mut batch)).await?;
+        }
+        match file.size <= SMALL_FILE_BYTES_MAX {
+            true => batch.push((file, reader.content(SMALL_FILE_BYTES_MAX).await?)),
+            false => file.store(call, &mut reader).await?,
+        }
+    }
+    store_batch(call, batch).await
+}
+
+async fn store_batch(call: &Call<'_>, batch: Vec<(File, Vec<u8>)>) -> S3Result<()> {
+    let writes = batch
+        .into_iter()
+        .map(|(file, content)| async move { file.store(call, &mut content.as_slice()).await });
+    join_all(writes).await.into_iter().collect()
+}
+
+/// The PutObject for one member of the archive.
+struct File {
+    key: String,
+    head: Head,
+    size: u64,
+}
+
+impl File {
+    /// `None` for a folder that gets no object.
+    fn of(call: &Call<'_>, member: Member) -> S3Result<Option<File>> {
+        let Member { path, is_folder, size, records } = member;
+        let is_name = |part: &&str| !matches!(*part, "" | ".");
+        let is_top = !path.split('/').any(|part| is_name(&part));
+        if is_folder && (is_top || is_true(call.header(IGNORE_FOLDERS))) {
+            return Ok(None);
+        }
+        let prefix = str::from_utf8(call.head.header_bytes(PREFIX).unwrap_or_default()).map_err(invalid)?;
+        let parts: Vec<&str> = prefix.split('/').chain(path.split('/')).filter(is_name).collect();
+        if is_top || parts.contains(&"..") {
+            return Err(invalid(format!("{path:?} is not a name inside the archive")));
+        }
+        let key = parts.join("/") + if is_folder { "/" } else { "" };
+        check_key(&key)?;
+        Ok(Some(File { key, head: headers(call, &records)?, size }))
+    }
+
+    async fn authorized<'a>(&'a self, call: &Call<'a>) -> S3Result<Call<'a>> {
+        let resource = Resource::Object { bucket: call.bucket(), key: &self.key };
+        let put = Call { resource, head: &self.head, ..call.with_newest_caller()? };
+        put.authorize().await?;
+        Ok(put)
+    }
+
+    async fn store(&self, call: &Call<'_>, content: &mut dyn BodySource) -> S3Result<()> {
+        let put = self.authorized(call).await?;
+        let store = put.allowed_store()?;
+        let request = new_object(&put, Created::Put, Some(self.size)).await?;
+        let mut body = CheckedBody::new(&put, content);
+        let stored = Box::pin(store.put(request, &mut body)).await;
+        stored.map(drop).map_err(|error| body.error(error))
+    }
+}
+
+fn headers(call: &Call<'_>, records: &[(String, String)]) -> S3Result<Head> {
+    let mut head = Head::default();
+    for (record, value) in records {
+        let name = record.strip_prefix("metadata.").unwrap_or_default().to_ascii_lowercase();
+        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+            && !value.contains(char::is_control);
+        let is_known = name.starts_with(USER_METADATA) || OF_FILE.contains(&name.as_str());
+        if !is_plain || !is_known || head.header(&name).is_some() {
+            return Err(invalid(format!("the record minio.{record} is not supported")));
+        }
+        head.add_header(&name, value);
+    }
+    for (name, value) in call.head.headers() {
+        if INHERITED.iter().any(|start| name.starts_with(start)) && head.header(name).is_none() {
+            head.add_header(name, &String::from_utf8_lossy(value));
+        }
+    }
+    head.count_as_sent();
+    Ok(head)
+}

@@ -1,0 +1,179 @@
+//! Reads the files of a tar archive in memory, which may be compressed.
+//!
+//! The crate `tar` parses the headers. Its own reader cannot wait for the thread that decompresses.
+
+use crate::protocol::limits::PUT_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::server::Shared;
+use crate::server::streams::select::compute;
+use buckets_engine::api::{BodyError, BodySource, Filling};
+use buckets_select::Decompressed;
+use bytes::Bytes;
+use std::fmt::Display;
+use tar::{EntryType, Header, PaxExtensions};
+
+/// Everything in a tar archive is padded to a multiple of this.
+const BLOCK_BYTES: u64 = 512;
+/// Of a long name, or of the PAX records of one file.
+const EXTENSION_BYTES_MAX: u64 = 32 << 10;
+
+/// A file or a folder.
+pub(super) struct Member {
+    pub(super) path: String,
+    pub(super) is_folder: bool,
+    pub(super) size: u64,
+    /// The PAX records whose names begin with `minio.`, without that.
+    pub(super) records: Vec<(String, String)>,
+}
+
+/// As a [`BodySource`], it is the content of the current member.
+pub(super) struct TarReader<'a> {
+    shared: &'a Shared,
+    /// `None` if `unread` has all the rest.
+    decoder: Option<Box<Decompressed>>,
+    unread: Bytes,
+    /// Offsets in the plain archive.
+    position: u64,
+    content_end: u64,
+}
+
+pub(super) fn invalid(why: impl Display) -> S3Error {
+    Code::InvalidRequest.with_message(format!("The tar archive cannot be extracted: {why}."))
+}
+
+impl<'a> TarReader<'a> {
+    pub(super) fn new(shared: &'a Shared, archive: Bytes) -> S3Result<TarReader<'a>> {
+        let decoder = Decompressed::of(archive.clone()).map_err(invalid)?.map(Box::new);
+        let unread = if decoder.is_some() { Bytes::new() } else { archive };
+        Ok(TarReader { shared, decoder, unread, position: 0, content_end: 0 })
+    }
+
+    /// Symbolic links are left out. `None` at the end, after the checksums of the compression were verified.
+    pub(super) async fn next_member(&mut self) -> S3Result<Option<Member>> {
+        let mut long_name = None;
+        let mut records = Vec::new();
+        while let Some(header) = self.next_header().await? {
+            match header.entry_type() {
+                EntryType::GNULongName => long_name = Some(self.content(EXTENSION_BYTES_MAX).await?),
+                EntryType::XHeader => records = self.content(EXTENSION_BYTES_MAX).await?,
+                EntryType::XGlobalHeader | EntryType::GNULongLink => {}
+                EntryType::Symlink => {
+                    long_name = None;
+                    records.clear();
+                }
+                _ => return member(&header, long_name, &records).map(Some),
+            }
+        }
+        if long_name.is_some() || !records.is_empty() { Err(invalid("it ends early")) } else { Ok(None) }
+    }
+
+    /// Skips the rest of the current member, and blocks of zeros. MinIO's SDK for Go writes none at the end.
+    async fn next_header(&mut self) -> S3Result<Option<Header>> {
+        self.content_end = self.content_end.next_multiple_of(BLOCK_BYTES);
+        while !self.take(usize::MAX).await?.is_empty() {}
+        while self.has_more().await? {
+            self.content_end += BLOCK_BYTES;
+            let block = self.content(BLOCK_BYTES).await?;
+            if block.iter().all(|byte| *byte == 0) {
+                continue;
+            }
+            let mut header = Header::from_byte_slice(&block).clone();
+            let written = header.cksum().ok();
+            header.set_cksum();
+            if written != header.cksum().ok() {
+                return Err(invalid("a header is damaged, or it has another format, such as zip"));
+            }
+            self.content_end = self.position.saturating_add(header.entry_size().map_err(invalid)?);
+            self.check_size()?;
+            return Ok(Some(header));
+        }
+        Ok(None)
+    }
+
+    fn check_size(&self) -> S3Result<()> {
+        match self.content_end > PUT_BYTES_MAX {
+            true => Err(invalid(format!("it holds more than {PUT_BYTES_MAX} bytes"))),
+            false => Ok(()),
+        }
+    }
+
+    /// The rest of the current member.
+    pub(super) async fn content(&mut self, bytes_max: u64) -> S3Result<Vec<u8>> {
+        self.check_size()?;
+        let length = self.content_end - self.position;
+        if length > bytes_max {
+            return Err(invalid("the name or the metadata of a file is too long"));
+        }
+        let mut content = Vec::with_capacity(length as usize);
+        while self.position < self.content_end {
+            content.extend_from_slice(&self.take(usize::MAX).await?);
+        }
+        Ok(content)
+    }
+
+    /// The next bytes of the current member; none at its end.
+    async fn take(&mut self, bytes_max: usize) -> S3Result<Bytes> {
+        let left = usize::try_from(self.content_end - self.position).unwrap_or(usize::MAX);
+        if left > 0 && !self.has_more().await? {
+            return Err(invalid("it ends early"));
+        }
+        let count = left.min(bytes_max).min(self.unread.len());
+        self.position += count as u64;
+        Ok(self.unread.split_to(count))
+    }
+
+    async fn has_more(&mut self) -> S3Result<bool> {
+        self.shared.env.yield_if_needed().await;
+        while self.unread.is_empty() {
+            let Some(mut decoder) = self.decoder.take() else { return Ok(false) };
+            let (piece, decoder) = compute(self.shared, move || (decoder.step(), decoder)).await?;
+            if let Some(piece) = piece.map_err(invalid)? {
+                self.unread = piece;
+                self.decoder = Some(decoder);
+            }
+        }
+        Ok(true)
+    }
+}
+
+impl BodySource for TarReader<'_> {
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            let piece =
+                self.take(buf.len()).await.map_err(|error| BodyError::Invalid(error.message.into_owned()))?;
+            buf[..piece.len()].copy_from_slice(&piece);
+            Ok(piece.len())
+        })
+    }
+}
+
+fn member(header: &Header, long_name: Option<Vec<u8>>, pax: &[u8]) -> S3Result<Member> {
+    let kind = header.entry_type();
+    let size = header.entry_size().map_err(invalid)?;
+    let mut path = long_name.unwrap_or_else(|| header.path_bytes().into_owned());
+    let mut is_plain = matches!(kind, EntryType::Regular | EntryType::Continuous | EntryType::Directory);
+    let mut records = Vec::new();
+    for record in PaxExtensions::new(pax) {
+        let record = record.map_err(invalid)?;
+        match record.key().map_err(invalid)? {
+            "path" => path = record.value_bytes().to_vec(),
+            "size" if record.value_bytes() != size.to_string().as_bytes() => {
+                return Err(invalid("a file has two sizes"));
+            }
+            name if name.starts_with("GNU.sparse.") => is_plain = false,
+            name => {
+                if let Some(name) = name.strip_prefix("minio.") {
+                    records.push((name.to_owned(), record.value().map_err(invalid)?.to_owned()));
+                }
+            }
+        }
+    }
+    let path = str::from_utf8(&path).map_err(|_| invalid("a name is not UTF-8"))?.trim_end_matches('\0');
+    let is_folder = kind.is_dir() || path.ends_with('/');
+    if !is_plain || is_folder && size > 0 {
+        return Err(invalid(format!(
+            "{path} is not a plain file; run tar with --hard-dereference, and without --sparse"
+        )));
+    }
+    Ok(Member { path: path.to_owned(), is_folder, size, records })
+}

@@ -2,6 +2,7 @@
 
 mod find;
 mod forks;
+pub mod health;
 mod nearer_node;
 mod read_ahead;
 

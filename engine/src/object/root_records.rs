@@ -154,4 +154,14 @@ impl Store {
         let state = self.core.root.state.load();
         state.sealed_key.as_deref().and_then(KeyRecord::parse).map_or(0, |record| record.lost_key_count())
     }
+
+    /// The names of the key service's keys that objects have used.
+    pub fn service_key_names(&self) -> Vec<String> {
+        self.core.service_key_names()
+    }
+
+    /// Fails unless this node can encrypt objects with this key of SSE-KMS.
+    pub async fn check_kms_key(&self, key_id: &str) -> Result<(), ObjectError> {
+        self.core.check_kms_key(key_id).await
+    }
 }

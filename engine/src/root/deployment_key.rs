@@ -24,6 +24,18 @@ use std::rc::Rc;
 /// The names of the records with the keys of a key service begin with this. The front end does not read them.
 const SERVICE_KEY_RECORDS: &str = "kms-key/";
 
+/// Clients write `NAME`, `alias/NAME`, or an ARN that ends like this; MinIO's is `arn:aws:kms:NAME`. `alias/aws/s3` is the default key.
+fn service_key_name(key_id: &str) -> &str {
+    key_id.rsplit(['/', ':']).next().unwrap_or_default()
+}
+
+fn service_failure(name: &str, error: KeyServiceError) -> ObjectError {
+    match error {
+        KeyServiceError::Refused(why) => ObjectError::KeyRefused(format!("{name}: {why}")),
+        KeyServiceError::Unavailable(why) => ObjectError::Unavailable(format!("the key service: {why}")),
+    }
+}
+
 impl Core {
     /// Creates the data key of a new version, and its stored form. Fails with `NoMasterKey` or `Unavailable`.
     pub(crate) async fn new_data_key(
@@ -131,8 +143,7 @@ impl Core {
         creates: bool,
     ) -> Result<Option<DeploymentKey>, ObjectError> {
         let EncryptionScheme::Kms { key_id, .. } = scheme else { return Ok(None) };
-        // Clients write `NAME`, `alias/NAME`, or an ARN that ends like this; MinIO's is `arn:aws:kms:NAME`. `alias/aws/s3` is the default key.
-        let name = key_id.rsplit(['/', ':']).next().unwrap_or_default();
+        let name = service_key_name(key_id);
         if name.is_empty() && !key_id.is_empty() && creates && self.keys.service.is_some() {
             return Err(ObjectError::KeyRefused(format!("{key_id} does not end with the name of a key")));
         }
@@ -152,10 +163,7 @@ impl Core {
         if let Some(key) = keys.known(&self.env, name) {
             return Ok(Some(key));
         }
-        let failed = |error| match error {
-            KeyServiceError::Refused(why) => ObjectError::KeyRefused(format!("{name}: {why}")),
-            KeyServiceError::Unavailable(why) => ObjectError::Unavailable(format!("the key service: {why}")),
-        };
+        let failed = |error| service_failure(name, error);
         if stored().is_none() && creates {
             self.refresh_root().await?;
         }
@@ -175,6 +183,29 @@ impl Core {
             None if creates => Err(ObjectError::Unavailable("the key has not been created yet".to_owned())),
             None => Ok(None),
         }
+    }
+
+    /// The names of the key service's keys that objects have used.
+    pub(crate) fn service_key_names(&self) -> Vec<String> {
+        let state = self.root.state.load();
+        let records = state.identities.range(SERVICE_KEY_RECORDS.to_owned()..);
+        records.map_while(|(record, _)| record.strip_prefix(SERVICE_KEY_RECORDS)).map(str::to_owned).collect()
+    }
+
+    /// Fails unless this node can use a key of SSE-KMS. A key service is asked anew, and nothing of its answer is stored.
+    pub(crate) async fn check_kms_key(self: &Rc<Self>, key_id: &str) -> Result<(), ObjectError> {
+        let name = service_key_name(key_id);
+        let is_default = key_id.is_empty() || key_id.ends_with("alias/aws/s3");
+        let stored = self.root.state.load().identities.get(&format!("{SERVICE_KEY_RECORDS}{name}")).cloned();
+        let asked = match (&self.keys.service, stored) {
+            (Some(keys), Some(sealed)) if !is_default => keys.open(&self.env, name, sealed).await.map(drop),
+            (Some(keys), None) if !is_default => keys.create(&self.env, name).await.map(drop),
+            (None, Some(_)) if !is_default => {
+                Err(KeyServiceError::Refused("this node has no [kms] in its configuration".to_owned()))
+            }
+            _ => return self.deployment_key().await.map(drop),
+        };
+        asked.map_err(|error| service_failure(name, error))
     }
 
     /// `None` if the client provides the key.

@@ -349,6 +349,7 @@ impl Connection {
             number,
             now,
             had_permit,
+            first_byte,
             audit::Ended {
                 head,
                 target,

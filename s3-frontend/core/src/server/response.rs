@@ -99,7 +99,7 @@ pub enum StreamedBody {
     Gzip(Box<GzipStream>),
     /// The events of a bucket, for as long as the client listens.
     Events(Box<EventStream>),
-    /// The requests of all clients, for as long as somebody watches.
+    /// The requests of all clients, or other lines, for as long as an administrator watches.
     Requests(Box<RequestStream>),
     /// The result of a query.
     Select(Box<SelectStream>),

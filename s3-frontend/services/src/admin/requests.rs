@@ -13,7 +13,11 @@ use buckets_s3_core::server::telemetry::slow_requests;
 pub(super) async fn live_requests(call: &Call<'_>) -> AdminResult<LiveRequests> {
     let filter = live_requests::encode(read_filter(call.query(FILTER_PARAMETER))?);
     let mut positions = read_positions(call.query(AFTER_PARAMETER).unwrap_or_default());
-    let (requests, lost) = live_requests::read(&call.store, &filter, &mut positions).await;
+    let (mut requests, lost) = live_requests::read(&call.store, &filter, &mut positions).await;
+    for request in &mut requests {
+        // Only `mc admin trace` shows headers.
+        request.other.remove("http");
+    }
     Ok(LiveRequests { requests, position: write_positions(&positions), lost })
 }
 

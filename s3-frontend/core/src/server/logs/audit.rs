@@ -1,8 +1,9 @@
 //! The line of a request in the audit log: who did what from where, and what allowed or denied it.
 //!
 //! What must hold: no line contains a secret. Only the headers and parameters that are named here are copied. Signatures, session tokens
-//! and customers' keys are in others.
+//! and customers' keys are in others. Only watchers get more, as `TracedHttp` shows it.
 
+use super::traced_http::TracedHttp;
 use crate::protocol::date;
 use crate::protocol::http::head::{Head, Method};
 use crate::protocol::http::target::Target;
@@ -148,6 +149,14 @@ struct Line<'a> {
     user_agent: Option<&'a str>,
 }
 
+/// The line for whoever watches.
+#[derive(Serialize)]
+struct TracedLine<'a> {
+    #[serde(flatten)]
+    line: &'a Line<'a>,
+    http: TracedHttp,
+}
+
 impl Line<'_> {
     /// Whether a filter wants the request. Its text is in lower case.
     fn is_wanted(&self, TraceFilter { errors, slow_ms, bucket, operation, text }: &TraceFilter) -> bool {
@@ -168,6 +177,16 @@ impl Line<'_> {
 
 /// Adds the line of a request to the log, if it belongs there, and shows it to whoever watches.
 pub fn log(log: Option<&AuditLog>, trace: Option<&Trace>, ended: &Ended<'_>) {
+    log_response(log, trace, ended, None);
+}
+
+/// [`log`] for a request whose response began after `first_byte`.
+pub(super) fn log_response(
+    log: Option<&AuditLog>,
+    trace: Option<&Trace>,
+    ended: &Ended<'_>,
+    first_byte: Option<Duration>,
+) {
     let Ended { head, context, sender, operation, .. } = *ended;
     if !operation.is_of_clients() && operation != Operation::Admin {
         return;
@@ -235,11 +254,12 @@ pub fn log(log: Option<&AuditLog>, trace: Option<&Trace>, ended: &Ended<'_>) {
         // Details can be long.
         let (method, longest_wait) = (Some(head.method_text()), longest_wait(&waits, ended.took));
         let line = Line { details: None, method, longest_wait, waits, ..line };
-        trace.push(|filter| line.is_wanted(filter), || to_json(&line));
+        let http = || TracedHttp::new(head, ended.target, ended.response_head, first_byte);
+        trace.push(|filter| line.is_wanted(filter), || to_json(&TracedLine { line: &line, http: http() }));
     }
 }
 
-fn to_json(line: &Line<'_>) -> Vec<u8> {
+fn to_json(line: &impl Serialize) -> Vec<u8> {
     let mut json = Vec::with_capacity(768);
     match serde_json::to_writer(&mut json, line) {
         Ok(()) => json,

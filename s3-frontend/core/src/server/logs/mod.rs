@@ -7,3 +7,4 @@ pub(super) mod record;
 pub mod refused_signatures;
 pub mod requester;
 pub(super) mod spans;
+mod traced_http;

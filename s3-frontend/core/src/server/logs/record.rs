@@ -10,6 +10,7 @@ use crate::server::socket::transport::Transport;
 use crate::server::telemetry::slow_requests::{SLOW_AFTER, SlowEntry};
 use crate::server::telemetry::tally::RequestCounts;
 use buckets_env::Instant;
+use std::time::Duration;
 
 /// Counts a request for MinIO's metrics.
 pub(in crate::server) fn tally(shared: &Shared, operation: Operation, bucket: &str, request: &RequestCounts) {
@@ -28,6 +29,7 @@ pub(in crate::server) fn record(
     number: u64,
     now: Instant,
     had_permit: bool,
+    first_byte: Duration,
     mut ended: audit::Ended<'_>,
 ) {
     let audit::Ended { operation, resource, took, .. } = ended;
@@ -78,7 +80,7 @@ pub(in crate::server) fn record(
         return;
     }
     ended.cipher_suite = logged.as_ref().and_then(|_| stream.cipher_suite());
-    audit::log(log, trace, &ended);
+    audit::log_response(log, trace, &ended, Some(first_byte));
     if let Some(bucket) = logged {
         access_log::add(shared, &bucket, &ended);
     }

@@ -1,4 +1,4 @@
-//! The requests to all nodes as they end, for whoever watches them.
+//! The requests to all nodes as they end, for whoever watches them. The same stream carries what else administrators watch.
 
 use super::live_streams::{INTERVAL, STREAM_TIME_MAX, Slots};
 use super::receiver::Receiver;
@@ -11,6 +11,7 @@ use buckets_engine::api::BodyBlock;
 use buckets_engine::object::store::Store;
 use buckets_env::Instant;
 use bytes::Bytes;
+use futures::future::LocalBoxFuture;
 use std::collections::BTreeMap;
 use std::mem;
 
@@ -51,60 +52,104 @@ fn lost_after(after: u64, traced: &TracedRequests) -> u64 {
 /// Writes a request in the words of a protocol; `None` if the client does not want it.
 pub(in crate::server) type WriteRequest = Box<dyn Fn(&LiveRequest) -> Option<Vec<u8>>>;
 
-/// The requests from now on, for as long as a client watches.
-pub struct RequestStream {
-    _slot: Taken,
-    receiver: Receiver,
+/// When a source of lines is asked again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Again {
+    /// It has more lines.
+    AtOnce,
+    /// After a second.
+    Later,
+    /// The response ends.
+    Never,
+}
+
+/// What an administrator watches.
+pub trait LineSource {
+    /// Appends the lines that are new, each with its end.
+    fn read<'a>(&'a mut self, shared: &'a Shared, lines: &'a mut Vec<u8>) -> LocalBoxFuture<'a, Again>;
+
+    /// Appends the last line of a response that ends early, because its time is over or the permissions have changed.
+    fn interrupt(&self, _lines: &mut Vec<u8>) {}
+}
+
+/// The requests from now on.
+pub struct WatchedRequests {
     filter: Bytes,
     write: WriteRequest,
     positions: Positions,
     has_begun: bool,
-    /// Whether to look for requests at once.
-    has_more: bool,
+}
+
+impl WatchedRequests {
+    /// Only those that both the filter and `write` want.
+    pub fn new(filter: TraceFilter, write: WriteRequest) -> WatchedRequests {
+        WatchedRequests { filter: encode(filter), write, positions: Positions::new(), has_begun: false }
+    }
+}
+
+impl LineSource for WatchedRequests {
+    fn read<'a>(&'a mut self, shared: &'a Shared, lines: &'a mut Vec<u8>) -> LocalBoxFuture<'a, Again> {
+        Box::pin(async move {
+            let (requests, _) = read(&shared.store, &self.filter, &mut self.positions).await;
+            // What was there before is not shown.
+            if mem::replace(&mut self.has_begun, true) {
+                for line in requests.iter().filter_map(&self.write) {
+                    lines.extend_from_slice(&line);
+                    lines.push(b'\n');
+                }
+            }
+            if requests.len() >= LIVE_REQUESTS_MAX { Again::AtOnce } else { Again::Later }
+        })
+    }
+}
+
+/// The lines of a source, for as long as a client watches.
+pub struct RequestStream {
+    _slot: Taken,
+    receiver: Receiver,
+    source: Box<dyn LineSource>,
+    again: Again,
     /// Known from the first line on.
     until: Option<Instant>,
 }
 
 impl RequestStream {
-    /// `None` if there are too many already.
+    /// A stream of [`WatchedRequests`]. `None` if there are too many already.
     pub fn new(
         slots: &Slots,
         receiver: Receiver,
         filter: TraceFilter,
         write: WriteRequest,
     ) -> Option<RequestStream> {
-        Some(RequestStream {
-            // Only administrators may watch requests, so they need no shares.
-            _slot: slots.take(SenderId::NODE)?,
-            receiver,
-            filter: encode(filter),
-            write,
-            positions: Positions::new(),
-            has_begun: false,
-            has_more: false,
-            until: None,
-        })
+        RequestStream::of(slots, receiver, Box::new(WatchedRequests::new(filter, write)))
     }
 
-    /// New requests, one on each line after a space. Without any the space tells the client that the connection lives. `None`: it has ended.
-    pub(crate) async fn next(&mut self, shared: &Shared) -> Option<BodyBlock> {
-        let Shared { env, store, .. } = shared;
-        let until = *self.until.get_or_insert_with(|| env.now().after(STREAM_TIME_MAX));
+    /// `None` if there are too many already.
+    pub fn of(slots: &Slots, receiver: Receiver, source: Box<dyn LineSource>) -> Option<RequestStream> {
+        // Only administrators may watch, so they need no shares.
+        let _slot = slots.take(SenderId::NODE)?;
         // At first, the client waits for the head of the response.
-        let has_begun = mem::replace(&mut self.has_begun, true);
-        if has_begun && !self.has_more {
-            env.sleep(INTERVAL).await;
+        Some(RequestStream { _slot, receiver, source, again: Again::AtOnce, until: None })
+    }
+
+    /// New lines after a space. Without any the space tells the client that the connection lives. `None`: it has ended.
+    pub(crate) async fn next(&mut self, shared: &Shared) -> Option<BodyBlock> {
+        let env = &shared.env;
+        let until = *self.until.get_or_insert_with(|| env.now().after(STREAM_TIME_MAX));
+        match self.again {
+            Again::AtOnce => {}
+            Again::Later => env.sleep(INTERVAL).await,
+            Again::Never => return None,
         }
-        self.receiver.check(shared).ok()?;
-        let (requests, _) = read(store, &self.filter, &mut self.positions).await;
-        self.has_more = requests.len() >= LIVE_REQUESTS_MAX;
         let mut lines = b" ".to_vec();
-        // What was there before is not shown.
-        for line in requests.iter().filter(|_| has_begun).filter_map(&self.write) {
-            lines.extend_from_slice(&line);
-            lines.push(b'\n');
+        if env.now() < until && self.receiver.check(shared).is_ok() {
+            self.again = self.source.read(shared, &mut lines).await;
+        } else {
+            self.source.interrupt(&mut lines);
+            self.again = Again::Never;
         }
-        (env.now() < until).then(|| BodyBlock::Inline(lines.into()))
+        Some(BodyBlock::Inline(lines.into()))
     }
 }
 

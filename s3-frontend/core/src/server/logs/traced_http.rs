@@ -1,0 +1,116 @@
+//! The query and the headers of a request and its response, for whoever watches requests.
+//!
+//! What must hold: no secret is shown. Proxies add headers of their own, so a value is hidden if its name only suggests a secret.
+
+use crate::protocol::http::head::Head;
+use crate::protocol::http::target::{Slash, Target, encode};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const HIDDEN: &str = "REDACTED";
+/// Parts of the names of secrets.
+const SECRET_WORDS: [&str; 12] = [
+    "assertion",
+    "auth",
+    "cookie",
+    "credential",
+    "jwt",
+    "key",
+    "oidc",
+    "passw",
+    "secret",
+    "session",
+    "signature",
+    "token",
+];
+/// Ends of names that have one of these words, but no secret.
+const HARMLESS_ENDS: [&str; 5] =
+    ["bucket-key-enabled", "continuation-token", "key-marker", "kms-key-id", "max-keys"];
+/// Of the query, and of the headers in each direction. Pairs that do not fit are left out.
+const PAIRS_BYTES_MAX: usize = 3 << 10;
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct TracedHttp {
+    protocol: &'static str,
+    query: String,
+    request_headers: BTreeMap<String, Vec<String>>,
+    response_headers: BTreeMap<String, Vec<String>>,
+    first_byte_us: Option<u64>,
+}
+
+impl TracedHttp {
+    /// `first_byte`: how long after the request the response began.
+    pub(super) fn new(
+        head: &Head,
+        target: &Target,
+        response_head: Option<&[u8]>,
+        first_byte: Option<Duration>,
+    ) -> TracedHttp {
+        let received = head.sent_headers().chain(head.ignored_headers());
+        let received = received.map(|(name, value)| (name, shown(name, &String::from_utf8_lossy(value))));
+        let response_head = String::from_utf8_lossy(response_head.unwrap_or_default());
+        let sent = response_head.lines().filter_map(|line| line.split_once(": "));
+        // A query that was encoded twice is all in one name.
+        let parameters = target.query_pairs().filter(|(name, _)| !has_secret_parameter(name));
+        let parameters = parameters.map(|(name, value)| (name, encode(&shown(name, value), Slash::Encode)));
+        let parameters =
+            fitting(parameters).map(|(name, value)| format!("{}={value}", encode(name, Slash::Encode)));
+        TracedHttp {
+            protocol: if head.is_version_1_0() { "HTTP/1.0" } else { "HTTP/1.1" },
+            query: parameters.collect::<Vec<_>>().join("&"),
+            request_headers: by_name(received),
+            response_headers: by_name(sent.map(|(name, value)| (name, shown(name, value)))),
+            first_byte_us: first_byte.and_then(|time| time.as_micros().try_into().ok()),
+        }
+    }
+}
+
+fn by_name<'a>(headers: impl Iterator<Item = (&'a str, String)>) -> BTreeMap<String, Vec<String>> {
+    let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (name, value) in fitting(headers) {
+        all.entry(name.to_ascii_lowercase()).or_default().push(value);
+    }
+    all
+}
+
+fn fitting<'a>(pairs: impl Iterator<Item = (&'a str, String)>) -> impl Iterator<Item = (&'a str, String)> {
+    let mut room = PAIRS_BYTES_MAX;
+    pairs.filter(move |(name, value)| {
+        let left = room.checked_sub(name.len() + value.len() + 2);
+        room = left.unwrap_or(room);
+        left.is_some()
+    })
+}
+
+/// What may be shown of a header or a parameter.
+fn shown(name: &str, value: &str) -> String {
+    let name = name.to_ascii_lowercase();
+    let is_secret = SECRET_WORDS.iter().any(|word| name.contains(word))
+        && !HARMLESS_ENDS.iter().any(|end| name.ends_with(end));
+    let text = match name.as_str() {
+        "authorization" => without_keys(value),
+        _ if is_secret || has_secret_parameter(value) => None,
+        _ => Some(value.to_owned()),
+    };
+    // The terminal of an operator would obey control codes.
+    text.as_deref().unwrap_or(HIDDEN).replace(char::is_control, " ")
+}
+
+/// Whether it may contain a presigned URL, as `Referer` and `X-Original-URI` do.
+fn has_secret_parameter(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    text.contains(['=', '%']) && SECRET_WORDS.iter().any(|word| text.contains(word))
+}
+
+/// The scope and the signed headers of a signature of version 4. The access key is hidden, too: people mix it up with the secret key.
+fn without_keys(authorization: &str) -> Option<String> {
+    let fields = authorization.strip_prefix("AWS4-HMAC-SHA256 ")?;
+    let field = |name: &str| fields.split([',', ' ']).find_map(|field| field.strip_prefix(name));
+    let credential = field("Credential=").filter(|text| text.ends_with("/aws4_request"))?;
+    let (scope_start, _) = credential.rmatch_indices('/').nth(3)?;
+    let scope = &credential[scope_start..];
+    let headers = field("SignedHeaders=").filter(|names| !names.contains('='))?;
+    Some(format!("AWS4-HMAC-SHA256 Credential={HIDDEN}{scope}, SignedHeaders={headers}, Signature={HIDDEN}"))
+}

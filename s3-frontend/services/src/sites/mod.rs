@@ -35,6 +35,7 @@ mod serve;
 mod state;
 mod status;
 mod survey;
+mod traffic;
 mod worker;
 
 pub(crate) use deliver::deliver;
@@ -45,4 +46,5 @@ pub(crate) use restore::start::{confirm, may_lack_settings};
 pub(crate) use serve::serve;
 pub(crate) use state::SiteState;
 pub(crate) use status::{is_site, status};
+pub(crate) use traffic::Traffic;
 pub(crate) use worker::work_with_sites;

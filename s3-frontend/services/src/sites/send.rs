@@ -3,7 +3,7 @@
 use super::channel::{Channel, SMALL_BYTES_MAX};
 use super::group::Site;
 use super::message::{AboutKey, AccessStamps, Failure, Message, NamedBucket};
-use super::{bucket_access, identity_push};
+use super::{bucket_access, identity_push, traffic};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_engine::api::BucketInfo;
@@ -111,6 +111,7 @@ impl Sender<'_> {
                     .send::<()>(&self.message(AboutKey::Whole(described), access), reader.read(0..size), size)
                     .await?;
                 self.channel.shared.counters().replicated_total.add(1);
+                traffic::count_sent(&self.channel.shared.store, self.bucket, self.site, 1, size);
                 return Ok(size);
             }
             if round < ROUNDS_MAX {
@@ -157,6 +158,8 @@ impl Sender<'_> {
             self.message(AboutKey::Part { number, part: STANDARD.encode(part.encode()) }, access),
             part.size(),
         );
-        self.channel.send::<()>(&message, reader.read(range), size).await.map(|()| Some(size))
+        self.channel.send::<()>(&message, reader.read(range), size).await?;
+        traffic::count_sent(&self.channel.shared.store, self.bucket, self.site, number, size);
+        Ok(Some(size))
     }
 }

@@ -5,7 +5,7 @@ use super::greeting::{self, MARKS_HEADER};
 use super::group::{Group, Site};
 use super::message::{AboutKey, Differences, Failure, Message, NamedBucket, UNKNOWN_MESSAGE};
 use super::send::Sender;
-use super::{bucket_access, buckets, compare, denials, identity_push, join, status, survey};
+use super::{bucket_access, buckets, compare, denials, identity_push, join, status, survey, traffic};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_engine::api::{ObjectError, VersionId};
@@ -162,8 +162,16 @@ async fn about_key(
             ));
         }
         AboutKey::Version(version) => return Ok(json!(receiver.described(&read(&version)?).await?)),
-        AboutKey::Whole(version) => receiver.whole(&read(&version)?, body).await?,
-        AboutKey::Part { number, part } => receiver.part(number, &read(&part)?, body).await?,
+        AboutKey::Whole(version) => {
+            let version = read(&version)?;
+            receiver.whole(&version, body).await?;
+            traffic::count_received(store, &bucket, 1, version.size());
+        }
+        AboutKey::Part { number, part } => {
+            let part = read(&part)?;
+            receiver.part(number, &part, body).await?;
+            traffic::count_received(store, &bucket, number, part.size());
+        }
         AboutKey::Abandon(version) => receiver.abandon(&read(&version)?).await?,
         AboutKey::Removed(removed) => receiver.removal(removed).await?,
         AboutKey::Find(version) => match store

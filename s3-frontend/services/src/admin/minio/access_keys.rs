@@ -1,13 +1,17 @@
 //! Access keys that people have besides the one with their name. MinIO calls them service accounts.
 
-use super::answer::{Answer, INVALID_ARGUMENT, MinioResult, NO_SUCH_SERVICE_ACCOUNT, Refusal, Status, parse};
-use super::encrypted_body;
+use super::answer::{
+    Answer, INVALID_ARGUMENT, MinioResult, NO_SUCH_SERVICE_ACCOUNT, NOT_IMPLEMENTED, Refusal, Status, parse,
+};
+use super::instead::SESSIONS;
 use super::owner::Owner;
 use super::policies::time_text;
 use super::users::{no_such_user, required};
+use super::{account, encrypted_body};
 use crate::admin::identity_change::{ChangeError, change};
 use buckets_identity::{
-    AccessKey, KeyChange, NewAccessKey, Records, User, get, get_of_account, keys_of, list_of_account,
+    AccessKey, Caller, Holder, KeyChange, NewAccessKey, Records, User, get, get_of_account, keys_of,
+    list_of_account,
 };
 use buckets_policy::{Action, PolicyKind, minio};
 use buckets_s3_core::protocol::date::parse_iso8601_millis;
@@ -29,7 +33,7 @@ struct KeyInfo {
     account_status: &'static str,
     /// Whether it may do all that its user may.
     implied_policy: bool,
-    /// Its own policy; only in answers about one key.
+    /// Its own policy, or else its user's; only in answers about one key.
     #[serde(skip_serializing_if = "Option::is_none")]
     policy: Option<String>,
     name: String,
@@ -50,6 +54,20 @@ impl KeyInfo {
             description: key.description,
             expiration: key.expires_unix_ms.map(time_text),
         }
+    }
+
+    fn with_policy_in_force(call: &Call<'_>, access_key: &str, key: AccessKey) -> KeyInfo {
+        let owner = match owner_of(&key) {
+            Owner::Root => Some(Caller::root(&key.account, access_key)),
+            Owner::User(name) => {
+                Caller::of_holder(&call.access.callers.records(), &key.account, Holder::User(&name)).ok()
+            }
+        };
+        let mut info = KeyInfo::new(call, access_key, key);
+        if info.implied_policy {
+            info.policy = owner.map(|owner| account::policy(&owner).to_string());
+        }
+        info
     }
 
     fn without_policy(self) -> KeyInfo {
@@ -114,6 +132,9 @@ pub(super) async fn list_of_owner(call: &Call<'_>) -> MinioResult {
 
 /// The access keys of several users, or (`all=true`) of all. Temporary ones are not stored, so none are shown.
 pub(super) async fn list_of_many(call: &Call<'_>) -> MinioResult {
+    if call.query("listType") == Some("sts-only") {
+        return Err(NOT_IMPLEMENTED.with_message(SESSIONS));
+    }
     let records = call.access.callers.records();
     let named = call.target.query_pairs().filter(|(name, _)| *name == "users");
     let mut owners: BTreeSet<Owner> = named.map(|(_, name)| Owner::named(call, name)).collect();
@@ -127,7 +148,7 @@ pub(super) async fn list_of_many(call: &Call<'_>) -> MinioResult {
     } else if owners.is_empty() {
         owners.insert(sender(call)?);
     }
-    let has_keys = !matches!(call.query("listType"), Some("users-only" | "sts-only"));
+    let has_keys = call.query("listType") != Some("users-only");
     let mut answer: BTreeMap<String, Value> = BTreeMap::new();
     for owner in owners {
         owner.check_read(call, Action::ListServiceAccounts)?;
@@ -142,14 +163,14 @@ pub(super) async fn list_of_many(call: &Call<'_>) -> MinioResult {
 pub(super) async fn info(call: &Call<'_>) -> MinioResult {
     let (access_key, key) = requested_key(call)?;
     owner_of(&key).check_read(call, Action::ListServiceAccounts)?;
-    Ok(Answer::encrypted(&KeyInfo::new(call, access_key, key), None))
+    Ok(Answer::encrypted(&KeyInfo::with_policy_in_force(call, access_key, key), None))
 }
 
 /// The same for newer clients, which do not know what kind of access key it is.
 pub(super) async fn info_of_any(call: &Call<'_>) -> MinioResult {
     let (access_key, key) = requested_key(call)?;
     owner_of(&key).check_read(call, Action::ListServiceAccounts)?;
-    let Value::Object(mut answer) = json!(KeyInfo::new(call, access_key, key)) else {
+    let Value::Object(mut answer) = json!(KeyInfo::with_policy_in_force(call, access_key, key)) else {
         unreachable!("a structure becomes an object")
     };
     answer.insert("userType".to_owned(), "Service Account".into());
@@ -250,8 +271,9 @@ fn requested_key<'a>(call: &Call<'a>) -> MinioResult<(&'a str, AccessKey)> {
 }
 
 fn sender(call: &Call<'_>) -> MinioResult<Owner> {
-    let no_keys =
-        || INVALID_ARGUMENT.with_message("Temporary credentials have no service accounts. Name a user.");
+    let no_keys = || {
+        INVALID_ARGUMENT.with_message("Temporary credentials have no service accounts. Name a user that `mc admin user add` has created.")
+    };
     Owner::sender(call).ok_or_else(no_keys)
 }
 

@@ -3,6 +3,7 @@
 use super::answer::{Answer, MinioResult};
 use super::info::backend;
 use super::policies::time_text;
+use crate::admin::replication_targets::rules_of;
 use buckets_engine::api::Versioning;
 use buckets_identity::Caller;
 use buckets_policy::{Action, builtin_policy};
@@ -24,13 +25,20 @@ pub(super) async fn info(call: &Call<'_>) -> MinioResult {
     let listed = call.decide_in_account(Action::ListAllMyBuckets);
     let is_denied = listed.is_refused();
     let own = call.store.buckets().await?.into_iter().filter(|bucket| bucket.owner == account && !is_denied);
+    let usages = call.store.usage_of_all().await?;
     for bucket in own {
         let name = bucket.name.as_str();
-        let read =
-            allows(call, Action::ListBucket, name).await? || allows(call, Action::GetObject, name).await?;
+        let lists = allows(call, Action::ListBucket, name).await?;
+        let read = lists || allows(call, Action::GetObject, name).await?;
         let write = allows(call, Action::PutObject, name).await?;
         if read || write {
+            // Only who may list a bucket could count its objects anyway.
+            let usage = lists.then(|| usages.get(&bucket.id).copied().unwrap_or_default());
+            let quota = call.bucket_access(name).await?.quota.bytes;
+            let is_replicated = !rules_of(call, name).await?.targets().is_empty();
             buckets.push(json!({
+                "size": usage.map(|usage| usage.bytes),
+                "objects": usage.map(|usage| usage.objects),
                 "name": name,
                 "created": time_text(bucket.created_unix_ms),
                 "access": { "read": read, "write": write },
@@ -38,6 +46,8 @@ pub(super) async fn info(call: &Call<'_>) -> MinioResult {
                     "versioning": bucket.settings.versioning == Versioning::Enabled,
                     "versioningSuspended": bucket.settings.versioning == Versioning::Suspended,
                     "locking": bucket.settings.lock.is_some(),
+                    "replication": is_replicated,
+                    "quota": quota.map(|bytes| json!({ "quota": bytes, "size": bytes, "quotatype": "hard" })),
                 },
             }));
         }
@@ -54,8 +64,8 @@ async fn allows(call: &Call<'_>, action: Action, bucket: &str) -> MinioResult<bo
     Ok(call.simulate(action, subject, Some(&*access)).await?.decision.is_allowed())
 }
 
-/// All statements that allow or deny the sender something, as one document.
-fn policy(caller: &Caller) -> Value {
+/// All statements that allow or deny somebody something, as one document.
+pub(super) fn policy(caller: &Caller) -> Value {
     let everything = caller.is_unlimited_root().then(|| builtin_policy("consoleAdmin")).flatten();
     let policies = caller.policies(None).identity.iter().map(|policy| policy.text());
     let texts = policies.chain(everything.as_ref().map(|policy| policy.text()));

@@ -25,8 +25,10 @@ pub(super) enum Answer {
     /// JSON that clients expect encrypted with the secret key of the sender. A key that was made for the body of the request is used again:
     /// making one takes long.
     Encrypted(Vec<u8>, Option<Box<BodyKey>>),
-    /// The requests of all clients, for as long as the sender watches.
+    /// The requests of all clients, or other lines, for as long as the sender watches.
     Requests(Box<RequestStream>),
+    /// With the value of `Set-Cookie`.
+    JsonWithCookie(Vec<u8>, String),
 }
 
 impl Answer {
@@ -158,6 +160,10 @@ struct ErrorDocument<'a> {
 }
 
 impl Refusal {
+    pub(super) fn message(&self) -> &str {
+        &self.message
+    }
+
     /// The response. `path` is that of the request.
     pub(super) fn response(&self, context: &RequestContext<'_>, path: &str) -> Response {
         let document = ErrorDocument {

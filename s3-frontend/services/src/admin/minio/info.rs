@@ -19,8 +19,12 @@ const BACKEND_ERASURE: u8 = 2;
 /// `mc admin info`.
 pub(super) async fn info(call: &Call<'_>) -> MinioResult {
     let info = server_info(call, Action::ServerInfo).await?;
-    let usages = usage_reports::usages(call, Action::ServerInfo).await?;
-    let sum = |of: fn(&BucketUsage) -> u64| usages.iter().map(of).sum::<u64>();
+    // Nodes and disks matter most when a partition does not answer.
+    let usages = usage_reports::usages(call, Action::ServerInfo).await;
+    let sum = |name: &str, of: fn(&BucketUsage) -> u64| match &usages {
+        Ok(usages) => json!({ name: usages.iter().map(of).sum::<u64>() }),
+        Err(error) => json!({ "error": error.message }),
+    };
     let disks = || info.disks();
     let online = disks().filter(|disk| disk.condition.is_in_service()).count();
     let pools: BTreeMap<usize, Value> =
@@ -32,11 +36,11 @@ pub(super) async fn info(call: &Call<'_>) -> MinioResult {
         "domain": call.options.domains,
         "sqsARN": arns,
         "deploymentID": info.deployment_id.to_string(),
-        "buckets": { "count": usages.len() },
-        "objects": { "count": sum(|usage| usage.objects) },
-        "versions": { "count": sum(|usage| usage.objects + usage.noncurrent_versions) },
+        "buckets": sum("count", |_| 1),
+        "objects": sum("count", |usage| usage.objects),
+        "versions": sum("count", |usage| usage.objects + usage.noncurrent_versions),
         "deletemarkers": { "error": "Buckets counts delete markers as versions" },
-        "usage": { "size": sum(|usage| usage.bytes) },
+        "usage": sum("size", |usage| usage.bytes),
         "services": {},
         "backend": {
             "backendType": "Erasure",
@@ -87,7 +91,7 @@ pub(super) async fn data_usage(call: &Call<'_>) -> MinioResult {
 }
 
 /// Nodes and disks are shown to people of the default account only.
-async fn server_info(call: &Call<'_>, action: Action) -> MinioResult<ServerInfo> {
+pub(super) async fn server_info(call: &Call<'_>, action: Action) -> MinioResult<ServerInfo> {
     call.check_admin(action)?;
     call.check_deployment_admin()?;
     Ok(call.node_admin.info(Duration::ZERO).await?)
@@ -95,15 +99,15 @@ async fn server_info(call: &Call<'_>, action: Action) -> MinioResult<ServerInfo>
 
 /// Bytes of disks whose node reports them.
 #[derive(Clone, Copy, Default)]
-struct Space {
-    total: u64,
-    used: u64,
+pub(super) struct Space {
+    pub(super) total: u64,
+    pub(super) used: u64,
     /// Estimated: of K+M used bytes, K are of objects.
     used_by_objects: u64,
 }
 
 impl Space {
-    fn of_set(set: &SetInfo) -> Space {
+    pub(super) fn of_set(set: &SetInfo) -> Space {
         let known = set.disks.iter().filter_map(|disk| Some((disk.total_bytes?, disk.free_bytes?)));
         let (total, used) =
             known.fold((0, 0), |(total, used), (all, free)| (total + all, used + all.saturating_sub(free)));
@@ -156,11 +160,13 @@ pub(super) fn backend(info: &ServerInfo) -> Value {
 fn servers(call: &Call<'_>, info: &ServerInfo) -> Vec<Value> {
     if info.nodes.is_empty() {
         let endpoint = call.header("host").unwrap_or_default();
-        let mut server = server(info, endpoint, "online", true, drives(info, |_| true));
+        let mut server = server(endpoint, "online", drives(info, |_| true));
+        server["network"] = json!({ endpoint: "online" });
         server["version"] = info.version.as_str().into();
         server["uptime"] = info.uptime_seconds.into();
         return vec![server];
     }
+    let broken_links = call.store.broken_links();
     let of_node = |node: &NodeInfo| {
         let state = match node.condition {
             NodeCondition::Up | NodeCondition::Draining => "online",
@@ -169,7 +175,9 @@ fn servers(call: &Call<'_>, info: &ServerInfo) -> Vec<Value> {
             NodeCondition::Unknown => "unknown",
         };
         let drives = drives(info, |disk| disk.node.as_deref() == Some(&node.name));
-        let mut server = server(info, &node.name, state, node.own, drives);
+        let mut server = server(&node.name, state, drives);
+        server["network"] = is_online(node).then(|| network(info, node, &broken_links)).into();
+        server["num_cpu"] = node.cores.into();
         server["version"] = node.version.as_deref().into();
         server["uptime"] = node.uptime_seconds.into();
         server
@@ -177,28 +185,30 @@ fn servers(call: &Call<'_>, info: &ServerInfo) -> Vec<Value> {
     info.nodes.iter().map(of_node).collect()
 }
 
-fn server(info: &ServerInfo, endpoint: &str, state: &str, is_own: bool, drives: Vec<Value>) -> Value {
+fn server(endpoint: &str, state: &str, drives: Vec<Value>) -> Value {
     let pools: Vec<i64> =
         drives.iter().filter_map(|drive| drive["pool_index"].as_i64()).map(|pool| pool + 1).collect();
     let pools: std::collections::BTreeSet<i64> = pools.into_iter().collect();
     json!({
         "endpoint": endpoint,
         "state": state,
-        "network": network(info, endpoint, state, is_own),
         "poolNumber": pools.first(),
         "poolNumbers": pools,
         "drives": drives,
     })
 }
 
-/// The nodes that a node reaches. Of other nodes only the connection to the one that answers is known.
-fn network(info: &ServerInfo, endpoint: &str, state: &str, is_own: bool) -> Map<String, Value> {
-    let is_online = |node: &NodeInfo| matches!(node.condition, NodeCondition::Up | NodeCondition::Draining);
-    let state_of = |node: &NodeInfo| if is_online(node) { "online" } else { "offline" };
-    match is_own && !info.nodes.is_empty() {
-        true => info.nodes.iter().map(|node| (node.name.clone(), state_of(node).into())).collect(),
-        false => [(endpoint.to_owned(), state.into())].into_iter().collect(),
-    }
+pub(super) fn is_online(node: &NodeInfo) -> bool {
+    matches!(node.condition, NodeCondition::Up | NodeCondition::Draining)
+}
+
+/// Which nodes a running node reaches.
+fn network(info: &ServerInfo, node: &NodeInfo, broken_links: &[(String, String)]) -> Map<String, Value> {
+    let state_of = |other: &NodeInfo| {
+        let is_broken = broken_links.iter().any(|(from, to)| *from == node.name && *to == other.name);
+        if is_online(other) && !is_broken { "online" } else { "offline" }
+    };
+    info.nodes.iter().map(|other| (other.name.clone(), state_of(other).into())).collect()
 }
 
 fn drives(info: &ServerInfo, is_shown: impl Fn(&DiskInfo) -> bool) -> Vec<Value> {
@@ -210,7 +220,7 @@ fn drives(info: &ServerInfo, is_shown: impl Fn(&DiskInfo) -> bool) -> Vec<Value>
         .collect()
 }
 
-fn drive(pool: usize, index: usize, disk: &DiskInfo) -> Value {
+pub(super) fn drive(pool: usize, index: usize, disk: &DiskInfo) -> Value {
     let state = match disk.condition {
         DiskCondition::Ok | DiskCondition::Rebuilding => "ok",
         DiskCondition::Fenced => "faulty",

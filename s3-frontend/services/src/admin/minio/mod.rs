@@ -7,23 +7,34 @@ mod access_keys;
 mod account;
 mod answer;
 mod audit;
+mod backlog;
 mod config;
 mod encrypted_body;
 pub(crate) mod encryption;
 mod groups;
+mod heal;
+mod heal_status;
+mod heal_walk;
 mod identity_providers;
 mod info;
 mod instead;
+mod kms;
 mod ldap;
+mod live;
+mod logs;
 mod owner;
 mod policies;
+mod pools;
 mod quota;
 mod replication;
 mod replication_status;
+mod samples;
+mod scanner;
 mod service;
 mod sites;
 mod tiers;
 mod trace;
+mod traced_work;
 mod users;
 
 use answer::{Answer, MinioResult, Refusal, VERSION_MISMATCH};
@@ -63,6 +74,11 @@ pub(crate) async fn admin(call: &Call<'_>, body: &mut RequestBody<'_>) -> Respon
             head.header("Content-Type", "text/event-stream");
             return Response { head, body: ResponseBody::Streamed(StreamedBody::Requests(stream)) };
         }
+        Ok(Answer::JsonWithCookie(json, cookie)) => {
+            let mut head = call.start_response(200);
+            head.header("Set-Cookie", &cookie);
+            return Response::document(head, "application/json", json);
+        }
         Ok(Answer::Json(json)) => Ok((json, "application/json")),
         Ok(Answer::Encrypted(json, key)) => {
             let encrypted = encrypted_body::encrypt(call, key, &json).await;
@@ -82,8 +98,8 @@ pub(crate) fn refuse(context: &RequestContext<'_>, error: S3Error, path: &str) -
 }
 
 async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
-    if call.key().starts_with(MINIO_KMS_PREFIX) {
-        return Err(instead::of_keys());
+    if let Some(request) = call.key().strip_prefix(MINIO_KMS_PREFIX) {
+        return kms::answer(call, request).await;
     }
     let Some(request) = request_of(call) else {
         let message = "Buckets supports the versions 3 and 4 of the admin protocol: /minio/admin/v3/ and /minio/admin/v4/.";
@@ -99,6 +115,14 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         (Put, "set-bucket-quota") => quota::set(call, body).await,
         (Get, "accountinfo") => account::info(call).await,
         (Get, "trace") => trace::trace(call),
+        (Get, "log") => logs::follow(call).await,
+        (Get, "metrics") => samples::follow(call).await,
+        (Get, _) if request.starts_with(scanner::BUCKET_PREFIX) => scanner::of_bucket(call, request).await,
+        (Post, "background-heal/status") => heal_status::status(call).await,
+        (Post, _) if request.starts_with(heal::PREFIX) => heal::answer(call, body, request).await,
+        (Get, "pools/list") => pools::list(call).await,
+        (Get, "pools/status") => pools::status(call).await,
+        (Get, "rebalance/status") => pools::rebalance_status(call).await,
         (Post, "service") if call.query("action") == Some("restart") => service::restart(call).await,
 
         (Get, "list-users") => users::list(call).await,
@@ -151,6 +175,8 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         (Get, "list-remote-targets") => replication::list_targets(call).await,
         (Put, "set-remote-target") => replication::set_target(call, body).await,
         (Delete, "remove-remote-target") => replication::remove_target(call).await,
+        (Get, "replication/mrf") => backlog::short(call).await,
+        (Post, "replication/diff") => backlog::full(call).await,
 
         (Put, "site-replication/add") => sites::add(call, body).await,
         (Get, "site-replication/info") => sites::info(call).await,
@@ -170,7 +196,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
             .with_message("Buckets does not have this request in version 4 of the admin protocol.")),
         _ => Err(instead::refusal(request)),
     };
-    if answer.is_ok() && call.head.method() != Get {
+    if answer.is_ok() && call.head.method() != Get && call.notes.only_reads.get() != Some(true) {
         let client = call.context.client.map(tracing::field::display);
         // A body may have secrets; what the query names has none.
         let of = ["accessKey", "userOrGroup", "group", "name"].iter().find_map(|name| call.query(name));

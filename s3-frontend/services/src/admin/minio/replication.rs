@@ -11,7 +11,7 @@ use crate::replication::stored_targets::StoredTarget;
 use buckets_admin_api::{BatchAction, BatchTask, Objects, RemoteKeys, RemoteLocation, ReplicationTargetInfo};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::json::to_json;
-use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
+use buckets_s3_core::protocol::s3::error::{Code, S3Result};
 use buckets_s3_core::protocol::s3::replication::{minio_arn, target_of_arn};
 use buckets_s3_core::protocol::s3::route::{Operation, RESYNC};
 use buckets_s3_core::server::call::Call;
@@ -54,12 +54,14 @@ pub(super) async fn set_target(call: &Call<'_>, body: &mut RequestBody<'_>) -> M
     call.bucket_access(bucket).await?;
     if new.is_synchronous || new.bandwidthlimit > 0 {
         return Err(NOT_IMPLEMENTED.with_message(
-            "The replication of a bucket is never synchronous, and has no limit for the bandwidth.",
+            "The replication of a bucket is never synchronous, and has no limit for the bandwidth. Leave out --sync and --bandwidth, and limit the \
+             bucket at the target, if that runs Buckets, with `bucketsctl bucket limit`.",
         ));
     }
     let is_update = call.query("update") == Some("true");
     if is_update && call.query("creds") != Some("true") {
-        return Err(NOT_IMPLEMENTED.with_message("Only the keys of a target can be changed."));
+        return Err(NOT_IMPLEMENTED
+            .with_message("Only the keys of a target can be changed. Remove the rule, and add it again."));
     }
     let TargetKeys { access_key, secret_key } = new.credentials.unwrap_or_default();
     let keys = RemoteKeys::AccessKey { access_key, secret_key };
@@ -162,7 +164,9 @@ pub(crate) async fn change_rules(call: &Call<'_>, body: &mut RequestBody<'_>) ->
 async fn resync(call: &Call<'_>) -> S3Result<Response> {
     call.check_deployment_admin_on(Action::StartBatchJob, call.bucket()).await?;
     if call.query("older-than").is_some_and(|age| !matches!(age, "" | "0s")) {
-        return Err(S3Error::not_implemented("older-than"));
+        return Err(
+            Code::NotImplemented.with_message("Leave out --older-than: the job always looks at all objects.")
+        );
     }
     let arn = call.query("arn").unwrap_or_default();
     if !arn.is_empty() && rules_of(call, call.bucket()).await?.arn_of(target_of_arn(arn)).is_none() {

@@ -5,8 +5,10 @@ use super::encrypted_body;
 use crate::admin::check_deployment;
 use crate::admin::remotes::parse_with_keys;
 use crate::admin::sites::{change, status};
-use crate::sites;
+use crate::sites::{self, Traffic};
 use buckets_admin_api::{NewSite, OtherSite, SiteAddress, SiteRequest, Sites};
+use buckets_engine::api::{BucketDocument, ObjectError};
+use buckets_engine::lifecycle::Lifecycle;
 use buckets_identity::{Group, User, list_of_account, policies};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::date::iso8601_millis;
@@ -73,9 +75,9 @@ pub(super) async fn update(call: &Call<'_>, body: &mut RequestBody<'_>) -> Minio
     }
     let named: NamedSite = parse_with_keys(&encrypted_body::read(call, body).await?.0)?;
     if named.sync == "enable" {
-        return Err(
-            NOT_IMPLEMENTED.with_message("Writes never wait for another site: the mode is always async.")
-        );
+        return Err(NOT_IMPLEMENTED.with_message(
+            "Writes never wait for another site: the mode is always async. Leave out --mode.",
+        ));
     }
     if named.deployment_id.is_empty() && call.query("enableILMExpiryReplication") == Some("true") {
         return done("Sites always have the same lifecycle rules.");
@@ -105,7 +107,7 @@ pub(super) async fn resync(call: &Call<'_>, body: &mut RequestBody<'_>) -> Minio
     check_deployment(call, Action::SiteReplicationResync)?;
     if call.query("operation") != Some("start") {
         return Err(
-            NOT_IMPLEMENTED.with_message("A comparison cannot be cancelled. It sends only what differs.")
+            NOT_IMPLEMENTED.with_message("A comparison cannot be cancelled. It sends only what differs, and `mc admin replicate update --bucket-bandwidth` slows it down.")
         );
     }
     let name = name_of(call, &parse(&body.read_document(SMALL_XML_BYTES_MAX).await?)?).await?;
@@ -156,8 +158,13 @@ pub(super) async fn progress(call: &Call<'_>) -> MinioResult {
     }
     let sum = |of: fn(&OtherSite) -> u64| sites.others.iter().map(of).sum::<u64>();
     let queued = json!({ "count": sum(|site| site.behind_changes), "bytes": sum(|site| site.behind_bytes) });
-    let links = sites.others.iter().map(|site| (site.address.deployment_id.clone(), link(call, site)));
-    answer["Metrics"] = json!({ "queued": { "curr": queued }, "replMetrics": links.collect::<Map<_, _>>() });
+    let traffic = Traffic::of(&call.store).await?;
+    let links =
+        sites.others.iter().map(|site| (site.address.deployment_id.clone(), link(call, site, &traffic)));
+    answer["Metrics"] = json!({
+        "uptime": traffic.uptime_seconds, "queued": { "curr": queued }, "replMetrics": links.collect::<Map<_, _>>(),
+        "replicaCount": traffic.received.count, "replicaSize": traffic.received.bytes,
+    });
     Ok(Answer::json(&answer))
 }
 
@@ -165,10 +172,16 @@ pub(super) async fn progress(call: &Call<'_>) -> MinioResult {
 async fn copied_names(
     call: &Call<'_>,
     sites: &Sites,
-) -> MinioResult<[(&'static str, &'static str, Vec<String>); 4]> {
+) -> MinioResult<[(&'static str, &'static str, Vec<String>); 5]> {
     let all = call.store.buckets().await?;
     let buckets =
         all.iter().map(|bucket| bucket.name.clone()).filter(|name| !sites.local_buckets.contains(name));
+    let mut expiry_rules = Vec::new();
+    for bucket in
+        all.iter().filter(|bucket| bucket.settings.lifecycle.is_some() && bucket.settings.may_have_sites())
+    {
+        expiry_rules.extend(expiry_rules_of(call, &bucket.name).await?);
+    }
     let (records, account) = (call.access.callers.records(), call.account());
     let users = list_of_account::<User>(&records, account.as_str()).map(|(name, _)| name.to_owned());
     let groups = list_of_account::<Group>(&records, account.as_str()).map(|(name, _)| name.to_owned());
@@ -178,15 +191,30 @@ async fn copied_names(
         ("MaxUsers", "UserStats", users.collect()),
         ("MaxGroups", "GroupStats", groups.collect()),
         ("MaxPolicies", "PolicyStats", policies.collect()),
+        ("MaxILMExpiryRules", "ILMExpiryStats", expiry_rules),
     ])
 }
 
-fn link(call: &Call<'_>, site: &OtherSite) -> Value {
+/// `BUCKET/ID` of the lifecycle rules that remove something.
+async fn expiry_rules_of(call: &Call<'_>, bucket: &str) -> MinioResult<Vec<String>> {
+    let Some(text) = call.store.document(bucket, BucketDocument::Lifecycle).await? else {
+        return Ok(Vec::new());
+    };
+    let lifecycle = Lifecycle::of_text(&text).map_err(ObjectError::Internal)?;
+    let expiring =
+        lifecycle.rules.iter().filter(|rule| rule.expiration.is_some() || rule.noncurrent.is_some());
+    Ok(expiring.map(|rule| format!("{bucket}/{}", rule.id)).collect())
+}
+
+fn link(call: &Call<'_>, site: &OtherSite, traffic: &Traffic) -> Value {
     let SiteAddress { url, deployment_id, .. } = &site.address;
+    let sent = traffic.sent.get(deployment_id).copied().unwrap_or_default();
     let away_ms = site.away_seconds.unwrap_or(0).saturating_mul(1000);
     json!({
         "deploymentID": deployment_id,
         "endpoint": url.split_once("://").map_or(url.as_str(), |(_, authority)| authority),
+        "replicatedCount": sent.count,
+        "replicatedSize": sent.bytes,
         "isOnline": site.away_seconds.is_none(),
         "lastOnline": iso8601_millis(call.context.unix_ms.saturating_sub(away_ms)).as_str(),
     })

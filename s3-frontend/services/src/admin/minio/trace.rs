@@ -1,13 +1,16 @@
 //! `mc admin trace`: the requests of clients as they end, in MinIO's JSON.
 
-use super::answer::{Answer, INVALID_ARGUMENT, MinioResult};
+use super::answer::{INVALID_ARGUMENT, MinioResult};
+use super::live;
 use super::policies::time_text;
+use super::traced_work::{HEALING, SCANNER, TracedWork};
 use buckets_admin_api::{LiveRequest, TraceFilter};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::date::parse_iso8601_millis;
-use buckets_s3_core::protocol::s3::error::{Code, S3Error};
+use buckets_s3_core::server::Shared;
 use buckets_s3_core::server::call::Call;
-use buckets_s3_core::server::streams::live_requests::RequestStream;
+use buckets_s3_core::server::streams::live_requests::{Again, LineSource, WatchedRequests};
+use futures::future::LocalBoxFuture;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -16,33 +19,69 @@ const S3: u64 = 1 << 2;
 /// Requests of administrators, and for STS and IAM.
 const INTERNAL: u64 = 1 << 3;
 
+const OTHER_CALLS: &str = "Only --call s3,internal,scanner,healing is traced. For other work, use `bucketsctl job list` or `bucketsctl worker list`.";
+
 pub(super) fn trace(call: &Call<'_>) -> MinioResult {
+    live::with_visible_refusal(call, start(call), failure)
+}
+
+/// `mc` ends with an error that quotes a time which it cannot read. Its filters could hide any other line.
+fn failure(message: &str) -> Value {
+    json!({ "error": message, "time": message })
+}
+
+fn start(call: &Call<'_>) -> MinioResult {
     call.check_admin(Action::ServerTrace)?;
     call.check_deployment_admin()?;
-    if call.head.is_version_1_0() {
-        return Err(INVALID_ARGUMENT.with_message("Watching needs HTTP/1.1."));
-    }
     let kinds = wanted_kinds(call);
-    if kinds & (S3 | INTERNAL) == 0 {
-        return Err(INVALID_ARGUMENT.with_message("Only requests are traced: --call s3,internal."));
+    if kinds & (S3 | INTERNAL | SCANNER | HEALING) == 0 {
+        return Err(INVALID_ARGUMENT.with_message(OTHER_CALLS));
     }
-    let threshold = call.query("threshold").unwrap_or_default();
-    let invalid = || INVALID_ARGUMENT.with_message(format!("{threshold:?} is not a duration such as 5ms."));
-    let threshold = parse_duration(threshold).ok_or_else(invalid)?;
+    let threshold = duration(call, "threshold")?;
     let filter = TraceFilter {
         errors: call.query("err") == Some("true"),
         slow_ms: u64::try_from(threshold.as_millis()).unwrap_or(u64::MAX),
         ..TraceFilter::default()
     };
-    let host = call.header("host").unwrap_or_default().to_owned();
+    let host = live::host(call);
+    // Its lines have neither errors nor durations.
+    let wants_work = kinds & (SCANNER | HEALING) != 0 && !filter.errors && threshold.is_zero();
+    let work = wants_work.then(|| TracedWork::new(kinds, host.clone()));
+    if work.is_none() && kinds & (S3 | INTERNAL) == 0 {
+        return Err(INVALID_ARGUMENT
+            .with_message("Only requests are traced with errors and durations. Use `mc admin logs`."));
+    }
     let write = move |request: &LiveRequest| {
         let kind = if matches!(&*request.operation, "Admin" | "Iam" | "Sts") { INTERNAL } else { S3 };
         let is_wanted = kinds & kind != 0 && Duration::from_micros(request.duration_us) >= threshold;
         is_wanted.then(|| trace_info(request, kind, &host).to_string().into_bytes())
     };
-    let stream =
-        RequestStream::new(&call.live_streams.of_requests, call.receiver(None), filter, Box::new(write));
-    Ok(Answer::Requests(Box::new(stream.ok_or_else(|| S3Error::from(Code::SlowDown))?)))
+    let requests = (kinds & (S3 | INTERNAL) != 0).then(|| WatchedRequests::new(filter, Box::new(write)));
+    live::answer(call, Calls { requests, work })
+}
+
+struct Calls {
+    requests: Option<WatchedRequests>,
+    work: Option<TracedWork>,
+}
+
+impl LineSource for Calls {
+    fn read<'a>(&'a mut self, shared: &'a Shared, lines: &'a mut Vec<u8>) -> LocalBoxFuture<'a, Again> {
+        Box::pin(async move {
+            let again = match &mut self.requests {
+                Some(requests) => requests.read(shared, lines).await,
+                None => Again::Later,
+            };
+            if let Some(work) = &mut self.work {
+                work.read(shared, lines).await;
+            }
+            again
+        })
+    }
+
+    fn interrupt(&self, lines: &mut Vec<u8>) {
+        live::push(lines, &failure(live::INTERRUPTED));
+    }
 }
 
 /// Clients send the bits, older ones a parameter for each, and the oldest want all requests to S3.
@@ -53,9 +92,18 @@ fn wanted_kinds(call: &Call<'_>) -> u64 {
         _ => {
             let s3 = if is_set("s3") || call.query("s3").is_none() { S3 } else { 0 };
             let internal = if is_set("internal") || is_set("all") { INTERNAL } else { 0 };
-            s3 | internal
+            let scanner = if is_set("scanner") { SCANNER } else { 0 };
+            let healing = if is_set("healing") { HEALING } else { 0 };
+            s3 | internal | scanner | healing
         }
     }
+}
+
+/// The duration in a parameter; zero without one.
+pub(super) fn duration(call: &Call<'_>, name: &str) -> MinioResult<Duration> {
+    let text = call.query(name).unwrap_or_default();
+    parse_duration(text)
+        .ok_or_else(|| INVALID_ARGUMENT.with_message(format!("{text:?} is not a duration such as 5ms.")))
 }
 
 /// Reads a duration as Go writes it: `1m0.5s`, `20ms`.
@@ -87,36 +135,68 @@ fn trace_info(request: &LiveRequest, kind: u64, host: &str) -> Value {
     let ended = parse_iso8601_millis(time).and_then(|time| u64::try_from(time).ok());
     let client = request.client.as_deref().and_then(|client| client.rsplit_once(':'));
     let user_agent: Vec<&Value> = request.other.get("userAgent").into_iter().collect();
+    // Nodes of older releases send none.
+    let http = request.other.get("http").unwrap_or(&Value::Null);
     json!({
         "type": kind,
         "nodename": if node.is_empty() { host } else { node.as_str() },
-        "funcname": if kind == S3 { format!("s3.{operation}") } else { operation.to_lowercase() },
+        "funcname": if kind == S3 { format!("s3.{}", minio_name(operation)) } else { operation.to_lowercase() },
         "time": time,
         "path": path,
         "dur": nanoseconds,
+        "bytes": request.received_bytes + request.sent_bytes,
         "error": request.error,
         "http": {
             "request": {
                 "time": time,
-                "proto": "HTTP/1.1",
+                "proto": http["protocol"],
                 "method": request.other.get("method"),
                 "path": path,
-                "headers": { "User-Agent": user_agent },
+                "rawquery": http["query"],
+                "headers": capitalized(&http["requestHeaders"]).unwrap_or_else(|| json!({ "User-Agent": user_agent })),
                 "client": client.map(|(address, _)| address),
             },
             "response": {
                 "time": ended.map(|time| time_text(time + duration_us / 1000)),
-                "headers": { "X-Amz-Request-Id": [request.request_id] },
+                "headers": capitalized(&http["responseHeaders"]).unwrap_or_else(|| json!({ "X-Amz-Request-Id": [request.request_id] })),
                 "statuscode": request.status,
             },
             "stats": {
                 "inputbytes": request.received_bytes,
                 "outputbytes": request.sent_bytes,
+                "timetofirstbyte": http["firstByteUs"].as_u64().map(|micros| micros.saturating_mul(1000)),
                 // For older clients.
                 "latency": nanoseconds,
             },
         },
     })
+}
+
+/// The name that `--funcname` is given.
+fn minio_name(operation: &str) -> &str {
+    match operation {
+        "CreateBucket" => "PutBucket",
+        "CreateMultipartUpload" => "NewMultipartUpload",
+        "DeleteObjects" => "DeleteMultipleObjects",
+        "ListObjects" => "ListObjectsV1",
+        "ListParts" => "ListObjectParts",
+        "PostObject" => "PostPolicyBucket",
+        "UploadPart" => "PutObjectPart",
+        "UploadPartCopy" => "CopyObjectPart",
+        same => same,
+    }
+}
+
+/// Headers with names as Go spells them, because `mc` looks them up by those: `X-Amz-Date`.
+fn capitalized(headers: &Value) -> Option<Value> {
+    let spelled = |name: &str| -> String {
+        let before = std::iter::once('-').chain(name.chars());
+        before
+            .zip(name.chars())
+            .map(|(before, letter)| if before == '-' { letter.to_ascii_uppercase() } else { letter })
+            .collect()
+    };
+    Some(headers.as_object()?.iter().map(|(name, values)| (spelled(name), values.clone())).collect())
 }
 
 #[cfg(test)]

@@ -1,0 +1,216 @@
+//! Checks the versions that `mc admin heal` names, in the order of buckets and keys, and has their bad chunks repaired.
+//!
+//! What must hold: a version counts as healed only after its chunks were found again. A chunk is reported only at a second look, because
+//! the first one may have met a move.
+
+use super::answer::MinioResult;
+use buckets_engine::api::{
+    BucketInfo, ListEntry, ListRequest, ListedVersion, ObjectError, ObjectSummary, VersionId,
+};
+use buckets_engine::object::get::health::{ChunkState, Health, HealthCheck};
+use buckets_env::Instant;
+use buckets_policy::Action;
+use buckets_ring::id::GroupId;
+use buckets_s3_core::server::call::Call;
+use futures::{StreamExt, stream};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// An answer begins no other page after this time, or with this many items. `mc` polls a second after each answer.
+const STEP_TIME: Duration = Duration::from_secs(3);
+const STEP_ITEMS_MAX: usize = 2000;
+const PAGE_VERSIONS_MAX: usize = 256;
+/// Also the size of a page whose chunks are read.
+const CHECKED_AT_ONCE: usize = 16;
+/// How long a page waits for repairs. Later ones go on, but are not shown.
+const REPAIR_WAIT: Duration = Duration::from_secs(15);
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// Larger versions are left to the scrub, so that the client does not give up waiting.
+const READ_BYTES_MAX: u64 = 256 << 20;
+const DEEP_SCAN: u8 = 2;
+
+/// `remove` is ignored: nothing is removed for being unreadable.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct Settings {
+    pub(super) recursive: bool,
+    pub(super) dry_run: bool,
+    pub(super) recreate: bool,
+    pub(super) update_parity: bool,
+    scan_mode: u8,
+}
+
+impl Settings {
+    pub(super) fn is_deep(self) -> bool {
+        self.scan_mode == DEEP_SCAN
+    }
+}
+
+/// Where a walk goes on.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Position {
+    bucket: String,
+    /// `None` at the start of the bucket.
+    after: Option<String>,
+    after_version: Option<String>,
+    /// The versions so far that cannot be read.
+    pub(super) unreadable: u64,
+}
+
+pub(super) struct Walk<'a, 'c> {
+    pub(super) call: &'a Call<'c>,
+    /// Empty for all buckets.
+    pub(super) bucket: &'a str,
+    pub(super) prefix: &'a str,
+    pub(super) settings: Settings,
+}
+
+/// What the first look and the last one have found.
+struct Checked {
+    before: Health,
+    after: Health,
+}
+
+impl Walk<'_, '_> {
+    /// Adds the items of one answer. Returns whether the walk has ended.
+    pub(super) async fn advance(&self, position: &mut Position, items: &mut Vec<Value>) -> MinioResult<bool> {
+        let call = self.call;
+        let mut buckets = call.store.buckets().await?;
+        buckets.retain(|bucket| {
+            bucket.name >= position.bucket && (self.bucket.is_empty() || bucket.name == self.bucket)
+        });
+        buckets.sort_by(|one, other| one.name.cmp(&other.name));
+        let began = call.env.now();
+        for bucket in buckets {
+            // The objects of a gateway bucket are in another store.
+            if bucket.settings.gateway().is_some() || !call.is_admin_on(Action::Heal, &bucket.name).await? {
+                continue;
+            }
+            if position.bucket != bucket.name {
+                *position = Position {
+                    bucket: bucket.name.clone(),
+                    unreadable: position.unreadable,
+                    ..Position::default()
+                };
+            }
+            loop {
+                if items.len() >= STEP_ITEMS_MAX || call.env.now().since(began) >= STEP_TIME {
+                    return Ok(false);
+                }
+                self.page(&bucket, position, items).await?;
+                if position.after.is_none() {
+                    break;
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    async fn page(
+        &self,
+        bucket: &BucketInfo,
+        position: &mut Position,
+        items: &mut Vec<Value>,
+    ) -> MinioResult<()> {
+        let store = &self.call.store;
+        if position.after.is_none() {
+            let drives = self.drives(&store.health_of_replicas(GroupId::ROOT));
+            items.push(json!({ "type": "bucket", "bucket": bucket.name, "before": drives, "after": drives }));
+        }
+        let request = ListRequest {
+            prefix: self.prefix.to_owned(),
+            delimiter: (!self.settings.recursive).then(|| "/".to_owned()),
+            after: position.after.take(),
+            after_version: position.after_version.as_deref().and_then(VersionId::parse),
+            versions: true,
+            max_keys: if self.settings.is_deep() { CHECKED_AT_ONCE } else { PAGE_VERSIONS_MAX },
+            ..ListRequest::default()
+        };
+        // What a fork or a migration has not copied yet is not this bucket's to repair.
+        let page = store.list_own(&bucket.name, request).await?;
+        let deadline = self.call.env.now().after(REPAIR_WAIT);
+        let mut versions = Vec::new();
+        for entry in &page.entries {
+            if let ListEntry::Object(object) = entry {
+                let version = object.version.as_ref().filter(|version| !version.is_delete_marker);
+                versions.extend(version.map(|version| (object, ListedVersion::id(version))));
+            }
+        }
+        let checks =
+            versions.iter().map(|(object, version)| self.check(&bucket.name, object, *version, deadline));
+        let checked: Vec<_> = stream::iter(checks).buffered(CHECKED_AT_ONCE).collect().await;
+        for ((object, version), checked) in versions.into_iter().zip(checked) {
+            let (mut item, is_readable) = match checked {
+                Ok(checked) => (self.describe(&checked), checked.after.is_readable()),
+                // It was deleted meanwhile.
+                Err(
+                    ObjectError::NoSuchKey | ObjectError::NoSuchVersion | ObjectError::DeleteMarker { .. },
+                ) => continue,
+                Err(error) => (json!({ "detail": error.to_string() }), false),
+            };
+            position.unreadable = position.unreadable.saturating_add(u64::from(!is_readable));
+            item["type"] = "object".into();
+            item["bucket"] = bucket.name.as_str().into();
+            item["object"] = object.key.to_string().into();
+            item["versionId"] = version.to_string().into();
+            item["objectSize"] = object.size.into();
+            items.push(item);
+        }
+        position.after = page.next;
+        position.after_version = page.next_version.as_ref().map(VersionId::marker_text);
+        Ok(())
+    }
+
+    async fn check(
+        &self,
+        bucket: &str,
+        object: &ObjectSummary,
+        version: VersionId,
+        deadline: Instant,
+    ) -> Result<Checked, ObjectError> {
+        let call = self.call;
+        let mut check = HealthCheck::default();
+        check.reads = self.settings.is_deep() && object.size <= READ_BYTES_MAX;
+        let before = call.store.health(bucket, &object.key, version, check).await?;
+        let mut after = before.clone();
+        check.repairs = !self.settings.dry_run;
+        let mut looks_again = check.repairs;
+        while looks_again && after.count(ChunkState::Missing) + after.count(ChunkState::Damaged) > 0 {
+            call.env.sleep(LOOK_INTERVAL).await;
+            after = call.store.health(bucket, &object.key, version, check).await?;
+            check.repairs = false;
+            looks_again = call.env.now() < deadline;
+        }
+        Ok(Checked { before, after })
+    }
+
+    fn describe(&self, Checked { before, after }: &Checked) -> Value {
+        let parity = after.chunks.len().saturating_sub(after.needed);
+        let detail = if !after.is_readable() {
+            "too few of its chunks are intact"
+        } else if parity == 0 {
+            // `mc` has no colour for this, and prints the detail instead.
+            "it is complete, but has no parity to be repaired from"
+        } else {
+            ""
+        };
+        json!({
+            "dataBlocks": after.needed, "parityBlocks": parity, "diskCount": after.chunks.len(), "detail": detail,
+            "before": self.drives(before), "after": self.drives(after),
+        })
+    }
+
+    fn drives(&self, health: &Health) -> Value {
+        let drives = health.chunks.iter().map(|(disk, state)| {
+            let state = match state {
+                ChunkState::Present => "ok",
+                ChunkState::Missing => "missing",
+                ChunkState::Damaged => "corrupt",
+                _ => "offline",
+            };
+            json!({ "endpoint": disk.map(|disk| self.call.store.disk_name(disk)), "state": state })
+        });
+        json!({ "drives": drives.collect::<Value>() })
+    }
+}

@@ -1,0 +1,49 @@
+//! Answers that last for as long as the client watches: lines of JSON.
+
+use super::answer::{Answer, INVALID_ARGUMENT, MinioResult, Refusal};
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::s3::error::{Code, S3Error};
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::streams::live_requests::{LineSource, RequestStream};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// All who watch share a state of the deployment that is at most this old.
+pub(super) const STATE_AGE_MAX: Duration = Duration::from_secs(2);
+pub(super) const INTERRUPTED: &str =
+    "Watching ends after an hour, and when your permissions change. Run the command again.";
+
+pub(super) fn answer(call: &Call<'_>, source: impl LineSource + 'static) -> MinioResult {
+    if call.head.is_version_1_0() {
+        return Err(INVALID_ARGUMENT.with_message("Watching needs HTTP/1.1."));
+    }
+    let stream = RequestStream::of(&call.live_streams.of_requests, call.receiver(None), Box::new(source));
+    Ok(Answer::Requests(Box::new(stream.ok_or_else(|| S3Error::from(Code::SlowDown))?)))
+}
+
+pub(super) fn push(lines: &mut Vec<u8>, line: &Value) {
+    lines.extend(to_json(line));
+    lines.push(b'\n');
+}
+
+/// MinIO's library for Go, and so `mc`, drops the body of an error for some streams. It gets a refusal as the only line of the stream,
+/// which makes it fail, too. Other clients get the status of the error.
+pub(super) fn with_visible_refusal(
+    call: &Call<'_>,
+    answer: MinioResult,
+    line_of: fn(&str) -> Value,
+) -> MinioResult {
+    let drops_errors = call.header("user-agent").is_some_and(|agent| agent.contains("madmin-go/"));
+    answer.or_else(|refusal: Refusal| {
+        if !drops_errors {
+            return Err(refusal);
+        }
+        call.note_details(|| json!({ "refused": refusal.message() }));
+        Ok(Answer::json(&line_of(refusal.message())))
+    })
+}
+
+/// Without a name of its own, a node is called as the client calls it.
+pub(super) fn host(call: &Call<'_>) -> String {
+    call.header("host").unwrap_or_default().to_owned()
+}

@@ -297,7 +297,7 @@ def mc(client):
     yield "idp", mc_idp(client)
     yield "admin trace", mc_trace(client)
     yield "admin prometheus", mc_prometheus(client)
-    yield "admin heal (says that it is not needed)", mc_refused(client, "repaired automatically", "admin", "heal", "b")
+    yield "admin heal", client.run("mc", "admin", "heal", "b")
     yield "admin service restart", mc_restart(client)
 
 

@@ -42,6 +42,10 @@ class Server(Bucketsd):
         super().spawn(arguments or self.command(), environment or self.environment())
         return self
 
+    def url_with_keys(self) -> str:
+        """An alias for mc."""
+        return f"http://{self.access_key}:{self.secret_key}@{self.host}:{self.port}"
+
     def refusal(self) -> str:
         """Why it does not start."""
         done = run("bucketsd", *self.command(), environment=self.environment())

@@ -132,7 +132,8 @@ def test_service_accounts(server, admin, user, bucket):
     assert not can_list(server, key, bucket, "another-secret")
 
 
-def test_state(server, admin, bucket):
+def test_state(server, admin, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="key", Body=b"text")
     info = json.loads(admin.info())
     (node,) = info["servers"]
     assert node["state"] == "online" and node["version"]
@@ -145,7 +146,8 @@ def test_state(server, admin, bucket):
     usage = json.loads(admin.get_data_usage_info())
     assert usage["bucketsCount"] == info["buckets"]["count"] >= 1 and usage["capacity"] > 0
     account = json.loads(admin.account_info())
-    assert account["AccountName"] == server.access_key and bucket in [one["name"] for one in account["Buckets"]]
+    assert account["AccountName"] == server.access_key
+    assert [(one["objects"], one["size"]) for one in account["Buckets"] if one["name"] == bucket] == [(1, 4)]
     for path in ("health/live", "health/ready", "health/cluster", "v2/metrics/cluster"):
         assert urllib.request.urlopen(f"{server.endpoint}/minio/{path}").status == 200
 

@@ -106,6 +106,7 @@ def test_mc_manages_sites(tmp_path):
         listed = {site["name"]: site for site in json.loads(mc("info", "west", "--json"))["sites"]}
         assert {name: site["endpoint"] for name, site in listed.items()} == {"east": east.endpoint, "west": west.endpoint}
         wait_until(lambda: re.search(r"1/1 Buckets in sync.* online", mc("status", "east"), re.S), tell=lambda: mc("status", "east"))
+        assert "Replicated:    1 objects" in mc("status", "east") and "Received:      1 objects" in mc("status", "west")
 
         update = ("update", "east", "--deployment-id", listed["west"]["deploymentID"])
         mc(*update, "--bucket-bandwidth", "2G")

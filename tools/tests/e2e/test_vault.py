@@ -12,6 +12,7 @@ import pytest
 from bucketsd import REPOSITORY, Bucketsd, free_port, wait_until
 from errors import refused
 from programs import Service, program, running
+from real_mc import Mc
 
 
 class Vault:
@@ -93,6 +94,10 @@ def test_vault_keeps_the_keys_and_its_failures_are_temporary(vault, tmp_path):
             with refused(400, "KMS.NotFoundException"):
                 put(s3, name)
         assert "cannot be used" not in node.log()
+        mc = Mc(tmp_path, s=f"http://{node.access_key}:{node.secret_key}@{node.host}:{node.port}")
+        assert "Encryption ✔" in mc.piped("admin", "kms", "key", "status", "s", "reports")
+        assert "Encryption ✗" in mc.piped("admin", "kms", "key", "status", "s", "typo")
+        assert '["alias/aws/s3","reports"]' in mc.piped("admin", "kms", "key", "list", "--json", "s")
         vault.post("transit/keys/reports/rotate")
         vault.post("auth/token/revoke", token=token)
         # A node that has just started remembers no key. It needs no client to notice a failure.

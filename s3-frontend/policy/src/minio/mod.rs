@@ -10,11 +10,14 @@
 mod actions;
 mod conditions;
 mod differences;
+mod export;
+mod known_actions;
 mod resources;
 mod spelling;
 mod statement;
 
 pub use differences::differences;
+pub use export::{Exported, export};
 
 use crate::document::Document;
 use crate::error::PolicyError;

@@ -1,0 +1,299 @@
+//! A stored policy as one for MinIO.
+//!
+//! What must hold: a grant may get lost, but no limit. If MinIO would ignore a denial or a condition, or read it differently, there is no result.
+
+use super::actions::{self, OF_VERSIONS, meant_by};
+use super::conditions::Conditions;
+use super::known_actions::entries;
+use super::resources::{has_inner_wildcard, matched_bucket};
+use super::{Fields, VERSION, is_allow, original, spelling, statements_of, texts};
+use crate::action::{Action, ActionSet, ResourceType};
+use crate::operator::Comparison;
+use crate::request::S3_ARN_START;
+use crate::statement::PolicyKind;
+use crate::translation_mark::is_translation;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+const ALL_OF_S3: &str = "arn:aws:s3:::*";
+
+/// The result of [`export`].
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Exported {
+    /// The policy. `None` if no statement is left.
+    pub document: Option<Value>,
+    /// Whether it lacks grants that MinIO does not have.
+    pub lacks_grants: bool,
+}
+
+/// The policy that allows at MinIO what `stored` allows here, or less. An error names the limit that MinIO cannot express.
+pub fn export(stored: &str, kind: PolicyKind<'_>) -> Result<Exported, String> {
+    let text = original(stored, kind);
+    let (_, policy) = spelling::read(&text).map_err(|error| error.to_string())?;
+    let grants = statements_of(&policy).filter(|statement| is_allow(statement));
+    let mut writer = Writer {
+        is_for_minio: text != stored,
+        has_variables: is_translation(stored)
+            || policy.get("Version").is_some_and(|version| version == VERSION),
+        is_of_bucket: matches!(kind, PolicyKind::Bucket(_)),
+        granted: grants.fold(ActionSet::default(), |all, statement| all.union(&actions::of(statement))),
+        statements: Vec::new(),
+        lacks_grants: false,
+    };
+    for (index, statement) in statements_of(&policy).enumerate() {
+        writer.add(statement).map_err(|why| format!("statement {} {why}", index + 1))?;
+    }
+    let Writer { statements, lacks_grants, .. } = writer;
+    let document = (!statements.is_empty()).then(|| json!({ "Version": VERSION, "Statement": statements }));
+    Ok(Exported { document, lacks_grants })
+}
+
+struct Writer {
+    /// Whether the policy was written for MinIO. Otherwise it has the meaning that it has at AWS.
+    is_for_minio: bool,
+    has_variables: bool,
+    is_of_bucket: bool,
+    /// The actions that any of its statements allows.
+    granted: ActionSet,
+    statements: Vec<Value>,
+    lacks_grants: bool,
+}
+
+impl Writer {
+    fn add(&mut self, statement: &Fields) -> Result<(), String> {
+        if self.is_of_bucket {
+            let principals = statement.get("Principal").and_then(Value::as_object);
+            let is_for_everybody = principals.is_some_and(|types| texts(types, "AWS").contains(&"*"));
+            let is_for_anonymous = is_for_everybody && self.is_for_minio;
+            if !is_allow(statement) && !is_for_anonymous {
+                return Err(
+                    "denies something to users, and MinIO applies a bucket policy only to unsigned requests"
+                        .to_owned(),
+                );
+            }
+            if !is_for_everybody {
+                self.lacks_grants = true;
+                return Ok(());
+            }
+        }
+        let count = self.statements.len();
+        self.add_for_s3(statement)?;
+        if !self.is_of_bucket {
+            self.add_for_administration(statement)?;
+        }
+        if self.statements.len() > count {
+            self.check_conditions(statement)?;
+            self.check_variables(statement)?;
+        }
+        Ok(())
+    }
+
+    fn add_for_s3(&mut self, statement: &Fields) -> Result<(), String> {
+        let meant = actions::of(statement).intersection(&meant_by("s3:*"));
+        if meant.is_empty() {
+            return Ok(());
+        }
+        let is_not = statement.contains_key("NotResource");
+        let field = if is_not { "NotResource" } else { "Resource" };
+        let resources = s3_resources(&texts(statement, field))?;
+        if resources.is_empty() {
+            return if is_not { Err("has a NotResource without a bucket".to_owned()) } else { Ok(()) };
+        }
+        let on_objects = meant.intersection(&ActionSet::of_type(ResourceType::Object));
+        let has_bucket_actions = on_objects != meant;
+        // At MinIO, `NAME/*` also matches the bucket, and `*-logs` matches no bucket.
+        let matches_more = |resource: &&str| {
+            !self.is_for_minio
+                && has_bucket_actions
+                && matched_bucket(resource).is_some_and(|bucket| !resources.contains(bucket))
+        };
+        let matches_less = |resource: &&str| {
+            has_bucket_actions
+                && has_inner_wildcard(resource)
+                && !resources.contains(format!("{resource}/*").as_str())
+        };
+        if is_allow(statement) && !is_not {
+            let (of_objects, others): (Vec<&str>, Vec<&str>) =
+                resources.iter().copied().partition(matches_more);
+            for (actions, resources) in [(meant, others), (on_objects, of_objects)] {
+                if !resources.is_empty() {
+                    self.grant(statement, actions, &json!({ field: resources }))?;
+                }
+            }
+            return Ok(());
+        }
+        let misread = match is_not && !is_allow(statement) {
+            true => resources.iter().copied().find(matches_more),
+            false => resources.iter().copied().find(matches_less),
+        };
+        match misread {
+            Some(resource) => Err(format!("has {resource}, which matches other buckets at MinIO")),
+            None if is_allow(statement) => self.grant(statement, meant, &json!({ field: resources })),
+            None => self.deny(statement, meant, json!({ field: resources })),
+        }
+    }
+
+    /// MinIO's actions for objects include old versions, unless a condition or a denial excludes them.
+    fn grant(&mut self, statement: &Fields, meant: ActionSet, scope: &Value) -> Result<(), String> {
+        let lacks_versions = |(checked, version): &(Action, Action)| {
+            !self.is_for_minio
+                && *checked != Action::ListBucket
+                && meant.contains(*checked)
+                && !meant.contains(*version)
+        };
+        let only_current: ActionSet =
+            OF_VERSIONS.into_iter().filter(lacks_versions).map(|(checked, _)| checked).collect();
+        self.push(statement, meant.without(&only_current), scope.clone())?;
+        let mut limited = scope.clone();
+        limited["Condition"] = statement.get("Condition").cloned().unwrap_or_default();
+        if !only_current.is_empty()
+            && limited["Condition"].to_string().to_ascii_lowercase().contains("s3:versionid")
+        {
+            return Err("has a condition on versions for an action without versions".to_owned());
+        }
+        limited["Condition"]["StringEquals"]["s3:versionid"] = json!([""]);
+        self.push(statement, only_current, limited)?;
+        // The condition does not see the versions in the body of DeleteObjects.
+        if only_current.contains(Action::DeleteObject) && !self.granted.contains(Action::DeleteObjectVersion)
+        {
+            let denial = Fields::from_iter([("Effect".to_owned(), json!("Deny"))]);
+            self.push(&denial, meant_by("s3:DeleteObjectVersion"), scope.clone())?;
+        }
+        Ok(())
+    }
+
+    fn deny(&mut self, statement: &Fields, mut meant: ActionSet, mut scope: Value) -> Result<(), String> {
+        if statement.contains_key("NotAction") {
+            let (exceptions, _) = entries(meant_by("s3:*").without(&meant), &texts(statement, "NotAction"));
+            if exceptions.is_empty() {
+                return self.push(statement, meant_by("s3:*"), scope);
+            }
+            scope["NotAction"] = exceptions.into();
+            self.complete(statement, scope);
+            return Ok(());
+        }
+        for (checked, version) in OF_VERSIONS {
+            let has_effect = checked == Action::GetObject
+                && texts(statement, "Action").contains(&"s3:GetObjectVersion")
+                || checked == Action::DeleteObject && !self.is_of_bucket;
+            if meant.contains(version) && !meant.contains(checked) && !has_effect {
+                return Err(format!("denies {version} without {checked}, which MinIO ignores"));
+            }
+        }
+        if self.is_for_minio && meant.contains(Action::ListBucket) {
+            meant = meant.union(&meant_by("s3:ListBucketVersions"));
+        }
+        self.push(statement, meant, scope)
+    }
+
+    /// MinIO needs a statement for each service, and ignores the resources of those for administration.
+    fn add_for_administration(&mut self, statement: &Fields) -> Result<(), String> {
+        let written = texts(statement, "Action");
+        let resources = texts(statement, "Resource");
+        let named = written.iter().filter(|entry| **entry != "*");
+        let mut meant = named.fold(ActionSet::default(), |all, entry| all.union(&meant_by(entry)));
+        // An exception for `iam:` also limits `admin:`, so a grant with exceptions gives no administration.
+        if resources.contains(&"*") && (written.contains(&"*") || !is_allow(statement)) {
+            meant = meant.union(&actions::of(statement).intersection(&meant_by("admin:*")));
+        }
+        let is_everywhere = !statement.contains_key("NotResource")
+            && (resources.is_empty()
+                || resources.iter().any(|one| ["*", ALL_OF_S3, "arn:aws:s3:::*/*"].contains(one)));
+        for service in ["admin:*", "sts:*", "iam:*"] {
+            let count = self.statements.len();
+            self.push(statement, meant.intersection(&meant_by(service)), json!({}))?;
+            if self.statements.len() > count && is_allow(statement) && !is_everywhere {
+                return Err("limits administration to some resources, which MinIO ignores".to_owned());
+            }
+        }
+        // Statements about MinIO's key service have no effect here, and return as they came.
+        let is_of_kms = !written.is_empty() && written.iter().all(|entry| entry.starts_with("kms:"));
+        if is_of_kms && resources.iter().all(|resource| resource.starts_with("arn:minio:")) {
+            self.statements.push(statement.clone().into());
+        }
+        Ok(())
+    }
+
+    /// Adds a statement with these actions, and with the fields of `new`.
+    fn push(&mut self, statement: &Fields, actions: ActionSet, mut new: Value) -> Result<(), String> {
+        let (names, unknown) = entries(actions, &texts(statement, "Action"));
+        match unknown.iter().next() {
+            Some(action) if !is_allow(statement) => {
+                return Err(format!("denies {action}, which MinIO does not know"));
+            }
+            Some(_) => self.lacks_grants = true,
+            None => {}
+        }
+        if !names.is_empty() {
+            new["Action"] = names.into();
+            self.complete(statement, new);
+        }
+        Ok(())
+    }
+
+    fn complete(&mut self, statement: &Fields, mut new: Value) {
+        for field in ["Sid", "Effect", "Condition"] {
+            if let (Some(value), None) = (statement.get(field), new.get(field)) {
+                new[field] = value.clone();
+            }
+        }
+        if self.is_of_bucket {
+            new["Principal"] = json!({ "AWS": ["*"] });
+        }
+        self.statements.push(new);
+    }
+
+    fn check_conditions(&self, statement: &Fields) -> Result<(), String> {
+        let Some(written) = statement.get("Condition") else { return Ok(()) };
+        let refusal = || format!("has the condition {written}, which MinIO lacks or reads differently");
+        let mut conditions = Conditions::of(statement).ok_or_else(refusal)?;
+        if conditions
+            .0
+            .iter()
+            .any(|term| term.operator.if_exists || term.operator.comparison == Comparison::Arn)
+        {
+            return Err(refusal());
+        }
+        let as_fields = |conditions: &Conditions| {
+            let mut fields = Fields::new();
+            conditions.write(&mut fields).ok().map(|()| fields)
+        };
+        let here = as_fields(&conditions);
+        conditions.translate();
+        if self.is_for_minio || as_fields(&conditions) == here { Ok(()) } else { Err(refusal()) }
+    }
+
+    fn check_variables(&self, statement: &Fields) -> Result<(), String> {
+        let text = Value::Object(statement.clone()).to_string();
+        let is_same = |name: &str| {
+            name == "aws:username"
+                || self.is_for_minio && matches!(name, "aws:userid" | "aws:groups")
+                || (name.starts_with("jwt:") || name.starts_with("ldap:")) && !name.contains(',')
+        };
+        let mut names = text.split("${").skip(1).filter_map(|rest| rest.split('}').next());
+        match names.find(|name| !self.has_variables || !is_same(name)) {
+            Some(name) => Err(format!("has the variable {name}, which MinIO lacks or reads differently")),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The resources that can match buckets and objects.
+fn s3_resources<'a>(written: &[&'a str]) -> Result<BTreeSet<&'a str>, String> {
+    let mut resources = BTreeSet::new();
+    for resource in written {
+        if *resource == "*" {
+            resources.insert(ALL_OF_S3);
+        } else if resource.starts_with(S3_ARN_START) {
+            resources.insert(*resource);
+        } else if resource
+            .split(':')
+            .nth(2)
+            .is_none_or(|service| service == "s3" || service.contains(['*', '?']))
+        {
+            return Err(format!("has the resource {resource}, which MinIO cannot read"));
+        }
+    }
+    Ok(resources)
+}

@@ -42,8 +42,11 @@ pub(crate) async fn get_bucket_encryption(call: &Call<'_>) -> S3Result<Response>
 }
 
 pub(crate) async fn put_bucket_encryption(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
-    let document = call.read_xml(body, SMALL_XML_BYTES_MAX).await?;
-    let (encryption, blocked) = read_encryption(&document)?;
+    set_bucket_encryption(call, &call.read_xml(body, SMALL_XML_BYTES_MAX).await?).await
+}
+
+pub(super) async fn set_bucket_encryption(call: &Call<'_>, document: &[u8]) -> S3Result<Response> {
+    let (encryption, blocked) = read_encryption(document)?;
     // As on AWS, clients that do not know of blocked types leave them as they are.
     if blocked.is_some() {
         set_blocked(call, blocked).await?;

@@ -63,8 +63,11 @@ async fn check_classes(call: &Call<'_>, classes: &[&str]) -> S3Result<()> {
 }
 
 pub(crate) async fn put_bucket_lifecycle(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
-    let document = call.read_xml(body, RULES_XML_BYTES_MAX).await?;
-    let mut rules = read_lifecycle(&document, call.options.compatibility)?;
+    set_bucket_lifecycle(call, &call.read_xml(body, RULES_XML_BYTES_MAX).await?).await
+}
+
+pub(super) async fn set_bucket_lifecycle(call: &Call<'_>, document: &[u8]) -> S3Result<Response> {
+    let mut rules = read_lifecycle(document, call.options.compatibility)?;
     let classes: Vec<&str> = rules.rules.iter().flat_map(classes_of).collect();
     check_classes(call, &classes).await?;
     // MinIO moves objects of any size.

@@ -37,10 +37,13 @@ pub(crate) async fn put_bucket_notification(
     call: &Call<'_>,
     body: &mut RequestBody<'_>,
 ) -> S3Result<Response> {
-    let document = call.read_xml(body, SMALL_XML_BYTES_MAX).await?;
+    set_bucket_notification(call, &call.read_xml(body, SMALL_XML_BYTES_MAX).await?).await
+}
+
+pub(super) async fn set_bucket_notification(call: &Call<'_>, document: &[u8]) -> S3Result<Response> {
     // A target that is away can make the buckets that use it refuse writes, so not everybody may use each.
     let is_admin = call.check_deployment_admin().is_ok();
-    let new = NotificationRules::from_xml(&document, call.options.is_as_minio(), |name| {
+    let new = NotificationRules::from_xml(document, call.options.is_as_minio(), |name| {
         call.services.is_target_shared(call, name).is_some_and(|is_shared| is_admin || is_shared)
     })?;
     change_rules(call, |rules| {

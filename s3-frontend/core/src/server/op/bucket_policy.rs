@@ -21,8 +21,11 @@ pub(crate) async fn get_bucket_policy(call: &Call<'_>) -> S3Result<Response> {
 }
 
 pub(crate) async fn put_bucket_policy(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
-    let document = call.read_document(body, BUCKET_POLICY_BYTES_MAX).await?;
-    let text = std::str::from_utf8(&document).map_err(|_| Code::MalformedPolicy)?;
+    set_bucket_policy(call, &call.read_document(body, BUCKET_POLICY_BYTES_MAX).await?).await
+}
+
+pub(super) async fn set_bucket_policy(call: &Call<'_>, document: &[u8]) -> S3Result<Response> {
+    let text = std::str::from_utf8(document).map_err(|_| Code::MalformedPolicy)?;
     let malformed = |error: PolicyError| Code::MalformedPolicy.with_message(error.to_string());
     let kind = PolicyKind::Bucket(call.bucket());
     let bucket = call.allowed_bucket()?;

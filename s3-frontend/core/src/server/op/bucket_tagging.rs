@@ -22,8 +22,11 @@ pub(crate) async fn get_bucket_tagging(call: &Call<'_>) -> S3Result<Response> {
 }
 
 pub(crate) async fn put_bucket_tagging(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
-    let document = call.read_xml(body, SMALL_XML_BYTES_MAX).await?;
-    let tags = Tags::from_xml(&document, BUCKET_TAGS_MAX)?;
+    set_bucket_tagging(call, &call.read_xml(body, SMALL_XML_BYTES_MAX).await?).await
+}
+
+pub(super) async fn set_bucket_tagging(call: &Call<'_>, document: &[u8]) -> S3Result<Response> {
+    let tags = Tags::from_xml(document, BUCKET_TAGS_MAX)?;
     let tagging = tags.to_stored();
     let values = NewValues { tags: Some(tags), ..NewValues::default() };
     call.with_values(&values).authorize_again().await?;

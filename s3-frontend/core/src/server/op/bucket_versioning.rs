@@ -26,8 +26,11 @@ pub(crate) async fn get_bucket_versioning(call: &Call<'_>) -> S3Result<Response>
 }
 
 pub(crate) async fn put_bucket_versioning(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
-    let document = call.read_xml(body, SMALL_XML_BYTES_MAX).await?;
-    let (versioning, disables_mfa) = read_versioning(&document)?;
+    set_bucket_versioning(call, &call.read_xml(body, SMALL_XML_BYTES_MAX).await?).await
+}
+
+pub(super) async fn set_bucket_versioning(call: &Call<'_>, document: &[u8]) -> S3Result<Response> {
+    let (versioning, disables_mfa) = read_versioning(document)?;
     match versioning {
         Versioning::Suspended => suspend(call).await?,
         _ => call.change_settings(SettingsChange::Versioning(versioning)).await?,

@@ -48,6 +48,7 @@ mod redirect;
 pub(crate) mod rename_object;
 pub(crate) mod restore_object;
 mod select_object;
+pub mod setting_documents;
 pub(crate) mod settings;
 pub mod snapshots;
 mod tar_reader;

@@ -5,6 +5,8 @@
 mod admin;
 mod batch;
 mod events;
+#[doc(hidden)]
+pub mod minio_format;
 mod notification_targets;
 mod remotes;
 mod replication;
@@ -14,6 +16,8 @@ mod site_reports;
 mod sites;
 mod usage_reports;
 
+#[doc(hidden)]
+pub use admin::backup::format as backup_format;
 pub use admin::minio::encryption::{decrypt_minio_answer, encrypt_minio_request};
 pub use admin::new_disks::decrypt_new_disk_settings;
 pub use admin::verify::answer_verification;
@@ -47,6 +51,7 @@ struct AllServices {
     query_bodies: ReadingBodies,
     sign_in_bodies: ReadingBodies,
     sites: SiteState,
+    imports: minio::cluster::Imports,
     late_copies: replication::removal::LateCopies,
 }
 

@@ -549,8 +549,6 @@ fn refusals_are_json_and_say_what_to_use_instead() {
         for (method, request, instead) in [
             ("POST", "service?action=stop&type=2", "systemctl stop"),
             ("POST", "rebalance/start", "bucketsctl rebalance start"),
-            ("GET", "export-iam", "bucketsctl export"),
-            ("PUT", "import-iam", "bucketsctl migrate"),
             ("GET", "list-config-history-kv?count=10", "mc admin config set"),
             // What all commands of `mc support` ask for first.
             ("GET", "get-config-kv?key=subnet", "bucketsctl diag"),

@@ -38,6 +38,7 @@ LEFT_OUT = {
     "node*.disks": "needs another machine",
     "node remove node2:9100": "needs more than three machines",
     "tools/migrate-from-30c5c399.sh": "needs the disks of that commit; test_first_release.py has them",
+    "bucketsctl restore": "needs a new deployment; test_backup.py runs it",
     "verify --offline": "needs stopped nodes; test_verify.py has them",
     "node name node1": "needs a node without a cluster file; test_growing.py has one",
 }

@@ -96,7 +96,8 @@ impl Writer {
         }
         let is_not = statement.contains_key("NotResource");
         let field = if is_not { "NotResource" } else { "Resource" };
-        let resources = s3_resources(&texts(statement, field))?;
+        let denies_everywhere = !is_allow(statement) && !statement.contains_key(field);
+        let resources = s3_resources(&if denies_everywhere { vec!["*"] } else { texts(statement, field) })?;
         if resources.is_empty() {
             return if is_not { Err("has a NotResource without a bucket".to_owned()) } else { Ok(()) };
         }
@@ -194,7 +195,11 @@ impl Writer {
         let named = written.iter().filter(|entry| **entry != "*");
         let mut meant = named.fold(ActionSet::default(), |all, entry| all.union(&meant_by(entry)));
         // An exception for `iam:` also limits `admin:`, so a grant with exceptions gives no administration.
-        if resources.contains(&"*") && (written.contains(&"*") || !is_allow(statement)) {
+        let reaches_administration = match is_allow(statement) {
+            true => resources.contains(&"*") && written.contains(&"*"),
+            false => resources.is_empty() || resources.contains(&"*") || resources.contains(&ALL_OF_S3),
+        };
+        if reaches_administration {
             meant = meant.union(&actions::of(statement).intersection(&meant_by("admin:*")));
         }
         let is_everywhere = !statement.contains_key("NotResource")

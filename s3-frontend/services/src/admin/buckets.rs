@@ -59,8 +59,9 @@ pub(super) async fn set_quota(call: &Call<'_>, new: Quota) -> AdminResult<()> {
 }
 
 /// Changes how many bytes a bucket may hold, and not how many objects.
-pub(crate) async fn set_quota_bytes(call: &Call<'_>, bytes: Option<u64>) -> S3Result<()> {
-    let (name, bucket) = changed_bucket(call, Action::SetBucketQuota).await?;
+pub(crate) async fn set_quota_bytes(call: &Call<'_>, name: &str, bytes: Option<u64>) -> S3Result<()> {
+    call.check_deployment_admin()?;
+    let bucket = call.administered_bucket(Action::SetBucketQuota, name).await?;
     let new =
         change_document(call, &bucket, BucketDocument::Quota, |present| Quota { bytes, ..present }).await?;
     log_quota(call, name, new);

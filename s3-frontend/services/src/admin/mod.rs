@@ -1,6 +1,7 @@
 //! Serves the admin API ([`buckets_admin_api`]). Requests are signed like any S3 request; errors have the codes of S3 and IAM.
 
 pub(super) mod aws_query;
+pub(super) mod backup;
 mod batch_jobs;
 mod buckets;
 pub(super) mod control;
@@ -150,6 +151,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
     let json = match (call.head.method(), path.as_str()) {
         (Method::Post, IDENTITIES_PATH) => return identities::answer(call, body).await,
         (_, USERS_PATH) => return users::answer(call, body).await,
+        (_, backup::format::PATH) => return Box::pin(backup::answer(call, body)).await.map(Some),
         (Method::Get, PERMISSIONS_PATH) => to_json(&permissions::list(call).await?),
         (Method::Get, PRESIGN_PATH) => to_json(&presign::presign(call)?),
         (Method::Get, BUCKETS_PATH) => to_json(&buckets::list(call).await?),
@@ -204,6 +206,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             let (info, remotes, sites) = join3(info, list_in_time(&call.store), other_sites(call)).await;
             let mut info = info?;
             info.attention.extend(secrets::concern_of_access_keys(call));
+            info.attention.extend(backup::concern(call));
             let info =
                 job_reports::with_jobs(call, with_sites(call, with_remotes(info, remotes), sites)).await;
             let flush =

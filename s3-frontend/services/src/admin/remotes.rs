@@ -10,7 +10,7 @@ use buckets_admin_api::{
     GatewayCache, IntelligentTiering, RemoteChange, RemoteKeys, RemoteKind, RemoteLocation, Remotes,
 };
 use buckets_engine::api::{self, BucketDocument, BucketInfo, NewBucket, ObjectError, RemoteAccess};
-use buckets_identity::Caller;
+use buckets_identity::{Caller, account_record};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
@@ -195,7 +195,7 @@ fn check_cache_age(seconds: u64) -> S3Result<()> {
 }
 
 /// The same request, as one about this bucket.
-fn about<'a>(call: &Call<'a>, bucket: &'a str) -> S3Result<Call<'a>> {
+pub(super) fn about<'a>(call: &Call<'a>, bucket: &'a str) -> S3Result<Call<'a>> {
     let resource = Resource::Bucket(bucket);
     resource.check()?;
     Ok(Call { resource, caller: call.caller.clone(), ..*call })
@@ -210,8 +210,8 @@ async fn gateway(call: &Call<'_>) -> AdminResult<(Arc<BucketInfo>, api::Gateway)
     Ok((info, gateway))
 }
 
-/// What a CreateBucket without options would create. The sender is of the default account, which is never removed.
-fn new_bucket(call: &Call<'_>) -> S3Result<NewBucket> {
+/// What a CreateBucket without options would create.
+pub(super) fn new_bucket(call: &Call<'_>) -> S3Result<NewBucket> {
     call.check_in_account(Action::CreateBucket)?;
     check_new_name(call)?;
     let ownership = call.options.new_buckets_have_acls.then_some(Ownership::ObjectWriter.name());
@@ -224,7 +224,8 @@ fn new_bucket(call: &Call<'_>) -> S3Result<NewBucket> {
         name: call.bucket().to_owned(),
         location: String::new(),
         owner: call.account(),
-        needs_record: None,
+        needs_record: (call.account() != api::AccountId::DEFAULT)
+            .then(|| account_record(call.account().as_str())),
         has_lock: false,
         documents: documents.into_iter().flatten().collect(),
     })

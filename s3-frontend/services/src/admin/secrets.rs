@@ -5,11 +5,12 @@ use crate::admin::identity_change::change;
 use crate::notification_targets;
 use crate::replication::stored_targets::StoredTarget;
 use buckets_admin_api::{Concern, DeploymentKeyInfo, RenewedSecrets, ReplacedDeploymentKey, Severity};
-use buckets_engine::api::{DeploymentKeyStatus, ReplacedKey};
-use buckets_identity::sites::sealed_secret;
+use buckets_engine::api::{DeploymentKeyStatus, IdentityRecords, ObjectError, ReplacedKey};
+use buckets_identity::sites::{DENIAL_PREFIX, sealed_secret};
 use buckets_identity::{access_key_record, keys_to_renew};
 use buckets_policy::Action;
 use buckets_s3_core::server::call::Call;
+use std::sync::Arc;
 
 /// Access keys that are changed at a time.
 const KEYS_PER_CHANGE: usize = 500;
@@ -70,6 +71,29 @@ pub(super) async fn set_aside_deployment_key(call: &Call<'_>) -> AdminResult<Rep
 fn describe(ReplacedKey { key, late_nodes }: ReplacedKey) -> ReplacedDeploymentKey {
     let DeploymentKeyStatus { number, replaced_unix_ms, master_keys } = key;
     ReplacedDeploymentKey { key: DeploymentKeyInfo { number, replaced_unix_ms, master_keys }, late_nodes }
+}
+
+/// Puts a request that returns secrets into the audit log, also if that has only changes, and also if it is refused.
+pub(super) fn audit_export(call: &Call<'_>) {
+    call.notes.only_reads.set(Some(false));
+    call.note_details(|| serde_json::json!({ "exportSecrets": {} }));
+}
+
+/// The newest identity records. Fails unless they and the list of buckets tell the whole truth.
+pub(super) async fn records_to_export(call: &Call<'_>) -> Result<Arc<IdentityRecords>, ObjectError> {
+    // No bucket has this name. Only a node with the complete, newest state can know that.
+    match call.store.bucket("").await {
+        Ok(_) | Err(ObjectError::NoSuchBucket) => {}
+        Err(error) => return Err(error),
+    }
+    let records = call.access.callers.records();
+    let first = records.range(DENIAL_PREFIX.to_owned()..).next();
+    if let Some(name) = first.and_then(|(name, _)| name.strip_prefix(DENIAL_PREFIX)) {
+        return Err(ObjectError::Conflict(format!(
+            "this site has refused a change of {name}, and would export its former rights; see `bucketsctl site status`"
+        )));
+    }
+    Ok(records)
 }
 
 /// Access keys that were stored with another secret of the deployment. Whoever may see `info` need not be allowed to see their names.

@@ -16,15 +16,15 @@ const KINDS: [(&str, &str); 3] = [
 
 /// What a source means by its ARNs.
 #[derive(Clone, Debug, Default)]
-pub(super) struct SourceTargets {
+pub struct SourceTargets {
     /// At Buckets, the type in an ARN says nothing.
-    pub(super) is_minio: bool,
+    pub is_minio: bool,
     /// Of all its buckets.
-    pub(super) arns: BTreeSet<String>,
+    pub arns: BTreeSet<String>,
 }
 
 /// The ARNs in the notification rules of a bucket.
-pub(super) fn arns(notification: &mut Value) -> Vec<&mut String> {
+pub fn arns(notification: &mut Value) -> Vec<&mut String> {
     let mut found = Vec::new();
     for (element, rules) in notification.as_object_mut().into_iter().flatten() {
         let Some((_, field)) = KINDS.iter().find(|(kind, _)| kind == element) else { continue };
@@ -52,12 +52,8 @@ fn parse(arn: &str) -> Option<(&str, &str)> {
 }
 
 impl SourceTargets {
-    /// Gives the rules the ARNs that they need here. Returns what the operator has to check, or what to add to the configuration.
-    pub(super) fn route(
-        &self,
-        notification: &mut Value,
-        here: &[EventTarget],
-    ) -> Result<BTreeSet<String>, String> {
+    /// Gives the rules the ARNs that they need here. Returns what the operator has to check, or which targets to add.
+    pub fn route(&self, notification: &mut Value, here: &[EventTarget]) -> Result<BTreeSet<String>, String> {
         let (mut checks, mut missing) = (BTreeSet::new(), BTreeSet::new());
         for arn in arns(notification) {
             let Some((name, kind)) = parse(arn) else { continue };
@@ -72,13 +68,15 @@ impl SourceTargets {
             let full_name = format!("{name}-{kind}");
             let Some(target) = named(&full_name).or(named(name).filter(fits)) else {
                 missing.insert(format!(
-                    "for {arn}, add a target `{full_name}` to [events.targets] of all nodes"
+                    "for {arn}, add a target `{full_name}` with `bucketsctl event target add`"
                 ));
                 continue;
             };
             if self.is_minio && kind == "webhook" && target.kind == kind && !target.has_token {
                 let name = &target.name;
-                checks.insert(format!("the webhook `{name}` gets no token; if {arn} has an auth_token, add it to [events.tokens]"));
+                checks.insert(format!(
+                    "the webhook `{name}` gets no token; if {arn} has an auth_token, give it to that target"
+                ));
             }
             let is_function = arn.split(':').count() > 6;
             if target.name != name || is_function {

@@ -6,6 +6,9 @@ use buckets_policy::{BUILTIN_POLICIES, Document, PolicyError, PolicyKind, Proble
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The built-in policies that MinIO has, too.
+pub(crate) const BUILT_IN: [&str; 5] = ["consoleAdmin", "diagnostics", "readonly", "readwrite", "writeonly"];
+
 /// MinIO allows nothing by the second action. It looks at the first one, which the translation completes again.
 const WITHOUT_EFFECT: [(&str, &str); 4] = [
     ("s3:DeleteObject", "s3:DeleteObjectVersion"),
@@ -16,13 +19,16 @@ const WITHOUT_EFFECT: [(&str, &str); 4] = [
 
 /// Replaces the policy among the settings of a bucket. Without one the bucket is closed to the public, which is all that MinIO applies it to.
 /// Returns what to report.
-pub(super) fn translate_bucket_policy(bucket: &str, settings: &mut BTreeMap<String, Value>) -> Vec<String> {
+pub fn translate_bucket_policy(bucket: &str, settings: &mut BTreeMap<String, Value>) -> Vec<String> {
     let Some(mut policy) = settings.remove("policy") else { return Vec::new() };
     let (what, kind) = (format!("the policy of bucket {bucket}"), PolicyKind::Bucket(bucket));
     let mut notes = Vec::new();
     if let Some(Value::Array(statements)) = policy.get_mut("Statement") {
         let count = statements.len();
-        statements.retain(|statement| texts(&statement["Principal"]["AWS"]).any(|name| name == "*"));
+        statements.retain(|statement| {
+            let mut names = texts(&statement["Principal"]["AWS"]).peekable();
+            names.peek().is_none() || names.any(|name| name == "*")
+        });
         if statements.len() < count {
             notes.push(format!(
                 "{what}: statements that name users are left out, because MinIO never applies them"
@@ -38,19 +44,19 @@ pub(super) fn translate_bucket_policy(bucket: &str, settings: &mut BTreeMap<Stri
 }
 
 /// What to report about a policy.
-pub(super) fn differences(what: &str, policy: &Value, kind: PolicyKind<'_>) -> Vec<String> {
+pub fn differences(what: &str, policy: &Value, kind: PolicyKind<'_>) -> Vec<String> {
     let found = minio::differences(&effective(policy).to_string(), kind);
     found.iter().map(|difference| format!("{what} differs from MinIO: {difference}")).collect()
 }
 
-pub(super) fn translate(policy: &Value, kind: PolicyKind<'_>) -> Result<Value, PolicyError> {
+pub fn translate(policy: &Value, kind: PolicyKind<'_>) -> Result<Value, PolicyError> {
     let text = effective(policy).to_string();
     let translated = minio::translate_imported(&text, kind)?;
     Ok(serde_json::from_str(&translated).unwrap_or_default())
 }
 
 /// The translation of a policy for users and groups. MinIO has longer ones: such a policy becomes several, which mean the same together.
-pub(super) fn translate_in_parts(policy: &Value) -> Result<Vec<Value>, PolicyError> {
+pub fn translate_in_parts(policy: &Value) -> Result<Vec<Value>, PolicyError> {
     let translated = translate(policy, PolicyKind::Identity)?;
     let checked = Document::parse(&translated.to_string(), PolicyKind::Identity);
     let is_too_long = checked.is_err_and(|error| matches!(error.problem, Problem::PolicyTooLarge(_)));
@@ -70,7 +76,7 @@ pub(super) fn translate_in_parts(policy: &Value) -> Result<Vec<Value>, PolicyErr
 }
 
 /// `None` if no built-in policy has this name. Otherwise whether that one allows the same of S3 and of administration as a translation.
-pub(super) fn equals_builtin(name: &str, translated: &[Value]) -> Option<bool> {
+pub fn equals_builtin(name: &str, translated: &[Value]) -> Option<bool> {
     let (_, builtin) = BUILTIN_POLICIES.iter().find(|(known, _)| *known == name)?;
     let builtin: Value = serde_json::from_str(builtin).ok()?;
     Some(matches!(translated, [only] if granted(only).is_some() && granted(only) == granted(&builtin)))

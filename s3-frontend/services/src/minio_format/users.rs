@@ -3,32 +3,38 @@
 //! What must hold: access keys keep their secret keys, which are never shown. Everybody may do what they may at MinIO, or the
 //! difference is reported.
 
-use super::Configuration;
-use super::apply::{Action, Change};
-use super::export::note;
-use super::minio_policy::{differences, equals_builtin, translate, translate_in_parts};
-use buckets_admin_api::{GroupDefinition, IdentityRequest, KeyInfo, PolicyDefinition, UserDefinition};
-use buckets_client::{AdminClient, AdminClientError};
+use super::Note;
+use super::archive::{self, Files};
+use super::policy::{BUILT_IN, differences, equals_builtin, translate, translate_in_parts};
+use buckets_admin_api::{
+    GroupDefinition, Identities, IdentityRequest, KeyInfo, PolicyDefinition, UserDefinition,
+};
 use buckets_policy::{PolicyError, PolicyKind, minio};
-use flate2::read::DeflateDecoder;
+use buckets_s3_core::text_file::json::check_names;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-const PATH: &str = "/minio/admin/v3/export-iam";
+/// What the files of an archive have. A complete one may lack the last.
+pub(crate) const SECTIONS: [&str; 7] =
+    ["policies", "users", "groups", "svcaccts", "user_mappings", "group_mappings", "stsuser_mappings"];
+
+/// The paths of the groups here that have the policies of LDAP's users and groups.
+pub(crate) const LDAP_USER_PATH: &str = "/ldap/users/";
+pub(crate) const LDAP_GROUP_PATH: &str = "/ldap/groups/";
 
 /// The files in the archive, each with entries by their names.
-pub(super) struct Export {
+pub struct Export {
     policies: BTreeMap<String, Value>,
     users: BTreeMap<String, User>,
     groups: BTreeMap<String, Group>,
-    service_accounts: BTreeMap<String, ServiceAccount>,
+    pub(crate) service_accounts: BTreeMap<String, ServiceAccount>,
     policies_of_users: BTreeMap<String, AttachedPolicies>,
     policies_of_groups: BTreeMap<String, AttachedPolicies>,
+    policies_of_ldap_users: BTreeMap<String, AttachedPolicies>,
 }
 
 #[derive(Deserialize)]
@@ -39,14 +45,14 @@ struct User {
     status: String,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 struct Group {
     #[serde(default)]
     status: String,
     members: Option<Vec<String>>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 struct AttachedPolicies {
     /// Names, with commas between them.
     policy: String,
@@ -55,52 +61,96 @@ struct AttachedPolicies {
 /// An access key that a user has beside the first one.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct ServiceAccount {
+pub(crate) struct ServiceAccount {
     /// The user.
     parent: String,
     secret_key: String,
     /// Limits the key, unless it is blank.
     session_policy: Value,
     status: String,
-    name: String,
-    description: String,
+    pub(crate) name: String,
+    pub(crate) description: String,
     /// In 1970 or before if it never ends.
     expiration: Option<String>,
 }
 
 impl Export {
-    pub(super) fn fetch(client: &AdminClient) -> Result<Export, AdminClientError> {
-        let archive = client.send("GET", PATH, &[], b"")?;
-        Export::read(&archive).map_err(|what| client.answer(what))
-    }
-
-    fn read(archive: &[u8]) -> Result<Export, String> {
-        Export::of(&unzip(archive).ok_or("it is not a complete zip file")?)
-    }
-
     /// From the files of an archive.
-    pub(super) fn of(files: &BTreeMap<String, Vec<u8>>) -> Result<Export, String> {
-        Ok(Export {
+    pub fn of(files: &Files) -> Result<Export, String> {
+        let has_ldap_users = files.contains_key(&file_name("stsuser_mappings"));
+        let export = Export {
             policies: entries(files, "policies")?,
             users: entries(files, "users")?,
             groups: entries(files, "groups")?,
             service_accounts: entries(files, "svcaccts")?,
             policies_of_users: entries(files, "user_mappings")?,
             policies_of_groups: entries(files, "group_mappings")?,
-        })
+            policies_of_ldap_users: if has_ldap_users {
+                entries(files, "stsuser_mappings")?
+            } else {
+                BTreeMap::new()
+            },
+        };
+        for (access_key, account) in &export.service_accounts {
+            let is_invalid = |time: &str| !time.is_empty() && OffsetDateTime::parse(time, &Rfc3339).is_err();
+            if account.expiration.as_deref().is_some_and(is_invalid) {
+                return Err(format!(
+                    "the expiration of {access_key} is not a time such as 2030-01-31T00:00:00Z"
+                ));
+            }
+        }
+        Ok(export)
+    }
+
+    /// Removes the built-in policies that nobody has changed, so that their names mean the built-in ones here. Returns whether there were any.
+    pub(crate) fn remove_built_in_policies(&mut self) -> bool {
+        let count = self.policies.len();
+        self.policies.retain(|name, policy| {
+            !BUILT_IN.contains(&name.as_str())
+                || equals_builtin(name, std::slice::from_ref(policy)) != Some(true)
+        });
+        self.policies.len() < count
+    }
+
+    /// Makes a group of each user and group of LDAP that has policies. `group_of` returns the name of the group for a DN, and `None` for
+    /// other names. Returns the paths of these groups, by name.
+    pub(crate) fn add_groups_for_ldap(
+        &mut self,
+        group_of: impl Fn(&str) -> Option<String>,
+    ) -> BTreeMap<String, &'static str> {
+        let mut found = Vec::new();
+        for (mappings, path) in [
+            (&mut self.policies_of_ldap_users, LDAP_USER_PATH),
+            (&mut self.policies_of_groups, LDAP_GROUP_PATH),
+        ] {
+            mappings.retain(|name, attached| match group_of(name) {
+                Some(group) if !self.groups.contains_key(name) => {
+                    found.push((group, path, attached.policy.clone()));
+                    false
+                }
+                _ => true,
+            });
+        }
+        let mut paths = BTreeMap::new();
+        // A directory ignores case, so two spellings of a DN become one group.
+        let mut spellings = BTreeMap::new();
+        for (name, path, policies) in found {
+            let name: &String = spellings.entry(name.to_lowercase()).or_insert(name);
+            self.groups.entry(name.clone()).or_default();
+            self.policies_of_groups.entry(name.clone()).or_default().policy.extend([",", policies.as_str()]);
+            paths.insert(name.clone(), path);
+        }
+        paths
     }
 
     /// Creates users without permissions. The first access key of a user has the same name.
-    pub(super) fn new_users(&self, is_new: impl Fn(&str) -> bool) -> Vec<(&str, Change)> {
-        let add = |name: &String, user: &User| {
-            let request = IdentityRequest::AddUser {
-                account: None,
-                name: Some(name.clone()),
-                secret_key: Some(user.secret_key.clone()),
-                policies: Vec::new(),
-                groups: Vec::new(),
-            };
-            Change { what: format!("access key {name}"), action: Action::Identity(request) }
+    pub fn new_users(&self, is_new: impl Fn(&str) -> bool) -> Vec<(&str, IdentityRequest)> {
+        let add = |name: &String, user: &User| IdentityRequest::AddUser {
+            account: None,
+            name: Some(name.clone()),
+            secret_key: Some(user.secret_key.clone()),
+            policies: Vec::new(),
+            groups: Vec::new(),
         };
         self.users
             .iter()
@@ -110,7 +160,10 @@ impl Export {
     }
 
     /// Translates the policies. Returns them by their new names, and for each name at MinIO those that stand for it.
-    fn translated_policies(&self) -> (BTreeMap<String, PolicyDefinition>, BTreeMap<&str, Vec<String>>) {
+    fn translated_policies(
+        &self,
+        note: Note<'_>,
+    ) -> (BTreeMap<String, PolicyDefinition>, BTreeMap<&str, Vec<String>>) {
         let attached = self.policies_of_users.values().chain(self.policies_of_groups.values());
         let used: BTreeSet<String> = attached.flat_map(|attached| names(Some(attached))).collect();
         let (mut policies, mut new_names) = (BTreeMap::new(), BTreeMap::new());
@@ -154,18 +207,21 @@ impl Export {
         (policies, new_names)
     }
 
-    /// Everything but the access keys.
-    pub(super) fn configuration(&self) -> Configuration {
-        let (policies, new_names) = self.translated_policies();
-        self.note_foreign_holders();
-        // MinIO ignores the names of policies that were removed.
+    /// Everything but the access keys. MinIO ignores attached policies that it does not have; here those stay for which `is_known` holds.
+    pub fn identities(&self, is_known: impl Fn(&str) -> bool, note: Note<'_>) -> Identities {
+        let (policies, new_names) = self.translated_policies(note);
+        for (name, policies) in self.foreign_users().chain(self.foreign_groups()) {
+            note(&format!(
+                "{name} does not get the policies {policies}: it is no user or group of MinIO itself"
+            ));
+        }
         let attached = |attached: Option<&AttachedPolicies>| -> BTreeSet<String> {
-            names(attached)
-                .iter()
-                .filter_map(|name| new_names.get(name.as_str()))
-                .flatten()
-                .cloned()
-                .collect()
+            let here = |name: String| match new_names.get(name.as_str()) {
+                Some(names) => names.clone(),
+                None if is_known(&name) => vec![name],
+                None => Vec::new(),
+            };
+            names(attached).into_iter().flat_map(here).collect()
         };
         let group = |(name, group): (&String, &Group)| {
             let (enabled, policies) =
@@ -186,30 +242,38 @@ impl Export {
             let groups = groups.map(|(name, _)| name.clone()).collect();
             (name.clone(), UserDefinition { enabled, policies, groups, ..UserDefinition::default() })
         };
-        Configuration {
+        Identities {
             policies,
             groups: self.groups.iter().map(group).collect(),
             users: self.users.iter().map(user).collect(),
-            ..Configuration::default()
+            ..Identities::default()
         }
     }
 
-    /// Names the users and groups that have policies at MinIO, but come from LDAP.
-    fn note_foreign_holders(&self) {
-        let users = self.policies_of_users.iter().filter(|(name, _)| !self.users.contains_key(*name));
-        let groups = self.policies_of_groups.iter().filter(|(name, _)| !self.groups.contains_key(*name));
-        for (name, AttachedPolicies { policy }) in
-            users.chain(groups).filter(|(_, attached)| !attached.policy.is_empty())
-        {
-            note(&format!(
-                "{name} does not get the policies {policy}: it is no user or group of MinIO itself"
-            ));
-        }
+    /// The users that have policies at MinIO, but come from LDAP, with the names of their policies.
+    pub(crate) fn foreign_users(&self) -> impl Iterator<Item = (&str, &str)> {
+        let unknown = self.policies_of_users.iter().filter(|(name, _)| !self.users.contains_key(*name));
+        // MinIO also keeps the policies of OpenID Connect sessions there, under hashes.
+        let of_ldap = self.policies_of_ldap_users.iter().filter(|(name, _)| name.contains('='));
+        unknown.chain(of_ldap).filter_map(with_policies)
+    }
+
+    /// As [`Export::foreign_users`], for groups.
+    pub(crate) fn foreign_groups(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.policies_of_groups
+            .iter()
+            .filter(|(name, _)| !self.groups.contains_key(*name))
+            .filter_map(with_policies)
     }
 
     /// The other access keys that are new. Names what differs about all of them. `caller`: who made the export; MinIO's root user if not among
     /// the users.
-    pub(super) fn new_keys(&self, caller: &str, is_new: impl Fn(&str) -> bool) -> Vec<Change> {
+    pub fn new_keys(
+        &self,
+        caller: &str,
+        is_new: impl Fn(&str) -> bool,
+        note: Note<'_>,
+    ) -> Vec<(&str, IdentityRequest)> {
         let mut changes = Vec::new();
         for (access_key, account) in &self.service_accounts {
             let what = format!("access key {access_key}");
@@ -223,7 +287,7 @@ impl Export {
                         note(&format!("{what} keeps its description, but not its name {}", account.name));
                     }
                     if is_new(access_key) {
-                        changes.push(Change { what, action: Action::Identity(request) });
+                        changes.push((access_key.as_str(), request));
                     }
                 }
                 Err(why) if is_new(access_key) => note(&format!("{what} is left out: {why}")),
@@ -246,7 +310,7 @@ impl Export {
                 account.parent
             ));
         };
-        if !is_enabled(&account.status) {
+        if !account.is_enabled() {
             return Err("it is disabled".to_owned());
         }
         let request = account.request(user.map(str::to_owned), access_key.to_owned());
@@ -254,7 +318,7 @@ impl Export {
     }
 
     /// The user of an access key (`None` for root), and its secret key. `None` unless MinIO itself has both the key and its user.
-    pub(super) fn user_and_secret(&self, caller: &str, access_key: &str) -> Option<(Option<&str>, &str)> {
+    pub fn user_and_secret(&self, caller: &str, access_key: &str) -> Option<(Option<&str>, &str)> {
         if let Some((name, user)) = self.users.get_key_value(access_key) {
             return Some((Some(name), &user.secret_key));
         }
@@ -263,15 +327,15 @@ impl Export {
         (user.is_some() || parent == caller).then_some((user, secret_key.as_str()))
     }
 
-    pub(super) fn has_key(&self, access_key: &str) -> bool {
+    pub fn has_key(&self, access_key: &str) -> bool {
         self.users.contains_key(access_key) || self.service_accounts.contains_key(access_key)
     }
 
     /// Whether a key here is the copy of one that was disabled since, or got another policy or end. `caller`: as for `new_keys`.
-    pub(super) fn is_outdated(&self, caller: &str, key: &KeyInfo) -> bool {
+    pub fn is_outdated(&self, caller: &str, key: &KeyInfo) -> bool {
         let Some(account) = self.service_accounts.get(&key.access_key) else { return false };
         let policy = key.policy.as_deref().and_then(|text| serde_json::from_str::<Value>(text).ok());
-        let is_same = is_enabled(&account.status)
+        let is_same = account.is_enabled()
             && account.expires_unix_ms() == key.expires_unix_ms
             && account.policy() == Ok(policy);
         key.is_enabled && key.user.as_deref().unwrap_or(caller) == account.parent && !is_same
@@ -279,12 +343,16 @@ impl Export {
 }
 
 impl ServiceAccount {
-    fn policy(&self) -> Result<Option<Value>, PolicyError> {
+    pub(crate) fn is_enabled(&self) -> bool {
+        is_enabled(&self.status)
+    }
+
+    pub(crate) fn policy(&self) -> Result<Option<Value>, PolicyError> {
         let is_limited = !self.session_policy.is_null() && !minio::is_blank(&self.session_policy.to_string());
         is_limited.then(|| translate(&self.session_policy, PolicyKind::Session)).transpose()
     }
 
-    fn expires_unix_ms(&self) -> Option<u64> {
+    pub(crate) fn expires_unix_ms(&self) -> Option<u64> {
         let time = OffsetDateTime::parse(self.expiration.as_deref()?, &Rfc3339).ok()?;
         u64::try_from(time.unix_timestamp() * 1000).ok().filter(|unix_ms| *unix_ms > 0)
     }
@@ -303,9 +371,13 @@ impl ServiceAccount {
     }
 }
 
-/// Others are `enabled` and `on`, and nothing in old exports.
+/// Old exports have no status.
 fn is_enabled(status: &str) -> bool {
-    !matches!(status, "disabled" | "off")
+    matches!(status, "enabled" | "on" | "")
+}
+
+fn with_policies<'a>((name, attached): (&'a String, &'a AttachedPolicies)) -> Option<(&'a str, &'a str)> {
+    (!attached.policy.is_empty()).then_some((name.as_str(), attached.policy.as_str()))
 }
 
 fn names(attached: Option<&AttachedPolicies>) -> BTreeSet<String> {
@@ -314,72 +386,34 @@ fn names(attached: Option<&AttachedPolicies>) -> BTreeSet<String> {
 }
 
 /// The path in the archive of the file with these entries.
-pub(super) fn file_name(entries: &str) -> String {
+pub fn file_name(entries: &str) -> String {
     format!("iam-assets/{entries}.json")
 }
 
-fn entries<T: DeserializeOwned>(
-    files: &BTreeMap<String, Vec<u8>>,
-    name: &str,
-) -> Result<BTreeMap<String, T>, String> {
+fn entries<T: DeserializeOwned>(files: &Files, name: &str) -> Result<BTreeMap<String, T>, String> {
     let name = file_name(name);
     let text = files.get(&name).ok_or_else(|| format!("{name} is missing"))?;
     // The message of the parser may quote a secret key.
-    serde_json::from_slice(text)
-        .map_err(|error| format!("{name} has another format at column {}", error.column()))
+    check_names(text).and_then(|()| serde_json::from_slice(text)).map_err(|error| {
+        format!(
+            "{name} has another format, or a name twice, at line {}, column {}",
+            error.line(),
+            error.column()
+        )
+    })
 }
 
-/// The files of a zip archive (<https://pkware.cachefly.net/webdocs/casestudies/APPNOTE.TXT>). `None` if it is damaged, or encrypted.
-fn unzip(archive: &[u8]) -> Option<BTreeMap<String, Vec<u8>>> {
-    let number = |at: usize, bytes: usize| {
-        let bytes = archive.get(at..at + bytes)?;
-        Some(bytes.iter().rev().fold(0, |number: usize, byte| (number << 8) | usize::from(*byte)))
-    };
-    // The directory is at the end. Only there the sizes are always known.
-    let end = archive.windows(4).rposition(|bytes| bytes == b"PK\x05\x06")?;
-    let (count, mut at) = (number(end + 10, 2)?, number(end + 16, 4)?);
-    let mut files = BTreeMap::new();
-    for _ in 0..count {
-        let (method, length, name_length) = (number(at + 10, 2)?, number(at + 20, 4)?, number(at + 28, 2)?);
-        let name = archive.get(at + 46..at + 46 + name_length)?;
-        let file = number(at + 42, 4)?;
-        let start = file + 30 + number(file + 26, 2)? + number(file + 28, 2)?;
-        let stored = archive.get(start..start + length)?;
-        let mut content = Vec::new();
-        match method {
-            0 => content.extend_from_slice(stored),
-            8 => {
-                DeflateDecoder::new(stored).read_to_end(&mut content).ok()?;
-            }
-            _ => return None,
-        }
-        files.insert(String::from_utf8_lossy(name).into_owned(), content);
-        at += 46 + name_length + number(at + 30, 2)? + number(at + 32, 2)?;
-    }
-    Some(files)
+/// The files of an archive that [`Export::of`] reads, in whichever folder they are.
+pub fn unpack(archive: &[u8], bytes_max: usize) -> Result<Files, String> {
+    archive::unpack(archive, bytes_max, |_, name| {
+        name.strip_suffix(".json").filter(|section| SECTIONS.contains(section)).map(file_name)
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base64::Engine;
-    use base64::engine::general_purpose::STANDARD;
     use serde_json::json;
-
-    /// A compressed file and a stored one. As in MinIO's exports, only the directory says their sizes.
-    const ARCHIVE: &str = "UEsDBBQACAAIAEIIl10AAAAAAAAAAAAAAAABAAAAYUvOzy0oSi0uTk3RUUiGswFQSwcIGIUQnhAAAAAWAAAAUEsDBBQACAAAAEIIl10AAAAA\
-        AAAAAAAAAAABAAAAYnN0b3JlZFBLBwgL+UNWBgAAAAYAAABQSwECFAMUAAgACABCCJddGIUQnhAAAAAWAAAAAQAAAAAAAAAAAAAAgAEAAAAAYVBLAQIU\
-        AxQACAAAAEIIl10L+UNWBgAAAAYAAAABAAAAAAAAAAAAAACAAT8AAABiUEsFBgAAAAACAAIAXgAAAHQAAAAAAA==";
-
-    #[test]
-    fn archives_are_read_completely_or_not_at_all() {
-        let archive = STANDARD.decode(ARCHIVE).unwrap();
-        let files = unzip(&archive).unwrap();
-        assert_eq!(files["a"], b"compressed, compressed");
-        assert_eq!(files["b"], b"stored");
-        // The last two bytes are the length of a comment.
-        assert!((0..archive.len() - 2).all(|length| unzip(&archive[..length]).is_none()));
-    }
 
     #[test]
     fn users_may_do_what_they_may_at_minio() {
@@ -400,16 +434,15 @@ mod tests {
             })),
             policies_of_users: read(json!({ "alice": { "policy": "readwrite, photos, removed," } })),
             policies_of_groups: BTreeMap::new(),
+            policies_of_ldap_users: BTreeMap::new(),
         };
-        let keys = export.new_keys("root", |_| true).into_iter().map(|change| change.what);
-        assert_eq!(keys.collect::<Vec<_>>(), ["access key of-alice", "access key of-root"]);
+        let keys = export.new_keys("root", |_| true, &|_| {}).into_iter().map(|(access_key, _)| access_key);
+        assert_eq!(keys.collect::<Vec<_>>(), ["of-alice", "of-root"]);
         // Alice has made the export. Her key does not become one of root.
-        let keys = export.new_keys("alice", |_| true);
-        let Action::Identity(IdentityRequest::AddKey { user, .. }) = &keys[0].action else {
-            panic!("no key")
-        };
+        let keys = export.new_keys("alice", |_| true, &|_| {});
+        let IdentityRequest::AddKey { user, .. } = &keys[0].1 else { panic!("no key") };
         assert_eq!(user.as_deref(), Some("alice"));
-        let Configuration { users, groups, .. } = export.configuration();
+        let Identities { users, groups, .. } = export.identities(|_| false, &|_| {});
         assert_eq!(groups.len(), 2);
         assert!(!users["alice"].enabled && users["alice"].groups.iter().eq(["staff"]));
         assert!(users["alice"].policies.iter().eq(["photos", "readwrite"]));

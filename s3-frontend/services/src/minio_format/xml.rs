@@ -1,6 +1,6 @@
 //! S3's XML documents as JSON: an element is a string or an object, several of one name are a list, attributes begin with `@`.
 
-use buckets_s3::referenced_character;
+use buckets_s3_core::protocol::s3::xml::reader::referenced_character;
 use quick_xml::events::{BytesDecl, BytesEnd, BytesStart, BytesText, Event};
 use quick_xml::{Reader, Writer};
 use serde_json::{Map, Value};
@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 const DEPTH_MAX: usize = 32;
 
 /// The root element's name and content. `None` if it is not valid XML.
-pub(super) fn to_json(document: &[u8]) -> Option<(String, Value)> {
+pub fn to_json(document: &[u8]) -> Option<(String, Value)> {
     let mut reader = Reader::from_reader(document);
     loop {
         match reader.read_event().ok()? {
@@ -71,7 +71,7 @@ fn with_attributes(start: &BytesStart<'_>, mut elements: Map<String, Value>, tex
 }
 
 /// Writes a setting as [`to_json`] would, so that both can be compared: numbers and switches as text, and a single element without a list.
-pub(super) fn normalize(value: &mut Value) -> Result<(), &'static str> {
+pub fn normalize(value: &mut Value) -> Result<(), &'static str> {
     match value {
         Value::Null => return Err("null is not a value; leave the field out"),
         Value::Bool(_) | Value::Number(_) => *value = value.to_string().into(),
@@ -89,7 +89,7 @@ pub(super) fn normalize(value: &mut Value) -> Result<(), &'static str> {
 }
 
 /// The document with this root element.
-pub(super) fn to_xml(root: &str, value: &Value) -> Vec<u8> {
+pub fn to_xml(root: &str, value: &Value) -> Vec<u8> {
     let mut writer = Writer::new(Vec::new());
     let written = writer
         .write_event(Event::Decl(BytesDecl::new("1.0", Some("UTF-8"), None)))

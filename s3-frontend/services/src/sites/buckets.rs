@@ -6,7 +6,7 @@
 //!   unless it came back with a backup.
 //! - Buckets that two sites have created with one name become one, unless different accounts own them.
 
-pub(super) mod settings;
+pub(crate) mod settings;
 
 use super::channel::Channel;
 use super::group::{Group, Site, record_change};

@@ -205,8 +205,8 @@ pub(super) struct Keys {
 /// Why something was not done, here or there.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Failure {
-    pub(super) why: String,
+pub(crate) struct Failure {
+    pub(crate) why: String,
     /// Sending it again cannot help.
     pub(super) is_lasting: bool,
     /// The cause concerns only this bucket or object, and may stay until an operator acts. See [`super::held`].

@@ -38,6 +38,7 @@ mod survey;
 mod traffic;
 mod worker;
 
+pub(crate) use buckets::settings as bucket_settings;
 pub(crate) use deliver::deliver;
 pub(crate) use fetch::fetch;
 pub(crate) use join::{change, check_ways_back};

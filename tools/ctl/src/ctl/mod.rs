@@ -3,6 +3,7 @@
 //! Invariants: every command has `--json`. Results go to standard output; errors go to standard error, in one sentence with what to do. The
 //! exit code agrees with the text.
 
+mod backup;
 mod batch;
 mod change;
 mod completions;
@@ -208,13 +209,18 @@ enum Command {
     Batch(batch::BatchCommand),
     /// Print accounts, buckets, policies and users as a file for `apply`
     ///
-    /// The file also has groups, roles, OpenID providers and all settings of buckets, but no secrets.
+    /// The file also has groups, roles, OpenID providers and all settings of buckets, but no secrets. With --passphrase-file, root gets an
+    /// encrypted backup for `restore`, which also has access keys, tiers, gateway buckets and targets.
     Export(configuration::ExportArgs),
     /// Create or change what a file from `export` describes
     ///
     /// Buckets in the file get exactly the settings in the file: all others are removed, unless a bucket has no `settings` at all.
     /// Accounts, buckets, policies, groups, roles and users that are not in the file do not change.
     Apply(configuration::ApplyArgs),
+    /// Fill a new deployment from an encrypted backup of `export`
+    ///
+    /// Run it, copy the objects back, and run it again with --finish. Both runs can be repeated.
+    Restore(backup::RestoreArgs),
     /// Copy from MinIO or its drives, or from any other S3 server
     ///
     /// Run it again until it has little left to copy: each time, it only copies what is missing. Then stop the applications that write to the
@@ -364,6 +370,7 @@ impl Cli {
             Command::Bucket(command) => identity::bucket::run(command, out),
             Command::Export(args) => configuration::export(args, out),
             Command::Apply(args) => configuration::apply(args, out),
+            Command::Restore(args) => backup::restore(args, out),
             Command::Migrate(args) => migrate::run(args, out),
             Command::Volume(command) => volume::run(command, out),
             Command::MasterKey(command) => master_key::run(command, out),

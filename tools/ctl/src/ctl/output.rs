@@ -70,6 +70,15 @@ impl Output<'_> {
         Ok(Exit::Ok)
     }
 
+    /// Writes a file that is no text, unescaped. A terminal never gets it.
+    pub(super) fn write_binary(&mut self, content: &[u8]) -> io::Result<()> {
+        if io::stdout().is_terminal() {
+            return Err(io::Error::other("it is a terminal; redirect it, or name a file with --output"));
+        }
+        self.to.write_all(content)?;
+        self.to.flush()
+    }
+
     /// Like [`Self::show`], for a result that replaces the former one: on the screen of a terminal, or as a line of JSON.
     pub(super) fn update(
         &mut self,

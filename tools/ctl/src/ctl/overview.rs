@@ -27,6 +27,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
             "account",
             "export",
             "apply",
+            "restore",
             "migrate",
             "volume",
         ],

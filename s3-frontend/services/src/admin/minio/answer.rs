@@ -22,6 +22,7 @@ pub(super) enum Answer {
     /// Nothing, but that a setting is in force without a restart.
     Applied,
     Json(Vec<u8>),
+    Zip(Vec<u8>),
     /// JSON that clients expect encrypted with the secret key of the sender. A key that was made for the body of the request is used again:
     /// making one takes long.
     Encrypted(Vec<u8>, Option<Box<BodyKey>>),

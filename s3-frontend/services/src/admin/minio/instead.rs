@@ -6,10 +6,8 @@ const BATCH: &str = "Use `bucketsctl batch` to delete, copy, move, restore, tag 
 const CONFIG_HISTORY: &str = "Earlier settings are not kept. The audit log shows who changed a target, and `mc admin config set` changes it back.";
 const CONFIG_IMPORT: &str = "Add each target of notifications with `mc admin config set`. All other settings are variables of the nodes: see docs/reference/minio-variables.md.";
 const DISKS: &str = "Use `bucketsctl set remove`, `node remove` or `disk remove`. Data moves automatically.";
-const EXPORT: &str = "`bucketsctl export` writes buckets, users, groups and policies to a file, without secrets, and `bucketsctl apply` reads it.";
 const IDENTITY_PROVIDERS: &str = "Identity providers are set in the configuration of bucketsd, under [openid] and [ldap]. Attach policies to groups with the names that the provider uses.";
 const KEYS: &str = "The master keys are in the configuration of bucketsd: see \"Encryption of objects\" in docs/reference/configuration.md.";
-const MIGRATE: &str = "`bucketsctl migrate` copies buckets, objects, users and policies from MinIO: see docs/reference/minio.md.";
 const REPLICATION: &str = "`mc replicate status` and `bucketsctl info` show the changes that wait to be replicated: see docs/reference/replication.md.";
 const CANCEL_MOVES: &str =
     "`bucketsctl job pause` pauses the moves between disks, and `bucketsctl job cancel` reverts them.";
@@ -56,11 +54,6 @@ const INSTEAD: &[(&str, &str)] = &[
     ("cancel-job", BATCH),
     ("speedtest", "Use `bucketsctl speedtest`."),
     ("kms", KEYS),
-    ("export-iam", EXPORT),
-    ("import-iam", MIGRATE),
-    ("import-iam-v2", MIGRATE),
-    ("export-bucket-metadata", EXPORT),
-    ("import-bucket-metadata", MIGRATE),
 ];
 
 /// The error for requests about the keys of SSE-KMS.

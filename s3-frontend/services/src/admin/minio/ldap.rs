@@ -10,6 +10,7 @@ use super::answer::{
 use super::encrypted_body;
 use super::policies::{Association, check_exists, time_text};
 use crate::admin::identity_change::change;
+use crate::minio_format::users::{LDAP_GROUP_PATH, LDAP_USER_PATH};
 use buckets_identity::directory::{DirectoryEntry, EntryKind, group_for, is_dn, normalized_dn};
 use buckets_identity::{
     DEFAULT_ACCOUNT, Group, Holder, IdentityProviders, Records, SignInError, list_of_account,
@@ -23,10 +24,7 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Nodes of earlier levels sign users in without the policies of DNs, which may deny something.
-const LEVEL_OF_DN_POLICIES: u16 = 9;
-/// The paths of the groups here. They only decide whether a DN is listed as a user or as a group.
-const USER_PATH: &str = "/ldap/users/";
-const GROUP_PATH: &str = "/ldap/groups/";
+pub(super) const LEVEL_OF_DN_POLICIES: u16 = 9;
 
 /// Attaches or detaches policies. It is an error if that changes nothing.
 pub(super) async fn associate(call: &Call<'_>, body: &mut RequestBody<'_>, is_attach: bool) -> MinioResult {
@@ -35,8 +33,8 @@ pub(super) async fn associate(call: &Call<'_>, body: &mut RequestBody<'_>, is_at
     directory(call)?;
     let Association { policies, user, group } = parse(&text)?;
     let (kind, name, path, missing) = match (user.is_empty(), group.is_empty()) {
-        (false, true) => (EntryKind::User, user, USER_PATH, NO_SUCH_USER),
-        (true, false) => (EntryKind::Group, group, GROUP_PATH, NO_SUCH_GROUP),
+        (false, true) => (EntryKind::User, user, LDAP_USER_PATH, NO_SUCH_USER),
+        (true, false) => (EntryKind::Group, group, LDAP_GROUP_PATH, NO_SUCH_GROUP),
         _ => return Err(INVALID_ARGUMENT.with_message("Name either a user or a group.")),
     };
     let records = call.access.callers.records();
@@ -110,7 +108,7 @@ pub(super) async fn entities(call: &Call<'_>) -> MinioResult {
     let mut holders: BTreeMap<String, [Option<Vec<&str>>; 2]> = BTreeMap::new();
     for (dn, group) in with_policies(&records) {
         for policy in group.permissions.attached {
-            holders.entry(policy).or_default()[usize::from(group.path != USER_PATH)]
+            holders.entry(policy).or_default()[usize::from(group.path != LDAP_USER_PATH)]
                 .get_or_insert_default()
                 .push(dn);
         }
@@ -184,7 +182,7 @@ async fn listed_users(call: &Call<'_>, parameter: &str) -> MinioResult<Vec<Strin
         .map_err(|_| Code::AccessDenied.with_message("Access Denied."))?;
     if named.is_empty() {
         let records = call.access.callers.records();
-        let users = with_policies(&records).filter(|(_, group)| group.path == USER_PATH);
+        let users = with_policies(&records).filter(|(_, group)| group.path == LDAP_USER_PATH);
         return Ok(users.map(|(dn, _)| dn.to_owned()).collect());
     }
     let mut users = Vec::new();

@@ -8,6 +8,7 @@ mod account;
 mod answer;
 mod audit;
 mod backlog;
+pub(crate) mod cluster;
 mod config;
 mod encrypted_body;
 pub(crate) mod encryption;
@@ -80,6 +81,7 @@ pub(crate) async fn admin(call: &Call<'_>, body: &mut RequestBody<'_>) -> Respon
             return Response::document(head, "application/json", json);
         }
         Ok(Answer::Json(json)) => Ok((json, "application/json")),
+        Ok(Answer::Zip(archive)) => Ok((archive, "application/zip")),
         Ok(Answer::Encrypted(json, key)) => {
             let encrypted = encrypted_body::encrypt(call, key, &json).await;
             encrypted.map(|document| (document, "application/octet-stream"))
@@ -164,6 +166,11 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         (Put, "add-service-account") => access_keys::add(call, body).await,
         (Post, "update-service-account") => access_keys::update(call, body).await,
         (Delete, "delete-service-account") => access_keys::remove(call).await,
+
+        (Get, "export-iam") => Box::pin(cluster::export_identities(call)).await,
+        (Put, "import-iam" | "import-iam-v2") => Box::pin(cluster::import_identities(call, body)).await,
+        (Get, "export-bucket-metadata") => Box::pin(cluster::export_buckets(call)).await,
+        (Put, "import-bucket-metadata") => Box::pin(cluster::import_buckets(call, body)).await,
 
         (Get, "tier") => tiers::list(call).await,
         (Get, "tier-stats") => tiers::usage(call).await,

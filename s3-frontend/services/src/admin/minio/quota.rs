@@ -39,7 +39,7 @@ pub(super) async fn set(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioRes
         return Err(INVALID_ARGUMENT.with_message("Limit requests with `bucketsctl bucket limit`."));
     }
     let call = &call.with_newest_caller()?;
-    required(call, "bucket")?;
-    admin::set_quota_bytes(call, Some(size.max(quota)).filter(|bytes| *bytes > 0)).await?;
+    admin::set_quota_bytes(call, required(call, "bucket")?, Some(size.max(quota)).filter(|bytes| *bytes > 0))
+        .await?;
     Ok(Answer::Done)
 }

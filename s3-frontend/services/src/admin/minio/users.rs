@@ -107,7 +107,7 @@ pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioRes
     Ok(Answer::Done)
 }
 
-fn set_secret_key(
+pub(super) fn set_secret_key(
     call: &Call<'_>,
     edit: &mut Edit<'_>,
     account: &str,

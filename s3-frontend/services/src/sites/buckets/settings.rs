@@ -40,9 +40,9 @@ const ACCESS: [BucketDocument; 8] = [
 
 /// The fields that decide who may read objects, and their hashes.
 pub(in crate::sites) fn access_hashes(bucket: &BucketInfo) -> impl Iterator<Item = (String, u64)> {
-    ACCESS.into_iter().map(|document| {
-        (format!("{DOCUMENT}{}", document.code()), bucket.document(document).map_or(ABSENT, |id| id.0))
-    })
+    ACCESS
+        .into_iter()
+        .map(|document| (field_of(document), bucket.document(document).map_or(ABSENT, |id| id.0)))
 }
 
 /// Whether a field decides what lifecycle rules remove.
@@ -50,7 +50,11 @@ pub(in crate::sites) fn decides_expiry(field: &str) -> bool {
     [VERSIONING, LOCK].contains(&field) || document_of(field) == Some(BucketDocument::Lifecycle)
 }
 
-fn document_of(field: &str) -> Option<BucketDocument> {
+pub(crate) fn field_of(document: BucketDocument) -> String {
+    format!("{DOCUMENT}{}", document.code())
+}
+
+pub(crate) fn document_of(field: &str) -> Option<BucketDocument> {
     BucketDocument::of_code(field.strip_prefix(DOCUMENT)?.parse().ok()?)
 }
 
@@ -63,7 +67,7 @@ fn documents(bucket: &BucketInfo) -> impl Iterator<Item = (String, BucketDocumen
         .into_iter()
         .filter_map(|(document, id)| Some((document, id?)))
         .chain(bucket.documents.iter().copied());
-    all.map(|(document, id)| (format!("{DOCUMENT}{}", document.code()), document, id))
+    all.map(|(document, id)| (field_of(document), document, id))
 }
 
 /// The fields that are no documents.
@@ -155,7 +159,7 @@ pub(in crate::sites) async fn present_of(
 }
 
 /// `None` if they are changing.
-pub(super) async fn values(shared: &Shared, bucket: &BucketInfo) -> Option<BTreeMap<String, Value>> {
+pub(crate) async fn values(shared: &Shared, bucket: &BucketInfo) -> Option<BTreeMap<String, Value>> {
     let mut values = short_values(bucket);
     for (field, kind, id) in documents(bucket) {
         let text = match kind {
@@ -176,7 +180,7 @@ fn text_of(value: &Value) -> Result<Bytes, Failure> {
 }
 
 /// The documents with which a bucket is created, so that it is never without its policy.
-pub(super) fn first_documents(values: &BTreeMap<String, Value>) -> Vec<(BucketDocument, Bytes)> {
+pub(crate) fn first_documents(values: &BTreeMap<String, Value>) -> Vec<(BucketDocument, Bytes)> {
     let all = values.iter().filter_map(|(field, value)| Some((document_of(field)?, text_of(value).ok()?)));
     all.filter(|(document, _)| !matches!(document, BucketDocument::Lifecycle | BucketDocument::Notification))
         .collect()
@@ -187,7 +191,7 @@ fn read<T: serde::de::DeserializeOwned>(value: &Value) -> Result<T, Failure> {
 }
 
 /// Gives a field the value of another site. Locks and replication need versioning and overrule its suspension: that is a new change then.
-pub(super) async fn set(
+pub(crate) async fn set(
     shared: &Shared,
     bucket: &BucketInfo,
     field: &str,
@@ -249,7 +253,7 @@ fn rules_of(value: &Value) -> Result<NotificationRules, Failure> {
 }
 
 /// Fails if this site could take no writes with a setting: it has no master key, or its events would wait for ever.
-pub(super) async fn check(shared: &Shared, field: &str, value: &Value) -> Result<(), Failure> {
+pub(crate) async fn check(shared: &Shared, field: &str, value: &Value) -> Result<(), Failure> {
     if field == ENCRYPTION {
         shared.store.check_master_key().await?;
     } else if document_of(field) == Some(BucketDocument::Notification) {

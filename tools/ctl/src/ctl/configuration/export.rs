@@ -1,16 +1,18 @@
 //! `bucketsctl export`
 
-use super::minio_policy::translate_bucket_policy;
 pub(super) use super::notes::note;
 use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, SETTINGS, xml};
-use crate::ctl::{CtlError, Output, ServerArgs, write_json};
+use crate::ctl::{CtlError, Output, ServerArgs, backup, write_json};
 use buckets_admin_api::{AccountInfo, BucketUsage, Identities, IdentityRequest, LimitHolder, RemoteKind};
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, retry};
+use buckets_s3::minio_format::buckets::add_missing_filters;
+use buckets_s3::minio_format::policy::translate_bucket_policy;
 use buckets_tools_node::server::Environment;
 use buckets_tools_node::verdict::Exit;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// S3's codes for a setting that was never set.
@@ -35,6 +37,12 @@ pub(in crate::ctl) struct ExportArgs {
     /// Only buckets, for example from another S3 server
     #[arg(long)]
     buckets_only: bool,
+    /// Write a backup for `restore` instead, with all secrets, encrypted with the passphrase in this file (- for standard input)
+    #[arg(long, value_name = "FILE", conflicts_with = "buckets_only")]
+    passphrase_file: Option<PathBuf>,
+    /// The file for the backup; it is replaced only by a complete one [default: standard output]
+    #[arg(long, value_name = "FILE", requires = "passphrase_file")]
+    output: Option<PathBuf>,
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -42,6 +50,9 @@ pub(in crate::ctl) struct ExportArgs {
 pub(in crate::ctl) fn export(args: ExportArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     let ca = args.server.access.ca.clone();
     let client = args.server.connect()?;
+    if let Some(passphrase_file) = &args.passphrase_file {
+        return backup::export(&client, passphrase_file, args.output.as_deref(), out);
+    }
     let client = if args.buckets_only { client.following_redirects(ca.as_deref()) } else { client };
     let mut configuration = read(&client, !args.buckets_only)?;
     if !args.buckets_only {
@@ -56,17 +67,17 @@ pub(in crate::ctl) fn export(args: ExportArgs, out: &mut Output<'_>) -> Result<E
             .is_ok_and(|all| all.remotes.iter().any(|remote| remote.kind != RemoteKind::Migration))
         {
             note(
-                "the locations and keys of tiers and gateway buckets are left out; in another deployment, add them before `bucketsctl apply`",
+                "the locations and keys of tiers and gateway buckets are left out; in another deployment, add them before `bucketsctl apply`, or export with --passphrase-file",
             );
         }
         if client.replication_targets().is_ok_and(|all| all.iter().any(|target| !target.is_configured)) {
             note(
-                "the targets of replication are left out; in another deployment, add them before `bucketsctl apply`",
+                "the targets of replication are left out; in another deployment, add them before `bucketsctl apply`, or export with --passphrase-file",
             );
         }
         if client.notification_targets().is_ok_and(|all| all.iter().any(|target| !target.is_configured)) {
             note(
-                "the targets of notifications are left out; in another deployment, add them before `bucketsctl apply`",
+                "the targets of notifications are left out; in another deployment, add them before `bucketsctl apply`, or export with --passphrase-file",
             );
         }
         let accounts = accounts(&client)?;
@@ -132,19 +143,6 @@ pub(super) fn translate_from_minio(buckets: &mut BTreeMap<String, Bucket>) {
         let Some(settings) = &mut bucket.settings else { continue };
         translate_bucket_policy(name, settings).iter().for_each(|text| note(text));
         settings.get_mut("lifecycle").into_iter().for_each(add_missing_filters);
-    }
-}
-
-/// At MinIO, a lifecycle rule for all objects needs no filter. S3 requires an empty one.
-fn add_missing_filters(lifecycle: &mut Value) {
-    let rules = match lifecycle.get_mut("Rule") {
-        Some(Value::Array(rules)) => rules.as_mut_slice(),
-        Some(rule) => std::slice::from_mut(rule),
-        None => return,
-    };
-    for rule in rules.iter_mut().filter_map(Value::as_object_mut).filter(|rule| !rule.contains_key("Prefix"))
-    {
-        rule.entry("Filter").or_insert_with(|| json!(""));
     }
 }
 

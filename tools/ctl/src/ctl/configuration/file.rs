@@ -4,9 +4,9 @@
 
 use super::{Configuration, PolicyDialect, SETTINGS, xml};
 use crate::ctl::mc::anonymous::Access;
-use crate::ctl::{bucket_name, read_text};
+use crate::ctl::{bucket_name, read_bytes};
 use buckets_policy::{PolicyKind, minio};
-use buckets_s3::text_file;
+use buckets_s3::{backup_format, text_file};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -25,7 +25,11 @@ pub(super) fn load_with_doubt(path: &Path) -> Result<(Configuration, Option<Stri
 }
 
 fn read(path: &Path, doubts: &mut Vec<String>) -> Result<Configuration, String> {
-    let text = read_text(path).map_err(|error| error.to_string())?;
+    let bytes = read_bytes(path).map_err(|error| error.to_string())?;
+    if bytes.starts_with(backup_format::MAGIC) {
+        return Err("it is an encrypted backup; use `bucketsctl restore`".to_owned());
+    }
+    let text = text_file::decode(&bytes).map_err(|error| error.to_string())?;
     let mut wanted: Configuration = serde_json::from_str(&text).or_else(|_| text_file::json::parse(&text))?;
     doubts.extend(text_file::json::parse::<Value>(&text).and_then(|file| refuse_lists(&file)).err());
     let error = invalid_bucket_name(&wanted).or_else(|| unknown_setting(&wanted));

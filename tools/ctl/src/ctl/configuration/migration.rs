@@ -9,13 +9,14 @@ use super::export::{
     bucket_names, is_of_minio, list_buckets, note, read_bucket, read_bucket_with, translate_from_minio,
     with_identities,
 };
-use super::minio_users::{Export, file_name};
-use super::notification_targets::{SourceTargets, arns};
-use super::{Bucket, Configuration, minio_quota, refusals, xml};
+use super::{Bucket, Configuration, minio_quota, refusals};
 use crate::ctl::CtlError;
-use buckets_admin_api::{IdentityRequest, KeyInfo, Quota};
+use buckets_admin_api::{Identities, IdentityRequest, KeyInfo, Quota};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_minio_drives::Drives;
+use buckets_s3::minio_format::buckets::{note_versioning, parse_quota, parse_setting};
+use buckets_s3::minio_format::notification_targets::{SourceTargets, arns};
+use buckets_s3::minio_format::users::{self, Export, file_name};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -26,6 +27,9 @@ const HELD_BACK: [&str; 4] = ["lifecycle", "logging", "notification", "replicati
 
 /// Settings without which objects would lose their versions or their locks.
 const NEEDED: [&str; 2] = ["versioning", "object-lock"];
+
+/// The unpacked identities of a MinIO. No deployment could store more.
+const EXPORT_BYTES_MAX: usize = 1 << 30;
 
 /// A change, and why it was refused if it was.
 pub(in crate::ctl) type Outcome = (String, Result<(), AdminClientError>);
@@ -122,23 +126,12 @@ pub(in crate::ctl) fn stored_buckets(
 fn stored_bucket(drives: &Drives, name: &str) -> Result<Bucket, String> {
     let mut settings = BTreeMap::new();
     for (setting, document) in drives.settings(name).map_err(|error| error.to_string())? {
-        let value = match setting {
-            "policy" => serde_json::from_slice(&document).ok(),
-            _ => xml::to_json(&document).map(|(_, value)| value),
-        };
-        // An empty document says that nothing is set.
-        if let Value::Object(mut fields) =
-            value.ok_or_else(|| format!("its setting {setting} cannot be read"))?
-        {
-            // MinIO keeps this in lifecycle rules, and does not show it.
-            fields.remove("ExpiryUpdatedAt");
-            settings.extend((!fields.is_empty()).then(|| (setting.to_owned(), Value::Object(fields))));
-        }
+        settings.extend(parse_setting(setting, &document)?.map(|value| (setting.to_owned(), value)));
     }
     Ok(Bucket {
         object_lock: settings.contains_key("object-lock"),
         settings: Some(settings),
-        quota: minio_quota::parse(&drives.quota(name).map_err(|error| error.to_string())?)?,
+        quota: parse_quota(&drives.quota(name).map_err(|error| error.to_string())?)?,
         ..Bucket::default()
     })
 }
@@ -155,7 +148,7 @@ fn translated(
     }
     for (name, bucket) in &buckets {
         if let Some(versioning) = bucket.settings.as_ref().and_then(|settings| settings.get("versioning")) {
-            note_versioning(name, versioning);
+            note_versioning(name, versioning, &note);
         }
     }
     for rules in buckets.values_mut().filter_map(|bucket| bucket.settings.as_mut()?.get_mut("notification")) {
@@ -169,27 +162,6 @@ fn translated(
         targets: targets.clone(),
     };
     buckets.into_iter().map(of).collect()
-}
-
-/// Names what the versioning of a bucket has beside its status, which is all that is copied.
-fn note_versioning(bucket: &str, versioning: &Value) {
-    for (field, value) in versioning.as_object().into_iter().flatten() {
-        let difference = match field.as_str() {
-            "Status" => continue,
-            _ if matches!(value.as_str(), Some("" | "false" | "Disabled")) => continue,
-            "ExcludedPrefixes" => {
-                let all = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-                let prefixes: Vec<_> = all.iter().filter_map(|one| one["Prefix"].as_str()).collect();
-                format!(
-                    "the excluded prefixes {} get versions here; a lifecycle rule can remove the old ones",
-                    prefixes.join(", ")
-                )
-            }
-            "ExcludeFolders" => "folders are not excluded, and get versions here".to_owned(),
-            field => format!("{field} is left out"),
-        };
-        note(&format!("the versioning of bucket {bucket} differs from the source: {difference}"));
-    }
 }
 
 impl SourceBucket {
@@ -333,8 +305,10 @@ pub(in crate::ctl) fn copy_users(
     client: &AdminClient,
     is_dry_run: bool,
 ) -> Result<Vec<Outcome>, CtlError> {
+    let archive = source.send("GET", "/minio/admin/v3/export-iam", &[], b"")?;
+    let export = users::unpack(&archive, EXPORT_BYTES_MAX).and_then(|files| Export::of(&files));
     copy_export(
-        &Export::fetch(source)?,
+        &export.map_err(|why| source.answer(why))?,
         &source.credentials().access_key,
         client,
         Existing::Update,
@@ -389,7 +363,8 @@ fn copy_export(
     }
     let is_new = |access_key: &str| keys.iter().all(|key| key.access_key != access_key);
 
-    let mut wanted = export.configuration();
+    let Identities { policies, groups, users, .. } = export.identities(|_| false, &note);
+    let mut wanted = Configuration { policies, groups, users, ..Configuration::default() };
     for key in &keys {
         if let Err(error) = compare_key(export, caller, key, client) {
             outcomes.push((format!("access key {}", key.access_key), Err(error)));
@@ -398,8 +373,8 @@ fn copy_export(
 
     // New users first get their keys, and then what they may do.
     let mut added = BTreeSet::new();
-    for (name, change) in export.new_users(is_new) {
-        let made = make(client, vec![change], is_dry_run)?;
+    for (name, request) in export.new_users(is_new) {
+        let made = make(client, vec![key_change(name, request)], is_dry_run)?;
         if made.iter().all(|(_, done)| done.is_ok()) {
             added.insert(name);
         }
@@ -419,8 +394,17 @@ fn copy_export(
         outcomes.extend(differences(None, &kept, &present).into_iter().map(|change| (change.what, stays())));
     }
     outcomes.extend(make(client, differences(None, &wanted, &present), is_dry_run)?);
-    outcomes.extend(make(client, export.new_keys(caller, is_new), is_dry_run)?);
+    let new_keys = export.new_keys(caller, is_new, &note).into_iter();
+    outcomes.extend(make(
+        client,
+        new_keys.map(|(name, request)| key_change(name, request)).collect(),
+        is_dry_run,
+    )?);
     Ok(outcomes)
+}
+
+fn key_change(access_key: &str, request: IdentityRequest) -> Change {
+    Change { what: format!("access key {access_key}"), action: Action::Identity(request) }
 }
 
 fn take_out<T>(all: &mut BTreeMap<String, T>, is_taken: impl Fn(&str) -> bool) -> BTreeMap<String, T> {

@@ -16,13 +16,9 @@ mod export;
 mod file;
 mod given_keys;
 mod migration;
-mod minio_policy;
 mod minio_quota;
-mod minio_users;
 pub(super) mod notes;
-mod notification_targets;
 mod refusals;
-mod xml;
 
 pub(super) use apply::{ApplyArgs, apply};
 pub(super) use export::{ExportArgs, export};
@@ -34,6 +30,7 @@ use buckets_admin_api::{
     Compression, ETags, GroupDefinition, OpenIdProviderDefinition, PolicyDefinition, PublicAccessBlock,
     Quota, RateLimits, RoleDefinition, SnapshotSchedule, UserDefinition,
 };
+use buckets_s3::minio_format::xml;
 use given_keys::{GivenKey, Source};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

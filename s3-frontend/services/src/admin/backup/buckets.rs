@@ -1,0 +1,229 @@
+//! The buckets in a backup.
+//!
+//! What must hold:
+//! - A bucket is created with all that decides who may use it.
+//! - Until the restore is finished, nothing expires, replicates or announces its objects, and a gateway bucket takes no writes: old copies
+//!   would replace newer objects in its store.
+
+use super::format::{Bucket, Gateway};
+use super::records::access_to;
+use crate::replication::target::find_target;
+use crate::sites::bucket_settings::{self, document_of, field_of};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use buckets_engine::api::{
+    AccountId, BucketDocument, BucketInfo, FeatureChange, NewBucket, ObjectError, RemoteAccess,
+    SettingsChange, SnapshotSchedule,
+};
+use buckets_identity::account_record;
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::s3::names::is_bucket_name;
+use buckets_s3_core::protocol::s3::replication::ReplicationRules;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::op::bucket_notification::rules_in;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What would act on the objects while they are copied, or hold up the copy.
+const HELD_BACK: [BucketDocument; 5] = [
+    BucketDocument::Quota,
+    BucketDocument::Limits,
+    BucketDocument::Logging,
+    BucketDocument::Notification,
+    BucketDocument::Lifecycle,
+];
+
+fn conflict(why: &str) -> ObjectError {
+    ObjectError::Conflict(why.to_owned())
+}
+
+fn changing(bucket: &str) -> ObjectError {
+    ObjectError::Unavailable(format!("the settings of bucket {bucket} cannot be read now"))
+}
+
+async fn settings_of(call: &Call<'_>, bucket: &BucketInfo) -> Result<BTreeMap<String, Value>, ObjectError> {
+    bucket_settings::values(call, bucket).await.ok_or_else(|| changing(&bucket.name))
+}
+
+fn schedule_of(bucket: &BucketInfo) -> Option<(u64, u16)> {
+    let schedule = bucket.settings.sharing.as_ref()?.schedule?;
+    Some((schedule.every_seconds, schedule.keep))
+}
+
+pub(super) async fn export(
+    call: &Call<'_>,
+    bucket: &BucketInfo,
+    left_out: &mut Vec<String>,
+) -> Result<Bucket, ObjectError> {
+    let name = &bucket.name;
+    if bucket.settings.migration_source().is_some() {
+        left_out.push(format!("bucket {name}: its migration; it is restored as an ordinary bucket"));
+    }
+    let mut gateway = None;
+    if let Some(own) = bucket.settings.gateway() {
+        let lost = || {
+            conflict(&format!(
+                "this node cannot decrypt the keys of the gateway bucket {name}; set them again"
+            ))
+        };
+        let RemoteAccess { address, keys } = access_to(call, own.remote).ok_or_else(lost)?;
+        gateway =
+            Some(Gateway { address, keys, cache_bytes: own.cache_bytes, cache_seconds: own.cache_seconds });
+    }
+    let replication = match bucket.settings.notification {
+        Some(_) => rules_in(&call.store, name).await.map_err(|_| changing(name))?.0.replication,
+        None => None,
+    };
+    Ok(Bucket {
+        name: name.clone(),
+        owner: bucket.owner.to_string(),
+        location: bucket.location.clone(),
+        settings: settings_of(call, bucket).await?,
+        replication,
+        snapshot_schedule: schedule_of(bucket),
+        gateway,
+    })
+}
+
+/// Creates the bucket, or replaces the settings of one that exists.
+pub(super) async fn prepare(call: &Call<'_>, wanted: &Bucket) -> Result<(), ObjectError> {
+    let mut settings = wanted.settings.clone();
+    settings.retain(|field, _| document_of(field).is_none_or(|document| !HELD_BACK.contains(&document)));
+    if wanted.gateway.is_some() {
+        let field = field_of(BucketDocument::Policy);
+        let policy = without_writes(&wanted.name, settings.get(&field));
+        settings.insert(field, policy.ok_or_else(|| conflict("this release cannot read its policy"))?);
+    }
+    if call.store.cached_bucket(&wanted.name).is_none() {
+        create(call, wanted, &settings).await?;
+    }
+    let present = present_settings(call, wanted).await?;
+    set_replication(call, &wanted.name, None).await?;
+    set_schedule(call, &wanted.name, None).await?;
+    for field in BTreeSet::from_iter(present.keys().chain(settings.keys())) {
+        if present.get(field) != settings.get(field) {
+            set(call, &wanted.name, field, settings.get(field)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Sets what was held back.
+pub(super) async fn finish(call: &Call<'_>, wanted: &Bucket) -> Result<(), ObjectError> {
+    let name = &wanted.name;
+    let present = present_settings(call, wanted).await?;
+    if let Some(rules) = &wanted.replication {
+        if let Some(target) = rules.targets().into_iter().find(|target| find_target(call, target).is_none()) {
+            return Err(conflict(&format!("its replication needs the target {target}")));
+        }
+        set_replication(call, name, Some(rules)).await?;
+    }
+    for field in HELD_BACK.map(field_of) {
+        if let Some(value) = wanted.settings.get(&field).filter(|value| present.get(&field) != Some(*value)) {
+            set(call, name, &field, Some(value)).await?;
+        }
+    }
+    let field = field_of(BucketDocument::Policy);
+    let policy = wanted.settings.get(&field);
+    // A policy that somebody has set since stays.
+    if wanted.gateway.is_some() && present.get(&field) == without_writes(name, policy).as_ref() {
+        set(call, name, &field, policy).await?;
+    }
+    if wanted.snapshot_schedule.is_some() {
+        set_schedule(call, name, wanted.snapshot_schedule).await?;
+    }
+    Ok(())
+}
+
+async fn create(
+    call: &Call<'_>,
+    wanted: &Bucket,
+    settings: &BTreeMap<String, Value>,
+) -> Result<(), ObjectError> {
+    let (Some(owner), true) = (AccountId::parse(&wanted.owner), is_bucket_name(&wanted.name)) else {
+        return Err(conflict("its name or its owner is not valid"));
+    };
+    let new = NewBucket {
+        name: wanted.name.clone(),
+        location: wanted.location.clone(),
+        owner,
+        needs_record: (owner != AccountId::DEFAULT).then(|| account_record(owner.as_str())),
+        has_lock: false,
+        documents: bucket_settings::first_documents(settings),
+    };
+    match wanted.gateway.clone() {
+        Some(Gateway { address, keys, cache_bytes, cache_seconds }) => {
+            Box::pin(call.store.add_gateway(new, RemoteAccess { address, keys }, cache_bytes, cache_seconds))
+                .await
+        }
+        None => call.store.add_bucket(new).await,
+    }
+}
+
+/// Fails unless the bucket with this name can stand for the one in the backup.
+async fn present_settings(call: &Call<'_>, wanted: &Bucket) -> Result<BTreeMap<String, Value>, ObjectError> {
+    let bucket = call.store.bucket(&wanted.name).await?;
+    if bucket.owner.as_str() != wanted.owner
+        || bucket.settings.gateway().is_some() != wanted.gateway.is_some()
+    {
+        return Err(conflict("a bucket of another account or another kind has its name here"));
+    }
+    settings_of(call, &bucket).await
+}
+
+async fn set(call: &Call<'_>, name: &str, field: &str, value: Option<&Value>) -> Result<(), ObjectError> {
+    if let Some(value) = value {
+        bucket_settings::check(call, field, value).await.map_err(|failure| conflict(&failure.why))?;
+    }
+    let bucket = call.store.bucket(name).await?;
+    Box::pin(bucket_settings::set(call, &bucket, field, value))
+        .await
+        .map_err(|failure| conflict(&failure.why))
+}
+
+/// Starts no job for existing objects: the target may have newer ones.
+async fn set_replication(
+    call: &Call<'_>,
+    name: &str,
+    wanted: Option<&ReplicationRules>,
+) -> Result<(), ObjectError> {
+    let (mut all, replaces) = rules_in(&call.store, name).await.map_err(|_| changing(name))?;
+    if all.replication.as_ref() == wanted {
+        return Ok(());
+    }
+    all.replication = wanted.cloned();
+    let rules = (!all.is_empty()).then(|| to_json(&all).into());
+    let change = match wanted {
+        Some(_) => SettingsChange::Replication { rules, has_feed: all.has_feed, replaces },
+        None => SettingsChange::Notification { rules, has_feed: all.has_feed, replaces },
+    };
+    call.store.change_settings(&*call.store.bucket(name).await?, change).await
+}
+
+async fn set_schedule(call: &Call<'_>, name: &str, wanted: Option<(u64, u16)>) -> Result<(), ObjectError> {
+    let bucket = call.store.bucket(name).await?;
+    if schedule_of(&bucket) == wanted {
+        return Ok(());
+    }
+    let schedule = wanted.map(|(every_seconds, keep)| SnapshotSchedule { every_seconds, keep });
+    call.store.change_settings(&bucket, SettingsChange::Sharing(FeatureChange::Schedule(schedule))).await
+}
+
+/// A stored policy with one more statement, which denies all writes of objects.
+fn without_writes(bucket: &str, stored: Option<&Value>) -> Option<Value> {
+    let mut stored: Value = match stored {
+        Some(stored) => serde_json::from_slice(&STANDARD.decode(stored.as_str()?).ok()?).ok()?,
+        None => json!({ "text": r#"{"Version":"2012-10-17","Statement":[]}"#, "ids": {} }),
+    };
+    let mut policy: Value = serde_json::from_str(stored["text"].as_str()?).ok()?;
+    let denial = json!({
+        "Sid": "UntilTheRestoreIsFinished", "Effect": "Deny", "Principal": "*",
+        "Action": ["s3:PutObject*", "s3:DeleteObject*"], "Resource": format!("arn:aws:s3:::{bucket}/*"),
+    });
+    match policy.get_mut("Statement")? {
+        Value::Array(statements) => statements.push(denial),
+        single => *single = Value::Array(vec![single.take(), denial]),
+    }
+    stored["text"] = policy.to_string().into();
+    Some(STANDARD.encode(to_json(&stored)).into())
+}

@@ -1,0 +1,151 @@
+//! The file of a backup, and what `bucketsctl` and a node exchange about it. docs/formats/backup.md describes both.
+//!
+//! No type here has `Debug`: they hold secrets.
+
+use crate::admin::minio::encryption::{Algorithm, BodyKey, TextNonce, decrypt_minio_answer};
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::s3::replication::ReplicationRules;
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// GET: a [`Page`]. POST: a [`Request`], answered with the [`Stage`]. Pages and requests are encrypted with the sender's secret key.
+pub const PATH: &str = "/buckets/admin/v1/backup";
+/// Takes [`Page::next`].
+pub const FROM_PARAMETER: &str = "from";
+/// The start of a file.
+pub const MAGIC: &[u8] = b"buckets backup\n";
+const VERSION: u8 = 1;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Backup {
+    pub source: Source,
+    pub records: Vec<Record>,
+    pub buckets: Vec<Bucket>,
+    /// What the deployment had besides, for people.
+    pub left_out: Vec<String>,
+}
+
+/// Tells one backup from all others.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Source {
+    pub deployment: String,
+    pub level: u16,
+    pub unix_ms: u64,
+}
+
+/// An identity record, with its secret in place of the encrypted field.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Record {
+    pub name: String,
+    pub text: String,
+    pub secret: Option<String>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Bucket {
+    pub name: String,
+    pub(super) owner: String,
+    pub(super) location: String,
+    /// As sites exchange them.
+    pub(super) settings: BTreeMap<String, Value>,
+    pub(super) replication: Option<ReplicationRules>,
+    /// The seconds between snapshots, and how many are kept.
+    pub(super) snapshot_schedule: Option<(u64, u16)>,
+    pub gateway: Option<Gateway>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Gateway {
+    pub(super) address: String,
+    pub(super) keys: String,
+    pub(super) cache_bytes: u64,
+    pub(super) cache_seconds: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Page {
+    pub part: Backup,
+    pub next: Option<String>,
+}
+
+/// How far a restore is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Stage {
+    Begun,
+    /// The objects can be copied.
+    Prepared,
+    Finished,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Request {
+    pub source: Source,
+    /// The stage that this run leads to.
+    pub goal: Stage,
+    pub step: Step,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Step {
+    Begin { force: bool },
+    Records(Vec<Record>),
+    Bucket(Box<Bucket>),
+    End,
+}
+
+impl Backup {
+    /// `salt` must be random: then each key encrypts one file, so the nonce may be constant.
+    pub fn encrypt(&self, passphrase: &str, salt: [u8; 32]) -> Vec<u8> {
+        let body = BodyKey::derive(Algorithm::Argon2idAes, salt, passphrase)
+            .encrypt(TextNonce::default(), &to_json(self));
+        [MAGIC, &[VERSION], &(body.len() as u64).to_le_bytes(), digest(&SHA256, &body).as_ref(), &body]
+            .concat()
+    }
+
+    /// The length and the checksum only serve to tell a damaged file from a wrong passphrase.
+    pub fn decrypt(file: &[u8], passphrase: &str) -> Result<Backup, &'static str> {
+        const CUT: &str = "it is cut short";
+        const NEWER: &str = "it was written by a later release";
+        let rest = match file.strip_prefix(MAGIC) {
+            Some(rest) => rest,
+            None if MAGIC.starts_with(file) => return Err(CUT),
+            None if file.starts_with(b"{") => {
+                return Err("it is an export without secrets; use `bucketsctl apply`");
+            }
+            None if file.starts_with(b"PK") => {
+                return Err("it is a zip file; `mc admin cluster` imports MinIO's archives");
+            }
+            None => {
+                return Err(
+                    "it is no backup of `bucketsctl export --passphrase-file`, or was converted like a text",
+                );
+            }
+        };
+        let (version, rest) = rest.split_first().ok_or(CUT)?;
+        if *version != VERSION {
+            return Err(NEWER);
+        }
+        let (length, rest) = rest.split_first_chunk::<8>().ok_or(CUT)?;
+        let (checksum, body) = rest.split_first_chunk::<32>().ok_or(CUT)?;
+        let Some(text) = decrypt_minio_answer(body, passphrase) else {
+            return Err(if digest(&SHA256, body).as_ref() == checksum {
+                "the passphrase is wrong"
+            } else if (body.len() as u64) < u64::from_le_bytes(*length) {
+                CUT
+            } else {
+                "it is damaged"
+            });
+        };
+        serde_json::from_slice(&text).map_err(|_| NEWER)
+    }
+}

@@ -1,0 +1,119 @@
+//! The backup of all that a deployment stores besides objects, and its restore.
+//!
+//! What must hold:
+//! - Only the root user of the default account exports and restores. Nobody else can act as every identity.
+//! - Secrets travel encrypted, also without TLS, and get into no error or log.
+//! - Identities keep their unique ids, so policies and quotas mean the same users as before.
+//! - A backup names no body in a tier and no copy at a target. Deleting there needs such a record, so a restored deployment deletes only what
+//!   it has written itself.
+
+mod buckets;
+#[doc(hidden)]
+pub mod format;
+mod records;
+mod restore;
+
+pub(super) use restore::concern;
+
+use super::AdminResult;
+use super::minio::encryption::{Salt, decrypt_minio_answer, encrypt_minio_request};
+use super::remotes::parse_with_keys;
+use super::secrets::{audit_export, records_to_export};
+use buckets_engine::api::ObjectError;
+use buckets_s3_core::protocol::http::head::Method;
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::request_body::RequestBody;
+use format::{Backup, FROM_PARAMETER, Page, Source};
+
+/// A page ends with the entry that reaches one of these.
+const PAGE_BYTES: usize = 2 << 20;
+const PAGE_BUCKETS: usize = 200;
+/// A bucket with the longest rules of all kinds.
+const REQUEST_BYTES_MAX: usize = 6 << 20;
+/// Before a bucket's name in [`Page::next`]. No record begins like this.
+const BUCKET_CURSOR: &str = "bucket:";
+
+pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Vec<u8>> {
+    match call.head.method() {
+        Method::Get => {
+            audit_export(call);
+            let secret_key = authorize(call)?;
+            let page = page(call, call.query(FROM_PARAMETER).unwrap_or_default()).await?;
+            let mut salt = Salt::default();
+            salt.chunks_mut(16).for_each(|half| half.copy_from_slice(&call.env.random_id()));
+            tracing::info!(by = call.caller_name(), "secret keys were exported");
+            let encrypted =
+                call.store.compute(move || encrypt_minio_request(&to_json(&page), &secret_key, salt));
+            Ok(encrypted.await.map_err(|_| ObjectError::SlowDown)?)
+        }
+        Method::Post => {
+            authorize(call)?;
+            let encrypted = body.read_document(REQUEST_BYTES_MAX).await?.to_vec();
+            let secret_key = authorize(&call.with_newest_caller()?)?;
+            let text = call.store.compute(move || decrypt_minio_answer(&encrypted, &secret_key));
+            let text = text.await.map_err(|_| ObjectError::SlowDown)?;
+            let text = text.ok_or_else(|| {
+                Code::InvalidRequest.with_message("The body is not encrypted with the sender's secret key.")
+            })?;
+            Ok(to_json(&restore::perform(call, parse_with_keys(&text)?).await?))
+        }
+        _ => Err(S3Error::from(Code::MethodNotAllowed).into()),
+    }
+}
+
+/// Returns the sender's secret key.
+fn authorize(call: &Call<'_>) -> S3Result<String> {
+    let allowed = call
+        .check_deployment_admin()
+        .and(call.check_may_create_key(true))
+        .and(call.check_may_replace_secret_key());
+    match (&call.caller, allowed) {
+        (Some(caller), Ok(())) => Ok(call.access.callers.find_again(caller, None, call.context.unix_ms)?.1),
+        _ => Err(Code::AccessDenied.with_message(
+            "A backup has the secrets of all accounts. It needs a key of the deployment's root user without a policy or an expiry date.",
+        )),
+    }
+}
+
+/// The records from this name on, and then the buckets.
+async fn page(call: &Call<'_>, from: &str) -> Result<Page, ObjectError> {
+    let stored = records_to_export(call).await?;
+    if concern(call).is_some() {
+        let why = "a backup would lack the rules that wait for `bucketsctl restore --finish`";
+        return Err(ObjectError::Conflict(why.to_owned()));
+    }
+    let source = Source {
+        deployment: call.store.deployment_id(),
+        level: call.store.topology().level,
+        unix_ms: call.context.unix_ms,
+    };
+    let mut part = Backup { source, ..Backup::default() };
+    let mut bytes = 0;
+    let first_bucket = from.strip_prefix(BUCKET_CURSOR);
+    if first_bucket.is_none() {
+        for (name, record) in stored.range(from.to_owned()..) {
+            if bytes >= PAGE_BYTES {
+                return Ok(Page { part, next: Some(name.clone()) });
+            }
+            match records::export(call, name, record) {
+                Ok(exported) => part.records.extend(exported),
+                Err(why) => part.left_out.push(format!("{name}: {why}")),
+            }
+            bytes += record.len();
+            call.env.yield_if_needed().await;
+        }
+    }
+    let all = call.store.buckets().await?;
+    for bucket in &all[all.partition_point(|bucket| Some(bucket.name.as_str()) < first_bucket)..] {
+        if bytes >= PAGE_BYTES || part.buckets.len() >= PAGE_BUCKETS {
+            return Ok(Page { part, next: Some(format!("{BUCKET_CURSOR}{}", bucket.name)) });
+        }
+        let exported = buckets::export(call, bucket, &mut part.left_out).await?;
+        bytes += to_json(&exported).len();
+        part.buckets.push(exported);
+        call.env.yield_if_needed().await;
+    }
+    Ok(Page { part, next: None })
+}

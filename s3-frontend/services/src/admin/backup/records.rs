@@ -1,0 +1,218 @@
+//! The identity records in a backup. They are copied as they are, except that each deployment encrypts secrets with its own key.
+//!
+//! Tiers and targets are restored without a request to them: one that is lost too must not hold up the keys.
+
+use super::format::{Record, Stage};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use buckets_engine::api::{IdentityChange, ObjectError, RemoteAccess, RemoteId};
+use buckets_identity::sites::{is_local, mend, rank, sealed_secret};
+use buckets_identity::{Account, RecordChange};
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::server::call::Call;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// The record that says how far a restore is.
+pub(super) const RESTORE_RECORD: &str = "restore";
+/// The start of the records of gateway buckets and migrations.
+const STORES_OF_BUCKETS: &str = "remote/of-bucket/";
+/// A change ends with the record that reaches this size.
+const CHANGE_BYTES: usize = 256 << 10;
+
+/// The engine changes a tier only if its own encoding of the record equals the stored bytes. So the fields need its order.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct TierRecord {
+    id: u64,
+    name: String,
+    is_tier: bool,
+    is_draining: bool,
+    added_unix_ms: u64,
+    address: String,
+    sealed_keys: Vec<u8>,
+}
+
+/// What becomes of a record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Plain,
+    AccessKey,
+    Tier,
+    ReplicationTarget,
+    NotificationTarget,
+    /// It follows from other records, or belongs to the objects, sessions or sites of one deployment.
+    NotCopied,
+}
+
+impl Kind {
+    fn of(name: &str) -> Option<Kind> {
+        Some(match name.split('/').next()? {
+            "key" => Kind::AccessKey,
+            "remote" if name.starts_with(STORES_OF_BUCKETS) => Kind::NotCopied,
+            "remote" => Kind::Tier,
+            "replication-target" => Kind::ReplicationTarget,
+            "notification-target" => Kind::NotificationTarget,
+            "default-encryption" | "intelligent-tiering" => Kind::Plain,
+            "account-usage" | "kms-key" | "sessions" | RESTORE_RECORD => Kind::NotCopied,
+            kind if kind.starts_with("site") => Kind::NotCopied,
+            _ => rank(name).map(|_| Kind::Plain)?,
+        })
+    }
+
+    /// The field with the encrypted secret, and the name that it is encrypted for.
+    fn secret(self, name: &str, fields: &Map<String, Value>) -> Option<(&'static str, String)> {
+        let address = fields.get("address").and_then(Value::as_str);
+        match self {
+            Kind::AccessKey => Some(("sealedSecret", name.split_once('/')?.1.to_owned())),
+            Kind::Tier => {
+                Some(("sealedKeys", format!("remote/{:016x}/{}", fields.get("id")?.as_u64()?, address?)))
+            }
+            Kind::ReplicationTarget => Some(("sealedKeys", format!("{name}/{}", address?))),
+            Kind::NotificationTarget => Some(("sealedSettings", name.to_owned())),
+            Kind::Plain | Kind::NotCopied => None,
+        }
+    }
+}
+
+/// An error says why the backup lacks something that the operator may expect there.
+pub(super) fn export(call: &Call<'_>, name: &str, stored: &[u8]) -> Result<Option<Record>, &'static str> {
+    let (text, secret) = match Kind::of(name).ok_or("this release does not know such records")? {
+        Kind::NotCopied if name == "sites" => {
+            return Err("a restored deployment is no site; add it to the others again");
+        }
+        Kind::NotCopied => return Ok(None),
+        Kind::AccessKey if is_local(name, stored) => return Ok(None),
+        Kind::Plain => (String::from_utf8_lossy(stored).into_owned(), None),
+        kind => {
+            let (mut fields, secret) =
+                unseal(call, kind, name, stored).ok_or("this node cannot decrypt its secret")?;
+            // The removal of a tier does not go on in another deployment.
+            fields.remove("isAbandoned");
+            (Value::Object(fields).to_string(), Some(secret))
+        }
+    };
+    Ok(Some(Record { name: name.to_owned(), text, secret }))
+}
+
+/// The address and the keys of a gateway bucket's store, whose record is like that of a tier.
+pub(super) fn access_to(call: &Call<'_>, RemoteId(id): RemoteId) -> Option<RemoteAccess> {
+    let name = format!("{STORES_OF_BUCKETS}{id:016x}");
+    let (fields, keys) = unseal(call, Kind::Tier, &name, call.access.callers.records().get(&name)?)?;
+    Some(RemoteAccess { address: fields.get("address")?.as_str()?.to_owned(), keys })
+}
+
+fn unseal(call: &Call<'_>, kind: Kind, name: &str, stored: &[u8]) -> Option<(Map<String, Value>, String)> {
+    let mut fields: Map<String, Value> = serde_json::from_slice(stored).ok()?;
+    let (field, secret_name) = kind.secret(name, &fields)?;
+    let sealed = fields.remove(field)?;
+    let sealed =
+        if kind == Kind::AccessKey { sealed_secret(stored)? } else { serde_json::from_value(sealed).ok()? };
+    Some((fields, call.store.decrypt_secret(&secret_name, &sealed)?))
+}
+
+fn seal(call: &Call<'_>, kind: Kind, record: &Record) -> Option<Bytes> {
+    if kind == Kind::Plain {
+        return Some(record.text.clone().into());
+    }
+    let mut fields: Map<String, Value> = serde_json::from_str(&record.text).ok()?;
+    let (field, secret_name) = kind.secret(&record.name, &fields)?;
+    let sealed = call.store.encrypt_secret(&secret_name, record.secret.as_ref()?);
+    let sealed =
+        if kind == Kind::AccessKey { STANDARD.encode(sealed).into() } else { sealed.to_vec().into() };
+    fields.insert(field.to_owned(), sealed);
+    if kind == Kind::Tier {
+        return Some(to_json(&serde_json::from_value::<TierRecord>(fields.into()).ok()?).into());
+    }
+    Some(to_json(&fields).into())
+}
+
+pub(super) async fn restore(call: &Call<'_>, records: &[Record], goal: Stage) -> Result<(), ObjectError> {
+    let stored = call.access.callers.records();
+    let mut changes = Vec::new();
+    for record in records {
+        let present = stored.get(&record.name).cloned();
+        let next = match goal {
+            Stage::Finished => finished(record, present.as_deref())?,
+            _ => prepared(call, record, present.as_deref()).await?,
+        };
+        if next.is_some() && next != present {
+            changes.push(RecordChange { name: record.name.clone(), present, next });
+        }
+        call.env.yield_if_needed().await;
+    }
+    write(call, changes).await
+}
+
+fn unreadable(record: &Record) -> ObjectError {
+    ObjectError::Conflict(format!("this release cannot read the record {}", record.name))
+}
+
+/// What to store before the objects are copied. Quotas wait: the copy may be larger than what clients had.
+async fn prepared(
+    call: &Call<'_>,
+    record: &Record,
+    present: Option<&[u8]>,
+) -> Result<Option<Bytes>, ObjectError> {
+    let conflict = |why: String| Err(ObjectError::Conflict(why));
+    let kind = Kind::of(&record.name).ok_or_else(|| unreadable(record))?;
+    let (prefix, name) = record.name.split_once('/').unwrap_or((&record.name, ""));
+    match (kind, prefix) {
+        // Objects here may depend on it, and its keys may be newer.
+        (Kind::Tier | Kind::ReplicationTarget | Kind::NotificationTarget, _) if present.is_some() => {
+            return Ok(None);
+        }
+        // A set has taken over its storage class.
+        (Kind::Tier, _) if call.store.has_place_for(name) => return Ok(None),
+        (Kind::Tier | Kind::ReplicationTarget, _) => call.store.check_flushed("a tier or replication")?,
+        (Kind::AccessKey, _) if call.options.root_key.load().access_key == name => {
+            return conflict(format!("the backup has the access key {name}; give the root user another one"));
+        }
+        (_, "account-name") if present.is_some_and(|id| id != record.text.as_bytes()) => {
+            return conflict(format!("another account has the name {name} here; remove it first"));
+        }
+        (_, "account") => {
+            let account: Account = serde_json::from_str(&record.text).map_err(|_| unreadable(record))?;
+            return Ok(Some(to_json(&Account { quota_bytes: None, quota_objects: None, ..account }).into()));
+        }
+        (_, "user-quota") => return Ok(None),
+        (_, "default-encryption") => call.store.check_master_key().await?,
+        _ => {}
+    }
+    seal(call, kind, record).map(Some).ok_or_else(|| unreadable(record))
+}
+
+/// What to store after the objects are copied.
+fn finished(record: &Record, present: Option<&[u8]>) -> Result<Option<Bytes>, ObjectError> {
+    let account = |text: &[u8]| serde_json::from_slice::<Account>(text).map_err(|_| unreadable(record));
+    Ok(match (record.name.split('/').next(), present) {
+        (Some("user-quota"), None) => Some(record.text.clone().into()),
+        (Some("account"), Some(present)) => {
+            let Account { quota_bytes, quota_objects, .. } = account(record.text.as_bytes())?;
+            Some(to_json(&Account { quota_bytes, quota_objects, ..account(present)? }).into())
+        }
+        _ => None,
+    })
+}
+
+/// Counts members, attachments and usage anew: the deployment may have identities besides those of the backup.
+pub(super) async fn recount(call: &Call<'_>) -> Result<(), ObjectError> {
+    let records = call.access.callers.records();
+    let changes = call.store.compute(move || mend(&records, &|_| None).0).await;
+    write(call, changes.map_err(|_| ObjectError::SlowDown)?).await
+}
+
+pub(super) async fn write(call: &Call<'_>, changes: Vec<RecordChange>) -> Result<(), ObjectError> {
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    for RecordChange { name, present, next } in changes {
+        bytes += name.len() + present.iter().chain(&next).map(Bytes::len).sum::<usize>();
+        batch.push(IdentityChange { name, present, next, needs_no_buckets_of: None });
+        if bytes >= CHANGE_BYTES {
+            call.store.change_identities(std::mem::take(&mut batch)).await?;
+            bytes = 0;
+        }
+    }
+    if batch.is_empty() { Ok(()) } else { call.store.change_identities(batch).await }
+}

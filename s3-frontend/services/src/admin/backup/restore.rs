@@ -1,0 +1,130 @@
+//! The stages of a restore.
+//!
+//! What must hold: each step can be repeated, and a run that has ended changes nothing when it is repeated. So it does not bring back a key
+//! that was removed since.
+
+use super::buckets;
+use super::format::{Request, Source, Stage, Step};
+use super::records::{self, RESTORE_RECORD};
+use crate::sites::is_site;
+use buckets_admin_api::{Concern, Severity};
+use buckets_engine::api::{ListRequest, ObjectError};
+use buckets_identity::RecordChange;
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::server::call::Call;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+/// The format level that has the record of a restore.
+const LEVEL: u16 = 9;
+
+#[derive(Serialize, Deserialize)]
+struct Progress {
+    source: Source,
+    stage: Stage,
+}
+
+fn progress(call: &Call<'_>) -> Option<Progress> {
+    serde_json::from_slice(call.access.callers.records().get(RESTORE_RECORD)?).ok()
+}
+
+/// Returns the stage after the step.
+pub(super) async fn perform(
+    call: &Call<'_>,
+    Request { source, goal, step }: Request,
+) -> Result<Stage, ObjectError> {
+    call.note_details(|| {
+        let names: Vec<&String> = match &step {
+            Step::Records(records) => records.iter().map(|record| &record.name).collect(),
+            Step::Bucket(bucket) => vec![&bucket.name],
+            Step::Begin { .. } | Step::End => Vec::new(),
+        };
+        json!({ "restore": { "source": source, "goal": goal, "names": names } })
+    });
+    // Another node may have served the previous step.
+    call.store.buckets().await?;
+    let stage = progress(call).filter(|progress| progress.source == source).map(|progress| progress.stage);
+    let stage = match (stage, goal, &step) {
+        (_, Stage::Prepared, Step::Begin { force }) if *force || stage.is_none() => {
+            check_may_begin(call, &source, *force).await?;
+            return record(call, source, Stage::Begun).await;
+        }
+        (Some(stage), ..) if stage >= goal => return Ok(stage),
+        (Some(stage @ Stage::Begun), Stage::Prepared, _) | (Some(stage @ Stage::Prepared), ..) => stage,
+        _ => {
+            let why = "first run `bucketsctl restore` with this backup and without --finish until it succeeds, and copy the objects";
+            return Err(ObjectError::Conflict(why.to_owned()));
+        }
+    };
+    match step {
+        Step::Begin { .. } => {}
+        Step::Records(some) => records::restore(call, &some, goal).await?,
+        Step::Bucket(bucket) if goal == Stage::Finished => Box::pin(buckets::finish(call, &bucket)).await?,
+        Step::Bucket(bucket) => Box::pin(buckets::prepare(call, &bucket)).await?,
+        Step::End => {
+            records::recount(call).await?;
+            return record(call, source, goal).await;
+        }
+    }
+    Ok(stage)
+}
+
+/// A new deployment may have declared buckets and users. One with objects is probably not the one that was meant.
+async fn check_may_begin(call: &Call<'_>, source: &Source, is_forced: bool) -> Result<(), ObjectError> {
+    let needed = source.level.max(LEVEL);
+    if call.store.topology().level < needed {
+        return Err(ObjectError::Conflict(format!(
+            "this restore needs format level {needed}: when all nodes run a release with that level, run `bucketsctl upgrade finish`"
+        )));
+    }
+    if is_site(call) {
+        let why = "this deployment is a site, and would send the old settings to the others; restore into a new one";
+        return Err(ObjectError::Conflict(why.to_owned()));
+    }
+    if is_forced {
+        return Ok(());
+    }
+    for bucket in call.store.buckets().await?.iter().filter(|bucket| bucket.settings.gateway().is_none()) {
+        let any = ListRequest { versions: true, max_keys: 1, ..ListRequest::default() };
+        if !call.store.list(&bucket.name, any).await?.entries.is_empty() {
+            return Err(ObjectError::Conflict(format!(
+                "this deployment is not new: the bucket {} has objects; to replace its users and settings by those of the backup, add --force",
+                bucket.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+async fn record(call: &Call<'_>, source: Source, stage: Stage) -> Result<Stage, ObjectError> {
+    let present = call.access.callers.records().get(RESTORE_RECORD).cloned();
+    let next = Some(to_json(&Progress { source, stage }).into());
+    records::write(call, vec![RecordChange { name: RESTORE_RECORD.to_owned(), present, next }]).await?;
+    let name = json!(stage);
+    tracing::info!(
+        by = call.caller_name(),
+        stage = name.as_str(),
+        "the restore of a backup has reached a stage"
+    );
+    Ok(stage)
+}
+
+/// A restore that is not finished.
+pub(in crate::admin) fn concern(call: &Call<'_>) -> Option<Concern> {
+    let detail = match progress(call)?.stage {
+        Stage::Begun => "users or buckets may be missing; if `bucketsctl restore` has ended, run it again",
+        Stage::Prepared => {
+            "lifecycle rules, replication, notifications and quotas are off; when the objects are copied, run `bucketsctl restore` with --finish"
+        }
+        Stage::Finished => return None,
+    };
+    Some(Concern {
+        severity: Severity::Warning,
+        title: "the restore of a backup is not finished".to_owned(),
+        detail: detail.to_owned(),
+        command: None,
+        node: None,
+        disk: None,
+        is_job: false,
+    })
+}

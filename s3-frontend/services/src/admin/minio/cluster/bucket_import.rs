@@ -1,0 +1,227 @@
+//! `mc admin cluster bucket import`. As at MinIO, it creates missing buckets, and leaves the settings that the archive lacks.
+
+use super::transfer::{self, compute, log_differences, unreadable};
+use crate::admin::minio::answer::{Answer, MinioResult};
+use crate::admin::remotes::{about, new_bucket};
+use crate::admin::set_quota_bytes;
+use crate::minio_format::archive::{self, Files};
+use crate::minio_format::buckets::{add_missing_filters, note_versioning, parse_quota, parse_setting};
+use crate::minio_format::notification_targets::SourceTargets;
+use crate::minio_format::policy::translate_bucket_policy;
+use crate::minio_format::xml;
+use crate::notification_targets::summaries;
+use buckets_admin_api::EventTarget;
+use buckets_policy::{Action, PolicyKind, minio};
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::limits::{RULES_XML_BYTES_MAX, SMALL_XML_BYTES_MAX};
+use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
+use buckets_s3_core::protocol::s3::route::Operation;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::op::setting_documents;
+use buckets_s3_core::server::request_body::RequestBody;
+use buckets_s3_core::text_file::json::check_names;
+use serde_json::{Value, json};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Clone, Copy)]
+struct Setting {
+    file: &'static str,
+    /// Its name in the answer.
+    name: &'static str,
+    /// The root element of its XML.
+    root: &'static str,
+    operation: Operation,
+}
+
+const fn setting(
+    file: &'static str,
+    name: &'static str,
+    root: &'static str,
+    operation: Operation,
+) -> Setting {
+    Setting { file, name, root, operation }
+}
+
+/// In the order in which they can be set.
+const SETTINGS: [Setting; 7] = [
+    setting("versioning.xml", "versioning", "VersioningConfiguration", Operation::PutBucketVersioning),
+    setting("object-lock.xml", "olock", "ObjectLockConfiguration", Operation::PutObjectLockConfiguration),
+    setting(
+        "lifecycle.xml",
+        "lifecycle",
+        "LifecycleConfiguration",
+        Operation::PutBucketLifecycleConfiguration,
+    ),
+    setting(
+        "bucket-encryption.xml",
+        "sse",
+        "ServerSideEncryptionConfiguration",
+        Operation::PutBucketEncryption,
+    ),
+    setting("tagging.xml", "tagging", "Tagging", Operation::PutBucketTagging),
+    setting(
+        "notification.xml",
+        "notification",
+        "NotificationConfiguration",
+        Operation::PutBucketNotificationConfiguration,
+    ),
+    setting("policy.json", "policy", "", Operation::PutBucketPolicy),
+];
+const QUOTA: &str = "quota.json";
+const REPLICATION: &str = "replication.xml";
+
+pub(in crate::admin::minio) async fn import_buckets(
+    call: &Call<'_>,
+    body: &mut RequestBody<'_>,
+) -> MinioResult {
+    let only = call.query("bucket").map(|name| name.trim_matches('/')).filter(|name| !name.is_empty());
+    match only {
+        Some(name) if call.is_admin_on(Action::ImportBucketMetadata, name).await? => {}
+        _ => call.check_admin(Action::ImportBucketMetadata)?,
+    }
+    let (files, _slot) = transfer::receive(call, body, unpack).await?;
+    let mut names: BTreeSet<&str> = files.keys().filter_map(|path| path.split('/').next()).collect();
+    if names.contains("") {
+        return Err(unreadable("each file must be in a folder with the name of its bucket".to_owned()));
+    }
+    names.retain(|name| only.is_none_or(|only| only == *name));
+    if names.is_empty() {
+        return Err(unreadable(format!("it has no bucket {}", only.unwrap_or_default())));
+    }
+    call.note_details(|| json!({ "import-bucket-metadata": { "buckets": names } }));
+    let mut statuses = BTreeMap::new();
+    let mut notes = Vec::new();
+    for name in names {
+        let imported = import_bucket(&call.with_newest_caller()?, name, &files, &mut notes).await;
+        let status = imported.unwrap_or_else(|error| {
+            notes.push(format!("bucket {name}: {}", error.message));
+            json!({ "error": error.message })
+        });
+        statuses.insert(name, status);
+        call.env.yield_if_needed().await;
+    }
+    log_differences(call, &notes);
+    Ok(Answer::json(&json!({ "buckets": statuses })))
+}
+
+fn unpack(archive: &[u8], bytes_max: usize) -> Result<Files, String> {
+    archive::unpack(archive, bytes_max, |bucket, file| {
+        let is_known =
+            [QUOTA, REPLICATION].contains(&file) || SETTINGS.iter().any(|setting| setting.file == file);
+        is_known.then(|| format!("{bucket}/{file}"))
+    })
+}
+
+fn invalid(why: impl Into<String>) -> S3Error {
+    Code::InvalidRequest.with_message(why.into())
+}
+
+/// Returns the status of each setting.
+async fn import_bucket(
+    call: &Call<'_>,
+    name: &str,
+    files: &Files,
+    notes: &mut Vec<String>,
+) -> S3Result<Value> {
+    let creation = about(call, name)?;
+    if let Err(error) = call.administered_bucket(Action::ImportBucketMetadata, name).await {
+        if error.code != Code::NoSuchBucket {
+            return Err(error);
+        }
+        call.store.add_bucket(new_bucket(&creation)?).await?;
+    }
+    let content = |file: &str| files.get(&format!("{name}/{file}"));
+    let mut results: Vec<(&str, S3Result<()>)> = Vec::new();
+    for setting in SETTINGS {
+        let Some(document) = content(setting.file) else { continue };
+        let result = if setting.name == "lifecycle" && results.iter().any(|(_, result)| result.is_err()) {
+            Err(invalid("Without versioning or object lock, the rules could delete more than they did."))
+        } else {
+            import_setting(call, name, setting, document.clone(), notes).await
+        };
+        results.push((setting.name, result));
+    }
+    match content(QUOTA).and_then(|document| parse_quota(document).transpose()) {
+        Some(Ok(quota)) => results.push(("quota", set_quota_bytes(call, name, quota.bytes).await)),
+        Some(Err(why)) => results.push(("quota", Err(invalid(why)))),
+        None => {}
+    }
+    if content(REPLICATION).is_some() {
+        notes
+            .push(format!("bucket {name}: as at MinIO, replication is not imported; use `mc replicate add`"));
+    }
+    let mut status = json!({});
+    for (setting, result) in results {
+        status[setting]["isSet"] = true.into();
+        if let Err(error) = result {
+            notes.push(format!("bucket {name}: {setting}: {}", error.message));
+            status[setting]["error"] = json!(error.message);
+        }
+    }
+    Ok(status)
+}
+
+async fn import_setting(
+    call: &Call<'_>,
+    name: &str,
+    setting: Setting,
+    document: Vec<u8>,
+    notes: &mut Vec<String>,
+) -> S3Result<()> {
+    let bytes_max = if setting.name == "lifecycle" { RULES_XML_BYTES_MAX } else { SMALL_XML_BYTES_MAX };
+    if document.len() > bytes_max {
+        return Err(invalid(format!("{} has more than {bytes_max} bytes.", setting.file)));
+    }
+    if setting.name == "policy"
+        && let Some(present) = &call.bucket_access(name).await?.policy
+    {
+        let exported = minio::export(present.text(), PolicyKind::Bucket(name));
+        let exported = exported.map_err(|_| {
+            invalid("The present policy has a limit that MinIO's format cannot express. Remove it first.")
+        })?;
+        if exported.document.is_some_and(|exported| to_json(&exported) == document) {
+            return Ok(());
+        }
+    }
+    let targets = summaries(call);
+    let bucket = name.to_owned();
+    let (document, differences) =
+        compute(call, move || translate(&bucket, setting, &document, &targets)).await?.map_err(invalid)?;
+    notes.extend(differences);
+    match document {
+        Some(document) => Box::pin(setting_documents::put(call, name, setting.operation, &document)).await,
+        None => Ok(()),
+    }
+}
+
+/// The document that has the same effect here, unless nothing is set, and what differs all the same.
+fn translate(
+    bucket: &str,
+    setting: Setting,
+    document: &[u8],
+    targets: &[EventTarget],
+) -> Result<(Option<Vec<u8>>, Vec<String>), String> {
+    let Some(mut value) = parse_setting(setting.name, document)? else { return Ok((None, Vec::new())) };
+    let notes = RefCell::new(Vec::new());
+    match setting.operation {
+        Operation::PutBucketPolicy => {
+            check_names(document).map_err(|error| error.to_string())?;
+            let mut settings = BTreeMap::from([("policy".to_owned(), value)]);
+            let notes = translate_bucket_policy(bucket, &mut settings);
+            let policy = settings.get("policy").ok_or_else(|| notes.join("; "))?;
+            return Ok((Some(to_json(policy)), notes));
+        }
+        Operation::PutBucketVersioning => {
+            note_versioning(bucket, &value, &|text| notes.borrow_mut().push(text.to_owned()));
+            value = json!({ "Status": value["Status"] });
+        }
+        Operation::PutBucketLifecycleConfiguration => add_missing_filters(&mut value),
+        Operation::PutBucketNotificationConfiguration => {
+            let source = SourceTargets { is_minio: true, ..SourceTargets::default() };
+            notes.borrow_mut().extend(source.route(&mut value, targets)?);
+        }
+        _ => {}
+    }
+    Ok((Some(xml::to_xml(setting.root, &value)), notes.into_inner()))
+}

@@ -1,0 +1,327 @@
+//! `mc admin cluster iam import`.
+//!
+//! What must hold:
+//! - All steps are tried on a copy of the records first. If one is refused, nothing changes.
+//! - A key appears together with all that limits it, or later. So an interrupted import leaves nobody without a denial.
+//! - What exists keeps the limits that the archive does not mention: denials, its boundary, its groups, and being disabled.
+
+use super::identity_export::document_of;
+use super::transfer::{self, compute, log_differences, summary, unreadable};
+use crate::admin::identity_change::change;
+use crate::admin::minio::answer::{Answer, INVALID_ARGUMENT, MinioResult};
+use crate::admin::minio::ldap::LEVEL_OF_DN_POLICIES;
+use crate::admin::minio::owner::Owner;
+use crate::admin::minio::users::set_secret_key;
+use crate::minio_format::archive::Files;
+use crate::minio_format::policy::{BUILT_IN, translate};
+use crate::minio_format::users::{self, Export, SECTIONS, ServiceAccount, file_name};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use buckets_admin_api::{GroupDefinition, Identities, UserDefinition};
+use buckets_identity::directory::{group_for, is_dn, normalized_dn};
+use buckets_identity::{
+    AccessKey, DEFAULT_ACCOUNT, Edit, Group, Holder, IdentityError, KeyChange, NewAccessKey, Policy, Problem,
+    Records, User, get, get_of_account, policy_text,
+};
+use buckets_policy::{Action, PolicyKind, minio};
+use buckets_s3_core::protocol::s3::error::S3Result;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::request_body::RequestBody;
+use serde_json::{Value, json};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+/// The memory of an archive's parsed JSON, which can be a hundred times its text.
+const PARSED_BYTES_MAX: usize = 64 << 20;
+
+/// What one name in the archive is to become.
+enum Step<'a> {
+    Policy(&'a Value),
+    Group(&'a GroupDefinition),
+    User { wanted: &'a UserDefinition, secret_key: &'a str },
+    Key { wanted: &'a ServiceAccount, user: Option<&'a str>, secret_key: &'a str },
+}
+
+pub(in crate::admin::minio) async fn import_identities(
+    call: &Call<'_>,
+    body: &mut RequestBody<'_>,
+) -> MinioResult {
+    authorize(call, false)?;
+    let (files, _slot) = transfer::receive(call, body, users::unpack).await?;
+    let records = call.access.callers.records();
+    let account = call.account();
+    let parsed = compute(call, move || parse(files, &records, account.as_str())).await?;
+    let (export, wanted, mut notes) = parsed.map_err(unreadable)?;
+
+    let root = Owner::Root.name(call);
+    let mut steps: Vec<(&String, Step<'_>)> = Vec::new();
+    steps.extend(wanted.policies.iter().map(|(name, policy)| (name, Step::Policy(&policy.document))));
+    steps.extend(wanted.groups.iter().map(|(name, group)| (name, Step::Group(group))));
+    for (name, wanted) in &wanted.users {
+        steps.extend(
+            export
+                .user_and_secret(&root, name)
+                .map(|(_, secret_key)| (name, Step::User { wanted, secret_key })),
+        );
+    }
+    let mut added_keys = Vec::new();
+    let mut skipped_keys = Vec::new();
+    for (name, wanted) in &export.service_accounts {
+        if let Some((user, secret_key)) = export.user_and_secret(&root, name) {
+            steps.push((name, Step::Key { wanted, user, secret_key }));
+            added_keys.push(name);
+        } else {
+            notes.push(format!(
+                "access key {name} is left out: its user is neither in the archive nor the root user here"
+            ));
+            skipped_keys.push(name);
+        }
+    }
+    let has_root_keys = steps.iter().any(|(_, step)| matches!(step, Step::Key { user: None, .. }));
+    let call = &call.with_newest_caller()?;
+    authorize(call, has_root_keys)?;
+    let refusals = try_all(call, &steps).await;
+    if !refusals.is_empty() {
+        log_differences(call, &notes);
+        return Err(INVALID_ARGUMENT.with_message(format!("Nothing was imported: {}", summary(&refusals))));
+    }
+
+    let mut added = json!({
+        "policies": Vec::from_iter(wanted.policies.keys()),
+        "users": Vec::from_iter(wanted.users.keys()),
+        "groups": Vec::from_iter(wanted.groups.keys()),
+        "serviceAccounts": added_keys,
+    });
+    call.note_details(|| json!({ "import-iam": added }));
+    for (name, step) in &steps {
+        change(call, |edit| apply(call, edit, name, step)).await?;
+    }
+    log_differences(call, &notes);
+    added["userPolicies"] = mappings(wanted.users.iter().map(|(name, user)| (name, &user.policies)));
+    added["groupPolicies"] = mappings(wanted.groups.iter().map(|(name, group)| (name, &group.policies)));
+    let foreign = |(name, policies): (&str, &str)| json!({ name: Vec::from_iter(policies.split(',')) });
+    let skipped = json!({
+        "serviceAccounts": skipped_keys,
+        "userPolicies": Value::from_iter(export.foreign_users().map(foreign)),
+        "groupPolicies": Value::from_iter(export.foreign_groups().map(foreign)),
+    });
+    Ok(Answer::json(&json!({ "added": added, "skipped": skipped, "removed": {}, "failed": {} })))
+}
+
+fn mappings<'a>(holders: impl Iterator<Item = (&'a String, &'a BTreeSet<String>)>) -> Value {
+    holders
+        .filter(|(_, policies)| !policies.is_empty())
+        .map(|(name, policies)| json!({ name: policies }))
+        .collect()
+}
+
+/// An import is no way around the denial of a single change.
+fn authorize(call: &Call<'_>, has_root_keys: bool) -> S3Result<()> {
+    call.check_admin(Action::ImportIAM)?;
+    for action in [
+        Action::AddUserToGroup,
+        Action::AttachUserOrGroupPolicy,
+        Action::CreatePolicy,
+        Action::CreateServiceAccount,
+        Action::CreateUser,
+        Action::DisableUser,
+        Action::UpdateServiceAccount,
+    ] {
+        call.refuse_if_denied(action)?;
+    }
+    call.check_may_create_key(has_root_keys)?;
+    call.check_may_replace_secret_key()
+}
+
+/// Also returns what differs from MinIO.
+fn parse(
+    mut files: Files,
+    records: &Records,
+    account: &str,
+) -> Result<(Export, Identities, Vec<String>), String> {
+    // About what the first node of a map, an empty list and one more entry take.
+    let cost = |byte: &u8| match byte {
+        b'{' => 640_usize,
+        b'[' => 128,
+        b',' => 96,
+        _ => 1,
+    };
+    if files.values().flatten().map(cost).sum::<usize>() > PARSED_BYTES_MAX {
+        return Err("it has too many entries; split it, or use `bucketsctl migrate`".to_owned());
+    }
+    for section in SECTIONS {
+        files.entry(file_name(section)).or_insert_with(|| b"{}".to_vec());
+    }
+    let mut export = Export::of(&files)?;
+    // An archive without them is no complete export. A policy that it lacks may still exist at its source, and deny something.
+    let has_all_policies = export.remove_built_in_policies();
+    let is_known = |name: &str| {
+        !has_all_policies
+            || BUILT_IN.contains(&name)
+            || get_of_account::<Policy>(records, account, name).is_some()
+    };
+    let paths = export.add_groups_for_ldap(|name| {
+        if account != DEFAULT_ACCOUNT || !is_dn(name) {
+            return None;
+        }
+        group_for(records, account, name).map(|(present, _)| present).or_else(|| normalized_dn(name))
+    });
+    let notes = RefCell::new(Vec::new());
+    let mut identities = export.identities(is_known, &|text| notes.borrow_mut().push(text.to_owned()));
+    for (name, group) in &mut identities.groups {
+        group.path = paths.get(name).map(|path| (*path).to_owned());
+    }
+    Ok((export, identities, notes.into_inner()))
+}
+
+/// Returns why steps would be refused.
+async fn try_all(call: &Call<'_>, steps: &[(&String, Step<'_>)]) -> Vec<String> {
+    let mut records = Records::clone(&call.access.callers.records());
+    let root = call.options.root_key.load().access_key.clone();
+    let random = || call.env.random_u64();
+    let seal = |name: &str, secret: &str| call.store.encrypt_secret(name, secret);
+    let mut refusals = Vec::new();
+    for (name, step) in steps {
+        let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root);
+        let changes =
+            apply(call, &mut edit, name, step).and_then(|()| edit.into_changes()).unwrap_or_else(|error| {
+                refusals.push(format!("{name}: {}", error.message));
+                Vec::new()
+            });
+        for change in changes {
+            if let Some(next) = change.next {
+                records.insert_mut(change.name, next);
+            }
+        }
+        call.env.yield_if_needed().await;
+    }
+    refusals
+}
+
+fn refusal(message: &str) -> Result<(), IdentityError> {
+    Err(IdentityError { problem: Problem::InvalidInput, message: message.to_owned() })
+}
+
+fn apply(call: &Call<'_>, edit: &mut Edit<'_>, name: &str, step: &Step<'_>) -> Result<(), IdentityError> {
+    let account = call.account();
+    let account = account.as_str();
+    match *step {
+        Step::Policy(Value::Null) => refusal("This policy cannot be translated. `bucketsctl log` says why."),
+        Step::Policy(wanted) => match get_of_account::<Policy>(edit.records(), account, name) {
+            Some(present) if is_same_policy(&present.text, wanted, PolicyKind::Identity) => Ok(()),
+            Some(present) if present.boundaries > 0 => {
+                refusal("Another policy with this name is a permissions boundary here.")
+            }
+            _ => edit.put_policy(account, name, &wanted.to_string()),
+        },
+        Step::Group(_) if is_dn(name) && call.store.topology().level < LEVEL_OF_DN_POLICIES => {
+            refusal("Policies of DNs need a later format level: run `bucketsctl upgrade finish`.")
+        }
+        Step::Group(wanted) => import_group(edit, account, name, wanted),
+        Step::User { wanted, secret_key } => {
+            let present = get_of_account::<User>(edit.records(), account, name).unwrap_or_default();
+            let is_key_disabled = present.keys.contains(name)
+                && get::<AccessKey>(edit.records(), name).is_some_and(|key| key.is_disabled);
+            if !is_key_disabled {
+                set_secret_key(call, edit, account, name, secret_key)?;
+            }
+            set_policies(edit, account, Holder::User(name), &present.permissions.attached, &wanted.policies)?;
+            wanted.groups.iter().try_for_each(|group| edit.add_to_group(account, name, group))?;
+            edit.set_user_disabled(account, name, present.is_disabled || !wanted.enabled)
+        }
+        Step::Key { wanted, user, secret_key } => import_key(call, edit, name, wanted, user, secret_key),
+    }
+}
+
+/// Whether an imported policy is the stored one, or its export. The stored one may have grants that the export lacks.
+fn is_same_policy(stored: &str, imported: &Value, kind: PolicyKind<'_>) -> bool {
+    let is_imported = |policy: Value| policy == *imported;
+    serde_json::from_str(stored).is_ok_and(is_imported)
+        || minio::export(stored, kind)
+            .is_ok_and(|exported| translate(&document_of(exported), kind).is_ok_and(is_imported))
+}
+
+fn import_group(
+    edit: &mut Edit<'_>,
+    account: &str,
+    name: &str,
+    wanted: &GroupDefinition,
+) -> Result<(), IdentityError> {
+    let present = match get_of_account::<Group>(edit.records(), account, name) {
+        // Enabling it would add grants, and disabling it would lift denials.
+        Some(group) if group.is_disabled == wanted.enabled => {
+            return refusal("This group is enabled on one side only. Give it the same status here first.");
+        }
+        Some(group) if group.is_disabled => return Ok(()),
+        Some(group) => group,
+        None => edit.create_group(account, name, wanted.path.as_deref().unwrap_or("/"))?,
+    };
+    set_policies(edit, account, Holder::Group(name), &present.permissions.attached, &wanted.policies)?;
+    edit.set_group_disabled(account, name, !wanted.enabled)
+}
+
+/// Replaces the attached policies, except for those that deny something.
+fn set_policies(
+    edit: &mut Edit<'_>,
+    account: &str,
+    holder: Holder<'_>,
+    present: &BTreeSet<String>,
+    wanted: &BTreeSet<String>,
+) -> Result<(), IdentityError> {
+    for name in present.difference(wanted) {
+        let policy = policy_text(edit.records(), account, name)
+            .and_then(|text| serde_json::from_str::<Value>(&text).ok());
+        let policy = policy.unwrap_or_default();
+        let statements = &policy["Statement"];
+        let statements = statements.as_array().map_or(std::slice::from_ref(statements), Vec::as_slice);
+        if statements.iter().all(|statement| statement["Effect"] == "Allow") {
+            edit.detach_policy(account, holder, name)?;
+        }
+    }
+    wanted.iter().try_for_each(|name| edit.attach_policy(account, holder, name))
+}
+
+fn import_key(
+    call: &Call<'_>,
+    edit: &mut Edit<'_>,
+    access_key: &str,
+    wanted: &ServiceAccount,
+    user: Option<&str>,
+    secret_key: &str,
+) -> Result<(), IdentityError> {
+    let account = call.account();
+    let policy = wanted.policy()?;
+    let mut change = KeyChange {
+        is_disabled: (!wanted.is_enabled()).then_some(true),
+        policy: policy.as_ref().map(Value::to_string),
+        expires_unix_ms: wanted.expires_unix_ms(),
+        secret_key: None,
+        name: Some(wanted.name.clone()),
+        description: Some(wanted.description.clone()),
+    };
+    let Some(present) = get::<AccessKey>(edit.records(), access_key) else {
+        let new = NewAccessKey {
+            access_key: Some(access_key.to_owned()),
+            secret_key: Some(secret_key.to_owned()),
+            ..NewAccessKey::default()
+        };
+        edit.create_key(account.as_str(), user, new)?;
+        return edit.change_key(access_key, change);
+    };
+    if present.account != account.as_str() || present.user.as_ref().map(|(name, _)| name.as_str()) != user {
+        return refusal("Somebody else has this access key here.");
+    }
+    // A new secret ends the sessions of the key.
+    let sealed = STANDARD.decode(&present.sealed_secret).unwrap_or_default();
+    if call.store.decrypt_secret(access_key, &sealed).as_deref() != Some(secret_key) {
+        change.secret_key = Some(secret_key.to_owned());
+    }
+    if present
+        .policy
+        .zip(policy)
+        .is_some_and(|(stored, imported)| is_same_policy(&stored, &imported, PolicyKind::Session))
+    {
+        change.policy = None;
+    }
+    edit.change_key(access_key, change)
+}

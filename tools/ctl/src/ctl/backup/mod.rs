@@ -1,0 +1,236 @@
+//! `bucketsctl export --passphrase-file` and `bucketsctl restore`.
+//!
+//! What must hold: the passphrase stays on this machine, and no secret is shown or written unencrypted.
+
+mod files;
+
+use super::progress::show_progress;
+use super::{CtlError, Output, ServerArgs};
+use buckets_client::{AdminClient, AdminClientError, retry};
+use buckets_identity::access_key_record;
+use buckets_identity::sites::rank;
+use buckets_s3::backup_format::{Backup, FROM_PARAMETER, PATH, Page, Record, Request, Source, Stage, Step};
+use buckets_s3::{decrypt_minio_answer, encrypt_minio_request};
+use buckets_tools_node::random;
+use buckets_tools_node::text::escape::tell;
+use buckets_tools_node::verdict::Exit;
+use serde_json::json;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const PASSPHRASE_CHARS_MIN: usize = 8;
+/// A record has at most 64 KiB.
+const RECORDS_PER_REQUEST: usize = 32;
+/// Before each repetition of a request that the server cannot serve now.
+const PAUSES_MS: [u64; 5] = [100, 500, 1000, 2000, 4000];
+
+#[derive(Debug, clap::Args)]
+pub(super) struct RestoreArgs {
+    /// The backup (- for standard input)
+    file: PathBuf,
+    /// The file with its passphrase (- for standard input)
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: PathBuf,
+    /// The objects are copied: switch on lifecycle rules, replication, notifications and quotas
+    #[arg(long)]
+    finish: bool,
+    /// Leave out this bucket; can be repeated
+    #[arg(long, value_name = "BUCKET")]
+    skip: Vec<String>,
+    /// Begin anew, even in a deployment with objects; this brings back keys and rights that were removed since the backup
+    #[arg(long, conflicts_with = "finish")]
+    force: bool,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+fn other<T>(why: impl Into<String>) -> Result<T, CtlError> {
+    Err(CtlError::Other(why.into()))
+}
+
+fn send(
+    client: &AdminClient,
+    method: &str,
+    query: &[(&str, &str)],
+    body: &[u8],
+) -> Result<Vec<u8>, CtlError> {
+    let is_busy = |error: &AdminClientError| matches!(error, AdminClientError::Refused { status: 503, .. });
+    match retry(PAUSES_MS.map(Duration::from_millis), is_busy, || client.send(method, PATH, query, body)) {
+        Err(AdminClientError::Refused { status: 404, code, .. }) if code == "InvalidRequest" => {
+            other("this node runs a release without encrypted backups; upgrade it")
+        }
+        answer => Ok(answer?),
+    }
+}
+
+fn is_key(record: &Record) -> bool {
+    record.name.starts_with(&access_key_record(""))
+}
+
+fn tell_left_out(backup: &Backup) {
+    for what in &backup.left_out {
+        tell(format_args!("bucketsctl: not in the backup: {what}"));
+    }
+}
+
+pub(super) fn export(
+    client: &AdminClient,
+    passphrase_file: &Path,
+    output: Option<&Path>,
+    out: &mut Output<'_>,
+) -> Result<Exit, CtlError> {
+    let output = output.filter(|path| *path != Path::new("-"));
+    let existing = output.and_then(|path| path.canonicalize().ok());
+    if existing.is_some() && existing == passphrase_file.canonicalize().ok() {
+        return other("the backup would replace its own passphrase; choose another --output");
+    }
+    let passphrase = files::read_passphrase(passphrase_file)?;
+    if passphrase.chars().count() < PASSPHRASE_CHARS_MIN {
+        return other(format!(
+            "a passphrase has at least {PASSPHRASE_CHARS_MIN} characters; `openssl rand -hex 32` makes a good one"
+        ));
+    }
+    let backup = fetch(client);
+    show_progress("");
+    let backup = backup?;
+    tell_left_out(&backup);
+    let file = backup.encrypt(&passphrase, random::bytes());
+    let Some(path) = output else {
+        out.write_binary(&file)?;
+        return Ok(Exit::Ok);
+    };
+    files::replace(path, &file)
+        .map_err(|error| CtlError::Other(format!("{} cannot be written: {error}", path.display())))?;
+    let buckets = backup.buckets.len();
+    let keys = backup.records.iter().filter(|record| is_key(record)).count();
+    out.show(&json!({ "buckets": buckets, "accessKeys": keys, "leftOut": backup.left_out }), |out| {
+        writeln!(out, "{}: {buckets} buckets and {keys} access keys, without objects", path.display())
+    })
+}
+
+fn fetch(client: &AdminClient) -> Result<Backup, CtlError> {
+    let mut backup = Backup::default();
+    let mut next = Some(String::new());
+    while let Some(from) = next {
+        let answer = send(client, "GET", &[(FROM_PARAMETER, &from)], b"")?;
+        let text = decrypt_minio_answer(&answer, &client.credentials().secret_key);
+        let page: Option<Page> = text.and_then(|text| serde_json::from_slice(&text).ok());
+        let page = page.ok_or_else(|| {
+            CtlError::Answer("a backup; use the bucketsctl of the server's release".to_owned())
+        })?;
+        backup.source = page.part.source;
+        backup.records.extend(page.part.records);
+        backup.buckets.extend(page.part.buckets);
+        backup.left_out.extend(page.part.left_out);
+        show_progress(&format!("read {} records and {} buckets", backup.records.len(), backup.buckets.len()));
+        next = page.next;
+    }
+    Ok(backup)
+}
+
+pub(super) fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    if args.file == args.passphrase_file {
+        return other("the backup and its passphrase must come from different files");
+    }
+    let mut backup = files::read_backup(&args.file, &files::read_passphrase(&args.passphrase_file)?)?;
+    if let Some(name) =
+        args.skip.iter().find(|name| backup.buckets.iter().all(|bucket| bucket.name != **name))
+    {
+        return other(format!("the backup has no bucket {name}"));
+    }
+    backup.buckets.retain(|bucket| !args.skip.contains(&bucket.name));
+    tell_left_out(&backup);
+    let gateways: Vec<String> = backup
+        .buckets
+        .iter()
+        .filter(|bucket| bucket.gateway.is_some())
+        .map(|bucket| bucket.name.clone())
+        .collect();
+    let goal = if args.finish { Stage::Finished } else { Stage::Prepared };
+    let run = Run { client: args.server.connect()?, source: backup.source.clone(), goal };
+    let before = run.step(Step::Begin { force: args.force })?;
+    if before < goal {
+        let done = run.restore(backup);
+        show_progress("");
+        done?;
+    }
+    let stage = before.max(goal);
+    out.show(&json!({ "stage": stage, "changed": before < goal, "gatewayBuckets": gateways }), |out| {
+        if before >= goal {
+            writeln!(out, "this was done before, so nothing has changed")?;
+        }
+        if stage == Stage::Finished {
+            return writeln!(out, "the restore is finished");
+        }
+        if !gateways.is_empty() {
+            writeln!(
+                out,
+                "these gateway buckets need no copy, and refuse writes until --finish: {}",
+                gateways.join(", ")
+            )?;
+        }
+        writeln!(
+            out,
+            "users, keys and buckets are restored; copy the objects, then repeat this command with --finish"
+        )
+    })
+}
+
+/// One of the two runs of a restore.
+struct Run {
+    client: AdminClient,
+    source: Source,
+    goal: Stage,
+}
+
+impl Run {
+    fn step(&self, step: Step) -> Result<Stage, CtlError> {
+        let request = json!(Request { source: self.source.clone(), goal: self.goal, step }).to_string();
+        let body =
+            encrypt_minio_request(request.as_bytes(), &self.client.credentials().secret_key, random::bytes());
+        let answer = send(&self.client, "POST", &[], &body)?;
+        serde_json::from_slice(&answer).map_err(|error| CtlError::Answer(error.to_string()))
+    }
+
+    /// Keys come last, so that applications find their buckets complete. A bucket that is refused holds up nothing else.
+    fn restore(&self, backup: Backup) -> Result<(), CtlError> {
+        let (keys, mut others): (Vec<_>, Vec<_>) = backup.records.into_iter().partition(is_key);
+        // A name that is taken has to stop the run before its account is stored.
+        others.sort_by_key(|record| (!record.name.starts_with("account-name/"), rank(&record.name)));
+        self.records("records", &others)?;
+        let count = backup.buckets.len();
+        let mut refused = 0;
+        for (index, bucket) in backup.buckets.into_iter().enumerate() {
+            show_progress(&format!("{index} of {count} buckets"));
+            let name = bucket.name.clone();
+            match self.step(Step::Bucket(Box::new(bucket))) {
+                Ok(_) => {}
+                Err(CtlError::Client(AdminClientError::Refused {
+                    status: 400 | 404 | 409, message, ..
+                })) => {
+                    show_progress("");
+                    tell(format_args!("bucketsctl: bucket {name}: {message}"));
+                    refused += 1;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if self.goal == Stage::Prepared {
+            self.records("access keys", &keys)?;
+        }
+        if refused > 0 {
+            return other(format!(
+                "{refused} of {count} buckets are not restored; remove the cause or add --skip BUCKET, and repeat the command"
+            ));
+        }
+        self.step(Step::End).map(drop)
+    }
+
+    fn records(&self, what: &str, records: &[Record]) -> Result<(), CtlError> {
+        for (index, some) in records.chunks(RECORDS_PER_REQUEST).enumerate() {
+            show_progress(&format!("{} of {} {what}", index * RECORDS_PER_REQUEST, records.len()));
+            self.step(Step::Records(some.to_vec()))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,267 @@
+"""`mc admin cluster iam|bucket export|import`, between Buckets and a real MinIO."""
+
+import json
+import subprocess
+import urllib.error
+import urllib.request
+import zipfile
+
+import boto3
+import pytest
+from botocore.exceptions import ClientError
+
+from bucketsd import ACCESS_KEY, SECRET_KEY, clean_environment, wait_until
+from other_stores import run_minio
+from programs import program
+from server_command import Server
+from test_backup import document, iam_of, new_node
+from test_notification_targets import webhook
+from test_tiers import set_rule
+
+pytestmark = pytest.mark.long
+SECRET = "secret-of-a-user"
+
+
+def statement(effect, action, resource="*", **more):
+    return {"Effect": effect, "Action": action, "Resource": f"arn:aws:s3:::{resource}", **more}
+
+
+class Side:
+    """A server, which `mc` knows as `s`."""
+
+    def __init__(self, url, folder, keys=(ACCESS_KEY, SECRET_KEY)):
+        self.url, self.folder, self.keys = url, folder, keys
+        self.s3, self.iam = self.client(*keys), iam_of(url, *keys)
+
+    def client(self, access_key, secret_key=SECRET):
+        return boto3.client("s3", "us-east-1", endpoint_url=self.url, aws_access_key_id=access_key, aws_secret_access_key=secret_key)
+
+    def mc(self, *lines, code=0):
+        host = self.url.replace("//", f"//{':'.join(self.keys)}@")
+        environment = clean_environment() | {"MC_CONFIG_DIR": str(self.folder / "mc"), "MC_HOST_s": host}
+        for line in lines:
+            done = subprocess.run([program("mc"), *line.split()], env=environment, cwd=self.folder, capture_output=True, text=True)
+            assert done.returncode == code, done
+        return done.stdout + done.stderr
+
+    def send_to(self, other):
+        self.mc("admin cluster iam export s", "admin cluster bucket export s")
+        assert json.loads(other.mc("admin cluster iam import s s-iam-info.zip --json"))["failed"] == {}
+        assert "error" not in other.mc("admin cluster bucket import s s-bucket-metadata.zip --json")
+
+    def import_files(self, kind, files, code=0):
+        with zipfile.ZipFile(self.folder / "edited.zip", "w", zipfile.ZIP_DEFLATED) as archive:
+            for name, content in files.items():
+                archive.writestr(name, json.dumps(content) if isinstance(content, dict) else content)
+        return self.mc(f"admin cluster {kind} import s edited.zip --json", code=code)
+
+    def rights(self, *keys):
+        """What a key may do in the bucket `data`."""
+        version = self.s3.put_object(Bucket="data", Key="open", Body=b"x")["VersionId"]
+        self.s3.put_object(Bucket="data", Key="private", Body=b"x")
+        s3, allowed = self.client(*keys), set()
+        for name, request, more in [
+            ("list", s3.list_objects_v2, {}),
+            ("read", s3.get_object, {"Key": "open"}),
+            ("private", s3.get_object, {"Key": "private"}),
+            ("version", s3.get_object, {"Key": "open", "VersionId": version}),
+            ("write", s3.put_object, {"Key": "new", "Body": b"x"}),
+            ("delete", s3.delete_object, {"Key": "open"}),
+            ("destroy", s3.delete_object, {"Key": "open", "VersionId": version}),
+        ]:
+            try:
+                request(Bucket="data", **more)
+                allowed.add(name)
+            except ClientError as error:
+                assert error.response["ResponseMetadata"]["HTTPStatusCode"] == 403, error
+        return allowed
+
+    def is_public(self, key):
+        self.s3.put_object(Bucket="data", Key=key, Body=b"x")
+        try:
+            with urllib.request.urlopen(f"{self.url}/data/{key}"):
+                return True
+        except urllib.error.HTTPError:
+            return False
+
+
+@pytest.fixture
+def ours(tmp_path):
+    with new_node() as node:
+        yield Side(node.start().endpoint, tmp_path)
+
+
+@pytest.fixture
+def minio(tmp_path):
+    with run_minio(program("minio"), tmp_path) as store:
+        yield Side(store.url, tmp_path)
+
+
+def test_from_minio_and_back(minio, ours, tmp_path):
+    (tmp_path / "deny.json").write_text(document(statement("Deny", "s3:Get*", "data/private")))
+    (tmp_path / "read.json").write_text(document(statement("Allow", "s3:GetObject")))
+    minio.mc(
+        *(f"admin user add s {name} {SECRET}" for name in ("shop", "gone")),
+        *(f"admin policy attach s readwrite --user {name}" for name in ("shop", "gone")),
+        "admin policy create s deny deny.json",
+        "admin group add s staff shop",
+        "admin policy attach s deny --group staff",
+        f"admin user svcacct add s shop --access-key reader --secret-key {SECRET} --policy read.json",
+        f"admin user svcacct add s shop --access-key off --secret-key {SECRET}",
+        f"admin user svcacct add s gone --access-key of-gone --secret-key {SECRET}",
+        f"admin user svcacct add s {ACCESS_KEY} --access-key of-root --secret-key {SECRET}",
+        "admin user svcacct disable s off",
+        "admin user disable s gone",
+        "mb s/plain",
+        "mb --with-versioning s/data",
+        "mb --with-lock s/ledger",
+        "retention set --default governance 1d s/ledger",
+        "anonymous set download s/data/open",
+        "tag set s/data team=shop",
+        "quota set s/data --size 1GiB",
+        "ilm rule add --expire-days 3 --prefix old/ s/data",
+    )
+
+    def state(side):
+        (rule,) = side.s3.get_bucket_lifecycle_configuration(Bucket="data")["Rules"]
+        return [
+            {key: side.rights(key) for key in ("shop", "gone", "reader", "off", "of-gone", "of-root")},
+            [bucket["Name"] for bucket in side.s3.list_buckets()["Buckets"]],
+            [side.is_public("open"), side.is_public("private"), rule["Filter"], rule["Expiration"]],
+            side.s3.get_object_lock_configuration(Bucket="ledger")["ObjectLockConfiguration"],
+            side.s3.get_bucket_tagging(Bucket="data")["TagSet"],
+            side.mc("quota info s/data"),
+        ]
+
+    expected = state(minio)
+    assert expected[0]["reader"] == {"read", "version"}
+    for _ in range(2):
+        minio.send_to(ours)
+        assert state(ours) == expected
+    with run_minio(program("minio"), tmp_path, "second") as store:
+        second = Side(store.url, tmp_path)
+        ours.send_to(second)
+        assert state(second) == expected
+
+
+def test_policies_of_aws_allow_no_more_at_minio(ours, minio):
+    ours.mc("mb --with-versioning s/data")
+    set_rule(ours.s3, "data", Expiration={"Days": 9})
+    ours.s3.put_bucket_cors(Bucket="data", CORSConfiguration={"CORSRules": [{"AllowedMethods": ["GET"], "AllowedOrigins": ["*"]}]})
+    ours.s3.put_bucket_policy(Bucket="data", Policy=document(statement("Allow", "s3:GetObject", "data/open", Principal="*")))
+    everything = {"Effect": "Allow", "Action": "*", "Resource": "*"}
+    ours.iam.create_group(GroupName="former")
+    keys = {}
+    for name, statements in {
+        "objects": [statement("Allow", "s3:*", "data/*")],
+        "current": [statement("Allow", ["s3:getobject", "s3:DeleteObject", "s3:PutObjectAcl", "s3:GetObjectTagging"], "data/*")],
+        "excepted": [everything, {"Effect": "Deny", "NotAction": "s3:Get*", "Resource": "*"}],
+        "only-iam": [everything | {"Action": "iam:GetUser"}],
+    }.items():
+        ours.iam.create_user(UserName=name)
+        ours.iam.put_user_policy(UserName=name, PolicyName="own", PolicyDocument=document(*statements))
+        ours.iam.add_user_to_group(UserName=name, GroupName="former")
+        key = ours.iam.create_access_key(UserName=name)["AccessKey"]
+        keys[name] = key["AccessKeyId"], key["SecretAccessKey"]
+    ours.mc("admin policy attach s readwrite --group former", "admin group disable s former")
+    ours.send_to(minio)
+    assert minio.is_public("open") and not minio.is_public("private")
+    ours.s3.delete_bucket_policy(Bucket="data")
+    expected = {name: ours.rights(*key) for name, key in keys.items()}
+    assert expected["current"] == {"read", "private", "delete"}
+    assert {name: minio.rights(*key) for name, key in keys.items()} == expected
+    ours.send_to(ours)
+    assert {name: ours.rights(*key) for name, key in keys.items()} == expected
+
+
+def test_a_limit_that_minio_lacks_is_refused_by_name(ours):
+    limits = {
+        "of-account": statement("Allow", "s3:*", Condition={"StringEquals": {"aws:ResourceAccount": "123456789012"}}),
+        "one-quota": statement("Allow", "admin:SetBucketQuota", "data"),
+        "no-lists": statement("Deny", "s3:PutObjectAcl"),
+        "by-tag": statement("Deny", "s3:*", "data/${aws:PrincipalTag/team}"),
+    }
+    for name, limit in limits.items():
+        ours.iam.create_policy(PolicyName=name, PolicyDocument=document(limit))
+    ours.iam.create_user(UserName="bounded", PermissionsBoundary="arn:aws:iam::aws:policy/readonly")
+    ours.mc("mb s/data s/plain")
+    ours.s3.put_bucket_policy(Bucket="data", Policy=document(statement("Deny", "s3:DeleteObject", "data/*", Principal="*")))
+    public = document(statement("Allow", "s3:GetObject", "data/*", Principal="*"))
+    assert "Remove it first" in ours.import_files("bucket", {"data/policy.json": public})
+    ours.mc("admin cluster bucket export s/plain")
+    error = ours.mc("admin cluster iam export s --debug", code=1)
+    assert all(name in error for name in [*limits, "bounded"]), error
+    assert "the policy of bucket data" in ours.mc("admin cluster bucket export s --debug", code=1)
+
+
+def test_secrets_are_for_those_who_could_replace_them(ours, tmp_path):
+    ours.mc(f"admin user add s admin {SECRET}")
+    ours.iam.put_user_policy(UserName="admin", PolicyName="own", PolicyDocument=document(statement("Allow", "admin:ExportIAM")))
+    admin = Side(ours.url, tmp_path, ("admin", SECRET))
+    without_rights = admin.mc("admin cluster iam export s --debug", code=1)
+    assert "admin:ImportIAM" in admin.import_files("iam", {"users.json": {}}, code=1)
+    ours.mc("admin policy attach s consoleAdmin --user admin")
+    admin.mc("admin cluster iam export s")
+    of_root = {"svcaccts.json": {"of-root": {"parent": ACCESS_KEY, "secretKey": SECRET}}}
+    assert "Only a root user" in admin.import_files("iam", of_root, code=1)
+    ours.import_files("iam", of_root)
+    assert "Only a root user" in admin.mc("admin cluster iam export s --debug", code=1)
+    assert "admin:CreateUser" in without_rights
+
+
+def test_archives_that_people_have_edited(ours):
+    users, mappings = {"shop": {"secretKey": SECRET}}, {"shop": {"policy": "readwrite"}}
+    for files, message in [
+        ({"notes.txt": "hello"}, "none of the files"),
+        ({"a/users.json": users, "b/users.json": users}, "twice"),
+        ({"users.json": json.dumps(users)[:-1]}, "line 1"),
+        ({"users.json": " " * (17 << 20)}, "more than 16 MiB"),
+        ({"policies.json": {"long": [{}] * 200_000}}, "too many entries"),
+        ({"users.json": users, "user_mappings.json": {"shop": {"policy": "readwrite,deny"}}}, "deny does not exist"),
+        ({"users.json": users, "svcaccts.json": {"key": {"parent": "shop", "expiration": "tomorrow"}}}, "not a time"),
+    ]:
+        error = ours.import_files("iam", files, code=1)
+        assert message in error and SECRET not in error
+    assert ours.iam.list_users()["Users"] == []
+
+    versioning = "<VersioningConfiguration>\r\n <Status>Enabled</Status>\r\n</VersioningConfiguration>".encode("utf-8-sig")
+    ours.import_files("bucket", {"export/": "", "export/data/versioning.xml": versioning, "__MACOSX/data/._versioning.xml": b"\0"})
+    edited = {"export\\iam-assets\\users.json": json.dumps(users).encode("utf-16"), "./user_mappings.json": mappings, ".DS_Store": b"\0"}
+    ours.import_files("iam", edited)
+    rights = ours.rights("shop")
+    assert "write" in rights
+
+    arn = ours.iam.create_policy(PolicyName="deny", PolicyDocument=document(statement("Deny", "s3:PutObject")))["Policy"]["Arn"]
+    ours.iam.attach_user_policy(UserName="shop", PolicyArn=arn)
+    ours.import_files("iam", edited)
+    assert ours.rights("shop") == rights - {"write"}
+    ours.mc("admin user disable s shop")
+    ours.import_files("iam", edited)
+    assert ours.rights("shop") == set()
+
+
+def test_the_policies_of_a_directory_survive_both_ways(ours):
+    users = {"uid=anna,dc=org": {"policy": "readonly"}, "uid=anna, DC=org": {"policy": "writeonly"}}
+    ours.import_files("iam", {"stsuser_mappings.json": users, "group_mappings.json": {"cn=staff,dc=org": {"policy": "readwrite"}}})
+    ours.mc("admin cluster iam export s")
+    with zipfile.ZipFile(ours.folder / "s-iam-info.zip") as archive:
+        found = [json.loads(archive.read(f"iam-assets/{name}.json")) for name in ("stsuser_mappings", "group_mappings", "groups")]
+    policies = [{name: entry["policy"] for name, entry in entries.items()} for entries in found]
+    assert policies == [{"uid=anna,dc=org": "readonly,writeonly"}, {"cn=staff,dc=org": "readwrite"}, {}]
+
+
+def test_rules_find_their_target_and_encryption_stays_on(tmp_path):
+    with webhook() as (url, events), Server("data") as node:
+        settings = {"MINIO_NOTIFY_WEBHOOK_ENABLE_hook": "on", "MINIO_NOTIFY_WEBHOOK_ENDPOINT_hook": url}
+        settings["MINIO_KMS_SECRET_KEY"] = f"key:{'A' * 43}="
+        with run_minio(program("minio"), tmp_path, **settings) as store:
+            ours, minio = Side(node.start().endpoint, tmp_path, (node.access_key, node.secret_key)), Side(store.url, tmp_path)
+            ours.mc(f"admin config set s notify_webhook:hook endpoint={url}")
+            for name, source, destination in [("out", ours, minio), ("back", minio, ours)]:
+                source.mc(f"mb s/{name}", f"encrypt set sse-s3 s/{name}", f"event add s/{name} arn:minio:sqs::hook:webhook --event put")
+                source.send_to(destination)
+                assert destination.s3.put_object(Bucket=name, Key="new", Body=b"x")["ServerSideEncryption"] == "AES256"
+        # MinIO follows imported rules from its next start on.
+        with run_minio(program("minio"), tmp_path, **settings) as store:
+            Side(store.url, tmp_path).s3.put_object(Bucket="out", Key="new", Body=b"x")
+            wait_until(lambda: {key for _, _, key in events} == {"out/new", "back/new"}, tell=lambda: events)

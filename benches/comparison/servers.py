@@ -23,6 +23,8 @@ PACKAGES = {"minio": "minio-server", "mc": "minio-client", "weed": "seaweedfs", 
 SEAWEEDFS_VOLUME_MB_DEFAULT = 30_000
 # For three heartbeats of 5 s after its election, the master holds up PUTs.
 SEAWEEDFS_WARM_UP_SECONDS = 16
+# A node that is ready may not be connected to the others yet. It then leaves out their disks, and misses objects that lie there.
+MINIO_CONNECTING_SECONDS = 16
 # Buckets packs small bodies between this age and twice that. With the default of minutes, that work would come after the measurement.
 PACK_AFTER_SECONDS = 5
 
@@ -166,10 +168,14 @@ def buckets(binaries: pathlib.Path, name: str = "Buckets", *flags: str) -> Serve
 def minio(path: str | None = None) -> Server:
     program = os.path.abspath(shutil.which(path) or path) if path else installed("minio")
 
-    def start(home: pathlib.Path, setup: Setup) -> contextlib.AbstractContextManager[Running]:
-        # With `maintenance`, a node answers only when the cluster could lose it, so all disks are in use.
+    @contextlib.contextmanager
+    def start(home: pathlib.Path, setup: Setup) -> Iterator[Running]:
+        # With `maintenance`, a node answers only when the cluster could lose it.
         query = "?maintenance=true" if setup.nodes > 1 else ""
-        return run_like_minio([setup.launcher(program, home), "server"], home, setup, f"/minio/health/cluster{query}")
+        with run_like_minio([setup.launcher(program, home), "server"], home, setup, f"/minio/health/cluster{query}") as running:
+            if running.other_nodes:
+                time.sleep(MINIO_CONNECTING_SECONDS)
+            yield running
 
     return Server("MinIO", version(program), "2+2", "files, but not their renames", start, has_cluster=True)
 

@@ -110,3 +110,5 @@ def test_a_directory_needs_no_groups(directory):
     with Server("data", **{name: value for name, value in directory.items() if "GROUP" not in name}) as node:
         assert not code(mc(node.start(), "policy attach", "readonly", "--user", "otto"))
         assert sign_in(node, "otto") and not sign_in(node, "anna")
+        node.tool("mc", "alias", "set", "it", node.endpoint, node.access_key, node.secret_key)
+        assert "group_search_filter=" in node.tool("mc", "admin", "config", "get", "it", "identity_ldap").split()

@@ -33,6 +33,21 @@ def webhook():
         yield url, received
 
 
+@contextlib.contextmanager
+def audit_log():
+    """The variables with which a node sends its audit log here, and the entries."""
+    entries = []
+
+    class Log(Service):
+        def do_POST(self):
+            entries.extend(map(json.loads, self.rfile.read(int(self.headers["content-length"])).splitlines()))
+            self.send_response(204)
+            self.end_headers()
+
+    with Log.run() as url:
+        yield {"MINIO_AUDIT_WEBHOOK_ENABLE": "on", "MINIO_AUDIT_WEBHOOK_ENDPOINT": url}, entries
+
+
 @pytest.fixture(scope="module")
 def hook():
     with webhook() as running:
@@ -97,17 +112,33 @@ def test_a_job_that_runs_twice_leaves_one_target_and_one_rule(node, hook, tmp_pa
 
 
 def test_the_settings_in_force_are_shown_without_secrets(node, hook):
-    url = hook[0].replace("//", "//ann:hidden@") + "/in/hidden0123456789ABCDEF?key=hidden"
+    url = hook[0].replace("//", "//ann:hidden@") + "/events-of-the-shop/hidden0123-ABCDE/hiddenqwzrtplkjhgfdsx?key=hidden"
     node.control("event", "target", "add", "chat", "--url", url, check=True)
     exported = mc(node, "admin config export it")
     for line in ("api cors_allow_origin=http://shop.test", "storage_class standard=EC:0", f"notify_webhook:FIXED endpoint={hook[0]} "):
         assert line in exported
-    assert targets(node)["chat"]["url"].endswith("/in/*redacted*?*redacted*")
+    assert targets(node)["chat"]["url"].endswith("/events-of-the-shop/*redacted*/*redacted*?*redacted*")
     assert "hidden" not in exported + str(targets(node)) + node.log()
     assert "arn:minio:sqs::chat:webhook" in mc(node, "admin info it --json")
     assert shown(node, "compression") == {"enable": "off"}
     assert "notify_kafka" in mc(node, "admin config get it")
     assert "MINIO_NOTIFY_KAFKA_BROKERS" in mc(node, "admin config set it notify_kafka --env")
+
+
+@pytest.mark.long
+def test_changes_are_audited_without_secrets(hook):
+    url = hook[0].replace("//", "//ann:hidden@") + "/hidden?key=hidden"
+    with audit_log() as (variables, entries), Server("data", **variables) as node:
+        node.start().control("event", "target", "add", "one", "--url", url, check=True)
+        assert node.control("event", "target", "add", "a/b", "--url", url).returncode
+        mc(node, f"admin config set it notify_webhook:two endpoint={hook[0]}/hidden auth_token=hidden")
+        node.control("event", "target", "remove", "one", check=True)
+        mc(node, "admin config reset it notify_webhook:two")
+        added = {"scheme": "http", "host": hook[0].removeprefix("http://"), "isShared": False, "isOff": False}
+        expected = [{"addNotificationTarget": {"name": name, **added}} for name in ("one", "two")]
+        expected += [{"removeNotificationTarget": {"name": name}} for name in ("one", "two")]
+        wait_until(lambda: [one["details"] for one in entries if one.get("details") in expected] == expected, tell=lambda: entries)
+        assert "hidden" not in str(entries) + node.log()
 
 
 @pytest.mark.long
@@ -162,6 +193,7 @@ def test_each_refusal_says_what_to_do(node, hook):
         ("reset it compression", "MINIO_COMPRESSION_ENABLE"),
         (f"set it notify_redis:x address={host}", "use notify_webhook"),
         (f"set it notify_webhook:x endpoint={url} client_key=own.key", "files of a node"),
+        (f"set it notify_amqp:x url=amqps://{host}?keyfile=own.key exchange=a", "files of a node"),
         (f"set it notify_webhook:x endpoint={url} tokn=hidden", "no such key"),
         (f"set it notify_webhook:a/b endpoint={url}", "The name of a target"),
         ("set it notify_webhook:x endpoint=file:///own", "https://"),
@@ -218,10 +250,14 @@ def test_a_broker_that_mc_has_added_gets_events(node, tmp_path, kind):
 
 
 @pytest.mark.long
-def test_mc_watches_all_buckets_and_also_new_ones(tmp_path):
+def test_mc_watches_all_buckets_but_gateways_and_also_new_ones(tmp_path):
     heard = tmp_path / "heard"
-    with Server("data") as node, heard.open("w") as output:
+    with Server("data") as node, Server("data") as remote, heard.open("w") as output:
         s3 = node.start().client()
+        remote.start().client().create_bucket(Bucket="far")
+        (secret := tmp_path / "secret").write_text(remote.secret_key)
+        keys = ["--remote-access-key", remote.access_key, "--remote-secret-file", secret]
+        node.control("gateway", "add", "far", "--remote-endpoint", remote.endpoint, "--bucket", "far", *keys, check=True)
         with subprocess.Popen([program("mc"), "watch", "it"], env=environment(node), stdout=output, stderr=output) as watch:
             try:
                 for bucket in ("first", "second"):

@@ -8,6 +8,7 @@
 
 use super::remotes::parse_with_keys;
 use super::{AdminResult, check_deployment, missing};
+use crate::notification_targets::minio_keys::TargetKind;
 use crate::notification_targets::stored::{Settings, StoredTarget};
 use crate::notification_targets::url::{REDACTED, UrlParts, without_secrets};
 use crate::notification_targets::{TIMEOUT, arn, is_configured, settings_of, summaries, usable};
@@ -141,6 +142,16 @@ async fn check(call: &Call<'_>, settings: &Settings) -> AdminResult<()> {
     if has_gaps || UrlParts::of(url).host.is_empty() && url != "discard:" {
         return invalid(
             "A target needs a URL with a host and without spaces, such as https://example.com/hook."
+                .to_owned(),
+        );
+    }
+    // MinIO's client for AMQP opens these files. Ours would ignore them.
+    let has = |name: &str| !UrlParts::of(url).values(name).is_empty();
+    if TargetKind::of_url(url) == Some(TargetKind::Amqp)
+        && ["cacertfile", "certfile", "keyfile"].into_iter().any(has)
+    {
+        return invalid(
+            "A target cannot name the files of a node. Put a CA into certs/CAs, and sign in with a password."
                 .to_owned(),
         );
     }

@@ -4,8 +4,8 @@ use percent_encoding::percent_decode_str;
 
 /// Stands for a secret.
 pub(crate) const REDACTED: &str = "*redacted*";
-/// Some services put a token into the path of a webhook. A part of this length counts as one if it has a digit or a capital letter.
-const TOKEN_BYTES_MIN: usize = 20;
+/// Some services put a token into the path of a webhook. A part of this length counts as one, unless it is shorter words in small letters.
+const TOKEN_BYTES_MIN: usize = 16;
 /// The parameters that are known to be no secrets.
 const SHOWN_PARAMETERS: [&str; 4] = ["hosts", "sasl", "exchange", "routing_key"];
 
@@ -71,10 +71,9 @@ pub(crate) fn decoded(text: &str) -> String {
 /// A URL without its user and password, its unknown parameters, and the tokens in its path.
 pub(crate) fn without_secrets(url: &str) -> String {
     let parts = UrlParts::of(url);
-    let is_token = |part: &str| {
-        part.len() >= TOKEN_BYTES_MIN
-            && part.bytes().any(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase())
-    };
+    let is_word =
+        |text: &str| text.len() < TOKEN_BYTES_MIN && text.bytes().all(|byte| byte.is_ascii_lowercase());
+    let is_token = |part: &str| part.len() >= TOKEN_BYTES_MIN && !part.split(['-', '_', '.']).all(is_word);
     let is_shown =
         |parameter: &str| parameter.split_once('=').is_some_and(|(name, _)| SHOWN_PARAMETERS.contains(&name));
     let path = Vec::from_iter(parts.path.split('/').map(|part| if is_token(part) { REDACTED } else { part }))

@@ -74,7 +74,10 @@ fn ldap(directory: &LdapSection) -> Entry {
     let (scheme, address) = directory.url.split_once("://").unwrap_or_default();
     let by_name = format!("({}=%s)", directory.user_name);
     let member = if directory.group_member.eq_ignore_ascii_case("memberUid") { "%s" } else { "%d" };
-    let by_member = format!("({}={member})", directory.group_member);
+    let by_member = match directory.group_member.as_str() {
+        "" => String::new(),
+        attribute => format!("({attribute}={member})"),
+    };
     entry(
         "identity_ldap",
         &[

@@ -51,6 +51,9 @@ async fn listen_to_all(call: &Call<'_>, listener: Listener) -> S3Result<Option<E
         let message = format!("The account has more than {BUCKETS_MAX} buckets. Name the bucket to watch.");
         return Err(Code::InvalidRequest.with_message(message));
     }
+    let ids = buckets.iter().map(|bucket| bucket.id).collect();
+    // A gateway bucket cannot have a feed.
+    buckets.retain(|bucket| bucket.settings.gateway().is_none());
     let mut feeds = Vec::new();
     for bucket in &buckets {
         let call = Call { resource: Resource::Bucket(&bucket.name), caller: call.caller.clone(), ..*call };
@@ -69,8 +72,7 @@ async fn listen_to_all(call: &Call<'_>, listener: Listener) -> S3Result<Option<E
             Code::AccessDenied.with_message("Listening needs s3:ListenBucketNotification for a bucket.")
         );
     }
-    let all =
-        AllBuckets { receiver: call.receiver(None), ids: buckets.iter().map(|bucket| bucket.id).collect() };
+    let all = AllBuckets { receiver: call.receiver(None), ids };
     Ok(EventStream::new(call.shared, owner, listener, feeds, Some(all)))
 }
 

@@ -7,7 +7,7 @@ use buckets_engine::api::ObjectError;
 use buckets_s3_core::server::HttpResponse;
 
 /// Codes, or their ends, that any request can get until the server has recovered, or somebody has corrected a setting.
-const OF_TARGET: [&str; 22] = [
+const OF_TARGET: [&str; 23] = [
     "AccountProblem",
     "AllAccessDisabled",
     "AuthorizationHeaderMalformed",
@@ -18,6 +18,7 @@ const OF_TARGET: [&str; 22] = [
     "InvalidBucketName",
     "InvalidRegion",
     "InvalidToken",
+    "InvalidTokenId",
     "NoSuchBucket",
     "NotSignedUp",
     "OperationAborted",
@@ -174,6 +175,7 @@ mod tests {
             (400, "KMS.ThrottlingException", FailureKind::Passing),
             (400, "XMinioAdminBucketQuotaExceeded", FailureKind::Passing),
             (403, "InvalidAccessKeyId", FailureKind::Passing),
+            (403, "InvalidTokenId", FailureKind::Passing),
             (404, "NoSuchBucket", FailureKind::Passing),
             (301, "PermanentRedirect", FailureKind::Passing),
             (503, "", FailureKind::Passing),

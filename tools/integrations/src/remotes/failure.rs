@@ -196,9 +196,14 @@ fn meaning(status: u16, code: &str) -> ObjectError {
         }
         // Azure drops the blocks of an upload when another write to the key ends.
         (_, "NoSuchUpload" | "InvalidBlockList") => "it has lost the parts of the upload",
-        (_, "BadDigest" | "IncompleteBody" | "RequestTimeout" | "OperationAborted") => {
-            "the request did not arrive whole and in time"
-        }
+        (
+            _,
+            "BadDigest"
+            | "XAmzContentChecksumMismatch"
+            | "IncompleteBody"
+            | "RequestTimeout"
+            | "OperationAborted",
+        ) => "the request did not arrive whole and in time",
         (400 | 405 | 409 | 411 | 413, _) if !code.is_empty() => {
             return ObjectError::Conflict(format!("the remote store refuses the request ({said})"));
         }
@@ -226,6 +231,7 @@ mod tests {
             (507, "XMinioStorageFull", "unavailable: it is full"),
             (403, "QuotaExceeded", "unavailable: it is full"),
             (400, "ExpiredToken", "unavailable: it refuses the keys"),
+            (400, "XAmzContentChecksumMismatch", "unavailable: the request did not arrive whole"),
             (301, "PermanentRedirect", "unavailable: its bucket is in another region"),
             (409, "BlobAlreadyExists", "the condition does not hold"),
             (409, "BlobArchived", "the remote store has archived"),

@@ -9,6 +9,8 @@ use crate::protocol::s3::auth::{self, Expected};
 use crate::protocol::s3::aws_chunked::AwsChunked;
 use crate::protocol::s3::xml::reader;
 use crate::server;
+use futures::FutureExt;
+use tar::{EntryType, Header};
 
 const UNIX_SECONDS: i64 = 1_700_000_000;
 
@@ -114,4 +116,39 @@ pub fn xml(data: &[u8]) {
     });
     assert!(depth <= crate::protocol::limits::XML_DEPTH_MAX);
     server::op::fuzz_documents(data);
+}
+
+/// A tar archive to extract. Its headers get right checksums, or hardly any change of them would be read.
+pub fn tar_archive(data: &[u8]) {
+    let mut archive = data.to_vec();
+    for block in archive.chunks_exact_mut(size_of::<Header>()) {
+        let mut header = Header::from_byte_slice(block).clone();
+        if header.cksum().is_ok() {
+            header.set_cksum();
+            block.copy_from_slice(header.as_bytes());
+        }
+    }
+    assert!(server::op::tar_reader::fuzz(archive.into()).now_or_never().is_some());
+}
+
+/// Archives with a file after each kind of member.
+pub fn tar_archive_seeds() -> Vec<Vec<u8>> {
+    let member = |kind: EntryType, content: &str| {
+        let mut header = Header::new_ustar();
+        header.as_old_mut().name[0] = b'a';
+        header.set_entry_type(kind);
+        header.set_size(content.len() as u64);
+        header.set_cksum();
+        let mut bytes = [header.as_bytes().as_slice(), content.as_bytes()].concat();
+        bytes.resize(bytes.len().next_multiple_of(size_of::<Header>()), 0);
+        bytes
+    };
+    let first = [
+        member(EntryType::XHeader, "12 path=a/b\n9 size=5\n28 minio.metadata.expires=0\n"),
+        member(EntryType::GNULongName, "long/name\0"),
+        member(EntryType::Directory, ""),
+        member(EntryType::Symlink, ""),
+        member(EntryType::Regular, &"x".repeat(600)),
+    ];
+    first.map(|first| [first, member(EntryType::Regular, "hello")].concat()).into()
 }

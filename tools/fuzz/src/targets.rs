@@ -24,6 +24,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "aws-chunked", run: buckets_s3::fuzz::aws_chunked, seeds: aws_chunked },
     Target { name: "sigv4", run: buckets_s3::fuzz::sigv4, seeds: heads },
     Target { name: "xml", run: buckets_s3::fuzz::xml, seeds: documents },
+    Target { name: "tar", run: buckets_s3::fuzz::tar_archive, seeds: buckets_s3::fuzz::tar_archive_seeds },
     Target {
         name: "manifests",
         run: buckets_engine::fuzz::manifests,

@@ -1,23 +1,29 @@
 """Tar archives that the server extracts, and what `mc` says about the extensions of MinIO that are refused."""
 
 import bz2
+import contextlib
 import gzip
 import io
 import json
 import random
 import subprocess
 import tarfile
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import cramjam
 import httpx
 import lz4.frame
 import pytest
 
-from bucketsd import ACCESS_KEY, SECRET_KEY, clean_environment
+from bucketsd import ACCESS_KEY, SECRET_KEY, clean_environment, wait_until
+from errors import refused
 from other_stores import run_minio
 from programs import program
 from seeded_requests import md5
 from server_command import Server
+from test_accounts import keys
+from test_notification_targets import audit_log
 from wire import Wire
 
 METADATA = {"snowball-auto-extract": "true"}
@@ -34,8 +40,14 @@ COMPRESSIONS = {
 
 
 @pytest.fixture(scope="module")
-def node():
-    with Server("data") as node:
+def audit():
+    with audit_log() as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def node(audit):
+    with Server("data", **audit[0]) as node:
         yield node.start()
 
 
@@ -101,6 +113,70 @@ def test_nothing_of_a_refused_archive_is_stored(node):
     assert not contents(s3, "refused")
     assert httpx.put(url, content=good, headers=EXTRACT, timeout=60).status_code == 200
     assert list(contents(s3, "refused")) == ["in/first", "in/last"]
+
+
+def test_an_extended_attribute_may_have_newlines(node):
+    s3 = node.client()
+    s3.create_bucket(Bucket="attributes")
+    body = archive(member("grüße", b"a", pax_headers={"SCHILY.xattr.user.note": "a\n\n14 path=other\n"}))
+    s3.put_object(Bucket="attributes", Key="files.tar", Body=body, Metadata=METADATA)
+    assert contents(s3, "attributes") == {"grüße": b"a"}
+
+
+def test_the_audit_log_names_the_extracted_keys(node, audit):
+    s3 = node.client()
+    s3.create_bucket(Bucket="audited")
+    s3.put_object(Bucket="audited", Key="files.tar", Body=archive(member("a"), member("b")), Metadata=METADATA)
+    wait_until(lambda: {"extractedFiles": 2, "extractedKeys": ["a", "b"]} in [entry.get("details") for entry in audit[1]])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("name", "limit"), [("size", "100000"), ("objects", "10")])
+def test_all_files_together_must_fit_the_quota(node, name, limit):
+    s3 = node.client()
+    s3.create_bucket(Bucket=name)
+    node.control("bucket", "quota", name, f"--{name}", limit, check=True)
+
+    def send(count):
+        body = gzip.compress(archive(*(member(str(number), bytes(9000)) for number in range(count))))
+        s3.put_object(Bucket=name, Key="files.tar", Body=body, Metadata=METADATA)
+
+    with refused(403, "QuotaExceeded"):
+        send(30)
+    assert not contents(s3, name)
+    send(10)
+    assert len(contents(s3, name)) == 10
+
+
+@pytest.mark.long
+def test_slow_archives_give_their_memory_to_another_user(node):
+    s3 = node.client()
+    s3.create_bucket(Bucket="slow")
+    # An account gets 16 places for queries and archives.
+    users = [keys(node, "user", "add", f"slow{number}", "--policy", "readwrite") for number in range(16)]
+    started, ended = [], []
+
+    def trickle():
+        started.append(True)
+        while not ended:
+            yield b"\0"
+            time.sleep(1)
+        raise ConnectionAbortedError
+
+    def send_slowly(user):
+        with Wire(node, 60, *user) as wire, contextlib.suppress(OSError):
+            wire.request("PUT", "/slow/files.tar", (), EXTRACT | {"content-length": "10240"}, trickle(), "UNSIGNED-PAYLOAD")
+
+    with ThreadPoolExecutor(len(users)) as threads:
+        slow = threads.map(send_slowly, users)
+        try:
+            wait_until(lambda: len(started) == len(users))
+            for _ in range(3):
+                s3.put_object(Bucket="slow", Key="files.tar", Body=archive(member("a")), Metadata=METADATA)
+        finally:
+            ended.append(True)
+        list(slow)
+    assert contents(s3, "slow") == {"a": b""}
 
 
 @pytest.mark.long

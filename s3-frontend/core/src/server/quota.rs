@@ -78,6 +78,19 @@ pub async fn check_room(access: &Access, bucket: &BucketAccess, bytes: u64) -> S
     check(access, bucket, bytes, |usage| usage.bytes.saturating_add(usage.upload_bytes)).await
 }
 
+/// Fails unless the quotas of the request's bucket leave room for all these objects. They may be stored before the usage is read again.
+pub(super) async fn check_room_for_all(call: &Call<'_>, objects: u64, bytes: u64) -> S3Result<()> {
+    if !has_quota(call) {
+        return Ok(());
+    }
+    let bucket = call.bucket_access(call.bucket()).await?;
+    check_room(&call.access, &bucket, bytes).await?;
+    check_each_quota(&call.access, &bucket, |quota, usage| {
+        quota.objects.is_some_and(|limit| usage.objects + usage.noncurrent_versions + objects > limit)
+    })
+    .await
+}
+
 async fn check(
     access: &Access,
     bucket: &BucketAccess,

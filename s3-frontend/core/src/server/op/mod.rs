@@ -51,7 +51,7 @@ mod select_object;
 pub mod setting_documents;
 pub(crate) mod settings;
 pub mod snapshots;
-mod tar_reader;
+pub(crate) mod tar_reader;
 pub(crate) mod upload_part;
 pub(crate) mod write_condition;
 

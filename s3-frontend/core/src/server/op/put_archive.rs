@@ -1,9 +1,9 @@
 //! PutObject with a tar archive whose files become objects: MinIO's "snowball" upload.
 //!
 //! What must hold:
-//! - Nothing is stored before the whole archive has arrived, its checksums are verified, and the sender may write each of its keys. So
-//!   it is held in memory, which it shares with queries, and is read twice.
-//! - Each file is authorized and stored as a PutObject of its own. A failure of the store or a quota can leave some of them stored.
+//! - Nothing is stored before the whole archive has arrived, its checksums are verified, the sender may write each of its keys, and the
+//!   quotas have room. So it is held in memory, which it shares with queries, and is read twice.
+//! - Each file is authorized and stored as a PutObject of its own. A failure of the store can leave some of them stored.
 
 use crate::protocol::http::head::Head;
 use crate::protocol::s3::boolean::is_true;
@@ -18,13 +18,16 @@ use crate::server::call::{Call, SignaturePlace};
 use crate::server::op::checked_body::CheckedBody;
 use crate::server::op::put_object::new_object;
 use crate::server::op::tar_reader::{Member, TarReader, invalid};
+use crate::server::quota::check_room_for_all;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use buckets_engine::api::{BodySource, ChecksumAlgorithm, Created};
+use buckets_env::Instant;
 use buckets_select::Decompressed;
 use bytes::Bytes;
 use futures::future::join_all;
 use serde_json::json;
+use std::pin::pin;
 use std::time::Duration;
 
 const PREFIX: &str = "x-amz-meta-minio-snowball-prefix";
@@ -36,6 +39,11 @@ const FILES_MAX: usize = 100_000;
 const BATCH_FILES_MAX: usize = 32;
 const SMALL_FILE_BYTES_MAX: u64 = 128 << 10;
 const MEMORY_WAIT_MAX: Duration = Duration::from_secs(30);
+/// While another user waits for memory, an archive must arrive at this rate, after the grace.
+const BYTES_PER_SECOND_MIN: u64 = 1 << 20;
+const GRACE: Duration = Duration::from_secs(5);
+/// In the audit log, as for DeleteObjects.
+const LOGGED_KEYS_MAX: usize = 1000;
 
 /// The beginnings of the headers of the request that count for each file.
 const INHERITED: [&str; 10] = [
@@ -71,9 +79,8 @@ pub(super) async fn put_archive(call: &Call<'_>, body: &mut RequestBody<'_>) -> 
     let length = body.length().ok_or(Code::MissingContentLength)?;
     let _memory = reserve(call, length).await?;
     let archive = receive(call, body, length as usize).await?;
-    let files = check_files(call, TarReader::new(call, archive.clone())?).await?;
-    call.note_details(|| json!({ "extractedFiles": files }));
-    store_files(call, TarReader::new(call, archive.clone())?).await?;
+    check_files(call, TarReader::new(Some(call.shared), archive.clone())?).await?;
+    store_files(call, TarReader::new(Some(call.shared), archive.clone())?).await?;
 
     let md5 =
         checksum::compute(ChecksumAlgorithm::Md5, &archive, async || call.env.yield_if_needed().await).await;
@@ -121,8 +128,13 @@ async fn receive(call: &Call<'_>, body: &mut RequestBody<'_>, length: usize) -> 
     // One more byte than expected, to find the end.
     let mut archive = vec![0; length + 1];
     let mut filled = 0;
-    while let count @ 1.. = body.read(&mut archive[filled..]).await? {
-        filled += count;
+    let began = call.env.now();
+    loop {
+        let due = began.after(GRACE + Duration::from_secs(filled as u64 / BYTES_PER_SECOND_MIN));
+        match wait_for_client(call, due, body.read(&mut archive[filled..])).await?? {
+            0 => break,
+            count => filled += count,
+        }
     }
     archive.truncate(filled);
     let pause = async || call.env.yield_if_needed().await;
@@ -131,9 +143,23 @@ async fn receive(call: &Call<'_>, body: &mut RequestBody<'_>, length: usize) -> 
     Ok(archive.into())
 }
 
-/// Returns how many objects the archive has.
-async fn check_files(call: &Call<'_>, mut reader: TarReader<'_>) -> S3Result<usize> {
+/// Fails if the client is late while another user waits for memory. A slow client could otherwise keep it for a day.
+async fn wait_for_client<T>(call: &Call<'_>, due: Instant, read: impl Future<Output = T>) -> S3Result<T> {
+    let memory = call.options.usage.query_memory(call.options.limits.query_bytes_max);
+    let mut read = pin!(read);
+    while call.env.now() < due || !memory.is_anybody_starving() {
+        if let Some(result) = call.env.timeout(GRACE, &mut read).await {
+            return Ok(result);
+        }
+    }
+    Err(Code::RequestTimeout
+        .with_message("The archive arrives slowly, and others wait for its memory. Send smaller ones."))
+}
+
+async fn check_files(call: &Call<'_>, mut reader: TarReader<'_>) -> S3Result<()> {
     let mut count = 0;
+    let mut bytes = 0;
+    let mut keys = Vec::new();
     while let Some(member) = reader.next_member().await? {
         let Some(file) = File::of(call, member)? else { continue };
         new_object(&file.authorized(call).await?, Created::Put, Some(file.size)).await?;
@@ -141,8 +167,13 @@ async fn check_files(call: &Call<'_>, mut reader: TarReader<'_>) -> S3Result<usi
         if count > FILES_MAX {
             return Err(invalid(format!("it has more than {FILES_MAX} files")));
         }
+        bytes += file.size;
+        if keys.len() < LOGGED_KEYS_MAX {
+            keys.push(file.key);
+        }
     }
-    Ok(count)
+    call.note_details(|| json!({ "extractedFiles": count, "extractedKeys": keys }));
+    check_room_for_all(call, count as u64, bytes).await
 }
 
 async fn store_files(call: &Call<'_>, mut reader: TarReader<'_>) -> S3Result<()> {

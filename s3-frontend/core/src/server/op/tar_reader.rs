@@ -10,7 +10,7 @@ use buckets_engine::api::{BodyError, BodySource, Filling};
 use buckets_select::Decompressed;
 use bytes::Bytes;
 use std::fmt::Display;
-use tar::{EntryType, Header, PaxExtensions};
+use tar::{EntryType, Header};
 
 /// Everything in a tar archive is padded to a multiple of this.
 const BLOCK_BYTES: u64 = 512;
@@ -28,7 +28,8 @@ pub(super) struct Member {
 
 /// As a [`BodySource`], it is the content of the current member.
 pub(super) struct TarReader<'a> {
-    shared: &'a Shared,
+    /// `None` outside a server: the reader then never waits.
+    shared: Option<&'a Shared>,
     /// `None` if `unread` has all the rest.
     decoder: Option<Box<Decompressed>>,
     unread: Bytes,
@@ -42,7 +43,7 @@ pub(super) fn invalid(why: impl Display) -> S3Error {
 }
 
 impl<'a> TarReader<'a> {
-    pub(super) fn new(shared: &'a Shared, archive: Bytes) -> S3Result<TarReader<'a>> {
+    pub(super) fn new(shared: Option<&'a Shared>, archive: Bytes) -> S3Result<TarReader<'a>> {
         let decoder = Decompressed::of(archive.clone()).map_err(invalid)?.map(Box::new);
         let unread = if decoder.is_some() { Bytes::new() } else { archive };
         Ok(TarReader { shared, decoder, unread, position: 0, content_end: 0 })
@@ -123,10 +124,16 @@ impl<'a> TarReader<'a> {
     }
 
     async fn has_more(&mut self) -> S3Result<bool> {
-        self.shared.env.yield_if_needed().await;
+        if let Some(shared) = self.shared {
+            shared.env.yield_if_needed().await;
+        }
         while self.unread.is_empty() {
             let Some(mut decoder) = self.decoder.take() else { return Ok(false) };
-            let (piece, decoder) = compute(self.shared, move || (decoder.step(), decoder)).await?;
+            let step = move || (decoder.step(), decoder);
+            let (piece, decoder) = match self.shared {
+                Some(shared) => compute(shared, step).await?,
+                None => step(),
+            };
             if let Some(piece) = piece.map_err(invalid)? {
                 self.unread = piece;
                 self.decoder = Some(decoder);
@@ -147,23 +154,23 @@ impl BodySource for TarReader<'_> {
     }
 }
 
-fn member(header: &Header, long_name: Option<Vec<u8>>, pax: &[u8]) -> S3Result<Member> {
+fn member(header: &Header, long_name: Option<Vec<u8>>, mut pax: &[u8]) -> S3Result<Member> {
     let kind = header.entry_type();
     let size = header.entry_size().map_err(invalid)?;
     let mut path = long_name.unwrap_or_else(|| header.path_bytes().into_owned());
     let mut is_plain = matches!(kind, EntryType::Regular | EntryType::Continuous | EntryType::Directory);
     let mut records = Vec::new();
-    for record in PaxExtensions::new(pax) {
-        let record = record.map_err(invalid)?;
-        match record.key().map_err(invalid)? {
-            "path" => path = record.value_bytes().to_vec(),
-            "size" if record.value_bytes() != size.to_string().as_bytes() => {
+    while !pax.is_empty() {
+        let (name, value) = take_record(&mut pax).ok_or_else(|| invalid("a PAX record is damaged"))?;
+        match name {
+            "path" => path = value.to_vec(),
+            "size" if value != size.to_string().as_bytes() => {
                 return Err(invalid("a file has two sizes"));
             }
             name if name.starts_with("GNU.sparse.") => is_plain = false,
             name => {
                 if let Some(name) = name.strip_prefix("minio.") {
-                    records.push((name.to_owned(), record.value().map_err(invalid)?.to_owned()));
+                    records.push((name.to_owned(), str::from_utf8(value).map_err(invalid)?.to_owned()));
                 }
             }
         }
@@ -176,4 +183,25 @@ fn member(header: &Header, long_name: Option<Vec<u8>>, pax: &[u8]) -> S3Result<M
         )));
     }
     Ok(Member { path: path.to_owned(), is_folder, size, records })
+}
+
+/// Takes `LENGTH NAME=VALUE` and a newline. The crate `tar` fails at a newline in a value, which extended attributes often have.
+fn take_record<'a>(pax: &mut &'a [u8]) -> Option<(&'a str, &'a [u8])> {
+    let digits = pax.iter().position(|byte| *byte == b' ')?;
+    let length: usize = str::from_utf8(&pax[..digits]).ok()?.parse().ok()?;
+    let record = pax.split_off(..length)?.get(digits + 1..)?.strip_suffix(b"\n")?;
+    let equals = record.iter().position(|byte| *byte == b'=')?;
+    Some((str::from_utf8(&record[..equals]).ok()?, &record[equals + 1..]))
+}
+
+/// Reads all members: each has as many bytes as it says.
+#[cfg(feature = "fuzz")]
+pub(crate) async fn fuzz(archive: Bytes) -> S3Result<()> {
+    let mut reader = TarReader::new(None, archive)?;
+    while let Some(member) = reader.next_member().await? {
+        if member.size <= BLOCK_BYTES {
+            assert_eq!(reader.content(BLOCK_BYTES).await?.len() as u64, member.size);
+        }
+    }
+    Ok(())
 }

@@ -12,6 +12,9 @@ const FAILURES_STEP: Duration = Duration::from_secs(5);
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
 
+/// Stands for all buckets in what sites copy. With an entry for each bucket, a node's report could outgrow a message.
+pub const ALL_BUCKETS: BucketId = BucketId::PACKS;
+
 /// Some versions or changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
@@ -140,7 +143,7 @@ impl ReplicationCounters {
     /// The figures of the buckets that exist. All others are forgotten.
     pub(crate) fn report(&self, existing: impl Iterator<Item = BucketId>, now: Instant) -> ReplicationReport {
         let mut buckets = self.0.borrow_mut();
-        *buckets = existing.filter_map(|bucket| buckets.remove_entry(&bucket)).collect();
+        *buckets = existing.chain([ALL_BUCKETS]).filter_map(|bucket| buckets.remove_entry(&bucket)).collect();
         let mut report = ReplicationReport::default();
         for (bucket, counters) in buckets.iter() {
             report.0.insert(bucket.to_string(), counters.totals.clone());

@@ -111,7 +111,7 @@ impl Sender<'_> {
                     .send::<()>(&self.message(AboutKey::Whole(described), access), reader.read(0..size), size)
                     .await?;
                 self.channel.shared.counters().replicated_total.add(1);
-                traffic::count_sent(&self.channel.shared.store, self.bucket, self.site, 1, size);
+                traffic::count_sent(&self.channel.shared.store, self.site, 1, size);
                 return Ok(size);
             }
             if round < ROUNDS_MAX {
@@ -159,7 +159,7 @@ impl Sender<'_> {
             part.size(),
         );
         self.channel.send::<()>(&message, reader.read(range), size).await?;
-        traffic::count_sent(&self.channel.shared.store, self.bucket, self.site, number, size);
+        traffic::count_sent(&self.channel.shared.store, self.site, number, size);
         Ok(Some(size))
     }
 }

@@ -165,12 +165,12 @@ async fn about_key(
         AboutKey::Whole(version) => {
             let version = read(&version)?;
             receiver.whole(&version, body).await?;
-            traffic::count_received(store, &bucket, 1, version.size());
+            traffic::count_received(store, 1, version.size());
         }
         AboutKey::Part { number, part } => {
             let part = read(&part)?;
             receiver.part(number, &part, body).await?;
-            traffic::count_received(store, &bucket, number, part.size());
+            traffic::count_received(store, number, part.size());
         }
         AboutKey::Abandon(version) => receiver.abandon(&read(&version)?).await?,
         AboutKey::Removed(removed) => receiver.removal(removed).await?,

@@ -5,9 +5,11 @@ import hashlib
 import itertools
 import json
 import os
+import pathlib
 import random
 import re
 import subprocess
+import time
 
 import boto3
 import pytest
@@ -87,6 +89,8 @@ SCRIPTS = {
         0= mc ls -r s
         0= mc rm -r --force --newer-than 1h s/one/b/ && mc rm -r --force --older-than 0d s/one/c/sub
         0= mc rm --recursive --force s/one/a
+        0 for key in f f.bak 'g+h' 'g h' 'g%20h' 'g&<ä'; do mc cp read.json "s/one/$key"; done
+        0= mc rm -r --force s/one/f && mc rm -r --force s/one/g+ 's/one/g&' && mc rm s/one/g%20h && mc ls -r s/one
         0= mc rm --json s/one/d/a.txt | grep -oE '"(status|key|deleteMarker|dryRun)":[^,}]+' | sort
         0 mc version enable s/two && for key in a a ab c c; do mc cp read.json s/two/$key; done
         0= mc rm s/two/c | cut -d= -f1
@@ -442,6 +446,32 @@ def test_a_new_folder_in_the_data_folder_becomes_a_bucket_once(tmp_path):
         job(f"mc mb {data}/stopped")
         server.start()
         wait_for("one", "two", "stopped")
+
+
+@pytest.mark.long
+def test_a_data_folder_is_not_listed_while_it_does_not_change(tmp_path):
+    with new_server() as server:
+        data = server.start().directory / "data"
+        for number in range(10_000):
+            (data / f"file-{number}").touch()
+
+        def ticks():
+            used = 0
+            for stat in pathlib.Path(f"/proc/{server.process.pid}/task").glob("*/stat"):
+                with contextlib.suppress(OSError):
+                    used += sum(map(int, stat.read_text().partition("(new-folders)")[2].split()[11:13]))
+            return used
+
+        def is_idle():
+            before = ticks()
+            time.sleep(3)
+            return 0 < before == ticks()
+
+        wait_until(is_idle, 30)
+        for name in ("lost+found", "late"):
+            (data / name).mkdir()
+        s3 = Job(tmp_path, server.endpoint).s3
+        wait_until(lambda: [bucket["Name"] for bucket in s3.list_buckets()["Buckets"]] == ["late"])
 
 
 def test_a_server_takes_requests_as_soon_as_it_is_live():

@@ -17,9 +17,11 @@ use std::fs::{self, DirEntry};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The times of some file systems are coarse, so a folder may change again for this many polls without getting a new one.
+const LISTINGS_PER_CHANGE: u8 = 10;
 
 #[derive(Clone)]
 pub(super) struct NewFolders(Vec<DataFolder>);
@@ -29,6 +31,9 @@ struct DataFolder {
     path: PathBuf,
     /// The names in it for which nothing is left to do.
     done: BTreeSet<String>,
+    modified: Option<SystemTime>,
+    /// Those since `modified` has changed that have left nothing to do.
+    listings: u8,
 }
 
 impl NewFolders {
@@ -36,7 +41,7 @@ impl NewFolders {
         let folders = assembly.members.iter().filter_map(|member| {
             let path = PathBuf::from(member.endpoint.path());
             let done = entries(&path)?.into_keys().filter(|name| !name.starts_with(REQUEST_PREFIX)).collect();
-            Some(DataFolder { path, done })
+            Some(DataFolder { path, done, modified: None, listings: 0 })
         });
         NewFolders(folders.collect())
     }
@@ -70,6 +75,14 @@ impl NewFolders {
 impl DataFolder {
     /// `create` returns whether the bucket exists afterwards.
     fn poll(&mut self, create: &impl Fn(&str) -> bool) {
+        // A volume of MinIO has a folder for each bucket, which is too much to list all the time.
+        let modified = fs::metadata(&self.path).and_then(|folder| folder.modified()).ok();
+        if std::mem::replace(&mut self.modified, modified) != modified {
+            self.listings = 0;
+        }
+        if self.listings == LISTINGS_PER_CHANGE {
+            return;
+        }
         let Some(entries) = entries(&self.path) else { return };
         self.done.retain(|name| entries.contains_key(name));
         let has_minio_data = entries.contains_key(".minio.sys");
@@ -93,6 +106,7 @@ impl DataFolder {
             }
             self.done.insert(name);
         }
+        self.listings += 1;
     }
 }
 

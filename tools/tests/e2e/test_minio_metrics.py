@@ -6,6 +6,7 @@ import json
 import re
 import socket
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import boto3
 import pytest
@@ -86,6 +87,13 @@ def test_one_node_counts_requests_and_names_buckets_only_with_a_token():
         assert "buckets_uptime_seconds" in found.text and not any(name.startswith("minio_") for name in node.metrics())
         assert not any('"plain"' in Scrape(node, path).text for path in (CLUSTER, NODE, RESOURCE))
         assert [node.ask(f"/minio/{path}")[0] for path in (BUCKET, "metrics/v3/bucket/api/plain")] == [403, 403]
+
+
+@pytest.mark.long
+def test_each_of_many_scrapes_at_once_is_complete():
+    with Server("data") as node, ThreadPoolExecutor(60) as pool:
+        for found in pool.map(Scrape, 180 * [node.start()], 180 * [CLUSTER]):
+            assert found("cluster_drive_total") == [1]
 
 
 @pytest.mark.long

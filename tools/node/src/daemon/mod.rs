@@ -43,6 +43,7 @@ use crate::keys::tls::TlsFilesError;
 use crate::local_disks::LockError;
 use crate::server::{self, Environment, Prepared, Server, ServerError};
 use crate::status::last_answer::LastAnswer;
+use crate::status::minio_metrics::SharedFigures;
 use crate::status::node_admin::StoreAdminOptions;
 use crate::{bucket_folders, flush_mode};
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -333,6 +334,7 @@ fn run_node(
     let shared = Shared {
         set_up: set_up_service,
         address: config.https.as_ref().map_or(config.listen, |https| https.listen),
+        figures: SharedFigures::default(),
         new_folders,
         services: services(&config, certificates.for_clients.as_ref(), s3_options),
         shutdown: config

@@ -4,7 +4,7 @@ use super::DaemonError;
 use super::addresses::{Setting, free_address};
 use super::new_folders::NewFolders;
 use crate::cores::Cores;
-use crate::status::minio_metrics::MinioMetrics;
+use crate::status::minio_metrics::{MinioMetrics, SharedFigures};
 use crate::status::node_admin::{StoreAdmin, StoreAdminOptions};
 use buckets_engine::api::ObjectError;
 use buckets_engine::map::NodeMap;
@@ -46,6 +46,7 @@ pub(super) struct Shared {
     pub(super) node_admin: StoreAdminOptions,
     /// Where S3 clients reach this node.
     pub(super) address: SocketAddr,
+    pub(super) figures: SharedFigures,
     /// Only `bucketsd server` turns folders into buckets.
     pub(super) new_folders: Option<NewFolders>,
 }
@@ -227,7 +228,13 @@ impl Core {
             })
         }));
         let map = self.shared.node_admin.map.clone();
-        let minio_metrics = MinioMetrics::start(store, map, self.metrics.clone(), self.shared.address);
+        let minio_metrics = MinioMetrics::start(
+            store,
+            map,
+            self.metrics.clone(),
+            self.shared.address,
+            self.shared.figures.clone(),
+        );
         let new_server = |service: &Service, node_admin: StoreAdminOptions| {
             let node_admin = Box::new(StoreAdmin::new(store.clone(), node_admin, minio_metrics.clone()));
             let options = service.options.clone();

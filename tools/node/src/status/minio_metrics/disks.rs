@@ -1,8 +1,8 @@
 //! The series of nodes, disks and capacity. A set is shown as a pool with one erasure set, as in `mc admin info`.
 
+use super::inodes::Inodes;
 use super::page::Samples;
 use super::route::Route;
-use super::system::Inodes;
 use buckets_admin_api::{DiskCondition, SetInfo};
 use buckets_engine::map::NodeState;
 use buckets_engine::object::status::{DiskStatus, NodeStatus};

@@ -2,10 +2,11 @@
 //!
 //! Invariants:
 //! - A value that is not known has no sample. A node that does not answer has no series.
-//! - Paths that need no token name no bucket, and make each core ask the other nodes at most once a second.
+//! - Paths that need no token name no bucket, and all cores share the answers of the other nodes for a second.
 //! - The text is written on another thread, because it grows with nodes, buckets and operations.
 
 mod disks;
+mod inodes;
 mod page;
 mod requests;
 mod route;
@@ -19,16 +20,18 @@ use buckets_engine::figures::Totals;
 use buckets_engine::map::NodeMap;
 use buckets_engine::object::status::NodeStatus;
 use buckets_engine::object::store::Store;
+use buckets_env::{FairLock, SenderId};
 use buckets_s3::server::{Metrics, RequestFigures};
 use futures::FutureExt;
 use futures::future::{OptionFuture, join3};
+use inodes::{InodeReader, Inodes};
 use page::{Page, Samples};
 use route::Route;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use usage::BucketUsage;
 
@@ -45,7 +48,7 @@ struct NodeFigures {
     requests: RequestFigures,
     totals: Option<Totals>,
     readings: system::Readings,
-    inodes: BTreeMap<String, system::Inodes>,
+    inodes: BTreeMap<String, Inodes>,
 }
 
 /// What a scrape needs to know of the deployment.
@@ -54,6 +57,16 @@ struct Survey {
     /// The [`NodeFigures`] of the other nodes, still encoded.
     others: Vec<Vec<u8>>,
     usage: Option<Vec<BucketUsage>>,
+}
+
+/// What the cores of a node have in common.
+#[derive(Clone, Default)]
+pub(crate) struct SharedFigures {
+    /// Alerts take a change of this time for a restart.
+    started_unix_ms: Arc<OnceLock<u64>>,
+    cluster_survey: LastAnswer<Survey>,
+    resource_survey: LastAnswer<Survey>,
+    inodes: Arc<InodeReader>,
 }
 
 /// Answers the scrapes on one core.
@@ -65,6 +78,9 @@ pub(crate) struct MinioMetrics {
     started_unix_ms: u64,
     cluster_surveys: Asker<Survey>,
     resource_surveys: Asker<Survey>,
+    inodes: Arc<InodeReader>,
+    sender: SenderId,
+    turn: FairLock,
 }
 
 impl MinioMetrics {
@@ -74,17 +90,19 @@ impl MinioMetrics {
         map: Arc<NodeMap>,
         metrics: Arc<Metrics>,
         address: SocketAddr,
+        shared: SharedFigures,
     ) -> Rc<Self> {
-        // Alerts take a change of this time for a restart, so all cores have the same.
-        static STARTED_UNIX_MS: std::sync::OnceLock<u64> = std::sync::OnceLock::new();
         let started = Rc::new(MinioMetrics {
             store: store.clone(),
             map,
             metrics,
             address,
-            started_unix_ms: *STARTED_UNIX_MS.get_or_init(|| store.env().unix_millis()),
-            cluster_surveys: Asker::new(LastAnswer::default()),
-            resource_surveys: Asker::new(LastAnswer::default()),
+            started_unix_ms: *shared.started_unix_ms.get_or_init(|| store.env().unix_millis()),
+            cluster_surveys: Asker::new(shared.cluster_survey),
+            resource_surveys: Asker::new(shared.resource_survey),
+            inodes: shared.inodes,
+            sender: SenderId { user: store.env().random_u64(), ..SenderId::NODE },
+            turn: FairLock::default(),
         });
         let weak = Rc::downgrade(&started);
         store.collect_figures_with(Rc::new(move |path: String| {
@@ -112,7 +130,13 @@ impl MinioMetrics {
         let survey = surveys.answer(SURVEY_AGE_MAX, || env.now(), ask).await.ok()?;
         let own = self.own_figures(route.clone()).await?;
         let age = env.now().since(survey.at);
-        self.store.compute(move || write(route, &survey.content, own, age)).await.ok()
+        self.compute(move || write(route, &survey.content, own, age)).await
+    }
+
+    /// A sender's queue is short. So scrapes wait here, where they neither overflow it nor displace the node's own work.
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        let _turn = self.turn.lock().await;
+        self.store.env().compute(self.sender, work).await.ok()
     }
 
     async fn survey(&self, route: &Route, path: &str) -> Option<Survey> {
@@ -137,27 +161,23 @@ impl MinioMetrics {
         let server = self.server_label();
         let map = self.map.clone();
         let metrics = self.metrics.clone();
-        let collect = move || {
-            let mut inodes = BTreeMap::new();
-            if matches!(route, Route::Node | Route::Resource | Route::V3(_)) {
-                for (_, disk) in map.disks_of(map.own).filter(|(index, _)| map.in_service(*index)) {
-                    inodes.extend(
-                        system::inodes(&disk.path).map(|found| (disk.path.display().to_string(), found)),
-                    );
-                }
+        let inodes = match route {
+            Route::Node | Route::Resource | Route::V3(_) => {
+                self.inodes.read(self.store.env(), map.clone()).await
             }
-            NodeFigures {
-                node: map.own_node().name.clone(),
-                server,
-                version: buckets_env::release::version().to_owned(),
-                unix_ms,
-                requests: metrics.request_figures(&|bucket| route.has_requests_to(bucket)),
-                totals,
-                readings: system::read(started_unix_ms, unix_ms),
-                inodes,
-            }
+            _ => BTreeMap::new(),
         };
-        self.store.compute(collect).await.ok()
+        let collect = move || NodeFigures {
+            node: map.own_node().name.clone(),
+            server,
+            version: buckets_env::release::version().to_owned(),
+            unix_ms,
+            requests: metrics.request_figures(&|bucket| route.has_requests_to(bucket)),
+            totals,
+            readings: system::read(started_unix_ms, unix_ms),
+            inodes,
+        };
+        self.compute(collect).await
     }
 
     fn server_label(&self) -> String {

@@ -1,10 +1,8 @@
 //! What the kernel says about this process and its machine, and the series of that. What it does not say is left out.
 
 use super::page::Samples;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
 
 /// Values by the names in the first column of the tables below.
 pub(super) type Readings = BTreeMap<String, f64>;
@@ -56,18 +54,6 @@ const CPU_SHARE: &str = "Percent of the CPU time since the machine has started."
 const CPU_STATES: [&str; 8] = ["user", "nice", "system", "idle", "iowait", "irq", "softirq", "steal"];
 /// The unit of times in `/proc`, on all architectures that Buckets supports.
 const TICKS_PER_SECOND: f64 = 100.0;
-
-#[derive(Deserialize, Serialize)]
-pub(super) struct Inodes {
-    pub(super) total: u64,
-    pub(super) free: u64,
-}
-
-/// `None` also for a file system that has no fixed number of them.
-pub(super) fn inodes(path: &Path) -> Option<Inodes> {
-    let found = rustix::fs::statvfs(path).ok()?;
-    (found.f_files > 0).then_some(Inodes { total: found.f_files, free: found.f_ffree })
-}
 
 pub(super) fn read(started_unix_ms: u64, now_unix_ms: u64) -> Readings {
     let mut readings = Readings::new();

@@ -6,12 +6,16 @@ import re
 
 import httpx
 import pytest
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 
 import damage
 from bucketsd import wait_until
 from real_mc import Mc
 from server_command import BODY, Server, give_urls
+from test_minio_admin import admin_of
 
 pytestmark = [pytest.mark.long, pytest.mark.seconds(600)]
 
@@ -71,6 +75,56 @@ def test_heal_repairs_damage_and_fails_for_what_is_lost(node, mc):
     assert s3.list_objects_v2(Bucket="one")["KeyCount"] == 3
 
 
+def test_heal_of_a_prefix_repairs_its_chunks_without_the_scrub(node, mc):
+    for key in ("in/large", "out/large"):
+        node.client().put_object(Bucket="one", Key=key, Body=random.Random(key).randbytes(2 << 20))
+
+    def heal(query="", body=b""):
+        request = AWSRequest("POST", f"{node.endpoint}/minio/admin/v3/heal/one/in/{query}", data=body)
+        S3SigV4Auth(Credentials(node.access_key, node.secret_key), "s3", "us-east-1").add_auth(request)
+        return httpx.post(request.url, content=body, headers=dict(request.headers), timeout=120).json()
+
+    def colors():
+        return [item["after"]["color"] for item in lines(mc, "admin", "heal", "-r", "--scan", "deep", "--dry-run", "s/one")[1:-1]]
+
+    # `mc` would poll at once, while the scrub that it has started still runs.
+    token = heal(body=b'{"recursive": true, "scanMode": 2}')["clientToken"]
+    node.control("scrub", "pause", check=True)
+    wait_until(lambda: {scrub["state"] for scrub in scrubs(node)} == {"paused"})
+    flip_chunks(node, "d2")
+    assert colors() == ["yellow", "yellow"]
+    assert heal(f"?clientToken={token}")["summary"] == "finished"
+    wait_until(lambda: colors() == ["green", "yellow"], tell=colors)
+
+
+def test_heal_in_a_single_folder_is_green_until_a_chunk_is_lost(tmp_path):
+    with Server("data") as node:
+        mc = Mc(tmp_path, s=node.start(120).url_with_keys())
+        node.store_encrypted()
+        node.client().put_object(Bucket="kept", Key="empty", Body=b"")
+        items = lines(mc, "admin", "heal", "-r", "s/kept")[:-1]
+        assert [(item["after"]["color"], item.get("error")) for item in items] == 3 * [("green", None)]
+        flip_chunks(node, "data")
+        code, output = mc.run("admin heal -r --force --scan deep s/kept")
+        assert code == 1 and "cannot be read: at least 1" in output, output
+
+
+def test_heal_of_a_bucket_fails_for_a_lost_pack(tmp_path):
+    with Server("d{1...4}") as node:
+        node.arguments = ["--pack-after", "1s"]
+        mc = Mc(tmp_path, s=node.start(120).url_with_keys())
+        s3 = node.client()
+        s3.create_bucket(Bucket="one")
+        for number in range(200):
+            s3.put_object(Bucket="one", Key=str(number), Body=random.Random(number).randbytes(8000))
+        wait_until(lambda: node.metric("buckets_bodies_packed_total") > 0)
+        flip_chunks(node, "d1", "d2", "d3")
+        node.control("scrub", "start", check=True)
+        wait_until(lambda: node.info()["unreadable"], 120)
+        code, output = mc.run("admin heal -r --force s/one")
+        assert code == 1 and "A pack or a shared part cannot be read" in output, output
+
+
 def test_heal_shows_lost_disks_and_their_rebuild(node, mc):
     s3 = node.client()
     s3.put_object(Bucket="one", Key="large", Body=random.Random(1).randbytes(60 << 20))
@@ -115,7 +169,10 @@ def test_a_trace_shows_headers_and_parameters_but_no_secret(node, mc):
     s3 = node.client(signature_version="s3v4")
     url = s3.generate_presigned_url("list_objects_v2", {"Bucket": "one", "Prefix": "wanted"})
     hidden = ["Cookie", "X-Api-Key", "Proxy-Authorization", "X-Amz-Security-Token", "X-Amz-Server-Side-Encryption-Customer-Key"]
+    hidden += ["X-Origin-Verify", "X-Amz-Mfa", "X-Amz-Meta-Passphrase"]
     headers = {"X-Forwarded-Proto": "https", "X-Original-Uri": url} | dict.fromkeys(hidden, "hush")
+    values = ["Bearer hush", "eyJhbGc.hush.hush", "https://anna:hush@example.com/", "/blob?sig=hush"]
+    headers |= {f"X-Plain-{number}": value for number, value in enumerate(values)}
 
     def send():
         httpx.get(url, headers=headers, timeout=60)
@@ -195,6 +252,21 @@ def test_one_node_tells_of_the_others_also_of_one_that_is_down(tmp_path):
         s3.list_objects_v2(Bucket="one")
         _, item, _ = lines(mc, "admin", "heal", "-r", "s/one")
         assert (item["after"]["online"], item["after"]["offline"]) == (4, 2)
+
+        admin = admin_of(first, first.access_key, first.secret_key)
+        wait_until(lambda: json.loads(admin.account_info())["Buckets"][0]["objects"] == 1)
+
+
+def test_what_sites_have_copied_is_not_counted_by_bucket(tmp_path):
+    with Server("data") as east, Server("data") as west:
+        mc = Mc(tmp_path, east=east.start(120).url_with_keys(), west=west.start(120).url_with_keys())
+        east.client().create_bucket(Bucket="one")
+        east.client().put_object(Bucket="one", Key="key", Body=b"text")
+        mc.piped("admin", "replicate", "add", "east", "west")
+        status = ("admin", "replicate", "status", "east")
+        wait_until(lambda: "Replicated:    1 objects" in mc.piped(*status), 120)
+        wait_until(lambda: mc.run("rb --force east/one")[0] == 0)
+        assert "Replicated:    1 objects" in mc.piped(*status)
 
 
 def test_each_answer_needs_its_action_and_the_default_account(node, mc):

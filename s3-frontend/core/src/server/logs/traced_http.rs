@@ -1,6 +1,6 @@
 //! The query and the headers of a request and its response, for whoever watches requests.
 //!
-//! What must hold: no secret is shown. Proxies add headers of their own, so a value is hidden if its name only suggests a secret.
+//! What must hold: no secret is shown. Proxies add headers of their own, so a value is hidden if its name or its form only suggests one.
 
 use crate::protocol::http::head::Head;
 use crate::protocol::http::target::{Slash, Target, encode};
@@ -10,23 +10,40 @@ use std::time::Duration;
 
 const HIDDEN: &str = "REDACTED";
 /// Parts of the names of secrets.
-const SECRET_WORDS: [&str; 12] = [
+const SECRET_WORDS: &[&str] = &[
     "assertion",
     "auth",
+    "bearer",
     "cookie",
     "credential",
+    "csrf",
+    "hmac",
     "jwt",
     "key",
+    "mfa",
     "oidc",
-    "passw",
+    "otp",
+    "pass",
+    "private",
+    "pwd",
     "secret",
     "session",
-    "signature",
+    "sig",
+    "ticket",
     "token",
+    "verify",
+    "xsrf",
 ];
 /// Ends of names that have one of these words, but no secret.
-const HARMLESS_ENDS: [&str; 5] =
-    ["bucket-key-enabled", "continuation-token", "key-marker", "kms-key-id", "max-keys"];
+const HARMLESS_ENDS: &[&str] = &[
+    "bucket-key-enabled",
+    "bypass-governance-retention",
+    "continuation-token",
+    "key-marker",
+    "kms-key-id",
+    "max-keys",
+    "signedheaders",
+];
 /// Of the query, and of the headers in each direction. Pairs that do not fit are left out.
 const PAIRS_BYTES_MAX: usize = 3 << 10;
 
@@ -91,11 +108,20 @@ fn shown(name: &str, value: &str) -> String {
         && !HARMLESS_ENDS.iter().any(|end| name.ends_with(end));
     let text = match name.as_str() {
         "authorization" => without_keys(value),
-        _ if is_secret || has_secret_parameter(value) => None,
+        _ if is_secret || has_secret_parameter(value) || is_credential(value) => None,
         _ => Some(value.to_owned()),
     };
     // The terminal of an operator would obey control codes.
     text.as_deref().unwrap_or(HIDDEN).replace(char::is_control, " ")
+}
+
+/// Whether it looks like a copy of `Authorization`, a JSON Web Token, or a URL with a password.
+fn is_credential(value: &str) -> bool {
+    let scheme = value.split_once(' ').map_or("", |(scheme, _)| scheme);
+    let authority = value.split_once("://").and_then(|(_, rest)| rest.split('/').next());
+    ["aws", "basic", "bearer", "negotiate"].iter().any(|known| scheme.eq_ignore_ascii_case(known))
+        || (value.contains("eyJ") && value.contains('.'))
+        || authority.is_some_and(|authority| authority.contains('@'))
 }
 
 /// Whether it may contain a presigned URL, as `Referer` and `X-Original-URI` do.

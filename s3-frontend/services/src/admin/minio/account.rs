@@ -12,6 +12,8 @@ use buckets_s3_core::server::call::Call;
 use serde_json::{Value, json};
 use std::time::Duration;
 
+const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Name, policy and buckets of the sender. Needs no permission.
 pub(super) async fn info(call: &Call<'_>) -> MinioResult {
     let Some(caller) = &call.caller else { unreachable!("admin requests are signed") };
@@ -25,7 +27,8 @@ pub(super) async fn info(call: &Call<'_>) -> MinioResult {
     let listed = call.decide_in_account(Action::ListAllMyBuckets);
     let is_denied = listed.is_refused();
     let own = call.store.buckets().await?.into_iter().filter(|bucket| bucket.owner == account && !is_denied);
-    let usages = call.store.usage_of_all().await?;
+    // All partitions are asked, so only for somebody who may see the answer. The rest is told without them, too.
+    let mut usages = None;
     for bucket in own {
         let name = bucket.name.as_str();
         let lists = allows(call, Action::ListBucket, name).await?;
@@ -33,7 +36,12 @@ pub(super) async fn info(call: &Call<'_>) -> MinioResult {
         let write = allows(call, Action::PutObject, name).await?;
         if read || write {
             // Only who may list a bucket could count its objects anyway.
-            let usage = lists.then(|| usages.get(&bucket.id).copied().unwrap_or_default());
+            if lists && usages.is_none() {
+                let asked = call.env.timeout(USAGE_TIMEOUT, Box::pin(call.store.usage_of_all())).await;
+                usages = Some(asked.and_then(Result::ok));
+            }
+            let known = usages.as_ref().and_then(Option::as_ref).filter(|_| lists);
+            let usage = known.map(|usages| usages.get(&bucket.id).copied().unwrap_or_default());
             let quota = call.bucket_access(name).await?.quota.bytes;
             let is_replicated = !rules_of(call, name).await?.targets().is_empty();
             buckets.push(json!({

@@ -15,6 +15,7 @@ use buckets_admin_api::{ScrubChange, ScrubState};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
+use buckets_s3_core::protocol::s3::names::is_bucket_name;
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::request_body::RequestBody;
 use serde::de::DeserializeOwned;
@@ -27,6 +28,8 @@ pub(super) const PREFIX: &str = "heal/";
 
 const NO_COOKIE: &str =
     "The client or a proxy has dropped the cookie that says where to go on. Use `bucketsctl verify`.";
+const SHARED_LOSS: &str =
+    "A pack or a shared part cannot be read, and these versions may need it. See `bucketsctl info`.";
 
 /// The client's token.
 #[derive(Serialize, Deserialize)]
@@ -123,6 +126,11 @@ async fn losses(walk: &Walk<'_, '_>, end: &Position) -> MinioResult<Option<Strin
     let start = format!("{}/{}", walk.bucket, walk.prefix);
     let known = info.unreadable.iter().filter(|object| walk.bucket.is_empty() || object.starts_with(&start));
     let count = end.unreadable.max(known.count() as u64);
+    // Packs and shared parts are reported under a description, not under the buckets that need them.
+    let is_shared = |object: &String| object.split_once('/').is_some_and(|(owner, _)| !is_bucket_name(owner));
+    if count == 0 && info.unreadable.iter().any(is_shared) {
+        return Ok(Some(SHARED_LOSS.to_owned()));
+    }
     Ok((count > 0)
         .then(|| format!("Versions that cannot be read: at least {count}. `bucketsctl verify` names them.")))
 }

@@ -29,6 +29,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// Larger versions are left to the scrub, so that the client does not give up waiting.
 const READ_BYTES_MAX: u64 = 256 << 20;
 const DEEP_SCAN: u8 = 2;
+const SHOWN_PARITY_MAX: usize = 8;
 
 /// `remove` is ignored: nothing is removed for being unreadable.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
@@ -180,23 +181,20 @@ impl Walk<'_, '_> {
             call.env.sleep(LOOK_INTERVAL).await;
             after = call.store.health(bucket, &object.key, version, check).await?;
             check.repairs = false;
-            looks_again = call.env.now() < deadline;
+            looks_again = after.chunks.len() > after.needed && call.env.now() < deadline;
         }
         Ok(Checked { before, after })
     }
 
     fn describe(&self, Checked { before, after }: &Checked) -> Value {
-        let parity = after.chunks.len().saturating_sub(after.needed);
-        let detail = if !after.is_readable() {
-            "too few of its chunks are intact"
-        } else if parity == 0 {
-            // `mc` has no colour for this, and prints the detail instead.
-            "it is complete, but has no parity to be repaired from"
-        } else {
-            ""
+        // `mc` prints an error for any other parity. So it gets the nearest code with as many chunks, which makes a complete version green.
+        let parity = after.chunks.len().saturating_sub(after.needed).clamp(1, SHOWN_PARITY_MAX);
+        let (data, detail) = match after.is_readable() {
+            true => (after.chunks.len().saturating_sub(parity).min(after.count(ChunkState::Present)), ""),
+            false => (after.needed, "too few of its chunks are intact"),
         };
         json!({
-            "dataBlocks": after.needed, "parityBlocks": parity, "diskCount": after.chunks.len(), "detail": detail,
+            "dataBlocks": data, "parityBlocks": parity, "diskCount": after.chunks.len(), "detail": detail,
             "before": self.drives(before), "after": self.drives(after),
         })
     }

@@ -8,6 +8,8 @@ import zipfile
 
 import boto3
 import pytest
+from botocore import UNSIGNED
+from botocore.config import Config
 from botocore.exceptions import ClientError
 
 from bucketsd import ACCESS_KEY, SECRET_KEY, clean_environment, wait_until
@@ -171,7 +173,35 @@ def test_policies_of_aws_allow_no_more_at_minio(ours, minio):
     assert expected["current"] == {"read", "private", "delete"}
     assert {name: minio.rights(*key) for name, key in keys.items()} == expected
     ours.send_to(ours)
+    assert [ours.iam.list_attached_user_policies(UserName=name)["AttachedPolicies"] for name in keys] == [[]] * len(keys)
     assert {name: ours.rights(*key) for name, key in keys.items()} == expected
+
+
+def test_what_minio_reads_more_widely_is_narrowed(ours, minio, tmp_path):
+    ours.mc("mb --with-versioning s/data")
+    everything = {"Effect": "Allow", "Action": "*", "Resource": "*"}
+    policies = {
+        "old-versions": [statement("Allow", "s3:GetObjectVersion")],
+        "not-reading": [{"Effect": "Allow", "NotAction": "s3:GetObject", "Resource": "*"}],
+        "excepted": [everything, {"Effect": "Deny", "NotAction": "s3:GetObjectVersion", "Resource": "*"}],
+        "longer-names": [statement("Allow", "s3:*", "data?*")],
+        "elsewhere": [statement("Allow", "s3:DeleteObject", "data/*"), statement("Allow", "s3:*", "other/*")],
+        "not-data": [everything, statement("Deny", "*", "data")],
+        "not-users": [everything, {"Effect": "Deny", "Action": "*", "Resource": "arn:aws:iam::*:user/*"}],
+    }
+    for name, statements in policies.items():
+        ours.mc(f"admin user add s {name} {SECRET}")
+        ours.iam.put_user_policy(UserName=name, PolicyName="own", PolicyDocument=document(*statements))
+    ours.s3.put_bucket_policy(Bucket="data", Policy=document(statement("Allow", "s3:DeleteObject", "data/kept", Principal="*")))
+    ours.send_to(minio)
+    assert [name for name in policies if minio.rights(name) - ours.rights(name)] == []
+    for side in (ours, minio):
+        version = {"Key": "kept", "VersionId": side.s3.put_object(Bucket="data", Key="kept", Body=b"x")["VersionId"]}
+        anonymous = boto3.client("s3", "us-east-1", endpoint_url=side.url, config=Config(signature_version=UNSIGNED))
+        for s3 in (side.client("elsewhere"), anonymous):
+            assert s3.delete_objects(Bucket="data", Delete={"Objects": [version]})["Errors"][0]["Code"] == "AccessDenied"
+        Side(side.url, tmp_path, ("not-data", SECRET)).mc("quota info s/data", code=1)
+        Side(side.url, tmp_path, ("not-users", SECRET)).mc("admin user rm s excepted", code=1)
 
 
 def test_a_limit_that_minio_lacks_is_refused_by_name(ours):
@@ -180,6 +210,17 @@ def test_a_limit_that_minio_lacks_is_refused_by_name(ours):
         "one-quota": statement("Allow", "admin:SetBucketQuota", "data"),
         "no-lists": statement("Deny", "s3:PutObjectAcl"),
         "by-tag": statement("Deny", "s3:*", "data/${aws:PrincipalTag/team}"),
+        "of-objects": statement("Allow", "admin:*", "*/*"),
+        "only-current": {"Effect": "Deny", "NotAction": "s3:GetObject", "Resource": "*"},
+        "not-own": {"Effect": "Allow", "Action": "s3:*", "NotResource": "arn:aws:s3:::${jwt:sub}/*"},
+        "other-name": statement("Allow", "s3:*", Condition={"StringNotEquals": {"aws:username": "${jwt:sub}"}}),
+        "sent-tag": statement("Allow", "s3:*", Condition={"StringEquals": {"s3:RequestObjectTag/a": "b"}}),
+        "stored-tag": statement("Deny", "s3:*", Condition={"StringEquals": {"s3:ExistingObjectTag/a": "b"}}),
+        "no-referer": statement("Deny", "s3:*", Condition={"Null": {"aws:Referer": "true"}}),
+        "no-users": statement("Deny", "s3:*", Condition={"StringEquals": {"aws:principaltype": "User"}}),
+        "no-versions": statement("Deny", "s3:*", Condition={"StringLike": {"s3:versionid": "?*"}}),
+        "no-copies": statement("Deny", "s3:*", Condition={"StringLike": {"s3:x-amz-copy-source": "data/*"}}),
+        "short-pages": statement("Deny", "s3:*", Condition={"NumericGreaterThan": {"s3:max-keys": "10"}}),
     }
     for name, limit in limits.items():
         ours.iam.create_policy(PolicyName=name, PolicyDocument=document(limit))
@@ -211,6 +252,7 @@ def test_secrets_are_for_those_who_could_replace_them(ours, tmp_path):
 
 def test_archives_that_people_have_edited(ours):
     users, mappings = {"shop": {"secretKey": SECRET}}, {"shop": {"policy": "readwrite"}}
+    ours.iam.create_group(GroupName="staff", Path="/shop/")
     for files, message in [
         ({"notes.txt": "hello"}, "none of the files"),
         ({"a/users.json": users, "b/users.json": users}, "twice"),
@@ -219,6 +261,7 @@ def test_archives_that_people_have_edited(ours):
         ({"policies.json": {"long": [{}] * 200_000}}, "too many entries"),
         ({"users.json": users, "user_mappings.json": {"shop": {"policy": "readwrite,deny"}}}, "deny does not exist"),
         ({"users.json": users, "svcaccts.json": {"key": {"parent": "shop", "expiration": "tomorrow"}}}, "not a time"),
+        ({"groups.json": {"first": {}, "shop/staff": {}}}, "Nothing was imported"),
     ]:
         error = ours.import_files("iam", files, code=1)
         assert message in error and SECRET not in error

@@ -1,6 +1,7 @@
 //! The conditions and variables that have another meaning at MinIO.
 
-use super::Fields;
+use super::{Fields, actions, is_allow};
+use crate::action::Action;
 use crate::error::{PolicyError, Problem};
 use crate::key::{ConditionKey, KeyName};
 use crate::operator::{Comparison, Operator, SetOperator};
@@ -192,6 +193,44 @@ impl Term {
         false
     }
 
+    /// Whether MinIO lacks the operator, or sees other values in some requests so that `statement` would allow more or deny less.
+    pub(super) fn allows_more_at_minio(&self, statement: &Fields, is_of_bucket: bool) -> bool {
+        let Operator { comparison, is_not, if_exists, .. } = self.operator;
+        let is_allow = is_allow(statement);
+        let may_lack = is_allow && is_not && self.texts().any(|text| may_lack_variable(text, is_of_bucket));
+        if if_exists || comparison == Comparison::Arn || may_lack {
+            return true;
+        }
+        let meant = actions::of(statement);
+        let is_null = comparison == Comparison::Missing;
+        let holds_if_unseen = self.holds_if_missing() && !matches!(comparison, Comparison::Number(_));
+        match self.name {
+            // It does not see the versions in the body of DeleteObjects.
+            KeyName::S3VersionId
+                if meant.contains(Action::DeleteObjectVersion)
+                    || !is_allow && meant.contains(Action::DeleteObject) =>
+            {
+                true
+            }
+            name if NEVER_MISSING.contains(&name) => is_null && self.holds_if_missing() != is_allow,
+            // The further keys of a user have another type there.
+            KeyName::AwsPrincipalType => !is_of_bucket,
+            // It sees neither the tags of a copy's source, nor the default size of a listing.
+            KeyName::S3ExistingObjectTag | KeyName::S3MaxKeys => holds_if_unseen == is_allow,
+            // It compares the source as the client has spelled it.
+            KeyName::S3CopySource => !is_null && holds_if_unseen == is_allow,
+            // Only presigned URLs have an age there. That is enough to deny old ones.
+            KeyName::S3SignatureAge => {
+                holds_if_unseen == is_allow && !self.comparison.starts_with("NumericGreaterThan")
+            }
+            // For reads, it takes the tags of the object for those of the request.
+            KeyName::S3RequestObjectTag | KeyName::S3RequestObjectTagKeys => {
+                meant.contains(Action::GetObject) || meant.contains(Action::GetObjectTagging)
+            }
+            _ => false,
+        }
+    }
+
     fn holds_if_missing(&self) -> bool {
         let Operator { set, comparison, is_not, if_exists } = self.operator;
         match comparison {
@@ -199,6 +238,11 @@ impl Term {
             _ => if_exists || set.map_or(is_not, |set| set == SetOperator::All),
         }
     }
+}
+
+/// Whether a text has a variable that some requests lack. Here an exception with it then gives no access, while at MinIO it excepts nothing.
+pub(super) fn may_lack_variable(text: &str, is_of_bucket: bool) -> bool {
+    text.split("${").skip(1).any(|rest| is_of_bucket || !rest.starts_with("aws:user"))
 }
 
 /// At MinIO, `${aws:userid}` is the name of the user, and what is no variable is text.

@@ -3,12 +3,11 @@
 //! What must hold: a grant may get lost, but no limit. If MinIO would ignore a denial or a condition, or read it differently, there is no result.
 
 use super::actions::{self, OF_VERSIONS, meant_by};
-use super::conditions::Conditions;
+use super::conditions::{Conditions, may_lack_variable};
 use super::known_actions::entries;
 use super::resources::{has_inner_wildcard, matched_bucket};
 use super::{Fields, VERSION, is_allow, original, spelling, statements_of, texts};
 use crate::action::{Action, ActionSet, ResourceType};
-use crate::operator::Comparison;
 use crate::request::S3_ARN_START;
 use crate::statement::PolicyKind;
 use crate::translation_mark::is_translation;
@@ -16,6 +15,26 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 const ALL_OF_S3: &str = "arn:aws:s3:::*";
+/// MinIO's actions of administration that a denial for one bucket applies to here.
+const ADMINISTRATION_OF_BUCKETS: [Action; 17] = [
+    Action::CancelBatchJob,
+    Action::ConfigUpdate,
+    Action::DataUsageInfo,
+    Action::DescribeBatchJob,
+    Action::ExportBucketMetadata,
+    Action::GetBucketQuota,
+    Action::GetBucketTarget,
+    Action::GetPolicy,
+    Action::Heal,
+    Action::ImportBucketMetadata,
+    Action::ListBatchJobs,
+    Action::ListTier,
+    Action::ReplicationDiff,
+    Action::SetBucketQuota,
+    Action::SetBucketTarget,
+    Action::SetTier,
+    Action::StartBatchJob,
+];
 
 /// The result of [`export`].
 #[derive(Clone, Debug, PartialEq)]
@@ -23,7 +42,7 @@ const ALL_OF_S3: &str = "arn:aws:s3:::*";
 pub struct Exported {
     /// The policy. `None` if no statement is left.
     pub document: Option<Value>,
-    /// Whether it lacks grants that MinIO does not have.
+    /// Whether it lacks grants that MinIO cannot express.
     pub lacks_grants: bool,
 }
 
@@ -42,7 +61,11 @@ pub fn export(stored: &str, kind: PolicyKind<'_>) -> Result<Exported, String> {
         lacks_grants: false,
     };
     for (index, statement) in statements_of(&policy).enumerate() {
-        writer.add(statement).map_err(|why| format!("statement {} {why}", index + 1))?;
+        let mut statement = statement.clone();
+        if writer.is_for_minio && statement.contains_key("NotAction") {
+            actions::add_implied(&mut statement);
+        }
+        writer.add(&statement).map_err(|why| format!("statement {} {why}", index + 1))?;
     }
     let Writer { statements, lacks_grants, .. } = writer;
     let document = (!statements.is_empty()).then(|| json!({ "Version": VERSION, "Statement": statements }));
@@ -86,6 +109,9 @@ impl Writer {
             self.check_conditions(statement)?;
             self.check_variables(statement)?;
         }
+        if !self.is_of_bucket && !is_allow(statement) {
+            self.deny_administration_of_resources(statement)?;
+        }
         Ok(())
     }
 
@@ -103,11 +129,11 @@ impl Writer {
         }
         let on_objects = meant.intersection(&ActionSet::of_type(ResourceType::Object));
         let has_bucket_actions = on_objects != meant;
-        // At MinIO, `NAME/*` also matches the bucket, and `*-logs` matches no bucket.
+        // At MinIO, `NAME/*` and `NAME?` also match the bucket, and `*-logs` matches no bucket.
         let matches_more = |resource: &&str| {
-            !self.is_for_minio
-                && has_bucket_actions
-                && matched_bucket(resource).is_some_and(|bucket| !resources.contains(bucket))
+            let adds_bucket = !self.is_for_minio
+                && matched_bucket(resource).is_some_and(|bucket| !resources.contains(bucket));
+            has_bucket_actions && (adds_bucket || ends_bucket_with_any_character(resource))
         };
         let matches_less = |resource: &&str| {
             has_bucket_actions
@@ -117,6 +143,7 @@ impl Writer {
         if is_allow(statement) && !is_not {
             let (of_objects, others): (Vec<&str>, Vec<&str>) =
                 resources.iter().copied().partition(matches_more);
+            self.lacks_grants |= of_objects.iter().copied().any(ends_bucket_with_any_character);
             for (actions, resources) in [(meant, others), (on_objects, of_objects)] {
                 if !resources.is_empty() {
                     self.grant(statement, actions, &json!({ field: resources }))?;
@@ -136,9 +163,21 @@ impl Writer {
     }
 
     /// MinIO's actions for objects include old versions, unless a condition or a denial excludes them.
-    fn grant(&mut self, statement: &Fields, meant: ActionSet, scope: &Value) -> Result<(), String> {
+    fn grant(&mut self, statement: &Fields, mut meant: ActionSet, scope: &Value) -> Result<(), String> {
+        let includes_versions = self.is_for_minio && statement.contains_key("Action");
+        // The first includes current versions at MinIO. The second needs the denial below, which a bucket policy cannot have there.
+        let names_version = self.is_for_minio && texts(statement, "Action").contains(&"s3:GetObjectVersion");
+        for (action, included, is_wider) in [
+            (Action::GetObjectVersion, Action::GetObject, !names_version),
+            (Action::DeleteObject, Action::DeleteObjectVersion, self.is_of_bucket && !includes_versions),
+        ] {
+            if is_wider && meant.contains(action) && !meant.contains(included) {
+                meant = meant.without(&ActionSet::from_iter([action]));
+                self.lacks_grants = true;
+            }
+        }
         let lacks_versions = |(checked, version): &(Action, Action)| {
-            !self.is_for_minio
+            !includes_versions
                 && *checked != Action::ListBucket
                 && meant.contains(*checked)
                 && !meant.contains(*version)
@@ -156,24 +195,14 @@ impl Writer {
         limited["Condition"]["StringEquals"]["s3:versionid"] = json!([""]);
         self.push(statement, only_current, limited)?;
         // The condition does not see the versions in the body of DeleteObjects.
-        if only_current.contains(Action::DeleteObject) && !self.granted.contains(Action::DeleteObjectVersion)
-        {
-            let denial = Fields::from_iter([("Effect".to_owned(), json!("Deny"))]);
-            self.push(&denial, meant_by("s3:DeleteObjectVersion"), scope.clone())?;
+        if only_current.contains(Action::DeleteObject) {
+            self.lacks_grants |= self.granted.contains(Action::DeleteObjectVersion);
+            self.push(&denial(), meant_by("s3:DeleteObjectVersion"), scope.clone())?;
         }
         Ok(())
     }
 
     fn deny(&mut self, statement: &Fields, mut meant: ActionSet, mut scope: Value) -> Result<(), String> {
-        if statement.contains_key("NotAction") {
-            let (exceptions, _) = entries(meant_by("s3:*").without(&meant), &texts(statement, "NotAction"));
-            if exceptions.is_empty() {
-                return self.push(statement, meant_by("s3:*"), scope);
-            }
-            scope["NotAction"] = exceptions.into();
-            self.complete(statement, scope);
-            return Ok(());
-        }
         for (checked, version) in OF_VERSIONS {
             let has_effect = checked == Action::GetObject
                 && texts(statement, "Action").contains(&"s3:GetObjectVersion")
@@ -181,6 +210,20 @@ impl Writer {
             if meant.contains(version) && !meant.contains(checked) && !has_effect {
                 return Err(format!("denies {version} without {checked}, which MinIO ignores"));
             }
+        }
+        if statement.contains_key("NotAction") {
+            // At MinIO, this exception would include current versions.
+            if meant.contains(Action::GetObject) && !meant.contains(Action::GetObjectVersion) {
+                meant = meant.union(&meant_by("s3:GetObjectVersion"));
+                self.lacks_grants = true;
+            }
+            let (exceptions, _) = entries(meant_by("s3:*").without(&meant), &texts(statement, "NotAction"));
+            if exceptions.is_empty() {
+                return self.push(statement, meant_by("s3:*"), scope);
+            }
+            scope["NotAction"] = exceptions.into();
+            self.complete(statement, scope);
+            return Ok(());
         }
         if self.is_for_minio && meant.contains(Action::ListBucket) {
             meant = meant.union(&meant_by("s3:ListBucketVersions"));
@@ -197,14 +240,13 @@ impl Writer {
         // An exception for `iam:` also limits `admin:`, so a grant with exceptions gives no administration.
         let reaches_administration = match is_allow(statement) {
             true => resources.contains(&"*") && written.contains(&"*"),
-            false => resources.is_empty() || resources.contains(&"*") || resources.contains(&ALL_OF_S3),
+            false => is_everything(&resources),
         };
         if reaches_administration {
             meant = meant.union(&actions::of(statement).intersection(&meant_by("admin:*")));
         }
         let is_everywhere = !statement.contains_key("NotResource")
-            && (resources.is_empty()
-                || resources.iter().any(|one| ["*", ALL_OF_S3, "arn:aws:s3:::*/*"].contains(one)));
+            && (is_everything(&resources) || self.is_for_minio && resources.contains(&"arn:aws:s3:::*/*"));
         for service in ["admin:*", "sts:*", "iam:*"] {
             let count = self.statements.len();
             self.push(statement, meant.intersection(&meant_by(service)), json!({}))?;
@@ -218,6 +260,24 @@ impl Writer {
             self.statements.push(statement.clone().into());
         }
         Ok(())
+    }
+
+    /// `*` and `NotAction` also deny the administration of the buckets and users that they name. MinIO can only deny it for all.
+    fn deny_administration_of_resources(&mut self, statement: &Fields) -> Result<(), String> {
+        let resources = texts(statement, "Resource");
+        let is_unnamed = statement.contains_key("NotAction") || texts(statement, "Action").contains(&"*");
+        if !is_unnamed || is_everything(&resources) {
+            return Ok(());
+        }
+        let has_buckets = s3_resources(&resources)?.iter().any(|resource| !resource.contains('/'));
+        let has_identities = resources.iter().any(|resource| resource.split(':').nth(2) == Some("iam"));
+        let is_reached = |action: &Action| {
+            has_buckets && ADMINISTRATION_OF_BUCKETS.contains(action)
+                || has_identities && action.mirrors_iam()
+        };
+        let denied: ActionSet = actions::of(statement).iter().filter(is_reached).collect();
+        self.lacks_grants |= !denied.is_empty();
+        self.push(&denial(), denied, json!({}))
     }
 
     /// Adds a statement with these actions, and with the fields of `new`.
@@ -253,11 +313,7 @@ impl Writer {
         let Some(written) = statement.get("Condition") else { return Ok(()) };
         let refusal = || format!("has the condition {written}, which MinIO lacks or reads differently");
         let mut conditions = Conditions::of(statement).ok_or_else(refusal)?;
-        if conditions
-            .0
-            .iter()
-            .any(|term| term.operator.if_exists || term.operator.comparison == Comparison::Arn)
-        {
+        if conditions.0.iter().any(|term| term.allows_more_at_minio(statement, self.is_of_bucket)) {
             return Err(refusal());
         }
         let as_fields = |conditions: &Conditions| {
@@ -270,6 +326,13 @@ impl Writer {
     }
 
     fn check_variables(&self, statement: &Fields) -> Result<(), String> {
+        let may_lack =
+            |resource: &&str| is_allow(statement) && may_lack_variable(resource, self.is_of_bucket);
+        if let Some(resource) = texts(statement, "NotResource").into_iter().find(may_lack) {
+            return Err(format!(
+                "excepts {resource}, and MinIO allows everything to those without that variable"
+            ));
+        }
         let text = Value::Object(statement.clone()).to_string();
         let is_same = |name: &str| {
             name == "aws:username"
@@ -282,6 +345,20 @@ impl Writer {
             None => Ok(()),
         }
     }
+}
+
+/// The start of a statement that denies without conditions.
+fn denial() -> Fields {
+    Fields::from_iter([("Effect".to_owned(), json!("Deny"))])
+}
+
+fn is_everything(resources: &[&str]) -> bool {
+    resources.is_empty() || resources.contains(&"*") || resources.contains(&ALL_OF_S3)
+}
+
+/// MinIO compares a bucket as `NAME/`, so such a `?` matches the slash.
+fn ends_bucket_with_any_character(resource: &str) -> bool {
+    !resource.contains('/') && resource.trim_end_matches('*').ends_with('?')
 }
 
 /// The resources that can match buckets and objects.

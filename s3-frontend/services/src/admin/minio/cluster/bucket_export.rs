@@ -99,9 +99,7 @@ async fn files_of(
         match minio::export(&String::from_utf8_lossy(&stored), PolicyKind::Bucket(name)) {
             Ok(exported) => {
                 left_out.extend(
-                    exported
-                        .lacks_grants
-                        .then_some("grants to users, and of actions that MinIO does not know"),
+                    exported.lacks_grants.then_some("grants to users, and others that MinIO cannot express"),
                 );
                 files.extend(exported.document.map(|document| ("policy.json", to_json(&document))));
             }

@@ -25,6 +25,9 @@ use buckets_s3_core::protocol::s3::error::Code;
 use buckets_s3_core::server::call::Call;
 use serde_json::{Value, json};
 
+/// In the names of the managed policies that stand for inline ones.
+pub(super) const INLINE_MARK: &str = "-inline-";
+
 pub(super) async fn export(call: &Call<'_>) -> MinioResult {
     audit_export(call);
     call.check_admin(Action::ExportIAM)?;
@@ -126,7 +129,7 @@ impl Writer<'_> {
         match minio::export(text, kind) {
             Ok(exported) => {
                 if exported.lacks_grants {
-                    self.left_out.push(format!("{what}: grants of actions that MinIO does not know"));
+                    self.left_out.push(format!("{what}: grants that MinIO cannot express"));
                 }
                 document_of(exported)
             }
@@ -159,7 +162,7 @@ impl Writer<'_> {
             }
         }
         for (inline, text) in &permissions.inline {
-            let mut name = format!("{holder}-inline-{inline}").replace([',', '/', ' '], "-");
+            let mut name = format!("{holder}{INLINE_MARK}{inline}").replace([',', '/', ' '], "-");
             while self.sections["policies"].get(&name).is_some() {
                 name.push('_');
             }

@@ -5,13 +5,14 @@
 //! - A key appears together with all that limits it, or later. So an interrupted import leaves nobody without a denial.
 //! - What exists keeps the limits that the archive does not mention: denials, its boundary, its groups, and being disabled.
 
-use super::identity_export::document_of;
+use super::identity_export::{INLINE_MARK, document_of};
 use super::transfer::{self, compute, log_differences, summary, unreadable};
 use crate::admin::identity_change::change;
 use crate::admin::minio::answer::{Answer, INVALID_ARGUMENT, MinioResult};
 use crate::admin::minio::ldap::LEVEL_OF_DN_POLICIES;
 use crate::admin::minio::owner::Owner;
 use crate::admin::minio::users::set_secret_key;
+use crate::admin::unique_arns;
 use crate::minio_format::archive::Files;
 use crate::minio_format::policy::{BUILT_IN, translate};
 use crate::minio_format::users::{self, Export, SECTIONS, ServiceAccount, file_name};
@@ -20,8 +21,8 @@ use base64::engine::general_purpose::STANDARD;
 use buckets_admin_api::{GroupDefinition, Identities, UserDefinition};
 use buckets_identity::directory::{group_for, is_dn, normalized_dn};
 use buckets_identity::{
-    AccessKey, DEFAULT_ACCOUNT, Edit, Group, Holder, IdentityError, KeyChange, NewAccessKey, Policy, Problem,
-    Records, User, get, get_of_account, policy_text,
+    AccessKey, DEFAULT_ACCOUNT, Edit, Group, Holder, IdentityError, KeyChange, NewAccessKey, Permissions,
+    Policy, Problem, Records, User, get, get_of_account, policy_text,
 };
 use buckets_policy::{Action, PolicyKind, minio};
 use buckets_s3_core::protocol::s3::error::S3Result;
@@ -183,8 +184,10 @@ async fn try_all(call: &Call<'_>, steps: &[(&String, Step<'_>)]) -> Vec<String> 
     let mut refusals = Vec::new();
     for (name, step) in steps {
         let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root);
-        let changes =
-            apply(call, &mut edit, name, step).and_then(|()| edit.into_changes()).unwrap_or_else(|error| {
+        let changes = apply(call, &mut edit, name, step)
+            .and_then(|()| edit.into_changes())
+            .and_then(|changes| unique_arns::check(&records, &changes).map(|()| changes))
+            .unwrap_or_else(|error| {
                 refusals.push(format!("{name}: {}", error.message));
                 Vec::new()
             });
@@ -225,7 +228,7 @@ fn apply(call: &Call<'_>, edit: &mut Edit<'_>, name: &str, step: &Step<'_>) -> R
             if !is_key_disabled {
                 set_secret_key(call, edit, account, name, secret_key)?;
             }
-            set_policies(edit, account, Holder::User(name), &present.permissions.attached, &wanted.policies)?;
+            set_policies(edit, account, Holder::User(name), &present.permissions, &wanted.policies)?;
             wanted.groups.iter().try_for_each(|group| edit.add_to_group(account, name, group))?;
             edit.set_user_disabled(account, name, present.is_disabled || !wanted.enabled)
         }
@@ -256,7 +259,7 @@ fn import_group(
         Some(group) => group,
         None => edit.create_group(account, name, wanted.path.as_deref().unwrap_or("/"))?,
     };
-    set_policies(edit, account, Holder::Group(name), &present.permissions.attached, &wanted.policies)?;
+    set_policies(edit, account, Holder::Group(name), &present.permissions, &wanted.policies)?;
     edit.set_group_disabled(account, name, !wanted.enabled)
 }
 
@@ -265,10 +268,10 @@ fn set_policies(
     edit: &mut Edit<'_>,
     account: &str,
     holder: Holder<'_>,
-    present: &BTreeSet<String>,
+    present: &Permissions,
     wanted: &BTreeSet<String>,
 ) -> Result<(), IdentityError> {
-    for name in present.difference(wanted) {
+    for name in present.attached.difference(wanted) {
         let policy = policy_text(edit.records(), account, name)
             .and_then(|text| serde_json::from_str::<Value>(&text).ok());
         let policy = policy.unwrap_or_default();
@@ -278,7 +281,19 @@ fn set_policies(
             edit.detach_policy(account, holder, name)?;
         }
     }
-    wanted.iter().try_for_each(|name| edit.attach_policy(account, holder, name))
+    for name in wanted {
+        // The export of an inline policy means more here, and would outlive it.
+        let is_inline = |policy: Value| {
+            present.inline.values().any(|inline| is_same_policy(inline, &policy, PolicyKind::Identity))
+        };
+        let is_copy = name.contains(INLINE_MARK)
+            && policy_text(edit.records(), account, name)
+                .is_some_and(|text| serde_json::from_str(&text).is_ok_and(is_inline));
+        if !is_copy {
+            edit.attach_policy(account, holder, name)?;
+        }
+    }
+    Ok(())
 }
 
 fn import_key(

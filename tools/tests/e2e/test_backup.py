@@ -11,7 +11,9 @@ import boto3
 import pytest
 
 from bucketsd import BINARIES, Bucketsd, clean_environment, run, wait_until
+from deployment import Deployment
 from errors import refused
+from site_deployments import deployments
 from test_documented_commands import Shell, commands_of
 from test_notification_targets import webhook
 from test_replication import rules
@@ -71,9 +73,12 @@ def test_keys_come_back_at_once_and_rules_at_the_end(source):
         s3.create_bucket(Bucket="photos")
         set_rule(s3, "photos", Expiration={"Days": 1})
         new_keys(node, "shop")
+        early, _ = keys_in(ask(node, "key", "add", "--user", "shop"))
         assert "without --finish" in error_of(node, *restore, "--finish")
 
         assert ask(node, *restore)["stage"] == "prepared"
+        # The name of a replaced key is free again.
+        new_keys(node, early)
         node.client(*keys).put_object(Bucket="photos", Key="cat", Body=b"cat")
         with refused(404):
             s3.get_bucket_lifecycle_configuration(Bucket="photos")
@@ -88,6 +93,59 @@ def test_keys_come_back_at_once_and_rules_at_the_end(source):
             node.client(*keys).list_buckets()
         node.control(*restore, "--force", check=True)
         node.client(*keys).list_buckets()
+
+
+def test_a_restore_without_its_file_can_be_abandoned(source, tmp_path):
+    _, keys, restore = source
+    with new_node() as node:
+        assert "no unfinished restore" in error_of(node.start(), "restore", "--abandon")
+        node.control(*restore, check=True)
+        assert node.control("restore").returncode != 0
+        assert "root user" in run("bucketsctl", "restore", "--abandon", "--endpoint", node.endpoint, environment=variables(*keys)).stderr
+        node.control("restore", "--abandon", check=True)
+        back_up(node, tmp_path)
+        node.client(*keys).head_bucket(Bucket="photos")
+
+
+def test_each_kind_of_secret_is_restored_as_its_owner_stores_it(tmp_path):
+    """The backup repeats the names for which secrets are encrypted, and the encoding of a tier."""
+    with new_remote() as remote, new_node() as old, new_node() as new, webhook() as (url, _):
+        tier = Tier(old.start(), remote.start()).add()
+        old.control("gateway", "add", "far", *tier.flags(prefix="far"), check=True)
+        versioned("photos", remote)
+        old.control(*adding("other", remote.endpoint, "photos", (remote.access_key, remote.secret_key), tmp_path), check=True)
+        old.control("event", "target", "add", "hook", "--url", url, check=True)
+        # It names all that the export could not decrypt, or does not know.
+        assert "not in the backup" not in new.start().control(*back_up(old, tmp_path), check=True).stderr
+        new.client().list_objects_v2(Bucket="far")
+        new.control("tier", "keys", tier.name, *tier.keys(), check=True)
+
+
+@pytest.mark.long
+def test_a_site_with_several_pages_of_records_is_restored_on_three_nodes(tmp_path):
+    with deployments("east", "west") as (east, west):
+        versioned("photos", east)
+        rule = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms", "KMSMasterKeyID": "mine"}}
+        east.client().put_bucket_encryption(Bucket="photos", ServerSideEncryptionConfiguration={"Rules": [rule]})
+        east.add(west)
+        keys = new_keys(west, "shop")
+        west.wait_until_sent()
+        iam = iam_of(east.endpoint, east.access_key, east.secret_key)
+        policy = document({"Effect": "Allow", "Action": "s3:*", "Resource": "*", "Sid": "x" * 5900})
+        for number in range(360):
+            iam.create_policy(PolicyName=f"long{number}", PolicyDocument=policy)
+        restore, state = back_up(east, tmp_path), state_of(east)
+        assert restore[1].stat().st_size > 2 << 20 and "is a site" in error_of(east, *restore)
+    master_keys = tmp_path / "master.keys"
+    master_keys.touch(0o600)
+    master_keys.write_text(secrets.token_hex(32))
+    with Deployment() as deployment:
+        first, second, third = (node.configure(f'master_keys = "{master_keys}"\n') for node in deployment.nodes)
+        deployment.format().start()
+        first.control(*restore, check=True)
+        assert second.client(*keys, retries=5).put_object(Bucket="photos", Key="cat", Body=b"cat")["SSEKMSKeyId"] == "mine"
+        third.control(*restore, "--finish", check=True)
+        assert state_of(second) == state and "no other sites" in second.control("site", "status").stdout
 
 
 @pytest.mark.parametrize(

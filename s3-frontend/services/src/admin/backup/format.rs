@@ -11,6 +11,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// GET: a [`Page`]. POST: a [`Request`], answered with the [`Stage`]. Pages and requests are encrypted with the sender's secret key.
+/// DELETE abandons a restore.
 pub const PATH: &str = "/buckets/admin/v1/backup";
 /// Takes [`Page::next`].
 pub const FROM_PARAMETER: &str = "from";

@@ -59,6 +59,11 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
             })?;
             Ok(to_json(&restore::perform(call, parse_with_keys(&text)?).await?))
         }
+        Method::Delete => {
+            authorize(call)?;
+            restore::abandon(call).await?;
+            Ok(b"{}".to_vec())
+        }
         _ => Err(S3Error::from(Code::MethodNotAllowed).into()),
     }
 }
@@ -81,7 +86,7 @@ fn authorize(call: &Call<'_>) -> S3Result<String> {
 async fn page(call: &Call<'_>, from: &str) -> Result<Page, ObjectError> {
     let stored = records_to_export(call).await?;
     if concern(call).is_some() {
-        let why = "a backup would lack the rules that wait for `bucketsctl restore --finish`";
+        let why = "a backup would lack the rules that wait for `bucketsctl restore --finish`; if its file is lost, run `bucketsctl restore --abandon`";
         return Err(ObjectError::Conflict(why.to_owned()));
     }
     let source = Source {

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_engine::api::{IdentityChange, ObjectError, RemoteAccess, RemoteId};
 use buckets_identity::sites::{is_local, mend, rank, sealed_secret};
-use buckets_identity::{Account, RecordChange};
+use buckets_identity::{AccessKey, Account, RecordChange, Records, User, access_key_record, get};
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::server::call::Call;
 use bytes::Bytes;
@@ -138,11 +138,24 @@ pub(super) async fn restore(call: &Call<'_>, records: &[Record], goal: Stage) ->
             _ => prepared(call, record, present.as_deref()).await?,
         };
         if next.is_some() && next != present {
+            changes.extend(remove_keys_of_namesake(&stored, record).unwrap_or_default());
             changes.push(RecordChange { name: record.name.clone(), present, next });
         }
         call.env.yield_if_needed().await;
     }
     write(call, changes).await
+}
+
+/// If a user replaces another one with its name, the keys of that one stop working. No list would show them, and their names would stay taken.
+fn remove_keys_of_namesake(stored: &Records, record: &Record) -> Option<Vec<RecordChange>> {
+    let former: User = get(stored, record.name.strip_prefix("user/")?)?;
+    let restored: User = serde_json::from_str(&record.text).ok()?;
+    let is_lost = |access_key: &&String| {
+        let user = get::<AccessKey>(stored, access_key).and_then(|key| key.user);
+        user.is_some_and(|(_, id)| id == former.id && id != restored.id)
+    };
+    let names = former.keys.iter().filter(is_lost).map(|access_key| access_key_record(access_key));
+    Some(names.map(|name| RecordChange { present: stored.get(&name).cloned(), name, next: None }).collect())
 }
 
 fn unreadable(record: &Record) -> ObjectError {

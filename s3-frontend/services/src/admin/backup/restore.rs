@@ -109,6 +109,21 @@ async fn record(call: &Call<'_>, source: Source, stage: Stage) -> Result<Stage, 
     Ok(stage)
 }
 
+/// Forgets a restore that is not finished. What it has restored stays.
+pub(super) async fn abandon(call: &Call<'_>) -> Result<(), ObjectError> {
+    call.note_details(|| json!({ "abandonRestore": {} }));
+    // Fetches the newest records.
+    call.store.buckets().await?;
+    let present = call.access.callers.records().get(RESTORE_RECORD).cloned();
+    if concern(call).is_none() {
+        return Err(ObjectError::Conflict("this deployment has no unfinished restore".to_owned()));
+    }
+    records::recount(call).await?;
+    records::write(call, vec![RecordChange { name: RESTORE_RECORD.to_owned(), present, next: None }]).await?;
+    tracing::warn!(by = call.caller_name(), "the restore of a backup was abandoned");
+    Ok(())
+}
+
 /// A restore that is not finished.
 pub(in crate::admin) fn concern(call: &Call<'_>) -> Option<Concern> {
     let detail = match progress(call)?.stage {

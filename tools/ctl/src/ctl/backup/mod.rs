@@ -27,10 +27,11 @@ const PAUSES_MS: [u64; 5] = [100, 500, 1000, 2000, 4000];
 #[derive(Debug, clap::Args)]
 pub(super) struct RestoreArgs {
     /// The backup (- for standard input)
-    file: PathBuf,
+    #[arg(required_unless_present = "abandon")]
+    file: Option<PathBuf>,
     /// The file with its passphrase (- for standard input)
-    #[arg(long, value_name = "FILE")]
-    passphrase_file: PathBuf,
+    #[arg(long, value_name = "FILE", required_unless_present = "abandon")]
+    passphrase_file: Option<PathBuf>,
     /// The objects are copied: switch on lifecycle rules, replication, notifications and quotas
     #[arg(long)]
     finish: bool,
@@ -40,6 +41,9 @@ pub(super) struct RestoreArgs {
     /// Begin anew, even in a deployment with objects; this brings back keys and rights that were removed since the backup
     #[arg(long, conflicts_with = "finish")]
     force: bool,
+    /// Give up an unfinished restore whose backup is lost; what waits for --finish stays off
+    #[arg(long, conflicts_with_all = ["file", "passphrase_file", "finish", "skip", "force"])]
+    abandon: bool,
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -129,10 +133,13 @@ fn fetch(client: &AdminClient) -> Result<Backup, CtlError> {
 }
 
 pub(super) fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
-    if args.file == args.passphrase_file {
+    let (false, Some(file), Some(passphrase_file)) = (args.abandon, &args.file, &args.passphrase_file) else {
+        return abandon(&args.server.connect()?, out);
+    };
+    if file == passphrase_file {
         return other("the backup and its passphrase must come from different files");
     }
-    let mut backup = files::read_backup(&args.file, &files::read_passphrase(&args.passphrase_file)?)?;
+    let mut backup = files::read_backup(file, &files::read_passphrase(passphrase_file)?)?;
     if let Some(name) =
         args.skip.iter().find(|name| backup.buckets.iter().all(|bucket| bucket.name != **name))
     {
@@ -173,6 +180,14 @@ pub(super) fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, C
             out,
             "users, keys and buckets are restored; copy the objects, then repeat this command with --finish"
         )
+    })
+}
+
+fn abandon(client: &AdminClient, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    send(client, "DELETE", &[], b"")?;
+    out.show(&json!({ "abandoned": true }), |out| {
+        writeln!(out, "the restore is abandoned; set lifecycle rules, replication, notifications and quotas yourself")?;
+        writeln!(out, "a gateway bucket refuses writes until you remove the statement UntilTheRestoreIsFinished from its policy")
     })
 }
 

@@ -256,18 +256,17 @@ fn rules_of(value: &Value) -> Result<NotificationRules, Failure> {
 pub(crate) async fn check(shared: &Shared, field: &str, value: &Value) -> Result<(), Failure> {
     if field == ENCRYPTION {
         shared.store.check_master_key().await?;
-    } else if document_of(field) == Some(BucketDocument::Notification) {
-        if let Some(name) = rules_of(value)?
+    } else if document_of(field) == Some(BucketDocument::Notification)
+        && let Some(name) = rules_of(value)?
             .rules
             .iter()
             .map(|rule| target_of(&rule.arn).unwrap_or_default())
             .find(|name| !notification_targets::exists(shared, name))
-        {
-            return Err(format!(
-                "its notifications need the target {name} at this site: run `bucketsctl event target add` there"
-            )
-            .into());
-        }
+    {
+        return Err(format!(
+            "its notifications need the target {name} at this site: run `bucketsctl event target add` there"
+        )
+        .into());
     }
     Ok(())
 }

@@ -258,7 +258,6 @@ impl NotificationRules {
         if rules.len() > RULES_MAX {
             return Err(Code::MalformedXML.into());
         }
-        name_new_rules(&mut rules)?;
         for rule in &rules {
             if rule.events.is_empty() {
                 return Err(Code::MalformedXML.into());
@@ -270,6 +269,7 @@ impl NotificationRules {
                 return Err(S3Error::invalid_argument(message, KINDS[rule.kind].1, &rule.arn));
             }
         }
+        name_new_rules(&mut rules)?;
         Ok(NotificationRules { rules, has_feed, replication: None })
     }
 

@@ -283,10 +283,10 @@ fn a_client_hears_nothing_after_its_user_was_removed() {
         fixture.env.sleep(Duration::from_secs(3)).await;
         identities(&fixture, json!({ "removeUser": { "name": "alice" } })).await;
         fixture.env.sleep(Duration::from_secs(3)).await;
-        root.put("/bucket/after", "x").await.expect(200);
+        root.put("/bucket/too-late", "x").await.expect(200);
         for mut alice in watches {
             let heard = alice.reply("GET").await.expect(200).text();
-            assert!(heard.contains("before") && !heard.contains("after"), "{heard}");
+            assert!(heard.contains("before") && !heard.contains("too-late"), "{heard}");
         }
     });
 }

@@ -61,8 +61,8 @@ const TIPS: [(&[&str], &str); 18] = [
         "each node serves /metrics for Prometheus, which docs/reference/metrics.md describes",
     ),
     (
-        &["backup", "restore", "import"],
-        "`bucketsctl export` saves users and settings for `bucketsctl apply`, and `bucketsctl version restore` brings back an object",
+        &["backup", "import"],
+        "`bucketsctl export` saves users and settings for `bucketsctl restore` or `bucketsctl apply`, and `bucketsctl version restore` brings back an object",
     ),
     // Only some commands have them.
     (&["info", "show"], "`list` shows the details too"),

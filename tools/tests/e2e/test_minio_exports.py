@@ -283,6 +283,18 @@ def test_archives_that_people_have_edited(ours):
     assert ours.rights("shop") == set()
 
 
+@pytest.mark.parametrize(
+    "prefix, expected", [("<Prefix><![CDATA[a&b/]]></Prefix>", "a&b/"), ("<Prefix xml:space='preserve'>a/</Prefix>", "old/")]
+)
+def test_an_imported_rule_never_loses_its_prefix(ours, prefix, expected):
+    for condition in ("<Prefix>old/</Prefix>", prefix):
+        rule = f"<Rule><ID>a</ID><Status>Enabled</Status><Filter>{condition}</Filter><Expiration><Days>1</Days></Expiration></Rule>"
+        printed = ours.import_files("bucket", {"data/lifecycle.xml": f"<LifecycleConfiguration>{rule}</LifecycleConfiguration>"})
+    (stored,) = ours.s3.get_bucket_lifecycle_configuration(Bucket="data")["Rules"]
+    assert stored["Filter"] == {"Prefix": expected}
+    assert ("cannot be read" in printed) == (expected == "old/")
+
+
 def test_the_policies_of_a_directory_survive_both_ways(ours):
     users = {"uid=anna,dc=org": {"policy": "readonly"}, "uid=anna, DC=org": {"policy": "writeonly"}}
     ours.import_files("iam", {"stsuser_mappings.json": users, "group_mappings.json": {"cn=staff,dc=org": {"policy": "readwrite"}}})

@@ -8,14 +8,14 @@ use serde_json::{Map, Value};
 /// Nested elements that a document may have.
 const DEPTH_MAX: usize = 32;
 
-/// The root element's name and content. `None` if it is not valid XML.
+/// The root element's name and content. `None` if it is not valid XML, or has text beside elements or attributes.
 pub fn to_json(document: &[u8]) -> Option<(String, Value)> {
     let mut reader = Reader::from_reader(document);
     loop {
         match reader.read_event().ok()? {
             Event::Start(start) => return Some((name(&start), content(&mut reader, &start, DEPTH_MAX)?)),
             Event::Empty(start) => {
-                return Some((name(&start), with_attributes(&start, Map::new(), String::new())));
+                return Some((name(&start), with_attributes(&start, Map::new(), String::new())?));
             }
             Event::Eof => return None,
             _ => {}
@@ -35,16 +35,20 @@ fn content(reader: &mut Reader<&[u8]>, start: &BytesStart<'_>, depth: usize) -> 
                 let value = content(reader, &child, depth.checked_sub(1)?)?;
                 (name(&child), value)
             }
-            Event::Empty(child) => (name(&child), with_attributes(&child, Map::new(), String::new())),
+            Event::Empty(child) => (name(&child), with_attributes(&child, Map::new(), String::new())?),
             Event::Text(part) => {
                 text.push_str(&part.decode().ok()?);
+                continue;
+            }
+            Event::CData(part) => {
+                text.push_str(str::from_utf8(&part).ok()?);
                 continue;
             }
             Event::GeneralRef(name) => {
                 text.push(referenced_character(&name)?);
                 continue;
             }
-            Event::End(_) => return Some(with_attributes(start, elements, text)),
+            Event::End(_) => return with_attributes(start, elements, text),
             Event::Eof => return None,
             _ => continue,
         };
@@ -57,7 +61,7 @@ fn content(reader: &mut Reader<&[u8]>, start: &BytesStart<'_>, depth: usize) -> 
 }
 
 /// Namespaces are left out: S3 has one.
-fn with_attributes(start: &BytesStart<'_>, mut elements: Map<String, Value>, text: String) -> Value {
+fn with_attributes(start: &BytesStart<'_>, mut elements: Map<String, Value>, text: String) -> Option<Value> {
     for attribute in start.attributes().flatten() {
         let key = String::from_utf8_lossy(attribute.key.as_ref()).into_owned();
         if !key.starts_with("xmlns") {
@@ -65,9 +69,13 @@ fn with_attributes(start: &BytesStart<'_>, mut elements: Map<String, Value>, tex
             elements.insert(format!("@{key}"), Value::String(value));
         }
     }
+    let is_blank = text.trim().is_empty();
+    if !elements.is_empty() {
+        // An object has no place for text, and a lifecycle rule that lost its prefix would apply to all objects.
+        return is_blank.then_some(Value::Object(elements));
+    }
     // Prefixes and tags may begin or end with a space. Line breaks come from servers that indent their documents.
-    let text = if text.trim().is_empty() && text.contains('\n') { String::new() } else { text };
-    if elements.is_empty() { Value::String(text) } else { Value::Object(elements) }
+    Some(Value::String(if is_blank && text.contains('\n') { String::new() } else { text }))
 }
 
 /// Writes a setting as [`to_json`] would, so that both can be compared: numbers and switches as text, and a single element without a list.
@@ -124,6 +132,13 @@ fn write(writer: &mut Writer<Vec<u8>>, name: &str, value: &Value) -> std::io::Re
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn no_text_is_dropped() {
+        assert_eq!(to_json(b"<A><B>a<![CDATA[&b]]>/</B></A>").unwrap().1, json!({ "B": "a&b/" }));
+        assert_eq!(to_json(b"<A><B xml:space='preserve'>a/</B></A>"), None);
+        assert_eq!(to_json(b"<A><B/>a/</A>"), None);
+    }
 
     #[test]
     fn documents_survive_both_ways() {

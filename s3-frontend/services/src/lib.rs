@@ -5,6 +5,9 @@
 mod admin;
 mod batch;
 mod events;
+#[cfg(feature = "fuzz")]
+#[doc(hidden)]
+pub mod fuzz;
 #[doc(hidden)]
 pub mod minio_format;
 mod notification_targets;

@@ -4,6 +4,7 @@ use crate::select;
 use buckets_policy::{
     Action, BUILTIN_POLICIES, Document, Effort, Policies, PolicyKind, Principal, Request, Resource, decide,
 };
+use buckets_s3_services::fuzz as services;
 use std::net::IpAddr;
 
 /// A parser of untrusted data.
@@ -73,6 +74,15 @@ pub const TARGETS: &[Target] = &[
         run: buckets_minio_drives::fuzz::metadata,
         seeds: buckets_minio_drives::fuzz::metadata_seeds,
     },
+    Target { name: "minio-archive", run: services::minio_archive, seeds: services::minio_archive_seeds },
+    Target {
+        name: "minio-identities",
+        run: services::minio_identities,
+        seeds: services::minio_identities_seeds,
+    },
+    Target { name: "minio-setting", run: services::minio_setting, seeds: services::minio_setting_seeds },
+    Target { name: "minio-config", run: services::minio_config, seeds: services::minio_config_seeds },
+    Target { name: "dn", run: services::dn, seeds: services::dn_seeds },
     Target { name: "format-file", run: format_file, seeds: format_files },
     Target { name: "topology", run: topology, seeds: topologies },
     Target { name: "policy", run: policy, seeds: policies },

@@ -9,7 +9,7 @@ mod answer;
 mod audit;
 mod backlog;
 pub(crate) mod cluster;
-mod config;
+pub(crate) mod config;
 mod encrypted_body;
 pub(crate) mod encryption;
 mod groups;

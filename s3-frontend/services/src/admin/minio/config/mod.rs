@@ -2,6 +2,8 @@
 //!
 //! What must hold: only administrators of the deployment get an answer. It has the values in force, wherever they come from.
 
+#[cfg(feature = "fuzz")]
+pub(crate) mod fuzz;
 mod line;
 mod subsystems;
 mod targets;

@@ -1,0 +1,87 @@
+//! Entry points for tools/fuzz.
+
+pub use crate::admin::minio::config::fuzz::{minio_config, minio_config_seeds};
+
+use crate::minio_format::archive::{self, Files};
+use crate::minio_format::users::{Export, SECTIONS, file_name};
+use crate::minio_format::{buckets, notification_targets, policy, xml};
+use buckets_identity::directory::normalized_dn;
+use std::collections::BTreeMap;
+
+const ARCHIVE_BYTES_MAX: usize = 4096;
+/// One line for each of [`SECTIONS`].
+const IDENTITIES: &str = r#"{"p":{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":["s3:Get*"],"Resource":["arn:aws:s3:::b/${ldap:username}/*"]}]}}
+{"alice":{"secretKey":"secret-of-alice","status":"enabled"}}
+{"staff":{"status":"disabled","members":["alice"]}}
+{"key":{"parent":"alice","secretKey":"secret-of-key","sessionPolicy":{"Statement":[{"Effect":"Deny","Action":"admin:*"}]},"expiration":"2030-01-31T00:00:00Z"}}
+{"alice":{"policy":"p,readonly"}}
+{"staff":{"policy":"p"},"cn=staff,dc=org":{"policy":"p"}}
+{"uid=anna,dc=org":{"policy":"p"}}"#;
+
+fn files_of(lines: &[u8]) -> Files {
+    SECTIONS.into_iter().map(file_name).zip(lines.split(|byte| *byte == b'\n').map(Vec::from)).collect()
+}
+
+/// No damage changes a file unnoticed.
+pub fn minio_archive(data: &[u8]) {
+    let Ok(files) = archive::unpack(data, ARCHIVE_BYTES_MAX, |_, name| Some(name.to_owned())) else { return };
+    for content in files.values().filter(|content| !content.is_empty()) {
+        assert!(IDENTITIES.lines().any(|line| line.as_bytes() == content));
+    }
+}
+
+pub fn minio_archive_seeds() -> Vec<Vec<u8>> {
+    archive::pack(&files_of(IDENTITIES.as_bytes())).into_iter().collect()
+}
+
+/// The lines of the input are the files of an archive, whose checksums would stop nearly all mutations.
+pub fn minio_identities(data: &[u8]) {
+    let Ok(mut export) = Export::of(&files_of(data)) else {
+        return assert_ne!(data, IDENTITIES.as_bytes());
+    };
+    export.remove_built_in_policies();
+    export.add_groups_for_ldap(normalized_dn);
+    export.identities(|_| true, &|_| ());
+    export.new_users(|_| true);
+    export.new_keys("root", |_| true, &|_| ());
+}
+
+pub fn minio_identities_seeds() -> Vec<Vec<u8>> {
+    vec![IDENTITIES.into()]
+}
+
+/// Reads the input as each kind of a bucket's settings.
+pub fn minio_setting(data: &[u8]) {
+    let _ = buckets::parse_quota(data);
+    if let Ok(Some(value)) = buckets::parse_setting("policy", data) {
+        policy::translate_bucket_policy("b", &mut BTreeMap::from([("policy".to_owned(), value)]));
+    }
+    if let Ok(Some(mut value)) = buckets::parse_setting("lifecycle", data) {
+        buckets::note_versioning("b", &value, &|_| ());
+        buckets::add_missing_filters(&mut value);
+        notification_targets::arns(&mut value);
+        xml::to_xml("Setting", &value);
+    }
+}
+
+pub fn minio_setting_seeds() -> Vec<Vec<u8>> {
+    let texts = [
+        r#"{"quota":1024,"size":0}"#,
+        r#"{"Statement":[{"Effect":"Allow","Principal":{"AWS":["*"]},"Action":["s3:ListBucket"],"Resource":["arn:aws:s3:::b"],
+            "Condition":{"StringLike":{"s3:prefix":["${aws:username}/*"]},"IpAddress":{"aws:SourceIp":"192.0.2.0/24"}}}]}"#,
+        "<L xmlns='s3'><Rule><Prefix><![CDATA[a]]>&amp;&#47;</Prefix></Rule><Rule id='2'><Status/></Rule></L>",
+        "<V><Status>Enabled</Status><ExcludedPrefixes><Prefix>a</Prefix></ExcludedPrefixes></V>",
+        "<N><QueueConfiguration><Queue>arn:minio:sqs::a:webhook</Queue></QueueConfiguration></N>",
+    ];
+    texts.map(Vec::from).into()
+}
+
+/// The one spelling of a DN is its own.
+pub fn dn(data: &[u8]) {
+    let Some(dn) = normalized_dn(&String::from_utf8_lossy(data)) else { return };
+    assert_eq!(normalized_dn(&dn), Some(dn));
+}
+
+pub fn dn_seeds() -> Vec<Vec<u8>> {
+    [r"CN = Example\2C J\C3\B6rg+uid=j , DC=org", r"2.5.4.3=\#a\,ou=b\\\ ,dc=org"].map(Vec::from).into()
+}

@@ -422,7 +422,7 @@ fn an_accepted_stream_can_move_to_another_core() {
     on_core(|env| async move {
         let (mut stream, client) = one_connection(&env, |mut socket| {
             socket.write_all(b"hello").unwrap();
-            std::thread::sleep(Duration::from_millis(20));
+            socket.read_exact(&mut [0]).unwrap();
             socket.write_all(b"and more").unwrap();
             let mut answer = Vec::new();
             socket.read_to_end(&mut answer).unwrap();
@@ -433,6 +433,8 @@ fn an_accepted_stream_can_move_to_another_core() {
         assert_eq!(stream.read(&mut hello).await.unwrap(), 5);
         // A cancelled wait does not prevent the move.
         assert!(env.timeout(Duration::from_millis(1), stream.read(&mut hello)).await.is_none());
+        // Only now may the client go on, however long this thread had to wait for a CPU.
+        stream.write_all(b"!").await.unwrap();
         to_other.send(stream.detach().unwrap()).unwrap();
         assert_eq!(joined(&env, client).await, b"and more");
     });

@@ -128,6 +128,11 @@ const FOUND: &[(u64, &str)] = &[
         31551,
         "sites=1 joined=1 nodes=1 disks=3 partitions=1 level=6 keys=24 sizes=19 queue=1000 skew=0 day=30 pack=0 acls=0 buckets=plain,plain; open-tier:0.2.0.852 transition:0.4.14.461 share-across-tier:0.4.13.57",
     ),
+    // A site that starts while it is cut off can remove its tier only after another site has answered.
+    (
+        1,
+        "sites=2 joined=1 nodes=1 disks=1 partitions=1 level=9 keys=2 sizes=23 queue=1000 day=30 buckets=plain; put:1.0.0.1 settle:1.0.0.1 open-tier:1.0.0.188 share-across-tier:1.0.0.1 isolate-site:1.0.0.1 crash-site:1.0.0.644 remove-tier:1.0.0.1",
+    ),
 ];
 
 #[test]

@@ -75,6 +75,10 @@ pub fn remove_tier(run: &mut Run, &Target { site, .. }: &Target) -> Option<()> {
     end_intelligent_tiering(run, site);
     begin_emptying(run, site);
     run.let_work_finish(site);
+    if run.are_sites_cut {
+        // After a start, a site deletes nothing in its tier until another one answers.
+        run.settle();
+    }
     remove_with(run, site, &admin(REMOTES_PATH, json!({ "removeTier": { "name": TIER } })));
     let left = Vec::from_iter(run.sites[site].stores.named(TIER_STORE).state().objects.keys().cloned());
     assert!(left.is_empty(), "a removed tier has {left:?}");

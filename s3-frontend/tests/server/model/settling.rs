@@ -59,7 +59,9 @@ impl Run {
                     _ if self.state.is_shared(&target.bucket) => {
                         let target = target.with_key(&key);
                         self.compare_key(&target);
-                        has_deleted_key |= self.state.history(&target).versions.is_empty();
+                        // A key that a rule may remove stays in doubt, and is compared again when the rule is gone.
+                        has_deleted_key |= !self.state.bucket(&target).may_expire(&key)
+                            && self.state.history(&target).versions.is_empty();
                     }
                     _ => drop(self.check_key(&target.with_key(&key))),
                 }

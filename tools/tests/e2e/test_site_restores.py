@@ -2,11 +2,12 @@
 
 import contextlib
 import shutil
+import subprocess
 
 import pytest
 
 from bodies import MIB, body
-from bucketsd import wait_until
+from bucketsd import BINARIES, clean_environment, wait_until
 from deployment import Deployment
 from site_deployments import Site, deployments
 from test_declared import SECRET, declare, names
@@ -70,6 +71,29 @@ def test_deletions_in_a_tier_and_at_a_target_wait_after_a_start_until_it_is_conf
         west.control("site", "confirm", check=True)
         wait_until(lambda: not remote.keys("tier") and not remote.keys("copied"), seconds=120)
         assert "bucketsctl site confirm" not in commands(west)
+
+
+def test_the_commands_that_end_a_tier_say_that_the_site_is_not_confirmed(tmp_path):
+    with sites_with_a_tier() as (east, west, remote), open(tmp_path / "told", "w") as told:
+        refused = west.control("tier", "remove", "COLD").stderr
+        assert "still holds data" in refused and "site" not in refused
+        east.kill()
+        west.terminate()
+        west.start()
+        assert "bucketsctl site confirm" in west.control("tier", "remove", "COLD").stderr
+
+        root = {"BUCKETS_ROOT_ACCESS_KEY": west.access_key, "BUCKETS_ROOT_SECRET_KEY": west.secret_key}
+        command = [BINARIES / "bucketsctl", "tier", "empty", "COLD", "--endpoint", west.endpoint]
+        with subprocess.Popen(command, env=clean_environment() | root, stderr=told) as emptying:
+            try:
+                wait_until(lambda: "bucketsctl site confirm" in (tmp_path / "told").read_text())
+                west.control("site", "confirm", check=True)
+                assert emptying.wait(120) == 0
+            finally:
+                emptying.kill()
+        west.control("tier", "remove", "COLD", check=True)
+        assert not remote.keys("tier")
+        assert west.client().get_object(Bucket="photos", Key="cold")["Body"].read() == BODY
 
 
 def test_a_restored_site_names_the_objects_that_its_tier_no_longer_has():

@@ -5,7 +5,7 @@
 //! - Keys get into no answer, error, log or audit entry. A location gets there only after its check, which refuses a password in it.
 
 use super::{AdminResult, Refused, check_deployment};
-use crate::remotes;
+use crate::{remotes, sites};
 use buckets_admin_api::{
     GatewayCache, IntelligentTiering, RemoteChange, RemoteKeys, RemoteKind, RemoteLocation, Remotes,
 };
@@ -112,7 +112,7 @@ async fn apply(call: &Call<'_>, request: RemoteChange) -> AdminResult<()> {
         }
         RemoteChange::EmptyTier { name } => store.drain_tier(&name, true).await?,
         RemoteChange::StopEmptyingTier { name } => store.drain_tier(&name, false).await?,
-        RemoteChange::RemoveTier { name } => store.remove_tier(&name).await?,
+        RemoteChange::RemoveTier { name } => remove_tier(call, &name).await?,
         RemoteChange::AbandonTier { name } => store.abandon_tier(&name).await?,
         RemoteChange::SetIntelligentTiering(setting) => {
             let setting =
@@ -156,6 +156,21 @@ async fn apply(call: &Call<'_>, request: RemoteChange) -> AdminResult<()> {
         }
     }
     Ok(())
+}
+
+async fn remove_tier(call: &Call<'_>, name: &str) -> Result<(), ObjectError> {
+    match call.store.remove_tier(name).await {
+        Err(ObjectError::Conflict(why)) if call.store.is_unconfirmed_site() => {
+            let until = match sites::awaits_confirmation(call) {
+                true => {
+                    "another site answers; if it was not restored from a backup, run `bucketsctl site confirm`"
+                }
+                false => "it has caught up with the others; see `bucketsctl site status`",
+            };
+            Err(ObjectError::Conflict(format!("{why}; this site deletes nothing in its tiers until {until}")))
+        }
+        result => result,
+    }
 }
 
 /// Refuses a tier and a gateway bucket in the same place. It catches mistakes: other names of the same server are not recognized.

@@ -117,11 +117,7 @@ pub(super) fn run(command: TierCommand, out: &mut Output<'_>) -> Result<Exit, Ct
         TierCommand::Empty { tier: TierArgs { name, server }, stop: false } => {
             let client = server.connect()?;
             client.change_remote(&RemoteChange::EmptyTier { name: name.clone() })?;
-            if client.info().is_ok_and(|info| info.throttle.paused) {
-                tell(format_args!(
-                    "bucketsctl: moves are paused, so data only returns after: bucketsctl job resume"
-                ));
-            }
+            tell_what_holds_up(&client);
             wait_until_empty(&client, &name)?;
             out.show(&Confirmation::Changed(&name), |out| {
                 writeln!(
@@ -168,6 +164,18 @@ fn table(tiers: &[RemoteInfo]) -> Table {
         ]);
     }
     table
+}
+
+/// Names what keeps a tier from becoming empty although its store works.
+fn tell_what_holds_up(client: &AdminClient) {
+    const CONFIRM: &str = "bucketsctl site confirm";
+    let Ok(info) = client.info() else { return };
+    if info.throttle.paused {
+        tell(format_args!("bucketsctl: moves are paused, so data only returns after: bucketsctl job resume"));
+    }
+    if let Some(concern) = info.attention.iter().find(|concern| concern.command.as_deref() == Some(CONFIRM)) {
+        tell(format_args!("bucketsctl: {}; {}: {CONFIRM}", concern.title, concern.detail));
+    }
 }
 
 fn wait_until_empty(client: &AdminClient, name: &str) -> Result<(), CtlError> {

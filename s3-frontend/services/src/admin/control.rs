@@ -1,11 +1,11 @@
 //! S3 Control, AWS's API for whole accounts: <https://docs.aws.amazon.com/AmazonS3/latest/API/API_Operations_AWS_S3_Control.html>.
 //! Served are the public access block of the caller's account, and the tags of buckets, for which Terraform asks here first.
 
-use super::identity_change::{ChangeError, change};
+use super::identity_change::{ChangeError, change, with_newest_records};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::http::head::Method;
 use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
-use buckets_s3_core::protocol::s3::error::{Code, S3Result};
+use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::protocol::s3::names::Resource;
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::op::bucket_tagging;
@@ -57,7 +57,7 @@ async fn public_access_block(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3R
         _ => return Err(Code::MethodNotAllowed.into()),
     };
     // The caller may have lost the permission while the body arrived.
-    let call = &call.with_newest_caller()?;
+    let call = &with_newest_records::<S3Error>(call).await?;
     check(call, Action::PutAccountPublicAccessBlock)?;
     let account = call.account();
     let changed = change(call, |edit| {

@@ -2,7 +2,7 @@
 
 use super::limits::{from_record, limit};
 use super::{AdminResult, Refused, definitions, missing, read_json};
-use crate::admin::identity_change::{ChangeError, change};
+use crate::admin::identity_change::{ChangeError, change, with_newest_records};
 use crate::admin::session_key::seal_session;
 use crate::usage_reports;
 use base64::Engine;
@@ -48,7 +48,11 @@ pub(super) async fn answer_request(
         None => call.notes.only_reads.set(Some(true)),
     }
     // The sender may have lost the permission while the body arrived.
-    let answer = serve(&call.with_newest_caller()?, request).await?;
+    let newest = match change {
+        Some(_) => with_newest_records::<Refused>(call).await?,
+        None => call.with_newest_caller()?,
+    };
+    let answer = serve(&newest, request).await?;
     if let Some(change) = change {
         tracing::info!(by = call.caller_name(), client, %change, "identities were changed");
     }

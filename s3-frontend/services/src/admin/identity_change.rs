@@ -3,6 +3,7 @@
 use super::unique_arns;
 use buckets_engine::api::{AccountId, IdentityChange, ObjectError};
 use buckets_identity::{Edit, IdentityError, Problem, RecordChange, account_of_record};
+use buckets_s3_core::protocol::s3::error::S3Error;
 use buckets_s3_core::server::call::Call;
 use bytes::Bytes;
 
@@ -29,7 +30,22 @@ fn check_space(call: &Call<'_>, changes: &[RecordChange]) -> Result<(), ChangeEr
     Err(ChangeError::Refused(IdentityError { problem: Problem::LimitExceeded, message }))
 }
 
-/// Makes a change. `decide` may run several times: it always sees the newest records.
+/// The same request, once this node has all acknowledged changes. It lacks some if it has just started or was cut off.
+///
+/// A request for a change begins with this. The root group compares the records that a change has read, but neither those of its caller nor
+/// those that have led to a refusal.
+pub(crate) async fn with_newest_records<'a, E>(call: &Call<'a>) -> Result<Call<'a>, E>
+where
+    E: From<ObjectError> + From<S3Error>,
+{
+    if call.caller.is_some() {
+        // This fetches the records.
+        Box::pin(call.store.buckets()).await?;
+    }
+    Ok(call.with_newest_caller()?)
+}
+
+/// Makes a change. `decide` runs again if the records that it has read are no longer the newest.
 pub(crate) async fn change<T>(
     call: &Call<'_>,
     decide: impl Fn(&mut Edit<'_>) -> Result<T, IdentityError>,

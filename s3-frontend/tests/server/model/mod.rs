@@ -20,6 +20,7 @@ mod permissions;
 mod plan;
 mod reading;
 mod removal;
+mod returned_node;
 mod run;
 mod settling;
 mod setup;
@@ -132,6 +133,11 @@ const FOUND: &[(u64, &str)] = &[
     (
         1,
         "sites=2 joined=1 nodes=1 disks=1 partitions=1 level=9 keys=2 sizes=23 queue=1000 day=30 buckets=plain; put:1.0.0.1 settle:1.0.0.1 open-tier:1.0.0.188 share-across-tier:1.0.0.1 isolate-site:1.0.0.1 crash-site:1.0.0.644 remove-tier:1.0.0.1",
+    ),
+    // A node that had just started refused a user, because it had not heard of the policy.
+    (
+        1081,
+        "sites=1 nodes=3 disks=1 partitions=1 level=9 keys=24 sizes=14 queue=1000 day=30 buckets=plain,plain; open-tier:0.0.11.507 lose-disk:0.4.2.547 switch-policy:0.0.22.516",
     ),
 ];
 

@@ -38,6 +38,7 @@ mod trace;
 mod traced_work;
 mod users;
 
+use super::identity_change::with_newest_records;
 use answer::{Answer, MinioResult, Refusal, VERSION_MISMATCH};
 use buckets_s3_core::protocol::http::head::Method::{Delete, Get, Post, Put};
 use buckets_s3_core::protocol::s3::error::S3Error;
@@ -108,6 +109,12 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         return Err(VERSION_MISMATCH.with_message(message));
     };
     audit::note(call, b"");
+    // Other POSTs, such as a restart, must also work without the root group.
+    let changes_records = match call.head.method() {
+        Post => request.starts_with("idp/") || request == "update-service-account",
+        method => matches!(method, Put | Delete),
+    };
+    let call = if changes_records { &with_newest_records::<Refusal>(call).await? } else { call };
     let tier = request.strip_prefix(tiers::PREFIX).unwrap_or_default();
     let answer = match (call.head.method(), request) {
         (Get, "info") => info::info(call).await,

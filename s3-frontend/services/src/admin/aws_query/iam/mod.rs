@@ -24,7 +24,7 @@ mod user;
 use super::error::{QueryError, QueryResult};
 use super::parameters::Parameters;
 use super::{Service, answer};
-use crate::admin::identity_change::change;
+use crate::admin::identity_change::{change, with_newest_records};
 use buckets_engine::api::IdentityRecords;
 use buckets_identity::{Caller, Edit, IdentityError, check_iam_name};
 use buckets_policy::{Action, IdentityKind, PolicyKind};
@@ -72,11 +72,12 @@ pub(super) async fn perform(
 ) -> QueryResult<answer::Result> {
     let action = Action::from_name(&format!("iam:{name}")).filter(|action| action.name() == name);
     let action = action.ok_or_else(|| QueryError::unknown_action(name, Service::Iam.version()))?;
+    let is_reading = super::only_reads(name);
+    let call = if is_reading { call } else { &with_newest_records::<QueryError>(call).await? };
     let caller = call.caller.as_deref().ok_or_else(QueryError::unsigned)?;
     let (records, account) = (call.access.callers.records(), &caller.identity.account);
     let parameters = &entity::with_stored_names(&records, account, action, parameters);
     let iam = Iam { call, caller, parameters, records, account };
-    let is_reading = super::only_reads(name);
     let is_temporary = caller.issued_unix_ms.is_some() && caller.identity.kind != IdentityKind::AssumedRole;
     if !is_reading && is_temporary {
         let message =

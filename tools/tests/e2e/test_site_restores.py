@@ -81,6 +81,8 @@ def test_the_commands_that_end_a_tier_say_that_the_site_is_not_confirmed(tmp_pat
         west.terminate()
         west.start()
         assert "bucketsctl site confirm" in west.control("tier", "remove", "COLD").stderr
+        refused = west.control("tier", "remove", "OTHER").stderr
+        assert "there is no tier" in refused and "site" not in refused
 
         root = {"BUCKETS_ROOT_ACCESS_KEY": west.access_key, "BUCKETS_ROOT_SECRET_KEY": west.secret_key}
         command = [BINARIES / "bucketsctl", "tier", "empty", "COLD", "--endpoint", west.endpoint]

@@ -158,9 +158,10 @@ async fn apply(call: &Call<'_>, request: RemoteChange) -> AdminResult<()> {
     Ok(())
 }
 
+/// Where a refusal recommends `tier empty`, it also says what that command would wait for.
 async fn remove_tier(call: &Call<'_>, name: &str) -> Result<(), ObjectError> {
     match call.store.remove_tier(name).await {
-        Err(ObjectError::Conflict(why)) if call.store.is_unconfirmed_site() => {
+        Err(ObjectError::Conflict(why)) if call.store.is_unconfirmed_site() && why.contains("tier empty") => {
             let until = match sites::awaits_confirmation(call) {
                 true => {
                     "another site answers; if it was not restored from a backup, run `bucketsctl site confirm`"

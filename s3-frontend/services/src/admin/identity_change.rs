@@ -32,8 +32,8 @@ fn check_space(call: &Call<'_>, changes: &[RecordChange]) -> Result<(), ChangeEr
 
 /// The same request, once this node has all acknowledged changes. It lacks some if it has just started or was cut off.
 ///
-/// A request for a change begins with this. The root group compares the records that a change has read, but neither those of its caller nor
-/// those that have led to a refusal.
+/// A request for a change needs this once its body has arrived. The root group compares the records that a change has read, but neither those
+/// of its caller nor those that have led to a refusal.
 pub(crate) async fn with_newest_records<'a, E>(call: &Call<'a>) -> Result<Call<'a>, E>
 where
     E: From<ObjectError> + From<S3Error>,

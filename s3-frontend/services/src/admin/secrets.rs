@@ -1,7 +1,7 @@
 //! The part of the admin API that is about the secrets and master keys of the deployment.
 
-use super::{AdminResult, check_deployment};
-use crate::admin::identity_change::change;
+use super::{AdminResult, Refused, check_deployment};
+use crate::admin::identity_change::{change, with_newest_records};
 use crate::notification_targets;
 use crate::replication::stored_targets::StoredTarget;
 use buckets_admin_api::{Concern, DeploymentKeyInfo, RenewedSecrets, ReplacedDeploymentKey, Severity};
@@ -17,9 +17,16 @@ const KEYS_PER_CHANGE: usize = 500;
 /// Access keys that `info` tries to decrypt. A lost secret affects all that existed, so a sample shows it.
 const KEYS_TRIED_MAX: usize = 200;
 
+/// The request as of now, if its sender may change the keys of the deployment.
+async fn authorized<'a>(call: &Call<'a>) -> AdminResult<Call<'a>> {
+    let call = with_newest_records::<Refused>(call).await?;
+    check_deployment(&call, Action::KMSCreateKey)?;
+    Ok(call)
+}
+
 /// Encrypts what is stored with the deployment's current secret.
 pub(super) async fn renew_secrets(call: &Call<'_>) -> AdminResult<RenewedSecrets> {
-    check_deployment(call, Action::KMSCreateKey)?;
+    let call = &authorized(call).await?;
     let renew = |name: &str, sealed: &[u8]| call.store.renew_secret(name, sealed);
     call.store.check_same_secret().await?;
     call.store.add_master_keys().await?;
@@ -38,7 +45,7 @@ pub(super) async fn renew_secrets(call: &Call<'_>) -> AdminResult<RenewedSecrets
 
 /// Removes the master keys that are not in use any more.
 pub(super) async fn drop_former_master_keys(call: &Call<'_>) -> AdminResult<()> {
-    check_deployment(call, Action::KMSCreateKey)?;
+    let call = &authorized(call).await?;
     call.store.drop_former_master_keys().await?;
     tracing::info!(by = call.caller_name(), "the old master keys were removed");
     Ok(())
@@ -46,7 +53,7 @@ pub(super) async fn drop_former_master_keys(call: &Call<'_>) -> AdminResult<()> 
 
 /// Replaces the key that encrypts the data keys of new objects.
 pub(super) async fn replace_deployment_key(call: &Call<'_>) -> AdminResult<ReplacedDeploymentKey> {
-    check_deployment(call, Action::KMSCreateKey)?;
+    let call = &authorized(call).await?;
     let replaced = call.store.replace_deployment_key().await?;
     tracing::info!(
         by = call.caller_name(),
@@ -58,7 +65,7 @@ pub(super) async fn replace_deployment_key(call: &Call<'_>) -> AdminResult<Repla
 
 /// Goes on with a new key after the master keys were lost.
 pub(super) async fn set_aside_deployment_key(call: &Call<'_>) -> AdminResult<ReplacedDeploymentKey> {
-    check_deployment(call, Action::KMSCreateKey)?;
+    let call = &authorized(call).await?;
     let replaced = call.store.set_aside_deployment_key().await?;
     tracing::warn!(
         by = call.caller_name(),

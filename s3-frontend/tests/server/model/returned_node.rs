@@ -4,7 +4,10 @@ use super::deployment::S3_PORT;
 use super::run::{Run, USER_SECRET, admin};
 use crate::client::{Client, Reply, Request};
 use crate::fixture::{ACCESS_KEY, SECRET_KEY};
-use buckets_admin_api::IDENTITIES_PATH;
+use buckets_admin_api::{
+    FORMER_MASTER_KEYS_PATH, IDENTITIES_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH,
+    SET_ASIDE_DEPLOYMENT_KEY_PATH,
+};
 use buckets_env::sim::sweep;
 use serde_json::json;
 use std::net::SocketAddr;
@@ -12,12 +15,17 @@ use std::net::SocketAddr;
 const ROOT: (&str, &str) = (ACCESS_KEY, SECRET_KEY);
 const RETURNED: usize = 1;
 
-fn send(run: &Run, node: usize, (access_key, secret_key): (&str, &str), request: Request) -> Reply {
+fn connect(run: &Run, node: usize, (access_key, secret_key): (&str, &str)) -> Client {
     let (client, ip) = (run.simulation.node("client"), run.sites[0].nodes[node].machine.ip());
     client.run(0, async |env| {
         let stream = client.connect(SocketAddr::new(ip, S3_PORT)).await.unwrap();
-        Client::new(env, stream, access_key, secret_key).send(request).await
+        Client::new(env, stream, access_key, secret_key)
     })
+}
+
+fn send(run: &Run, node: usize, keys: (&str, &str), request: Request) -> Reply {
+    let mut client = connect(run, node, keys);
+    run.simulation.node("client").run(0, |_| client.send(request))
 }
 
 fn add_user(name: &str) -> Request {
@@ -25,7 +33,7 @@ fn add_user(name: &str) -> Request {
     admin(IDENTITIES_PATH, json!({ "addUser": user }))
 }
 
-/// One request for each API.
+/// One request for each API that can revoke a key.
 fn removals(name: &str) -> [Request; 3] {
     let form = format!("Action=DeleteAccessKey&Version=2010-05-08&UserName={name}&AccessKeyId={name}");
     let of_iam = Request::new("POST", "/").service("iam").body(form);
@@ -38,6 +46,11 @@ fn removals(name: &str) -> [Request; 3] {
 
 /// Three nodes with the users alice and bob. [`RETURNED`] is ready, but has missed `change`.
 fn after_missed(seed: u64, change: &Request) -> Run {
+    begun_and_missed(seed, |_| (), change).0
+}
+
+/// The same, with `begin` just before the change.
+fn begun_and_missed<T>(seed: u64, begin: impl Fn(&Run) -> T, change: &Request) -> (Run, T) {
     let setup = "sites=1 nodes=3 disks=1 partitions=1 level=9 day=3600 buckets=plain".parse().unwrap();
     let try_to_miss = |attempt: u64| {
         let mut run = Run::start(seed, &setup, false);
@@ -52,9 +65,10 @@ fn after_missed(seed: u64, change: &Request) -> Run {
             run.sites[0].usable_nodes().contains(&RETURNED)
         };
         assert!((0..10_000).any(is_ready));
+        let begun = begin(&run);
         assert!(send(&run, 0, ROOT, change.clone()).status < 300);
         let known = |node: usize| run.sites[0].nodes[node].store()?.newer_identities(&Default::default());
-        (known(0) != known(RETURNED)).then_some(run)
+        (known(0) != known(RETURNED)).then_some((run, begun))
     };
     (0..10).find_map(try_to_miss).expect("the node misses the change")
 }
@@ -71,13 +85,57 @@ fn it_revokes_a_key_that_it_has_not_heard_of() {
     });
 }
 
+fn other_changes() -> Vec<Request> {
+    let of_minio = |method, path: &str| Request::new(method, &format!("/minio/admin/v3/{path}"));
+    let members = json!({ "group": "team", "members": ["bob"], "isRemove": false });
+    vec![
+        of_minio("PUT", "update-group-members").body(members.to_string()),
+        of_minio("PUT", "set-group-status?group=team&status=disabled"),
+        of_minio("PUT", "set-user-status?accessKey=bob&status=disabled"),
+        of_minio("PUT", "set-user-or-group-policy?userOrGroup=bob&policyName=readonly&isGroup=false"),
+        of_minio("PUT", "add-canned-policy?name=new").body("{}"),
+        of_minio("DELETE", "remove-canned-policy?name=new"),
+        of_minio("DELETE", "delete-service-account?accessKey=bob"),
+        Request::new("DELETE", "/v20180820/configuration/publicAccessBlock")
+            .header("x-amz-account-id", "000000000000"),
+        Request::new("POST", RENEW_SECRETS_PATH),
+        Request::new("POST", REPLACE_DEPLOYMENT_KEY_PATH),
+        Request::new("POST", SET_ASIDE_DEPLOYMENT_KEY_PATH),
+        Request::new("DELETE", FORMER_MASTER_KEYS_PATH),
+    ]
+}
+
 #[test]
 fn it_takes_no_change_from_an_administrator_who_was_removed() {
     sweep(0..2, |seed| {
-        for removal in removals("bob") {
+        for change in removals("bob").into_iter().chain(other_changes()) {
             let run = after_missed(seed, &removals("alice")[0]);
-            send(&run, RETURNED, ("alice", USER_SECRET), removal).expect(403);
+            let answer = send(&run, RETURNED, ("alice", USER_SECRET), change.clone()).text();
+            let is_unknown =
+                ["InvalidAccessKeyId", "InvalidClientTokenId"].iter().any(|code| answer.contains(code));
+            assert!(is_unknown, "{}: {answer}", change.target);
             send(&run, 0, ("bob", USER_SECRET), Request::new("GET", "/")).expect(200);
+        }
+    });
+}
+
+#[test]
+fn the_administrator_may_have_been_removed_while_the_body_was_on_its_way() {
+    sweep(0..2, |seed| {
+        for change in [add_user("carol"), removals("bob")[2].clone(), other_changes().remove(0)] {
+            let begin = |run: &Run| {
+                let mut alice = connect(run, RETURNED, ("alice", USER_SECRET));
+                let head = alice.sign(&change).head;
+                run.simulation.node("client").run(0, async |_| alice.stream.write_all(&head).await.unwrap());
+                run.wait(10);
+                alice
+            };
+            let (run, mut alice) = begun_and_missed(seed, begin, &removals("alice")[0]);
+            let reply = run.simulation.node("client").run(0, async |_| {
+                alice.stream.write_all(&change.body).await.unwrap();
+                alice.try_reply(&change.method).await.unwrap()
+            });
+            assert_eq!(reply.status, 403, "{}", change.target);
         }
     });
 }

@@ -15,10 +15,11 @@ mod restore;
 
 pub(super) use restore::concern;
 
-use super::AdminResult;
+use super::identity_change::with_newest_records;
 use super::minio::encryption::{Salt, decrypt_minio_answer, encrypt_minio_request};
 use super::remotes::parse_with_keys;
 use super::secrets::{audit_export, records_to_export};
+use super::{AdminResult, Refused};
 use buckets_engine::api::ObjectError;
 use buckets_s3_core::protocol::http::head::Method;
 use buckets_s3_core::protocol::json::to_json;
@@ -51,7 +52,8 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         Method::Post => {
             authorize(call)?;
             let encrypted = body.read_document(REQUEST_BYTES_MAX).await?.to_vec();
-            let secret_key = authorize(&call.with_newest_caller()?)?;
+            // Another node may have served the previous step.
+            let secret_key = authorize(&with_newest_records::<Refused>(call).await?)?;
             let text = call.store.compute(move || decrypt_minio_answer(&encrypted, &secret_key));
             let text = text.await.map_err(|_| ObjectError::SlowDown)?;
             let text = text.ok_or_else(|| {
@@ -60,7 +62,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
             Ok(to_json(&restore::perform(call, parse_with_keys(&text)?).await?))
         }
         Method::Delete => {
-            authorize(call)?;
+            authorize(&with_newest_records::<Refused>(call).await?)?;
             restore::abandon(call).await?;
             Ok(b"{}".to_vec())
         }

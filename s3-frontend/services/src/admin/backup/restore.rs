@@ -41,8 +41,6 @@ pub(super) async fn perform(
         };
         json!({ "restore": { "source": source, "goal": goal, "names": names } })
     });
-    // Another node may have served the previous step.
-    call.store.buckets().await?;
     let stage = progress(call).filter(|progress| progress.source == source).map(|progress| progress.stage);
     let stage = match (stage, goal, &step) {
         (_, Stage::Prepared, Step::Begin { force }) if *force || stage.is_none() => {
@@ -112,8 +110,6 @@ async fn record(call: &Call<'_>, source: Source, stage: Stage) -> Result<Stage, 
 /// Forgets a restore that is not finished. What it has restored stays.
 pub(super) async fn abandon(call: &Call<'_>) -> Result<(), ObjectError> {
     call.note_details(|| json!({ "abandonRestore": {} }));
-    // Fetches the newest records.
-    call.store.buckets().await?;
     let present = call.access.callers.records().get(RESTORE_RECORD).cloned();
     if concern(call).is_none() {
         return Err(ObjectError::Conflict("this deployment has no unfinished restore".to_owned()));

@@ -3,6 +3,7 @@
 use super::answer::{
     Answer, INVALID_ARGUMENT, MinioResult, NO_SUCH_SERVICE_ACCOUNT, NOT_IMPLEMENTED, Refusal, Status, parse,
 };
+use super::for_change;
 use super::instead::SESSIONS;
 use super::owner::Owner;
 use super::policies::time_text;
@@ -186,7 +187,7 @@ pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioRes
         Some(name) => Owner::named(call, &name),
         None => sender(call)?,
     };
-    let call = &call.with_newest_caller()?;
+    let call = &for_change(call).await?;
     owner.check_change(call, Action::CreateServiceAccount)?;
     call.check_may_create_key(owner == Owner::Root)?;
     let (account, records) = (call.account(), call.access.callers.records());
@@ -219,7 +220,7 @@ pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioRes
 pub(super) async fn update(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
     let (text, _) = encrypted_body::read(call, body).await?;
     let new: ChangedKey = parse(&text)?;
-    let call = &call.with_newest_caller()?;
+    let call = &for_change(call).await?;
     let (access_key, key) = requested_key(call)?;
     let owner = owner_of(&key);
     owner.check_change(call, Action::UpdateServiceAccount)?;

@@ -4,6 +4,7 @@ use super::answer::{
     Answer, GROUP_NOT_EMPTY, MinioResult, NO_SUCH_GROUP, NO_SUCH_USER, Refusal, Status, coded, parse,
 };
 use super::audit;
+use super::for_change;
 use super::users::{join, required};
 use crate::admin::identity_change::{ChangeError, change};
 use buckets_identity::{Group, IdentityError, Problem, User, get_of_account, list_of_account};
@@ -64,7 +65,7 @@ pub(super) async fn update_members(call: &Call<'_>, body: &mut RequestBody<'_>) 
     let document = body.read_document(SMALL_XML_BYTES_MAX).await?;
     audit::note(call, &document);
     let MemberChange { group, members, is_remove, group_status } = parse(&document)?;
-    let call = &call.with_newest_caller()?;
+    let call = &for_change(call).await?;
     call.check_admin(if is_remove { Action::RemoveUserFromGroup } else { Action::AddUserToGroup })?;
     let (account, members) = (call.account(), members.unwrap_or_default());
     let account = account.as_str();

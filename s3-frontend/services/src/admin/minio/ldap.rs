@@ -8,6 +8,7 @@ use super::answer::{
     POLICY_UNCHANGED, Refusal, parse,
 };
 use super::encrypted_body;
+use super::for_change;
 use super::policies::{Association, check_exists, time_text};
 use crate::admin::identity_change::change;
 use crate::minio_format::users::{LDAP_GROUP_PATH, LDAP_USER_PATH};
@@ -49,7 +50,7 @@ pub(super) async fn associate(call: &Call<'_>, body: &mut RequestBody<'_>, is_at
         find(call, kind, &name).await?.ok_or_else(|| missing.with_message(message))?.dn
     };
     // The body and the directory may have taken long.
-    let call = &call.with_newest_caller()?;
+    let call = &for_change(call).await?;
     call.check_admin(Action::AttachUserOrGroupPolicy)?;
     let changed = change(call, |edit| {
         let (name, group) = match group_for(edit.records(), DEFAULT_ACCOUNT, &dn) {

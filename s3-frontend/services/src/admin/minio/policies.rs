@@ -4,6 +4,7 @@ use super::answer::{
     Answer, INVALID_ARGUMENT, MinioResult, NO_SUCH_GROUP, NO_SUCH_POLICY, NO_SUCH_USER, POLICY_IN_USE,
     POLICY_UNCHANGED, coded, parse,
 };
+use super::for_change;
 use super::users::required;
 use super::{audit, encrypted_body};
 use crate::admin::identity_change::change;
@@ -69,7 +70,7 @@ pub(super) fn time_text(unix_ms: u64) -> String {
 pub(super) async fn put(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
     let document = body.read_document(SMALL_XML_BYTES_MAX).await?;
     audit::note(call, &document);
-    let call = &call.with_newest_caller()?;
+    let call = &for_change(call).await?;
     call.check_admin(Action::CreatePolicy)?;
     let (account, name) = (call.account(), required(call, "name")?);
     let text =
@@ -97,7 +98,7 @@ pub(super) async fn remove(call: &Call<'_>) -> MinioResult {
 /// Attaches or detaches policies. Those that are attached already, or are not attached, do not count; it is an error if none is left.
 pub(super) async fn associate(call: &Call<'_>, body: &mut RequestBody<'_>, is_attach: bool) -> MinioResult {
     let (text, key) = encrypted_body::read(call, body).await?;
-    let call = &call.with_newest_caller()?;
+    let call = &for_change(call).await?;
     call.check_admin(Action::AttachUserOrGroupPolicy)?;
     let Association { policies, user, group } = parse(&text)?;
     let holder = match (user.as_str(), group.as_str()) {

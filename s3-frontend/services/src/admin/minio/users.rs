@@ -4,6 +4,7 @@ use super::answer::{
     Answer, INVALID_ARGUMENT, MinioResult, NO_SUCH_POLICY, NO_SUCH_USER, Status, coded, parse,
 };
 use super::encrypted_body;
+use super::for_change;
 use super::owner::Owner;
 use crate::admin::identity_change::change;
 use base64::Engine;
@@ -76,7 +77,7 @@ pub(super) async fn info(call: &Call<'_>) -> MinioResult {
 pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
     let (text, _) = encrypted_body::read(call, body).await?;
     let new: NewUser = parse(&text)?;
-    let call = &call.with_newest_caller()?;
+    let call = &for_change(call).await?;
     call.check_admin(Action::CreateUser)?;
     call.check_may_create_key(false)?;
     call.check_may_replace_secret_key()?;

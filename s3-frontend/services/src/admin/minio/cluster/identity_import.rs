@@ -9,6 +9,7 @@ use super::identity_export::{INLINE_MARK, document_of};
 use super::transfer::{self, compute, log_differences, summary, unreadable};
 use crate::admin::identity_change::change;
 use crate::admin::minio::answer::{Answer, INVALID_ARGUMENT, MinioResult};
+use crate::admin::minio::for_change;
 use crate::admin::minio::ldap::LEVEL_OF_DN_POLICIES;
 use crate::admin::minio::owner::Owner;
 use crate::admin::minio::users::set_secret_key;
@@ -79,7 +80,7 @@ pub(in crate::admin::minio) async fn import_identities(
         }
     }
     let has_root_keys = steps.iter().any(|(_, step)| matches!(step, Step::Key { user: None, .. }));
-    let call = &call.with_newest_caller()?;
+    let call = &for_change(call).await?;
     authorize(call, has_root_keys)?;
     let refusals = try_all(call, &steps).await;
     if !refusals.is_empty() {

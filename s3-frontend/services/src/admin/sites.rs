@@ -4,8 +4,9 @@
 //! - Only administrators of the deployment see or change sites: a site gets all objects and keys.
 //! - Keys get into no answer, error, log or audit entry. A URL gets there only after it was accepted, because it could have a password.
 
+use super::identity_change::with_newest_records;
 use super::remotes::parse_with_keys;
-use super::{AdminResult, check_deployment};
+use super::{AdminResult, Refused, check_deployment};
 use crate::sites;
 use buckets_admin_api::{SiteRequest, Sites};
 use buckets_policy::Action;
@@ -36,7 +37,7 @@ pub(super) async fn confirm(call: &Call<'_>) -> AdminResult<()> {
 /// Makes a change, if the sender may.
 pub(super) async fn change(call: &Call<'_>, request: SiteRequest) -> AdminResult<()> {
     // The sender may have lost the permission while the body arrived.
-    let call = &call.with_newest_caller()?;
+    let call = &with_newest_records::<Refused>(call).await?;
     let (refused, accepted) = (described(&request, false), described(&request, true));
     call.note_details(|| refused);
     let action = match request {

@@ -6,7 +6,7 @@ use crate::client::{Client, Reply, Request};
 use crate::fixture::{ACCESS_KEY, SECRET_KEY};
 use buckets_admin_api::{
     FORMER_MASTER_KEYS_PATH, IDENTITIES_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH,
-    SET_ASIDE_DEPLOYMENT_KEY_PATH,
+    SET_ASIDE_DEPLOYMENT_KEY_PATH, SITES_PATH,
 };
 use buckets_env::sim::sweep;
 use serde_json::json;
@@ -44,7 +44,7 @@ fn removals(name: &str) -> [Request; 3] {
     ]
 }
 
-/// Three nodes with the users alice and bob. [`RETURNED`] is ready, but has missed `change`.
+/// Three nodes with the users alice and bob, and root's key `spare`. [`RETURNED`] is ready, but has missed `change`.
 fn after_missed(seed: u64, change: &Request) -> Run {
     begun_and_missed(seed, |_| (), change).0
 }
@@ -57,6 +57,8 @@ fn begun_and_missed<T>(seed: u64, begin: impl Fn(&Run) -> T, change: &Request) -
         for name in ["alice", "bob"] {
             send(&run, 0, ROOT, add_user(name)).expect(200);
         }
+        let key = json!({ "addKey": { "accessKey": "spare", "secretKey": USER_SECRET } });
+        send(&run, 0, ROOT, admin(IDENTITIES_PATH, key)).expect(200);
         run.sites[0].nodes[RETURNED].machine.crash();
         run.wait(5000 + 70 * attempt);
         run.sites[0].start(RETURNED);
@@ -98,6 +100,8 @@ fn other_changes() -> Vec<Request> {
         of_minio("DELETE", "delete-service-account?accessKey=bob"),
         Request::new("DELETE", "/v20180820/configuration/publicAccessBlock")
             .header("x-amz-account-id", "000000000000"),
+        of_minio("DELETE", "tier/COLD"),
+        admin(SITES_PATH, json!({ "remove": { "names": ["west"] } })),
         Request::new("POST", RENEW_SECRETS_PATH),
         Request::new("POST", REPLACE_DEPLOYMENT_KEY_PATH),
         Request::new("POST", SET_ASIDE_DEPLOYMENT_KEY_PATH),
@@ -138,4 +142,15 @@ fn the_administrator_may_have_been_removed_while_the_body_was_on_its_way() {
             assert_eq!(reply.status, 403, "{}", change.target);
         }
     });
+}
+
+#[test]
+fn a_revoked_key_of_root_gets_no_backup_and_restores_none() {
+    let removal = admin(IDENTITIES_PATH, json!({ "removeKey": { "accessKey": "spare" } }));
+    for method in ["GET", "POST", "DELETE"] {
+        let request = Request::new(method, "/buckets/admin/v1/backup");
+        let answer =
+            send(&after_missed(0, &removal), RETURNED, ("spare", USER_SECRET), request).expect(403).text();
+        assert!(answer.contains("InvalidAccessKeyId"), "{method}: {answer}");
+    }
 }

@@ -42,6 +42,8 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
             audit_export(call);
             let secret_key = authorize(call)?;
             let page = page(call, call.query(FROM_PARAMETER).unwrap_or_default()).await?;
+            // The page has the newest records, in which the sender's key may be revoked.
+            authorize(&call.with_newest_caller()?)?;
             let mut salt = Salt::default();
             salt.chunks_mut(16).for_each(|half| half.copy_from_slice(&call.env.random_id()));
             tracing::info!(by = call.caller_name(), "secret keys were exported");

@@ -100,7 +100,7 @@ pub(crate) fn refuse(context: &RequestContext<'_>, error: S3Error, path: &str) -
     Refusal::from(error).response(context, path)
 }
 
-/// The request for a change of identities, once its body has arrived.
+/// The request with the newest records. A change of identities needs this again once its body has arrived.
 async fn for_change<'a>(call: &Call<'a>) -> Result<Call<'a>, Refusal> {
     with_newest_records(call).await
 }
@@ -114,6 +114,12 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         return Err(VERSION_MISMATCH.with_message(message));
     };
     audit::note(call, b"");
+    // Other POSTs, such as a restart, must also work without the root group.
+    let changes_records = match call.head.method() {
+        Post => request.starts_with("idp/") || request.starts_with(tiers::PREFIX),
+        method => matches!(method, Put | Delete),
+    };
+    let call = if changes_records { &for_change(call).await? } else { call };
     let tier = request.strip_prefix(tiers::PREFIX).unwrap_or_default();
     let answer = match (call.head.method(), request) {
         (Get, "info") => info::info(call).await,
@@ -136,19 +142,19 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         (Get, "list-users") => users::list(call).await,
         (Get, "user-info") => users::info(call).await,
         (Put, "add-user") => users::add(call, body).await,
-        (Put, "set-user-status") => users::set_status(&for_change(call).await?).await,
-        (Delete, "remove-user") => users::remove(&for_change(call).await?).await,
+        (Put, "set-user-status") => users::set_status(call).await,
+        (Delete, "remove-user") => users::remove(call).await,
 
         (Get, "groups") => groups::list(call),
         (Get, "group") => groups::info(call).await,
         (Put, "update-group-members") => groups::update_members(call, body).await,
-        (Put, "set-group-status") => groups::set_status(&for_change(call).await?).await,
+        (Put, "set-group-status") => groups::set_status(call).await,
 
         (Get, "list-canned-policies") => policies::list(call).await,
         (Get, "info-canned-policy") => policies::info(call),
         (Put, "add-canned-policy") => policies::put(call, body).await,
-        (Delete, "remove-canned-policy") => policies::remove(&for_change(call).await?).await,
-        (Put, "set-user-or-group-policy") => policies::replace(&for_change(call).await?).await,
+        (Delete, "remove-canned-policy") => policies::remove(call).await,
+        (Put, "set-user-or-group-policy") => policies::replace(call).await,
         (Post, "idp/builtin/policy/attach") => policies::associate(call, body, true).await,
         (Post, "idp/builtin/policy/detach") => policies::associate(call, body, false).await,
         (Get, "idp/builtin/policy-entities") => policies::entities(call),
@@ -171,7 +177,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         (Get, "info-access-key") => access_keys::info_of_any(call).await,
         (Put, "add-service-account") => access_keys::add(call, body).await,
         (Post, "update-service-account") => access_keys::update(call, body).await,
-        (Delete, "delete-service-account") => access_keys::remove(&for_change(call).await?).await,
+        (Delete, "delete-service-account") => access_keys::remove(call).await,
 
         (Get, "export-iam") => Box::pin(cluster::export_identities(call)).await,
         (Put, "import-iam" | "import-iam-v2") => Box::pin(cluster::import_identities(call, body)).await,

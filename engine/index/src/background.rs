@@ -405,12 +405,13 @@ impl Index {
             next_table: background.next_table.get(),
             tables: levels.entries(),
         };
-        if let Err(error) = background.root_files.reserve(&root).await {
+        let root_files = background.root_files.as_ref().ok_or(IndexError::Closed)?;
+        if let Err(error) = root_files.reserve(&root).await {
             // Nothing was written yet, so the present root is intact.
             self.discard(edit);
             return Err(error);
         }
-        background.root_files.write(&root).await?;
+        root_files.write(&root).await?;
         background.root_generation.set(root.generation);
         // No await from here on: the durable edit becomes visible at once and as a whole.
         let mut view = View::clone(&state.view.borrow());

@@ -1,4 +1,4 @@
-//! The index itself: open, apply, get, flush.
+//! The index itself: apply, get, flush.
 //!
 //! What must hold:
 //! - A change is visible to every read that starts after [`Index::apply`] has returned.
@@ -15,20 +15,17 @@ use crate::error::IndexError;
 use crate::levels::{Levels, ROWS_PER_TOMBSTONE_MAX, Shape};
 use crate::limits::{
     BYTES_PER_SKIPPED_TOMBSTONE, COMPACTIONS_AT_ONCE, FROZEN_MEMTABLES_MAX, KEY_BYTES_MAX,
-    LONG_VALUE_BYTES_MIN, OPENS_AT_ONCE, REST_LONG_VALUES_SHARE_MAX,
+    LONG_VALUE_BYTES_MIN, REST_LONG_VALUES_SHARE_MAX,
 };
 use crate::memtable::{Memtable, Sequence};
-use crate::root::{OpenedRoot, Position, RootFiles, TableEntry, is_root_name};
+use crate::root::{Position, Root, RootFiles};
 use crate::slots::{CompactionSlots, Lag};
 use crate::table::Table;
-use crate::table_name;
 use crate::table_writer::TableShape;
 use buckets_env::{Env, NotifyAll};
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::io;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -223,7 +220,8 @@ pub(crate) struct State {
 
 /// State of the background work of one index.
 pub(crate) struct Background {
-    pub(crate) root_files: RootFiles,
+    /// `None` for an index that only reads, and so is closed from the start.
+    pub(crate) root_files: Option<RootFiles>,
     pub(crate) root_generation: Cell<u64>,
     pub(crate) next_table: Cell<u64>,
     /// How often the whole content was replaced. Work that began at an earlier epoch is discarded.
@@ -240,17 +238,17 @@ pub(crate) struct Background {
 }
 
 impl Background {
-    fn new(root_files: RootFiles, root_generation: u64, next_table: u64) -> Background {
+    fn new(root_files: Option<RootFiles>, root: &Root) -> Background {
         Background {
+            closed: Cell::new(root_files.is_none()),
             root_files,
-            root_generation: Cell::new(root_generation),
-            next_table: Cell::new(next_table),
+            root_generation: Cell::new(root.generation),
+            next_table: Cell::new(root.next_table),
             epoch: Cell::new(0),
             editing: Cell::new(false),
             flushing: Cell::new(false),
             compacting: Cell::new(false),
             sweeping: Cell::new(false),
-            closed: Cell::new(false),
             retired: RefCell::default(),
             unfinished: RefCell::default(),
         }
@@ -273,6 +271,15 @@ impl Background {
     }
 }
 
+/// Which index this is, and how it is used.
+#[derive(Clone)]
+pub(crate) struct IndexPlace {
+    pub(crate) env: Env,
+    pub(crate) dir: PathBuf,
+    pub(crate) identity: [u8; 16],
+    pub(crate) options: IndexOptions,
+}
+
 /// An open index of one core. Clones are handles of the same one.
 #[derive(Clone)]
 pub struct Index {
@@ -280,37 +287,21 @@ pub struct Index {
 }
 
 impl Index {
-    /// Opens the index in `dir`, or creates one where there is none. Checks the root and the size and tail of
-    /// every table, and removes what a crash has left. All checksums include `identity`. A table that only lacks its tail is replaced, and
-    /// no error.
-    ///
-    /// A directory must not be opened twice at a time: [`Index::close`] the old index first.
-    pub async fn open(
-        env: &Env,
-        dir: PathBuf,
-        identity: [u8; 16],
-        options: IndexOptions,
-    ) -> Result<Index, IndexError> {
-        let directory = |error| IndexError::io(".", "open of the directory", error);
-        let names = match env.list_dir(&dir).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            names => names.map_err(directory)?,
-        };
-        if names.is_empty() {
-            // Also if the directory is there: whoever created it may have crashed before its parent was flushed.
-            env.create_dir_all(&dir).await.map_err(directory)?;
-        }
-        let OpenedRoot { files, root, repaired } = RootFiles::open(env, &dir, identity, &names).await?;
-        let tables = open_tables(env, &dir, &identity, &root.tables, &options.cache).await?;
-        let levels = Levels::new(tables)?;
-        let next_table = remove_leftovers(env, &dir, &names, &root.tables).await?.max(root.next_table);
+    /// An index with these tables, which is at the position of `root`. Without `root_files` it only reads.
+    pub(crate) fn new(
+        place: IndexPlace,
+        root: &Root,
+        levels: Levels,
+        root_files: Option<RootFiles>,
+    ) -> Index {
+        let IndexPlace { env, dir, identity, options } = place;
         let damaged = levels.tables().filter(|(_, table)| table.is_damaged()).count() as u64;
-        let counters = IndexCounters { damages: repaired + damaged, ..IndexCounters::default() };
+        let counters = IndexCounters { damages: damaged, ..IndexCounters::default() };
         let state = State {
-            env: env.clone(),
+            env,
             dir,
             identity,
-            background: Background::new(files, root.generation, next_table),
+            background: Background::new(root_files, root),
             active: RefCell::default(),
             view: RefCell::new(Rc::new(View { frozen: VecDeque::new(), levels })),
             sequence: Cell::new(0),
@@ -332,10 +323,12 @@ impl Index {
             rested_at: Cell::new(None),
             options,
         };
-        let index = Index { state: Rc::new(state) };
-        index.update_lag();
-        index.start_compaction();
-        Ok(index)
+        Index { state: Rc::new(state) }
+    }
+
+    /// Its directory.
+    pub fn dir(&self) -> &Path {
+        &self.state.dir
     }
 
     /// Everything up to this position is durable. The owner replays what comes after it, and may truncate its log up to here.
@@ -652,78 +645,4 @@ impl Scrub {
         }
         Ok(table.bytes())
     }
-}
-
-async fn open_tables(
-    env: &Env,
-    dir: &Path,
-    identity: &[u8; 16],
-    entries: &[TableEntry],
-    cache: &BlockCache,
-) -> Result<Vec<(u8, Rc<Table>)>, IndexError> {
-    stream::iter(entries)
-        .map(|&entry| async move {
-            let table = match Table::open(env, dir, identity, entry, cache).await {
-                Err(error) if error.is_of_reading() => {
-                    open_without_tail(env, dir, identity, entry, cache, error).await
-                }
-                other => other,
-            };
-            Ok((entry.level, Rc::new(table?)))
-        })
-        .buffered(OPENS_AT_ONCE)
-        .try_collect()
-        .await
-}
-
-/// Opens a table after `error`, if only its tail is damaged.
-async fn open_without_tail(
-    env: &Env,
-    dir: &Path,
-    identity: &[u8; 16],
-    entry: TableEntry,
-    cache: &BlockCache,
-    error: IndexError,
-) -> Result<Table, IndexError> {
-    match Table::open_without_tail(env, dir, identity, entry, cache).await {
-        Ok(table) => {
-            tracing::error!(
-                dir = %dir.display(), %error,
-                "cannot read the end of an index table: none of its rows are lost, and the next compaction rewrites the table"
-            );
-            Ok(table)
-        }
-        // What could not be read may be readable later. Damage would be final.
-        Err(other) => Err(if error.is_damage() { other } else { error }),
-    }
-}
-
-/// Removes tables that are not in the root, which a crash has left, and unfinished roots. Returns a number above those of all tables
-/// found: a number is never used twice.
-async fn remove_leftovers(
-    env: &Env,
-    dir: &Path,
-    names: &[String],
-    known: &[TableEntry],
-) -> Result<u64, IndexError> {
-    let known: BTreeSet<u64> = known.iter().map(|entry| entry.number).collect();
-    let mut above = 0;
-    for name in names {
-        let leftover = match table_name::parse(name) {
-            Some(number) => {
-                above = above.max(number + 1);
-                !known.contains(&number)
-            }
-            None => is_root_name(name) && name.ends_with(".new"),
-        };
-        if leftover {
-            match env.remove_file(&dir.join(name)).await {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(IndexError::io(name, "remove", error));
-                }
-                _ => {}
-            }
-        }
-    }
-    Ok(above)
 }

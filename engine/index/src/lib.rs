@@ -9,8 +9,8 @@
 //! - Memory does not grow with the number of keys, except for the tails of the tables (some bytes for a thousand keys). Index,
 //!   filter and data blocks are in the core's [`BlockCache`].
 //!
-//! Modules, from the top: `background` (flush, compaction, root edits), `load` (replacing everything), `lost_rows` (damaged blocks),
-//! `tombstones` and `scan`; `index` (open, apply, get); `levels` (the set of tables, pure), `cursor` (merging), `memtable`, `table` and
+//! Modules, from the top: `open` (inspection, and what a crash has left), `background` (flush, compaction, root edits), `load` (replacing everything), `lost_rows` (damaged blocks),
+//! `tombstones` and `scan`; `index` (apply, get); `levels` (the set of tables, pure), `cursor` (merging), `memtable`, `table` and
 //! `table_writer`, `root`, `cache`; at the bottom `row_map`, `block`, `filter`, `checksum`. docs/formats/index.md describes the bytes.
 
 mod background;
@@ -31,6 +31,7 @@ mod limits;
 mod load;
 mod lost_rows;
 mod memtable;
+mod open;
 mod output;
 mod root;
 mod row_map;
@@ -48,6 +49,7 @@ pub use index::{Index, IndexCounters, IndexOptions, Scrub, WriteBatch};
 pub use limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 pub use load::Loader;
 pub use lost_rows::LostRows;
+pub use open::InspectedIndex;
 pub use root::Position;
 pub use scan::Scan;
 pub use slots::CompactionSlots;

@@ -12,7 +12,7 @@ use crate::cursor::{Merge, RunCursor, Source, next_streamed};
 use crate::error::IndexError;
 use crate::index::Index;
 use crate::levels::{Compaction, Levels};
-use crate::limits::{DAMAGE_READS_MAX, MERGE_BYTES_PER_SLICE, READ_RETRY_MILLIS};
+use crate::limits::{DAMAGE_READS_MAX, MERGE_BYTES_PER_SLICE, PAGE_BYTES, READ_RETRY_MILLIS};
 use crate::output::Output;
 use crate::slots::Slot;
 use crate::table::{LostPart, Table};
@@ -31,6 +31,13 @@ impl LostRows {
     /// Their keys are in these ranges, as are those of other rows.
     pub fn keys(&self) -> impl Iterator<Item = &Range<Bytes>> {
         self.tables.iter().flat_map(|(_, lost)| lost.iter().map(|lost| &lost.keys))
+    }
+
+    /// Where the first of them were. `None` if no rows are lost, because only what finds them is damaged.
+    pub fn damage(&self) -> Option<IndexError> {
+        let (table, lost) = self.tables.iter().find_map(|(table, lost)| Some((table, lost.first()?)))?;
+        let offset = u64::from(lost.pages.start) * PAGE_BYTES as u64;
+        Some(IndexError::damaged(table.name(), offset, "its rows there cannot be read"))
     }
 }
 

@@ -138,17 +138,26 @@ enum Copy {
     Whole(File, Root),
 }
 
-impl RootFiles {
-    /// Reads both copies, and makes the newest whole one durable in both. `names` are the files in the directory.
-    pub(crate) async fn open(
+/// Both copies of the root as they were found.
+pub(crate) struct RootCopies {
+    copies: [Copy; 2],
+    /// The newest whole one, or that of a new index.
+    pub(crate) root: Root,
+    /// The directory has no index.
+    pub(crate) is_new: bool,
+}
+
+impl RootCopies {
+    /// Changes nothing. `names` are the files in the directory.
+    pub(crate) async fn read(
         env: &Env,
         dir: &Path,
-        identity: [u8; 16],
+        identity: &[u8; 16],
         names: &[String],
-    ) -> Result<OpenedRoot, IndexError> {
+    ) -> Result<RootCopies, IndexError> {
         let copies = [
-            read_copy(env, dir, COPIES[0], &identity).await?,
-            read_copy(env, dir, COPIES[1], &identity).await?,
+            read_copy(env, dir, COPIES[0], identity).await?,
+            read_copy(env, dir, COPIES[1], identity).await?,
         ];
         let newest = copies
             .iter()
@@ -157,10 +166,21 @@ impl RootFiles {
                 _ => None,
             })
             .max_by_key(|root| root.generation);
-        let (root, created) = match newest {
-            Some(root) => (root, false),
-            None => (new_root(&copies, names)?, true),
-        };
+        let is_new = newest.is_none();
+        let root = newest.map_or_else(|| new_root(&copies, names), Ok)?;
+        Ok(RootCopies { copies, root, is_new })
+    }
+}
+
+impl RootFiles {
+    /// Makes the root that was found durable in both copies.
+    pub(crate) async fn open(
+        env: &Env,
+        dir: &Path,
+        identity: [u8; 16],
+        found: RootCopies,
+    ) -> Result<OpenedRoot, IndexError> {
+        let RootCopies { copies, root, is_new } = found;
         let mut repaired = 0;
         let mut files = Vec::with_capacity(2);
         for (name, copy) in COPIES.into_iter().zip(copies) {
@@ -182,7 +202,7 @@ impl RootFiles {
                 Copy::Missing => create_copy(env, dir, name, &root, &identity).await?,
             });
         }
-        if !created {
+        if !is_new {
             let sync = |error| IndexError::io(".", "flush of the directory", error);
             env.sync_dir(dir).await.map_err(sync)?;
         }
@@ -339,7 +359,8 @@ mod tests {
         node.run(0, |env| async move {
             let dir = Path::new("/i");
             env.create_dir_all(dir).await.unwrap();
-            let opened = RootFiles::open(&env, dir, [1; 16], &[]).await.unwrap();
+            let found = RootCopies::read(&env, dir, &[1; 16], &[]).await.unwrap();
+            let opened = RootFiles::open(&env, dir, [1; 16], found).await.unwrap();
             disk.leave_free(0);
             opened.files.reserve(&root(2000)).await.unwrap();
             let error = opened.files.reserve(&root(3000)).await.unwrap_err();
@@ -348,8 +369,8 @@ mod tests {
             opened.files.reserve(&root(3000)).await.unwrap();
             disk.leave_free(0);
             opened.files.write(&root(3000)).await.unwrap();
-            let opened = RootFiles::open(&env, dir, [1; 16], &[]).await.unwrap();
-            assert_eq!(opened.root, root(3000));
+            let found = RootCopies::read(&env, dir, &[1; 16], &[]).await.unwrap();
+            assert_eq!(found.root, root(3000));
         });
     }
 

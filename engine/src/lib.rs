@@ -37,7 +37,7 @@ mod times;
 // The public paths of modules in private folders.
 pub use body::compression::compressed_len;
 pub use body::{encryption, key_service};
-pub use disks::rebuild as disk_rebuild;
+pub use disks::{check as disk_check, rebuild as disk_rebuild};
 pub use net::{exchange, message, peers, wire};
 pub use placement::reserve;
 pub use records::{lifecycle_rules as lifecycle, manifest, rows};

@@ -38,6 +38,8 @@ pub(crate) struct DiskCore {
     pub(crate) use_count: Cell<u64>,
     /// Whether the count was raised since the disk was opened.
     pub(crate) is_use_recorded: Cell<bool>,
+    /// See [`crate::InspectedDisk::open_read_only`].
+    pub(crate) is_read_only: bool,
     pub(crate) uuid: DiskUuid,
     /// As it was when the disk was opened.
     pub(crate) identity: Identity,

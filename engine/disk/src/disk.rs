@@ -376,6 +376,9 @@ impl Disk {
     /// same.
     pub async fn close(&self) -> Result<(), DiskError> {
         let core = &self.core;
+        if core.is_read_only {
+            return Ok(());
+        }
         core.is_ending.set(true);
         let flushed = self.flush_all().await;
         core.closing.set(true);

@@ -4,10 +4,12 @@
 //! - Data that was reported durable survives any crash, byte for byte. Other data is there whole or not at all. The only exception
 //!   is [`Disk::flush_in_background`].
 //! - Everything read from a disk is verified. Damage is an error or a counted loss, never a panic and never wrong bytes.
+//! - What is damaged is given up only with a [`DiscardProof`].
 //! - After one failed write or flush nothing is acknowledged any more ([`DiskError::Fenced`]).
 //! - All I/O goes through [`buckets_env::Env`], so that everything here also runs in the simulator.
 //!
-//! Modules, from the top: `open` (recovery, in order), `other_cores` (replicas that run there) and `disk` (the handle);
+//! Modules, from the top: `open` (recovery, in order), `inspection` (reads the disk first) with `log_contents` and `damage` (what it
+//! finds); `other_cores` (replicas that run there) and `disk` (the handle);
 //! `background_flush` (defers flushes); `log_scrub` (verifies the log); `housekeeping` (frees and prepares log segments) and
 //! `flusher` (writes the log) with `group_commit` (when a write starts); `core` (the state that these share); `replica` (a Raft group's log and index) and `chunk` (chunk space
 //! and its table); `directories` (which ones were opened); `identity`, `superblock` and `use_count` (files that say which disk this is); `wal` (the log: one write commits everything that
@@ -18,6 +20,7 @@ mod chunk;
 mod chunk_entry;
 mod core;
 mod counters;
+mod damage;
 mod directories;
 mod disk;
 mod error;
@@ -29,8 +32,10 @@ pub mod fuzz;
 mod group_commit;
 mod housekeeping;
 mod identity;
+mod inspection;
 mod limits;
 mod locks;
+mod log_contents;
 mod log_scrub;
 mod mirrors;
 mod open;
@@ -55,6 +60,7 @@ pub use chunk::scrub::{Scrub, Scrubbed, SpaceAudit};
 pub use chunk::{Chunks, PendingChunk, SpaceUse};
 pub use chunk_entry::ChunkId;
 pub use counters::CounterValues;
+pub use damage::{Condition, Damage, DiscardProof};
 pub use directories::DiskDirectories;
 pub use disk::Disk;
 pub use error::{
@@ -62,6 +68,7 @@ pub use error::{
     ReplicaError,
 };
 pub use identity::{FormatMode, fast_folder, use_count_file};
+pub use inspection::InspectedDisk;
 pub use limits::{
     BLOCK_BYTES_MAX, CHUNK_BLOCKS_MAX, DiskOptions, OWNER_BYTES_MAX, RECORD_BYTES_MAX, UNIT_BYTES,
 };

@@ -100,7 +100,7 @@ pub struct DiskOptions {
     pub chunk_memtable_bytes_max: usize,
     /// The interval of the housekeeping.
     pub housekeeping_interval: Duration,
-    /// Whether an index counts as lost if the disk cannot read it. Otherwise the disk is not opened: it may be able to soon.
+    /// Whether an index or the log counts as damaged if the disk cannot read it. Otherwise the disk is not opened: it may be able to soon.
     pub gives_up_unreadable: bool,
     /// For the index of every replica, and for the chunk table, except for the size of its memtable.
     pub index: IndexOptions,

@@ -20,19 +20,19 @@ pub(crate) struct Reserve {
 }
 
 impl Reserve {
-    /// Called when the disk is opened. Keeps the file if there is enough space beside it, because recovery may need it.
-    pub(crate) async fn open(env: &Env, disk: &Path, options: &DiskOptions) -> io::Result<Reserve> {
-        let reserve = Reserve {
+    pub(crate) fn new(env: &Env, disk: &Path, options: &DiskOptions) -> Reserve {
+        Reserve {
             env: env.clone(),
             disk: disk.to_owned(),
             path: identity::reserve_file(disk),
             bytes: options.reserve_file_bytes(),
             exists: Cell::new(true),
-        };
-        if !reserve.can_stay(options.reserved_bytes()).await {
-            reserve.remove().await?;
         }
-        Ok(reserve)
+    }
+
+    /// Called when the disk is opened. Keeps the file only if `needed` bytes are free beside it, because recovery may need them.
+    pub(crate) async fn make_room(&self, needed: u64) -> io::Result<()> {
+        if self.can_stay(needed).await { Ok(()) } else { self.remove().await }
     }
 
     /// Whether the file is whole and `needed` bytes are free beside it, for all disks of the file system.

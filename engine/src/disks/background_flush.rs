@@ -36,7 +36,10 @@ fn switch_off(core: &Core, why: &str) {
 }
 
 pub(crate) async fn end_if_off(core: &Core, disk: &Disk) {
-    if disk.has_background_flushes() && core.map.background_flush.load().is_none() {
+    if disk.has_background_flushes()
+        && disk.check_writable().is_ok()
+        && core.map.background_flush.load().is_none()
+    {
         let ended = disk.end_background_flushes().await;
         core.attempted("end flushing in the background", disk.path().display(), ended);
     }

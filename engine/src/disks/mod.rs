@@ -2,10 +2,12 @@
 
 pub(crate) mod admission;
 pub(crate) mod background_flush;
+pub mod check;
 pub(crate) mod new_root;
 pub(crate) mod old_copy;
 pub(crate) mod pending_chunks;
 pub mod rebuild;
+pub(crate) mod rebuildable;
 mod repair_order;
 pub(crate) mod replacement;
 pub(crate) mod replicas;

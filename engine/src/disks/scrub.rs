@@ -12,7 +12,7 @@
 //!   is stored elsewhere. Small files whose content is in memory are written again instead of being verified.
 //! - The disk does not know which object a chunk belongs to. Only for damage, its partitions are asked. If nothing
 //!   refers to the chunk, nothing is lost.
-//! - A damaged part of the chunk table costs the chunks whose rows it had, and nothing else. First these rows are dropped, then the
+//! - A damaged part of the chunk table costs the chunks whose rows it had, and nothing else. If other disks can rebuild them, these rows are dropped, and the
 //!   partitions are asked which chunks should be there. The table says for which objects that is left to do, also after a crash.
 //! - After each pass, chunks that nothing refers to are removed.
 
@@ -21,6 +21,7 @@ use crate::core::pace::{Class, REPEAT_PAUSE_FACTOR};
 use crate::core::scrubs::{DiskScrub, END, Schedule, position_of};
 use crate::core::table_scrub::{TableScrub, read_stretch};
 use crate::core::{Core, Next};
+use crate::disks::rebuildable;
 use crate::disks::unreferenced_chunks::search_unreferenced;
 use crate::map::{DiskIndex, TokenBucket};
 use crate::net::message::results::OwnersPage;
@@ -515,11 +516,12 @@ fn repair_table(core: &Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScr
             return soon();
         }
         let (chunks, path) = (disk.chunks(), disk.path().display());
-        let dropped = chunks.drop_damaged_rows().await;
+        let dropped = drop_lost_rows(core, index, &disk).await;
         core.attempted("repair a damaged chunk table", &path, dropped.as_ref());
         let now = core.env.now();
         if let Err(error) = dropped {
-            let since = fails_since.filter(|_| error.is_unreadable()).unwrap_or(now);
+            let is_unreadable = matches!(&error, NotDropped::Failed(error) if error.is_unreadable());
+            let since = fails_since.filter(|_| is_unreadable).unwrap_or(now);
             fails_since = Some(since);
             if now.since(since) >= times::UNREADABLE_FOR && core.is_open(index, &disk) {
                 core.make_read_only(index, &format!("its chunk table cannot be read: {error}"));
@@ -539,6 +541,26 @@ fn repair_table(core: &Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScr
         }
         soon()
     });
+}
+
+/// Why a chunk table stays damaged.
+#[derive(Debug, thiserror::Error)]
+enum NotDropped {
+    #[error(transparent)]
+    Failed(#[from] IndexError),
+    #[error("{0}")]
+    Unproven(String),
+}
+
+async fn drop_lost_rows(core: &Rc<Core>, index: DiskIndex, disk: &Disk) -> Result<(), NotDropped> {
+    let Some(lost) = disk.chunks().find_lost_rows().await? else { return Ok(()) };
+    match core.while_open(index, disk, rebuildable::prove(core, index)).await.flatten() {
+        Some(proof) => Ok(disk.chunks().discard_rows(lost, &proof).await?),
+        None => {
+            let damage = lost.damage().map(|damage| damage.to_string()).unwrap_or_default();
+            Err(NotDropped::Unproven(format!("{damage}; {}", rebuildable::way_on(disk.path()))))
+        }
+    }
 }
 
 /// The pause after a search that took this long.

@@ -5,18 +5,25 @@
 //! - A disk that fails or hangs is out of service for all cores at once; the node goes on, or starts, with the others.
 //! - No disk is opened while an earlier attempt is under way: its writes may still take effect.
 //! - A disk that was missing at the start, or disappeared later, is opened as soon as it is found again. A copy of a disk that was open is not.
-//! - An index or a log that cannot be read is given up only while other disks can rebuild it: the errors may end, however long they have lasted.
+//! - A damaged disk stays unchanged, unless it has only lost chunks that other disks can rebuild. With a damaged replica it is only read.
+//! - What cannot be read counts as damaged only while other disks can rebuild it: the errors may end, however long they have lasted.
 
 use crate::core::Core;
+use crate::core::pace::REPEAT_PAUSE_FACTOR;
 use crate::core::workers::Next;
 use crate::disks::replicas;
-use crate::disks::{background_flush, old_copy, pending_chunks, rebuild, replacement, root_copy, scrub};
-use crate::map::{DiskIndex, DiskState, NodeMap};
+use crate::disks::{
+    background_flush, old_copy, pending_chunks, rebuild, rebuildable, replacement, root_copy, scrub,
+};
+use crate::map::{DiskIndex, DiskState};
 use crate::net::message::Leadership;
 use crate::records::format_level;
 use crate::stats::report::Fullness;
 use crate::times;
-use buckets_disk::{Disk, DiskDirectories, DiskError, DiskOpenError, DiskOptions, NOT_DAMAGE, NotStarted};
+use buckets_disk::{
+    Condition, Damage, Disk, DiskDirectories, DiskError, DiskOpenError, DiskOptions, InspectedDisk,
+    NOT_DAMAGE, NotStarted,
+};
 use buckets_env::Env;
 use buckets_index::{IndexOptions, WriteBatch};
 use buckets_ring::format::FormatJson;
@@ -44,12 +51,16 @@ const GATHERED_BYTES_MAX: usize = 32 << 20;
 const NOT_GIVEN_UP: &str = "other disks may lack its data, so none of it is given up; if it has bad sectors, copy it to a healthy \
                             disk with ddrescue, and mount that here";
 
+/// The way on for a disk with a damaged replica.
+const NOT_CHANGED: &str =
+    "nothing on the disk was changed, so it is whole again if you put the file back and restart the node";
+
 /// When a disk is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Opening {
-    /// At the start of the only node: no write is in progress.
-    AtStart,
-    /// While this node or others run. `gives_up`: what the disk still cannot read counts as lost, if other disks can rebuild it.
+    /// At the start of the node, which does not wait for other disks. `is_alone`: it is the only node, so no write is in progress.
+    AtStart { is_alone: bool },
+    /// While the node runs. `gives_up`: what the disk still cannot read counts as damaged, if other disks can rebuild it.
     /// `was_fenced`: it has failed to write.
     Again { gives_up: bool, was_fenced: bool },
 }
@@ -85,6 +96,8 @@ fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
     let mut fullness = Fullness::default();
     // Since when the disk is there and cannot be opened.
     let mut fails_since = None;
+    // When an absent disk is looked for at the earliest. The inspection of a damaged one reads its whole log.
+    let mut look_at = core.env.now();
     let mut was_fenced = false;
     // Since when the disk is an old copy that can be formatted.
     let mut dispensable_since = None;
@@ -109,7 +122,7 @@ fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
             (_, Some(disk)) => {
                 let gone = why_gone(core, index, &disk).await;
                 former = Some(disk.directories());
-                was_fenced = disk.check_writable().is_err();
+                was_fenced = matches!(disk.check_writable(), Err(DiskError::Fenced { .. }));
                 if let Some(reason) = gone {
                     core.retire(index, DiskState::Absent, &reason);
                     disk.fence(&reason);
@@ -145,8 +158,13 @@ fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
                     opening.await;
                 }
             }
-            (DiskState::Absent, None) if checks.is_multiple_of(ABSENT_CHECK_PERIOD) => {
+            (DiskState::Absent, None) if checks.is_multiple_of(ABSENT_CHECK_PERIOD) && core.env.now() >= look_at => {
+                let began = core.env.now();
                 let fails = look_for_disk(core, index, again, former.as_ref()).await;
+                if fails {
+                    let pause = core.env.now().since(began) * REPEAT_PAUSE_FACTOR;
+                    look_at = core.env.now().after(pause.min(times::REOPEN_PAUSE_MAX));
+                }
                 fails_since = fails.then(|| fails_since.unwrap_or(core.env.now()));
             }
             (DiskState::Fenced, None) if core.env.now() >= reopen_at => {
@@ -233,10 +251,29 @@ pub(crate) async fn open_unless_it_hangs(
 }
 
 async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening, former: Option<&DiskDirectories>) {
+    let opened =
+        async { open_inspected(core, index, inspect(core, index, opening, former).await?, opening).await };
+    match opened.await {
+        Ok((disk, None)) => take_into_service(core, index, disk, opening).await,
+        Ok((disk, Some(damage))) => {
+            add_open_disk(core, index, disk);
+            core.make_read_only(index, &format!("{damage}; {NOT_CHANGED}"));
+        }
+        Err(reason) => note_not_opened(core, index, &reason),
+    }
+}
+
+/// Errors: why the disk cannot be opened, for operators.
+async fn inspect(
+    core: &Rc<Core>,
+    index: DiskIndex,
+    opening: Opening,
+    former: Option<&DiskDirectories>,
+) -> Result<InspectedDisk, String> {
     let mapped = core.map.disk(index);
     let of_index = IndexOptions::new(core.caches.index.clone());
     let is_overdue = matches!(opening, Opening::Again { gives_up: true, .. });
-    let gives_up_unreadable = is_overdue && can_others_rebuild(&core.map, index);
+    let gives_up_unreadable = is_overdue && rebuildable::prove(core, index).await.is_some();
     let mut options = DiskOptions {
         gives_up_unreadable,
         gathered_bytes_max: core.options.hard_disks.then_some(GATHERED_BYTES_MAX),
@@ -244,25 +281,52 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening, former: 
     };
     let (disks, groups) = (core.map.disks_of(core.map.own).count(), core.map.groups().count());
     core.options.sizing.limit_disk(&mut options, disks, groups, core.map.partitions_of(index).len());
-    let disk = match Disk::open_again(&core.env, &mapped.path, options, former).await {
+    match Disk::inspect(&core.env, &mapped.path, options, former).await {
         // Somebody has added a disk that was prepared for another deployment. The node would refuse it at its next start.
         Ok(foreign) if foreign.deployment() != core.map.deployment => {
-            let reason = format!("it was formatted for another deployment, {}", foreign.deployment());
-            let _ = foreign.close().await;
-            return mapped.set_state(DiskState::Absent, &reason);
+            Err(format!("it was formatted for another deployment, {}", foreign.deployment()))
         }
-        Ok(disk) if disk.uuid() == mapped.uuid => disk,
-        Ok(other) => {
-            let found = other.uuid();
-            let _ = other.close().await;
-            mapped.set_state(DiskState::Absent, &format!("found disk {found}, expected {}", mapped.uuid));
-            return;
-        }
-        Err(error) if is_overdue && !gives_up_unreadable => {
-            return note_not_opened(core, index, &format!("{error}; {NOT_GIVEN_UP}"));
-        }
-        Err(error) => return note_not_opened(core, index, &error.to_string()),
+        Ok(disk) if disk.uuid() == mapped.uuid => Ok(disk),
+        Ok(other) => Err(format!("found disk {}, expected {}", other.uuid(), mapped.uuid)),
+        Err(error) if is_overdue && !gives_up_unreadable => Err(format!("{error}; {NOT_GIVEN_UP}")),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Opens a disk as far as its condition permits. Returns it with its damage if it can only be read. Errors: why it stays closed, for operators.
+async fn open_inspected(
+    core: &Rc<Core>,
+    index: DiskIndex,
+    inspected: InspectedDisk,
+    opening: Opening,
+) -> Result<(Disk, Option<Damage>), String> {
+    let Condition::Damaged(damage) = inspected.condition().clone() else {
+        return Ok((inspected.open().await.map_err(|error| error.to_string())?, None));
     };
+    if !damage.costs_only_chunks() {
+        return match inspected.open_read_only().await {
+            Ok(disk) => Ok((disk, Some(damage))),
+            Err(error) => Err(format!("{error}; {NOT_CHANGED}")),
+        };
+    }
+    let proof = match opening {
+        Opening::AtStart { .. } => None,
+        Opening::Again { .. } => rebuildable::prove(core, index).await,
+    };
+    let Some(proof) = proof else {
+        return Err(format!("{damage}; {}", rebuildable::way_on(&core.map.disk(index).path)));
+    };
+    Ok((inspected.open_discarding(&proof).await.map_err(|error| error.to_string())?, None))
+}
+
+fn add_open_disk(core: &Core, index: DiskIndex, disk: Disk) {
+    core.map.disk(index).openings.fetch_add(1, Ordering::SeqCst);
+    core.disks.borrow_mut().insert(index, disk);
+}
+
+/// Starts the replicas and the workers of a disk that was opened for writing.
+async fn take_into_service(core: &Rc<Core>, index: DiskIndex, disk: Disk, opening: Opening) {
+    let mapped = core.map.disk(index);
     let was_fenced = matches!(opening, Opening::Again { was_fenced: true, .. });
     if let Err(reason) = begin_to_use_fast_device(core, &disk).await {
         let _ = disk.close().await;
@@ -287,8 +351,7 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening, former: 
         true => core.failed_disks.borrow_mut().insert(index),
         false => core.failed_disks.borrow_mut().remove(&index),
     };
-    mapped.openings.fetch_add(1, Ordering::SeqCst);
-    core.disks.borrow_mut().insert(index, disk.clone());
+    add_open_disk(core, index, disk.clone());
     if disk.is_old_copy() {
         return core.make_read_only(index, old_copy::REASON);
     }
@@ -311,31 +374,16 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening, former: 
     }
     root_copy::keep_current(core, index, disk.clone());
     let pending = match opening {
-        Opening::AtStart => disk.chunks().pending(),
+        Opening::AtStart { is_alone: true } => disk.chunks().pending(),
         // A write of this process, or of another node, may be about to commit its manifest.
-        Opening::Again { .. } => Vec::new(),
+        _ => Vec::new(),
     };
     pending_chunks::resolve(core, index, disk, &pending);
 }
 
-/// Whether the partitions of a disk have parity, and lack no other disk. A write may have reached only one disk more than a read needs.
-fn can_others_rebuild(map: &NodeMap, disk: DiskIndex) -> bool {
-    let topology = map.topology();
-    let has_chunks = |other: DiskIndex| other == disk || map.disk(other).state() == DiskState::InService;
-    map.partitions_with_chunks_on(disk).into_iter().all(|group| {
-        let partition = group.as_partition().unwrap_or_default();
-        let mut layouts = topology.partitions[usize::from(partition)].layouts();
-        layouts.all(|(coding, _)| coding.m() > 0)
-            && map.places(partition).all(|(_, place)| {
-                let copying = place.moving.filter(|moving| moving.is_copying && place.disk != disk);
-                has_chunks(place.disk) && copying.is_none_or(|moving| moving.from.is_some_and(has_chunks))
-            })
-    })
-}
-
 fn note_not_opened(core: &Core, index: DiskIndex, reason: &str) {
     let mapped = core.map.disk(index);
-    // It is tried again every two seconds.
+    // It is tried again every few seconds.
     if mapped.reason() != reason {
         tracing::error!(disk = %mapped.path.display(), reason, "cannot open a disk");
     }

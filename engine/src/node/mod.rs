@@ -268,10 +268,7 @@ async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
     core.host.run();
     env.spawn_as("Raft", core.mirrors.clone().serve());
     // Only if no other node can write to these disks is it certain that no write is still in progress.
-    let opening = match network {
-        None => Opening::AtStart,
-        Some(_) => Opening::Again { gives_up: false, was_fenced: false },
-    };
+    let opening = Opening::AtStart { is_alone: network.is_none() };
     if let Some(network) = network {
         let server = other_nodes::listen(&core, network);
         if server.is_err() {

@@ -487,7 +487,10 @@ mod tests {
                 seen.set(rows.len().max(seen.get()));
                 rows
             });
-            chunks.drop_damaged_rows().await.unwrap();
+            let lost = chunks.find_lost_rows().await.unwrap().unwrap();
+            #[expect(clippy::disallowed_methods, reason = "the test is the operator")]
+            let proof = crate::DiscardProof::loss_accepted(disk.uuid());
+            chunks.discard_rows(lost, &proof).await.unwrap();
             assert!(most.get() < DIRTY_FREE_PAGES_MAX, "{} pages", most.get());
             for page in 1..PAGES as u32 {
                 assert!(inner.table.get(&free_key(page)).await.unwrap().is_some(), "page {page}");

@@ -1,6 +1,7 @@
 //! Drops damaged blocks of the chunk table, so that it can be compacted again, and remembers which chunks that may have cost.
 //!
 //! What must hold:
+//! - Rows are dropped only with a [`DiscardProof`]. Until then the table takes new rows, but is not compacted.
 //! - Before rows are dropped, a row of the table names the objects that may lose chunks. It stays until their partitions know which ones are
 //!   missing. So none is forgotten after a crash, and it does not matter what could be read before. The row also names objects whose chunks
 //!   were lost when the disk was opened.
@@ -9,7 +10,8 @@
 
 use super::Chunks;
 use crate::chunk_entry::{encode_objects, free_pages_between, lost_rows_key, objects_between};
-use buckets_index::{IndexError, WriteBatch};
+use crate::damage::DiscardProof;
+use buckets_index::{IndexError, LostRows, WriteBatch};
 use buckets_ring::id::ObjectId;
 use std::collections::BTreeSet;
 
@@ -17,28 +19,41 @@ use std::collections::BTreeSet;
 const LOST_RANGES_MAX: usize = 1024;
 
 impl Chunks {
-    /// Lets the chunk table go on without its damaged blocks, if some were found. Errors: it cannot be read, the disk is full, or was closed.
+    /// Lets the chunk table go on without its damaged blocks, unless they had rows. Errors: they had rows, which only
+    /// [`Chunks::discard_rows`] gives up; or the table cannot be read.
     pub async fn drop_damaged_rows(&self) -> Result<(), IndexError> {
-        let inner = &self.inner;
-        let Some(lost) = inner.table.find_lost_rows().await? else { return Ok(()) };
-        // There are none if only what finds the rows is damaged.
-        if lost.keys().next().is_some() {
-            tracing::error!(
-                dir = %inner.space.dir().display(), parts = lost.keys().count(),
-                "parts of the chunk table are damaged and were dropped: their chunks are rebuilt"
-            );
-            let ranges: Vec<_> = lost.keys().filter_map(free_pages_between).collect();
-            let page_count = inner.space.free.borrow().page_count();
-            for page in ranges.into_iter().flat_map(|pages| pages.take_while(move |page| *page < page_count))
-            {
-                self.store_free_page(page).await;
-                if inner.table.memtable_bytes() > inner.options.chunk_memtable_bytes_max {
-                    self.flush_table().await?;
-                }
+        self.find_lost_rows().await?.and_then(|lost| lost.damage()).map_or(Ok(()), Err)
+    }
+
+    /// The rows that damage has cost, if some was found. A table that has only lost what finds its rows is written again.
+    pub async fn find_lost_rows(&self) -> Result<Option<LostRows>, IndexError> {
+        match self.inner.table.find_lost_rows().await? {
+            Some(lost) if lost.damage().is_none() => {
+                self.inner.table.drop_lost_rows(lost);
+                Ok(None)
             }
-            self.add_lost_objects(lost.keys().filter_map(objects_between));
-            self.flush_table().await?;
+            lost => Ok(lost),
         }
+    }
+
+    /// Lets the chunk table go on without these rows. Errors: the disk is full, or was closed. Panics if the proof is for another disk.
+    pub async fn discard_rows(&self, lost: LostRows, proof: &DiscardProof) -> Result<(), IndexError> {
+        let inner = &self.inner;
+        proof.assert_covers(inner.uuid);
+        tracing::error!(
+            dir = %inner.space.dir().display(), parts = lost.keys().count(), %proof,
+            "parts of the chunk table are damaged and were dropped"
+        );
+        let ranges: Vec<_> = lost.keys().filter_map(free_pages_between).collect();
+        let page_count = inner.space.free.borrow().page_count();
+        for page in ranges.into_iter().flat_map(|pages| pages.take_while(move |page| *page < page_count)) {
+            self.store_free_page(page).await;
+            if inner.table.memtable_bytes() > inner.options.chunk_memtable_bytes_max {
+                self.flush_table().await?;
+            }
+        }
+        self.add_lost_objects(lost.keys().filter_map(objects_between));
+        self.flush_table().await?;
         inner.table.drop_lost_rows(lost);
         Ok(())
     }

@@ -12,7 +12,7 @@ use super::apply::{Change, Replaced, changed_free_rows, write_change};
 use super::free::FreeMap;
 use super::read::{TableError, read_extents};
 use super::scrub::Rows;
-use super::space::Space;
+use super::space::{FoundFiles, Space};
 use super::{Chunks, Inner, PendingChunk, State};
 use crate::chunk_entry::{
     ChunkId, Extent, chunk_key, chunk_of_pending_key, decode_objects, free_keys, lost_rows_key,
@@ -24,8 +24,8 @@ use crate::locks::Locks;
 use crate::read_again::read_again;
 use crate::wal::Lsn;
 use crate::wal::record::ChunkRecord;
-use buckets_env::WaitList;
-use buckets_index::{IndexError, Position, WriteBatch};
+use buckets_env::{Env, WaitList};
+use buckets_index::{Index, IndexError, Position, WriteBatch};
 use buckets_ring::id::ObjectId;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -60,34 +60,66 @@ pub(crate) struct ChunkReplay {
     pub(crate) last_lsn: u64,
 }
 
-/// Opens the space files, and applies the records of the log to table and free map.
+/// The stored free map and the space files, as they were found.
+pub(crate) struct FoundSpace {
+    pub(crate) files: FoundFiles,
+    free: FreeMap,
+    /// False if the stored map is damaged: `free` then has no unit in use.
+    map_known: bool,
+}
+
+impl FoundSpace {
+    /// Changes nothing. `gives_up`: see [`crate::DiskOptions::gives_up_unreadable`].
+    pub(crate) async fn read(
+        env: &Env,
+        space_dir: &Path,
+        file_bytes: u64,
+        table: &Index,
+        replay: &ChunkReplay,
+        gives_up: bool,
+    ) -> Result<FoundSpace, RecoverError> {
+        let has_failed = |map: &Result<_, _>| map.as_ref().is_err_and(IndexError::is_unreadable);
+        let stored = match read_again(env, has_failed, async || load_free_map(table).await).await {
+            Ok(stored) => stored,
+            Err(error) if !error.is_lost(gives_up) => return Err(error.into()),
+            Err(_) => None,
+        };
+        let map_known = stored.is_some();
+        let mut free = stored.unwrap_or_else(FreeMap::new);
+        let tail_units = replay.tail.iter().map(|tail| end_of(&tail.record)).max().unwrap_or(0);
+        free.grow(free.units().max(tail_units));
+        let files = FoundFiles::read(env, space_dir, file_bytes, free.units()).await?;
+        Ok(FoundSpace { files, free, map_known })
+    }
+
+    fn into_space(self, base: &ChunkBase) -> io::Result<Space> {
+        Space::new(&base.env, self.files, base.fence.clone(), base.counters.clone(), &base.options, self.free)
+    }
+}
+
+/// Applies the records of the log in memory, for a disk that is only read.
+pub(crate) async fn recover_for_reading(
+    found: FoundSpace,
+    base: ChunkBase,
+    replay: ChunkReplay,
+) -> Result<Chunks, RecoverError> {
+    let space = found.into_space(&base)?;
+    let chunks = base.into_chunks(space, replay.chain);
+    chunks.load_pending().await?;
+    chunks.apply_tail(replay.tail, replay.data_lsn).await?;
+    Ok(chunks)
+}
+
+/// Applies the records of the log to table and free map. What the disk has lost is given up.
 pub(crate) async fn recover(
-    space_dir: &Path,
-    file_bytes: u64,
+    mut found: FoundSpace,
     base: ChunkBase,
     replay: ChunkReplay,
 ) -> Result<Chunks, RecoverError> {
     let gives_up = base.options.gives_up_unreadable;
-    let has_failed = |map: &Result<_, _>| map.as_ref().is_err_and(IndexError::is_unreadable);
-    let stored = match read_again(&base.env, has_failed, async || load_free_map(&base.table).await).await {
-        Ok(stored) => stored,
-        Err(error) if !error.is_lost(gives_up) => return Err(error.into()),
-        Err(_) => None,
-    };
-    let map_known = stored.is_some();
-    let mut free = stored.unwrap_or_else(FreeMap::new);
-    let tail_units = replay.tail.iter().map(|tail| end_of(&tail.record)).max().unwrap_or(0);
-    free.grow(free.units().max(tail_units));
-    let space = Space::open(
-        &base.env,
-        space_dir,
-        base.fence.clone(),
-        base.counters.clone(),
-        &base.options,
-        file_bytes,
-        free,
-    )
-    .await?;
+    let map_known = found.map_known;
+    found.files.complete(&base.env).await?;
+    let space = found.into_space(&base)?;
     let (in_doubt, table_lost) = (replay.lost || !map_known || base.table_lost, base.table_lost);
     let lost_row = match base.table.get(&lost_rows_key()).await {
         Err(error) if !error.is_lost(gives_up) => return Err(error.into()),
@@ -142,7 +174,7 @@ pub(crate) enum RecoverError {
 
 /// The parts of a disk that the chunks use.
 pub(crate) struct ChunkBase {
-    pub(crate) env: buckets_env::Env,
+    pub(crate) env: Env,
     pub(crate) uuid: buckets_ring::id::DiskUuid,
     pub(crate) deployment: buckets_ring::id::DeploymentId,
     pub(crate) kind: buckets_ring::format::BlockChecksum,
@@ -150,7 +182,7 @@ pub(crate) struct ChunkBase {
     pub(crate) fence: crate::fence::Fence,
     pub(crate) counters: crate::counters::Counters,
     pub(crate) wal: crate::wal::Wal,
-    pub(crate) table: buckets_index::Index,
+    pub(crate) table: Index,
     /// The table was too damaged to be opened, and is empty now.
     pub(crate) table_lost: bool,
 }
@@ -197,7 +229,7 @@ fn all_objects() -> (ObjectId, ObjectId) {
 }
 
 /// The stored free map, which ends with the last unit in use. `None` where it contradicts itself.
-async fn load_free_map(table: &buckets_index::Index) -> Result<Option<FreeMap>, IndexError> {
+async fn load_free_map(table: &Index) -> Result<Option<FreeMap>, IndexError> {
     let (start, end) = free_keys();
     let mut scan = table.scan(Bound::Included(start), Bound::Excluded(end));
     let mut map = FreeMap::new();

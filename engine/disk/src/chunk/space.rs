@@ -4,9 +4,11 @@
 //! their full size. A chunk waits for a flush that starts after the chunk's last write has ended; all that wait share the next one. A failed
 //! flush fences the disk.
 
+mod files;
 mod holes;
 mod view;
 
+pub(crate) use files::FoundFiles;
 pub(crate) use view::{Part, SpaceView};
 
 use super::free::{FreeMap, bytes_of};
@@ -86,23 +88,22 @@ pub(crate) struct Space {
 }
 
 impl Space {
-    /// Opens the files in `dir`, and makes sure that they have all units of the stored map `free`.
-    pub(crate) async fn open(
+    /// `free` is the stored map.
+    pub(crate) fn new(
         env: &Env,
-        dir: &Path,
+        found: FoundFiles,
         fence: Fence,
         counters: Counters,
         options: &DiskOptions,
-        file_bytes: u64,
-        free: FreeMap,
+        mut free: FreeMap,
     ) -> io::Result<Space> {
-        let units_needed = free.units();
-        let units_per_file = file_bytes / UNIT_BYTES;
+        free.grow(found.units());
+        let FoundFiles { dir, units_per_file, files } = found;
         let grown_wait = Rc::new(WaitList::default());
         fence.wakes(&grown_wait);
         let space = Space {
             env: env.clone(),
-            dir: dir.to_owned(),
+            dir,
             fence,
             counters,
             units_per_file,
@@ -117,40 +118,9 @@ impl Space {
             grown_wait,
             punching: Punching::default(),
         };
-        let names = env.list_dir(dir).await?;
-        let last = names.iter().filter_map(|name| number_of(name)).max();
-        let count = u64::from(last.map_or(0, |last| last + 1)).max(units_needed.div_ceil(units_per_file));
-        let mut units = 0;
-        for number in 0..count {
-            let path = path_of(dir, number as u32);
-            let is_last = number + 1 == count;
-            // A missing or truncated file is restored to its size: its chunks are damaged, but those in later files keep their position.
-            let full = if is_last { units_needed.saturating_sub(units) } else { units_per_file };
-            let file = match env.open(&path, OpenMode::Existing).await {
-                Ok(file) => file,
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    tracing::error!(path = %path.display(), "a file with chunks is missing: they are rebuilt when they are read or verified");
-                    let file = env.open(&path, OpenMode::CreateNew).await?;
-                    env.sync_dir(dir).await?;
-                    file
-                }
-                Err(error) => return Err(error),
-            };
-            let mut size_units = (file.size().await? / UNIT_BYTES).min(units_per_file);
-            if size_units < full {
-                tracing::error!(
-                    path = %path.display(), size_units, full,
-                    "a file with chunks is too short: those that are missing are rebuilt when they are read or verified"
-                );
-                file.allocate(0, bytes_of(full)).await?;
-                file.sync_data().await?;
-                size_units = full;
-            }
-            space.push_file(file);
-            units += size_units;
+        for found in files {
+            space.push_file(found.file.ok_or(io::ErrorKind::NotFound)?);
         }
-        env.sync_dir(dir).await?;
-        space.free.borrow_mut().grow(units);
         Ok(space)
     }
 
@@ -415,10 +385,4 @@ async fn flush_new_space(file: &File) -> io::Result<()> {
 
 fn path_of(dir: &Path, number: u32) -> PathBuf {
     dir.join(format!("{number:08x}.space"))
-}
-
-fn number_of(name: &str) -> Option<u32> {
-    let stem = name.strip_suffix(".space")?;
-    let number = u32::from_str_radix(stem, 16).ok()?;
-    (stem.len() == 8 && number < SPACE_FILES_MAX).then_some(number)
 }

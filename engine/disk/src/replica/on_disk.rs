@@ -152,10 +152,6 @@ impl Replica {
         }
     }
 
-    pub(crate) fn is_damaged(&self) -> bool {
-        self.log.state.borrow().damaged
-    }
-
     pub(crate) fn progress(&self) -> Progress {
         match self.index() {
             IndexPlace::Here(store) => store.progress(),

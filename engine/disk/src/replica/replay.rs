@@ -60,11 +60,6 @@ impl ReplicaReplay {
         self.removed
     }
 
-    /// The content of the index is lost.
-    pub(crate) fn index_lost(&mut self) {
-        self.damaged = true;
-    }
-
     /// Takes the state in a checkpoint; `next_lsn` is the first record after it.
     pub(crate) fn checkpoint(&mut self, checkpoint: ReplicaCheckpoint, next_lsn: u64) {
         // Otherwise the checkpoint counts records that were not durable yet. They follow it in the log, unless a crash came first. Then other

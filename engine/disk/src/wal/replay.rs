@@ -4,12 +4,14 @@
 //! - Every valid batch from the oldest live segment to the last one is returned once, in order.
 //! - Bytes that do not verify are *damage* if a valid batch follows them, or if they cannot be read and the next batch may be there. Otherwise
 //!   they are the *torn tail* of a crash: at most one batch is in flight, and it was not acknowledged.
+//! - A file that ends where the next batch would be was cut short: the log always leaves a page after its last batch.
+//! - Nothing is written before [`LogEnd::prepare`].
 //! - A lost part is returned as the range of missing record numbers, before the records that follow it.
 
 use super::batch::{BatchHeader, BatchKind, BatchSeal};
 use super::record::{Checkpoint, Record, read_records};
 use super::segment::{self, LiveSegment, Segment};
-use crate::limits::IO_BYTES_MAX;
+use crate::limits::{IO_BYTES_MAX, wal_step_bytes};
 use buckets_env::{ALIGNMENT, AlignedBuf, Env, File, OpenMode};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -21,6 +23,9 @@ const PAGE: u64 = ALIGNMENT as u64;
 /// After the loss of a part that could not be read, segment and batch numbers go on higher by this: more than one log has. Some day that part
 /// may be readable again, and must not count as newer than what was written since.
 const NUMBERS_SKIPPED: u64 = 1 << 32;
+
+/// So many files are named of which one may have had a missing segment.
+const VACANT_SLOTS_NAMED: usize = 3;
 
 /// A part of the log.
 #[derive(Debug)]
@@ -41,7 +46,10 @@ pub(crate) struct LogEnd {
     pub(crate) unused: Vec<Segment>,
     /// Others that are not needed, with an unreadable page. They must be removed before the log goes on: a crash may have left the number there
     /// that the next segment gets, and it may be readable again later.
-    pub(crate) unreadable_unused: Vec<Segment>,
+    unreadable_unused: Vec<Segment>,
+    short: ShortFiles,
+    /// Where the last lost part was.
+    pub(crate) gap: Option<Gap>,
     /// The page after the last valid batch.
     pub(crate) page: u32,
     pub(crate) next_batch_number: u64,
@@ -54,6 +62,52 @@ pub(crate) struct LogEnd {
     pub(crate) unreadable: bool,
     /// The highest segment number in any file.
     pub(crate) newest_number: u64,
+}
+
+impl LogEnd {
+    /// Notes that the log once went on after its last valid batch.
+    pub(crate) fn note_lost_end(&mut self) {
+        let offset = u64::from(self.page) * PAGE;
+        let at_end = self.live.last().map(|last| Gap::Damaged { slot: last.segment.slot, offset });
+        self.gap = self.gap.take().or(at_end);
+    }
+
+    /// Makes the files ready for writing, and flushes what was read.
+    pub(crate) async fn prepare(&self, env: &Env, dir: &Path, segment_bytes: u64) -> io::Result<()> {
+        for slot in &self.short.unfinished {
+            env.remove_file(&segment::path(dir, *slot)).await?;
+        }
+        for file in &self.short.with_batches {
+            file.allocate(0, segment_bytes).await?;
+            file.sync_data().await?;
+        }
+        for unreadable in &self.unreadable_unused {
+            env.remove_file(&segment::path(dir, unreadable.slot)).await?;
+        }
+        for live in &self.live {
+            live.segment.file.sync_data().await?;
+        }
+        env.sync_dir(dir).await
+    }
+}
+
+/// Segment files that lack their full size.
+#[derive(Default)]
+struct ShortFiles {
+    /// The slots of those without a batch. A crash has interrupted their creation, and there may be no space to complete it.
+    unfinished: Vec<u32>,
+    with_batches: Vec<File>,
+}
+
+/// Where a part of the log is lost.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Gap {
+    /// The file in `slot` has no valid batch at this byte.
+    Damaged { slot: u32, offset: u64 },
+    /// The file in `slot` ends too early.
+    CutShort { slot: u32 },
+    /// No file has a segment that is needed. It may have been in one of these slots.
+    Missing { slots: Vec<u32> },
 }
 
 /// A segment file.
@@ -74,6 +128,10 @@ struct Done {
 /// Reads a log from its oldest segment to its end.
 pub(crate) struct Replay {
     seal: BatchSeal,
+    segment_bytes: u64,
+    short: ShortFiles,
+    /// Slots whose files may be lost, the most likely one first.
+    vacant_slots: Vec<u32>,
     /// Segments to read, oldest first.
     todo: VecDeque<Found>,
     done: Vec<Done>,
@@ -94,6 +152,9 @@ pub(crate) struct Replay {
     unreadable_slots: Vec<u32>,
     /// A part of the log is missing, or may be.
     has_loss: bool,
+    gap: Option<Gap>,
+    /// The file ends where the batch after the last valid one would be.
+    is_cut_short: bool,
     /// Returned by the next call, after the loss before it.
     held: Option<Item>,
     ended: bool,
@@ -116,8 +177,10 @@ impl Replay {
         let mut found = BTreeMap::new();
         let mut unused = Vec::new();
         let (mut unreadable_slots, mut has_loss) = (Vec::new(), false);
-        for name in env.list_dir(dir).await? {
-            let Some(slot) = segment::slot_of(&name) else { continue };
+        let mut short_files = ShortFiles::default();
+        let slots: Vec<u32> =
+            env.list_dir(dir).await?.iter().filter_map(|name| segment::slot_of(name)).collect();
+        for &slot in &slots {
             let path = segment::path(dir, slot);
             let file = env.open(&path, OpenMode::Existing).await?;
             let size = file.size().await?;
@@ -142,25 +205,26 @@ impl Replay {
                     if grows_on_demand && slot == 0 {
                         segment.bytes = pages * PAGE;
                     } else if short {
-                        restore_size(&segment.file, segment_bytes).await?;
+                        short_files.with_batches.push(segment.file.clone());
                     }
                     let old: Option<Found> =
                         found.insert(number, Found { segment, pages, number: Some(number) });
                     // Two files with the same number: only a copied file can cause this. The later one is used.
                     unused.extend(old.map(|old| old.segment));
                 }
-                // A crash interrupted its creation. There may be no space to complete it.
-                None if short && !is_unreadable => env.remove_file(&path).await?,
-                None => {
-                    if short {
-                        segment::fill(&segment.file, 0..segment_bytes).await?;
-                    }
-                    unused.push(segment);
-                }
+                None if short && !is_unreadable => short_files.unfinished.push(slot),
+                None => unused.push(segment),
             }
         }
+        let next_slot = slots.iter().max().map_or(0, |last| last.saturating_add(1));
+        let absent = (0..=next_slot).rev().filter(|slot| !slots.contains(slot));
+        let vacant_slots =
+            short_files.unfinished.iter().copied().chain(absent).take(VACANT_SLOTS_NAMED).collect();
         let mut replay = Replay {
             seal,
+            segment_bytes,
+            short: short_files,
+            vacant_slots,
             todo: VecDeque::new(),
             done: Vec::new(),
             unused,
@@ -174,6 +238,8 @@ impl Replay {
             unreadable: !unreadable_slots.is_empty(),
             unreadable_slots,
             has_loss,
+            gap: None,
+            is_cut_short: false,
             held: None,
             ended: false,
             torn_tail: false,
@@ -188,7 +254,7 @@ impl Replay {
     async fn choose_live(&mut self, mut found: BTreeMap<u64, Found>) {
         let mut oldest = 0;
         for (number, file) in found.iter().rev() {
-            if let Some(checkpoint) = self.newest_checkpoint(&file.segment, *number).await {
+            if let Some(checkpoint) = self.newest_checkpoint(file, *number).await {
                 oldest = checkpoint.oldest_segment;
                 break;
             }
@@ -201,8 +267,8 @@ impl Replay {
     }
 
     /// The newest checkpoint of a segment. `None` where it does not begin with one: its first write was torn, or it is damaged.
-    async fn newest_checkpoint(&mut self, segment: &Segment, number: u64) -> Option<Checkpoint> {
-        let mut reader = Reader::new(segment.file.clone(), segment.bytes / PAGE);
+    async fn newest_checkpoint(&mut self, found: &Found, number: u64) -> Option<Checkpoint> {
+        let mut reader = Reader::new(found.segment.file.clone(), found.pages);
         let mut newest: Option<(u64, Checkpoint)> = None;
         let mut page = 0;
         while page < reader.pages {
@@ -267,8 +333,12 @@ impl Replay {
                 return None;
             }
             let at = self.page;
-            let header = reader.header(&self.seal, at).await;
+            let header = reader.header_of_any_size(&self.seal, at).await;
             let header = header.filter(|header| header.segment == number && header.number >= oldest);
+            let is_beyond_end = header.is_some_and(|header| !reader.has_all_of(&header));
+            // The checkpoint with which a segment begins makes a short file longer, so a crash may leave only its beginning.
+            self.is_cut_short |= is_beyond_end && at > 0;
+            let header = header.filter(|_| !is_beyond_end);
             let batch = match &header {
                 Some(header) => reader.content(at, header).await,
                 None => None,
@@ -300,6 +370,10 @@ impl Replay {
         };
         let lost =
             if first { 0..header.first_lsn } else { self.next_lsn..header.first_lsn.max(self.next_lsn) };
+        if !contiguous {
+            self.gap = Some(self.gap_before(Some(header)));
+        }
+        self.is_cut_short = self.ends_file_too_early(header);
         self.expected_number = Some(header.number + 1);
         self.next_lsn = header.end_lsn();
         self.data_lsn = self.data_lsn.max(header.data_lsn);
@@ -320,6 +394,27 @@ impl Replay {
         Item::Lost(lost)
     }
 
+    /// Whether a short file ends with this batch, which was just read.
+    fn ends_file_too_early(&self, header: &BatchHeader) -> bool {
+        let bytes = self.reader.as_ref().map_or(self.segment_bytes, |reader| reader.pages * PAGE);
+        // The checkpoint with which a segment begins may fill its first step, or more.
+        let is_long_checkpoint = header.page == 0 && bytes >= wal_step_bytes(self.segment_bytes);
+        bytes < self.segment_bytes && self.page * PAGE == bytes && !is_long_checkpoint
+    }
+
+    /// Where the loss is that follows the last valid batch. `next` is the valid batch after it.
+    fn gap_before(&self, next: Option<&BatchHeader>) -> Gap {
+        let last = self.done.iter().rfind(|done| done.end_page > 0).filter(|_| !self.next_begun);
+        // Its first batches are damaged.
+        let begun = self.done.last().filter(|done| next.map_or(done.end_page == 0, |next| next.page > 0));
+        match (last, begun) {
+            (Some(last), _) if self.is_cut_short => Gap::CutShort { slot: last.live.segment.slot },
+            (Some(last), _) => Gap::Damaged { slot: last.live.segment.slot, offset: last.end_page * PAGE },
+            (None, Some(begun)) => Gap::Damaged { slot: begun.live.segment.slot, offset: 0 },
+            (None, None) => Gap::Missing { slots: self.vacant_slots.clone() },
+        }
+    }
+
     /// True for the first batch of a segment where a crash came before the previous segment could say that this one has begun.
     fn begins_segment_after_crash(&self, header: &BatchHeader, expected: u64) -> bool {
         header.kind == BatchKind::Checkpoint
@@ -333,8 +428,9 @@ impl Replay {
         self.ended = true;
         let nothing = self.expected_number.is_none();
         self.torn_tail = self.suspect && !nothing;
-        if nothing || self.hides_batch || self.next_begun {
+        if nothing || self.hides_batch || self.next_begun || self.is_cut_short {
             self.has_loss = true;
+            self.gap = Some(self.gap_before(None));
             return Some(Item::Lost(if nothing { 0 } else { self.next_lsn }..u64::MAX));
         }
         None
@@ -357,6 +453,8 @@ impl Replay {
             live: self.done.into_iter().map(live).collect(),
             unused,
             unreadable_unused,
+            short: self.short,
+            gap: self.gap,
             page: page as u32,
             next_batch_number: self.expected_number.unwrap_or(1) + skipped,
             next_lsn: self.next_lsn,
@@ -382,12 +480,6 @@ pub(crate) async fn is_intact(env: &Env, seal: &BatchSeal, segment: &LiveSegment
         env.yield_if_needed().await;
     }
     true
-}
-
-/// Restores the size of a truncated segment. The missing part is damage, which the replay finds.
-async fn restore_size(file: &File, segment_bytes: u64) -> io::Result<()> {
-    file.allocate(0, segment_bytes).await?;
-    file.sync_data().await
 }
 
 /// The item in a batch; `None` where it does not verify.
@@ -433,12 +525,17 @@ impl Reader {
         Reader { file, pages, window: None, window_page: 0, single_until: 0, unreadable: false }
     }
 
-    /// The header in `page`, if it is valid and was written for this page.
+    /// The header in `page`, if it is valid and was written for this page, and the file has room for its batch.
     async fn header(&mut self, seal: &BatchSeal, page: u64) -> Option<BatchHeader> {
-        let bytes = self.page(page).await?;
-        let header = seal.header(bytes)?;
-        let fits = page + header.batch_bytes() as u64 / PAGE <= self.pages;
-        (u64::from(header.page) == page && fits).then_some(header)
+        self.header_of_any_size(seal, page).await.filter(|header| self.has_all_of(header))
+    }
+
+    async fn header_of_any_size(&mut self, seal: &BatchSeal, page: u64) -> Option<BatchHeader> {
+        seal.header(self.page(page).await?).filter(|header| u64::from(header.page) == page)
+    }
+
+    fn has_all_of(&self, header: &BatchHeader) -> bool {
+        u64::from(header.page) + header.batch_bytes() as u64 / PAGE <= self.pages
     }
 
     /// The batch of segment `number` at `page`. Its header is valid; its payload is not verified yet.

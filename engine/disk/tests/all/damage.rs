@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step is a failed test")]
 
-use crate::rig::{Content, chunk, entry, holds, open, write};
+use crate::rig::{Content, chunk, discard_damaged_rows, entry, holds, open, open_damaged, write};
 use buckets_disk::{ChunkId, ChunkReadError, Disk, DiskOpenError, DiskOptions, HardState, LogEntry};
 use buckets_env::Env;
 use buckets_env::sim::{DiskFaults, SimNode, SimRng, sweep, sweep_with_found};
@@ -18,7 +18,7 @@ const GROUPS: u32 = 3;
 
 /// The acknowledged data.
 #[derive(Default)]
-struct Model {
+pub(crate) struct Model {
     logs: BTreeMap<u32, (Vec<LogEntry>, HardState)>,
     /// The last append, perhaps not acknowledged: after a fence it may be there or not.
     attempted: BTreeMap<u32, (Vec<LogEntry>, HardState)>,
@@ -28,10 +28,16 @@ struct Model {
     deleted: Vec<ChunkId>,
 }
 
-type Shared = Rc<RefCell<Model>>;
+pub(crate) type Shared = Rc<RefCell<Model>>;
 
 /// Fills a disk until log segments were reused and indexes were flushed. Stops if the disk is fenced.
-async fn fill(env: &Env, disk: &Disk, model: &Shared, rng: &mut SimRng, rounds: u64) -> Option<()> {
+pub(crate) async fn fill(
+    env: &Env,
+    disk: &Disk,
+    model: &Shared,
+    rng: &mut SimRng,
+    rounds: u64,
+) -> Option<()> {
     for _ in 0..rounds {
         let group = rng.below(u64::from(GROUPS)) as u32;
         let replica = disk.replica(GroupId(group)).await.ok()?;
@@ -85,7 +91,7 @@ async fn fill(env: &Env, disk: &Disk, model: &Shared, rng: &mut SimRng, rounds: 
 }
 
 /// Checks that every result is right or an error. Returns how many chunks can be read.
-async fn check(disk: &Disk, model: &Shared) -> usize {
+pub(crate) async fn check(disk: &Disk, model: &Shared) -> usize {
     let chunks = model.borrow().chunks.clone();
     let mut good = 0;
     for (id, content) in &chunks {
@@ -113,7 +119,8 @@ async fn check(disk: &Disk, model: &Shared) -> usize {
     };
     for (group, (mut acked, mut hard_state)) in logs {
         let Some(replica) = disk.existing_replica(GroupId(group)) else {
-            panic!("group {group} is forgotten")
+            assert!(disk.check_writable().is_err(), "group {group} is forgotten");
+            continue;
         };
         if replica.damaged() {
             continue;
@@ -145,7 +152,7 @@ async fn check(disk: &Disk, model: &Shared) -> usize {
     good
 }
 
-/// A disk can only fail to open if its identity is damaged, or if reads fail.
+/// A disk can only fail to open if its identity is damaged, if reads fail, or if it has lost both a replica and its chunks.
 fn is_identity(error: &DiskOpenError) -> bool {
     matches!(
         error,
@@ -161,7 +168,7 @@ fn check_and_go_on(node: &SimNode, model: &Shared) {
     for start in 0..3 {
         let model = model.clone();
         let opened = node.run(0, |env| async move {
-            let disk = match Disk::open(&env, crate::rig::path(), crate::rig::options()).await {
+            let disk = match open_damaged(&env).await {
                 Ok(disk) => disk,
                 Err(error) => {
                     assert!(is_identity(&error), "{error}");
@@ -431,7 +438,7 @@ fn after_the_loss_of_the_log_all_objects_are_named_and_the_free_map_is_right() {
         for name in env.list_dir(&log).await.unwrap() {
             env.remove_file(&log.join(name)).await.unwrap();
         }
-        let disk = open(&env).await;
+        let disk = open_damaged(&env).await.unwrap();
         assert_eq!(disk.counters().free_map_rebuilds, 1);
         for object in 200..250 {
             write(&disk, chunk(object, 0), &content, b"").await.unwrap();
@@ -512,7 +519,7 @@ fn a_damaged_chunk_table_is_repaired_while_the_disk_is_open() {
                 }
             }
             while disk.chunks().table().verify().await.is_err() {
-                disk.chunks().drop_damaged_rows().await.unwrap();
+                discard_damaged_rows(&disk).await;
                 env.sleep(Duration::from_secs(1)).await;
             }
             env.sleep(Duration::from_secs(1)).await;
@@ -564,7 +571,7 @@ async fn lose_rows(env: &Env, node: &SimNode, blocks: u32, page: u64) -> Disk {
     let table = tables.max_by_key(|file| node.peek_file(file).unwrap().len()).unwrap();
     assert!(node.disk(crate::rig::PATH).flip_byte(&table, page * 4096 + 100, 1));
     assert!(disk.chunks().table().verify().await.is_err());
-    disk.chunks().drop_damaged_rows().await.unwrap();
+    discard_damaged_rows(&disk).await;
     env.sleep(Duration::from_secs(1)).await;
     assert_eq!(disk.chunks().shape(chunk(1, 0)).await, Ok(None));
     disk

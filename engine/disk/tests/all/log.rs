@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step is a failed test")]
 
-use crate::rig::{Content, chunk, entry, holds, open, write};
+use crate::rig::{Content, chunk, entry, holds, open, open_damaged, write};
 use buckets_disk::{ChunkWriteError, Disk, DiskError, DiskOptions, HardState, ReplicaStore};
 use buckets_env::sim::{Fault, SimNode, sweep};
 use buckets_env::{Env, OpenMode, WriteMode};
@@ -511,12 +511,14 @@ fn three_replicas(node: &SimNode) {
 /// The groups whose replicas may have lost records.
 fn damaged_replicas(disk: &Disk) -> Vec<GroupId> {
     let is_damaged = |group: &GroupId| disk.existing_replica(*group).unwrap().damaged();
-    disk.groups().into_iter().filter(is_damaged).collect()
+    let damaged: Vec<_> = disk.groups().into_iter().filter(is_damaged).collect();
+    assert_eq!(disk.check_writable().is_ok(), damaged.is_empty());
+    damaged
 }
 
 fn damaged_groups(node: &SimNode) -> Vec<u32> {
     node.run(0, |env| async move {
-        let disk = open(&env).await;
+        let disk = open_damaged(&env).await.unwrap();
         assert!(holds(&disk, chunk(1, 0), &CONTENT).await);
         env.sleep(Duration::from_millis(100)).await;
         damaged_replicas(&disk).iter().map(|group| group.0).collect()
@@ -536,10 +538,12 @@ fn damage_marks_the_replicas_that_lost_records() {
     assert_eq!(damaged_groups(&node), [2], "and it stays damaged");
     node.crash();
     node.run(0, |env| async move {
-        let disk = open(&env).await;
+        let disk = open_damaged(&env).await.unwrap();
         assert!(disk.counters().wal_damages > 0);
         assert_eq!(disk.existing_replica(GroupId(2)).unwrap().last_index(), 2);
     });
+    assert!(node.disk(crate::rig::PATH).flip_byte(&file, at + 10, 4));
+    assert_eq!(damaged_groups(&node), [0; 0], "until the byte is put back");
 }
 
 /// It begins with a checkpoint, which has no replicas yet.
@@ -639,45 +643,35 @@ fn an_unused_segment_that_cannot_be_read_is_no_damage() {
     assert!(!log_files(&node).contains(&unused));
 }
 
-/// A bad cable may hide it for a while, or the pages are broken.
+/// A bad cable may hide it for a while.
 #[test]
-fn an_unreadable_end_of_the_log_is_left_behind() {
-    for is_readable_later in [true, false] {
-        let (_simulation, node) = crate::rig::formatted(11);
-        let group = GroupId(1);
-        node.run(0, async |env| {
-            let disk = open(&env).await;
-            let replica = disk.replica(group).await.unwrap();
-            append(&disk, &replica, 1, 6, 100).await;
-        });
-        node.crash();
-        let sim_disk = node.disk(crate::rig::PATH);
-        for index in 2..6 {
-            let (file, at) = find(&node, &entry(index, 1, 100).data);
-            assert!(sim_disk.make_unreadable(&file, at));
-        }
-        let newer: Vec<_> = (2..7).map(|index| entry(index, 2, 50)).collect();
-        node.run(0, async |env| {
-            let disk = open(&env).await;
-            assert_eq!(damaged_replicas(&disk), [group]);
-            let replica = disk.existing_replica(group).unwrap();
-            let hard_state = HardState { term: 2, vote: 7, commit: 1 };
-            let lsn = replica.append(&newer, Some(hard_state), None).unwrap();
-            disk.wal().durable(lsn).await.unwrap();
-            match is_readable_later {
-                true => sim_disk.make_readable(),
-                false => env.sleep(Duration::from_secs(2)).await,
-            }
-        });
-        node.crash();
-        node.run(0, async |env| {
-            let disk = open_whole(&env).await;
-            assert_eq!(damaged_replicas(&disk), [group]);
-            let replica = disk.existing_replica(group).unwrap();
-            assert_eq!((replica.last_index(), replica.hard_state().term), (6, 2));
-            assert_eq!(replica.entries(2..7, usize::MAX), newer);
-        });
+fn an_unreadable_end_of_the_log_is_not_given_up() {
+    let (_simulation, node) = crate::rig::formatted(11);
+    let group = GroupId(1);
+    node.run(0, async |env| {
+        let disk = open(&env).await;
+        let replica = disk.replica(group).await.unwrap();
+        append(&disk, &replica, 1, 6, 100).await;
+    });
+    node.crash();
+    let sim_disk = node.disk(crate::rig::PATH);
+    for index in 2..6 {
+        let (file, at) = find(&node, &entry(index, 1, 100).data);
+        assert!(sim_disk.make_unreadable(&file, at));
     }
+    node.run(0, async |env| {
+        let disk = open_damaged(&env).await.unwrap();
+        assert_eq!(damaged_replicas(&disk), [group]);
+        assert!(disk.existing_replica(group).unwrap().append(&[entry(2, 2, 50)], None, None).is_err());
+        env.sleep(Duration::from_secs(2)).await;
+    });
+    node.crash();
+    sim_disk.make_readable();
+    node.run(0, async |env| {
+        let disk = open_whole(&env).await;
+        assert_eq!(damaged_replicas(&disk), []);
+        assert_eq!(disk.existing_replica(group).unwrap().last_index(), 5);
+    });
 }
 
 #[test]
@@ -689,15 +683,10 @@ fn the_loss_of_the_log_damages_every_replica() {
         for name in env.list_dir(&crate::rig::path().join(".buckets.sys/wal")).await.unwrap() {
             env.remove_file(&crate::rig::path().join(".buckets.sys/wal").join(name)).await.unwrap();
         }
-        let disk = open(&env).await;
+        let disk = open_damaged(&env).await.unwrap();
         assert_eq!(damaged_replicas(&disk).len(), 3);
-        write(&disk, chunk(9, 0), &CONTENT, b"").await.unwrap();
+        assert!(write(&disk, chunk(9, 0), &CONTENT, b"").await.is_err());
         disk.close().await.unwrap();
-    });
-    node.run(0, |env| async move {
-        let disk = open(&env).await;
-        assert_eq!(damaged_replicas(&disk).len(), 3);
-        assert!(holds(&disk, chunk(9, 0), &CONTENT).await);
     });
 }
 
@@ -724,7 +713,8 @@ fn a_replica_without_its_index_is_damaged_even_if_it_was_removed_before() {
         for root in ["root-a", "root-b"] {
             env.remove_file(&index.join(root)).await.unwrap();
         }
-        assert_eq!(damaged_replicas(&open(&env).await), [group]);
+        let refusal = Disk::open(&env, crate::rig::path(), crate::rig::options()).await.err().unwrap();
+        assert!(refusal.to_string().contains("00000001.0/root-a"), "{refusal}");
     });
 }
 
@@ -758,7 +748,7 @@ fn an_index_that_went_back_in_time_damages_its_replica() {
             let file = env.open(root, OpenMode::Existing).await.unwrap();
             file.write_at(0, crate::rig::padded(content), WriteMode::Flushed).await.unwrap();
         }
-        let disk = open(&env).await;
+        let disk = open_damaged(&env).await.unwrap();
         assert_eq!(disk.existing_replica(group).unwrap().last_index(), 10);
         assert_eq!(damaged_replicas(&disk), [group]);
     });

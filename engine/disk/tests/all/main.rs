@@ -7,6 +7,7 @@ mod fast_device;
 mod full;
 mod give_back;
 mod hanging;
+mod inspection;
 mod log;
 mod log_at_rest;
 mod mirrors;

@@ -1,5 +1,6 @@
-//! `bucketsctl disk`: lists, adds, removes and replaces disks.
+//! `bucketsctl disk`: lists, checks, adds, removes and replaces disks.
 
+mod check;
 mod replace;
 mod running;
 mod stopped;
@@ -19,6 +20,9 @@ use serde::Serialize;
 pub(super) enum DiskCommand {
     /// List all disks with their state, size, free space, latencies, wear and damage
     List(ViewArgs),
+    /// Name the missing and damaged files of a disk whose node is stopped; reads its log and indexes, and changes nothing without
+    /// --accept-loss
+    Check(check::CheckArgs),
     /// Format empty disks as the replacements of lost ones; their chunks are rebuilt from the other disks. Run this on their node, as
     /// `bucketsctl info` shows it; bucketsd may be running
     Replace(replace::ReplaceArgs),
@@ -76,6 +80,7 @@ struct DiskList {
 pub(super) fn run(command: DiskCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     let ViewArgs { server, view } = match command {
         DiskCommand::List(args) => args,
+        DiskCommand::Check(args) => return check::run(args, out),
         DiskCommand::Replace(args) => return replace::run(args, out),
         DiskCommand::Prepare(args) => return new_disks::prepare(args, out),
         DiskCommand::Add(AddToSetArgs { set, add }) => {

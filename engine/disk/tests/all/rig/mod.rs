@@ -2,7 +2,9 @@
 #![allow(dead_code, reason = "every test binary uses a part of it")]
 #![allow(clippy::unwrap_used, reason = "a failed step is a failed test")]
 
-use buckets_disk::{ChunkId, Disk, DiskOptions, FormatMode, LogEntry};
+use buckets_disk::{
+    ChunkId, Condition, DiscardProof, Disk, DiskOpenError, DiskOptions, FormatMode, LogEntry,
+};
 use buckets_env::sim::{SimNode, SimRng, Simulation};
 use buckets_env::{AlignedBuf, AlignedBytes, Env};
 use buckets_index::{BlockCache, IndexOptions};
@@ -46,6 +48,27 @@ pub(crate) async fn format(env: &Env, options: &DiskOptions) {
 
 pub(crate) async fn open(env: &Env) -> Disk {
     Disk::open(env, path(), options()).await.unwrap()
+}
+
+#[expect(clippy::disallowed_methods, reason = "the test is the operator")]
+pub(crate) fn accepted_loss() -> DiscardProof {
+    DiscardProof::loss_accepted(disk_uuid(0))
+}
+
+/// Gives up lost chunks. With a damaged replica, the disk can only be read.
+pub(crate) async fn open_damaged(env: &Env) -> Result<Disk, DiskOpenError> {
+    let inspected = Disk::inspect(env, path(), options(), None).await?;
+    match inspected.condition() {
+        Condition::Damaged(damage) if !damage.costs_only_chunks() => inspected.open_read_only().await,
+        _ => inspected.open_discarding(&accepted_loss()).await,
+    }
+}
+
+/// Gives up the rows of the chunk table in which damage was found.
+pub(crate) async fn discard_damaged_rows(disk: &Disk) {
+    if let Some(lost) = disk.chunks().find_lost_rows().await.unwrap() {
+        disk.chunks().discard_rows(lost, &accepted_loss()).await.unwrap();
+    }
 }
 
 /// A node with a formatted disk.

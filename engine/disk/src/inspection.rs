@@ -1,0 +1,399 @@
+//! Inspects a disk before it is opened: its identity, its indexes, its log, and the sizes of its space files.
+//!
+//! What must hold:
+//! - The inspection changes none of these files. So no verdict is stored, and the disk is whole again when a file or a byte is put back.
+//! - All that the disk has lost and still needs is in its [`Condition`], with the file. An error says that this could not be found out.
+
+use crate::background_flush;
+use crate::chunk::recover::{ChunkReplay, FoundSpace, RecoverError};
+use crate::counters::{CounterCells, Counters, add};
+use crate::damage::{Condition, Damage, DamagedFile, Loss};
+use crate::directories::DiskDirectories;
+use crate::disk::Disk;
+use crate::error::DiskOpenError;
+use crate::identity::{self, Identity};
+use crate::limits::DiskOptions;
+use crate::log_contents::LogContents;
+use crate::read_again::read_again;
+use crate::replica::replay::ReplicaReplay;
+use crate::replica::state::ReplicaState;
+use crate::replica::{group_key, index_identity};
+use crate::use_count;
+use crate::wal::batch::BatchSeal;
+use crate::wal::replay::{Gap, LogEnd, Replay};
+use crate::wal::segment;
+use buckets_env::{Env, FileLock, FlushSwitch};
+use buckets_index::{IndexError, InspectedIndex};
+use buckets_ring::id::{DeploymentId, DiskUuid, GroupId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+/// A disk that is locked and was read, and whose files are unchanged.
+pub struct InspectedDisk {
+    pub(crate) disk: LockedDisk,
+    pub(crate) condition: Condition,
+    /// The names in its system directory.
+    pub(crate) names: Vec<String>,
+    /// An empty one, which does not exist yet, if the chunk table is lost.
+    pub(crate) table: InspectedIndex,
+    pub(crate) space: FoundSpace,
+    pub(crate) chunk_records: ChunkReplay,
+    /// Also the damaged ones, if their index can be read.
+    pub(crate) replicas: BTreeMap<GroupId, (InspectedIndex, ReplicaState)>,
+    /// Groups whose removal is in the log, and that still have files.
+    pub(crate) removed: Vec<GroupId>,
+    pub(crate) log_end: LogEnd,
+}
+
+impl InspectedDisk {
+    /// What was found.
+    pub fn condition(&self) -> &Condition {
+        &self.condition
+    }
+
+    /// The disk's UUID.
+    pub fn uuid(&self) -> DiskUuid {
+        self.disk.identity.format.disk
+    }
+
+    /// The deployment for which it was formatted.
+    pub fn deployment(&self) -> DeploymentId {
+        self.disk.identity.format.deployment
+    }
+}
+
+impl Disk {
+    /// Locks the disk in `path`, and reads what is needed to open it. If the disk was open before, with the directories `former`, any others are
+    /// refused.
+    pub async fn inspect(
+        env: &Env,
+        path: &Path,
+        options: DiskOptions,
+        former: Option<&DiskDirectories>,
+    ) -> Result<InspectedDisk, DiskOpenError> {
+        LockedDisk::lock(env, path, options, former).await?.inspect().await
+    }
+}
+
+/// A disk of which only the identity is known.
+pub(crate) struct LockedDisk {
+    pub(crate) env: Env,
+    pub(crate) unpinned_env: Env,
+    pub(crate) directories: DiskDirectories,
+    pub(crate) flush_switch: FlushSwitch,
+    pub(crate) path: PathBuf,
+    /// See [`crate::core::DiskCore::metadata_path`].
+    pub(crate) metadata_path: PathBuf,
+    pub(crate) locks: Vec<FileLock>,
+    pub(crate) use_count: u64,
+    pub(crate) identity: Identity,
+    pub(crate) options: DiskOptions,
+    pub(crate) counters: Counters,
+}
+
+/// An index, or why it is lost.
+type FoundIndex = Result<InspectedIndex, DamagedFile>;
+
+const CHUNK_TABLE_KEY: &[u8] = b"chunk table";
+
+impl LockedDisk {
+    async fn lock(
+        unpinned_env: &Env,
+        path: &Path,
+        options: DiskOptions,
+        former: Option<&DiskDirectories>,
+    ) -> Result<LockedDisk, DiskOpenError> {
+        options.check()?;
+        // Its errors say best what is wrong.
+        let before = identity::read(unpinned_env, path, None).await?;
+        let metadata_path = before.fast_folder().unwrap_or_else(|| path.to_owned());
+        let (pinned_env, directories) = DiskDirectories::pin(unpinned_env, path, &metadata_path).await?;
+        let flush_switch = background_flush::switch(path, &metadata_path);
+        let env = &pinned_env.with_flush_switch(&flush_switch);
+        if let Some(former) = former {
+            former.check_returned(env).await?;
+        }
+        let lock = env.lock_directory(path).await;
+        let lock = lock.map_err(|source| DiskOpenError::Io {
+            path: path.to_owned(),
+            doing: "lock the disk",
+            source,
+        })?;
+        // Until now another process could format it.
+        let identity = identity::read(env, path, Some(&before)).await?;
+        let (mut locks, mut use_count, folder) = (vec![lock], 0, identity.fast_folder());
+        if folder != before.fast_folder() {
+            let source = io::Error::other("it has just been formatted");
+            return Err(DiskOpenError::Io { path: path.to_owned(), doing: "open it yet", source });
+        }
+        if let Some(folder) = &folder {
+            // A copy of the disk names the same folder.
+            let lock = env.lock_directory(folder).await;
+            let doing = "lock the folder";
+            locks.push(lock.map_err(|source| DiskOpenError::Io { path: folder.clone(), doing, source })?);
+            use_count::check_original(env, path, &identity, folder).await?;
+            use_count = use_count::check(env, path, folder).await?;
+            if use_count > 0 {
+                identity::check_complete(env, path, folder).await?;
+            }
+        }
+        Ok(LockedDisk {
+            env: env.clone(),
+            unpinned_env: unpinned_env.clone(),
+            directories,
+            flush_switch,
+            path: path.to_owned(),
+            metadata_path,
+            locks,
+            use_count,
+            identity,
+            options,
+            counters: Rc::new(CounterCells::default()),
+        })
+    }
+
+    async fn inspect(self) -> Result<InspectedDisk, DiskOpenError> {
+        let names = self.list(&identity::system_dir(&self.path)).await?;
+        let (table, mut table_damage) = self.read_chunk_table(&names).await?;
+        let mut indexes = self.read_groups().await?;
+        let mut log = self.read_log(&table, &indexes).await?;
+        // It is created before the first record.
+        if table_damage.is_none() && !table.exists() && (log.end.next_lsn > 1 || log.chunks.lost) {
+            table_damage = Some(missing_index(table.dir(), Loss::AllChunks));
+        }
+        add(&self.counters.table_damages, table_damage.is_some().into());
+        let mut damaged = Vec::from_iter(table_damage);
+        let (mut replicas, mut removed) = (BTreeMap::new(), Vec::new());
+        let groups: BTreeSet<GroupId> = indexes.keys().chain(log.replicas.keys()).copied().collect();
+        for group in groups {
+            let (index, replay) = (indexes.remove(&group), log.replicas.remove(&group));
+            if replay.as_ref().is_some_and(ReplicaReplay::is_removed) {
+                removed.extend(index.map(|_| group));
+                continue;
+            }
+            let dir = identity::group_dir(&self.metadata_path, group, 0);
+            let damage = match index.unwrap_or_else(|| Err(missing_index(&dir, Loss::Replica))) {
+                Ok(index) => {
+                    let state = replica_state(&index, replay, log.has_lost_records);
+                    let damage = state.damaged.then(|| self.lost_records(&log, index.dir(), Loss::Replica));
+                    replicas.insert(group, (index, state));
+                    damage
+                }
+                Err(damage) => Some(damage),
+            };
+            add(&self.counters.replicas_damaged, damage.is_some().into());
+            damaged.extend(damage.filter(|damage| !damaged.contains(damage)));
+        }
+        // A lost table lacks the records that the log has dropped, and a log that has cost a replica is named already.
+        if log.chunks.lost && table.exists() && !damaged.iter().any(|file| file.loss == Loss::Replica) {
+            damaged.push(self.lost_records(&log, table.dir(), Loss::SomeChunks));
+        }
+        let space = self.read_space(&table, &log.chunks).await?;
+        for (path, what) in space.files.incomplete() {
+            damaged.push(DamagedFile { path: path.to_owned(), what, loss: Loss::SomeChunks });
+        }
+        let condition = match (damaged.is_empty(), log.end.torn_tail) {
+            (true, false) => Condition::Whole,
+            (true, true) => Condition::TornEnd,
+            (false, _) => Condition::Damaged(Damage { files: damaged }),
+        };
+        let LogContents { chunks: chunk_records, end: log_end, .. } = log;
+        Ok(InspectedDisk {
+            disk: self,
+            condition,
+            names,
+            table,
+            space,
+            chunk_records,
+            replicas,
+            removed,
+            log_end,
+        })
+    }
+
+    /// The newest chunk table; if that is lost, the next generation and the reason. `names` are those in the disk's system directory.
+    async fn read_chunk_table(
+        &self,
+        names: &[String],
+    ) -> Result<(InspectedIndex, Option<DamagedFile>), DiskOpenError> {
+        let generations = match self.identity.fast_device {
+            Some(_) => &self.list(&identity::system_dir(&self.metadata_path)).await?,
+            None => names,
+        };
+        let generations = identity::chunk_table_generations_among(generations);
+        let dir = |generation| identity::chunk_table_dir(&self.metadata_path, generation);
+        let existing = self.existing(&generations, dir).await?;
+        let newest = existing.last().or(generations.last()).copied().unwrap_or(0);
+        match self.read_index(dir(newest), CHUNK_TABLE_KEY, Loss::AllChunks).await? {
+            Ok(table) if existing.len() > 1 => Ok((table, Some(given_up(dir(existing[0]), Loss::AllChunks)))),
+            Ok(table) => Ok((table, None)),
+            Err(damage) => match self.read_index(dir(newest + 1), CHUNK_TABLE_KEY, Loss::AllChunks).await? {
+                Ok(next) => Ok((next, Some(damage))),
+                Err(next) => Err(failed(&next.path, "use it", io::Error::other(next.what))),
+            },
+        }
+    }
+
+    async fn read_groups(&self) -> Result<BTreeMap<GroupId, FoundIndex>, DiskOpenError> {
+        let found = identity::group_generations(&self.env, &self.metadata_path).await;
+        let found =
+            found.map_err(|source| failed(&identity::groups_dir(&self.metadata_path), "list it", source))?;
+        let mut indexes = BTreeMap::new();
+        for (group, generations) in found {
+            let dir = |generation| identity::group_dir(&self.metadata_path, group, generation);
+            let index = match self.existing(&generations, dir).await?[..] {
+                [] => continue,
+                [only] => self.read_index(dir(only), &group_key(group), Loss::Replica).await?,
+                [first, ..] => Err(given_up(dir(first), Loss::Replica)),
+            };
+            indexes.insert(group, index);
+        }
+        Ok(indexes)
+    }
+
+    /// The generations that were created completely.
+    async fn existing(
+        &self,
+        generations: &[u32],
+        dir: impl Fn(u32) -> PathBuf,
+    ) -> Result<Vec<u32>, DiskOpenError> {
+        let mut existing = Vec::with_capacity(generations.len());
+        for &generation in generations {
+            if self.list(&dir(generation)).await?.iter().any(|name| !name.ends_with(".new")) {
+                existing.push(generation);
+            }
+        }
+        Ok(existing)
+    }
+
+    async fn read_index(&self, dir: PathBuf, key: &[u8], loss: Loss) -> Result<FoundIndex, DiskOpenError> {
+        let identity = index_identity(self.identity.format.disk, key);
+        let mut options = self.options.index.clone();
+        if key == CHUNK_TABLE_KEY {
+            // Only `flush_table` may freeze its memtable.
+            options.memtable_bytes_max = usize::MAX;
+            options.changed_bytes_max = usize::MAX;
+        }
+        let is_unreadable = |found: &Result<_, _>| found.as_ref().is_err_and(IndexError::is_unreadable);
+        let read = async || InspectedIndex::read(&self.env, dir.clone(), identity, options.clone()).await;
+        match read_again(&self.env, is_unreadable, read).await {
+            Ok(index) => Ok(Ok(index)),
+            Err(error) if error.is_lost(self.options.gives_up_unreadable) => {
+                Ok(Err(lost_index(&dir, &error, loss)))
+            }
+            Err(error) => Err(failed(&dir, "open an index", io::Error::other(error))),
+        }
+    }
+
+    async fn read_log(
+        &self,
+        table: &InspectedIndex,
+        indexes: &BTreeMap<GroupId, FoundIndex>,
+    ) -> Result<LogContents, DiskOpenError> {
+        let dir = identity::wal_dir(&self.metadata_path);
+        let read = async || {
+            let seal = BatchSeal::new(self.identity.format.disk);
+            let segment_bytes = self.identity.superblock.wal_segment_bytes;
+            let replay =
+                Replay::begin(&self.env, &dir, seal, segment_bytes, self.options.grows_on_demand).await?;
+            let flushed =
+                indexes.iter().filter_map(|(group, index)| Some((*group, index.as_ref().ok()?.flushed())));
+            Ok(LogContents::read(&self.env, replay, flushed.collect(), table.flushed().index, &self.counters)
+                .await)
+        };
+        let has_failed = |log: &io::Result<LogContents>| log.as_ref().is_ok_and(|log| log.end.unreadable);
+        let log = read_again(&self.env, has_failed, read).await;
+        if has_failed(&log) && !self.options.gives_up_unreadable {
+            return Err(failed(&dir, "read the log", io::Error::other("some of it cannot be read now")));
+        }
+        log.map_err(|source| failed(&dir, "read the log", source))
+    }
+
+    async fn read_space(
+        &self,
+        table: &InspectedIndex,
+        records: &ChunkReplay,
+    ) -> Result<FoundSpace, DiskOpenError> {
+        let dir = identity::space_dir(&self.path);
+        let file_bytes = self.identity.superblock.space_file_bytes;
+        let gives_up = self.options.gives_up_unreadable;
+        let found = FoundSpace::read(&self.env, &dir, file_bytes, &table.reader(), records, gives_up).await;
+        found.map_err(|error| self.chunk_error(error))
+    }
+
+    /// Why the owner of the index in `index_dir` lacks records.
+    fn lost_records(&self, log: &LogContents, index_dir: &Path, loss: Loss) -> DamagedFile {
+        let dir = identity::wal_dir(&self.metadata_path);
+        let (path, what) = match &log.end.gap {
+            Some(Gap::Damaged { slot, offset }) => {
+                (segment::path(&dir, *slot), format!("is damaged at byte {offset}"))
+            }
+            Some(Gap::CutShort { slot }) => (segment::path(&dir, *slot), "is cut short".to_owned()),
+            Some(Gap::Missing { slots }) => {
+                let name = |slot: &u32| segment::path(Path::new(""), *slot).display().to_string();
+                let names: Vec<String> = slots.iter().map(name).collect();
+                (dir, format!("lacks a file or its content, probably {}", names.join(" or ")))
+            }
+            None => {
+                let what = format!(
+                    "and the log in {} do not match: one is outdated, or was given up",
+                    dir.display()
+                );
+                (index_dir.to_owned(), what)
+            }
+        };
+        DamagedFile { path, what, loss }
+    }
+
+    pub(crate) fn chunk_error(&self, error: RecoverError) -> DiskOpenError {
+        match error {
+            RecoverError::Io(source) => failed(&identity::space_dir(&self.path), "open chunk space", source),
+            RecoverError::Table(what) => {
+                failed(&self.path, "recover the chunk table", io::Error::other(what))
+            }
+        }
+    }
+
+    async fn list(&self, dir: &Path) -> Result<Vec<String>, DiskOpenError> {
+        self.env.list_dir(dir).await.map_err(|source| failed(dir, "list its files", source))
+    }
+}
+
+pub(crate) fn failed(path: &Path, doing: &'static str, source: io::Error) -> DiskOpenError {
+    DiskOpenError::Io { path: path.to_owned(), doing, source }
+}
+
+/// The state of a replica that was not removed. `replay` has its records, if the log has any.
+fn replica_state(
+    index: &InspectedIndex,
+    replay: Option<ReplicaReplay>,
+    has_lost_records: bool,
+) -> ReplicaState {
+    let flushed = index.flushed();
+    // An index without a record: a crash came between the two. But if the index has content, or records are lost, there was a replica.
+    let is_unknown = replay.is_none() && (flushed.index > 0 || has_lost_records);
+    let replay = replay.unwrap_or_else(|| ReplicaReplay::new((flushed.index, flushed.term), &[]));
+    let Some(mut state) = replay.finish() else { unreachable!("the replica was not removed") };
+    state.damaged |= is_unknown;
+    state
+}
+
+fn lost_index(dir: &Path, error: &IndexError, loss: Loss) -> DamagedFile {
+    let (path, what) = match error {
+        IndexError::Damaged { file, what, .. } => (dir.join(file), format!("cannot be used: {what}")),
+        IndexError::Io { file, source, .. } => (dir.join(file), format!("cannot be read: {source}")),
+        other => (dir.to_owned(), format!("cannot be used: {other}")),
+    };
+    DamagedFile { path, what, loss }
+}
+
+fn missing_index(dir: &Path, loss: Loss) -> DamagedFile {
+    DamagedFile { path: dir.to_owned(), what: "is missing or empty".to_owned(), loss }
+}
+
+/// For an index beside which there is a later generation.
+fn given_up(dir: PathBuf, loss: Loss) -> DamagedFile {
+    DamagedFile { path: dir, what: "was given up by an earlier start".to_owned(), loss }
+}

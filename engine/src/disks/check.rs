@@ -1,0 +1,130 @@
+//! `bucketsctl disk check`: examines a disk whose node is stopped, and gives up its lost chunks if the operator accepts that.
+
+use crate::format::DiskSizes;
+use crate::times;
+use buckets_disk::{Condition, DiscardProof, Disk, DiskOpenError, InspectedDisk};
+use buckets_env::Env;
+use buckets_index::{BlockCache, Index, IndexError, IndexOptions};
+use futures::future::LocalBoxFuture;
+use std::path::Path;
+
+/// Cache for index blocks, in bytes.
+const CACHE_BYTES: usize = 16 << 20;
+
+/// The damage of a disk's log, indexes and space files. The bytes of its chunks are not read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Findings {
+    /// One sentence for each damaged file, without a full stop.
+    pub faults: Vec<String>,
+    /// What [`give_up_lost_chunks`] would give up. `None` if it would not help.
+    pub lost_chunks: Option<LostChunks>,
+}
+
+/// Which chunks a disk has lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LostChunks {
+    /// Those that were in, or were listed by, the damaged parts of its files.
+    Some,
+    /// Its chunk table cannot be opened.
+    All,
+}
+
+/// Why a disk could not be examined or changed.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct CheckFailed(String);
+
+impl From<DiskOpenError> for CheckFailed {
+    fn from(error: DiskOpenError) -> CheckFailed {
+        CheckFailed(error.to_string())
+    }
+}
+
+impl From<IndexError> for CheckFailed {
+    fn from(error: IndexError) -> CheckFailed {
+        CheckFailed(format!("cannot repair the chunk table: {error}"))
+    }
+}
+
+/// Reads the log and all tables of the disk in `path`, and changes nothing.
+///
+/// Boxed, so that disks and indexes are not compiled again in the caller's crate.
+pub fn examine<'a>(
+    env: &'a Env,
+    path: &'a Path,
+    sizes: DiskSizes,
+) -> LocalBoxFuture<'a, Result<Findings, CheckFailed>> {
+    Box::pin(async move {
+        let inspected = inspect(env, path, sizes).await?;
+        if let Condition::Damaged(damage) = inspected.condition() {
+            let lost = if damage.costs_all_chunks() { LostChunks::All } else { LostChunks::Some };
+            return Ok(Findings {
+                faults: damage.faults().collect(),
+                lost_chunks: damage.costs_only_chunks().then_some(lost),
+            });
+        }
+        let disk = inspected.open_read_only().await?;
+        let mut faults = damaged_tables(disk.chunks().table()).await;
+        let lost_chunks = (!faults.is_empty()).then_some(LostChunks::Some);
+        for replica in disk.groups().into_iter().filter_map(|group| disk.existing_replica(group)) {
+            faults.extend(damaged_tables(replica.index()).await);
+        }
+        Ok(Findings { faults, lost_chunks })
+    })
+}
+
+/// Lets the disk in `path` go on without the chunks that it has lost. Objects whose other chunks do not suffice can never be read again.
+pub fn give_up_lost_chunks<'a>(
+    env: &'a Env,
+    path: &'a Path,
+    sizes: DiskSizes,
+) -> LocalBoxFuture<'a, Result<(), CheckFailed>> {
+    Box::pin(async move {
+        let inspected = inspect(env, path, sizes).await?;
+        #[expect(clippy::disallowed_methods, reason = "this is the operator's command")]
+        let proof = DiscardProof::loss_accepted(inspected.uuid());
+        let disk = inspected.open_discarding(&proof).await?;
+        let dropped = drop_lost_rows(&disk, &proof).await;
+        let closed = disk.close().await;
+        dropped?;
+        closed.map_err(|error| CheckFailed(error.to_string()))
+    })
+}
+
+async fn inspect(env: &Env, path: &Path, sizes: DiskSizes) -> Result<InspectedDisk, DiskOpenError> {
+    let options = sizes.options_at(env, path, IndexOptions::new(BlockCache::new(CACHE_BYTES))).await;
+    Disk::inspect(env, path, options, None).await
+}
+
+async fn damaged_tables(index: &Index) -> Vec<String> {
+    let (mut scrub, mut faults) = (index.scrub(), Vec::new());
+    while let Some(verified) = scrub.next().await {
+        faults.extend(verified.err().map(|error| format!("{}: {error}", index.dir().display())));
+    }
+    faults
+}
+
+/// Returns when the damaged tables are replaced.
+async fn drop_lost_rows(disk: &Disk, proof: &DiscardProof) -> Result<(), CheckFailed> {
+    let (chunks, table) = (disk.chunks(), disk.chunks().table());
+    while let Err(error) = table.verify().await {
+        if !error.is_damage() {
+            return Err(CheckFailed(format!(
+                "{error}; copy the disk to a healthy one with ddrescue, and repeat this there"
+            )));
+        }
+        if let Some(lost) = chunks.find_lost_rows().await? {
+            chunks.discard_rows(lost, proof).await?;
+        }
+        disk.env().sleep(times::POLL).await;
+        table.failure().map_or(Ok(()), Err)?;
+        if table.lacks_space() {
+            return Err(CheckFailed(
+                "the disk has no space for a new chunk table: free some, and repeat this".to_owned(),
+            ));
+        }
+    }
+    Ok(())
+}

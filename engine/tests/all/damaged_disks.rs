@@ -1,0 +1,181 @@
+//! A damaged disk gives up chunks only if other disks can rebuild them, or if the operator accepts the loss.
+
+use crate::model::{self, BUCKET, Cluster, Content, Layout, check_content, path, put};
+use crate::verify::stop;
+use buckets_engine::api::WriteCondition;
+use buckets_engine::disk_check::{self, LostChunks};
+use buckets_engine::format::DiskSizes;
+use buckets_engine::map::DiskState;
+use buckets_engine::node::{NodeOptions, ScrubOptions};
+use buckets_env::sim::{SimNode, Simulation, sweep};
+use buckets_env::{AlignedBuf, OpenMode, WriteMode};
+use buckets_ring::coding::Coding;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const OBJECTS: u64 = 8;
+
+fn layout(k: u8, m: u8) -> Layout {
+    let coding = if m == 0 { Coding::SINGLE } else { Coding::new(k, m).unwrap() };
+    Layout { cores: 1, coding, partitions: 1 }
+}
+
+fn content(number: u64) -> Content {
+    Content { seed: number, len: 100_000 }
+}
+
+/// A stopped node whose objects are in tables.
+fn filled(seed: u64, layout: Layout) -> (Simulation, SimNode) {
+    let (simulation, node) = model::new_node(seed, layout);
+    let cluster = model::start(&node, layout);
+    cluster.run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        for number in 0..OBJECTS {
+            put(&store, &number.to_string(), content(number), WriteCondition::Always).await.unwrap();
+        }
+        stop(&store, &cluster).await;
+    });
+    node.crash();
+    (simulation, node)
+}
+
+/// The largest table or space file in a folder of a disk.
+fn file_in(node: &SimNode, disk: u8, folder: &str) -> PathBuf {
+    let mut files = node.files(Path::new(&path(disk)).join(".buckets.sys").join(folder));
+    files.retain(|file| file.extension().is_some_and(|kind| kind == "tbl" || kind == "space"));
+    files.into_iter().max_by_key(|file| node.peek_file(file).unwrap().len()).unwrap()
+}
+
+/// Removes a file, and returns it with its content.
+fn take_away(node: &SimNode, file: PathBuf) -> (PathBuf, Vec<u8>) {
+    let content = node.peek_file(&file).unwrap();
+    node.run(0, async |env| {
+        env.remove_file(&file).await.unwrap();
+        env.sync_dir(file.parent().unwrap()).await.unwrap();
+    });
+    (file, content)
+}
+
+fn put_back(node: &SimNode, (file, content): &(PathBuf, Vec<u8>)) {
+    node.run(0, async |env| {
+        let new = env.open(file, OpenMode::CreateNew).await.unwrap();
+        for (number, part) in content.chunks(1 << 20).enumerate() {
+            let data = AlignedBuf::padded_copy(part).freeze();
+            new.write_at((number as u64) << 20, data, WriteMode::Flushed).await.unwrap();
+        }
+        env.sync_dir(file.parent().unwrap()).await.unwrap();
+    });
+}
+
+/// Runs the node, with scrubs, for so many seconds.
+fn run_for(node: &SimNode, layout: Layout, seconds: u64) -> Cluster {
+    let scrub = ScrubOptions { every: Some(Duration::from_secs(10)), bytes_per_second_max: 100 << 20 };
+    let cluster = model::start_with(node, layout, &NodeOptions { scrub, ..model::options() });
+    node.run(0, async |env| env.sleep(Duration::from_secs(seconds)).await);
+    cluster
+}
+
+fn check_all(cluster: &Cluster) {
+    cluster.run(0, async |store| {
+        for number in 0..OBJECTS {
+            check_content(&store, &number.to_string(), content(number)).await;
+        }
+    });
+}
+
+#[test]
+fn disks_that_all_lack_a_file_are_whole_when_it_is_put_back() {
+    sweep(0..2, |seed| {
+        for layout in [layout(1, 0), layout(2, 2)] {
+            for folder in ["chunks.0", "groups", "space"] {
+                let (_simulation, node) = filled(seed, layout);
+                let taken: Vec<_> =
+                    (0..layout.disks()).map(|disk| take_away(&node, file_in(&node, disk, folder))).collect();
+                let cluster = run_for(&node, layout, 40);
+                for (disk, (file, _)) in (0..).zip(&taken) {
+                    let mapped = cluster.map.disk(disk);
+                    assert!(!mapped.state().is_in_service());
+                    assert!(mapped.reason().contains(file.to_str().unwrap()), "{}", mapped.reason());
+                }
+                node.crash();
+                taken.iter().for_each(|taken| put_back(&node, taken));
+                check_all(&model::start(&node, layout));
+            }
+        }
+    });
+}
+
+#[test]
+fn as_many_disks_as_may_fail_give_up_their_chunks_and_are_rebuilt() {
+    for folder in ["chunks.0", "space"] {
+        let layout = layout(3, 2);
+        let (_simulation, node) = filled(1, layout);
+        for disk in 0..2 {
+            take_away(&node, file_in(&node, disk, folder));
+        }
+        let cluster = run_for(&node, layout, 60);
+        for disk in 0..2 {
+            assert_eq!(
+                cluster.map.disk(disk).state(),
+                DiskState::InService,
+                "{}",
+                cluster.map.disk(disk).reason()
+            );
+        }
+        node.crash();
+        (3..5).for_each(|disk| node.disk(path(disk)).remove());
+        check_all(&model::start(&node, layout));
+    }
+}
+
+/// All are in service, and their scrubs find the damage at the same time.
+#[test]
+fn chunk_tables_that_are_damaged_alike_keep_their_rows() {
+    sweep(0..2, |seed| {
+        for layout in [layout(1, 0), layout(2, 2)] {
+            let (_simulation, node) = filled(seed, layout);
+            let tables: Vec<_> =
+                (0..layout.disks()).map(|disk| (disk, file_in(&node, disk, "chunks.0"))).collect();
+            let flip = || {
+                for (disk, table) in &tables {
+                    assert!(node.disk(path(*disk)).flip_byte(table, 100, 1), "{table:?} is gone");
+                }
+            };
+            flip();
+            run_for(&node, layout, 60);
+            node.crash();
+            flip();
+            check_all(&model::start(&node, layout));
+        }
+    });
+}
+
+#[test]
+fn the_operator_can_give_up_lost_chunks_but_no_replica() {
+    let layout = layout(1, 0);
+    let (_simulation, node) = filled(1, layout);
+    let disk = PathBuf::from(path(0));
+    let examine =
+        || node.run(0, async |env| disk_check::examine(&env, &disk, DiskSizes::Tiny).await.unwrap());
+    let give_up =
+        || node.run(0, async |env| disk_check::give_up_lost_chunks(&env, &disk, DiskSizes::Tiny).await);
+    assert_eq!(examine().faults, [""; 0]);
+
+    let taken = take_away(&node, file_in(&node, 0, "groups"));
+    assert_eq!((examine().faults.len(), examine().lost_chunks), (1, None));
+    assert!(give_up().is_err());
+    put_back(&node, &taken);
+
+    assert!(node.disk(&disk).flip_byte(file_in(&node, 0, "chunks.0"), 100, 1));
+    assert_eq!(examine().lost_chunks, Some(LostChunks::Some));
+    give_up().unwrap();
+    assert_eq!(examine().faults, [""; 0]);
+
+    take_away(&node, file_in(&node, 0, "chunks.0"));
+    assert_eq!(examine().lost_chunks, Some(LostChunks::All));
+    give_up().unwrap();
+    model::start(&node, layout).run(0, async |store| {
+        put(&store, "new", content(9), WriteCondition::Always).await.unwrap();
+        check_content(&store, "new", content(9)).await;
+    });
+}

@@ -1,0 +1,117 @@
+//! `bucketsctl disk check`: names the damaged files of a disk whose node is stopped.
+//!
+//! Invariant: without --accept-loss, nothing is changed.
+
+use super::super::{CtlError, Output};
+use crate::offline::OfflineError;
+use buckets_engine::disk_check::{self, CheckFailed, Findings, LostChunks};
+use buckets_engine::format::DiskSizes;
+use buckets_env::Env;
+use buckets_env::real::{self, CoreOptions};
+use buckets_tools_node::config;
+use buckets_tools_node::local_disks::{self, DiskLock};
+use buckets_tools_node::verdict::Exit;
+use serde::Serialize;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+
+/// The sizes that suit any disk. Those that must not change are stored on it.
+const SIZES: DiskSizes = DiskSizes::OnDemand;
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct CheckArgs {
+    /// Directory of the disk
+    #[arg(value_name = "DIRECTORY")]
+    directory: String,
+    /// Give up the chunks that the disk has lost, so that it can be used again. Their objects are lost unless other disks can rebuild them, even
+    /// if you find the file later
+    #[arg(long)]
+    accept_loss: bool,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Checked {
+    /// The damage that is left.
+    faults: Vec<String>,
+    /// Whether --accept-loss would help with some of it.
+    can_accept_loss: bool,
+    has_given_up_chunks: bool,
+    #[serde(skip)]
+    has_lost_all_chunks: bool,
+}
+
+pub(super) fn run(args: CheckArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let [disk] = &config::directories(&[args.directory])?[..] else {
+        return Err(CtlError::Other("name one directory".to_owned()));
+    };
+    let path = PathBuf::from(disk.path());
+    if let Some(owner) = local_disks::foreign_owner(&path).filter(|_| args.accept_loss) {
+        return Err(OfflineError::ForeignDisk { disk: path, owner }.into());
+    }
+    let _lock = DiskLock::acquire(disk).map_err(OfflineError::Lock)?;
+    let checked = on_own_core(path, args.accept_loss)?;
+    out.show(&checked, |out| write_text(out, &checked))?;
+    Ok(if checked.faults.is_empty() { Exit::Ok } else { Exit::AtRisk })
+}
+
+fn on_own_core(path: PathBuf, accepts_loss: bool) -> Result<Checked, CtlError> {
+    // Chooses between io_uring and epoll. With the disk's path it would write a file there.
+    real::preflight(&[]).map_err(OfflineError::Machine)?;
+    let waker = real::CoreWaker::new().map_err(OfflineError::Core)?;
+    let options = CoreOptions { cpu: None, index: 0, name: "check".to_owned() };
+    let (report, outcome) = mpsc::sync_channel(1);
+    let core = real::run_core(options, waker, move |env| async move {
+        // The receiver is alive: it waits below.
+        let _ = report.send(check(&env, &path, accepts_loss).await);
+    });
+    core.map_err(OfflineError::Core)?.join();
+    let Ok(checked) = outcome.recv() else { unreachable!("a panic on a core ends the process") };
+    checked.map_err(|error| CtlError::Other(error.to_string()))
+}
+
+async fn check(env: &Env, path: &Path, accepts_loss: bool) -> Result<Checked, CheckFailed> {
+    let mut findings = disk_check::examine(env, path, SIZES).await?;
+    let gives_up = accepts_loss && findings.lost_chunks.is_some();
+    if gives_up {
+        disk_check::give_up_lost_chunks(env, path, SIZES).await?;
+        findings = disk_check::examine(env, path, SIZES).await?;
+    }
+    let Findings { faults, lost_chunks, .. } = findings;
+    Ok(Checked {
+        faults,
+        can_accept_loss: lost_chunks.is_some(),
+        has_given_up_chunks: gives_up,
+        has_lost_all_chunks: lost_chunks == Some(LostChunks::All),
+    })
+}
+
+fn write_text(out: &mut dyn Write, checked: &Checked) -> io::Result<()> {
+    if checked.has_given_up_chunks {
+        writeln!(
+            out,
+            "The lost chunks were given up. Start the node, and run `bucketsctl scrub start`. After the scrub, `bucketsctl verify` \
+             names the objects that cannot be read."
+        )?;
+    }
+    if checked.faults.is_empty() {
+        return writeln!(out, "The log and the indexes are whole. The bytes of objects were not read.");
+    }
+    for fault in &checked.faults {
+        writeln!(out, "! {fault}")?;
+    }
+    writeln!(out, "If you have an intact copy of such a file, put it back: nothing is lost then.")?;
+    let otherwise = match (checked.can_accept_loss, checked.has_lost_all_chunks) {
+        (true, true) => {
+            "Otherwise, --accept-loss gives up ALL chunks of this disk. If it is the only disk, nearly every object is lost then."
+        }
+        (true, false) => {
+            "Otherwise, --accept-loss gives up the chunks that depend on the damaged parts, and keeps all others."
+        }
+        (false, _) => {
+            "Otherwise, keep the disk until other disks or a backup have replaced its data. --accept-loss cannot help, because metadata is damaged."
+        }
+    };
+    writeln!(out, "{otherwise}")
+}

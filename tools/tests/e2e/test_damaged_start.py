@@ -1,0 +1,149 @@
+"""A start with a file that is missing or cut short destroys nothing: when the file is put back, so are all objects."""
+
+import json
+import pathlib
+import random
+import shutil
+import subprocess
+
+import pytest
+
+from bucketsd import run, wait_until
+from server_command import Server
+
+OBJECTS = {f"key{number}": random.Random(number).randbytes(size) for number, size in enumerate([0, 100, 5000, 20_000, 1_200_000] * 2)}
+REFUSALS = ("cannot open a disk", "disk is read-only")
+
+
+def fill(node, end):
+    """Half of the objects are in tables; with `kill`, the others are only in the log."""
+    items = list(OBJECTS.items())
+    node.start().store_encrypted()
+    for key, body in items[:5]:
+        node.client().put_object(Bucket="kept", Key=key, Body=body)
+    node.terminate()
+    s3 = node.start().client(retries=3)
+    # Damage to the last write before a crash looks like a torn write.
+    for key, body in [*items[5:], ("last", b"")]:
+        s3.put_object(Bucket="kept", Key=key, Body=body)
+    end()
+
+
+def check_all(node):
+    s3 = node.client(retries=3)
+    assert node.has_encrypted()
+    assert [key for key, body in OBJECTS.items() if s3.get_object(Bucket="kept", Key=key)["Body"].read() != body] == []
+
+
+def try_to_start(node):
+    """Returns what it has logged when it has ended, has refused all its disks, or is ready."""
+    before = len(node.log())
+    node.spawn()
+
+    def has_decided():
+        refusals = sum(map(node.log()[before:].count, REFUSALS))
+        return node.process.poll() is not None or refusals >= len(node.folders) or node.ask("/ready")[0] == 200
+
+    wait_until(has_decided, tell=node.log_tail)
+    return node.log()[before:]
+
+
+def stop(node):
+    node.process.terminate()
+    node.process.wait(60)
+    node.process = None
+
+
+def system(folder):
+    return pathlib.Path(folder) / ".buckets.sys"
+
+
+def newest_table(folder, index):
+    return max(system(folder).glob(f"{index}/*.tbl"))
+
+
+def snapshot(folder):
+    return {path: (path.stat().st_size, path.stat().st_mtime_ns) for path in system(folder).glob("*/**/*") if path.is_file()}
+
+
+@pytest.mark.parametrize("index", ["chunks.0", "groups/00000001.0"])
+def test_a_missing_table_is_named_and_nothing_is_changed(index):
+    with Server("data") as node:
+        fill(node, node.terminate)
+        folder = node.folders[0]
+        table = newest_table(folder, index)
+        table.rename(late := node.directory / "late")
+        before = snapshot(folder)
+        assert str(table) in try_to_start(node)
+        assert str(table) in "".join(node.beside("info", check=False).split())
+        stop(node)
+        checked = run("bucketsctl", "disk", "check", folder, "--json")
+        assert checked.returncode == 4 and str(table) in json.loads(checked.stdout)["faults"][0], checked
+        assert snapshot(folder) == before
+
+        late.rename(table)
+        run("bucketsctl", "disk", "check", folder, check=True)
+        check_all(node.start())
+        assert "in use" in run("bucketsctl", "disk", "check", folder).stderr
+
+
+def test_the_operator_gives_up_the_end_of_a_space_file_and_keeps_the_rest():
+    with Server("data") as node:
+        fill(node, node.terminate)
+        folder = node.folders[0]
+        with open(system(folder) / "space/00000000.space", "r+b") as space:
+            space.truncate(space.read().rindex(OBJECTS["key9"][-100:]) // 4096 * 4096)
+        assert f"bucketsctl disk check {folder}" in try_to_start(node)
+        stop(node)
+        assert "--accept-loss" in run("bucketsctl", "disk", "check", folder).stdout
+        run("bucketsctl", "disk", "check", folder, "--accept-loss", check=True)
+        s3 = node.start().client()
+        assert s3.get_object(Bucket="kept", Key="key4")["Body"].read() == OBJECTS["key4"]
+        node.beside("scrub", "start")
+        wait_until(lambda: "key9" in node.beside("verify", check=False), tell=node.log_tail)
+
+
+def copy(source, target):
+    subprocess.run(["cp", "-a", "--sparse=always", source, target], check=True)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("harm", ["missing", "cut in half"])
+@pytest.mark.parametrize("is_killed", [False, True])
+@pytest.mark.parametrize("folders", [["data"], ["d1", "d2", "d3", "d4"]])
+def test_each_file_in_turn_is_harmed_in_all_folders_and_put_back(folders, is_killed, harm):
+    with Server(*folders) as node:
+        fill(node, node.kill if is_killed else node.terminate)
+        for folder in node.folders:
+            copy(system(folder), f"{folder}.saved")
+        names = [path.relative_to(system(node.folders[0])) for path in system(node.folders[0]).rglob("*")]
+        # Of the partitions, one is enough.
+        names = sorted(name for name in names if name.parts[0] != "groups" or name.parts[1:2] <= ("00000001.0",))
+        assert len(names) > 12
+        for name in names:
+            files = [(system(folder) / name, pathlib.Path(f"{folder}.saved") / name) for folder in node.folders]
+            files = [(file, saved) for file, saved in files if file.exists()]
+            if harm != "missing" and files[0][0].is_dir():
+                continue
+            print(name)
+            for file, _ in files:
+                if harm == "missing":
+                    subprocess.run(["rm", "-r", file], check=True)
+                else:
+                    subprocess.run(["truncate", "-s", str(file.stat().st_size // 2), file], check=True)
+            said = try_to_start(node)
+            # A node that has started has written since, so that the former file would be outdated.
+            is_refused = node.process.poll() is not None or any(refusal in said for refusal in REFUSALS)
+            if not is_refused:
+                s3 = node.client(retries=3)
+                assert {entry["Key"] for entry in s3.list_objects_v2(Bucket="kept")["Contents"]} >= OBJECTS.keys()
+            stop(node)
+            for file, saved in files:
+                if is_refused or name.parts[0] not in ("wal", "groups", "chunks.0", "space"):
+                    subprocess.run(["rm", "-rf", file], check=True)
+                    copy(saved, file)
+            check_all(node.start())
+            node.kill()
+            for folder in node.folders:
+                shutil.rmtree(system(folder))
+                copy(f"{folder}.saved", system(folder))

@@ -1,8 +1,10 @@
 """What `volume free` and `migrate` take as proof before they remove something, and what `info` says about the rest."""
 
+import io
 import os
 import shutil
 import subprocess
+import time
 import uuid
 import zlib
 
@@ -175,3 +177,75 @@ def test_migrate_neither_deletes_nor_replaces_what_was_moved_or_renamed(tmp_path
             assert migrate().returncode == 0 and listed(ours, "docs") == ["moved", "renamed"]
             theirs.put_object(Bucket="docs", Key="moved", Body=b"another object")
             assert "may be the only copy" in migrate().stderr and body(ours, "docs", "moved") == b"only copy"
+
+
+def migrate_with_delete(theirs, node, folder, *flags):
+    """Returns the keys that it has named."""
+    keys = folder / "source.toml"
+    keys.touch(0o600)
+    keys.write_text(f'access_key = "{ACCESS_KEY}"\nsecret_key = "{SECRET_KEY}"\n')
+    arguments = [theirs.meta.endpoint_url, "--source-credentials", keys, "--delete", *flags]
+    # It repeats a failed request for a minute.
+    done = run("bucketsctl", "migrate", *arguments, environment=node.environment(), timeout=180)
+    named = sorted(line.split(": ")[1] for line in done.stderr.splitlines())
+    assert done.returncode == bool(named), done
+    return named
+
+
+def test_migrate_keeps_earlier_copies_whose_originals_were_freed(tmp_path):
+    buckets, large = ("plain", "versioned"), os.urandom(9 * MIB)
+    with node_on(tmp_path, "other") as node:
+        ours = node.start().client(retries=3)
+        with minio(tmp_path) as theirs:
+            for bucket in buckets:
+                theirs.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=bucket == "versioned")
+                theirs.put_object(Bucket=bucket, Key="small", Body=b"only copy")
+                theirs.upload_fileobj(io.BytesIO(large), bucket, "large", {"Tagging": "keep=yes"})
+            assert migrate_with_delete(theirs, node, tmp_path) == []
+        from_disks(tmp_path, node, *FREE, patterns=["d1"])
+        assert not keys_on_drives(tmp_path)
+        with minio(tmp_path) as theirs:
+            for bucket in buckets:
+                theirs.put_object(Bucket=bucket, Key="deleted", Body=b"body")
+            migrate_with_delete(theirs, node, tmp_path)
+            for bucket in buckets:
+                theirs.delete_object(Bucket=bucket, Key="deleted")
+            assert migrate_with_delete(theirs, node, tmp_path) == ["versioned/large", "versioned/small"]
+            for bucket in buckets:
+                assert listed(ours, bucket) == ["large", "small"] and body(ours, bucket, "large") == large
+                assert ours.get_object_tagging(Bucket=bucket, Key="large")["TagSet"] == [{"Key": "keep", "Value": "yes"}]
+            assert migrate_with_delete(theirs, node, tmp_path, "--delete-unrecorded") == []
+            assert [listed(ours, bucket) for bucket in buckets] == [["large", "small"], []]
+
+
+@pytest.mark.seconds(400)
+def test_migrate_destroys_nothing_for_a_source_on_an_empty_damaged_or_outdated_drive(tmp_path):
+    with node_on(tmp_path, "other") as node:
+        ours = node.start().client(retries=3)
+        with minio(tmp_path, "outdated") as theirs:
+            theirs.create_bucket(Bucket="docs")
+            theirs.put_object(Bucket="docs", Key="report", Body=b"older")
+        with minio(tmp_path) as theirs:
+            theirs.create_bucket(Bucket="docs")
+            theirs.put_object(Bucket="docs", Key="report", Body=b"newer")
+            assert migrate_with_delete(theirs, node, tmp_path) == []
+        # Times are compared in whole seconds.
+        time.sleep(1)
+        with minio(tmp_path, "unmounted") as theirs:
+            theirs.create_bucket(Bucket="docs")
+            assert migrate_with_delete(theirs, node, tmp_path) == ["docs/report"]
+        with minio(tmp_path, "outdated") as theirs:
+            assert migrate_with_delete(theirs, node, tmp_path) == ["docs/report"]
+        assert body(ours, "docs", "report") == b"newer"
+
+        with minio(tmp_path) as theirs:
+            theirs.put_object(Bucket="docs", Key="second", Body=b"body")
+            assert migrate_with_delete(theirs, node, tmp_path) == []
+        (tmp_path / "d1/docs/second/xl.meta").write_bytes(b"damaged")
+        with minio(tmp_path) as theirs:
+            assert migrate_with_delete(theirs, node, tmp_path) == ["docs/second"]
+        for key in ("report", "second"):
+            shutil.rmtree(tmp_path / "d1/docs" / key)
+        with minio(tmp_path) as theirs:
+            assert migrate_with_delete(theirs, node, tmp_path) == ["docs/report", "docs/second"]
+        assert listed(ours, "docs") == ["report", "second"]

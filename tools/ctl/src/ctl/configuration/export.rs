@@ -270,15 +270,21 @@ fn page_of_buckets(client: &AdminClient, token: Option<&str>) -> Result<Value, C
     listed.map(|(_, document)| document).ok_or_else(|| CtlError::Answer("ListBuckets".to_owned()))
 }
 
+/// The entries of an answer to ListBuckets.
+pub(super) fn listed_buckets(document: &Value) -> &[Value] {
+    match &document["Buckets"]["Bucket"] {
+        Value::Array(list) => list,
+        single => std::slice::from_ref(single),
+    }
+}
+
 pub(super) fn bucket_names(client: &AdminClient) -> Result<Vec<String>, CtlError> {
     let (mut names, mut tokens) = (Vec::new(), Vec::<String>::new());
     loop {
         let document = page_of_buckets(client, tokens.last().map(String::as_str))?;
-        let buckets = match &document["Buckets"]["Bucket"] {
-            Value::Array(list) => list.as_slice(),
-            single => std::slice::from_ref(single),
-        };
-        names.extend(buckets.iter().filter_map(|bucket| bucket["Name"].as_str()).map(str::to_owned));
+        names.extend(
+            listed_buckets(&document).iter().filter_map(|bucket| bucket["Name"].as_str()).map(str::to_owned),
+        );
         match document["ContinuationToken"].as_str() {
             None | Some("") => return Ok(names),
             Some(token) if tokens.iter().any(|known| known == token) => {

@@ -6,8 +6,8 @@
 
 use super::apply::{Action, BLOCK, Change, IGNORING, bucket_differences, differences, perform};
 use super::export::{
-    bucket_names, is_of_minio, list_buckets, note, read_bucket, read_bucket_with, translate_from_minio,
-    with_identities,
+    bucket_names, is_of_minio, list_buckets, listed_buckets, note, read_bucket, read_bucket_with,
+    translate_from_minio, with_identities,
 };
 use super::{Bucket, Configuration, minio_quota, refusals};
 use crate::ctl::CtlError;
@@ -44,6 +44,10 @@ pub(in crate::ctl) enum Existing {
 /// A bucket of the other server.
 pub(in crate::ctl) struct SourceBucket {
     pub(in crate::ctl) name: String,
+    /// When it was created, if a running source lists that.
+    pub(in crate::ctl) created: Option<String>,
+    /// False only if the source is known to be another kind of server.
+    pub(in crate::ctl) may_be_of_minio: bool,
     bucket: Bucket,
     /// Settings that the source does not show to the caller. They stay as they are at the destination.
     unread: Vec<&'static str>,
@@ -82,12 +86,13 @@ pub(in crate::ctl) fn source_buckets(
             Err(error) => return Err(error),
         }
     }
-    let is_minio = match list_buckets(client) {
-        Ok(listed) => is_of_minio(&listed),
+    let listed = match list_buckets(client) {
+        Ok(listed) => Some(listed),
         Err(CtlError::Client(error)) if error.is_temporary() => return Err(error.into()),
         // Whoever may not list the buckets has named one.
-        Err(_) => false,
+        Err(_) => None,
     };
+    let is_minio = listed.as_ref().is_some_and(is_of_minio);
     if is_minio {
         for (name, bucket) in &mut buckets {
             match minio_quota::fetch(client, name) {
@@ -97,7 +102,17 @@ pub(in crate::ctl) fn source_buckets(
             }
         }
     }
-    Ok(translated(buckets, unread, is_minio))
+    let mut buckets = translated(buckets, unread, is_minio);
+    if let Some(listed) = &listed {
+        let entries = listed_buckets(listed).iter();
+        let created: BTreeMap<&str, &str> =
+            entries.filter_map(|entry| entry["Name"].as_str().zip(entry["CreationDate"].as_str())).collect();
+        for bucket in &mut buckets {
+            bucket.created = created.get(bucket.name.as_str()).map(|time| (*time).to_owned());
+            bucket.may_be_of_minio = is_minio;
+        }
+    }
+    Ok(buckets)
 }
 
 /// The same for the drives of MinIO.
@@ -158,6 +173,8 @@ fn translated(
     let of = |(name, bucket)| SourceBucket {
         unread: unread.remove(&name).unwrap_or_default(),
         name,
+        created: None,
+        may_be_of_minio: true,
         bucket,
         targets: targets.clone(),
     };
@@ -545,6 +562,8 @@ mod tests {
             |settings: Value| Bucket { settings: serde_json::from_value(settings).ok(), ..Bucket::default() };
         let source = |settings| SourceBucket {
             name: "b".to_owned(),
+            created: None,
+            may_be_of_minio: true,
             bucket: bucket(settings),
             unread: Vec::new(),
             targets: Arc::default(),

@@ -36,7 +36,7 @@ const WRITTEN_HERE: &str =
     "it was written here by somebody else; to replace it, delete it here, then run the command again";
 /// Stands before the ETag in the name of an original that is freed after it is copied.
 const MOVED: &str = "moved";
-const DELETED_THERE: &str = "it was deleted at the source; --delete deletes it here";
+const DELETED_THERE: &str = "the source no longer has it; if it was deleted there, --delete deletes it here";
 
 /// Finds out what has to be done; `None`: nothing. An error is for the operator to decide. `may_delete`: also if the source has nothing left of the
 /// key, not even a delete marker.
@@ -163,10 +163,13 @@ impl Key {
     /// Whether the newest object is a copy of one that was written after all of `source`. Either may be below a delete marker.
     pub(super) fn has_newer_than(&self, source: &Key) -> bool {
         let newest = source.objects.last().map_or("", |original| original.last_modified.as_str());
-        self.objects.last().is_some_and(|copy| {
-            let written = copy.migrated_from.as_deref().and_then(|name| name.split('/').nth(1));
-            written.is_some_and(|written| written > newest)
-        })
+        self.objects.last().and_then(Version::time_of_original).is_some_and(|written| written > newest)
+    }
+
+    /// Whether the current object is a copy of one that was written before this listed time.
+    pub(super) fn has_older_than(&self, time: &str) -> bool {
+        let written = self.current().and_then(Version::time_of_original);
+        written.is_some_and(|written| second(written) < second(time))
     }
 
     /// Each object with a copy of its own, the newest that there is. An error is an object without one.
@@ -209,6 +212,16 @@ impl Version {
     /// Whether it is a copy whose original may have been freed.
     pub(super) fn is_moved(&self) -> bool {
         self.migrated_from.as_deref().is_some_and(|name| name.split('/').nth(3) == Some(MOVED))
+    }
+
+    /// Whether it is a copy that `--delete` would remove once its original is gone.
+    pub(super) fn follows_source(&self) -> bool {
+        self.is_own_copy() && !self.is_moved()
+    }
+
+    /// When the original of this copy was written, by the clock of the source.
+    fn time_of_original(&self) -> Option<&str> {
+        self.migrated_from.as_deref()?.split('/').nth(1).filter(|time| !time.is_empty())
     }
 
     /// Whether its storage class may keep the body where the source cannot read it now. A restored version keeps its class.

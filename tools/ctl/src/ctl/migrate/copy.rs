@@ -114,8 +114,12 @@ impl<'a> Migration<'a> {
         };
         // The answer to an earlier attempt may have been lost.
         let head = S3Request { method: "HEAD", path: original.path, ..S3Request::default() };
+        let is_written = |name: &str| match original.is_moved {
+            true => name == original.version.moved_name(),
+            false => original.version.has_name(name),
+        };
         match self.attempt(links, |links| links.destination.exchange(&head)) {
-            Ok(found) if found.header(MIGRATED_FROM).is_some_and(|name| original.version.has_name(name)) => {
+            Ok(found) if found.header(MIGRATED_FROM).is_some_and(is_written) => {
                 Ok(etag_of(&found).to_owned())
             }
             _ => Err(error),

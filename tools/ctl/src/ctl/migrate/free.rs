@@ -4,11 +4,12 @@
 //! - A key is only removed if each of its versions has a copy of its own, and that was read back in this run with the same bytes, metadata, tags and
 //!   locks. The deployment only shows what it has flushed.
 //! - The deployment also shows the same current version, or the key as deleted.
+//! - Without versions, the copy says that its original is freed before that happens. So `--delete` never takes the key for deleted.
 //! - A key stays whole if anything of it is unreadable, or on too few drives to be a version.
 
 use super::Migration;
-use super::compare::plan;
-use super::copy::{ENCRYPTION, KMS_KEY, Links, has_kms_key, kept_headers};
+use super::compare::{self, plan};
+use super::copy::{ENCRYPTION, KMS_KEY, Links, Original, has_kms_key, kept_headers};
 use super::drive_reader::{TAGGING, unreadable};
 use super::dry_run::Foreseen;
 use super::source::Reader;
@@ -39,22 +40,24 @@ impl<'a> Migration<'a> {
             if reader.key.versions.is_empty() || reader.key.leftovers > 0 {
                 return Ok(());
             }
-            let (mut there, here) = (reader.listed(), self.find_here(bucket, key)?);
-            if !self.is_dry_run && plan(&there, &here, false)?.is_some() {
-                return Err("it was changed here after it was copied".to_owned());
-            }
+            let mut there = reader.listed();
             for Foreseen { original, etag_of_parts } in foreseen {
                 if etag_of_parts.as_ref().is_some_and(|etag| differ_in_content(&original.etag, etag)) {
                     return Err(format!("version {}: {OTHER_ETAG}", original.version_id));
                 }
                 there.leave_out(original);
             }
-            let copies = there
-                .copies_in(&here)
-                .map_err(|lacking| format!("version {} has no copy here", lacking.version_id))?;
-            for (original, copy) in copies {
-                let compared = self.attempt(links, |links| self.read_back(links, path, original, copy));
-                compared.map_err(|error| format!("version {}: {error}", original.version_id))?;
+            let here = self.check_copies(links, (bucket, key), path, &there)?;
+            // A header changes only with its object. In a bucket with versions, `--delete` needs a delete marker instead.
+            if !self.is_dry_run
+                && !bucket.has_versions()
+                && let Some((version, copy)) = there.current().zip(here.current())
+                && copy.follows_source()
+            {
+                let original = Original { path, version, current: Some(&copy.etag), is_moved: true };
+                self.copy(links, &original)
+                    .map_err(|error| format!("its copy cannot be marked as the only one: {error}"))?;
+                self.check_copies(links, (bucket, key), path, &there)?;
             }
         }
         let Reader::Drives(reader) = &links.source else { return Ok(()) };
@@ -66,6 +69,28 @@ impl<'a> Migration<'a> {
         self.tally.freed_keys.fetch_add(1, Ordering::Relaxed);
         self.tally.freed_bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Reads back a copy of each version, and returns what the deployment has of the key.
+    fn check_copies(
+        &self,
+        links: &mut Links<'a>,
+        (bucket, key): (&SourceBucket, &str),
+        path: &str,
+        there: &compare::Key,
+    ) -> Result<compare::Key, String> {
+        let here = self.find_here(bucket, key)?;
+        if !self.is_dry_run && plan(there, &here, false)?.is_some() {
+            return Err("it was changed here after it was copied".to_owned());
+        }
+        let copies = there
+            .copies_in(&here)
+            .map_err(|lacking| format!("version {} has no copy here", lacking.version_id))?;
+        for (original, copy) in copies {
+            let compared = self.attempt(links, |links| self.read_back(links, path, original, copy));
+            compared.map_err(|error| format!("version {}: {error}", original.version_id))?;
+        }
+        Ok(here)
     }
 
     /// Fails unless the copy has all that the original has.

@@ -31,7 +31,7 @@ impl<'f> Keys<'f> {
     }
 
     /// The next key; `None` at the end.
-    fn peek(&mut self) -> Result<Option<&str>, String> {
+    pub(super) fn peek(&mut self) -> Result<Option<&str>, String> {
         while self.listed.is_empty() && !self.is_last_page {
             let Page { versions, next, .. } = (self.fetch)(self.marker.as_ref())?;
             let mut all = std::mem::take(&mut self.held_back);
@@ -48,6 +48,12 @@ impl<'f> Keys<'f> {
             (self.listed, self.is_last_page, self.marker) = (complete.into(), next.is_none(), next);
         }
         Ok(self.listed.front().map(|version| version.key.as_str()))
+    }
+
+    /// What there is of the next key; `None` at the end.
+    pub(super) fn next(&mut self) -> Result<Option<Key>, String> {
+        let key = self.peek()?.map(str::to_owned);
+        Ok(key.map(|key| Key::of(self.take(&key))))
     }
 
     /// The versions of a key as they were listed, if it is the next one.

@@ -57,6 +57,7 @@ pub(in crate::ctl) fn copy(
         destination,
         is_dry_run: false,
         may_delete: false,
+        deletes_unrecorded: false,
         frees_source: false,
         is_stopped: Arc::default(),
         tally: Tally::default(),

@@ -95,9 +95,12 @@ struct TaskArgs {
     /// Also copy the users, groups, policies and access keys of MinIO. The keys keep their secrets
     #[arg(long)]
     users: bool,
-    /// Delete copies of objects that the source does not have any more
+    /// Delete copies of objects that were deleted at the source
     #[arg(long)]
     delete: bool,
+    /// Also delete the copies that --delete keeps and names, because the source may have lost their originals. They may be the only copies
+    #[arg(long, requires = "delete", conflicts_with_all = ["from_disks", "live"])]
+    delete_unrecorded: bool,
     /// Let applications use this deployment at once: it reads what it lacks from the source, and a job copies everything in the background.
     /// Nothing else may write to the source from then on
     #[arg(long, conflicts_with = "delete")]
@@ -130,6 +133,7 @@ struct Migration<'a> {
     destination: &'a AdminClient,
     is_dry_run: bool,
     may_delete: bool,
+    deletes_unrecorded: bool,
     frees_source: bool,
     /// Somebody has interrupted the command.
     is_stopped: Arc<AtomicBool>,
@@ -167,6 +171,8 @@ struct Job<'b> {
     is_whole: bool,
     /// `None` if it is not known yet.
     here: Option<Key>,
+    /// Whether the source has lost all objects of the bucket.
+    is_emptied: bool,
 }
 
 #[derive(Serialize)]
@@ -252,6 +258,7 @@ pub(super) fn run(
         destination: &destination,
         is_dry_run: args.dry_run,
         may_delete: args.delete,
+        deletes_unrecorded: args.delete_unrecorded,
         frees_source: args.free_source,
         is_stopped: interruption(&[SIGINT, SIGTERM])?,
         tally: Tally::default(),

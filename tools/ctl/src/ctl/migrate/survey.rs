@@ -1,6 +1,8 @@
 //! Finds out what has to be done with each key of a bucket.
 //!
-//! What must hold: what the listings leave open is asked of the servers key by key, before anything is copied, deleted or reported.
+//! What must hold:
+//! - What the listings leave open is asked of the servers key by key, before anything is copied, deleted or reported.
+//! - A key that the source lacks counts as deleted only if this bucket of the source had it, and `--free-source` cannot have removed it.
 
 use super::compare::{Key, Step, plan};
 use super::copy::Links;
@@ -18,8 +20,12 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
 
 const LEFTOVERS: &str = "some drives have a version that was deleted or never completed; it is not copied, and the files of this key stay";
-const NEWER_HERE: &str = "the object here is a copy of a newer one than these drives have; to replace it, delete that version here, then run the command again";
+const NEWER_HERE: &str = "the object here is a copy of a newer one than the source has; to replace it, delete that version here, then run the command again";
 const MOVED_HERE: &str = "the object here came with --free-source, and may be the only copy; to replace it, delete it here, then run the command again";
+const NO_MARKER: &str = "the source has neither a version nor a delete marker of it, as after --free-source";
+const NEWER_BUCKET: &str =
+    "the bucket at the source was created after it, as on a drive that is new or not mounted";
+const EMPTIED: &str = "the bucket at the source is empty, as after --free-source or the loss of its files";
 
 /// Which listings are compared.
 #[derive(Clone, Copy, PartialEq)]
@@ -51,12 +57,13 @@ impl<'a> Migration<'a> {
     ) -> Result<(), String> {
         let has_versions = bucket.has_versions() && pass == Pass::Everything;
         let listing = Listing { bucket: &bucket.name, has_versions, ..Listing::default() };
-        let here = Listing { has_metadata: true, ..listing };
-        let here = self.keys(self.destination, here);
-        let mut pairs = match self.source {
-            Source::Server(client) => Pairs::new(self.keys(client, listing), here),
-            Source::Drives(drives) => return self.walk(drives, bucket, here, jobs),
+        let here = || self.keys(self.destination, Listing { has_metadata: true, ..listing });
+        let mut there = match self.source {
+            Source::Server(client) => self.keys(client, listing),
+            Source::Drives(drives) => return self.walk(drives, bucket, here(), jobs),
         };
+        let is_emptied = there.peek()?.is_none() && has_several_copies(here())?;
+        let mut pairs = Pairs::new(there, here());
         while !self.is_stopped() {
             let Some(Pair { key, there, here }) = pairs.next()? else { break };
             // The newest version may be listed elsewhere.
@@ -72,7 +79,7 @@ impl<'a> Migration<'a> {
                     if reported.contains(&format!("{}/{key}", bucket.name)) {
                         continue;
                     }
-                    Job { bucket, pass, key, there, is_whole, here: None }
+                    Job { bucket, pass, key, there, is_whole, here: None, is_emptied }
                 }
                 (Pass::Everything, Some(here))
                     if (is_whole || !is_listed) && plan(&there, &here, self.may_delete) == Ok(None) =>
@@ -87,6 +94,7 @@ impl<'a> Migration<'a> {
                     there,
                     is_whole: is_whole || !is_listed && !bucket.may_omit_versions(),
                     here,
+                    is_emptied,
                 },
             };
             send(jobs, job)?;
@@ -106,7 +114,18 @@ impl<'a> Migration<'a> {
             match key {
                 Ok(key) => {
                     let (there, here) = (Key::default(), Some(here.skip_to(&key)?));
-                    send(jobs, Job { bucket, pass: Pass::Everything, key, there, is_whole: false, here })?;
+                    send(
+                        jobs,
+                        Job {
+                            bucket,
+                            pass: Pass::Everything,
+                            key,
+                            there,
+                            is_whole: false,
+                            here,
+                            is_emptied: false,
+                        },
+                    )?;
                 }
                 Err((prefix, why)) => self.report(&format!("{}/{prefix}", bucket.name), why),
             }
@@ -118,7 +137,7 @@ impl<'a> Migration<'a> {
     pub(super) fn examine(
         &self,
         links: &mut Links<'a>,
-        Job { bucket, pass, key, mut there, is_whole, here }: Job<'_>,
+        Job { bucket, pass, key, mut there, is_whole, here, is_emptied }: Job<'_>,
         path: &str,
     ) -> Result<Examined, String> {
         match &mut links.source {
@@ -152,9 +171,19 @@ impl<'a> Migration<'a> {
         if pass == Pass::Everything || step != Ok(None) {
             self.count(&there);
         }
-        // The drives are outdated, or those of another MinIO. The original of the copy may have been freed.
-        if matches!(self.source, Source::Drives(_)) && step != Ok(None) && here.has_newer_than(&there) {
+        // The source is outdated, or another one. A server with versions may have removed the newer one, whose copy stays here.
+        let may_be_outdated = matches!(self.source, Source::Drives(_)) || !bucket.has_versions();
+        if may_be_outdated && !there.is_empty() && step != Ok(None) && here.has_newer_than(&there) {
             return Err(NEWER_HERE.to_owned());
+        }
+        if there.is_empty()
+            && step != Ok(None)
+            && !self.deletes_unrecorded
+            && let Some(why) = doubt_of_deletion(bucket, &here, is_emptied)
+        {
+            return Err(format!(
+                "{why}, so this may be the only copy; if it was deleted there, add --delete --delete-unrecorded"
+            ));
         }
         if matches!(step, Ok(Some(_)))
             && !bucket.has_versions()
@@ -220,6 +249,30 @@ impl<'a> Migration<'a> {
             }
             fetched => fetched.map_err(|error| error.to_string()),
         })
+    }
+}
+
+/// Whether `--delete` would remove more than one object for an empty source. Deleting the only object of a bucket is ordinary.
+fn has_several_copies(mut here: Keys<'_>) -> Result<bool, String> {
+    let mut count = 0;
+    while count < 2
+        && let Some(key) = here.next()?
+    {
+        count += usize::from(key.current().is_some_and(Version::follows_source));
+    }
+    Ok(count == 2)
+}
+
+/// Why a key that the source lacks may not have been deleted there.
+fn doubt_of_deletion(bucket: &SourceBucket, here: &Key, is_emptied: bool) -> Option<&'static str> {
+    if bucket.created.as_deref().is_some_and(|created| here.has_older_than(created)) {
+        Some(NEWER_BUCKET)
+    } else if bucket.has_versions() && bucket.may_be_of_minio {
+        Some(NO_MARKER)
+    } else if is_emptied {
+        Some(EMPTIED)
+    } else {
+        None
     }
 }
 

@@ -17,6 +17,8 @@ mod server;
 mod sharing;
 mod site_reports;
 mod sites;
+#[doc(hidden)]
+pub mod terminal_text;
 mod usage_reports;
 
 #[doc(hidden)]

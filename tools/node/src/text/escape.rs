@@ -6,20 +6,13 @@
 //! - JSON keeps its value.
 
 use crate::random;
+use buckets_s3::terminal_text::{self, is_escaped};
 use std::fmt::{self, Display};
 use std::io::{self, Write};
 use std::sync::LazyLock;
 
 /// Stands for ESC in the colours of this process. Others cannot guess it, so their texts cannot have colours.
 static OWN_ESC: LazyLock<String> = LazyLock::new(|| format!("\x1b{}", hex::encode(random::bytes::<8>())));
-
-/// Whether a character controls a terminal, ends a line, changes the direction of the text, or is an invisible mark.
-fn is_escaped(character: char) -> bool {
-    let is_direction = matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    character.is_control()
-        || is_direction
-        || matches!(character, '\u{2028}' | '\u{2029}' | '\u{200b}' | '\u{feff}')
-}
 
 /// A text that [`line`] shows with the attributes of this SGR code, for example 31 for red.
 pub fn coloured(code: u8, text: &str) -> String {
@@ -29,19 +22,7 @@ pub fn coloured(code: u8, text: &str) -> String {
 
 /// A text as it is shown within one line, with `\n`, `\u{1b}` and so on.
 pub fn line(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for (at, piece) in text.split(OWN_ESC.as_str()).enumerate() {
-        if at > 0 {
-            shown.push('\x1b');
-        }
-        for character in piece.chars() {
-            match is_escaped(character) {
-                true => shown.extend(character.escape_default()),
-                false => shown.push(character),
-            }
-        }
-    }
-    shown
+    text.split(OWN_ESC.as_str()).map(terminal_text::line).collect::<Vec<_>>().join("\x1b")
 }
 
 /// JSON or a script as it is shown: it keeps its line feeds and tabs, and other characters are escaped as in JSON.

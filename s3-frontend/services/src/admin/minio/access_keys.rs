@@ -10,6 +10,7 @@ use super::policies::time_text;
 use super::users::{no_such_user, required};
 use super::{account, encrypted_body};
 use crate::admin::identity_change::{ChangeError, change};
+use crate::terminal_text;
 use buckets_identity::{
     AccessKey, Caller, Holder, KeyChange, NewAccessKey, Records, User, get, get_of_account, keys_of,
     list_of_account,
@@ -45,14 +46,18 @@ struct KeyInfo {
 
 impl KeyInfo {
     fn new(call: &Call<'_>, access_key: &str, key: AccessKey) -> KeyInfo {
+        // `mc` prints what the owner of the key has written. Programs compare it with what they have set.
+        let agent = call.header("user-agent").unwrap_or_default();
+        let is_printed = agent.split(' ').any(|word| word.starts_with("mc/") || word.starts_with("mcli/"));
+        let shown = |text: String| if is_printed { terminal_text::line(&text) } else { text };
         KeyInfo {
             access_key: access_key.to_owned(),
             parent_user: owner_of(&key).name(call),
             account_status: if key.is_disabled { "off" } else { "on" },
             implied_policy: key.policy.is_none(),
             policy: key.policy.map(|text| call.policy_to_show(&text, PolicyKind::Session)),
-            name: key.name,
-            description: key.description,
+            name: shown(key.name),
+            description: shown(key.description),
             expiration: key.expires_unix_ms.map(time_text),
         }
     }

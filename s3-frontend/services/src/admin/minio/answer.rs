@@ -3,6 +3,7 @@
 use super::encryption::BodyKey;
 use crate::admin::Refused;
 use crate::admin::identity_change::ChangeError;
+use crate::terminal_text;
 use buckets_engine::api::ObjectError;
 use buckets_identity::{IdentityError, Problem};
 use buckets_s3_core::protocol::json::to_json;
@@ -169,7 +170,7 @@ impl Refusal {
     pub(super) fn response(&self, context: &RequestContext<'_>, path: &str) -> Response {
         let document = ErrorDocument {
             code: self.code,
-            message: &self.message,
+            message: &terminal_text::line(&self.message),
             resource: path,
             request_id: context.request_id,
             host_id: context.host_id,

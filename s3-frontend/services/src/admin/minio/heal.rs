@@ -9,6 +9,7 @@ use super::answer::{Answer, CONFLICT, INVALID_ARGUMENT, MinioResult, NOT_IMPLEME
 use super::heal_walk::{Position, Settings, Walk};
 use super::policies::time_text;
 use crate::admin::check_deployment;
+use crate::terminal_text::shown;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use buckets_admin_api::{ScrubChange, ScrubState};
@@ -117,7 +118,10 @@ async fn poll(call: &Call<'_>, run: &Run, walk: &Walk<'_, '_>) -> MinioResult {
         Err(refusal) => ("stopped", Some(format!("{} See `bucketsctl info`.", refusal.message()))),
     };
     let answer = json!({ "summary": summary, "detail": detail, "startTime": run.started, "settings": run.settings, "items": items });
-    Ok(Answer::JsonWithCookie(to_json(&answer), run.cookie((summary == "running").then_some(&position))))
+    Ok(Answer::JsonWithCookie(
+        to_json(&shown(&answer)),
+        run.cookie((summary == "running").then_some(&position)),
+    ))
 }
 
 /// What cannot be read. Scrubs and readers know of damage in chunks that the walk has only seen to be there.

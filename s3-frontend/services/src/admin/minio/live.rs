@@ -1,6 +1,9 @@
 //! Answers that last for as long as the client watches: lines of JSON.
+//!
+//! What must hold: `mc` prints their texts as they are, so each line passes [`shown`].
 
 use super::answer::{Answer, INVALID_ARGUMENT, MinioResult, Refusal};
+use crate::terminal_text::shown;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::error::{Code, S3Error};
 use buckets_s3_core::server::call::Call;
@@ -22,7 +25,7 @@ pub(super) fn answer(call: &Call<'_>, source: impl LineSource + 'static) -> Mini
 }
 
 pub(super) fn push(lines: &mut Vec<u8>, line: &Value) {
-    lines.extend(to_json(line));
+    lines.extend(to_json(&shown(line)));
     lines.push(b'\n');
 }
 
@@ -39,7 +42,7 @@ pub(super) fn with_visible_refusal(
             return Err(refusal);
         }
         call.note_details(|| json!({ "refused": refusal.message() }));
-        Ok(Answer::json(&line_of(refusal.message())))
+        Ok(Answer::json(&shown(&line_of(refusal.message()))))
     })
 }
 

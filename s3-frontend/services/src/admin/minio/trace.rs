@@ -4,6 +4,7 @@ use super::answer::{INVALID_ARGUMENT, MinioResult};
 use super::live;
 use super::policies::time_text;
 use super::traced_work::{HEALING, SCANNER, TracedWork};
+use crate::terminal_text::shown;
 use buckets_admin_api::{LiveRequest, TraceFilter};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::date::parse_iso8601_millis;
@@ -54,7 +55,7 @@ fn start(call: &Call<'_>) -> MinioResult {
     let write = move |request: &LiveRequest| {
         let kind = if matches!(&*request.operation, "Admin" | "Iam" | "Sts") { INTERNAL } else { S3 };
         let is_wanted = kinds & kind != 0 && Duration::from_micros(request.duration_us) >= threshold;
-        is_wanted.then(|| trace_info(request, kind, &host).to_string().into_bytes())
+        is_wanted.then(|| shown(&trace_info(request, kind, &host)).to_string().into_bytes())
     };
     let requests = (kinds & (S3 | INTERNAL) != 0).then(|| WatchedRequests::new(filter, Box::new(write)));
     live::answer(call, Calls { requests, work })

@@ -95,6 +95,24 @@ def test_keys_come_back_at_once_and_rules_at_the_end(source):
         node.client(*keys).list_buckets()
 
 
+def test_a_restore_gives_back_no_rights_in_silence(source, tmp_path):
+    with new_node() as node:
+        node.start().client().create_bucket(Bucket="photos")
+        keys = new_keys(node, "shop")
+        restore = back_up(node, tmp_path)
+        node.control("user", "disable", "shop", check=True)
+        denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::photos/*"}
+        node.client().put_bucket_policy(Bucket="photos", Policy=document(denial))
+        assert "it has made this backup" in error_of(node, *restore)
+        with refused(403):
+            node.client(*keys).list_buckets()
+        node.control(*restore, "--force", check=True)
+        log = node.control("log").stdout
+        assert "/shop" in log and "photos" in log, log
+        node.control(*restore, "--finish", check=True)
+        assert "restored from another backup" in error_of(node, *source[2])
+
+
 def test_a_restore_without_its_file_can_be_abandoned(source, tmp_path):
     _, keys, restore = source
     with new_node() as node:

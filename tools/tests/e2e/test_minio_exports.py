@@ -1,6 +1,7 @@
 """`mc admin cluster iam|bucket export|import`, between Buckets and a real MinIO."""
 
 import json
+import re
 import subprocess
 import urllib.error
 import urllib.request
@@ -320,3 +321,63 @@ def test_rules_find_their_target_and_encryption_stays_on(tmp_path):
         with run_minio(program("minio"), tmp_path, **settings) as store:
             Side(store.url, tmp_path).s3.put_object(Bucket="out", Key="new", Body=b"x")
             wait_until(lambda: {key for _, _, key in events} == {"out/new", "back/new"}, tell=lambda: events)
+
+
+def test_an_older_archive_gives_nothing_back_that_was_taken_away(ours, tmp_path):
+    everything, denial = statement("Allow", "s3:*"), statement("Deny", "s3:GetObject", "data/private")
+    for name, statements in {"all": [everything], "deny": [everything, denial], "read": [statement("Allow", "s3:GetObject")]}.items():
+        (tmp_path / f"{name}.json").write_text(document(*statements))
+    ours.mc(
+        "mb --with-versioning s/data",
+        "admin policy create s staff all.json",
+        *(f"admin user add s {name} {SECRET}" for name in ("anna", "bert")),
+        "admin policy attach s staff --user anna",
+        "admin group add s team bert",
+        "admin policy attach s readwrite --group team",
+        f"admin user svcacct add s anna --access-key app --secret-key {SECRET} --policy all.json --expiry 2090-01-01",
+        "admin cluster iam export s",
+    )
+    importing = "admin cluster iam import s s-iam-info.zip"
+    for change, undo, named in [
+        ("policy create s staff deny.json", "policy create s staff all.json", "staff: .*lift a denial"),
+        ("policy create s staff read.json", "policy create s staff all.json", "staff: .*allow more"),
+        ("policy detach s staff --user anna", "policy attach s staff --user anna", "anna: .*attach the policy staff"),
+        ("policy detach s readwrite --group team", "policy attach s readwrite --group team", "team: .*attach the policy readwrite"),
+        ("group remove s team bert", "group add s team bert", "bert: .*the group team"),
+        ("user svcacct edit s app --policy deny.json", "user svcacct edit s app --policy all.json", "app: .*lift a denial"),
+        ("user svcacct edit s app --expiry 2080-01-01", "user svcacct edit s app --expiry 2090-01-01", "app: .*expire later"),
+    ]:
+        ours.mc(f"admin {change}")
+        assert re.search(named, ours.mc(importing, code=1)), change
+        ours.mc(f"admin {undo}")
+
+    ours.mc(
+        "admin user add s anna another-secret", "admin user svcacct edit s app --secret-key another-secret", "admin user disable s bert"
+    )
+    assert json.loads(ours.mc(f"{importing} --json"))["skipped"] == {"users": ["anna"], "serviceAccounts": ["app"]}
+    assert [ours.rights(key) for key in ("anna", "app", "bert")] == [set()] * 3
+
+    # An archive may still take something away.
+    rights = ours.rights("anna", "another-secret")
+    ours.import_files("iam", {"policies.json": {"staff": json.loads(document(everything, denial))}})
+    assert "private" in rights and ours.rights("anna", "another-secret") == rights - {"private"}
+
+
+def test_an_older_archive_opens_no_bucket_again(ours):
+    ours.mc("mb s/data", "anonymous set download s/data", "tag set s/data open=yes", "admin cluster bucket export s")
+    ours.s3.put_bucket_abac(Bucket="data", AbacStatus={"Status": "Enabled"})
+    importing = "admin cluster bucket import s s-bucket-metadata.zip --json"
+    assert "error" not in ours.mc(importing)
+    ours.mc("anonymous set none s/data", "tag set s/data open=no")
+    assert "allow more" in ours.mc(importing) and not ours.is_public("open")
+    assert ours.s3.get_bucket_tagging(Bucket="data")["TagSet"] == [{"Key": "open", "Value": "no"}]
+
+    ours.mc("anonymous set download s/data/open")
+    assert "allow more" in ours.mc(importing) and ours.is_public("open") and not ours.is_public("private")
+
+    public = statement("Allow", "s3:GetObject", "data/*", Principal={"AWS": ["*"]})
+    ours.s3.put_bucket_policy(Bucket="data", Policy=document(public | {"Action": "s3:*"}))
+    denial = public | {"Effect": "Deny", "Resource": "arn:aws:s3:::data/private"}
+    assert "error" not in ours.import_files("bucket", {"data/policy.json": document(public, denial)})
+    assert "lift a denial" in ours.import_files("bucket", {"data/policy.json": document(public)})
+    assert ours.is_public("open") and not ours.is_public("private")

@@ -94,10 +94,18 @@ pub(super) async fn prepare(call: &Call<'_>, wanted: &Bucket) -> Result<(), Obje
         let policy = without_writes(&wanted.name, settings.get(&field));
         settings.insert(field, policy.ok_or_else(|| conflict("this release cannot read its policy"))?);
     }
-    if call.store.cached_bucket(&wanted.name).is_none() {
+    let is_new = call.store.cached_bucket(&wanted.name).is_none();
+    if is_new {
         create(call, wanted, &settings).await?;
     }
     let present = present_settings(call, wanted).await?;
+    if !is_new && present != settings {
+        tracing::warn!(
+            by = call.caller_name(),
+            bucket = wanted.name,
+            "a restore replaces the settings of a bucket, its policy included"
+        );
+    }
     set_replication(call, &wanted.name, None).await?;
     set_schedule(call, &wanted.name, None).await?;
     for field in BTreeSet::from_iter(present.keys().chain(settings.keys())) {

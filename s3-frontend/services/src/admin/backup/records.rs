@@ -131,6 +131,7 @@ fn seal(call: &Call<'_>, kind: Kind, record: &Record) -> Option<Bytes> {
 pub(super) async fn restore(call: &Call<'_>, records: &[Record], goal: Stage) -> Result<(), ObjectError> {
     let stored = call.access.callers.records();
     let mut changes = Vec::new();
+    let mut replaced = Vec::new();
     for record in records {
         let present = stored.get(&record.name).cloned();
         let next = match goal {
@@ -138,10 +139,20 @@ pub(super) async fn restore(call: &Call<'_>, records: &[Record], goal: Stage) ->
             _ => prepared(call, record, present.as_deref()).await?,
         };
         if next.is_some() && next != present {
+            if present.is_some() && goal != Stage::Finished {
+                replaced.push(record.name.as_str());
+            }
             changes.extend(remove_keys_of_namesake(&stored, record).unwrap_or_default());
             changes.push(RecordChange { name: record.name.clone(), present, next });
         }
         call.env.yield_if_needed().await;
+    }
+    if !replaced.is_empty() {
+        tracing::warn!(
+            by = call.caller_name(),
+            records = replaced.join(", "),
+            "a restore replaces identities, which may get back rights"
+        );
     }
     write(call, changes).await
 }

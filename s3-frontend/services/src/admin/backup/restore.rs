@@ -67,7 +67,8 @@ pub(super) async fn perform(
     Ok(stage)
 }
 
-/// A new deployment may have declared buckets and users. One with objects is probably not the one that was meant.
+/// A new deployment may have declared buckets and users. One with objects is probably not the one that was meant. One that has made the
+/// backup, or was restored before, may have revoked rights since.
 async fn check_may_begin(call: &Call<'_>, source: &Source, is_forced: bool) -> Result<(), ObjectError> {
     let needed = source.level.max(LEVEL);
     if call.store.topology().level < needed {
@@ -82,13 +83,21 @@ async fn check_may_begin(call: &Call<'_>, source: &Source, is_forced: bool) -> R
     if is_forced {
         return Ok(());
     }
+    let not_new = |why: &str| {
+        Err(ObjectError::Conflict(format!(
+            "this deployment is not new: {why}; to replace its users and settings by those of the backup, add --force"
+        )))
+    };
+    if source.deployment == call.store.deployment_id() {
+        return not_new("it has made this backup");
+    }
+    if progress(call).is_some_and(|progress| progress.stage == Stage::Finished) {
+        return not_new("it was restored from another backup");
+    }
     for bucket in call.store.buckets().await?.iter().filter(|bucket| bucket.settings.gateway().is_none()) {
         let any = ListRequest { versions: true, max_keys: 1, ..ListRequest::default() };
         if !call.store.list(&bucket.name, any).await?.entries.is_empty() {
-            return Err(ObjectError::Conflict(format!(
-                "this deployment is not new: the bucket {} has objects; to replace its users and settings by those of the backup, add --force",
-                bucket.name
-            )));
+            return not_new(&format!("the bucket {} has objects", bucket.name));
         }
     }
     Ok(())

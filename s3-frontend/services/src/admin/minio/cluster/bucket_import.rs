@@ -1,6 +1,9 @@
 //! `mc admin cluster bucket import`. As at MinIO, it creates missing buckets, and leaves the settings that the archive lacks.
+//!
+//! What must hold: a bucket that exists gets no policy that allows more, and no other tags if policies can test them.
 
 use super::transfer::{self, compute, log_differences, unreadable};
+use super::widening::Statements;
 use crate::admin::minio::answer::{Answer, MinioResult};
 use crate::admin::remotes::{about, new_bucket};
 use crate::admin::set_quota_bytes;
@@ -11,6 +14,7 @@ use crate::minio_format::policy::translate_bucket_policy;
 use crate::minio_format::xml;
 use crate::notification_targets::summaries;
 use buckets_admin_api::EventTarget;
+use buckets_engine::api::BucketDocument;
 use buckets_policy::{Action, PolicyKind, minio};
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::limits::{RULES_XML_BYTES_MAX, SMALL_XML_BYTES_MAX};
@@ -125,12 +129,14 @@ async fn import_bucket(
     notes: &mut Vec<String>,
 ) -> S3Result<Value> {
     let creation = about(call, name)?;
-    if let Err(error) = call.administered_bucket(Action::ImportBucketMetadata, name).await {
-        if error.code != Code::NoSuchBucket {
-            return Err(error);
+    let is_new = match call.administered_bucket(Action::ImportBucketMetadata, name).await {
+        Ok(_) => false,
+        Err(error) if error.code == Code::NoSuchBucket => {
+            call.store.add_bucket(new_bucket(&creation)?).await?;
+            true
         }
-        call.store.add_bucket(new_bucket(&creation)?).await?;
-    }
+        Err(error) => return Err(error),
+    };
     let content = |file: &str| files.get(&format!("{name}/{file}"));
     let mut results: Vec<(&str, S3Result<()>)> = Vec::new();
     for setting in SETTINGS {
@@ -138,7 +144,7 @@ async fn import_bucket(
         let result = if setting.name == "lifecycle" && results.iter().any(|(_, result)| result.is_err()) {
             Err(invalid("Without versioning or object lock, the rules could delete more than they did."))
         } else {
-            import_setting(call, name, setting, document.clone(), notes).await
+            import_setting(call, name, is_new, setting, document.clone(), notes).await
         };
         results.push((setting.name, result));
     }
@@ -165,6 +171,7 @@ async fn import_bucket(
 async fn import_setting(
     call: &Call<'_>,
     name: &str,
+    is_new: bool,
     setting: Setting,
     document: Vec<u8>,
     notes: &mut Vec<String>,
@@ -184,13 +191,35 @@ async fn import_setting(
             return Ok(());
         }
     }
+    if setting.name == "tagging"
+        && call.bucket_access(name).await?.info.document(BucketDocument::Abac).is_some()
+    {
+        let present = Box::pin(setting_documents::get(call, name, Operation::GetBucketTagging)).await?;
+        if present != Some(document) {
+            return Err(invalid("Policies can test the tags of this bucket. Set them with `mc tag set`."));
+        }
+        return Ok(());
+    }
     let targets = summaries(call);
     let bucket = name.to_owned();
     let (document, differences) =
         compute(call, move || translate(&bucket, setting, &document, &targets)).await?.map_err(invalid)?;
     notes.extend(differences);
-    match document {
-        Some(document) => Box::pin(setting_documents::put(call, name, setting.operation, &document)).await,
+    let Some(document) = document else { return Ok(()) };
+    if setting.name == "policy" && !is_new {
+        check_not_wider(call, name, &document).await?;
+    }
+    Box::pin(setting_documents::put(call, name, setting.operation, &document)).await
+}
+
+/// Fails if the imported policy may allow what that of the bucket does not. A bucket without one may have been made private.
+async fn check_not_wider(call: &Call<'_>, name: &str, imported: &[u8]) -> S3Result<()> {
+    let bucket = call.bucket_access(name).await?;
+    let present = Statements::of(bucket.policy.as_ref().map(|policy| policy.text()));
+    match present.widening(&Statements::of([String::from_utf8_lossy(imported)])) {
+        Some(change) => Err(invalid(format!(
+            "The policy in the archive would {change} in this bucket. If you want that, set it with `mc anonymous set-json`."
+        ))),
         None => Ok(()),
     }
 }

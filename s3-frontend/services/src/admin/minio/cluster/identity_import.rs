@@ -4,9 +4,11 @@
 //! - All steps are tried on a copy of the records first. If one is refused, nothing changes.
 //! - A key appears together with all that limits it, or later. So an interrupted import leaves nobody without a denial.
 //! - What exists keeps the limits that the archive does not mention: denials, its boundary, its groups, and being disabled.
+//! - What exists gains no right, and a key keeps its secret: the one in the archive may have been revoked.
 
 use super::identity_export::{INLINE_MARK, document_of};
 use super::transfer::{self, compute, log_differences, summary, unreadable};
+use super::widening::Statements;
 use crate::admin::identity_change::change;
 use crate::admin::minio::answer::{Answer, INVALID_ARGUMENT, MinioResult};
 use crate::admin::minio::for_change;
@@ -85,7 +87,27 @@ pub(in crate::admin::minio) async fn import_identities(
     let refusals = try_all(call, &steps).await;
     if !refusals.is_empty() {
         log_differences(call, &notes);
-        return Err(INVALID_ARGUMENT.with_message(format!("Nothing was imported: {}", summary(&refusals))));
+        let why = summary(&refusals);
+        tracing::warn!(by = call.caller_name(), why, "an import was refused");
+        return Err(INVALID_ARGUMENT.with_message(format!("Nothing was imported: {why}")));
+    }
+    let mut created = Vec::new();
+    let mut skipped_users = Vec::new();
+    for (name, step) in &steps {
+        let (secret_key, skipped) = match step {
+            Step::User { secret_key, .. } => (*secret_key, &mut skipped_users),
+            Step::Key { secret_key, .. } => (*secret_key, &mut skipped_keys),
+            Step::Policy(_) | Step::Group(_) => continue,
+        };
+        match get::<AccessKey>(&call.access.callers.records(), name) {
+            None => created.push((*name).clone()),
+            Some(key) if has_secret(call, name, &key, secret_key) => {}
+            Some(_) => {
+                notes.push(format!("access key {name} keeps the secret that it has here"));
+                skipped.push(*name);
+            }
+        }
+        call.env.yield_if_needed().await;
     }
 
     let mut added = json!({
@@ -99,15 +121,29 @@ pub(in crate::admin::minio) async fn import_identities(
         change(call, |edit| apply(call, edit, name, step)).await?;
     }
     log_differences(call, &notes);
+    if !created.is_empty() {
+        // Nothing tells a new key from one that was removed here after the export.
+        tracing::warn!(
+            by = call.caller_name(),
+            keys = summary(&created),
+            "an import has created access keys"
+        );
+    }
     added["userPolicies"] = mappings(wanted.users.iter().map(|(name, user)| (name, &user.policies)));
     added["groupPolicies"] = mappings(wanted.groups.iter().map(|(name, group)| (name, &group.policies)));
     let foreign = |(name, policies): (&str, &str)| json!({ name: Vec::from_iter(policies.split(',')) });
     let skipped = json!({
+        "users": skipped_users,
         "serviceAccounts": skipped_keys,
         "userPolicies": Value::from_iter(export.foreign_users().map(foreign)),
         "groupPolicies": Value::from_iter(export.foreign_groups().map(foreign)),
     });
     Ok(Answer::json(&json!({ "added": added, "skipped": skipped, "removed": {}, "failed": {} })))
+}
+
+fn has_secret(call: &Call<'_>, access_key: &str, key: &AccessKey, secret_key: &str) -> bool {
+    let sealed = STANDARD.decode(&key.sealed_secret).unwrap_or_default();
+    call.store.decrypt_secret(access_key, &sealed).as_deref() == Some(secret_key)
 }
 
 fn mappings<'a>(holders: impl Iterator<Item = (&'a String, &'a BTreeSet<String>)>) -> Value {
@@ -206,6 +242,21 @@ fn refusal(message: &str) -> Result<(), IdentityError> {
     Err(IdentityError { problem: Problem::InvalidInput, message: message.to_owned() })
 }
 
+/// `change`: what the import would do to something that exists.
+fn wider_than_here(change: &str) -> Result<(), IdentityError> {
+    refusal(&format!(
+        "The archive would {change}. Make that change here first, or take it out of the archive."
+    ))
+}
+
+/// Fails if the imported policy may allow what the stored one does not.
+fn check_not_wider(stored: &str, imported: &Value) -> Result<(), IdentityError> {
+    match Statements::of([stored]).widening(&Statements::of([imported.to_string()])) {
+        Some(change) => wider_than_here(&format!("replace the policy that is here, and {change}")),
+        None => Ok(()),
+    }
+}
+
 fn apply(call: &Call<'_>, edit: &mut Edit<'_>, name: &str, step: &Step<'_>) -> Result<(), IdentityError> {
     let account = call.account();
     let account = account.as_str();
@@ -216,17 +267,25 @@ fn apply(call: &Call<'_>, edit: &mut Edit<'_>, name: &str, step: &Step<'_>) -> R
             Some(present) if present.boundaries > 0 => {
                 refusal("Another policy with this name is a permissions boundary here.")
             }
-            _ => edit.put_policy(account, name, &wanted.to_string()),
+            present => {
+                present.map_or(Ok(()), |present| check_not_wider(&present.text, wanted))?;
+                edit.put_policy(account, name, &wanted.to_string())
+            }
         },
         Step::Group(_) if is_dn(name) && call.store.topology().level < LEVEL_OF_DN_POLICIES => {
             refusal("Policies of DNs need a later format level: run `bucketsctl upgrade finish`.")
         }
         Step::Group(wanted) => import_group(edit, account, name, wanted),
         Step::User { wanted, secret_key } => {
-            let present = get_of_account::<User>(edit.records(), account, name).unwrap_or_default();
-            let is_key_disabled = present.keys.contains(name)
-                && get::<AccessKey>(edit.records(), name).is_some_and(|key| key.is_disabled);
-            if !is_key_disabled {
+            let present = get_of_account::<User>(edit.records(), account, name);
+            if let Some(present) = &present {
+                if let Some(group) = wanted.groups.difference(&present.groups).next() {
+                    return wider_than_here(&format!("add this user to the group {group}"));
+                }
+                check_no_new_grants(edit, account, &present.permissions, &wanted.policies)?;
+            }
+            let present = present.unwrap_or_default();
+            if !present.keys.contains(name) {
                 set_secret_key(call, edit, account, name, secret_key)?;
             }
             set_policies(edit, account, Holder::User(name), &present.permissions, &wanted.policies)?;
@@ -257,11 +316,37 @@ fn import_group(
             return refusal("This group is enabled on one side only. Give it the same status here first.");
         }
         Some(group) if group.is_disabled => return Ok(()),
-        Some(group) => group,
+        Some(group) => {
+            check_no_new_grants(edit, account, &group.permissions, &wanted.policies)?;
+            group
+        }
         None => edit.create_group(account, name, wanted.path.as_deref().unwrap_or("/"))?,
     };
     set_policies(edit, account, Holder::Group(name), &present.permissions, &wanted.policies)?;
     edit.set_group_disabled(account, name, !wanted.enabled)
+}
+
+/// Fails if one of the wanted policies allows what the present ones do not.
+fn check_no_new_grants(
+    edit: &Edit<'_>,
+    account: &str,
+    present: &Permissions,
+    wanted: &BTreeSet<String>,
+) -> Result<(), IdentityError> {
+    let text_of = |name: &String| policy_text(edit.records(), account, name);
+    let held: Vec<String> =
+        present.attached.iter().filter_map(text_of).chain(present.inline.values().cloned()).collect();
+    for name in wanted.difference(&present.attached) {
+        // Attaching a policy that does not exist is refused.
+        let Some(text) = text_of(name) else { continue };
+        let policy: Value = serde_json::from_str(&text).unwrap_or_default();
+        let is_held = Statements::of(&held).allows_all_of(&Statements::of([text]))
+            || held.iter().any(|stored| is_same_policy(stored, &policy, PolicyKind::Identity));
+        if !is_held {
+            return wider_than_here(&format!("attach the policy {name}"));
+        }
+    }
+    Ok(())
 }
 
 /// Replaces the attached policies, except for those that deny something.
@@ -327,17 +412,15 @@ fn import_key(
     if present.account != account.as_str() || present.user.as_ref().map(|(name, _)| name.as_str()) != user {
         return refusal("Somebody else has this access key here.");
     }
-    // A new secret ends the sessions of the key.
-    let sealed = STANDARD.decode(&present.sealed_secret).unwrap_or_default();
-    if call.store.decrypt_secret(access_key, &sealed).as_deref() != Some(secret_key) {
-        change.secret_key = Some(secret_key.to_owned());
+    if present.expires_unix_ms.zip(change.expires_unix_ms).is_some_and(|(here, imported)| imported > here) {
+        return wider_than_here("let this access key expire later");
     }
-    if present
-        .policy
-        .zip(policy)
-        .is_some_and(|(stored, imported)| is_same_policy(&stored, &imported, PolicyKind::Session))
-    {
-        change.policy = None;
+    if let Some((stored, imported)) = present.policy.zip(policy) {
+        if is_same_policy(&stored, &imported, PolicyKind::Session) {
+            change.policy = None;
+        } else {
+            check_not_wider(&stored, &imported)?;
+        }
     }
     edit.change_key(access_key, change)
 }

@@ -1,12 +1,14 @@
 //! `mc admin cluster`: the identities and the bucket settings of the sender's account, in MinIO's archives.
 //!
-//! What must hold: neither an export nor an import drops a limit. What cannot be kept is refused by name.
+//! What must hold: neither an export nor an import drops a limit. What cannot be kept is refused by name. So is an import that would let
+//! a policy, a user, a group, a key or a bucket that exists allow more: the archive may be older than a change here.
 
 mod bucket_export;
 mod bucket_import;
 mod identity_export;
 mod identity_import;
 mod transfer;
+mod widening;
 
 pub(super) use bucket_import::import_buckets;
 pub(super) use identity_import::import_identities;

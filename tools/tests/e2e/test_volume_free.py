@@ -249,3 +249,20 @@ def test_migrate_destroys_nothing_for_a_source_on_an_empty_damaged_or_outdated_d
         with minio(tmp_path) as theirs:
             assert migrate_with_delete(theirs, node, tmp_path) == ["docs/report", "docs/second"]
         assert listed(ours, "docs") == ["report", "second"]
+
+
+def test_migrate_keeps_a_copy_of_an_earlier_release_whose_original_is_gone(tmp_path):
+    header = "x-buckets-migrated-from"
+    with node_on(tmp_path, "other") as node, minio(tmp_path) as theirs:
+        ours = node.start().client(retries=3)
+        theirs.create_bucket(Bucket="docs")
+        for key in ("old", "stays"):
+            theirs.put_object(Bucket="docs", Key=key, Body=b"body")
+        assert migrate_with_delete(theirs, node, tmp_path) == []
+        name = ours.head_object(Bucket="docs", Key="old")["ResponseMetadata"]["HTTPHeaders"][header].replace("/copied/", "/")
+        ours.meta.events.register("before-sign.s3.PutObject", lambda request, **_: request.headers.add_header(header, name))
+        ours.put_object(Bucket="docs", Key="old", Body=b"body")
+        assert migrate_with_delete(theirs, node, tmp_path) == []
+        theirs.delete_object(Bucket="docs", Key="old")
+        assert migrate_with_delete(theirs, node, tmp_path) == ["docs/old"] and listed(ours, "docs") == ["old", "stays"]
+        assert migrate_with_delete(theirs, node, tmp_path, "--delete-unrecorded") == [] and listed(ours, "docs") == ["stays"]

@@ -36,6 +36,8 @@ const WRITTEN_HERE: &str =
     "it was written here by somebody else; to replace it, delete it here, then run the command again";
 /// Stands before the ETag in the name of an original that is freed after it is copied.
 const MOVED: &str = "moved";
+/// Stands there in other names: the copy will get [`MOVED`] before its original is freed. Releases up to 0.2.0 wrote neither.
+const COPIED: &str = "copied";
 const DELETED_THERE: &str = "the source no longer has it; if it was deleted there, --delete deletes it here";
 
 /// Finds out what has to be done; `None`: nothing. An error is for the operator to decide. `may_delete`: also if the source has nothing left of the
@@ -202,16 +204,35 @@ impl Version {
 
     /// The name of a version that is freed after it is copied.
     pub(super) fn moved_name(&self) -> String {
-        Version { etag: format!("{MOVED}/{}", self.etag), ..self.clone() }.name()
+        self.name_with(MOVED)
+    }
+
+    /// The name of a version that stays at the source.
+    pub(super) fn copied_name(&self) -> String {
+        self.name_with(COPIED)
+    }
+
+    fn name_with(&self, mark: &str) -> String {
+        Version { etag: format!("{mark}/{}", self.etag), ..self.clone() }.name()
     }
 
     pub(super) fn has_name(&self, name: &str) -> bool {
-        name.ends_with(&self.etag) && (name == self.name() || name == self.moved_name())
+        name.ends_with(&self.etag)
+            && (name == self.copied_name() || name == self.moved_name() || name == self.name())
     }
 
     /// Whether it is a copy whose original may have been freed.
     pub(super) fn is_moved(&self) -> bool {
-        self.migrated_from.as_deref().is_some_and(|name| name.split('/').nth(3) == Some(MOVED))
+        self.has_mark(MOVED)
+    }
+
+    /// Whether it is a copy that says that its original was not freed.
+    pub(super) fn is_only_copied(&self) -> bool {
+        self.has_mark(COPIED)
+    }
+
+    fn has_mark(&self, mark: &str) -> bool {
+        self.migrated_from.as_deref().is_some_and(|name| name.split('/').nth(3) == Some(mark))
     }
 
     /// Whether it is a copy that `--delete` would remove once its original is gone.

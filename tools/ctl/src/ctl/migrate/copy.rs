@@ -296,7 +296,7 @@ impl Original<'_> {
     /// size, its copy would look as if somebody had appended to it.
     fn name_for_copy(&self, found: &Response) -> String {
         let version = Version { size: Some(self.length(found)), ..self.version.clone() };
-        if self.is_moved { version.moved_name() } else { version.name() }
+        if self.is_moved { version.moved_name() } else { version.copied_name() }
     }
 
     /// The destination still has the same object, or none.

@@ -25,6 +25,8 @@ const MOVED_HERE: &str = "the object here came with --free-source, and may be th
 const NO_MARKER: &str = "the source has neither a version nor a delete marker of it, as after --free-source";
 const NEWER_BUCKET: &str =
     "the bucket at the source was created after it, as on a drive that is new or not mounted";
+const UNMARKED: &str =
+    "an earlier release has copied it, and has not recorded whether --free-source removed it";
 const EMPTIED: &str = "the bucket at the source is empty, as after --free-source or the loss of its files";
 
 /// Which listings are compared.
@@ -269,6 +271,8 @@ fn doubt_of_deletion(bucket: &SourceBucket, here: &Key, is_emptied: bool) -> Opt
         Some(NEWER_BUCKET)
     } else if bucket.has_versions() && bucket.may_be_of_minio {
         Some(NO_MARKER)
+    } else if bucket.may_be_of_minio && !here.current().is_some_and(Version::is_only_copied) {
+        Some(UNMARKED)
     } else if is_emptied {
         Some(EMPTIED)
     } else {

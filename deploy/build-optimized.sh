@@ -29,9 +29,10 @@ if [ ! -x "$profdata" ]; then
     fi
 fi
 
-# With --target, the flag does not apply to build scripts.
+# With --target, the flag does not apply to build scripts. Its path may have a space, at which Cargo would split RUSTFLAGS.
 build() (
-    export RUSTFLAGS="${RUSTFLAGS:-} $1" CARGO_TARGET_DIR="$work"
+    flags="$(for flag in ${RUSTFLAGS:-}; do printf '%s\037' "$flag"; done)"
+    export CARGO_ENCODED_RUSTFLAGS="$flags$1" CARGO_TARGET_DIR="$work"
     build_programs_with dist "$host" >&2
 )
 

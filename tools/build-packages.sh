@@ -1,7 +1,7 @@
 # Sourced by run.sh and test.sh: installs the Debian and Ubuntu packages that a build needs.
-# ISA-L is compiled from source (autoconf, automake, libtool, nasm) and linked into the binaries.
+# ISA-L is compiled from source (autoconf, automake, libtool, nasm) and linked into the binaries. glommio's build runs git.
 
-BUILD_PACKAGES="build-essential nasm autoconf automake libtool pkg-config"
+BUILD_PACKAGES="build-essential nasm autoconf automake libtool pkg-config git"
 
 say() { printf '\033[1m==> %s\033[0m\n' "$*" >&2; }
 

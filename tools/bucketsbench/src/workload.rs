@@ -343,6 +343,7 @@ impl Picker<'_> {
         }
         if let Some(budget) = workload.budget.as_ref().filter(|_| now >= window.measure_from) {
             let take = |left: u64| left.checked_sub(1);
+            #[allow(deprecated, reason = "its new name, try_update, needs Rust 1.95")]
             budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
         }
         let plain =

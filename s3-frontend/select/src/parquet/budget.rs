@@ -22,6 +22,7 @@ impl Held {
     /// Makes it so many bytes.
     pub(super) fn resize(&mut self, bytes: u64) -> Result<()> {
         let Held(budget, held) = self;
+        #[allow(deprecated, reason = "its new name, try_update, needs Rust 1.95")]
         if budget.left.fetch_update(Relaxed, Relaxed, |left| (left + *held).checked_sub(bytes)).is_err() {
             budget.is_exceeded.store(true, Relaxed);
             return Err(Code::OverMaxParquetBlockSize.because(format!(

@@ -15,10 +15,9 @@
 name: buckets
 
 x-node: &node
+  # The service cluster-file builds it. Builds of several services would run at the same time, and race for the tag.
   image: buckets
-  build: &build
-    context: ../..
-    dockerfile: deploy/container/Containerfile
+  pull_policy: never
   depends_on:
     cluster-file:
       condition: service_completed_successfully
@@ -46,7 +45,10 @@ services:
   # Writes the cluster file, which all nodes share, at the first start.
   cluster-file:
     image: buckets
-    build: *build
+    pull_policy: never
+    build:
+      context: ../..
+      dockerfile: deploy/container/Containerfile
     entrypoint: ["/bin/sh", "-c"]
     command:
       - >-

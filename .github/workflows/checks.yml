@@ -25,7 +25,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: rust:1-bookworm
+      # The version of tools/tests/lint_versions.txt: with any other, no lint would fail.
+      image: rust:1.95-bookworm
       # The tests use io_uring, mounts and namespaces.
       options: --privileged
     steps:

@@ -1,4 +1,5 @@
-# A tag such as v0.2.0 makes a draft release with the files of deploy/release.sh. A manual run only keeps them as an artifact.
+# A tag such as v0.2.0 makes a draft release with the files of deploy/release.sh, and pushes the image to the registry of this repository.
+# A manual run only keeps the files as an artifact.
 name: release
 
 on:
@@ -15,7 +16,7 @@ jobs:
     timeout-minutes: 180
     container:
       # The programs need the C library of this distribution, or a later one.
-      image: rust:1-bookworm
+      image: rust:1.95-bookworm
       # buildah mounts file systems, and the training load uses io_uring.
       options: --privileged
     steps:
@@ -48,3 +49,24 @@ jobs:
       - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag --generate-notes ./*
         env:
           GH_TOKEN: ${{ github.token }}
+
+  image:
+    if: github.event_name == 'push'
+    needs: build
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: read
+      packages: write
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: packages
+          path: packages
+      - run: buildah login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$TOKEN"
+        env:
+          TOKEN: ${{ github.token }}
+      # The name of an image has no capital letters.
+      - run: deploy/push-image.sh packages "ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}"

@@ -14,7 +14,8 @@
 #
 # Needs Rust and, for packages that are missing, root or sudo. Python packages are pinned and live in target/e2e-venv;
 # nothing outside this folder is written but the distribution's own packages, and the disks of the end-to-end suite, which are
-# folders in memory where 18 GiB of it are free. Ends with the time of each phase, and one line: N passed, N failed.
+# folders in memory where 18 GiB of it are free, or else in /var/tmp if this folder's path has a space. Ends with the time of each
+# phase, and one line: N passed, N failed.
 #
 # Everything is built once, and the tests by Clippy's compiler: lints of their own would have to read all crates a second time. The
 # end-to-end tests mostly wait, so the tests in Rust are built and run beside them, at low priority.
@@ -22,6 +23,7 @@ set -u
 cd "$(dirname "$0")"
 . tools/build-packages.sh
 . tools/tests/install.sh
+. tools/tests/lints.sh
 . tools/tests/long.sh
 . tools/tests/sweep.sh
 
@@ -109,6 +111,12 @@ make_room() {
     if [ -n "${BUCKETS_E2E_DATA:-}" ]; then return 0; fi
     BUCKETS_E2E_DATA="$(realpath "$target")/e2e-data"
     export BUCKETS_E2E_DATA
+    # The tests put these paths into the commands of the manual, and into the settings of other servers.
+    case "$BUCKETS_E2E_DATA" in *' '*)
+        BUCKETS_E2E_DATA=$(mktemp -d /var/tmp/buckets-e2e-XXXXXX) || die "there is no folder for the disks of the tests"
+        trap 'rm -rf "$BUCKETS_E2E_DATA"' EXIT
+        ;;
+    esac
     available=$(awk '$1 == "MemAvailable:" { print int($2 / 1024) }' /proc/meminfo)
     if [ "$available" -lt 18000 ] || [ "$(free_mib /dev/shm)" -lt 16000 ]; then return 0; fi
     probe=$(mktemp -d /dev/shm/buckets-e2e-XXXXXX) || return 0
@@ -116,6 +124,7 @@ make_room() {
     # that nodes give up on their disks. Memory that was freed just now is still fast, so the probe is large.
     if timeout 8 dd if=/dev/zero of="$probe/direct" bs=1M count=4096 oflag=direct 2>/dev/null; then
         rm "$probe/direct"
+        rmdir "$BUCKETS_E2E_DATA" 2>/dev/null
         BUCKETS_E2E_DATA="$probe"
         trap 'rm -rf "$BUCKETS_E2E_DATA"' EXIT
         say "the disks of the tests are folders in memory"
@@ -130,9 +139,6 @@ make_room() {
 build_programs() { phase "building the programs" cargo test $cargo_config --locked --workspace --test bucketsctl --test bucketsbench --no-run; }
 
 build_tests() { "$@" cargo test $cargo_config --locked $crates --tests --no-run; }
-
-# Nothing is left to build, but Cargo repeats the warnings of the build.
-lint() { ! CARGO_TERM_COLOR=never build_tests 2>&1 | grep -A 20 '^warning'; }
 
 run_rust_tests() {
     phase "the tests in Rust" "$@" cargo test $cargo_config --config 'target."cfg(all())".runner="tools/tests/runner.py"' \
@@ -163,8 +169,6 @@ build_and_check_console() {
 }
 
 # ---- End to end ----
-
-lint_scripts() { "$venv/bin/python" tools/tests/lint.py; }
 
 # Those with this marker, side by side.
 run_e2e_tests() {
@@ -252,7 +256,7 @@ run_both_suites() {
     say "tests in Rust"
     wait
     build_tests || fail_build
-    check "the lints of cargo clippy" lint
+    check "the lints of cargo clippy" lint_rust
     report_rust_tests
     run_timed_e2e_tests "alone and $1"
 }
@@ -268,7 +272,7 @@ prepare() {
     wait "$console" || echo "the web console, see $logs/console.log" >>"$logs/failed"
 }
 lint_all() {
-    check "cargo fmt --check" cargo fmt --all --check
+    check "cargo fmt --check" lint_format
     check "ruff, mypy and shellcheck" lint_scripts
 }
 case "$stage" in
@@ -279,7 +283,7 @@ changed)
     *) check "the web console" build_console ;;
     esac
     build_programs || fail_build
-    check "cargo fmt --check" cargo fmt --all --check
+    check "cargo fmt --check" lint_format
     check "the installation of the S3 clients" install_clients
     case "$lints" in *scripts*) check "ruff, mypy and shellcheck" lint_scripts ;; esac
     export BUCKETS_RUST_TESTS
@@ -287,8 +291,8 @@ changed)
     ;;
 rust)
     phase "building the tests in Rust" build_tests || fail_build
-    check "cargo fmt --check" cargo fmt --all --check
-    check "the lints of cargo clippy" lint
+    check "cargo fmt --check" lint_format
+    check "the lints of cargo clippy" lint_rust
     say "cargo test"
     run_rust_tests
     report_rust_tests

@@ -79,7 +79,13 @@ install_brokers() {
     install_kafka
 }
 
-# install_from_pypi NAME ARGUMENT...: nothing happens if the last installation of this name had the same arguments and versions.
+# pip_install VERSIONS [PACKAGE...]: without packages, all that the file of versions lists.
+pip_install() {
+    if [ $# -eq 1 ]; then list=--requirement; else list=--constraint; fi
+    "$venv/bin/python" -m pip install --quiet --no-compile --disable-pip-version-check --prefer-binary "$list" "$@"
+}
+
+# install_from_pypi NAME [PACKAGE...]: nothing happens if the last installation of this name had the same packages and versions.
 install_from_pypi() {
     pinned=tools/tests/e2e/requirements.txt
     if ! cmp -s "$pinned" "$venv/pinned.txt"; then
@@ -89,17 +95,38 @@ install_from_pypi() {
     fi
     installed="$venv/installed-$1"
     shift
-    if [ "$(cat "$installed" 2>/dev/null)" = "$*" ]; then return 0; fi
-    "$venv/bin/python" -m pip install --quiet --no-compile --disable-pip-version-check --constraint "$pinned" "$@" && echo "$*" >"$installed"
+    if [ "$(cat "$installed" 2>/dev/null)" = "${*:-all}" ]; then return 0; fi
+    # A Python that is newer than a pinned package may have no build of it.
+    if ! pip_install "$pinned" "$@"; then
+        say "the pinned Python packages cannot be installed; trying later versions"
+        sed 's/==/>=/' "$pinned" >"$venv/later.txt"
+        pip_install "$venv/later.txt" "$@" || return 1
+    fi
+    # pip begins these two with the path of Python, which the kernel ends at the first space.
+    sed -i '1s|^#!\(/.* .*/bin/python[0-9.]*\)$|#!/usr/bin/env -S "\1"|' "$venv/bin/aws" "$venv/bin/s3cmd" &&
+        echo "${*:-all}" >"$installed"
+}
+
+# The shell without a user interface needs less CPU time, but not every distribution has it. Ubuntu has neither package: its Chromium is
+# a snap, which cannot read the files of the tests.
+install_browser() {
+    if (install_packages chromium-headless-shell); then return 0; fi
+    if apt-cache show chromium 2>/dev/null | grep -qx 'Package: chromium'; then
+        install_packages chromium
+    elif [ ! -e "$target/playwright/installed" ]; then
+        say "installing the Chromium of Playwright"
+        PLAYWRIGHT_BROWSERS_PATH="$(realpath "$target")/playwright" "$venv/bin/python" -m playwright install --with-deps --only-shell chromium &&
+            touch "$target/playwright/installed"
+    fi
 }
 
 # What every run needs.
 install_quick_clients() {
-    install_packages python3-venv rclone curl iproute2 libfaketime openssl shellcheck
-    # The first one needs less CPU time, but not every distribution has it.
-    (install_packages chromium-headless-shell) || install_packages chromium
+    install_packages python3-venv curl iproute2 libfaketime openssl shellcheck
+    # Debian testing is sometimes without it.
+    command -v rclone >/dev/null 2>&1 || (install_packages rclone) || say "there is no rclone: its tests are left out"
     # shellcheck disable=SC2046 # one word per package
-    install_from_pypi quick $(quick_list python)
+    install_from_pypi quick $(quick_list python) && install_browser
 }
 
 # What the other end-to-end tests need, too.
@@ -113,7 +140,7 @@ install_clients() {
     unpack nginx nginx
     install_from_conda_forge
     install_from_npm openid || return 1
-    install_from_pypi all --requirement tools/tests/e2e/requirements.txt
+    install_from_pypi all
 }
 
 # MinIO's modules of Testcontainers.
@@ -137,7 +164,9 @@ install_release_tools() (
     install_cross_tools arm64
 )
 
-install_image_tools() { install_release_tools && install_testcontainers; }
+install_image_tools() { install_release_tools && unpack registry docker-registry && install_testcontainers; }
+
+install_debootstrap() { install_packages debootstrap; }
 
 # It reads the JSON of a few versions of rustdoc, so a newer Rust may need a newer one.
 install_semver_checks() { install_crate cargo-semver-checks 0.51.0; }

@@ -1,4 +1,7 @@
-"""Lints the scripts: ruff for Python, mypy for Python that is no test, shellcheck for shell. Files in `older_scripts.txt` are exempt."""
+"""Lints the scripts: ruff for Python, mypy for Python that is no test, shellcheck for shell. Files in `older_scripts.txt` are exempt.
+
+Findings are always shown. They fail only with the version of the linter that CI uses.
+"""
 
 import pathlib
 import re
@@ -27,19 +30,35 @@ def is_shell(name: str) -> bool:
         return name.endswith(".sh") or re.match(rb"#!.*\b(ba)?sh\b", file.readline(100)) is not None
 
 
-def passes(command: list[str], files: list[str]) -> bool:
-    return not files or subprocess.run([*command, *files], cwd=REPOSITORY, check=False).returncode == 0
+def version_of_ci(linter: str) -> str:
+    pins = (HERE / "lint_versions.txt").read_text() + (HERE / "e2e/requirements.txt").read_text()
+    (version,) = re.findall(rf"^{linter}==(.+)", pins, re.MULTILINE)
+    return str(version)
+
+
+def passes(linter: list[str], options: list[str], files: list[str]) -> bool:
+    """`linter` is a command that ends with the linter's name."""
+    if not files or subprocess.run([*linter, *options, *files], cwd=REPOSITORY, check=False).returncode == 0:
+        return True
+    named = version_of_ci(linter[-1])
+    used = re.findall(r"\d+\.[\d.]+", subprocess.check_output([*linter, "--version"], text=True))[0]
+    if f"{used}.".startswith(f"{named}."):
+        return False
+    print(f"This is no failure, because CI lints with {linter[-1]} {named}, and this is {used}.")
+    return True
 
 
 def main() -> int:
     files = checked_files()
     python = [name for name in files if name.endswith(".py")]
     # Modules of older scripts have no annotations, so their functions may be called.
-    mypy = ["mypy", "--strict", "--allow-untyped-calls", "--follow-imports=silent", "--ignore-missing-imports", "--cache-dir=/dev/null"]
+    mypy = ["--strict", "--allow-untyped-calls", "--follow-imports=silent", "--ignore-missing-imports", "--cache-dir=/dev/null"]
+    # As in ruff.toml. Otherwise the findings would depend on the Python that runs mypy.
+    mypy.append("--python-version=3.11")
     results = [
-        passes([sys.executable, "-m", "ruff", "check", "--no-cache"], python),
-        passes([sys.executable, "-m", *mypy], [name for name in python if is_source(name)]),
-        passes(["shellcheck", "--external-sources"], [name for name in files if is_shell(name)]),
+        passes([sys.executable, "-m", "ruff"], ["check", "--no-cache"], python),
+        passes([sys.executable, "-m", "mypy"], mypy, [name for name in python if is_source(name)]),
+        passes(["shellcheck"], ["--external-sources"], [name for name in files if is_shell(name)]),
     ]
     return 0 if all(results) else 1
 

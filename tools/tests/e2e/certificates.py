@@ -15,6 +15,8 @@ class Authority:
         self.pem = directory / f"{name}.pem"
         self.key = directory / f"{name}.key"
         subject = ["-subj", f"/CN=Buckets {name}", "-addext", "basicConstraints=critical,CA:TRUE"]
+        # From version 3.13 on, Python trusts no CA without this extension.
+        subject += ["-addext", "keyUsage=critical,keyCertSign,cRLSign"]
         openssl("req", "-x509", *KEY, "-keyout", self.key, "-out", self.pem, "-days", "30", *subject)
 
     def issue(self, name, names="IP:127.0.0.1", days=30):

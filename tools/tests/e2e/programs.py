@@ -62,7 +62,12 @@ def running(command, port, **options):
         process.wait(30)
 
 
+def browser_path():
+    """Chromium, if possible without its user interface, which takes seconds of CPU time to load for each test.
+
+    test.sh installs that of Playwright where `chromium` would be a snap, which has a /tmp of its own."""
+    return shutil.which("chromium-headless-shell") or max(TARGET.glob("playwright/*/*/*headless?shell"), default=shutil.which("chromium"))
+
+
 def launch_browser(playwright):
-    """Chromium, if possible without its user interface, which takes seconds of CPU time to load for each test."""
-    path = shutil.which("chromium-headless-shell") or shutil.which("chromium")
-    return playwright.chromium.launch(executable_path=path, args=["--no-sandbox"])
+    return playwright.chromium.launch(executable_path=browser_path(), args=["--no-sandbox"])

@@ -7,6 +7,7 @@ import pytest
 from bodies import LARGE_SIZE, MIB, assert_same, body
 from bucketsd import clean_environment
 from client_tree import NAMES, assert_trees_equal
+from programs import program
 from test_presigned_urls import curl
 
 
@@ -14,7 +15,7 @@ from test_presigned_urls import curl
 def rclone(server, tmp_path):
     def run(*arguments, status=0, stdin=b""):
         done = subprocess.run(
-            ["rclone", *map(str, arguments)],
+            [program("rclone"), *map(str, arguments)],
             input=stdin,
             capture_output=True,
             env={

@@ -169,7 +169,7 @@ def write_stand_ins(directory):
     """Programs in the place of npm and of Cargo, which delivers the programs that are tested."""
     directory.mkdir()
     (directory / "cargo").write_text(
-        f'#!/bin/sh\nmkdir -p "$CARGO_TARGET_DIR/release" && ln -s {BINARIES}/bucketsd "$CARGO_TARGET_DIR/release"\n'
+        f'#!/bin/sh\nmkdir -p "$CARGO_TARGET_DIR/release" && ln -s "{BINARIES}/bucketsd" "$CARGO_TARGET_DIR/release"\n'
     )
     (directory / "npm").write_text("#!/bin/sh\n")
     for program in directory.iterdir():

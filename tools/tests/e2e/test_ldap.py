@@ -61,8 +61,8 @@ def directory(tmp_path_factory):
     folder, port = tmp_path_factory.mktemp("ldap"), free_port()
     authority = Authority(folder)
     certificate, key = authority.issue("ldap")
-    lines = [f"include {SLAPD}/etc/ldap/schema/{schema}.schema" for schema in ("core", "cosine", "inetorgperson", "nis")]
-    lines += [f"modulepath {SLAPD}/usr/lib/ldap", "moduleload back_mdb", f"TLSCertificateFile {certificate}"]
+    lines = [f'include "{SLAPD}/etc/ldap/schema/{schema}.schema"' for schema in ("core", "cosine", "inetorgperson", "nis")]
+    lines += [f'modulepath "{SLAPD}/usr/lib/ldap"', "moduleload back_mdb", f"TLSCertificateFile {certificate}"]
     lines += [f"TLSCertificateKeyFile {key}", "security tls=1", "database mdb", "suffix dc=org", f"directory {folder}"]
     (folder / "slapd.conf").write_text("\n".join(lines) + "\n")
     (folder / "entries").write_text("".join("\n".join(entry) + "\n\n" for entry in ENTRIES))

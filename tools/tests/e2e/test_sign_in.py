@@ -27,10 +27,10 @@ from wire import Wire
 TIMEOUT_SECONDS = 60
 SLAPD = TARGET / "slapd"
 SLAPD_CONF = """\
-include {0}/etc/ldap/schema/core.schema
-include {0}/etc/ldap/schema/cosine.schema
-include {0}/etc/ldap/schema/inetorgperson.schema
-modulepath {0}/usr/lib/ldap
+include "{0}/etc/ldap/schema/core.schema"
+include "{0}/etc/ldap/schema/cosine.schema"
+include "{0}/etc/ldap/schema/inetorgperson.schema"
+modulepath "{0}/usr/lib/ldap"
 moduleload back_mdb
 database mdb
 suffix "dc=org"

@@ -1,0 +1,70 @@
+#!/bin/sh
+# Runs a command in a clone of the last commit, on Debian testing with the newest Rust of conda-forge, as a user who has sudo.
+#
+#   tools/tests/fresh-root.sh ./test.sh
+#
+# The system is a folder that debootstrap makes: BUCKETS_FRESH_ROOT, or fresh/root in the target folder. It is kept, so that the next
+# command builds only what has changed. Delete it to start with the newest versions again. The clone's path has a space.
+#
+# Needs root, debootstrap and micromamba. Mounts and processes are in namespaces of their own, and end with the command.
+set -eu
+repository="$(cd "$(dirname "$0")/../.." && pwd)"
+# shellcheck source=tools/build-packages.sh
+. "$repository/tools/build-packages.sh"
+
+root="$(realpath -m "${BUCKETS_FRESH_ROOT:-${CARGO_TARGET_DIR:-$repository/target}/fresh/root}")"
+USER_ID=1000
+CLONE="/home/user/my projects/buckets"
+BUNDLE=/etc/ssl/certs/ca-certificates.crt
+
+make_system() {
+    if [ -e "$root/etc/sudoers.d/user" ]; then return 0; fi
+    [ -z "$(ls -A "$root" 2>/dev/null)" ] || die "$root is not empty, and is no finished system: delete it, or name another folder"
+    mkdir -p "$root"
+    unshare --mount debootstrap --variant=minbase --include=sudo,ca-certificates testing "$root" >&2
+    chroot "$root" useradd --create-home --uid "$USER_ID" user
+    echo 'user ALL=(ALL) NOPASSWD: ALL' >"$root/etc/sudoers.d/user"
+}
+
+# The system reaches the registries as this machine does.
+copy_network_settings() {
+    cp --remove-destination /etc/hosts /etc/resolv.conf "$root/etc/"
+    cp "$BUNDLE" "$root/etc/ssl/host.crt"
+}
+
+# Its environment is never activated, which would put a C compiler and an old C library in place of the system's.
+install_rust() {
+    if [ -x "$root/opt/rust/bin/cargo" ]; then return 0; fi
+    micromamba create --quiet --yes --root-prefix "$root/opt/micromamba" --prefix "$root/opt/rust" --relocate-prefix /opt/rust \
+        --override-channels --channel conda-forge rust >&2
+    rm -rf "$root/opt/micromamba"
+}
+
+# With this machine's git, because the scripts have to install their own.
+update_clone() {
+    [ -d "$root$CLONE/.git" ] || git init --quiet "$root$CLONE"
+    # Without the refresh, git would write each file again whose owner was changed below, and Cargo would build everything again.
+    for step in "update-index -q --refresh" "fetch --quiet --update-shallow source HEAD" "checkout --quiet --force --detach FETCH_HEAD"; do
+        # shellcheck disable=SC2086 # one word per argument
+        git -C "$root$CLONE" --git-dir=.git -c "remote.source.url=$repository" $step
+    done
+    find "$root/home/user" ! -uid "$USER_ID" -exec chown --no-dereference "$USER_ID:$USER_ID" {} +
+}
+
+[ $# -gt 0 ] || die "usage: $0 COMMAND [ARGUMENT...]"
+[ "$(id -u)" -eq 0 ] || die "only root can make the system and enter it"
+make_system
+copy_network_settings
+install_rust
+update_clone
+for variable in SSL_CERT_FILE CARGO_HTTP_CAINFO NODE_EXTRA_CA_CERTS PIP_CERT; do set -- "$variable=/etc/ssl/host.crt" "$@"; done
+# The shell stays as process 1, which has to collect the processes whose parents have ended.
+# shellcheck disable=SC2016 # the inner shell expands these
+exec unshare --mount --pid --kill-child sh -ec '
+    mount -t proc proc "$0/proc"
+    mount --rbind /sys "$0/sys"
+    mount --rbind /dev "$0/dev"
+    mount -t tmpfs tmpfs "$0/dev/shm"
+    chroot "$0" "$@" || exit' "$root" \
+    setpriv --reuid "$USER_ID" --regid "$USER_ID" --init-groups \
+    env --ignore-environment --chdir "$CLONE" HOME=/home/user USER=user LANG=C.UTF-8 PATH=/opt/rust/bin:/usr/local/bin:/usr/bin "$@"

@@ -8,24 +8,11 @@
 //! - What the user has put into a variable stays in it.
 #![expect(unsafe_code, reason = "only a constructor runs before the `main` of another crate")]
 
-use std::env;
+use std::fs::File;
+use std::os::fd::IntoRawFd;
+use std::{env, process};
 
 pub use original::Shlex;
-
-/// A word that is appended to a variable for the build script of one package.
-struct Fix {
-    package: &'static str,
-    variable: &'static str,
-    word: &'static str,
-}
-
-const FIXES: [Fix; 2] = [
-    // liburing's `configure` looks for `struct open_how` with _GNU_SOURCE, and glommio compiles liburing without it. From glibc 2.43 on,
-    // `configure` finds the struct and the compiler does not. With this flag they agree, and liburing defines the struct itself.
-    Fix { package: "glommio", variable: "LDFLAGS", word: "-U_GNU_SOURCE" },
-    // libtool cannot install into a path with a space. `make` runs in OUT_DIR/isa-l, so this is OUT_DIR/lib by another name.
-    Fix { package: "isal-sys", variable: "MAKEFLAGS", word: "libdir=/proc/self/cwd/../lib" },
-];
 
 // SAFETY: the C library calls each function in this section once, before `main`.
 #[unsafe(link_section = ".init_array")]
@@ -33,12 +20,33 @@ const FIXES: [Fix; 2] = [
 static BEFORE_MAIN: extern "C" fn() = set_variables;
 
 extern "C" fn set_variables() {
-    let package = env::var("CARGO_PKG_NAME").unwrap_or_default();
-    for fix in FIXES.iter().filter(|fix| fix.package == package) {
-        let mut value = env::var_os(fix.variable).unwrap_or_default();
-        value.push(" ");
-        value.push(fix.word);
-        // SAFETY: the process has only one thread before `main`.
-        unsafe { env::set_var(fix.variable, value) };
+    match env::var("CARGO_PKG_NAME").as_deref() {
+        Ok("glommio") => probe_without_gnu_source(),
+        Ok("isal-sys") => install_without_spaces(),
+        _ => {}
     }
+}
+
+/// liburing's `configure` looks for `struct open_how` with `_GNU_SOURCE`, and glommio compiles liburing without it. From glibc 2.43 on,
+/// `configure` finds the struct and the compiler does not. With this flag they agree, and liburing defines the struct itself.
+fn probe_without_gnu_source() {
+    append("LDFLAGS", "-U_GNU_SOURCE");
+}
+
+/// libtool cannot install into a path with a space. It gets the path of a descriptor that stays open as long as the build script runs.
+fn install_without_spaces() {
+    let folder = env::var("ISAL_INSTALL_PREFIX").or_else(|_| env::var("OUT_DIR")).unwrap_or_default();
+    if folder.contains(' ')
+        && let Ok(opened) = File::open(folder)
+    {
+        append("MAKEFLAGS", &format!("libdir=/proc/{}/fd/{}/lib", process::id(), opened.into_raw_fd()));
+    }
+}
+
+fn append(variable: &str, word: &str) {
+    let mut value = env::var_os(variable).unwrap_or_default();
+    value.push(" ");
+    value.push(word);
+    // SAFETY: the process has only one thread before `main`.
+    unsafe { env::set_var(variable, value) };
 }

@@ -48,7 +48,7 @@ update_clone() {
         # shellcheck disable=SC2086 # one word per argument
         git -C "$root$CLONE" --git-dir=.git -c "remote.source.url=$repository" $step
     done
-    find "$root/home/user" ! -uid "$USER_ID" -exec chown --no-dereference "$USER_ID:$USER_ID" {} +
+    find "$root/home/user" -ignore_readdir_race ! -uid "$USER_ID" -exec chown --no-dereference "$USER_ID:$USER_ID" {} +
 }
 
 [ $# -gt 0 ] || die "usage: $0 COMMAND [ARGUMENT...]"

@@ -25,7 +25,7 @@ def release(tmp_path):
     (tmp_path / "Containerfile").write_text("FROM scratch\nCOPY Containerfile /\n")
     buildah = [program("buildah"), "--root", folder / "../store", "--runroot", folder / "../run", "--storage-driver", "vfs"]
     for architecture in ("amd64", "arm64"):
-        archive = f"oci-archive:buckets-1.2.3-linux-{architecture}.oci.tar:localhost/buckets:1.2.3"
+        archive = f"oci-archive:buckets-1.2.3-linux-{architecture}.oci.tar:localhost/small:1.2.3"
         output_of(*buildah, "build", "--isolation", "chroot", "--platform", f"linux/{architecture}", "--tag", "small", tmp_path)
         output_of(*buildah, "push", "small", archive, cwd=folder)
     output_of("sh", "-c", "sha256sum *.tar >SHA256SUMS", cwd=folder)

@@ -90,6 +90,8 @@ struct Lineage {
     of: SessionOf,
     /// Policies of the caller and of the sessions before it.
     policies: Vec<SessionPolicies>,
+    /// See [`Caller::with_claims`].
+    claims: Vec<(String, String)>,
 }
 
 /// Whose permissions a new session gets.
@@ -164,6 +166,7 @@ impl Caller {
                 root_secret: None,
                 of,
                 policies: Vec::new(),
+                claims: Vec::new(),
             },
         }
     }
@@ -317,17 +320,22 @@ impl Caller {
         };
         caller.session_policies = documents(records, &session.policies)?;
         caller.expires_unix_ms = Some(session.expires_unix_ms);
+        let mut is_from_other_account = account != DEFAULT_ACCOUNT;
         if let Some(key) = session.parent_key.as_deref().filter(|key| *key != root_key) {
             let (parent, _) = Caller::of_key(records, key)?;
             if parent.lineage.parent_version != session.parent_version {
                 // It was begun with a former secret key, or with another key of this name.
                 return Err(CallerError::Unknown);
             }
+            is_from_other_account = parent.identity.account != *account;
             caller.key_expires_unix_ms = parent.key_expires_unix_ms;
             caller.limits = parent.limits;
             // Otherwise users could escape their limits by a role.
             (caller.user_limits, caller.limited_user) = (parent.user_limits, parent.limited_user);
             caller.expires_unix_ms = caller.expires_unix_ms.min(parent.expires_unix_ms.or(Some(u64::MAX)));
+        }
+        if caller.identity.kind == IdentityKind::Root && is_from_other_account {
+            caller.identity.keys.extend(condition_keys([("aws:AssumedRoot", "true")]));
         }
         for policies in &session.inherited {
             caller.limits.push(documents(records, policies)?);
@@ -340,6 +348,21 @@ impl Caller {
         caller.lineage.policies = session.inherited.iter().chain(own).cloned().collect();
         caller.account_limits = account_limits(records, account)?;
         Ok(caller)
+    }
+
+    /// Adds what an identity provider has said of the holder of a session, by the names of condition keys. A key with several values comes
+    /// once for each.
+    pub fn with_claims(mut self, claims: Vec<(String, String)>) -> Caller {
+        self.identity
+            .keys
+            .extend(condition_keys(claims.iter().map(|(key, value)| (key.as_str(), value.as_str()))));
+        self.lineage.claims = claims;
+        self
+    }
+
+    /// What [`Caller::with_claims`] has added. The sessions that the caller starts need it, or they would escape denials.
+    pub fn claims(&self) -> &[(String, String)] {
+        &self.lineage.claims
     }
 
     /// Without policies of the session it may do nothing but what policies of buckets allow.

@@ -255,6 +255,6 @@ fn check(text: &str) -> Result<(), IdentityError> {
 
 /// Checks a policy that somebody gives to users, access keys or sessions.
 pub fn check_new_policy(text: &str, kind: PolicyKind<'_>) -> Result<(), IdentityError> {
-    Document::parse(text, kind)?.check_provider_keys()?;
+    Document::parse(text, kind)?.check_new()?;
     Ok(())
 }

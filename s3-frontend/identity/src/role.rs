@@ -45,7 +45,9 @@ impl Edit<'_> {
     /// Unlike IAM, this takes ARNs that nobody has: roles can name each other and themselves, and all of them are restored one by one.
     fn trust_policy(&self, text: &str) -> Result<ResourcePolicy, IdentityError> {
         check_managed_policy_size(text)?;
-        Ok(ResourcePolicy::new(self.records(), &Document::parse(text, PolicyKind::Trust)?))
+        let document = Document::parse(text, PolicyKind::Trust)?;
+        document.check_new()?;
+        Ok(ResourcePolicy::new(self.records(), &document))
     }
 
     /// Changes the description of a role and its longest session; `None` stays.

@@ -7,6 +7,7 @@ use crate::record::{Records, SessionSecret, get};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// Temporary credentials. [`crate::Caller::start_session`] makes them.
@@ -123,6 +124,22 @@ impl Session {
     }
 }
 
+/// The content of a token. Earlier releases ignore the claims.
+#[derive(Serialize)]
+struct Token<'a> {
+    #[serde(flatten)]
+    session: &'a Session,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    claims: &'a [(String, String)],
+}
+
+/// The part of a [`Token`] that is not in its session.
+#[derive(Deserialize)]
+struct TokenClaims {
+    #[serde(default)]
+    claims: Vec<(String, String)>,
+}
+
 /// Encrypts session tokens.
 pub struct SessionKey(LessSafeKey);
 
@@ -142,7 +159,17 @@ impl SessionKey {
 
     /// The session token. `nonce` must be unique.
     pub fn seal(&self, session: &Session, nonce: [u8; NONCE_LEN]) -> String {
-        let Ok(mut text) = serde_json::to_vec(session) else {
+        self.seal_with_claims(session, &[], nonce)
+    }
+
+    /// As [`SessionKey::seal`], with what [`crate::Caller::with_claims`] takes.
+    pub fn seal_with_claims(
+        &self,
+        session: &Session,
+        claims: &[(String, String)],
+        nonce: [u8; NONCE_LEN],
+    ) -> String {
+        let Ok(mut text) = serde_json::to_vec(&Token { session, claims }) else {
             unreachable!("every session can be written as JSON")
         };
         let sealed =
@@ -155,6 +182,15 @@ impl SessionKey {
 
     /// The session of a token; `None` if the token was not made with this key.
     pub fn open(&self, token: &str) -> Option<Session> {
+        self.read(token)
+    }
+
+    /// The claims that were sealed beside the session; `None` if the token was not made with this key.
+    pub fn claims(&self, token: &str) -> Option<Vec<(String, String)>> {
+        self.read(token).map(|TokenClaims { claims }| claims)
+    }
+
+    fn read<T: DeserializeOwned>(&self, token: &str) -> Option<T> {
         let mut sealed = URL_SAFE_NO_PAD.decode(token).ok()?;
         let (nonce, text) = sealed.split_first_chunk_mut::<NONCE_LEN>()?;
         let opened = self.0.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), text).ok()?;
@@ -210,6 +246,11 @@ mod tests {
         };
         let key = SessionKey::new(&[1; 32]).unwrap();
         let token = key.seal(&session, [2; 12]);
+        let claims = vec![("jwt:groups".to_owned(), "staff".to_owned())];
+        let with_claims = key.seal_with_claims(&session, &claims, [3; 12]);
+        assert_eq!(key.claims(&with_claims), Some(claims));
+        assert_eq!(key.claims(&token), Some(Vec::new()));
+        assert_eq!(key.open(&with_claims).as_ref(), Some(&session));
         assert_eq!(key.open(&token), Some(session));
         assert_eq!(SessionKey::new(&[2; 32]).unwrap().open(&token), None);
         let changed = if token.starts_with('A') { "B" } else { "A" }.to_owned() + &token[1..];

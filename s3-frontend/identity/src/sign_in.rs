@@ -46,7 +46,7 @@ pub struct SignedIn {
     pub groups: Vec<String>,
     /// What else the provider says of them, by the names of condition keys: `jwt:email`.
     pub claims: Vec<(String, String)>,
-    /// All claims of the token that are texts, by their own names: trust policies of roles can ask for them. One with several texts comes
+    /// The texts, numbers and booleans in the token, by the names of their claims: trust policies can ask for them. A claim with several comes
     /// once for each.
     pub token_claims: Vec<(String, String)>,
 }

@@ -178,6 +178,23 @@ actions! {
 pub(crate) const COMPLETE_SERVICES: [&str; 3] = ["s3", "admin", "sts"];
 
 impl Action {
+    /// Names for requests that another action allows. No policy has to allow them, but one can deny them.
+    pub(crate) const ONLY_DENIED: [Action; 4] = [
+        Action::DeleteBucketCors,
+        Action::GetObjectVersionForReplication,
+        Action::HeadBucket,
+        Action::ResetBucketReplicationState,
+    ];
+
+    /// The action that is checked here for what this one means at MinIO. Whoever is denied this one is denied that one, too.
+    pub(crate) fn checked_instead(self) -> Option<Action> {
+        match self {
+            Action::DescribeBatchJob => Some(Action::ListBatchJobs),
+            Action::UpdatePolicyAssociation => Some(Action::AttachUserOrGroupPolicy),
+            _ => None,
+        }
+    }
+
     /// The action of this name, `s3:GetObject`, in any case.
     pub fn from_name(name: &str) -> Option<Action> {
         let (service, name) = name.split_once(':')?;

@@ -1,6 +1,6 @@
 //! Patterns of Amazon Resource Names: `arn:partition:service:region:account:resource`.
 
-use crate::key::KeyName;
+use crate::key::{ConditionKey, KeyName};
 use crate::pattern::{Pattern, Syntax};
 use crate::request::Request;
 
@@ -44,6 +44,11 @@ impl ArnPattern {
     /// Whether a variable stands for one of these condition keys.
     pub(crate) fn uses(&self, names: &[KeyName]) -> bool {
         self.fields.iter().any(|field| field.uses(names))
+    }
+
+    /// The keys of its variables that have no default.
+    pub(crate) fn variables(&self) -> impl Iterator<Item = &ConditionKey> {
+        self.fields.iter().flat_map(Pattern::variables)
     }
 
     /// Everything before the resource.

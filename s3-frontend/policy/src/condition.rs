@@ -2,6 +2,7 @@
 
 use crate::arn::ArnPattern;
 use crate::error::{PolicyError, Problem};
+use crate::groups;
 use crate::json::Json;
 use crate::key::{ConditionKey, KeyName};
 use crate::network::Network;
@@ -21,8 +22,8 @@ const VALUES_PER_STEP: usize = 32;
 pub(crate) struct Condition {
     pub(crate) key: ConditionKey,
     set: Option<SetOperator>,
-    is_not: bool,
-    if_exists: bool,
+    pub(crate) is_not: bool,
+    pub(crate) if_exists: bool,
     values: Values,
 }
 
@@ -135,34 +136,78 @@ impl Condition {
         names.contains(&self.key.name) || in_values
     }
 
-    /// Whether the request fulfils it. Where a negated comparison depends on a variable that the request does not have, the answer is
-    /// `if_unresolved`: whether the statement denies something.
-    pub(crate) fn holds(&self, request: &Request<'_>, if_unresolved: bool) -> bool {
-        if request.context.was_checked(self.key.name) {
-            return !if_unresolved;
-        }
-        let first = request.value(&self.key, 0);
-        if let Values::Missing(expected) = &self.values {
-            return expected.contains(&first.is_none());
-        }
-        let Some(first) = first else {
-            return self.if_exists || self.set.map_or(self.is_not, |set| set == SetOperator::All);
+    /// The keys of the variables in its values that have no default.
+    pub(crate) fn variables(&self) -> impl Iterator<Item = &ConditionKey> {
+        let (texts, arns): (&[Pattern], &[ArnPattern]) = match &self.values {
+            Values::Texts(texts) | Values::TextsIgnoringCase(texts) => (texts, &[]),
+            Values::Arns(arns) => (&[], arns),
+            _ => (&[], &[]),
         };
+        texts.iter().flat_map(Pattern::variables).chain(arns.iter().flat_map(ArnPattern::variables))
+    }
+
+    /// The texts that it compares exactly, and `None` for whatever else it compares.
+    pub(crate) fn texts(&self) -> impl Iterator<Item = Option<&str>> {
+        let texts: &[Pattern] = if let Values::Texts(texts) = &self.values { texts } else { &[] };
+        texts.iter().map(Pattern::fixed).chain(texts.is_empty().then_some(None))
+    }
+
+    /// Whether it only asks if some value of the request matches, or if none does.
+    pub(crate) fn asks_for_membership(&self) -> bool {
+        let about_others = if self.is_not { SetOperator::Any } else { SetOperator::All };
+        self.set != Some(about_others) && !matches!(self.values, Values::Missing(_))
+    }
+
+    /// Whether a request without the key fulfils it.
+    pub(crate) fn holds_if_missing(&self) -> bool {
+        match &self.values {
+            Values::Missing(expected) => expected.contains(&true),
+            _ => self.if_exists || self.set.map_or(self.is_not, |set| set == SetOperator::All),
+        }
+    }
+
+    /// Whether the request fulfils it. Where a negated comparison depends on a variable that the request does not have, the answer is
+    /// `is_denial`: whether the statement denies something.
+    pub(crate) fn holds(&self, request: &Request<'_>, is_denial: bool) -> bool {
+        if request.context.was_checked(self.key.name) {
+            return !is_denial;
+        }
+        if self.key.is_of_groups() {
+            return groups::holds(self, request, is_denial);
+        }
+        let matches = |source: &String| self.values.match_with(Value::Text(source), request) == Some(true);
+        let match_denies = is_denial != self.is_not;
+        if self.key.name == KeyName::S3CopySource
+            && match_denies
+            && request.context.snapshot_sources().iter().any(matches)
+        {
+            return !self.is_not;
+        }
+        self.holds_for(&self.key, request, is_denial)
+    }
+
+    /// As [`Condition::holds`], with only the values of `key`.
+    pub(crate) fn holds_for(&self, key: &ConditionKey, request: &Request<'_>, is_denial: bool) -> bool {
+        let Some(first) = request.value(key, 0) else { return self.holds_if_missing() };
+        if let Values::Missing(expected) = &self.values {
+            return expected.contains(&false);
+        }
         let holds_for = |value| match self.values.match_with(value, request) {
             Some(is_match) => is_match != self.is_not,
-            None => self.is_not && if_unresolved,
+            None => self.is_not && is_denial,
         };
         let further = (1..).map_while(|nth| {
             // Each one is found by counting from the first.
             request.effort.spend(nth / VALUES_PER_STEP);
-            let value = request.value(&self.key, nth)?;
+            let value = request.value(key, nth)?;
             request.effort.spend(self.values.uncounted_comparisons());
             (!request.effort.is_used_up()).then_some(value)
         });
         let mut values = std::iter::once(first).chain(further);
-        // Who is in one of the groups is meant, whatever other groups they are in.
-        let is_any_enough = self.set == Some(SetOperator::Any)
-            || self.set.is_none() && !self.is_not && self.key.is_of_groups();
+        // Who is in one of the groups is meant, whatever other groups they are in. A token can also have a list for any claim.
+        let is_list = key.is_of_groups() || is_denial && key.name == KeyName::Other;
+        let is_any_enough =
+            self.set == Some(SetOperator::Any) || self.set.is_none() && !self.is_not && is_list;
         if is_any_enough { values.any(holds_for) } else { values.all(holds_for) }
     }
 

@@ -34,7 +34,7 @@ impl Policies<'_> {
         self.all().any(Document::uses_new_object)
     }
 
-    fn all(&self) -> impl Iterator<Item = &Document> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Document> {
         let limits = self.limits.iter().flatten();
         let shared = self.identity.iter().chain(self.session).chain(limits).map(|policy| &**policy);
         shared.chain(self.resource).chain(self.boundary)

@@ -1,5 +1,6 @@
 //! A policy document.
 
+use crate::action::Action;
 use crate::error::{PolicyError, Problem};
 use crate::json::Json;
 use crate::key::KeyName;
@@ -124,6 +125,11 @@ impl Document {
         self.uses_new_object
     }
 
+    /// Whether it has a denial that is meant for a sign-in with this action. One that denies everything outside of a bucket is not.
+    pub fn limits_sign_in(&self, action: Action) -> bool {
+        self.statements.iter().any(|statement| statement.limits_sign_in(action))
+    }
+
     /// Whether S3 counts a bucket policy as public, for GetBucketPolicyStatus and for the settings that block public access: it allows
     /// something to others than certain accounts, users, roles, services, networks or sources.
     pub fn is_public(&self) -> bool {
@@ -134,7 +140,9 @@ impl Document {
     /// closely counts.
     pub(crate) fn evaluate(&self, s3_arn: Option<&[u8]>, request: &Request<'_>) -> Evaluation {
         let mut evaluation = Evaluation::default();
-        let whole_arn = s3_arn.filter(|_| !matches!(request.resource, Resource::AllObjects(_)));
+        let has_one_arn = !matches!(request.resource, Resource::AllObjects(_))
+            && request.context.snapshot_names().is_empty();
+        let whole_arn = s3_arn.filter(|_| has_one_arn);
         let may_apply = |fingerprint: &Fingerprint| whole_arn.is_none_or(|arn| fingerprint.may_match(arn));
         let mut number = 0;
         while let Some(skipped) = self.fingerprints[number..].iter().position(may_apply) {

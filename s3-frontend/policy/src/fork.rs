@@ -47,7 +47,7 @@ fn rename_bucket(statement: &mut Value, bucket: &str) {
 }
 
 /// The values of a list, or the only one.
-fn items(value: &mut Value) -> &mut [Value] {
+pub(crate) fn items(value: &mut Value) -> &mut [Value] {
     match value {
         Value::Array(list) => list,
         single => std::slice::from_mut(single),

@@ -258,6 +258,11 @@ keys! {
 }
 
 impl KeyName {
+    /// All but [`KeyName::Other`].
+    pub fn all() -> impl Iterator<Item = KeyName> {
+        KEYS.iter().map(|(name, ..)| *name)
+    }
+
     /// What is said once for an upload in parts: when it is created.
     pub const OF_NEW_OBJECT: [KeyName; 16] = [
         KeyName::S3ObjectLockLegalHold,
@@ -302,6 +307,9 @@ pub struct ConditionKey {
 pub const CLAIMS: [&str; 8] =
     ["aud", "client_id", "email", "iss", "name", "preferred_username", "sub", "upn"];
 
+/// The claims that sessions also have as `PROVIDER:NAME`, as at AWS. Trust policies can ask for all claims in this way.
+pub const SESSION_CLAIMS: [&str; 5] = ["amr", "aud", "email", "oaud", "sub"];
+
 impl ConditionKey {
     /// Whether both are the same key, in upper or lower case.
     pub fn is_same(&self, other: &ConditionKey) -> bool {
@@ -320,7 +328,8 @@ impl ConditionKey {
     /// Whether its values are the groups of somebody.
     pub(crate) fn is_of_groups(&self) -> bool {
         let others = ["jwt:groups", "ldap:groups"];
-        self.name == KeyName::AwsGroups || others.iter().any(|key| self.detail.eq_ignore_ascii_case(key))
+        self.name == KeyName::AwsGroups
+            || self.name == KeyName::Other && others.iter().any(|key| self.detail.eq_ignore_ascii_case(key))
     }
 
     /// Whether sessions of an identity provider can have the key. True for keys that are not about such a provider.

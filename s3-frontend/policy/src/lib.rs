@@ -28,6 +28,9 @@
 //!   nothing of `admin:` either. Whoever is denied a single action of `iam:` may not do the same by `admin:`, where the names of users and
 //!   policies cannot be compared: a denial for one of them is one for all.
 //! - One group is enough for a condition on `aws:groups`, `jwt:groups` or `ldap:groups`, as in MinIO.
+//! - A new policy is refused if one of its restrictions could never take effect ([`Document::check_new`]).
+//! - In a denial, a variable with several values stands for each of them.
+//! - Whatever takes access away from a name of a snapshot takes it from all ways to read that snapshot. Only the bucket's name gives access.
 //! - An exception or a negated condition with a variable that the request does not have never gives access.
 //! - In `Resource`, a wildcard before the last part of an ARN matches colons only where that denies more. At AWS it always does, so that
 //!   `arn:aws:s3:*:photos/*` allows something, too.
@@ -43,6 +46,8 @@ mod decide;
 mod document;
 mod error;
 mod fork;
+mod groups;
+mod ineffective;
 mod json;
 mod key;
 pub mod minio;
@@ -65,7 +70,8 @@ pub use decide::{
 };
 pub use document::Document;
 pub use error::{PolicyError, Problem};
-pub use key::{CLAIMS, ConditionKey, KeyName};
+pub use groups::KNOWN_GROUPS_SUFFIX;
+pub use key::{CLAIMS, ConditionKey, KeyName, SESSION_CLAIMS};
 pub use network::Network;
 pub use request::{Context, Effort, Identity, IdentityKind, Principal, Request, Resource};
 pub use size::{check_managed_policy_size, policy_chars};

@@ -1,5 +1,6 @@
 //! Texts of policies with wildcards and variables, taken apart when the policy is parsed.
 
+use crate::groups;
 use crate::key::{ConditionKey, KeyName};
 use crate::request::{Effort, Request};
 use crate::value::Value;
@@ -159,6 +160,14 @@ impl Pattern {
         self.parts().iter().any(|part| matches!(part, Part::Variable(key, _) if names.contains(&key.name)))
     }
 
+    /// The keys of its variables that have no default.
+    pub(crate) fn variables(&self) -> impl Iterator<Item = &ConditionKey> {
+        self.parts().iter().filter_map(|part| match part {
+            Part::Variable(key, None) => Some(key),
+            _ => None,
+        })
+    }
+
     pub(crate) fn has_variables(&self) -> bool {
         self.parts().iter().any(|part| matches!(part, Part::Variable(..)))
     }
@@ -202,7 +211,7 @@ fn parse_variable(text: &str) -> Option<Part> {
     Some(Part::Variable(ConditionKey::parse(key.trim())?, default))
 }
 
-/// A key with several values stands for none.
+/// A key with several values stands for none, unless one of them is chosen.
 fn resolve<'a>(
     key: &'a ConditionKey,
     default: Option<&'a str>,
@@ -212,7 +221,11 @@ fn resolve<'a>(
     if request.effort.is_used_up() {
         return None;
     }
-    let value = request.value(key, 0).filter(|_| request.value(key, 1).is_none());
+    let only = |key: &ConditionKey| request.value(key, 0).filter(|_| request.value(key, 1).is_none());
+    let value = match request.context.chosen_value(key) {
+        Some(nth) => request.value(key, nth),
+        None => only(key).or_else(|| request.value(key, 1).and(groups::substitute(key)).and_then(only)),
+    };
     let value = value.map(Value::text);
     // Headers can be long, and a policy can name them often.
     request.effort.spend(value.as_ref().map_or(0, |value| value.len() / BYTES_PER_STEP));

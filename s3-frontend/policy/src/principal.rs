@@ -5,6 +5,10 @@ use crate::json::Json;
 use crate::request::{Identity, IdentityKind, Principal};
 use std::collections::BTreeMap;
 
+/// Before the name of a provider in its ARN.
+const OPENID_PROVIDER: &str = ":oidc-provider/";
+const LOG_DELIVERY: &str = "logging.s3.amazonaws.com";
+
 /// How closely a statement names who asks. What else has to allow the request depends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum PrincipalMatch {
@@ -87,6 +91,36 @@ impl Principals {
             return matched;
         }
         matched.is_none_or(|matched| matched == PrincipalMatch::Account).then_some(PrincipalMatch::Direct)
+    }
+
+    /// Whether a key can be a claim of an identity provider that is meant: `PROVIDER:CLAIM`.
+    pub(crate) fn may_claim(&self, key: &str) -> bool {
+        let is_of = |provider: &str| {
+            let parts = key.split_at_checked(provider.len());
+            parts.is_some_and(|(start, claim)| start.eq_ignore_ascii_case(provider) && claim.starts_with(':'))
+        };
+        self.is_not
+            || self.list.iter().any(|entry| match entry {
+                PrincipalEntry::Everybody => true,
+                PrincipalEntry::Federated(arn) => {
+                    is_of(arn.split_once(OPENID_PROVIDER).map_or(arn, |(_, name)| name))
+                }
+                _ => false,
+            })
+    }
+
+    /// Whether only identity providers are meant.
+    pub(crate) fn are_providers(&self) -> bool {
+        !self.is_not && self.list.iter().all(|entry| matches!(entry, PrincipalEntry::Federated(_)))
+    }
+
+    /// The name of somebody who acts here, but whom a trust policy, or else a bucket policy, never sees under this name.
+    pub(crate) fn find_unchecked(&self, is_trust: bool) -> Option<&str> {
+        self.list.iter().filter(|_| !self.is_not).find_map(|entry| match entry {
+            PrincipalEntry::Federated(name) if !is_trust || !name.contains("-provider/") => Some(&**name),
+            PrincipalEntry::Service(name) if !is_trust && &**name == LOG_DELIVERY => Some(&**name),
+            _ => None,
+        })
     }
 
     /// Whether only certain accounts, users, roles and services are meant. Everybody can have an account with an identity provider.

@@ -84,6 +84,54 @@ pub trait Context {
     fn replaces(&self, _: &ConditionKey) -> bool {
         false
     }
+
+    /// If the request is about a snapshot: the names under which clients can read it in place of the bucket.
+    fn snapshot_names(&self) -> &[String] {
+        &[]
+    }
+
+    /// If the request copies from a snapshot: `s3:x-amz-copy-source` with each of its names.
+    fn snapshot_sources(&self) -> &[String] {
+        &[]
+    }
+
+    /// Which value of a key with several values a variable stands for, from 0. `None`: it stands for none.
+    fn chosen_value(&self, _: &ConditionKey) -> Option<usize> {
+        None
+    }
+}
+
+/// The same keys, with a choice of what one variable stands for.
+pub(crate) struct Choice<'a> {
+    pub(crate) context: &'a dyn Context,
+    pub(crate) key: &'a ConditionKey,
+    pub(crate) nth: usize,
+}
+
+impl Context for Choice<'_> {
+    fn value(&self, key: &ConditionKey, nth: usize) -> Option<Value<'_>> {
+        self.context.value(key, nth)
+    }
+
+    fn was_checked(&self, name: KeyName) -> bool {
+        self.context.was_checked(name)
+    }
+
+    fn replaces(&self, key: &ConditionKey) -> bool {
+        self.context.replaces(key)
+    }
+
+    fn snapshot_names(&self) -> &[String] {
+        self.context.snapshot_names()
+    }
+
+    fn snapshot_sources(&self) -> &[String] {
+        self.context.snapshot_sources()
+    }
+
+    fn chosen_value(&self, key: &ConditionKey) -> Option<usize> {
+        self.key.is_same(key).then_some(self.nth)
+    }
 }
 
 /// No keys.
@@ -191,7 +239,7 @@ impl Request<'_> {
             | KeyName::AwsPrincipalType
             | KeyName::AwsUserId
             | KeyName::AwsUserName => self.principal.value(key)?,
-            KeyName::AwsGroups | KeyName::Other => {
+            KeyName::AwsAssumedRoot | KeyName::AwsFederatedProvider | KeyName::AwsGroups | KeyName::Other => {
                 return self.principal.own_key(key, nth).or_else(|| self.context.value(key, nth));
             }
             _ => return self.context.value(key, nth),
@@ -269,6 +317,16 @@ pub(crate) const S3_ARN_START: &str = "arn:aws:s3:::";
 pub(crate) const S3_ARN_BYTES_MAX: usize = S3_ARN_START.len() + 1088;
 
 impl Resource<'_> {
+    /// Its ARN if its bucket had another name. `None` for what is not in a bucket.
+    pub(crate) fn arn_in(self, bucket: &str) -> Option<String> {
+        match self {
+            Resource::Bucket(_) => Some(format!("{S3_ARN_START}{bucket}")),
+            Resource::Object { key, .. } => Some(format!("{S3_ARN_START}{bucket}/{key}")),
+            Resource::AllObjects(_) => Some(format!("{S3_ARN_START}{bucket}/")),
+            Resource::Account | Resource::Arn(_) => None,
+        }
+    }
+
     /// Writes the ARN of an S3 resource, `arn:aws:s3:::bucket/key`, in one piece. `None` for resources of other services, and for names that
     /// are too long to exist.
     pub(crate) fn s3_arn(self, buffer: &mut [u8; S3_ARN_BYTES_MAX]) -> Option<&[u8]> {

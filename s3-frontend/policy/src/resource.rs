@@ -3,7 +3,7 @@
 use crate::action::Action;
 use crate::arn::ArnPattern;
 use crate::error::{PolicyError, Problem};
-use crate::key::KeyName;
+use crate::key::{ConditionKey, KeyName};
 use crate::pattern::{Pattern, Syntax, any_match};
 use crate::request::{Request, Resource, S3_ARN_START};
 
@@ -52,6 +52,9 @@ impl Fingerprint {
 }
 
 const S3_SCOPE: [&str; 5] = ["arn", "aws", "s3", "", ""];
+/// What the names of AWS's resources of S3 begin with that have a region or an account.
+const OTHER_S3_RESOURCES: [&str; 5] =
+    ["access-grants", "accesspoint", "async-request", "job/", "storage-lens"];
 
 impl Resources {
     pub(crate) fn parse(texts: &[&str], is_not: bool, has_variables: bool) -> Result<Resources, PolicyError> {
@@ -68,7 +71,14 @@ impl Resources {
     /// an exception (`NotResource`) with a variable that the request does not have, and a wildcard that would have to match a colon.
     pub(crate) fn contain(&self, s3_arn: Option<&[u8]>, request: &Request<'_>, is_denial: bool) -> bool {
         let match_denies = is_denial != self.is_not;
-        match any_match(&self.list, |pattern| pattern.matches(s3_arn, request, match_denies)) {
+        let matches =
+            |arn: Option<&[u8]>| any_match(&self.list, |pattern| pattern.matches(arn, request, match_denies));
+        let mut of_snapshot =
+            request.context.snapshot_names().iter().filter_map(|name| request.resource.arn_in(name));
+        if match_denies && of_snapshot.any(|arn| matches(Some(arn.as_bytes())) == Some(true)) {
+            return !self.is_not;
+        }
+        match matches(s3_arn) {
             Some(is_match) => is_match != self.is_not,
             None => self.is_not && is_denial,
         }
@@ -110,6 +120,20 @@ impl Resources {
     /// Whether a variable stands for one of these condition keys.
     pub(crate) fn uses(&self, names: &[KeyName]) -> bool {
         self.list.iter().any(|pattern| pattern.arn.uses(names))
+    }
+
+    /// The keys of their variables that have no default.
+    pub(crate) fn variables(&self) -> impl Iterator<Item = &ConditionKey> {
+        self.list.iter().flat_map(|pattern| pattern.arn.variables())
+    }
+
+    /// The index of one that seems to name a bucket, but has a region, an account or another partition. No bucket has such an ARN.
+    pub(crate) fn find_misspelled_bucket(&self) -> Option<usize> {
+        self.list.iter().position(|pattern| {
+            let name = pattern.arn.resource().start();
+            let is_other = name.is_empty() || OTHER_S3_RESOURCES.iter().any(|start| name.starts_with(start));
+            pattern.arn.scope()[2].fixed() == Some("s3") && !pattern.is_s3 && !is_other
+        })
     }
 
     /// Refuses what is not in the bucket.

@@ -3,10 +3,11 @@
 use crate::action::{Action, ActionSet, COMPLETE_SERVICES, ResourceType};
 use crate::condition::Condition;
 use crate::error::{PolicyError, Problem};
+use crate::groups;
 use crate::json::Json;
-use crate::key::KeyName;
+use crate::key::{ConditionKey, KeyName};
 use crate::principal::{PrincipalMatch, Principals};
-use crate::request::{Request, Resource};
+use crate::request::{self, IdentityKind, Principal, Request, Resource};
 use crate::resource::{Fingerprint, Resources};
 use std::collections::HashSet;
 
@@ -29,10 +30,14 @@ pub(crate) struct Statement {
     pub(crate) is_allow: bool,
     /// `None` for policies of identities: whoever they belong to.
     pub(crate) principals: Option<Principals>,
-    actions: ActionSet,
+    pub(crate) actions: ActionSet,
     /// `None` for trust policies: the role they belong to.
-    resources: Option<Resources>,
+    pub(crate) resources: Option<Resources>,
     pub(crate) conditions: Box<[Condition]>,
+    /// Whether it denies something, and has a variable without a default.
+    denies_by_variable: bool,
+    /// Whether an entry of `Action` begins with `sts:`.
+    names_sts: bool,
 }
 
 /// A field and its `Not...` form, of which a statement has one at most.
@@ -45,9 +50,16 @@ struct ActionEntry<'a> {
 }
 
 impl ActionEntry<'_> {
-    /// Whether it begins with `admin:`.
-    fn names_admin(&self) -> bool {
-        self.text.split(':').next().is_some_and(|service| service.eq_ignore_ascii_case("admin"))
+    /// Whether it begins with the name of this service.
+    fn is_of(&self, service: &str) -> bool {
+        self.text.split(':').next().is_some_and(|named| named.eq_ignore_ascii_case(service))
+    }
+
+    /// Whether it is one of MinIO's names for what `admin:KMSKeyStatus` allows.
+    fn names_status_of_keys(&self) -> bool {
+        ["kms:*", "kms:KeyStatus", "kms:ListKeys", "kms:Status"]
+            .iter()
+            .any(|name| name.eq_ignore_ascii_case(self.text))
     }
 }
 
@@ -84,7 +96,7 @@ impl Statement {
             .map_err(|error| error.in_field("Resource"))?;
         // At AWS, `"Action": "*"` for all buckets allows nothing else. MinIO's policies for administrators name buckets, and their actions.
         if is_allow && resources.as_ref().is_some_and(Resources::name_services) {
-            let naming = entries.iter().filter(|entry| entry.names_admin());
+            let naming = entries.iter().filter(|entry| entry.is_of("admin"));
             let unnamed =
                 naming.fold(ActionSet::matching("admin", "*"), |rest, entry| rest.without(&entry.actions));
             actions = actions.without(&unnamed);
@@ -96,14 +108,18 @@ impl Statement {
         let conditions = conditions
             .and_then(|conditions| check_conditions(conditions, kind, &entries))
             .map_err(|error| error.in_field("Condition"))?;
-        Ok(Statement {
+        let mut statement = Statement {
             id: id.map(Into::into),
             is_allow,
             principals,
             actions,
             resources,
             conditions: conditions.into(),
-        })
+            denies_by_variable: false,
+            names_sts: entries.iter().any(|entry| entry.is_of("sts")),
+        };
+        statement.denies_by_variable = !is_allow && statement.variables().next().is_some();
+        Ok(statement)
     }
 
     /// How the statement names who asks, where it applies to the request; otherwise `None`. An exception or a negated condition with a
@@ -116,6 +132,41 @@ impl Statement {
             Some(principals) => principals.match_principal(&request.principal)?,
             None => PrincipalMatch::Direct,
         };
+        // A role may trust a provider that the bucket's owner does not: its claims must not open what a bucket grants to everybody.
+        let is_role =
+            matches!(request.principal, Principal::Identity(who) if who.kind == IdentityKind::AssumedRole);
+        let is_of_bucket = self.principals.is_some() && self.resources.is_some();
+        if is_role
+            && is_of_bucket
+            && self.is_allow
+            && matched == PrincipalMatch::Direct
+            && self.uses(&[KeyName::Other])
+        {
+            return None;
+        }
+        let is_meant = self.is_about(s3_arn, request)
+            || self.denies_by_variable && self.is_about_some_value(s3_arn, request);
+        is_meant.then_some(matched)
+    }
+
+    /// Whether it is about the request if a variable with several values stands for one of them.
+    fn is_about_some_value(&self, s3_arn: Option<&[u8]>, request: &Request<'_>) -> bool {
+        self.variables().any(|key| {
+            let has_several = request.effort.step() && request.value(key, 1).is_some();
+            let exists =
+                |nth: &usize| has_several && request.effort.step() && request.value(key, *nth).is_some();
+            let is_about = |nth| {
+                // Each value is found by counting from the first.
+                request.effort.spend(nth);
+                let choice = request::Choice { context: request.context, key, nth };
+                self.is_about(s3_arn, &Request { context: &choice, ..request.clone() })
+            };
+            groups::are_incomplete(key, request) || (0..).take_while(exists).any(is_about)
+        })
+    }
+
+    /// Whether its resources and conditions match the request.
+    fn is_about(&self, s3_arn: Option<&[u8]>, request: &Request<'_>) -> bool {
         let is_about = |resources: &Resources| {
             // The admin API names no users or policies that could be compared. What is unknown gives no access.
             if (!self.is_allow || resources.is_not()) && resources.concern_admin_api(request.action) {
@@ -136,8 +187,22 @@ impl Statement {
             }
             condition.holds(request, !self.is_allow)
         };
-        let is_meant = self.resources.as_ref().is_none_or(is_about) && self.conditions.iter().all(holds);
-        is_meant.then_some(matched)
+        self.resources.as_ref().is_none_or(is_about) && self.conditions.iter().all(holds)
+    }
+
+    /// The keys of its variables that have no default.
+    pub(crate) fn variables(&self) -> impl Iterator<Item = &ConditionKey> {
+        let of_resources = self.resources.iter().flat_map(Resources::variables);
+        of_resources.chain(self.conditions.iter().flat_map(Condition::variables))
+    }
+
+    /// Whether it denies this action of `sts:` by the name of its service, or by the duration of the session.
+    pub(crate) fn limits_sign_in(&self, action: Action) -> bool {
+        let is_duration =
+            |condition: &Condition| condition.key.detail.eq_ignore_ascii_case("sts:DurationSeconds");
+        !self.is_allow
+            && self.actions.contains(action)
+            && (self.names_sts || self.conditions.iter().any(is_duration))
     }
 
     /// Whether it keeps somebody from reading or listing objects.
@@ -226,10 +291,18 @@ fn parse_actions<'a>(
     let mut named = entries.iter().fold(ActionSet::default(), |all, entry| all.union(&entry.actions));
     // Who is kept from actions of IAM must not do the same by the admin API. (`Deny` with `NotAction` keeps nobody from those it names.)
     if is_not == is_allow {
+        named = named.union(&named.iter().filter_map(Action::checked_instead).collect());
+        if entries.iter().any(ActionEntry::names_status_of_keys) {
+            named = named.union(&std::iter::once(Action::KMSKeyStatus).collect());
+        }
         named = named.union(&named.iter().flat_map(Action::by_admin_api).copied().collect());
         if entries.iter().any(|entry| entry.text.eq_ignore_ascii_case("iam:*")) {
             named = named.union(&ActionSet::matching("admin", "*"));
         }
+    }
+    if is_not && !is_allow {
+        // Otherwise an exception for s3:ListBucket would no longer cover HeadBucket.
+        named = named.union(&Action::ONLY_DENIED.into_iter().collect());
     }
     Ok(if is_not { (Vec::new(), named.complement()) } else { (entries, named) })
 }

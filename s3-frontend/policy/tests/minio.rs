@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use buckets_policy::minio::{as_minio_returns, differences, is_blank, original, translate};
+use buckets_policy::minio::{as_minio_returns, differences, export, is_blank, original, translate};
 use buckets_policy::{Document, PolicyKind, Problem, check_managed_policy_size};
 use serde_json::{Value, json};
 
@@ -248,4 +248,19 @@ fn differences_are_named() {
         assert_eq!(found.len(), expected.len(), "{found:?}");
         assert!(found.iter().zip(expected).all(|(text, start)| text.starts_with(start)), "{found:?}");
     }
+}
+
+#[test]
+fn an_export_keeps_the_reach_of_denials_that_minio_reads_more_narrowly() {
+    let exported = |statement: Value| {
+        export(
+            &json!({ "Version": "2012-10-17", "Statement": [statement] }).to_string(),
+            PolicyKind::Identity,
+        )
+    };
+    let of_groups =
+        json!({ "Effect": "Deny", "Action": "s3:GetObject*", "Resource": "arn:aws:s3:::b/${jwt:groups}/*" });
+    assert!(exported(of_groups).is_err_and(|why| why.contains("variable jwt:groups")));
+    let attaching = exported(json!({ "Effect": "Deny", "Action": "admin:UpdatePolicyAssociation" }));
+    assert!(attaching.unwrap().document.unwrap().to_string().contains("admin:AttachUserOrGroupPolicy"));
 }

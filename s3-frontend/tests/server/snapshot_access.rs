@@ -1,6 +1,6 @@
 //! Snapshots get around no permission and no quota, and their names lead to no other account.
 
-use crate::access::{account, anonymous, user_with};
+use crate::access::{account, anonymous, put_policy, user_with};
 use crate::client::Request;
 use crate::fixture::{VERSIONED, with_bucket, with_server};
 use serde_json::json;
@@ -146,5 +146,90 @@ fn changes_that_snapshots_hold_end_at_twice_the_quota() {
         root.put("/bucket/key?tagging", tags).await.expect_error(403, "QuotaExceeded");
         root.post(SNAPSHOTS, r#"{"remove":{"snapshot":"past"}}"#).await.expect(204);
         root.put("/bucket/key?tagging", tags).await.expect(200);
+    });
+}
+
+/// Each way to reach `/bucket/key` in a snapshot.
+fn ways_into(name: &str) -> Vec<Request> {
+    let by_header = |request: Request| request.header("x-tigris-snapshot-version", name);
+    let copy = |source: &str| Request::new("PUT", "/bucket/copy").header("x-amz-copy-source", source);
+    let admin =
+        |kind: &str| Request::new("POST", SNAPSHOTS).body(json!({ kind: { "snapshot": name } }).to_string());
+    let fork = Request::new("PUT", "/fork").header("x-tigris-fork-source-bucket", "bucket");
+    vec![
+        Request::new("GET", &format!("/bucket--snapshot-{name}/key")),
+        Request::new("GET", &format!("/bucket--snapshot-{name}")),
+        by_header(Request::new("GET", "/bucket/key")),
+        by_header(Request::new("GET", "/bucket?versions")),
+        copy(&format!("/bucket--snapshot-{name}/key")),
+        copy(&format!("/bucket--snapshot-{name}/missing")),
+        by_header(copy("/bucket/key")),
+        fork.header("x-tigris-fork-source-bucket-snapshot", name),
+        admin("compare"),
+        admin("restore"),
+        admin("remove"),
+        by_header(Request::new("DELETE", "/bucket")),
+    ]
+}
+
+#[test]
+fn a_denial_of_one_name_of_a_snapshot_closes_all_ways_into_it() {
+    with_bucket(|fixture, mut root| async move {
+        root.put("/bucket/key", "").await.expect(200);
+        let taken = root.send(take()).await.expect(200);
+        let version = taken.header("x-tigris-snapshot-version").unwrap();
+        root.send(Request::new("PUT", "/bucket").header("x-tigris-snapshot", "true; name=open"))
+            .await
+            .expect(200);
+        let everything = json!({ "Effect": "Allow", "Action": "*", "Resource": "*" });
+        let mut alice = user_with(&fixture, "alice", [&everything]).await;
+        for name in ["past", version] {
+            let arns = ["", "/*"].map(|end| format!("arn:aws:s3:::bucket--snapshot-{name}{end}"));
+            for statements in [
+                json!([everything, { "Effect": "Deny", "Action": "s3:*", "Resource": arns }]),
+                json!({ "Effect": "Allow", "Action": "*", "NotResource": arns }),
+            ] {
+                put_policy(&fixture, "alice", statements).await;
+                for request in [ways_into("past"), ways_into(version)].concat() {
+                    assert_eq!(alice.send(request.clone()).await.status, 403, "{name}: {request:?}");
+                }
+                alice.get("/bucket/key").await.expect(200);
+                alice.get("/bucket--snapshot-open/key").await.expect(200);
+            }
+        }
+
+        let from_snapshot = json!({ "StringLike": { "s3:x-amz-copy-source": "bucket--snapshot-past/*" } });
+        let denial = json!({ "Effect": "Deny", "Action": "s3:PutObject", "Resource": "*", "Condition": from_snapshot });
+        put_policy(&fixture, "alice", [&everything, &denial]).await;
+        for (name, is_denied) in [("past", true), (version, true), ("open", false)] {
+            for copy in ways_into(name).into_iter().filter(|request| request.target == "/bucket/copy") {
+                assert_eq!(alice.send(copy).await.status == 403, is_denied, "{name}");
+            }
+        }
+
+        for (name, status) in [("bucket--snapshot-*", 403), ("bucket", 204)] {
+            let denial = json!({ "Effect": "Deny", "Action": "s3:DeleteBucket", "Resource": format!("arn:aws:s3:::{name}") });
+            put_policy(&fixture, "alice", [&everything, &denial]).await;
+            alice
+                .send(Request::new("DELETE", "/bucket").header("x-tigris-snapshot-version", "past"))
+                .await
+                .expect(status);
+        }
+    });
+}
+
+#[test]
+fn only_the_name_of_the_bucket_gives_access_to_a_snapshot() {
+    with_bucket(|fixture, mut root| async move {
+        root.put("/bucket/key", "").await.expect(200);
+        root.send(take()).await.expect(200);
+        let by_name =
+            json!({ "Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::bucket--snapshot-*" });
+        user_with(&fixture, "alice", [by_name]).await.get(PAST).await.expect(403);
+        let confined = json!([
+            { "Effect": "Allow", "Action": "s3:*", "Resource": "*" },
+            { "Effect": "Deny", "Action": "s3:*", "NotResource": "arn:aws:s3:::bucket/*" },
+        ]);
+        user_with(&fixture, "bob", confined).await.get(PAST).await.expect(200);
     });
 }

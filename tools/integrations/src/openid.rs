@@ -373,9 +373,8 @@ impl Provider {
             let values = texts(claims.get(*name));
             values.map(|text| (format!("jwt:{name}"), text.to_owned())).collect::<Vec<_>>()
         };
-        let token_claims = claims
-            .iter()
-            .flat_map(|(name, value)| texts(Some(value)).map(move |text| (name.clone(), text.to_owned())));
+        let token_claims =
+            claims.iter().flat_map(|(name, value)| scalars(value).map(move |text| (name.clone(), text)));
         // AWS's name for the audience in the token, where `aud` is the client.
         let token_claims = token_claims.filter(|(name, _)| !name.eq_ignore_ascii_case("oaud"));
         let token_claims =
@@ -639,6 +638,16 @@ impl From<TokenError> for SignInError {
 fn texts(claim: Option<&Value>) -> impl Iterator<Item = &str> {
     let values = claim.map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice));
     values.unwrap_or_default().iter().filter_map(Value::as_str)
+}
+
+/// The texts, numbers and booleans in a claim, as texts.
+fn scalars(claim: &Value) -> impl Iterator<Item = String> {
+    let values = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
+    values.iter().filter_map(|value| match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
+        _ => None,
+    })
 }
 
 /// The names in a claim: a list, or text with commas. Keycloak writes groups as paths, with a slash before.

@@ -9,8 +9,12 @@ import ssl
 import time
 
 import boto3
+import botocore.auth
+import botocore.awsrequest
 import botocore.config
+import botocore.credentials
 import botocore.exceptions
+import httpx
 import pytest
 
 from bodies import KIB, MIB, assert_same, body
@@ -132,6 +136,27 @@ def test_objects_of_every_size_go_both_ways(node):
     with pytest.raises(botocore.exceptions.ClientError, match="AccessDenied"):
         s3.get_object(Bucket="https", Key="k1")
     node.client().get_object(Bucket="https", Key="k1")
+
+
+def test_a_batch_job_has_the_tls_version_of_its_start(node):
+    s3 = node.client()
+    s3.create_bucket(Bucket="jobs")
+    s3.put_object(Bucket="jobs", Key="key", Body=b"")
+    statement = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObjectTagging", "Resource": "arn:aws:s3:::jobs/*"}
+    statement["Condition"] = {"NumericEquals": {"s3:TlsVersion": "1.3"}}
+    s3.put_bucket_policy(Bucket="jobs", Policy=json.dumps({"Version": "2012-10-17", "Statement": statement}))
+    url = f"https://localhost:{node.https_port}/buckets/admin/v1/batch-jobs"
+    task = json.dumps({"start": {"action": {"tag": {"tags": {"by": "job"}}}, "objects": {"bucket": "jobs"}}})
+    request = botocore.awsrequest.AWSRequest("POST", url, data=task.encode())
+    botocore.auth.S3SigV4Auth(botocore.credentials.Credentials(node.access_key, node.secret_key), "s3", "us-east-1").add_auth(request)
+    trusted = ssl.create_default_context(cafile=node.own[0])
+    httpx.post(url, content=task, headers=dict(request.headers), verify=trusted, timeout=60).raise_for_status()
+
+    def job():
+        return json.loads(node.control("job", "list", "--json").stdout)["batchJobs"][-1]
+
+    wait_until(lambda: job()["state"] != "running")
+    assert (job()["done"], job()["failed"]) == (0, 1)
 
 
 def test_the_location_of_a_completed_upload_is_https(node):

@@ -70,10 +70,10 @@ def code(printed):
     return printed["error"]["cause"]["error"]["Code"] if "error" in printed else None
 
 
-def sign_in(node, user):
+def sign_in(node, user, url=None):
     """The temporary keys with their token, or nothing."""
     form = {"Action": "AssumeRoleWithLDAPIdentity", "Version": "2011-06-15", "LDAPUsername": user, "LDAPPassword": f"password-of-{user}"}
-    answer = httpx.post(node.endpoint, data=form, timeout=60).text
+    answer = httpx.post(url or node.endpoint, data=form, timeout=60).text
     return [value for name in ("AccessKeyId", "SecretAccessKey", "SessionToken") for value in re.findall(f"<{name}>(.*?)<", answer)]
 
 

@@ -245,6 +245,9 @@ impl Writer {
         if reaches_administration {
             meant = meant.union(&actions::of(statement).intersection(&meant_by("admin:*")));
         }
+        if !is_allow(statement) {
+            meant = meant.union(&meant.iter().filter_map(Action::checked_instead).collect());
+        }
         let is_everywhere = !statement.contains_key("NotResource")
             && (is_everything(&resources) || self.is_for_minio && resources.contains(&"arn:aws:s3:::*/*"));
         for service in ["admin:*", "sts:*", "iam:*"] {
@@ -339,8 +342,10 @@ impl Writer {
                 || self.is_for_minio && matches!(name, "aws:userid" | "aws:groups")
                 || (name.starts_with("jwt:") || name.starts_with("ldap:")) && !name.contains(',')
         };
+        // MinIO takes only the first group.
+        let denies_less = |name: &str| !is_allow(statement) && name.ends_with(":groups");
         let mut names = text.split("${").skip(1).filter_map(|rest| rest.split('}').next());
-        match names.find(|name| !self.has_variables || !is_same(name)) {
+        match names.find(|name| !self.has_variables || !is_same(name) || denies_less(name)) {
             Some(name) => Err(format!("has the variable {name}, which MinIO lacks or reads differently")),
             None => Ok(()),
         }

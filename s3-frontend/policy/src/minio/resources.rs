@@ -103,8 +103,10 @@ pub(super) fn limit_to_bucket(statement: &mut Fields, bucket: &str) {
         let objects = keys.iter().map(|key| format!("{S3_ARN_START}{bucket}/{key}"));
         let matched: Vec<_> =
             is_bucket.then(|| format!("{S3_ARN_START}{bucket}")).into_iter().chain(objects).collect();
-        // One that matches nothing is refused later.
-        if matched.is_empty() { vec![resource.to_owned()] } else { matched }
+        let name = pattern.and_then(|pattern| pattern.split('/').next()).unwrap_or_default();
+        let is_of_snapshots = name.contains("--snapshot-") && !bucket.contains("--snapshot-");
+        // One that matches nothing, or is meant for snapshots, is refused later.
+        if matched.is_empty() || is_of_snapshots { vec![resource.to_owned()] } else { matched }
     });
 }
 

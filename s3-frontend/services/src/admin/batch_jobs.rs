@@ -121,9 +121,10 @@ pub(super) async fn start(call: &Call<'_>, task: BatchTask) -> AdminResult<Batch
         buckets: buckets_of(call, &task).await?,
         shown: new_job(id, task, starter(call), call.store.wall_unix_ms()),
         access_key: session.access_key.clone(),
-        token: seal_session(call, &session).await?,
+        token: seal_session(call, &session, caller.claims()).await?,
         client: call.context.client,
         is_encrypted: call.context.is_encrypted,
+        tls_version: call.context.tls_version.map(str::to_owned),
         steps: 0,
         position: Position::default(),
         keys,
@@ -159,6 +160,8 @@ async fn check(call: &Call<'_>, task: &BatchTask) -> S3Result<()> {
             return refuse(format!("The copies would be among the objects of the job: {objects}."));
         }
         BatchAction::Replicate {} => {
+            let access = call.bucket_access(&objects.bucket).await?;
+            call.refuse_if_denied_on(Action::ResetBucketReplicationState, &access)?;
             let bucket =
                 Call { resource: Resource::Bucket(&objects.bucket), caller: call.caller.clone(), ..*call };
             if present_rules(&bucket).await?.0.replication.is_none() {

@@ -471,7 +471,7 @@ async fn assume_root(call: &Call<'_>, account: &str) -> AdminResult<SessionCrede
     });
     let message = "Only a root user can act as the root user of another account.";
     let session = session.ok_or_else(|| Code::AccessDenied.with_message(message))?;
-    let session_token = seal_session(call, &session).await?;
+    let session_token = seal_session(call, &session, &[]).await?;
     let Session { access_key, secret_key, .. } = session;
     Ok(SessionCredentials { access_key, secret_key, session_token })
 }

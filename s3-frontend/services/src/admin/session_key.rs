@@ -6,12 +6,16 @@ use buckets_identity::{Session, SessionKey};
 use buckets_s3_core::server::call::Call;
 use std::rc::Rc;
 
-/// The token of a session.
-pub(crate) async fn seal_session(call: &Call<'_>, session: &Session) -> Result<String, ChangeError> {
+/// The token of a session. `claims`: what an identity provider has said of its holder.
+pub(crate) async fn seal_session(
+    call: &Call<'_>,
+    session: &Session,
+    claims: &[(String, String)],
+) -> Result<String, ChangeError> {
     let key = session_key(call).await?;
     let mut nonce = [0; 12];
     nonce.copy_from_slice(&call.env.random_id()[..12]);
-    Ok(key.seal(session, nonce))
+    Ok(key.seal_with_claims(session, claims, nonce))
 }
 
 /// The key of session tokens, created on first use. One that this node cannot decrypt is replaced: the deployment's secret was changed, and

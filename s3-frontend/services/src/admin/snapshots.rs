@@ -27,7 +27,7 @@ use buckets_s3_core::server::call::{Call, NewValues};
 use buckets_s3_core::server::logs::requester::requester;
 use buckets_s3_core::server::op::acl;
 use buckets_s3_core::server::op::bucket_replication::add_targets;
-use buckets_s3_core::server::op::snapshots::{managed_bucket, own_bucket, remove, take_named};
+use buckets_s3_core::server::op::snapshots::{check_removal, managed_bucket, own_bucket, remove, take_named};
 use buckets_s3_core::server::quota;
 use futures::{StreamExt, stream};
 use serde_json::json;
@@ -100,7 +100,10 @@ pub(super) async fn answer(call: &Call<'_>, request: SnapshotRequest) -> AdminRe
             let snapshot = take_named(call, info, &name).await?;
             Some(to_json(&sharing::describe(info, &snapshot, SnapshotUsage::default(), Vec::new())))
         }
-        SnapshotRequest::Remove { snapshot } => remove(call, info, &snapshot).await.map(|()| None)?,
+        SnapshotRequest::Remove { snapshot } => {
+            check_removal(call, &bucket, &snapshot).await?;
+            remove(call, info, &snapshot).await.map(|()| None)?
+        }
         SnapshotRequest::Schedule(None) if info.settings.sharing.is_none() => None,
         SnapshotRequest::Schedule(schedule) => {
             let schedule = schedule.map(|SnapshotSchedule { every_seconds, keep }| api::SnapshotSchedule {
@@ -152,8 +155,13 @@ async fn compare(
     range: SnapshotRange,
 ) -> S3Result<(u64, SnapshotChanges)> {
     let (store, name) = (call.store.only(bucket.info.id), bucket.info.name.as_str());
-    call.may_list_key(Subject { bucket: name, key: &range.prefix, version: None, is_new: false }).await?;
+    let listed = Subject { bucket: name, key: &range.prefix, version: None, is_new: false };
+    call.may_list_key(listed).await?;
     let epoch = store.snapshot_named(name, &range.snapshot).await?.epoch;
+    let values = NewValues { source_snapshot: Some(epoch), ..NewValues::default() };
+    let in_snapshot = call.with_values(&values);
+    own_bucket(&in_snapshot, name, Action::ManageSnapshots).await?;
+    in_snapshot.may_list_key(listed).await?;
     let page = store.differences((name, epoch), &range.prefix, range.after, is_restored).await?;
     let changes = page.keys.into_iter().filter_map(|(key, difference)| {
         let change = match difference {

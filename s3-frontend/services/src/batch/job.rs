@@ -89,13 +89,15 @@ impl<'a> Job<'a> {
             date: shared.date(unix_ms),
             buffer: &Cell::default(),
             is_encrypted: record.is_encrypted,
-            tls_version: None,
+            tls_version: ["1.2", "1.3"]
+                .into_iter()
+                .find(|known| record.tls_version.as_deref() == Some(known)),
             client: record.client,
         };
         let signature = Some(SignatureInfo {
             place: SignaturePlace::Header,
             scheme: SignatureScheme::Version4,
-            age_ms: None,
+            age_ms: Some(0),
         });
         let target = listing_of(&self.task().objects.prefix)?;
         let state = CallState::default();

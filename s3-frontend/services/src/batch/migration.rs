@@ -62,6 +62,7 @@ pub(crate) fn new_record(id: String, bucket: &BucketInfo, started_by: String, no
         token: String::new(),
         client: None,
         is_encrypted: false,
+        tls_version: None,
         steps: 0,
         position: Position::default(),
         keys: None,

@@ -42,6 +42,8 @@ pub(crate) struct JobRecord {
     /// Where the request came from that started it: policies may ask.
     pub(crate) client: Option<SocketAddr>,
     pub(crate) is_encrypted: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) tls_version: Option<String>,
     /// Steps that are recorded.
     pub(crate) steps: u64,
     /// What comes next.

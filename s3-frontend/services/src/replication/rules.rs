@@ -57,6 +57,7 @@ async fn check_change(
         // No policy for this bucket applies to the copies.
         let bucket = call.allowed_bucket()?;
         call.check_all_objects(Action::GetObject, &bucket)?;
+        call.refuse_if_denied_on(Action::GetObjectVersionForReplication, &bucket)?;
     }
     let asks_for_existing = rules.asks_for_more_existing_objects(earlier);
     if asks_for_existing {

@@ -232,7 +232,8 @@ impl Callers {
         if let Some(caller) = known.of_sessions.get(access_key) {
             return Ok((caller.clone(), session.secret_key));
         }
-        let load = || Caller::of_session(&known.records, &session, &root.access_key);
+        let claims = session_key.claims(token).ok_or(Code::InvalidToken)?;
+        let load = || Ok(Caller::of_session(&known.records, &session, &root.access_key)?.with_claims(claims));
         let (caller, parsed_bytes) = self.parsing.run(&session.account, self.store.env().now(), load)?;
         let caller = Rc::new(caller.map_err(|error| self.refusal(access_key, &error))?);
         self.parsing.keep(&caller, parsed_bytes);

@@ -85,7 +85,7 @@ impl Call<'_> {
 
     pub(super) fn decide_admin(&self, action: Action, bucket: &BucketInfo, tags: &Tags) -> Decision {
         let caller = self.caller.as_deref();
-        let keys = RequestKeys::new(self, None, None).in_bucket(tags);
+        let keys = RequestKeys::new(self, None, None).in_bucket(&bucket.name, tags);
         let request =
             self.request(caller, action, Resource::Bucket(&bucket.name), bucket.owner.as_str(), &keys);
         match self.check_deployment_admin() {
@@ -96,24 +96,39 @@ impl Call<'_> {
 
     /// Fails with `AccessDenied` unless the caller may do this S3 action with every object of a bucket that it administers.
     pub fn check_all_objects(&self, action: Action, bucket: &BucketAccess) -> S3Result<()> {
+        let decision = self.decide_on_whole(action, bucket);
+        self.note_decision(decision.into());
+        if decision.is_allowed() { Ok(()) } else { Err(self.denied_on(action, &bucket.info.name, &decision)) }
+    }
+
+    /// Fails with `AccessDenied` if a policy denies this S3 action on the bucket, or on any of its objects. No policy has to allow it.
+    pub fn refuse_if_denied_on(&self, action: Action, bucket: &BucketAccess) -> S3Result<()> {
+        match self.decide_on_whole(action, bucket).is_refused() {
+            true => self.check_all_objects(action, bucket),
+            false => Ok(()),
+        }
+    }
+
+    fn decide_on_whole(&self, action: Action, bucket: &BucketAccess) -> Decision {
         let caller = self.caller.as_deref();
         let is_of_owner = self.is_of_owner(&bucket.info);
         // The owner's root user can remove the bucket policy, and the root user of the default account can act as the owner's.
         if caller.is_some_and(Caller::is_unlimited_root)
             && (is_of_owner || self.check_deployment_admin().is_ok())
         {
-            return Ok(());
+            return Decision::Allowed { by: Reason::RootUser };
         }
         let name = &bucket.info.name;
-        let keys = RequestKeys::new(self, None, None).for_action(action).in_bucket(&bucket.tags);
-        let request =
-            self.request(caller, action, Resource::AllObjects(name), bucket.info.owner.as_str(), &keys);
-        let decision = match self.is_restricted(bucket) {
+        let keys = RequestKeys::new(self, None, None).for_action(action).in_bucket(name, &bucket.tags);
+        let resource = match action.resource_type() {
+            ResourceType::Object => Resource::AllObjects(name),
+            _ => Resource::Bucket(name),
+        };
+        let request = self.request(caller, action, resource, bucket.info.owner.as_str(), &keys);
+        match self.is_restricted(bucket) {
             true => Decision::Denied { by: Reason::NoAllow(PolicyType::Resource) },
             false => decide(&request, &policies(caller, bucket.policy.as_ref())),
-        };
-        self.note_decision(decision.into());
-        if decision.is_allowed() { Ok(()) } else { Err(self.denied_on(action, name, &decision)) }
+        }
     }
 
     fn denied_on(&self, action: Action, bucket: &str, decision: &Decision) -> S3Error {

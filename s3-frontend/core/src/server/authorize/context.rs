@@ -6,11 +6,14 @@ use crate::protocol::limits::LIST_KEYS_MAX;
 use crate::protocol::s3::auth::SignatureScheme;
 use crate::protocol::s3::lock_headers::{hold_name, mode_name};
 use crate::protocol::s3::object_headers::{AES256, REDIRECT_LOCATION, header_of, kms_method, write_offset};
+use crate::protocol::s3::request_headers::SNAPSHOT_VERSION;
 use crate::protocol::s3::route::Operation;
 use crate::protocol::s3::tags::Tags;
 use crate::server::call::{Call, SignaturePlace};
 use crate::server::snapshot_names;
-use buckets_engine::api::{EncryptionScheme, ObjectHeaders, STORAGE_CLASS, UploadSettings, VersionId};
+use buckets_engine::api::{
+    BucketInfo, EncryptionScheme, ObjectHeaders, STORAGE_CLASS, Snapshot, UploadSettings, VersionId,
+};
 use buckets_policy::{Action, ConditionKey, Context, KeyName, Value};
 use std::cell::OnceCell;
 
@@ -32,6 +35,9 @@ pub(crate) struct RequestKeys<'a> {
     version: Option<String>,
     tags_of_headers: OnceCell<Tags>,
     copy_source: OnceCell<Option<String>>,
+    /// See [`Context::snapshot_names`].
+    snapshot_names: Vec<String>,
+    snapshot_sources: OnceCell<Vec<String>>,
     upload: &'a ContinuedUpload,
     /// Whether the decision is about reading an object. Archives, listings and copies need such decisions, too.
     reads_object: bool,
@@ -148,6 +154,8 @@ impl<'a> RequestKeys<'a> {
             version,
             tags_of_headers: OnceCell::new(),
             copy_source: OnceCell::new(),
+            snapshot_names: Vec::new(),
+            snapshot_sources: OnceCell::new(),
             upload: &ContinuedUpload::None,
             reads_object: false,
             puts_object: false,
@@ -169,8 +177,11 @@ impl<'a> RequestKeys<'a> {
         RequestKeys { upload, ..self }
     }
 
-    pub(crate) fn in_bucket(self, tags: &'a Tags) -> RequestKeys<'a> {
-        RequestKeys { bucket_tags: Some(tags), ..self }
+    pub(crate) fn in_bucket(self, name: &str, tags: &'a Tags) -> RequestKeys<'a> {
+        let names_of =
+            |epoch| snapshot_names::names_of(&self.call.store, name, |_, snapshot| snapshot.epoch == epoch);
+        let snapshot_names = self.call.decided_snapshot().map(names_of).unwrap_or_default();
+        RequestKeys { bucket_tags: Some(tags), snapshot_names, ..self }
     }
 
     /// The header for a condition key, if it has an effect.
@@ -194,6 +205,23 @@ impl<'a> RequestKeys<'a> {
             Some(of_snapshot.unwrap_or(path))
         };
         self.copy_source.get_or_init(read).as_deref()
+    }
+
+    /// See [`Context::snapshot_sources`].
+    fn sources_in_snapshot(&self) -> Option<Vec<String>> {
+        let (call, store) = (self.call, &self.call.store);
+        let (path, _) = call.copy_source().filter(|_| has_effect(KeyName::S3CopySource, call))?;
+        let (name, key) = path.split_once('/')?;
+        let of_header = || Some((name, call.header(SNAPSHOT_VERSION)?));
+        let (bucket, text) = snapshot_names::split_name(store, name).or_else(of_header)?;
+        let is_named = |bucket: &BucketInfo, snapshot: &Snapshot| {
+            let named = bucket.settings.sharing.as_ref().and_then(|sharing| sharing.snapshot_named(text));
+            named.is_some_and(|named| named.epoch == snapshot.epoch)
+        };
+        let mut names = snapshot_names::names_of(store, bucket, is_named);
+        // This node may not know the snapshot yet.
+        names.push(format!("{bucket}{}{text}", snapshot_names::INFIX));
+        Some(names.iter().map(|name| format!("{name}/{key}")).collect())
     }
 
     /// The tags that the request gives to a bucket.
@@ -356,6 +384,14 @@ impl Context for RequestKeys<'_> {
 
     fn replaces(&self, key: &ConditionKey) -> bool {
         self.call.new_values.simulated.iter().any(|(known, _)| known.is_same(key))
+    }
+
+    fn snapshot_names(&self) -> &[String] {
+        &self.snapshot_names
+    }
+
+    fn snapshot_sources(&self) -> &[String] {
+        self.snapshot_sources.get_or_init(|| self.sources_in_snapshot().unwrap_or_default())
     }
 
     fn value(&self, key: &ConditionKey, nth: usize) -> Option<Value<'_>> {

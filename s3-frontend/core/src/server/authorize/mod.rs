@@ -111,6 +111,14 @@ impl<'a> Call<'a> {
             }
             self.check_in(&bucket, action, subject).await?;
         }
+        if let Some(action) = permissions::only_denied(self.operation) {
+            // Boxed because it is rare.
+            let decided = Box::pin(self.decide(&bucket, action, subject)).await?;
+            if decided.decision.is_refused() {
+                self.note_decision(decided);
+                return Err(self.denied(action, subject, &decided.decision));
+            }
+        }
         Ok(())
     }
 
@@ -209,7 +217,9 @@ impl<'a> Call<'a> {
     }
 
     pub async fn may_list_key(&self, subject: Subject<'_>) -> S3Result<()> {
-        let values = NewValues { listed_key: Some(subject.key.to_owned()), ..NewValues::default() };
+        let source_snapshot = self.new_values.source_snapshot;
+        let values =
+            NewValues { listed_key: Some(subject.key.to_owned()), source_snapshot, ..NewValues::default() };
         self.with_values(&values).check(Action::ListBucket, Subject { version: None, ..subject }).await
     }
 
@@ -321,10 +331,15 @@ impl<'a> Call<'a> {
         bucket.has_acls() || policies(self.caller.as_deref(), bucket.policy.as_ref()).uses_existing_tags()
     }
 
+    /// The epoch of the snapshot that decisions are about.
+    fn decided_snapshot(&self) -> Option<u64> {
+        self.new_values.source_snapshot.or(self.decisions.snapshot.get())
+    }
+
     /// Whether the caller may do this.
     async fn decide(&self, bucket: &BucketAccess, action: Action, subject: Subject<'_>) -> S3Result<Decided> {
         let decided = self.decide_on_one(bucket, action, subject).await?;
-        if let Some(epoch) = self.new_values.source_snapshot.or(self.decisions.snapshot.get())
+        if let Some(epoch) = self.decided_snapshot()
             && decided.decision.is_allowed()
             && is_about_existing_object(action, subject.is_new)
             && self.depends_on_objects(bucket)
@@ -384,7 +399,7 @@ impl<'a> Call<'a> {
         let keys = RequestKeys::new(self, subject.version, object)
             .for_action(action)
             .of_upload(&upload)
-            .in_bucket(&bucket.tags);
+            .in_bucket(subject.bucket, &bucket.tags);
         let request = self.request(caller, action, resource, owner, &keys);
 
         let block = || self.public_access_block(bucket);

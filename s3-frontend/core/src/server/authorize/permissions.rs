@@ -232,6 +232,15 @@ fn needed_by_all(operation: Operation, has: &dyn Fn(Feature) -> bool) -> Vec<Act
     }
 }
 
+/// The action that MinIO has for exactly this operation, if another one allows it here. A policy can still deny it by that name.
+pub(crate) fn only_denied(operation: Operation) -> Option<Action> {
+    match operation {
+        Operation::DeleteBucketCors => Some(Action::DeleteBucketCors),
+        Operation::HeadBucket => Some(Action::HeadBucket),
+        _ => None,
+    }
+}
+
 /// Whether an operation decides by itself, after its body has arrived: mostly because the body says what it needs.
 pub(crate) fn depend_on_body(operation: Operation) -> bool {
     matches!(

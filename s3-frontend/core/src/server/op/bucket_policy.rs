@@ -43,6 +43,7 @@ pub(super) async fn set_bucket_policy(call: &Call<'_>, document: &[u8]) -> S3Res
     let text = if keeps_denial { Ok(text.into()) } else { call.policy_to_store(text, kind) };
     let text = text.map_err(|error| Code::MalformedPolicy.with_message(error.message))?;
     let policy = Document::parse(&text, kind).map_err(malformed)?;
+    policy.check_new().map_err(malformed)?;
     if call.public_access_block(&bucket).block_public_policy && policy.is_public() {
         return Err(Code::AccessDenied
             .with_message("Public policies are prevented by the BlockPublicPolicy setting."));

@@ -6,7 +6,7 @@ use crate::protocol::s3::names::{CopySourceSyntax, Resource, check_key, is_bucke
 use crate::protocol::s3::object_error::error_of_object;
 use crate::protocol::s3::request_headers::SNAPSHOT_VERSION;
 use crate::server::authorize::Subject;
-use crate::server::call::{Call, NewValues, parse_version};
+use crate::server::call::{Call, parse_version};
 use crate::server::op::{encryption, snapshots, write_condition};
 use crate::server::snapshot_names;
 use buckets_engine::api::{ObjectError, ObjectInfo, VersionId};
@@ -75,7 +75,8 @@ impl CopySource {
         };
         match &of_snapshot {
             Some(Ok(object)) => Box::pin(self.check(call, action, object.info())).await?,
-            _ => call.check(action, self.subject()).await?,
+            Some(Err(error)) => Box::pin(self.check_missing(call, action, error)).await?,
+            None => call.check(action, self.subject()).await?,
         }
         call.check_expected_owner("x-amz-source-expected-bucket-owner", &bucket)?;
         let opened = match of_snapshot {
@@ -123,9 +124,26 @@ impl CopySource {
     pub(crate) async fn check(&self, call: &Call<'_>, action: Action, opened: &ObjectInfo) -> S3Result<()> {
         let call = call.about(&opened.headers);
         let Some(text) = &self.snapshot else { return call.check(action, self.subject()).await };
-        let epoch = call.store.snapshot_named(&self.bucket, text).await?.epoch;
-        let values = NewValues { source_snapshot: Some(epoch), ..NewValues::default() };
+        let values = snapshots::about(&call, &self.bucket, text).await?;
         call.with_values(&values).check(action, self.subject()).await
+    }
+
+    /// Fails with `AccessDenied` unless the caller may know why the source could not be opened in its snapshot.
+    async fn check_missing(&self, call: &Call<'_>, action: Action, error: &ObjectError) -> S3Result<()> {
+        call.check(action, self.subject()).await?;
+        let Some(text) = self.snapshot.as_ref().filter(|_| !matches!(error, ObjectError::NoSuchSnapshot))
+        else {
+            return Ok(());
+        };
+        let values = snapshots::about(call, &self.bucket, text).await?;
+        let call = call.with_values(&values);
+        call.check(action, self.subject()).await?;
+        match error {
+            ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. } => {
+                call.may_know_key(self.subject()).await
+            }
+            _ => Ok(()),
+        }
     }
 
     async fn open_in_snapshot(&self, store: Store, text: &str) -> Result<ObjectReader, ObjectError> {

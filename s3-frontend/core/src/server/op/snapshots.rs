@@ -1,7 +1,8 @@
 //! Snapshots and forks in the S3 API: Tigris' headers, and the name `BUCKET--snapshot-NAME` for clients that cannot send headers.
 //!
 //! What must hold: a request to a snapshot changes no object and no setting. It is allowed like the same request to the bucket, with
-//! the tags and the access control list that the object has in the snapshot, and also with those that it has now.
+//! the tags and the access control list that the object has in the snapshot, and also with those that it has now. A policy that denies
+//! something for one name of a snapshot denies it for all ways to reach that snapshot.
 
 use crate::protocol::http::response::ResponseHead;
 use crate::protocol::limits::SMALL_XML_BYTES_MAX;
@@ -16,7 +17,7 @@ use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::access::acl::Owner;
 use crate::server::access::bucket::BucketAccess;
 use crate::server::authorize::Subject;
-use crate::server::call::Call;
+use crate::server::call::{Call, NewValues};
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use crate::server::snapshot_names::{INFIX, split_name};
@@ -102,6 +103,7 @@ pub(crate) async fn select(call: &mut Call<'_>) -> S3Result<Option<Response>> {
     };
     if call.operation == Operation::DeleteBucket && of_header.is_some() {
         let access = managed_bucket(call, bucket, Action::ManageSnapshots).await?;
+        check_removal(call, &access, text).await?;
         remove(call, &access.info, text).await?;
         return Ok(Some(call.empty(204)));
     }
@@ -217,6 +219,24 @@ pub async fn take_named(call: &Call<'_>, bucket: &BucketInfo, name: &str) -> Res
     Ok(snapshot)
 }
 
+/// The values with which decisions are about a snapshot of a bucket.
+pub async fn about(call: &Call<'_>, bucket: &str, text: &str) -> Result<NewValues, ObjectError> {
+    let epoch = call.store.snapshot_named(bucket, text).await?.epoch;
+    Ok(NewValues { source_snapshot: Some(epoch), ..NewValues::default() })
+}
+
+/// Fails if a policy keeps the caller from removing this snapshot of a bucket whose snapshots it may manage.
+pub async fn check_removal(call: &Call<'_>, bucket: &BucketAccess, text: &str) -> S3Result<()> {
+    let values = about(call, &bucket.info.name, text).await?;
+    let in_snapshot = call.with_values(&values);
+    managed_bucket(&in_snapshot, &bucket.info.name, Action::ManageSnapshots).await?;
+    match call.refuse_if_denied_on(Action::DeleteBucket, bucket) {
+        Ok(()) => in_snapshot.refuse_if_denied_on(Action::DeleteBucket, bucket),
+        // Whoever may not remove the bucket itself can still manage its snapshots.
+        Err(_) => Ok(()),
+    }
+}
+
 pub async fn remove(call: &Call<'_>, bucket: &BucketInfo, text: &str) -> Result<(), ObjectError> {
     let snapshot = call.store.only(bucket.id).snapshot_named(&bucket.name, text).await?;
     call.note_details(|| json!({ "removeSnapshot": { "version": snapshot.version.to_string() } }));
@@ -259,6 +279,12 @@ pub(super) async fn fork_source(call: &Call<'_>) -> S3Result<Option<(Rc<BucketAc
         Some(text) => Some(call.store.only(source.info.id).snapshot_named(name, text).await?.epoch),
         None => None,
     };
+    if epoch.is_some() {
+        let values = NewValues { source_snapshot: epoch, ..NewValues::default() };
+        let in_snapshot = call.with_values(&values);
+        managed_bucket(&in_snapshot, name, Action::ForkBucket).await?;
+        in_snapshot.check_all_objects(Action::GetObject, &source)?;
+    }
     call.note_details(|| json!({ "forkOf": { "bucket": name, "snapshot": snapshot } }));
     Ok(Some((source, epoch)))
 }

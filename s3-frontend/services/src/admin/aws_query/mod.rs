@@ -6,6 +6,7 @@
 //!   identity provider, get so far, and only [`QUERY_BODIES_MAX`] at a time.
 
 mod answer;
+mod claims;
 mod error;
 mod iam;
 mod parameters;

@@ -2,19 +2,19 @@
 //!
 //! What must hold: everything that the provider says of them is believed only after it, or its signature, has confirmed it.
 
-use super::answer;
 use super::error::{QueryError, QueryResult};
 use super::parameters::Parameters;
 use super::sts::{
     FoundRole, ROLE_SECONDS_MAX, account_of_role, assumed_role_user, assumed_seconds, check_not_denied,
     check_supported, credentials, find_role, keys_of_session, session_name, session_policies,
 };
+use super::{answer, claims};
 use buckets_identity::directory::is_dn;
 use buckets_identity::{
     Caller, Credentials, DEFAULT_ACCOUNT, OpenIdProvider, Session, SessionOf, SignInError, SignedIn,
     list_of_account, openid_provider_arn,
 };
-use buckets_policy::Action;
+use buckets_policy::{Action, Decision};
 use buckets_s3_core::protocol::s3::xml::writer::XmlWriter;
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::console::sign_in::{PROVIDER_TIMEOUT, is_console};
@@ -43,19 +43,22 @@ pub(super) async fn perform(
         let who = sign_in(call, Credentials::LdapPassword { user: user?, password: password? }).await?;
         // Nobody asks the directory again, so only its end takes a session from somebody who was removed there.
         let session = session_of_policies(call, &who, parameters, seconds.min(ROLE_SECONDS_MAX))?;
-        credentials(call, &session, &mut xml).await?;
+        issue(call, &who, &session, &[Action::AssumeRoleWithLDAPIdentity], &mut xml).await?;
         return Ok(xml);
     }
+    let actions: &[Action] = match action {
+        CLIENT_GRANTS => &[Action::AssumeRoleWithWebIdentity, Action::AssumeRoleWithClientGrants],
+        _ => &[Action::AssumeRoleWithWebIdentity],
+    };
     let who = sign_in(call, web_identity(call, action, parameters)?).await?;
-    let session = match session_of_role(call, &who, parameters, seconds)? {
-        Some(session) => session,
+    let holder = match session_of_role(call, &who, actions, parameters, seconds)? {
+        // Only the trust policy decides who may assume a role.
+        Some(session) => issue(call, &who, &session, &[], &mut xml).await?,
         None => {
             let session = session_of_policies(call, &who, parameters, seconds)?;
-            check_duration(call, &session, seconds)?;
-            session
+            issue(call, &who, &session, actions, &mut xml).await?
         }
     };
-    let holder = credentials(call, &session, &mut xml).await?;
     let subject = if action == CLIENT_GRANTS { "SubjectFromToken" } else { "SubjectFromWebIdentityToken" };
     xml.text(subject, &who.subject);
     xml.text("Audience", &who.audience);
@@ -64,17 +67,30 @@ pub(super) async fn perform(
     Ok(xml)
 }
 
-/// MinIO lets the policies of those who sign in deny sessions by `sts:DurationSeconds`. Others are not asked: a policy that denies
-/// everything outside of one bucket is not meant to keep its holders from signing in.
-fn check_duration(call: &Call<'_>, session: &Session, seconds: u32) -> QueryResult<()> {
-    let (records, root_key) = (call.access.callers.records(), call.options.root_key.load());
+/// Writes the credentials of a session, and returns who their holder is. As at MinIO, the holder's own policies can deny the `actions`.
+async fn issue(
+    call: &Call<'_>,
+    who: &SignedIn,
+    session: &Session,
+    actions: &[Action],
+    xml: &mut XmlWriter,
+) -> QueryResult<Caller> {
+    let (records, root_key) = (call.access.callers.records(), call.options.root_key.load_full());
     let load = || Caller::of_session(&records, session, &root_key.access_key);
-    // Whoever issues the credentials says why they cannot be loaded.
-    let Ok(who) = call.access.callers.within_limit(&session.account, load)? else { return Ok(()) };
-    match who.policies(None).identity.iter().any(|policy| policy.text().contains("sts:DurationSeconds")) {
-        true => check_not_denied(call, &who, Action::AssumeRoleWithWebIdentity, seconds),
-        false => Ok(()),
+    let Ok(holder) = call.access.callers.within_limit(&session.account, load)? else {
+        // This fails, and says why the policies cannot be loaded.
+        return credentials(call, session, &claims::all(who, session), xml).await;
+    };
+    let seconds =
+        u32::try_from((session.expires_unix_ms - session.issued_unix_ms) / 1000).unwrap_or(u32::MAX);
+    let claims = claims::for_token(who, session, &holder);
+    let holder = holder.with_claims(claims);
+    for &action in actions {
+        if holder.policies(None).identity.iter().any(|policy| policy.limits_sign_in(action)) {
+            check_not_denied(call, &holder, action, &keys_of_session(seconds))?;
+        }
     }
+    credentials(call, session, holder.claims(), xml).await
 }
 
 /// A token, or, from the console, the code for one.
@@ -129,6 +145,7 @@ async fn sign_in(call: &Call<'_>, given: Credentials) -> QueryResult<SignedIn> {
 fn session_of_role(
     call: &Call<'_>,
     who: &SignedIn,
+    actions: &[Action],
     parameters: &Parameters,
     seconds: u32,
 ) -> QueryResult<Option<Session>> {
@@ -137,18 +154,15 @@ fn session_of_role(
     let Some(account) = account_of_role(call, &records, arn) else { return Ok(None) };
     let name_of_session = session_name(parameters, "RoleSessionName", 64)?;
     let mut keys = keys_of_session(seconds);
-    for (key, value) in [("aud", &who.audience), ("sub", &who.subject)] {
-        keys.add(&format!("{}:{key}", who.provider), value);
-    }
-    // The audience is the one for which the provider is registered, whatever else the token is for.
-    let is_other = |claim: &str| !["aud", "sub"].iter().any(|known| known.eq_ignore_ascii_case(claim));
-    for (claim, value) in who.token_claims.iter().filter(|(claim, _)| is_other(claim)) {
-        keys.add(&format!("{}:{claim}", who.provider), value);
+    for (key, value) in claims::for_trust(who, account) {
+        keys.add(&key, &value);
     }
     keys.add("sts:RoleSessionName", name_of_session);
     let provider = openid_provider_arn(account, &who.provider);
     let found = find_role(call, account, arn, seconds, keys, |entity, keys| {
-        call.decide_for_federated(&provider, Action::AssumeRoleWithWebIdentity, entity, keys)
+        let decide = |action| call.decide_for_federated(&provider, action, entity, keys);
+        let denial = actions.iter().copied().map(decide).find(Decision::is_refused);
+        denial.unwrap_or_else(|| decide(Action::AssumeRoleWithWebIdentity))
     })?;
     let Some(FoundRole { account, name, role }) = found else {
         return Err(QueryError::denied(format!(

@@ -79,7 +79,13 @@ async fn assume_role(
     let (new, account) = match account_of_role(call, &records, arn) {
         // Clients of MinIO, which has no roles, send no ARN or any.
         None => {
-            check_not_denied(call, caller, Action::AssumeRole, seconds)?;
+            let mut keys = keys_of_session(seconds);
+            for (key, parameter) in
+                [("sts:RoleSessionName", "RoleSessionName"), ("sts:ExternalId", "ExternalId")]
+            {
+                parameters.text(parameter).into_iter().for_each(|value| keys.add(key, value));
+            }
+            check_not_denied(call, caller, Action::AssumeRole, &keys)?;
             (NewSession::OfCaller, caller.identity.account.as_str())
         }
         Some(account) => {
@@ -103,7 +109,7 @@ async fn assume_role(
     };
     let policies = session_policies(call, &records, account, parameters)?;
     let session = start(call, caller, new, policies, seconds)?;
-    let who = credentials(call, &session, xml).await?;
+    let who = credentials(call, &session, caller.claims(), xml).await?;
     assumed_role_user(xml, &who);
     Ok(())
 }
@@ -172,16 +178,16 @@ async fn get_session_token(
 ) -> QueryResult<()> {
     check_is_lasting(caller, "GetSessionToken")?;
     let seconds = seconds(parameters, USER_SECONDS_DEFAULT, USER_SECONDS_MAX)?;
-    check_not_denied(call, caller, Action::GetSessionToken, seconds)?;
+    check_not_denied(call, caller, Action::GetSessionToken, &keys_of_session(seconds))?;
     let mut session = start(call, caller, NewSession::OfCaller, SessionPolicies::default(), seconds)?;
     if parameters.text("SecretAccessKey") != Some("derived") {
-        credentials(call, &session, xml).await?;
+        credentials(call, &session, &[], xml).await?;
         return Ok(());
     }
     // The console asks for it: somebody who reads the answer, sent over HTTP, cannot use the session.
     let (_, secret_key) = call.access.callers.find(&caller.access_key, None, call.context.unix_ms)?;
     session.secret_key = derived_secret(&secret_key, &session.access_key);
-    write_credentials(call, &session, None, xml).await?;
+    write_credentials(call, &session, &[], None, xml).await?;
     Ok(())
 }
 
@@ -202,11 +208,11 @@ async fn get_federation_token(
     let account = caller.identity.account.as_str();
     let arn = format!("arn:aws:sts::{account}:federated-user/{subject}");
     let entity = Entity { arn: &arn, account, trust: None };
-    call.check_for_entity(caller, Action::GetFederationToken, &entity, &EntityKeys::default())?;
     let seconds = seconds(parameters, USER_SECONDS_DEFAULT, USER_SECONDS_MAX)?;
+    call.check_for_entity(caller, Action::GetFederationToken, &entity, &keys_of_session(seconds))?;
     let policies = session_policies(call, &call.access.callers.records(), account, parameters)?;
     let session = start(call, caller, NewSession::OfFederatedUser { subject }, policies, seconds)?;
-    let who = credentials(call, &session, xml).await?;
+    let who = credentials(call, &session, &[], xml).await?;
     xml.open("FederatedUser");
     xml.text("FederatedUserId", &who.identity.id);
     xml.text("Arn", &who.identity.arn);
@@ -226,11 +232,11 @@ pub(super) fn check_not_denied(
     call: &Call<'_>,
     caller: &Caller,
     action: Action,
-    seconds: u32,
+    keys: &EntityKeys,
 ) -> QueryResult<()> {
     let (arn, account) = (caller.identity.arn.as_str(), caller.identity.account.as_str());
     let entity = Entity { arn, account, trust: None };
-    match call.decide_for_entity(caller, action, &entity, &keys_of_session(seconds)) {
+    match call.decide_for_entity(caller, action, &entity, keys) {
         decision if decision.is_refused() => {
             call.note_decision(decision.into());
             Err(access_denied(caller, action, arn, &decision).into())
@@ -336,18 +342,20 @@ fn start(
 pub(super) async fn credentials(
     call: &Call<'_>,
     session: &Session,
+    claims: &[(String, String)],
     xml: &mut XmlWriter,
 ) -> QueryResult<Caller> {
-    write_credentials(call, session, Some(&session.secret_key), xml).await
+    write_credentials(call, session, claims, Some(&session.secret_key), xml).await
 }
 
 async fn write_credentials(
     call: &Call<'_>,
     session: &Session,
+    claims: &[(String, String)],
     secret_key: Option<&str>,
     xml: &mut XmlWriter,
 ) -> QueryResult<Caller> {
-    let token = seal_session(call, session).await?;
+    let token = seal_session(call, session, claims).await?;
     if token.len() > SESSION_TOKEN_BYTES_MAX {
         return Err(too_large());
     }

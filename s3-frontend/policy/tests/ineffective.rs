@@ -1,0 +1,84 @@
+//! Restrictions that could never take effect: a new policy with one is refused, and a stored one is still read.
+
+use buckets_policy::{BUILTIN_POLICIES, Document, PolicyKind, minio};
+use serde_json::{Value, json};
+
+const PROVIDER: &str = "arn:aws:iam::000000000000:oidc-provider/id.example.com";
+
+#[test]
+fn a_restriction_without_effect_is_refused_by_name() {
+    let (identity, bucket, trust) = (PolicyKind::Identity, PolicyKind::Bucket("b"), PolicyKind::Trust);
+    let when = |operator: &str, key: &str| json!({ "Condition": { operator: { key: "x" } } });
+    let with = |mut statement: Value, field: &str, value: &str| {
+        statement[field] = value.into();
+        statement
+    };
+    let allowed = |statement| with(statement, "Effect", "Allow");
+    // What differs from a denial of reading, or of assuming a role; and what the refusal names.
+    for (kind, changes, named) in [
+        (identity, when("StringEquals", "aws:SourceVpce"), Some("aws:SourceVpce")),
+        (identity, when("StringNotEquals", "aws:SourceVpce"), None),
+        (identity, allowed(when("StringEquals", "aws:SourceArn")), None),
+        (identity, allowed(when("StringNotEquals", "jtw:groups")), Some("jtw:groups")),
+        (identity, allowed(when("StringEquals", "id.example.com:team")), Some("id.example.com:team")),
+        (identity, with(when("StringEquals", "ec2:Region"), "Action", "ec2:*"), None),
+        (identity, when("StringEquals", "sts:RoleSessionName"), Some("sts:RoleSessionName")),
+        (identity, when("StringEquals", "s3:prefix"), Some("s3:prefix")),
+        (identity, when("StringEquals", "s3:ExistingObjectTag/a"), None),
+        (
+            identity,
+            with(when("StringEquals", "s3:ExistingObjectTag/a"), "Action", "s3:DeleteObject"),
+            Some("Tag/a"),
+        ),
+        (identity, allowed(json!({ "Resource": "arn:aws:s3:::b/${jwt:nickname}" })), Some("jwt:nickname")),
+        (identity, json!({ "Resource": "arn:aws:s3:::b/${aws:SourceIdentity, 'a'}" }), None),
+        (identity, json!({ "Resource": "arn:aws:s3:us-east-1::b/*" }), Some("us-east-1")),
+        (identity, json!({ "Resource": ["arn:aws:s3:::a/*", "arn:aws-cn:s3:::b/*"] }), Some("aws-cn")),
+        (identity, json!({ "Resource": "arn:aws:s3:us-east-1:000000000000:accesspoint/a" }), None),
+        (identity, json!({ "Action": "kms:Decrypt" }), Some("kms:Decrypt")),
+        (bucket, json!({ "Principal": { "Federated": PROVIDER } }), Some("id.example.com")),
+        (bucket, json!({ "Principal": { "Service": "logging.s3.amazonaws.com" } }), Some("logging")),
+        (bucket, allowed(json!({ "Principal": { "Service": "logging.s3.amazonaws.com" } })), None),
+        (trust, when("StringEquals", "id.example.com:team"), None),
+        (trust, when("StringEquals", "other.example.com:sub"), Some("other.example.com:sub")),
+        (trust, when("StringEquals", "jwt:gender"), Some("jwt:gender")),
+        (trust, json!({ "Principal": { "Federated": "id.example.com" } }), Some("id.example.com")),
+    ] {
+        let mut statement =
+            json!({ "Effect": "Deny", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::b/*" });
+        match kind {
+            PolicyKind::Bucket(_) => statement["Principal"] = "*".into(),
+            PolicyKind::Trust => {
+                statement =
+                    json!({ "Effect": "Deny", "Action": "sts:*", "Principal": { "Federated": PROVIDER } })
+            }
+            PolicyKind::Identity | PolicyKind::Session => {}
+        }
+        for (field, value) in changes.as_object().unwrap() {
+            statement[field] = value.clone();
+        }
+        let text = json!({ "Version": "2012-10-17", "Statement": statement }).to_string();
+        let refusal = Document::parse(&text, kind).unwrap().check_new().err().map(|error| error.to_string());
+        assert_eq!(refusal.is_some(), named.is_some(), "{text}: {refusal:?}");
+        assert!(refusal.zip(named).is_none_or(|(refusal, named)| refusal.contains(named)), "{text}");
+    }
+}
+
+#[test]
+fn built_in_policies_could_be_saved() {
+    for (name, text) in BUILTIN_POLICIES {
+        assert_eq!(Document::parse(text, PolicyKind::Identity).unwrap().check_new(), Ok(()), "{name}");
+    }
+}
+
+#[test]
+fn a_bucket_policy_cannot_name_snapshots() {
+    for resource in ["arn:aws:s3:::b--snapshot-*", "arn:aws:s3:::*--snapshot-*/*"] {
+        let denial =
+            json!({ "Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": resource });
+        let (text, kind) =
+            (json!({ "Version": "2012-10-17", "Statement": [denial] }).to_string(), PolicyKind::Bucket("b"));
+        assert!(Document::parse(&text, kind).is_err(), "{resource}");
+        assert!(Document::parse(&minio::translate(&text, kind).unwrap(), kind).is_err(), "{resource}");
+    }
+}

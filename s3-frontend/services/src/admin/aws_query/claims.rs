@@ -1,0 +1,118 @@
+//! The condition keys of somebody whom an identity provider has signed in.
+//!
+//! What must hold: a token has all groups that the provider names, or says for which groups it still tells the truth.
+
+use buckets_identity::directory::{is_dn, normalized_dn};
+use buckets_identity::{Caller, Session, SessionOf, SignedIn, openid_provider_arn};
+use buckets_policy::{KNOWN_GROUPS_SUFFIX, SESSION_CLAIMS};
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::limits::SESSION_TOKEN_BYTES_MAX;
+use std::collections::BTreeSet;
+
+/// Names of condition keys and their values. A key with several values comes once for each.
+type Claims = Vec<(String, String)>;
+
+/// Bytes of JSON that the groups may bring a token to. Base64 adds a third, and later sessions need room for their policies.
+const JSON_BYTES_MAX: usize = SESSION_TOKEN_BYTES_MAX * 5 / 8;
+/// Quotes, commas and brackets around one claim.
+const SYNTAX_BYTES: usize = r#"["",""],"#.len();
+
+/// What the trust policy of a role in this account can ask for.
+pub(super) fn for_trust(who: &SignedIn, account: &str) -> Claims {
+    let mut claims = who.claims.clone();
+    claims.extend(of_provider(who, account, |_| true));
+    claims.extend(groups(who).into_iter().map(|group| (groups_key(who).to_owned(), group)));
+    claims
+}
+
+/// What the policies of a session can ask for, beside what [`SessionOf::Federated`] says.
+pub(super) fn all(who: &SignedIn, session: &Session) -> Claims {
+    let mut claims = without_groups(who, session);
+    claims.extend(further_groups(who, session).into_iter().map(|group| (groups_key(who).to_owned(), group)));
+    claims
+}
+
+/// As [`all`], but if the groups do not fit into a token, only with those that the policies of the holder name.
+pub(super) fn for_token(who: &SignedIn, session: &Session, holder: &Caller) -> Claims {
+    let mut room = JSON_BYTES_MAX.saturating_sub(to_json(session).len());
+    let (all, groups) = (all(who, session), further_groups(who, session));
+    if groups.is_empty() || bytes(&all) <= room {
+        return all;
+    }
+    let known_key = format!("{}{KNOWN_GROUPS_SUFFIX}", groups_key(who));
+    let mut claims = without_groups(who, session);
+    // The key has to be there even if the policies name no group.
+    claims.push((known_key.clone(), String::new()));
+    room = room.saturating_sub(bytes(&claims));
+    let policies = holder.policies(None);
+    for name in policies.named_groups().collect::<BTreeSet<_>>() {
+        let mut added = vec![(known_key.clone(), name.to_owned())];
+        added.extend(groups.get(name).map(|group| (groups_key(who).to_owned(), group.clone())));
+        let Some(left) = room.checked_sub(bytes(&added)) else { break };
+        room = left;
+        claims.extend(added);
+    }
+    tracing::info!(
+        subject = who.subject,
+        groups = groups.len(),
+        "a session has room only for the groups that its policies name; other conditions on groups give it no access"
+    );
+    claims
+}
+
+fn bytes(claims: &[(String, String)]) -> usize {
+    claims.iter().map(|(key, value)| key.len() + value.len() + SYNTAX_BYTES).sum()
+}
+
+fn without_groups(who: &SignedIn, session: &Session) -> Claims {
+    let mut claims = of_provider(who, &session.account, |claim| SESSION_CLAIMS.contains(&claim));
+    if !matches!(session.of, SessionOf::Federated { .. }) {
+        claims.extend(who.claims.iter().cloned());
+    }
+    claims
+}
+
+/// The keys `PROVIDER:CLAIM` of a token, and `aws:FederatedProvider`.
+fn of_provider(who: &SignedIn, account: &str, is_wanted: impl Fn(&str) -> bool) -> Claims {
+    if is_of_directory(who) {
+        return Vec::new();
+    }
+    // The audience is the one for which the provider is registered, whatever else the token is for.
+    let own = [("aud", &who.audience), ("sub", &who.subject)];
+    let is_other = |claim: &str| !own.iter().any(|(known, _)| known.eq_ignore_ascii_case(claim));
+    let others = who.token_claims.iter().map(|(claim, value)| (claim.as_str(), value));
+    let claims = own.into_iter().chain(others.filter(|(claim, _)| is_other(claim) && is_wanted(claim)));
+    let keys = claims.map(|(claim, value)| (format!("{}:{claim}", who.provider), value.clone()));
+    keys.chain([("aws:FederatedProvider".to_owned(), openid_provider_arn(account, &who.provider))]).collect()
+}
+
+fn is_of_directory(who: &SignedIn) -> bool {
+    who.provider == "ldap"
+}
+
+fn groups_key(who: &SignedIn) -> &'static str {
+    if is_of_directory(who) { "ldap:groups" } else { "jwt:groups" }
+}
+
+/// All groups that the provider names, in each spelling that a policy may have.
+fn groups(who: &SignedIn) -> BTreeSet<String> {
+    // A directory also names the user's own DN.
+    let is_user = |name: &String| who.claims.iter().any(|(key, dn)| key == "ldap:user" && dn == name);
+    let named = who.groups.iter().filter(|name| !is_user(name));
+    let dns =
+        named.clone().filter(|name| is_of_directory(who) && is_dn(name)).filter_map(|dn| normalized_dn(dn));
+    // MinIO reads this claim, whichever one gives permissions.
+    let in_token = who.token_claims.iter().filter(|(claim, _)| claim == "groups").map(|(_, group)| group);
+    named.chain(in_token).cloned().chain(dns).collect()
+}
+
+/// The groups without those that exist here: the session has these already, and they count only while they are enabled.
+fn further_groups(who: &SignedIn, session: &Session) -> BTreeSet<String> {
+    let mut further = groups(who);
+    if let SessionOf::Federated { groups, .. } = &session.of {
+        for (name, _) in groups {
+            further.remove(name);
+        }
+    }
+    further
+}

@@ -201,6 +201,8 @@ pub(crate) const LAST_REQUESTS: Duration = Duration::from_millis(100);
 pub(crate) const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a node checks whether it may admit its empty disks, and how long that has to be so. Longer than the pause between heartbeats.
 pub(crate) const ADMISSION_INTERVAL: Duration = Duration::from_secs(3);
+/// How long a node may take to answer the command that admits its disks. It has all queued repairs examined.
+pub(crate) const ADMISSION_TIMEOUT: Duration = Duration::from_secs(300);
 /// How often a node tells its address to the nodes that do not answer it. Before the first time, they have missed a heartbeat of its former
 /// process.
 pub(crate) const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(3);

@@ -2,16 +2,17 @@
 //!
 //! An empty directory does not prove that a disk is lost: it may not be mounted. And a disk that was replaced is never read again. So:
 //! - Disks are admitted by an operator's command, or by a setting.
-//! - In both cases the Raft groups must have majorities, and enough other disks must be left to read every object.
-//! - The setting also waits until nothing else is missing or being rebuilt, and no other disk lacks a chunk: a write may have reached only one
-//!   disk more than a read needs.
+//! - In both cases the Raft groups must have majorities, and every object must be readable without the former disks
+//!   ([`dispensable`]).
+//! - The setting also waits until nothing else is missing or being rebuilt, and no other disk lacks a chunk.
 //! - Of several nodes with empty disks, the one with the lowest number is first. The others see its disks as empty, then as missing, then as being
 //!   rebuilt, and wait in each of these states.
 
 use crate::api::ObjectError;
 use crate::core::Core;
+use crate::disks::dispensable;
 use crate::disks::rebuild::are_repairs_pending;
-use crate::map::{DiskIndex, DiskState, NodeMap};
+use crate::map::{DiskIndex, DiskState, NodeIndex, NodeMap};
 use crate::times;
 use buckets_ring::id::GroupId;
 use std::collections::BTreeSet;
@@ -27,6 +28,7 @@ pub(crate) async fn admit(core: &Rc<Core>) -> Result<(), ObjectError> {
         )));
     }
     check_readable(&core.map, &disks).map_err(ObjectError::Conflict)?;
+    check_chunks(core, &disks).await.map_err(ObjectError::Conflict)?;
     core.map.admit(disks);
     Ok(())
 }
@@ -37,7 +39,7 @@ pub(crate) fn admit_when_safe(core: &Rc<Core>) {
         return;
     }
     core.work_every("disks", times::ADMISSION_INTERVAL, async |core| {
-        let disks = empty_disks(&core.map);
+        let disks = empty_disks(&core.map, core.map.own);
         if disks.is_empty() {
             return;
         }
@@ -48,15 +50,15 @@ pub(crate) fn admit_when_safe(core: &Rc<Core>) {
     });
 }
 
-fn empty_disks(map: &NodeMap) -> Vec<DiskIndex> {
-    map.disks_of(map.own).filter(|(_, disk)| disk.awaits_admission()).map(|(index, _)| index).collect()
+pub(crate) fn empty_disks(map: &NodeMap, node: NodeIndex) -> Vec<DiskIndex> {
+    map.disks_of(node).filter(|(_, disk)| disk.awaits_admission()).map(|(index, _)| index).collect()
 }
 
 /// A node without disks starts with an old topology, and knows nothing about the other nodes.
 async fn refreshed_empty_disks(core: &Rc<Core>) -> Result<Vec<DiskIndex>, ObjectError> {
     core.refresh_root().await?;
     core.watch_all_nodes().await;
-    Ok(empty_disks(&core.map))
+    Ok(empty_disks(&core.map, core.map.own))
 }
 
 /// Errors: what the disks wait for.
@@ -65,6 +67,7 @@ async fn check_safe(core: &Rc<Core>, disks: &[DiskIndex]) -> Result<(), String> 
     // A node that has begun at the same time shows in its heartbeats meanwhile.
     core.env.sleep(times::ADMISSION_INTERVAL).await;
     check_others_complete(core, disks).await?;
+    check_chunks(core, disks).await?;
     check_turn(core, disks).await
 }
 
@@ -95,16 +98,19 @@ async fn check_turn(core: &Rc<Core>, disks: &[DiskIndex]) -> Result<(), String> 
 }
 
 fn check_readable(map: &NodeMap, disks: &[DiskIndex]) -> Result<(), String> {
-    let silent =
-        map.disks().filter(|(_, disk)| !matches!(disk.state(), DiskState::InService | DiskState::ReadOnly));
-    let silent = silent.map(|(index, _)| index).collect();
-    match map.topology().shortage_without(disks, &silent) {
-        Some((left, needed)) => Err(format!(
-            "some objects would have {left} of their disks left, and {needed} are needed to read them; bring disks back, or give up these \
-             objects with `bucketsctl disk replace --accept-loss` on the node"
-        )),
-        None => check_majorities(map, disks),
-    }
+    dispensable::check_topology(map, disks).map_err(with_advice)?;
+    check_majorities(map, disks)
+}
+
+/// Fails unless all objects are known to be readable without the former disks.
+pub(crate) async fn check_chunks(core: &Rc<Core>, disks: &[DiskIndex]) -> Result<(), String> {
+    dispensable::check(core, disks).await.map_err(|error| with_advice(dispensable::reason(error)))
+}
+
+fn with_advice(why: String) -> String {
+    format!(
+        "{why}; bring disks back, or give up the objects that cannot be read with `bucketsctl disk replace --accept-loss` on the node"
+    )
 }
 
 /// Without a majority, a group cannot take new disks as its voters.

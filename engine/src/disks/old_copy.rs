@@ -7,9 +7,10 @@
 //! - An old copy may have forgotten votes. Once a leader has noticed it, it never votes again with its identity, also after restarts.
 //! - Its chunks can be read until it is formatted. That happens only while it is the only disk that its partitions lack, and if they have two or
 //!   more parity chunks: with one, any damage on another disk could then no longer be repaired. That includes a former erasure code, while parts have it.
-//! - Nor is it formatted while chunks of other disks wait for repair: that may need its chunks.
+//! - Nor is it formatted while chunks of other disks wait for repair: that may need its chunks. That includes objects which cannot be repaired.
 
 use crate::core::Core;
+use crate::disks::dispensable;
 use crate::disks::rebuild::are_repairs_pending;
 use crate::format::format_disk_with;
 use crate::map::{DiskIndex, DiskState, NodeMap};
@@ -70,7 +71,12 @@ async fn do_others_lack_chunks(core: &Rc<Core>, disk: DiskIndex) -> bool {
 /// Closes a disk, and formats it with a new identity, unless its chunks may be needed. It is then found like any other replacement.
 pub(crate) async fn format_as_replacement(core: &Rc<Core>, index: DiskIndex, disk: &Disk) {
     // In this order, because the partitions may take long to answer.
-    if do_others_lack_chunks(core, index).await || !is_dispensable(&core.map, index) {
+    if do_others_lack_chunks(core, index).await {
+        return;
+    }
+    let checked = dispensable::check(core, &[index]).await;
+    let checked = core.attempted("format an old copy of a disk", core.map.disk_name(index), checked);
+    if checked.is_none() || !is_dispensable(&core.map, index) {
         return;
     }
     let mapped = core.map.disk(index);

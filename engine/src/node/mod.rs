@@ -27,7 +27,7 @@ use crate::core::{Core, CoreOptions, CoreParts};
 use crate::disks::watch::{
     HangingDisks, Opening, close_mirrors, close_unless_it_hangs, open_unless_it_hangs, own_disks, watch_disks,
 };
-use crate::disks::{admission, background_flush, replicas};
+use crate::disks::{admission, background_flush, dispensable, replicas};
 use crate::format::DiskSizes;
 use crate::in_place::pin_in_place;
 use crate::limits::Limits;
@@ -328,7 +328,7 @@ fn start_maintenance(core: &Rc<Core>, options: &NodeOptions, hanging: HangingDis
     admission::admit_when_safe(core);
     addresses::announce(core);
     replicas::apply_topology(core);
-    reconciler::reconcile(core, options.heal_after, options.rebalance_every);
+    reconciler::reconcile(core, options.heal_after, options.rebalance_every, dispensable::check);
     reserve::keep_reserve(core);
     usage_history::record_usage(core);
 }

@@ -2,7 +2,7 @@
 
 use super::store::Store;
 use crate::api::ObjectError;
-use crate::disks::admission;
+use crate::disks::{admission, dispensable};
 use crate::map::{DiskIndex, MappedNode, NodeState};
 use crate::net::message::NodeRequest;
 use crate::placement::level_sets::missing_for_return;
@@ -73,10 +73,26 @@ impl Store {
                 refuse("runs an older version; run `bucketsctl disk replace` there")
             }
             Some((index, _)) => {
-                core.nodes.send_to_node(index, &NodeRequest::AdmitEmptyDisks, times::REQUEST_TIMEOUT).await?;
+                // An older node only counts disks.
+                core.watch_all_nodes().await;
+                let disks = admission::empty_disks(&core.map, index);
+                admission::check_chunks(core, &disks).await.map_err(ObjectError::Conflict)?;
+                core.nodes
+                    .send_to_node(index, &NodeRequest::AdmitEmptyDisks, times::ADMISSION_TIMEOUT)
+                    .await?;
                 Ok(())
             }
         }
+    }
+
+    /// Succeeds if every object is known to be readable without these disks, and without the others that are out of service. Fails with `Conflict`
+    /// if objects need them, and with `Unavailable` if that is not known. [`Store::change_topology`] does not check this.
+    pub async fn check_dispensable(&self, disks: &[DiskIndex]) -> Result<(), ObjectError> {
+        if disks.is_empty() {
+            return Ok(());
+        }
+        self.core.watch_all_nodes().await;
+        dispensable::check(&self.core, disks).await
     }
 
     /// Founds the root group again if it has lost more than half of its voters with these disks, and returns whether it has. Its last changes may

@@ -5,11 +5,13 @@
 //! - A disk is not declared lost if no other disk can take its places, unless it is being removed and only has places of a former erasure code:
 //!   nobody waits for these then. It is declared lost later if its node was drained, or if so many nodes are gone that the network is
 //!   probably the cause.
+//! - A disk that is being removed is given up once it is lost. So it is declared lost only if every object can be read without it.
 //! - Other disks take only as many places as leave clients some space ([`kept_free`]). The remaining places wait for new disks. A place
 //!   that another disk has begun to take over stays there: a third disk would have to read it from two that both lack chunks.
 //! - A disk that returns keeps the chunks that no other disk has yet ([`crate::disks::replicas`]).
 //! - A disk that fails again soon after each return is declared lost, too: it counts as gone since the first time.
 
+use crate::api::ObjectError;
 use crate::core::Core;
 use crate::map::{DiskIndex, DiskState, MappedNode, NodeIndex, NodeMap, NodeState};
 use crate::net::message::Refusal;
@@ -29,6 +31,14 @@ const NODES_PER_MISSING: usize = 3;
 const DELAY_FACTOR: u32 = 6;
 /// A disk counts as back once it has been there for this part of the time after which it is declared lost.
 const BACK_AFTER_PART: u32 = 10;
+
+/// Fails unless every object can be read without these disks.
+pub(crate) trait CheckDispensable:
+    AsyncFn(&Rc<Core>, &[DiskIndex]) -> Result<(), ObjectError>
+{
+}
+
+impl<F: AsyncFn(&Rc<Core>, &[DiskIndex]) -> Result<(), ObjectError>> CheckDispensable for F {}
 
 /// Since when disks are gone.
 pub(crate) struct GoneDisks {
@@ -65,7 +75,7 @@ impl GoneDisks {
     }
 
     /// Declares those lost that have been gone for too long, and lets others take more places of those that are lost already.
-    pub(crate) async fn declare_lost(&mut self, core: &Rc<Core>) {
+    pub(crate) async fn declare_lost(&mut self, core: &Rc<Core>, check_dispensable: &impl CheckDispensable) {
         let mut long = core.map.lost_disks();
         // One that is there, but not in use again yet, must not hold up the others.
         long.retain(|disk| !core.map.in_service(*disk));
@@ -79,7 +89,16 @@ impl GoneDisks {
             };
             long.extend(self.gone.iter().filter(is_long).map(|(disk, _)| *disk));
         }
-        for disks in replaceable(&core.map.topology(), &long) {
+        for mut disks in replaceable(&core.map.topology(), &long) {
+            let is_leaving =
+                |disk: &DiskIndex| core.map.is_draining_unavailable(*disk) && !core.map.disk(*disk).is_lost();
+            let leaving: Vec<DiskIndex> = disks.iter().copied().filter(is_leaving).collect();
+            if !leaving.is_empty() && !may_give_up(core, &leaving, check_dispensable).await {
+                disks.retain(|disk| !leaving.contains(disk));
+                if replaceable(&core.map.topology(), &disks).is_empty() {
+                    continue;
+                }
+            }
             if core.attempted("declare disks lost", "", relieve(core, &disks).await) == Some(true) {
                 // If they return, their time begins again.
                 self.gone.retain(|disk, _| !disks.contains(disk));
@@ -92,6 +111,22 @@ impl GoneDisks {
             }
         }
     }
+}
+
+/// Whether no object needs these disks, which have failed while they were being removed. If that keeps failing, `info` names the way on.
+async fn may_give_up(
+    core: &Rc<Core>,
+    disks: &[DiskIndex],
+    check_dispensable: &impl CheckDispensable,
+) -> bool {
+    let checked = check_dispensable(core, disks).await.map_err(|error| {
+        let numbers: Vec<String> = disks.iter().map(DiskIndex::to_string).collect();
+        format!(
+            "{error}; bring the disks back, or give up the objects that cannot be read: bucketsctl recover --accept-loss {}",
+            numbers.join(" ")
+        )
+    });
+    core.attempted("remove a disk that has failed", core.map.disk_name(disks[0]), checked).is_some()
 }
 
 /// Declares disks lost, and lets others take as many of their places as they have space for. False if nothing changes.

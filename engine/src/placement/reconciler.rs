@@ -8,7 +8,7 @@ use crate::map::MappedDisk;
 use crate::net::message::Refusal;
 use crate::placement::divert::Diverter;
 use crate::placement::level_sets::level_sets;
-use crate::placement::lost_disks::GoneDisks;
+use crate::placement::lost_disks::{CheckDispensable, GoneDisks};
 use crate::placement::rebalance::Rebalancer;
 use crate::times;
 use buckets_ring::id::GroupId;
@@ -19,7 +19,12 @@ use std::time::Duration;
 
 /// `heal_after`: how long a disk may be gone; `None`: only an operator declares disks lost. `rebalance_every`: how often it is compared how
 /// full the disks are; `None`: never.
-pub(crate) fn reconcile(core: &Rc<Core>, heal_after: Option<Duration>, rebalance_every: Option<Duration>) {
+pub(crate) fn reconcile(
+    core: &Rc<Core>,
+    heal_after: Option<Duration>,
+    rebalance_every: Option<Duration>,
+    check_dispensable: impl CheckDispensable + 'static,
+) {
     let mut gone = GoneDisks::new(heal_after);
     let mut diverter = Diverter::default();
     let mut rebalancer = rebalance_every.map(|every| Rebalancer::new(every, core.env.now()));
@@ -35,7 +40,7 @@ pub(crate) fn reconcile(core: &Rc<Core>, heal_after: Option<Duration>, rebalance
         let leads = || core.host.leader_term(GroupId::ROOT).is_some();
         if leads() {
             core.attempted("record the sizes of disks", "", record_sizes(core).await);
-            gone.declare_lost(core).await;
+            gone.declare_lost(core, &check_dispensable).await;
             core.attempted("spread the voters of the root group", "", spread_root(core).await);
             // Otherwise a partition that has returned from a full disk would move there again.
             if diverter.check(core).await {

@@ -39,6 +39,7 @@
 //! GET    nodes/drain?node=NAME                 -> StopCheck: whether the node may be stopped; 409 if there is no such node
 //! GET    topology                              -> TopologyMoves: what has yet to move
 //! GET    topology/file                         -> the present `topology.json`, as the disks have it
+//! GET    topology/dispensable?disks=1,2        -> 204; 409 if objects need these disks, 503 if that is not known
 //! GET    topology/new-disks                    -> NewDiskSettings, encrypted; only for root
 //! POST   topology               TopologyChange -> TopologyMoves: what moves because of the change; 409 if it is impossible
 //! POST   topology?dryRun=true   TopologyChange -> the same, and nothing is changed
@@ -107,7 +108,7 @@ pub use migration::{
     FormerServer, LeftToMigrate, LiveMigration, MIGRATED_VERSION_PATH, MIGRATIONS_PATH, MigratedVersion,
     MigrationRequest,
 };
-pub use new_disks::{ADMIT_PATH, NEW_DISK_SETTINGS_PATH, NewDiskSettings};
+pub use new_disks::{ADMIT_PATH, DISKS_PARAMETER, DISPENSABLE_PATH, NEW_DISK_SETTINGS_PATH, NewDiskSettings};
 pub use notification_targets::{NOTIFICATION_TARGETS_PATH, NotificationTargetChange, NotificationTargetInfo};
 pub use partitions::{
     GROUP_PARAMETER, GiveUpPartitions, LOST_BODIES_PARAMETER, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH,

@@ -9,6 +9,11 @@ pub const NEW_DISK_SETTINGS_PATH: &str = "/buckets/admin/v1/topology/new-disks";
 /// POST, with [`crate::NODE_PARAMETER`]: lets that node format its empty disks as the replacements of lost ones.
 pub const ADMIT_PATH: &str = "/buckets/admin/v1/nodes/admit";
 
+/// GET, with [`DISKS_PARAMETER`]: succeeds if every object can be read without these disks.
+pub const DISPENSABLE_PATH: &str = "/buckets/admin/v1/topology/dispensable";
+/// The numbers of disks, separated by commas.
+pub const DISKS_PARAMETER: &str = "disks";
+
 /// Not `Debug`, because it may contain the deployment's secret.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

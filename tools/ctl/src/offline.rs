@@ -7,6 +7,7 @@
 
 use crate::verification::Verifier;
 use buckets_admin_api::VerifyRequest;
+use buckets_engine::api::ObjectError;
 use buckets_engine::map::{INLINE_BYTES_DEFAULT, NodeMap};
 use buckets_engine::node::{self, CoreSetup, NodeOptions};
 use buckets_env::real::{self, StartError};
@@ -61,9 +62,9 @@ pub(crate) struct OfflineEngine {
     _locks: Vec<DiskLock>,
 }
 
-struct Question {
-    request: VerifyRequest,
-    answer: mpsc::SyncSender<Result<Vec<u8>, String>>,
+enum Question {
+    Verify { request: VerifyRequest, answer: mpsc::SyncSender<Result<Vec<u8>, String>> },
+    Dispensable { disks: Vec<u16>, answer: mpsc::SyncSender<Result<(), ObjectError>> },
 }
 
 impl OfflineEngine {
@@ -90,6 +91,14 @@ impl OfflineEngine {
         let Ok(()) = self.core.queues[0].send(question) else { unreachable!("every question was answered") };
     }
 
+    /// Fails unless every object can be read without these disks.
+    pub(crate) fn check_dispensable(&self, disks: &[u16]) -> Result<(), ObjectError> {
+        let (answer, answered) = mpsc::sync_channel(1);
+        self.send(Some(Question::Dispensable { disks: disks.to_vec(), answer }));
+        let Ok(answer) = answered.recv() else { unreachable!("a panic on a core ends the process") };
+        answer
+    }
+
     /// Flushes and closes the disks.
     pub(crate) fn end(self) {
         self.send(None);
@@ -102,7 +111,7 @@ impl Verifier for OfflineEngine {
 
     fn ask<T: DeserializeOwned>(&self, request: &VerifyRequest) -> Result<T, OfflineError> {
         let (answer, answered) = mpsc::sync_channel(1);
-        self.send(Some(Question { request: request.clone(), answer }));
+        self.send(Some(Question::Verify { request: request.clone(), answer }));
         let Ok(answer) = answered.recv() else { unreachable!("a panic on a core ends the process") };
         let json = answer.map_err(OfflineError::Answer)?;
         serde_json::from_slice(&json).map_err(|error| OfflineError::Answer(error.to_string()))
@@ -118,9 +127,16 @@ async fn serve(_index: usize, env: Env, setup: CoreSetup, questions: CoreReceive
     while store.ready().is_err() && env.now().since(began) < READY_MAX {
         env.sleep(READY_RETRY).await;
     }
-    while let Some(Question { request, answer }) = questions.recv().await {
-        // The sender of the question waits for this.
-        let _ = answer.send(answer_verification(&store, request).await);
+    while let Some(question) = questions.recv().await {
+        // The sender of the question waits for the answer.
+        match question {
+            Question::Verify { request, answer } => {
+                drop(answer.send(answer_verification(&store, request).await))
+            }
+            Question::Dispensable { disks, answer } => {
+                drop(answer.send(store.check_dispensable(&disks).await))
+            }
+        }
     }
     store.close().await;
 }

@@ -2,8 +2,9 @@
 //!
 //! What must hold: an older node declines them, so their senders can do without.
 
-use crate::map::NodeIndex;
+use crate::map::{DiskIndex, NodeIndex};
 use buckets_ring::id::{GroupId, ObjectId};
+use bytes::Bytes;
 
 /// A request to core 0 of a node. The reply is a [`crate::health::broken_links::LinkReport`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,7 +13,8 @@ pub(crate) enum LinkRequest {
     Compare { unreachable: Vec<NodeIndex> },
 }
 
-/// A request to the leader of a partition, from the disk in whose order its parts are rebuilt or moved. The reply is a bool: whether it was done.
+/// A request to a partition. The first three go to its leader, from the disk in whose order its parts are rebuilt or moved. Their reply is a
+/// bool: whether it was done.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PrivateRequest {
     /// Done once no rows are being added for the chunks that a new disk lacks.
@@ -21,6 +23,8 @@ pub(crate) enum PrivateRequest {
     RepairNext { group: GroupId, objects: Vec<ObjectId> },
     /// The other parts need not wait any more.
     EndRepairOrder { group: GroupId },
+    /// Asks a replica whether the parts in one page of repair rows can be read without the disks that are `gone`. The reply says where to continue.
+    CheckWithout { group: GroupId, replica: DiskIndex, gone: Vec<DiskIndex>, from: Bytes },
 }
 
 impl PrivateRequest {
@@ -28,7 +32,8 @@ impl PrivateRequest {
         match *self {
             PrivateRequest::AwaitRepairRows { group }
             | PrivateRequest::RepairNext { group, .. }
-            | PrivateRequest::EndRepairOrder { group } => group,
+            | PrivateRequest::EndRepairOrder { group }
+            | PrivateRequest::CheckWithout { group, .. } => group,
         }
     }
 }

@@ -57,6 +57,7 @@ wire! { enum PrivateRequest "request" {
     39 => AwaitRepairRows { group },
     40 => RepairNext { group, objects },
     41 => EndRepairOrder { group },
+    42 => CheckWithout { group, replica, gone, from },
 } }
 
 pub(super) const FIRST_FOR_NODE: u8 = 60;

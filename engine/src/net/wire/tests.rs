@@ -1096,6 +1096,12 @@ fn private_requests_survive_and_are_unknown_to_older_nodes() {
         PrivateRequest::AwaitRepairRows { group },
         PrivateRequest::RepairNext { group, objects: vec![OBJECT; 2] },
         PrivateRequest::EndRepairOrder { group },
+        PrivateRequest::CheckWithout {
+            group,
+            replica: 513,
+            gone: vec![514, 2],
+            from: Bytes::from_static(b"r"),
+        },
     ];
     check(&requests, encode_private, |message| match decode_any_request(message)? {
         AnyRequest::Private(request) => Ok(request),

@@ -22,6 +22,7 @@ pub(super) mod paged_scan;
 pub(super) mod rebuild;
 pub(super) mod replicas;
 pub(super) mod verify;
+mod without_disks;
 
 use super::holders::{are_all_holders, are_holders_there};
 use super::moves::check_generation;

@@ -2,6 +2,7 @@
 //!
 //! What must hold: only the rows say what is repaired. An order only changes when that happens, and ends by itself unless it is renewed.
 
+use super::without_disks;
 use crate::core::Core;
 use crate::net::message::{Answer, PrivateRequest, Refusal, Reply};
 use crate::partition::scan::read_repair;
@@ -9,22 +10,35 @@ use crate::times;
 use buckets_ring::id::{GroupId, ObjectId};
 use std::rc::Rc;
 
-/// Serves a request on any core of the leader's node.
+/// Serves a request on any core of the replica's node.
 pub(crate) async fn serve_private(core: &Rc<Core>, request: PrivateRequest) -> Answer {
-    let leader = core.leading_core(request.group()).filter(|(leader, _)| leader.node == core.map.own);
-    let (leader, _) = leader.ok_or(Refusal::NotLeader)?;
-    core.call(leader.core, async move |core| serve_as_leader(core, request).await).await?.map(Reply::Bool)
+    let group = request.group();
+    let replica = match request {
+        PrivateRequest::CheckWithout { replica, .. } => Some(replica),
+        _ => core.leading_core(group).map(|(_, leader)| leader),
+    };
+    let there =
+        replica.and_then(|disk| core.map.own_core_of_replica(group, disk)).ok_or(Refusal::NotLeader)?;
+    core.call(there, async move |core| serve_on_replica(core, request).await).await?
 }
 
-async fn serve_as_leader(core: &Rc<Core>, request: PrivateRequest) -> Result<bool, Refusal> {
-    core.lead(request.group())?;
+async fn serve_on_replica(core: &Rc<Core>, request: PrivateRequest) -> Answer {
     let repairs = &core.partitions.repairs;
     match request {
-        PrivateRequest::AwaitRepairRows { group } => Ok(!repairs.are_rows_coming(group, core.env.now())),
-        PrivateRequest::RepairNext { group, objects } => repair_next(core, group, objects).await,
+        PrivateRequest::AwaitRepairRows { group } => {
+            core.lead(group)?;
+            Ok(Reply::Bool(!repairs.are_rows_coming(group, core.env.now())))
+        }
+        PrivateRequest::RepairNext { group, objects } => {
+            repair_next(core, group, objects).await.map(Reply::Bool)
+        }
         PrivateRequest::EndRepairOrder { group } => {
+            core.lead(group)?;
             repairs.end_order(group);
-            Ok(true)
+            Ok(Reply::Bool(true))
+        }
+        PrivateRequest::CheckWithout { group, gone, from, .. } => {
+            without_disks::check_page(core, group, &gone, from).await.map(Reply::NextPage)
         }
     }
 }

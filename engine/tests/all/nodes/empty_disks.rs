@@ -17,15 +17,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const PATH: &str = "/d1";
-const OBJECTS: u64 = 10;
+pub(super) const OBJECTS: u64 = 10;
 /// Many times what an admission takes.
-const LONG: Duration = Duration::from_secs(40);
+pub(super) const LONG: Duration = Duration::from_secs(40);
 
-fn five_nodes() -> Plan {
+pub(super) fn five_nodes() -> Plan {
     Plan { nodes: 5, cores: 1, disks_per_node: 1, coding: Coding::new(3, 2).unwrap() }
 }
 
-fn content(number: u64) -> Content {
+pub(super) fn content(number: u64) -> Content {
     Content { seed: number, len: 300_000 }
 }
 
@@ -35,7 +35,7 @@ async fn fill(store: &Store) {
     }
 }
 
-async fn wipe(nodes: &Nodes, node: usize) {
+pub(super) async fn wipe(nodes: &Nodes, node: usize) {
     nodes.crash(node);
     let files = nodes.nodes[node].files(PATH);
     let env = nodes.nodes[node].env(0);
@@ -49,7 +49,7 @@ async fn wipe(nodes: &Nodes, node: usize) {
     wait.await.unwrap();
 }
 
-fn start_empty(nodes: &Nodes, node: usize) -> Arc<NodeMap> {
+pub(super) fn start_empty(nodes: &Nodes, node: usize) -> Arc<NodeMap> {
     let map = nodes.start(node).map;
     map.disks_of(map.own).for_each(|(_, disk)| disk.set_empty(true));
     map

@@ -22,6 +22,7 @@ mod many;
 mod master_keys;
 mod moved;
 mod narrow_parts;
+mod needed_disks;
 mod old_copy;
 mod pace;
 mod packs;

@@ -2,7 +2,8 @@
 
 use super::{AdminResult, CHANGE_BYTES_MAX, check_deployment, read_json};
 use buckets_admin_api::{
-    DRY_RUN_PARAMETER, NODE_PARAMETER, ScrubChange, ScrubChanged, TopologyChange, TopologyMoves,
+    DISKS_PARAMETER, DRY_RUN_PARAMETER, NODE_PARAMETER, ScrubChange, ScrubChanged, TopologyChange,
+    TopologyMoves,
 };
 use buckets_engine::api::ObjectError;
 use buckets_policy::Action;
@@ -32,6 +33,18 @@ pub(super) async fn admit(call: &Call<'_>) -> AdminResult<()> {
     let node = named_node(call)?;
     call.note_details(|| json!({ "admit": node }));
     Ok(call.store.admit_empty_disks(node).await?)
+}
+
+/// Fails unless every object can be read without the disks that the request names.
+pub(super) async fn check_dispensable(call: &Call<'_>) -> AdminResult<()> {
+    let topology = call.store.topology();
+    let known = |number: &str| number.parse().ok().filter(|number| topology.disk(*number).is_some());
+    let disks: Option<Vec<u16>> =
+        call.query(DISKS_PARAMETER).unwrap_or_default().split(',').map(known).collect();
+    let disks = disks.ok_or_else(|| {
+        Code::InvalidRequest.with_message("Name existing disks by their numbers: add ?disks=1,2.")
+    })?;
+    Ok(call.store.check_dispensable(&disks).await?)
 }
 
 /// Changes sets and disks, or says what would move because of that.

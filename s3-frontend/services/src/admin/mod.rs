@@ -48,7 +48,7 @@ use buckets_admin_api::{
     VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH,
 };
 use buckets_admin_api::{
-    ADMIT_PATH, MIGRATED_VERSION_PATH, MIGRATIONS_PATH, NEW_DISK_SETTINGS_PATH, SITES_PATH,
+    ADMIT_PATH, DISPENSABLE_PATH, MIGRATED_VERSION_PATH, MIGRATIONS_PATH, NEW_DISK_SETTINGS_PATH, SITES_PATH,
 };
 use buckets_admin_api::{FlushMode, ServerState};
 use buckets_engine::api::ObjectError;
@@ -280,6 +280,10 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             check(Action::PoolInfo)?;
             call.store.topology().to_bytes()
         }
+        (Method::Get, DISPENSABLE_PATH) => {
+            check(Action::PoolInfo)?;
+            return deployment::check_dispensable(call).await.map(|()| None);
+        }
         (Method::Get, NEW_DISK_SETTINGS_PATH) => new_disks::settings(call)?,
         (Method::Post, TOPOLOGY_PATH) => to_json(&deployment::change_topology(call, body).await?),
         (Method::Get, LOST_PARTITIONS_PATH) => to_json(&lost_partitions::list(call).await?),
@@ -353,6 +357,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             | TOPOLOGY_PATH
             | TOPOLOGY_FILE_PATH
             | NEW_DISK_SETTINGS_PATH
+            | DISPENSABLE_PATH
             | LOST_PARTITIONS_PATH
             | LOST_OBJECTS_PATH
             | PRESIGN_PATH

@@ -15,6 +15,8 @@ use std::cmp::Ordering;
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
+/// Before it gives up a disk, the server examines every part that waits for a repair.
+pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(600);
 /// How often the remaining moves are queried.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// What a node moves per second if there is no limit, for estimates: what a hard disk can write beside the requests of clients.

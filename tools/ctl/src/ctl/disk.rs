@@ -1,11 +1,12 @@
 //! `bucketsctl disk`: lists, checks, adds, removes and replaces disks.
 
 mod check;
+mod needed;
 mod replace;
 mod running;
 mod stopped;
 
-use super::change::ChangeArgs;
+use super::change::{CHECK_TIMEOUT, ChangeArgs};
 use super::describe::{self, DiskRow};
 use super::new_disks::{self, AddArgs, PrepareArgs};
 use super::watch::ViewArgs;
@@ -65,7 +66,7 @@ impl ChosenDisks {
         change: impl Fn(Vec<u16>, bool) -> TopologyChange,
         next: &str,
     ) -> Result<Exit, CtlError> {
-        let client = self.server.connect()?;
+        let client = self.server.connect()?.with_answer_timeout(CHECK_TIMEOUT);
         let info = client.info()?;
         let disks = self.disks.iter().map(|name| named(&info, name)).collect::<Result<_, _>>()?;
         self.change.make(out, &client, &change(disks, self.accept_loss), next)

@@ -5,7 +5,7 @@ mod admit;
 mod drain;
 mod name;
 
-use super::change::ChangeArgs;
+use super::change::{CHECK_TIMEOUT, ChangeArgs};
 use super::describe::{self, DiskRow};
 use super::watch::{View, ViewArgs};
 use super::{CtlError, Output, ServerArgs, or_unknown};
@@ -128,7 +128,7 @@ pub(super) fn run(command: NodeCommand, out: &mut Output<'_>) -> Result<Exit, Ct
             change.make(out, &client, &TopologyChange::LabelNode { node, labels }, "")
         }
         NodeCommand::Remove(RemoveArgs { name, accept_loss, server, change }) => {
-            let client = server.connect()?;
+            let client = server.connect()?.with_answer_timeout(CHECK_TIMEOUT);
             let info = client.info()?;
             let node = &find(&info, &name)?.name;
             let next = format!("{node} has left the deployment: stop bucketsd there");

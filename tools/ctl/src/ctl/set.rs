@@ -1,6 +1,6 @@
 //! `bucketsctl set`: adds and removes erasure sets, and changes their code and what they keep free.
 
-use super::change::ChangeArgs;
+use super::change::{CHECK_TIMEOUT, ChangeArgs};
 use super::new_disks::{self, AddArgs};
 use super::{Confirmation, CtlError, Output, ServerArgs, Switch};
 use buckets_admin_api::{AfterLoss, SetInfo, TopologyChange};
@@ -85,7 +85,12 @@ pub(super) fn run(command: SetCommand, out: &mut Output<'_>) -> Result<Exit, Ctl
         }
         SetCommand::Remove(RemoveArgs { set, server, change }) => {
             let next = "its disks were removed from the deployment and can be unplugged";
-            change.make(out, &server.connect()?, &TopologyChange::RemoveSet { set }, next)
+            change.make(
+                out,
+                &server.connect()?.with_answer_timeout(CHECK_TIMEOUT),
+                &TopologyChange::RemoveSet { set },
+                next,
+            )
         }
         SetCommand::Reserve(args) => keep_reserve(args, out),
     }

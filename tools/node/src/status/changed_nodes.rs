@@ -5,6 +5,8 @@ use crate::text::escape::shell_word;
 use buckets_admin_api::{Concern, Severity};
 use buckets_engine::map::{MappedNode, NodeIndex, NodeMap, NodeState};
 
+pub(super) const ADMIT_COMMAND: &str = "bucketsctl node admit";
+
 pub(super) fn concerns(map: &NodeMap) -> Vec<Concern> {
     let named = map.nodes().filter(|(_, node)| !node.name.is_empty());
     named.flat_map(|(index, node)| [of_empty_disks(map, index), of_address(node)]).flatten().collect()
@@ -18,7 +20,7 @@ fn of_empty_disks(map: &NodeMap, index: NodeIndex) -> Option<Concern> {
     }
     let title = format!("node {} waits with {}", node.name, count(empty, "empty disk"));
     let detail = "if its disks are only not mounted, mount them; if they are lost, admit the empty ones, and their data is rebuilt";
-    let command = Some(format!("bucketsctl node admit {}", shell_word(&node.name)));
+    let command = Some(format!("{ADMIT_COMMAND} {}", shell_word(&node.name)));
     Some(Concern { command, ..concern(Severity::Warning, title, detail) })
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod last_answer;
 mod master_key;
 pub(crate) mod metrics;
 pub(crate) mod minio_metrics;
+mod needed_disks;
 pub(crate) mod node_admin;
 pub(crate) mod partitions;
 pub(crate) mod server_info;

@@ -8,7 +8,7 @@ use crate::status::metrics::{
 };
 use crate::status::minio_metrics::MinioMetrics;
 use crate::status::server_info::{awaits_only_leaders, disk_usages, server_info};
-use crate::status::{attention, broken_links, changed_nodes, master_key, stop_check, workers};
+use crate::status::{attention, broken_links, changed_nodes, master_key, needed_disks, stop_check, workers};
 use crate::topology::{change, recode};
 use crate::volume::{FormerVolume, Volume};
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -231,6 +231,7 @@ impl NodeAdmin for StoreAdmin {
             let mut info = attention::explained(ServerInfo { verdict, not_ready, moves_wait_until, ..info });
             broken_links::explain(&mut info, &links);
             info.attention.extend(changed_nodes::concerns(&self.options.map));
+            needed_disks::correct_advice(&self.store, &self.options.map, &mut info.attention).await;
             info.attention.sort_by_key(|concern| concern.severity);
             if let Some(volume) = &self.options.volume {
                 volume.refresh_audit(&self.store).await;
@@ -373,6 +374,9 @@ impl NodeAdmin for StoreAdmin {
             let missing = numbers(|state| !state.is_in_service());
             change::check_given_up(&change, &self.store.topology(), &silent)
                 .map_err(ObjectError::Conflict)?;
+            let given_up = change::given_up(&change, &self.store.topology(), &missing);
+            let checked = self.store.check_dispensable(&given_up).await;
+            checked.map_err(|error| ObjectError::Conflict(change::with_way_on(&change, error)))?;
             if let TopologyChange::LoseDisks { disks, accept_loss: true } = &change
                 && !is_dry_run
             {

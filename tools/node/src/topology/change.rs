@@ -6,6 +6,7 @@ use crate::topology::recode::{FULL_PERCENT_MAX, recoded_sets};
 use buckets_admin_api::{
     AddedDisk, DiskMoves, DomainFailures, NodeFailures, Outcome, Placements, TopologyChange, TopologyMoves,
 };
+use buckets_engine::api::ObjectError;
 use buckets_engine::report::Fullness;
 use buckets_engine::reserve::{DiskUsage, lacking_bytes};
 use buckets_env::DiskSpace;
@@ -284,6 +285,47 @@ pub(crate) fn check_given_up(
         }
         _ => Ok(()),
     }
+}
+
+/// The disks that a change gives up without an accepted loss, and whose chunks therefore have to be counted. `missing`: the disks out of service.
+/// Others are emptied before they leave.
+pub(crate) fn given_up(
+    change: &TopologyChange,
+    topology: &TopologyJson,
+    missing: &BTreeSet<u16>,
+) -> Vec<u16> {
+    let is_given_up = |set: usize, disk: &TopologyDisk| {
+        let is_missing = missing.contains(&disk.number);
+        match change {
+            TopologyChange::LoseDisks { disks, accept_loss: false } => {
+                disks.contains(&disk.number) && is_missing && !disk.is_lost
+            }
+            TopologyChange::RemoveDisks { disks, accept_loss: false } => {
+                disks.contains(&disk.number) && (is_missing || disk.is_lost)
+            }
+            TopologyChange::RemoveSet { set: removed } => {
+                set == usize::from(*removed) && (is_missing || disk.is_lost)
+            }
+            _ => false,
+        }
+    };
+    topology.disks().filter(|(set, _, disk)| is_given_up(*set, disk)).map(|(.., disk)| disk.number).collect()
+}
+
+/// The refusal of a change, if objects may need the disks that it gives up.
+pub(crate) fn with_way_on(change: &TopologyChange, error: ObjectError) -> String {
+    let why = match error {
+        ObjectError::Conflict(why) | ObjectError::Unavailable(why) => why,
+        other => other.to_string(),
+    };
+    let way = match change {
+        TopologyChange::RemoveSet { .. } => "first replace or remove them",
+        _ => "repeat the command",
+    };
+    format!(
+        "{why}: bring back the disks that are out of service, or try again when the repairs have ended. If the disks are permanently lost, \
+         {way} with --accept-loss to give up the objects that cannot be read"
+    )
 }
 
 /// Fails if some objects may not be readable without the disks that are `gone`. Those that are `silent` may come back, but do not count either.

@@ -7,6 +7,7 @@ use super::super::target::OwnDisks;
 use super::super::{
     AccessArgs, CtlError, FastDeviceArgs, Output, OwnDisksArgs, first_files, or_unknown, own_disks,
 };
+use super::needed;
 use super::running::Running;
 use super::stopped::Stopped;
 use buckets_admin_api::{DiskCondition, DiskInfo, NewDiskSettings, ServerInfo, TopologyMoves};
@@ -232,10 +233,17 @@ pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
     plans.iter().try_for_each(|plan| plan.check_level(plan.topology.level))?;
     match (&running, &stopped) {
         _ if args.accept_loss => {}
-        (Ok(Running { topology, info, .. }), _) => {
-            check_given_up(topology, &silent_disks(topology, info), &plans)?
+        (Ok(running), _) => {
+            let silent = silent_disks(&running.topology, &running.info);
+            let lost = given_up(&running.topology, &silent, &plans)?;
+            if !lost.is_empty() {
+                needed::ask_running(running, &lost, &silent)?;
+            }
         }
-        (_, Some(Stopped { topology, silent })) => check_given_up(topology, silent, &plans)?,
+        (_, Some(stopped)) => {
+            let lost = given_up(&stopped.topology, &stopped.silent, &plans)?;
+            needed::ask_stopped(stopped, &lost, args.dry_run)?;
+        }
         (Err(why), None) => {
             return Err(CtlError::Other(format!(
                 "nothing was replaced, because no node could be asked whether objects still need the lost disks ({why}); name a running \
@@ -331,17 +339,19 @@ fn check_lost(topology: &TopologyJson, endpoint: &Endpoint, lost: DiskUuid) -> R
     )))
 }
 
-/// Fails if some objects may not be readable without the disks that are to be replaced.
-fn check_given_up(
+/// The numbers of the disks that are to be replaced. Fails if too few others are left.
+fn given_up(
     topology: &TopologyJson,
     silent: &BTreeSet<u16>,
     plans: &[FormatPlan],
-) -> Result<(), CtlError> {
+) -> Result<Vec<u16>, CtlError> {
     let planned = plans.iter().flat_map(|plan| &plan.disks);
     let lost: BTreeSet<DiskUuid> = planned.filter_map(|disk| disk.format.replaces).collect();
     let lost = topology.disks().filter(|(.., disk)| lost.contains(&disk.uuid)).map(|(.., disk)| disk.number);
-    check_readable(topology, &lost.collect::<Vec<_>>(), silent)
-        .map_err(|why| CtlError::Other(format!("nothing was replaced: {why}")))
+    let lost: Vec<u16> = lost.collect();
+    check_readable(topology, &lost, silent)
+        .map_err(|why| CtlError::Other(format!("nothing was replaced: {why}")))?;
+    Ok(lost)
 }
 
 /// The disks that cannot be read, or may lack any of their chunks. Others that are being rebuilt lack only what the topology says.

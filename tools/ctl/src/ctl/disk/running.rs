@@ -11,7 +11,7 @@ use buckets_tools_node::local_disks::{self, format_on, topology_on};
 use std::collections::BTreeSet;
 
 pub(super) struct Running {
-    client: AdminClient,
+    pub(super) client: AdminClient,
     pub(super) topology: TopologyJson,
     pub(super) info: ServerInfo,
 }

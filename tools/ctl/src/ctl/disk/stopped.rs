@@ -7,6 +7,7 @@ use buckets_tools_node::local_disks::{self, DiskLock, system_dir};
 use std::collections::BTreeSet;
 
 pub(super) struct Stopped {
+    pub(super) disks: Vec<Endpoint>,
     pub(super) topology: TopologyJson,
     /// The disks that are not there, or may lack any of their chunks.
     pub(super) silent: BTreeSet<u16>,
@@ -26,6 +27,6 @@ impl Stopped {
             members.iter().filter(|member| is_complete(&member.endpoint)).map(|member| member.disk).collect();
         let silent = topology.disks().filter(|(.., disk)| !complete.contains(&disk.uuid));
         let silent = silent.map(|(.., disk)| disk.number).collect();
-        Some(Stopped { topology, silent })
+        Some(Stopped { disks: members.into_iter().map(|member| member.endpoint).collect(), topology, silent })
     }
 }

@@ -1,5 +1,6 @@
 //! `bucketsctl node admit`: lets a running node format its empty disks as the replacements of lost ones.
 
+use super::super::change::CHECK_TIMEOUT;
 use super::super::{CtlError, Output, ServerArgs};
 use super::find;
 use buckets_admin_api::{ADMIT_PATH, NODE_PARAMETER};
@@ -21,7 +22,7 @@ struct Admitted<'a> {
 }
 
 pub(super) fn admit(args: AdmitArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
-    let client = args.server.connect()?;
+    let client = args.server.connect()?.with_answer_timeout(CHECK_TIMEOUT);
     let info = client.info()?;
     let node = find(&info, &args.name)?.name.as_str();
     client.send("POST", ADMIT_PATH, &[(NODE_PARAMETER, node)], b"")?;

@@ -1,0 +1,141 @@
+//! Finds out whether disks can be given up without losing an object.
+//!
+//! Counting disks is not enough: a write may have reached only one disk more than a read needs, and readers find chunks damaged.
+//!
+//! What must hold: disks are dispensable only if the topology leaves enough others, and each partition that may have chunks on them has confirmed
+//! that its parts with queued repairs can be read without them. A partition that does not answer confirms nothing.
+
+use crate::api::ObjectError;
+use crate::core::Core;
+use crate::disks::rebuild::are_repairs_pending;
+use crate::map::{DiskIndex, DiskState, NodeMap};
+use crate::net::message::{PrivateRequest, Refusal, Reply};
+use crate::partition;
+use crate::records::rows;
+use crate::times;
+use buckets_ring::id::GroupId;
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+/// Partitions that are asked at the same time.
+const ASKED_AT_ONCE: usize = 16;
+
+/// Fails with `Conflict` if objects need one of the disks that are `gone`, and with `Unavailable` if that is not known. Other disks that are out of
+/// service may come back, but do not count either.
+pub(crate) async fn check(core: &Rc<Core>, gone: &[DiskIndex]) -> Result<(), ObjectError> {
+    check_topology(&core.map, gone).map_err(ObjectError::Conflict)?;
+    let groups = groups_with_chunks(&core.map, gone);
+    let answers = stream::iter(groups).map(async |group| (group, check_group(core, group, gone).await));
+    let mut answers = answers.buffer_unordered(ASKED_AT_ONCE);
+    while let Some((group, answer)) = answers.next().await {
+        match answer {
+            Ok(()) => {}
+            Err(Refusal::Object(needed @ ObjectError::Conflict(_))) => return Err(needed),
+            Err(refusal) => {
+                let why =
+                    format!("it is not known whether the objects of {group} need these disks ({refusal})");
+                return Err(ObjectError::Unavailable(why));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Why [`check`] has failed, as a part of a sentence.
+pub(crate) fn reason(error: ObjectError) -> String {
+    match error {
+        ObjectError::Conflict(why) | ObjectError::Unavailable(why) => why,
+        other => other.to_string(),
+    }
+}
+
+/// The part of [`check`] that asks nobody.
+pub(crate) fn check_topology(map: &NodeMap, gone: &[DiskIndex]) -> Result<(), String> {
+    let silent =
+        map.disks().filter(|(_, disk)| !matches!(disk.state(), DiskState::InService | DiskState::ReadOnly));
+    let silent = silent.map(|(index, _)| index).collect();
+    match map.topology().shortage_without(gone, &silent) {
+        Some((left, needed)) => Err(format!(
+            "some objects would have {left} of their disks left, and {needed} are needed to read them"
+        )),
+        None => Ok(()),
+    }
+}
+
+/// A disk that was declared lost may have chunks of any partition of its set: it may have stood in for another disk.
+fn groups_with_chunks(map: &NodeMap, gone: &[DiskIndex]) -> BTreeSet<GroupId> {
+    let lost = map.lost_disks().into_iter().filter(|disk| gone.contains(disk));
+    let sets: BTreeSet<u16> = lost.map(|disk| map.disk(disk).set).collect();
+    let disks = map.disks().filter(|(index, disk)| gone.contains(index) || sets.contains(&disk.set));
+    disks.flat_map(|(index, _)| map.partitions_with_chunks_on(index)).collect()
+}
+
+async fn check_group(core: &Rc<Core>, group: GroupId, gone: &[DiskIndex]) -> Result<(), Refusal> {
+    let mut next = Some(rows::all_repairs().start);
+    let mut answered_at = core.env.now();
+    while let Some(from) = next.clone() {
+        match ask_voters(core, group, gone, from).await {
+            Ok(following) => (next, answered_at) = (following, core.env.now()),
+            Err(refusal @ Refusal::Object(ObjectError::Conflict(_) | ObjectError::Internal(_))) => {
+                return Err(refusal);
+            }
+            // An older node declines the request. It can still say that no other disk lacks a chunk.
+            Err(Refusal::Overloaded) if are_others_complete(core, group, gone).await => return Ok(()),
+            Err(refusal) if core.env.now().since(answered_at) >= times::RETRY => return Err(refusal),
+            Err(_) => core.env.sleep(times::POLL_FOR_OPERATORS).await,
+        }
+    }
+    Ok(())
+}
+
+/// Asks the known leader for one page, and then the other voters: without a majority, one of them has the newest log.
+async fn ask_voters(
+    core: &Rc<Core>,
+    group: GroupId,
+    gone: &[DiskIndex],
+    from: Bytes,
+) -> Result<Option<Bytes>, Refusal> {
+    let leader = core.leading_core(group).map(|(_, disk)| disk);
+    let mut voters = core.map.possible_voters(group);
+    voters.sort_by_key(|voter| Some(*voter) != leader);
+    let mut failure = Refusal::NotLeader;
+    for replica in voters {
+        let Some(to) = core.map.core_of_replica(group, replica) else { continue };
+        let request =
+            PrivateRequest::CheckWithout { group, replica, gone: gone.to_vec(), from: from.clone() };
+        let answer = match to.node == core.map.own {
+            // The replica's disk may hang.
+            true => {
+                let answer = partition::serve_private(core, request);
+                core.env.timeout(times::REQUEST_TIMEOUT, answer).await.unwrap_or(Err(Refusal::Unknown))
+            }
+            false => core.nodes.send_private(to, &request, times::REQUEST_TIMEOUT).await,
+        };
+        match answer {
+            Ok(Reply::NextPage(next)) => return Ok(next),
+            Err(refusal @ Refusal::Object(ObjectError::Conflict(_) | ObjectError::Internal(_))) => {
+                return Err(refusal);
+            }
+            Err(Refusal::Overloaded) if leader.is_none_or(|leader| leader == replica) => {
+                failure = Refusal::Overloaded;
+            }
+            Ok(_) | Err(_) => {}
+        }
+    }
+    Err(failure)
+}
+
+/// Whether the partition confirms that no repair is queued for a disk that stays.
+async fn are_others_complete(core: &Rc<Core>, group: GroupId, gone: &[DiskIndex]) -> bool {
+    let places = core.map.places(group.as_partition().unwrap_or_default());
+    let others = places.map(|(_, place)| place.disk).filter(|disk| !gone.contains(disk));
+    let others: Vec<DiskIndex> = others.filter(|disk| core.map.is_readable(*disk)).collect();
+    for other in others {
+        if are_repairs_pending(core, group, other).await {
+            return false;
+        }
+    }
+    true
+}

@@ -1,0 +1,84 @@
+//! Finds out whether the parts that lack chunks can be read without some disks. This is the partition's side of [`crate::disks::dispensable`].
+//!
+//! What must hold:
+//! - Only parts with a repair row are examined. Every other part has a chunk at each of its places, so the topology answers for it.
+//! - A chunk counts only if a disk that stays says that it has it, and no reader has found it damaged.
+//! - A record that cannot be decoded is an error, because its part may need any disk.
+
+use crate::api::ObjectError;
+use crate::chunk::find_chunks;
+use crate::core::Core;
+use crate::map::DiskIndex;
+use crate::net::message::{ReadFrom, Refusal};
+use crate::partition::references;
+use crate::partition::scan::{decoded, next_row};
+use crate::records::manifest::{Part, Placement, RepairRecord};
+use crate::records::rows;
+use buckets_ring::id::GroupId;
+use bytes::Bytes;
+use std::ops::Bound;
+use std::rc::Rc;
+
+/// Examines one page of repair rows, and returns where to continue. Fails with `Conflict` if a part needs one of the disks that are `gone`.
+/// Without a majority, the replica with the newest log answers.
+pub(super) async fn check_page(
+    core: &Rc<Core>,
+    group: GroupId,
+    gone: &[DiskIndex],
+    from: Bytes,
+) -> Result<Option<Bytes>, Refusal> {
+    let without_majority = !core.map.voters_in_service(group).are_majority();
+    let view = core.read_view(group, &ReadFrom::leader_or_newest_log(without_majority)).await?;
+    let all = rows::all_repairs();
+    let mut scan = view.scan(Bound::Included(from.max(all.start)), Bound::Excluded(all.end));
+    let (mut page, mut next) = (Vec::new(), None);
+    while let Some((row, record)) = next_row(core, group, &mut scan).await? {
+        if page.len() == core.limits.page_rows_max {
+            next = Some(row);
+            break;
+        }
+        let object = rows::parse_part_of(&row);
+        let object = object.ok_or_else(|| ObjectError::Internal("the row of a repair is damaged".into()))?;
+        page.push((object, decoded(RepairRecord::decode(&record))?));
+    }
+    drop(scan);
+    // A lost disk may have chunks of places that the topology no longer connects with it.
+    let is_any_lost = core.map.lost_disks().iter().any(|disk| gone.contains(disk));
+    let mut parts: Vec<(Part, u32)> = Vec::new();
+    for (object, record) in page {
+        core.env.yield_if_needed().await;
+        let _latches = references::lock(core, group, &record.owner).await;
+        let found = references::find_with_chunks(core, &view, group, &record.owner, object).await?;
+        let Some((_, part)) = found else { continue };
+        if is_any_lost || chunks_on(core, &part.placement, |disk| gone.contains(&disk)) != 0 {
+            let damaged = if record.is_damaged { record.bad_chunks } else { 0 };
+            let is_leaving = |disk| gone.contains(&disk) && core.map.is_readable(disk);
+            let excluded = damaged | chunks_on(core, &part.placement, is_leaving);
+            parts.push((part, excluded));
+        }
+    }
+    let found = find_chunks(core, parts.iter().map(|(part, _)| part)).await;
+    for ((part, excluded), chunks) in parts.iter().zip(found) {
+        let (left, needed) = ((chunks.present & !excluded).count_ones(), part.placement.k);
+        if left < needed.into() {
+            let why = format!(
+                "some objects would have {left} of their chunks left, and {needed} are needed to read them"
+            );
+            return Err(ObjectError::Conflict(why).into());
+        }
+    }
+    Ok(next)
+}
+
+/// The written chunks of a part whose places are on the selected disks, or move away from them. Bit `i` is chunk `i`.
+fn chunks_on(core: &Core, placement: &Placement, is_selected: impl Fn(DiskIndex) -> bool) -> u32 {
+    let mut chunks = 0;
+    for (number, place) in placement.disks.iter().enumerate() {
+        let Some(place) = core.map.place(placement.partition, *place) else { continue };
+        let from = place.moving.and_then(|moving| moving.from);
+        if is_selected(place.disk) || from.is_some_and(&is_selected) {
+            chunks |= 1 << number;
+        }
+    }
+    chunks & !placement.missing
+}

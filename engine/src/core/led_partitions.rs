@@ -39,7 +39,11 @@ pub(crate) struct LedPartitions {
     pub(crate) slow_commits: SlowCommits,
     pub(crate) progress: Progress,
     pub(crate) damaged_records: DamagedRecords,
+    pub(crate) damaged_rows: RefCell<BTreeMap<GroupId, DamagedRows>>,
 }
+
+/// Rows that background work keeps because it cannot decode them, each with what it is about and the hash of its value.
+pub(crate) type DamagedRows = BTreeMap<Bytes, (&'static str, u64)>;
 
 /// The rows of damaged records that scans have met, with their partitions, and when that was last.
 #[derive(Default)]
@@ -110,6 +114,7 @@ impl LedPartitions {
             slow_commits: SlowCommits::default(),
             progress: Progress::default(),
             damaged_records: DamagedRecords::default(),
+            damaged_rows: RefCell::default(),
         }
     }
 

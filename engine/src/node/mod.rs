@@ -321,6 +321,7 @@ fn start_maintenance(core: &Rc<Core>, options: &NodeOptions, hanging: HangingDis
     partition::join_parts(core, options.pack_after.unwrap_or(times::REWRITE_INTERVAL_MAX));
     partition::deduplicate(core, options.pack_after.unwrap_or(times::REWRITE_INTERVAL_MAX));
     partition::tidy_shared_bodies(core);
+    partition::report_damaged_rows(core);
     partition::relocate_bodies(core);
     crate::object::maintain_remotes(core);
     root::snapshots::follow_schedules(core);

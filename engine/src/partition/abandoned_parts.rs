@@ -3,9 +3,10 @@
 //! What must hold: once a part was reported as unreferenced, no record can refer to it. Its writer may only have been
 //! paused (a virtual machine that was not scheduled), and would otherwise commit a manifest whose chunks are removed.
 
+use super::damaged_rows::note_kept;
 use super::lock_clock::are_ages_known;
 use super::references;
-use super::scan::{forget, read_row};
+use super::scan::{forget, read_record, read_row};
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::core::groups::Lead;
@@ -36,8 +37,7 @@ pub(super) async fn abandon_if_unreferenced(
     // A borrowed part that is garbage may still have readers. Its loan ends after them.
     let is_borrowed = |part: &BodyPart| part.borrowed().is_some_and(|part| part.loan == object);
     for row in [owner.version, object].map(rows::garbage) {
-        let garbage =
-            read_row(core, &lead.view, group, &row).await?.and_then(|row| GarbageRecord::decode(&row).ok());
+        let garbage = read_record(core, &lead.view, group, &row, GarbageRecord::decode).await?;
         if garbage.is_some_and(|garbage| garbage.parts.iter().any(is_borrowed)) {
             return Ok(PartUse::Referenced);
         }
@@ -98,7 +98,12 @@ pub(super) async fn delete_old_abandoned(core: &Rc<Core>, group: GroupId) -> Res
     }
     let now = core.wall_unix_ms();
     // A damaged row stays: its writer may still be paused.
-    let noted_at = |value: &[u8]| decode_number("abandoned part", value).unwrap_or(now);
-    forget(core, group, rows::all_abandoned(), |value| now.saturating_sub(noted_at(value)) >= FORGET_AFTER_MS)
-        .await
+    let is_old = |row: &[u8], value: &[u8]| match decode_number("abandoned part", value) {
+        Ok(noted_at) => now.saturating_sub(noted_at) >= FORGET_AFTER_MS,
+        Err(_) => {
+            note_kept(core, group, "an abandoned part", row, value);
+            false
+        }
+    };
+    forget(core, group, rows::all_abandoned(), is_old).await
 }

@@ -12,7 +12,7 @@
 
 use super::proposal::check_placement;
 use super::references::{self, OnDamage, Page};
-use super::scan::{parts_in, read_record, read_repair, read_row};
+use super::scan::{parts_in, read_repair, read_row};
 use crate::api::ObjectError;
 use crate::chunk::chunk_sizes;
 use crate::core::Core;
@@ -58,7 +58,12 @@ pub(crate) async fn record_generation(
 
 async fn recorded_generation(core: &Rc<Core>, lead: &Lead, group: GroupId) -> Result<u64, Refusal> {
     let row = read_row(core, &lead.view, group, &rows::known_generation()).await?;
-    Ok(row.and_then(|row| decode_number("generation", &row).ok()).unwrap_or(0))
+    match row.map(|row| decode_number("generation", &row)) {
+        Some(Ok(generation)) => Ok(generation),
+        // It may have named any topology, but none that is newer than the root group's. The next move replaces the row.
+        Some(Err(_)) => Ok(Box::pin(core.refresh_root()).await.map(|()| 0)?),
+        None => Ok(0),
+    }
 }
 
 /// Fails if an earlier leader knew a newer topology than this node.
@@ -178,7 +183,9 @@ async fn check_garbage(
     let mut moved = Vec::new();
     for object in objects {
         let row = rows::garbage(object);
-        let garbage = read_record(core, &lead.view, group, &row, GarbageRecord::decode).await?;
+        // A damaged row stays for ever. The former disk keeps its chunks, and the move does not wait for them.
+        let garbage = read_row(core, &lead.view, group, &row).await?;
+        let garbage = garbage.and_then(|record| GarbageRecord::decode(&record).ok());
         let parts = garbage.iter().flat_map(|garbage| garbage.parts.iter().filter_map(BodyPart::own));
         moved.extend(parts.filter_map(&moved_chunk).map(|chunk| (object, chunk)));
     }

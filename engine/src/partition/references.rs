@@ -297,15 +297,19 @@ async fn uploads_page(
         if rows == PAGE_ROWS_MAX || page.parts.len() >= PAGE_PARTS_MAX {
             return Ok(Page { next: Some(row), ..page });
         }
-        let upload = rows::parse_upload(&row);
-        if let (Some(bucket), Some((key, upload))) = (rows::parse_bucket(&row), upload)
-            && let Ok(key) = String::from_utf8(key)
-        {
+        let upload = rows::parse_upload(&row).and_then(|(key, upload)| {
+            Some((rows::parse_bucket(&row)?, String::from_utf8(key).ok()?, upload))
+        });
+        let upload = upload.ok_or(BadRecord::ROW_KEY);
+        if let Some((bucket, key, upload)) = on_damage.check(core, group, &row, upload, &mut page.damaged)? {
             let first = rows::part(bucket, upload, if row == start { start_number } else { 0 });
             let last = rows::part(bucket, upload, u16::MAX);
             let mut of_upload = lead.view.scan(Bound::Included(first), Bound::Included(last));
             while let Some((part_row, record)) = next_row(core, group, &mut of_upload).await? {
-                let Some(number) = rows::parse_part(&part_row) else { continue };
+                let number = rows::parse_part(&part_row).ok_or(BadRecord::ROW_KEY);
+                let Some(number) = on_damage.check(core, group, &part_row, number, &mut page.damaged)? else {
+                    continue;
+                };
                 if page.parts.len() >= PAGE_PARTS_MAX {
                     return Ok(Page { next: Some(rows::within_upload(&row, number)), ..page });
                 }
@@ -350,7 +354,10 @@ async fn versions_page(
         };
         page.bytes += manifest.size;
         let key = key(&row).and_then(|key| String::from_utf8(key).ok());
-        let (Some(bucket), Some(key)) = (rows::parse_bucket(&row), key) else { continue };
+        let name = rows::parse_bucket(&row).zip(key).ok_or(BadRecord::ROW_KEY);
+        let Some((bucket, key)) = on_damage.check(core, group, &row, name, &mut page.damaged)? else {
+            continue;
+        };
         for part in manifest.own_parts().filter(|part| wanted(part)) {
             let owner = ChunkOwner { bucket, key: key.clone(), version: manifest.object, upload: None };
             page.parts.push((owner, part.clone()));

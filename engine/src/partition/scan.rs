@@ -149,12 +149,12 @@ pub(super) async fn count_rows(
     Ok(found)
 }
 
-/// Removes outdated rows of a range. If they exceed one proposal, the next call removes the rest.
+/// Removes outdated rows of a range: `is_old` gets each row and its value. If they exceed one proposal, the next call removes the rest.
 pub(super) async fn forget(
     core: &Rc<Core>,
     group: GroupId,
     rows: Range<Bytes>,
-    is_old: impl Fn(&[u8]) -> bool,
+    is_old: impl Fn(&[u8], &[u8]) -> bool,
 ) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     let mut scan = lead.view.scan(Bound::Included(rows.start), Bound::Excluded(rows.end));
@@ -162,7 +162,7 @@ pub(super) async fn forget(
     while batch.bytes() < core.limits.proposal_bytes
         && let Some((row, value)) = next_row(core, group, &mut scan).await?
     {
-        if is_old(&value) {
+        if is_old(&row, &value) {
             batch.delete(row);
         }
         core.env.yield_if_needed().await;

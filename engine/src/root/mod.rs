@@ -206,10 +206,9 @@ async fn get_document(
     let view = core.read_view(GroupId::ROOT, &ReadFrom::leader_or_newest_log(without_majority)).await?;
     let get = async |row: Bytes| core.unless_deposed(GroupId::ROOT, pin!(view.get(&row))).await;
     let record = get(rows::root_bucket(name)).await?;
-    if record
-        .and_then(|record| records::decode_bucket(name, &record).ok())
-        .is_none_or(|bucket| bucket.info.id != id)
-    {
+    let bucket = record.map(|record| records::decode_bucket(name, &record)).transpose();
+    let bucket = bucket.map_err(|bad| ObjectError::Internal(bad.to_string()))?;
+    if bucket.is_none_or(|bucket| bucket.info.id != id) {
         return Err(ObjectError::NoSuchBucket.into());
     }
     Ok(Document(get(rows::bucket_document(id, document.code())).await?))

@@ -164,9 +164,9 @@ fn everything_else_is_cleaned_up() {
         stop(&store, &cluster).await;
     });
     node.crash();
-    // An upload of each bucket, a small body, and a rename.
+    // An upload of each bucket, a small body, a rename, and a garbage row.
     let left = [b"u", b"i", b"Y", b"g", b"y"].map(|kind| count_rows(&node, layout, kind));
-    assert_eq!(left, [3, 1, 1, 0, 0].map(|rows| 2 * rows));
+    assert_eq!(left, [3, 1, 1, 1, 0].map(|rows| 2 * rows));
 }
 
 #[test]

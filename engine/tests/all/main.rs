@@ -13,6 +13,7 @@ mod compression;
 mod damaged_disks;
 mod damaged_records;
 mod damaged_renames;
+mod damaged_rows;
 mod events;
 mod faults;
 mod hard_disks;

@@ -13,6 +13,7 @@ use crate::core::groups::Lead;
 use crate::core::pace::{Class, Pacer};
 use crate::net::message::Refusal;
 use crate::partition::bucket::state_of;
+use crate::partition::damaged_rows::note_kept;
 use crate::partition::latch;
 use crate::partition::proposal::Proposal;
 use crate::partition::rewrite::deduplication;
@@ -117,7 +118,7 @@ async fn scan_page(
     proposal.commit(core, group, lead.term).await.map(|()| next)
 }
 
-/// Removes those of these rows `I` that all sites know of.
+/// Removes those of these rows `I` that all sites know of, or all of them if there are no other sites.
 async fn forget_removals(
     core: &Rc<Core>,
     lead: &Lead,
@@ -125,8 +126,16 @@ async fn forget_removals(
     settings: &BucketSettings,
     mut page: Vec<Row>,
 ) -> Result<(), Refusal> {
-    let before = settings.sites().map_or(u64::MAX, |sites| sites.forgets_before_unix_ms);
-    page.retain(|(_, record)| RemovedVersion::decode(record).map_or(0, |removed| removed.unix_ms) < before);
+    if let Some(sites) = settings.sites() {
+        page.retain(|(row, record)| match RemovedVersion::decode(record) {
+            Ok(removed) => removed.unix_ms < sites.forgets_before_unix_ms,
+            // Without it, another site could bring the version back.
+            Err(_) => {
+                note_kept(core, group, "a deleted version", row, record);
+                false
+            }
+        });
+    }
     let keys: BTreeSet<_> = page.iter().filter_map(|(row, _)| rows::parse_key(row)).collect();
     let mut latches = Vec::new();
     // In the order in which deletions take them.
@@ -187,8 +196,10 @@ async fn forget_empty_sums(
     let start = Bound::Included(rows::preserved_sums(bucket, Epoch::FIRST));
     let end = rows::preserved_sums(bucket, in_use);
     for (row, sums) in read_rows(core, lead, group, start, &end, usize::MAX).await? {
-        if parse_sums(&sums).is_none_or(|[objects, ..]| objects == 0) {
-            batch.delete(row);
+        match parse_sums(&sums) {
+            Some([0, ..]) => batch.delete(row),
+            Some(_) => {}
+            None => note_kept(core, group, "the usage of snapshots", &row, &sums),
         }
     }
     Ok(())

@@ -3,7 +3,8 @@
 //! What must hold: a chunk is removed only after the batch that names it as garbage is committed, and after readers had
 //! time to ask to keep it ([`crate::partition::retain_reads`]). This time starts again with each leader, which does not know what earlier
 //! leaders were asked to keep. A leader that was deposed without knowing it removes nothing. A garbage row is removed only
-//! after every disk has removed its chunks. If that fails, it is retried, also by later leaders.
+//! after every disk has removed its chunks. If that fails, it is retried, also by later leaders. A row that cannot be decoded stays, and
+//! so do its chunks.
 
 use super::stale_uploads::{CLEAN_UP, clean_up_removed_buckets};
 use crate::chunk::drop_part;
@@ -13,6 +14,7 @@ use crate::core::groups::Lead;
 use crate::net::message::{Refusal, partition_op};
 use crate::partition::abandoned_parts::delete_old_abandoned;
 use crate::partition::borrowing::{self, Silent};
+use crate::partition::damaged_rows::note_kept;
 use crate::partition::ops::multipart::forget_completed;
 use crate::partition::references::OnDamage;
 use crate::partition::scan::{Walk, decoded, next_row, parts_in, read_row};
@@ -123,7 +125,7 @@ pub(in crate::partition) async fn page(
     Ok((parts, None))
 }
 
-/// Removes the chunks that these rows name, which have waited in `term` until `now`. Returns whether that worked for all rows.
+/// Removes the chunks that these rows name, which have waited in `term` until `now`. Returns whether no intact row is left.
 /// Requests of readers count as they were at `now`: they may have expired since only because the node was stopped.
 async fn free(
     core: &Rc<Core>,
@@ -145,9 +147,13 @@ async fn free(
     let mut freed = freed.buffer_unordered(ROWS_AT_ONCE);
     let mut batch = WriteBatch::new();
     while let Some(row) = freed.next().await {
-        if let Some(row) = row? {
-            batch.delete(row);
-            left -= 1;
+        match row? {
+            Freed::All(row) => {
+                batch.delete(row);
+                left -= 1;
+            }
+            Freed::Damaged => left -= 1,
+            Freed::NotNow => {}
         }
         if batch.len() >= PROPOSAL_ROWS_MAX {
             core.propose(group, lead.term, std::mem::take(&mut batch)).await?;
@@ -159,7 +165,16 @@ async fn free(
     Ok(left == 0)
 }
 
-/// Removes the chunks that a row names, unless readers needed them at `now`. Returns the row if all are removed.
+/// What has become of the chunks of a row.
+enum Freed {
+    /// This row can be removed.
+    All(Bytes),
+    NotNow,
+    /// The row cannot be decoded.
+    Damaged,
+}
+
+/// Removes the chunks that a row names, unless readers needed them at `now`.
 async fn free_row(
     core: &Rc<Core>,
     lead: &Lead,
@@ -167,27 +182,20 @@ async fn free_row(
     due: Due,
     now: Instant,
     silent: &Silent,
-) -> Result<Option<Bytes>, Refusal> {
+) -> Result<Freed, Refusal> {
     let row = rows::garbage(due.object);
-    let Some(record) = read_row(core, &lead.view, group, &row).await? else { return Ok(None) };
-    let garbage = match GarbageRecord::decode(&record) {
-        Ok(garbage) => garbage,
-        Err(bad) => {
-            // The next search for chunks that nothing refers to finds these.
-            tracing::warn!(
-                %group, object = %due.object, %bad,
-                "a record of deleted chunks is damaged: they take space until the next scrub has finished"
-            );
-            return Ok(Some(row));
-        }
+    let Some(record) = read_row(core, &lead.view, group, &row).await? else { return Ok(Freed::NotNow) };
+    let Ok(garbage) = GarbageRecord::decode(&record) else {
+        note_kept(core, group, "deleted chunks", &row, &record);
+        return Ok(Freed::Damaged);
     };
     if let Some(version) = garbage.version
         && core.partitions.garbage.is_retained(group, version, due.known_since, now)
     {
         core.partitions.garbage.add_again(group, lead.term, due, core.env.now());
-        return Ok(None);
+        return Ok(Freed::NotNow);
     }
-    Ok(free_chunks(core, &garbage, silent).await.then_some(row))
+    Ok(if free_chunks(core, &garbage, silent).await { Freed::All(row) } else { Freed::NotNow })
 }
 
 /// Returns true if all chunks are removed. A disk that is out of service keeps its chunks, so the row stays.

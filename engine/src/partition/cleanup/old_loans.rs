@@ -8,6 +8,7 @@ use crate::marks::{self, Mark};
 use crate::net::message::results::PartUse;
 use crate::net::message::{Refusal, partition_op};
 use crate::partition::borrowing;
+use crate::partition::damaged_rows::note_kept;
 use crate::partition::scan::{read_page, read_record, read_row};
 use crate::records::manifest::{ChunkOwner, Loan};
 use crate::records::rows::{self, RowKind};
@@ -39,7 +40,10 @@ pub(super) async fn ask_borrowers(core: &Rc<Core>, group: GroupId) -> Result<(),
                 (Some((_, id)), Ok(lender)) => {
                     end_if_unused(core, &lead, group, &lender, id).await.map(|()| Some(row))
                 }
-                _ => Ok(Some(row)),
+                _ => {
+                    note_kept(core, group, "a new reference", &row, &lender);
+                    Ok(None)
+                }
             }
         });
         let mut batch = WriteBatch::new();

@@ -16,10 +16,11 @@ use crate::core::Core;
 use crate::net::message::{Refusal, root_op};
 use crate::partition::abandoned_parts::FORGET_AFTER_MS;
 use crate::partition::bucket::{has_rows, open_bucket, set_settings, state_of, unseal};
+use crate::partition::damaged_rows::note_kept;
 use crate::partition::lock_clock::are_ages_known;
 use crate::partition::ops::multipart;
 use crate::partition::ops::rename::release_all_kept;
-use crate::partition::scan::{decoded, forget, is_damage, next_row, read_rows};
+use crate::partition::scan::{forget, is_damage, next_row, read_rows};
 use crate::partition::upload_clock::upload_clock_ms;
 use crate::records::manifest::{decode_number, encode_number};
 use crate::records::rows::{self, RowKind};
@@ -121,10 +122,14 @@ pub(in crate::partition) async fn clean_up_removed_buckets(
             if let Some(attempt) = state_of(core, &lead.view, group, bucket).await?.sealed_by {
                 sealed.insert(bucket, (row, attempt));
             }
+            continue;
+        }
+        let Ok(noticed_at) = decode_number("removed bucket", &noticed) else {
+            note_kept(core, group, "a removed bucket", &row, &noticed);
+            continue;
+        };
         // Until then the state refuses writes of nodes that do not know yet that the bucket was removed.
-        } else if are_ages_known(core)
-            && now.saturating_sub(decoded(decode_number("removed bucket", &noticed))?) >= FORGET_AFTER_MS
-        {
+        if are_ages_known(core) && now.saturating_sub(noticed_at) >= FORGET_AFTER_MS {
             let mut batch = WriteBatch::new();
             batch.delete(row);
             batch.delete(rows::bucket_state(bucket));
@@ -160,7 +165,8 @@ pub(in crate::partition) async fn clean_up_removed_buckets(
                 }
                 release_all_kept(core, group, bucket).await?;
                 while has_rows(core, &lead, group, RowKind::Whiteout, bucket).await? {
-                    forget(core, group, rows::starting_with(rows::whiteout(bucket, b"")), |_| true).await?;
+                    forget(core, group, rows::starting_with(rows::whiteout(bucket, b"")), |_, _| true)
+                        .await?;
                 }
                 let uploads = rows::bucket_start(RowKind::Upload, bucket);
                 let end = rows::after_prefix(&uploads).unwrap_or_default();

@@ -14,6 +14,7 @@ use crate::core::{Core, View};
 use crate::digest::{PartDigest, multipart_checksum, multipart_md5};
 use crate::net::message::{PartitionOp, ReadFrom, Refusal};
 use crate::partition::bucket::{bucket_exists, check_encrypted, open_bucket, state_of};
+use crate::partition::damaged_rows::note_kept;
 use crate::partition::lock::lock_new;
 use crate::partition::lock_clock::are_ages_known;
 use crate::partition::lost_bodies::is_part_lost;
@@ -288,11 +289,16 @@ pub(in crate::partition) async fn forget_completed(core: &Rc<Core>, group: Group
     }
     let now = core.wall_unix_ms();
     let before = now.saturating_sub(REMEMBERED_MS);
-    let completed_at =
-        |record: &[u8]| ManifestSummary::decode(record).map_or(0, |summary| summary.modified_unix_ms);
+    let is_old = |row: &[u8], record: &[u8]| match ManifestSummary::decode(record) {
+        Ok(summary) => summary.modified_unix_ms < before,
+        Err(_) => {
+            note_kept(core, group, "a completed upload", row, record);
+            false
+        }
+    };
     // The clock may have been ahead when an upload began.
     for range in [rows::completed_that_began_before(before), rows::completed_that_began_since(now)] {
-        forget(core, group, range, |record| completed_at(record) < before).await?;
+        forget(core, group, range, is_old).await?;
     }
     Ok(())
 }

@@ -21,9 +21,10 @@ use crate::api::{BucketSettings, ObjectError, Versioning, WriteCondition};
 use crate::core::{Core, View};
 use crate::net::message::results::RenameOutcome;
 use crate::net::message::{ReadFrom, Refusal, partition_op};
+use crate::partition::damaged_rows::note_kept;
 use crate::partition::lock_clock::are_ages_known;
 use crate::partition::proposal::Proposal;
-use crate::partition::scan::{is_damage, next_row, read_record, read_rows};
+use crate::partition::scan::{count_rows, is_damage, next_row, read_record, read_row, read_rows};
 use crate::partition::transition::{Cause, NewVersion, Transition};
 use crate::partition::version::{FoundVersion, KeyView, check_condition, check_not_being_renamed};
 use crate::partition::{abandoned_parts, latch, moves, references};
@@ -279,8 +280,15 @@ pub(in crate::partition) async fn release_kept(
     let key = KeyView::of_owner(core, group, &lead.view, owner).under(&lead, &latches);
     let mut proposal = Proposal::default();
     match key.kept(owner.version).await {
-        // Nobody could remove it otherwise. Its chunks are removed like others that nothing refers to.
-        Err(refusal) if is_damage(&refusal) => proposal.removes_damage = true,
+        Err(refusal) if is_damage(&refusal) => {
+            // Copies and snapshots may still need it. It is removed with their last loan.
+            let loans = rows::loans_of(owner.bucket, owner.key.as_bytes(), owner.version);
+            if count_rows(core, &lead, group, loans, 1).await? > 0 {
+                return core.confirm_leader(group, lead.term).await;
+            }
+            // Nobody could remove it otherwise. Its chunks are removed like others that nothing refers to.
+            proposal.removes_damage = true;
+        }
         Err(refusal) => return Err(refusal),
         Ok(Some(kept)) if kept.sharing.lending != Lending::None => {
             match kept.sharing.lending {
@@ -435,12 +443,11 @@ async fn forget_old(core: &Rc<Core>, group: GroupId, silent: &mut BTreeSet<Group
         for (due, _) in found {
             let Some(row) = rows::parse_renamed_at(&due) else { continue };
             let Some(bucket) = rows::parse_renamed(&row) else { continue };
-            let rename = match read_record(core, &lead.view, group, &row, RenameRecord::decode).await {
-                // The others do not wait for it.
-                Err(refusal) if is_damage(&refusal) => continue,
-                rename => rename?,
+            let Some(record) = read_row(core, &lead.view, group, &row).await? else { continue };
+            let Ok(rename) = RenameRecord::decode(&record) else {
+                note_kept(core, group, "a finished rename", &row, &record);
+                continue;
             };
-            let Some(rename) = rename else { continue };
             let former = core.map.group_for(bucket, &rename.from);
             if !silent.contains(&former) {
                 let end = partition_op::EndRename { bucket, rename, has_happened: Some(true) };

@@ -24,6 +24,7 @@ pub(super) mod replicas;
 pub(super) mod verify;
 mod without_disks;
 
+use super::damaged_rows::note_kept;
 use super::holders::{are_all_holders, are_holders_there};
 use super::moves::check_generation;
 use super::proposal::{Proposal, bytes_of, repair_work};
@@ -223,6 +224,8 @@ async fn queue_rows(core: &Rc<Core>, group: GroupId, from: Bytes) -> Result<Rows
         if let (Some(object), Ok(record)) = (rows::parse_part_of(&row), RepairRecord::decode(&record)) {
             core.partitions.repairs.add_found(group, object, record.work);
             bytes += record.work.bytes;
+        } else {
+            note_kept(core, group, "a repair", &row, &record);
         }
         core.env.yield_if_needed().await;
     }

@@ -344,7 +344,7 @@ impl Verify<'_> {
 
     /// Chunks that will be removed are referred to, too.
     async fn garbage(&mut self, from: Bytes) -> Result<(), Refusal> {
-        // A damaged record is removed soon, and nothing refers to its chunks then.
+        // A damaged record belongs to no object. `info` names it.
         let (parts, next) = garbage::page(self.core, &self.lead, self.group, from, OnDamage::Skip).await?;
         self.refer_to(parts.iter()).await?;
         self.page.next = Some(VerifyFrom::row(next.unwrap_or_else(replicas::first_page)));

@@ -23,7 +23,7 @@ use crate::marks::{self, Mark};
 use crate::net::message::{EndedPhase, Refusal, root_op};
 use crate::partition::moves;
 use crate::partition::references::{self, OnDamage, Page};
-use crate::partition::scan::{decoded, next_row};
+use crate::partition::scan::next_row;
 use crate::records::manifest::{BodyPart, ChunkOwner, GarbageRecord, Part};
 use crate::records::rows::{self, RowKind};
 use crate::stats::counters::count;
@@ -276,7 +276,8 @@ async fn has_garbage(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Resul
     let garbage = rows::all_garbage();
     let mut scan = lead.view.scan(Bound::Included(garbage.start), Bound::Excluded(garbage.end));
     while let Some((_, record)) = next_row(core, group, &mut scan).await? {
-        let record = decoded(GarbageRecord::decode(&record))?;
+        // A damaged row stays for ever, and so do its chunks.
+        let Ok(record) = GarbageRecord::decode(&record) else { continue };
         if record.parts.iter().filter_map(BodyPart::own).any(|part| code.is_of(&part.placement)) {
             return Ok(true);
         }

@@ -54,22 +54,29 @@ impl KeyView<'_> {
         not_current
     }
 
-    /// Searches the noncurrent versions that may have lost their row `w`. Skips damaged records.
+    /// Searches the noncurrent versions that may have lost their row `w`. If none is found, a damaged record is an error: it may be
+    /// that of the version.
     pub(super) async fn unindexed_version(&self, object: ObjectId) -> Result<Option<FoundVersion>, Refusal> {
         let null = self.read(&self.null_row()).await?;
-        let null = null.and_then(|record| decode_number("version order", &record).ok());
+        let null = null.map(|record| decode_number("version order", &record)).transpose();
+        let mut damage = null.err();
+        let null = null.unwrap_or_default();
         let migrated = [Order::LAST_MIGRATED, Order::FIRST_MIGRATED];
         for orders in null.map(|order| [Order::from(order); 2]).into_iter().chain([migrated]) {
             let [newest, oldest] = orders.map(|order| Bound::Included(self.noncurrent_row(order)));
             let mut scan = self.view.scan(newest, oldest);
             while let Some((_, record)) = next_row(self.core, self.group, &mut scan).await? {
-                if ManifestSummary::decode(&record).is_ok_and(|summary| summary.object == object) {
-                    let manifest = decoded(Manifest::decode(&record))?;
-                    return Ok(Some(FoundVersion { manifest, is_current: false }));
+                match ManifestSummary::decode(&record) {
+                    Ok(summary) if summary.object == object => {
+                        let manifest = decoded(Manifest::decode(&record))?;
+                        return Ok(Some(FoundVersion { manifest, is_current: false }));
+                    }
+                    Ok(_) => {}
+                    Err(bad) => damage = Some(bad),
                 }
                 self.core.env.yield_if_needed().await;
             }
         }
-        Ok(None)
+        decoded(damage.map_or(Ok(None), Err))
     }
 }

@@ -52,6 +52,11 @@ pub struct BadRecord {
     record: &'static str,
 }
 
+impl BadRecord {
+    /// The key of the row cannot be decoded, whatever its value is.
+    pub(crate) const ROW_KEY: BadRecord = BadRecord { record: "row key" };
+}
+
 impl From<BadRecord> for BadField {
     fn from(bad: BadRecord) -> BadField {
         BadField::Invalid(bad.record)

@@ -113,9 +113,9 @@ impl Packer<'_> {
         if !is_old || is_in_chunks && key.is_hot(version.object, age) {
             return Ok(None);
         }
-        // The version that shadows this body would be pointed to it.
+        // The version that shadows this body would be pointed to it. A record that cannot be read may be such a version.
         let is_shadowed = version.sharing.lending == Lending::OnlyLent
-            && matches!(key.version_of_write(version.object).await, Ok(Some(_)));
+            && !matches!(key.version_of_write(version.object).await, Ok(None));
         Ok((!is_shadowed).then_some(version))
     }
 

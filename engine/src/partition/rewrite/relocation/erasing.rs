@@ -6,6 +6,7 @@
 use crate::api::{ObjectError, RemoteId, RemoteRequest};
 use crate::core::Core;
 use crate::net::message::Refusal;
+use crate::partition::damaged_rows::note_kept;
 use crate::partition::proposal::Proposal;
 use crate::partition::scan::read_page;
 use crate::records::manifest::{PIECE_BYTES, decode_number, piece_key};
@@ -40,9 +41,14 @@ pub(super) async fn erase_due(core: &Rc<Core>, group: GroupId, tier: RemoteId) -
     while let Some(from) = next {
         let page;
         (page, next) = read_page(core, &lead, group, from..due.end.clone(), PAGE_ROWS).await?;
-        // Of a damaged row, only the first piece is known.
-        let bodies = page.iter().filter_map(|(row, bytes)| {
-            Some((Queued::parse(row)?, decode_number("erased body", bytes).unwrap_or(1)))
+        let bodies = page.iter().filter_map(|(row, value)| {
+            // Nothing is deleted in an abandoned tier, so the length does not matter there.
+            let bytes = decode_number("erased body", value).ok().or(is_abandoned.then_some(0));
+            let body = Queued::parse(row).zip(bytes);
+            if body.is_none() {
+                note_kept(core, group, "a body that is to be deleted from a tier", row, value);
+            }
+            body
         });
         result = result.and(erase(core, (group, lead.term), bodies.collect()).await);
     }

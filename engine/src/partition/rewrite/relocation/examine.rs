@@ -12,6 +12,7 @@ use crate::partition::borrowing::{self, borrow_all};
 use crate::partition::classes::{
     Location, class_of, destination, enqueue, is_removed, set_class, waits_for_tier,
 };
+use crate::partition::damaged_rows::note_kept;
 use crate::partition::proposal::Proposal;
 use crate::partition::references;
 use crate::partition::rewrite::commit_copies;
@@ -44,7 +45,8 @@ pub(super) struct Misplaced {
 pub(super) async fn examine(core: &Rc<Core>, group: GroupId, row: Row) -> Result<Option<Misplaced>, Refusal> {
     let lead = core.lead(group)?;
     let (Some(queued), Ok(mut owner)) = (Queued::parse(&row.0), ChunkOwner::decode(&row.1)) else {
-        return replace_row(core, &lead, group, &row.0, None).await.map(|()| None);
+        note_kept(core, group, "a body that has to move", &row.0, &row.1);
+        return Ok(None);
     };
     let upload = owner.upload.take();
     let key = KeyView::of_owner(core, group, &lead.view, &owner);

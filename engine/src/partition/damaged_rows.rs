@@ -1,0 +1,58 @@
+//! Names the rows that background work cannot decode, and that belong to no object which a client could delete.
+//!
+//! What must hold: such a row proves nothing. Whoever meets it keeps it, frees nothing because of it, and goes on with the other rows. `info`
+//! names it for as long as it is unchanged.
+
+use super::scan::read_row;
+use crate::api::ObjectError;
+use crate::core::Core;
+use crate::net::message::Refusal;
+use crate::times;
+use buckets_ring::id::GroupId;
+use bytes::Bytes;
+use std::rc::Rc;
+use xxhash_rust::xxh3::xxh3_64;
+
+const WORK: &str = "read a damaged record";
+/// Rows that are remembered of one partition.
+const ROWS_MAX: usize = 16;
+
+/// Notes a row that is kept because it cannot be decoded. `what` follows "the record of".
+pub(super) fn note_kept(core: &Core, group: GroupId, what: &'static str, row: &[u8], value: &[u8]) {
+    let mut all = core.partitions.damaged_rows.borrow_mut();
+    let of_group = all.entry(group).or_default();
+    if of_group.len() < ROWS_MAX
+        && of_group.insert(Bytes::copy_from_slice(row), (what, xxh3_64(value))).is_none()
+    {
+        tracing::warn!(%group, row = %row.escape_ascii(), what, "a record cannot be decoded, and is kept");
+    }
+}
+
+/// Reports the noted rows as failing work. Some are met only once a day.
+pub(crate) fn report_damaged_rows(core: &Rc<Core>) {
+    core.work_every("damaged rows", times::RETRY, async |core| {
+        core.partitions.damaged_rows.borrow_mut().retain(|group, _| !core.map.has_left(*group));
+        let noted: Vec<GroupId> = core.partitions.damaged_rows.borrow().keys().copied().collect();
+        for group in noted.into_iter().filter(|group| core.leader_term(*group).is_some()) {
+            core.attempted(WORK, group, check_noted(core, group).await);
+        }
+    });
+}
+
+/// Fails with the first noted row that is still damaged, and forgets those before it.
+async fn check_noted(core: &Core, group: GroupId) -> Result<(), Refusal> {
+    let lead = core.lead(group)?;
+    let noted = core.partitions.damaged_rows.borrow().get(&group).cloned().unwrap_or_default();
+    for (row, (what, hash)) in noted {
+        if read_row(core, &lead.view, group, &row).await?.is_some_and(|value| xxh3_64(&value) == hash) {
+            let why = format!(
+                "the record of {what} in row {} is kept, and nothing is freed because of it; please report this with the file that \
+                 `bucketsctl diag` writes",
+                row.escape_ascii()
+            );
+            return Err(ObjectError::Internal(why).into());
+        }
+        core.partitions.damaged_rows.borrow_mut().entry(group).or_default().remove(&row);
+    }
+    Ok(())
+}

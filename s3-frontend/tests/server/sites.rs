@@ -2,6 +2,7 @@
 
 mod access;
 pub mod backup;
+mod damaged_records;
 mod leftovers;
 mod refusals;
 mod restores;

@@ -34,6 +34,14 @@ pub(super) fn known(shared: &Shared, bucket: &str) -> Known {
     Known::of(&shared.access.callers.records(), &item_name(bucket))
 }
 
+/// Fails if the record of the changes of a bucket cannot be decoded.
+pub(super) fn check_intact(shared: &Shared, bucket: &str) -> Result<(), String> {
+    match known::is_damaged(&shared.access.callers.records(), &item_name(bucket)) {
+        true => Err(format!("the bucket {bucket} is not exchanged: {}", known::DAMAGED)),
+        false => Ok(()),
+    }
+}
+
 /// The bucket with this name, unless only this site can have it.
 pub(super) fn shared_bucket(shared: &Shared, name: &str) -> Option<Arc<BucketInfo>> {
     shared.store.cached_bucket(name).filter(|bucket| bucket.settings.may_have_sites())
@@ -85,6 +93,7 @@ pub(super) async fn with_id(
 
 /// The bucket here that another site means. `None` if what that sends is of no use, because one of them has removed it.
 pub(super) fn meant(shared: &Shared, named: &NamedBucket) -> Result<Option<Arc<BucketInfo>>, Failure> {
+    check_intact(shared, &named.name).map_err(Failure::refusal)?;
     let known = known(shared, &named.name);
     let bucket = shared_bucket(shared, &named.name)
         .filter(|bucket| known.exists() && known.id == bucket.id.to_string());
@@ -135,6 +144,7 @@ pub(super) fn with_former(mut known: Known, before: &Known) -> Known {
 
 /// Gives stamps to what has changed here about the bucket with this name, and returns what is known then.
 pub(super) async fn notice(shared: &Shared, name: &str, now: Now) -> Result<Known, ObjectError> {
+    check_intact(shared, name).map_err(ObjectError::Internal)?;
     let (before, bucket) = (known(shared, name), shared_bucket(shared, name));
     // A state that was read without a majority can lack a bucket. This lookup fails then.
     if bucket.is_none()
@@ -193,6 +203,7 @@ pub(super) async fn waits(
     name: &str,
     born: Timestamp,
 ) -> Result<bool, ObjectError> {
+    check_intact(shared, name).map_err(ObjectError::Internal)?;
     let known = known(shared, name);
     let last = serde_json::from_value(known.id.clone().into())
         .ok()

@@ -24,7 +24,16 @@ pub(crate) async fn deliver(
     }
     let Some(site) = find() else { return Ok(()) };
     let sent = async {
-        let Some((named, bucket)) = buckets::with_id(shared, change.bucket).await? else { return Ok(()) };
+        let found = buckets::with_id(shared, change.bucket).await;
+        // The changes of other buckets must not wait behind a damaged record.
+        if found.is_err()
+            && let Some(bucket) = shared.store.bucket_with_id(change.bucket).await?
+            && let Err(why) = buckets::check_intact(shared, &bucket.name)
+        {
+            let held = Held { since_unix_ms: change.unix_ms, key: change.key.clone(), why };
+            return Ok(held::hold(shared, number, &bucket.name, &held).await?);
+        }
+        let Some((named, bucket)) = found? else { return Ok(()) };
         if is_to_compare {
             let scope = Scope::of_bucket(&named.name, change.unix_ms);
             return Ok(link::update(shared, number, |link| link.want(&scope)).await?);

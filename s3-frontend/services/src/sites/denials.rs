@@ -2,6 +2,7 @@
 //!
 //! A denial is a record of this site only. It holds the stamps that the identity lacks, and ends when the identity has them or is removed.
 //! It also ends when the other site hands over the identity and this one accepts it: stamps that were never recorded there never arrive.
+//! A denial that cannot be decoded ends only when its identity is removed, or this site leaves the others.
 
 use super::group::{Group, record_change};
 use super::known::{Item, Known};
@@ -24,6 +25,10 @@ fn refused(records: &IdentityRecords, name: &str) -> Refused {
         .unwrap_or_default()
 }
 
+fn is_damaged(records: &IdentityRecords, name: &str) -> bool {
+    records.get(&denial_record(name)).is_some_and(|record| serde_json::from_slice::<Refused>(record).is_err())
+}
+
 fn lacks(records: &IdentityRecords, name: &str, theirs: &Known) -> bool {
     let own = Known::of(records, name);
     let has_news = !theirs.exists() || !own.later_fields(theirs).is_empty();
@@ -37,6 +42,9 @@ async fn update(
     name: &str,
     change: impl FnOnce(&mut Refused),
 ) -> Result<(), ObjectError> {
+    if is_damaged(records, name) && is_in_effect(records, name) && Group::of(shared).is_some() {
+        return Ok(());
+    }
     let denial = denial_record(name);
     let mut refused = refused(records, name);
     change(&mut refused);
@@ -79,9 +87,14 @@ pub(super) async fn lift_accepted(shared: &Shared, before: &IdentityRecords, sit
 
 /// The denials for changes of a site, as people are told.
 pub(super) fn problems(records: &IdentityRecords, site: u8) -> impl Iterator<Item = String> {
-    denied_for(records, site).map(|name| {
-        format!("{name} is denied here until its change there can be taken over, or it is removed")
-    })
+    let damaged = denied(records).filter(|name| is_damaged(records, name));
+    denied_for(records, site)
+        .map(|name| {
+            format!("{name} is denied here until its change there can be taken over, or it is removed")
+        })
+        .chain(damaged.map(|name| {
+            format!("{name} is denied here until it is removed: the record of its denial is damaged")
+        }))
 }
 
 /// Ends the denials whose changes were merged or overruled, or came from a site that is gone.

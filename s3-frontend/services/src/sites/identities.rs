@@ -28,6 +28,9 @@ pub(super) fn current(
     name: &str,
     now: Now,
 ) -> Result<(Known, Option<Fields>), String> {
+    if known::is_damaged(records, name) {
+        return Err(known::DAMAGED.to_owned());
+    }
     let fields = match records.get(name).filter(|record| !sites::is_local(name, record)) {
         Some(record) => Some(sites::fields_of(name, record).ok_or("this version cannot read its record")?),
         None => sites::is_default_account(name).then(Fields::default),

@@ -6,6 +6,7 @@
 //! What must hold:
 //! - Of two items with one name, the one that was created later wins. Its removal beats every change of it.
 //! - Otherwise each field has the value with the latest stamp.
+//! - A record that cannot be decoded may be that of a removal. It stays as it is, and its item is neither stamped nor merged.
 
 use buckets_engine::api::{IdentityRecords, Timestamp};
 use buckets_ring::id::BucketId;
@@ -109,12 +110,20 @@ pub(super) fn digest(records: &IdentityRecords, item: &str) -> Option<u64> {
     records.get(&record_name(item)).map(|record| head(record).0)
 }
 
+/// Why an item with a damaged record is not exchanged.
+pub(super) const DAMAGED: &str = "the record of its changes is damaged here; `bucketsctl site remove` and `site add` of this site write it anew";
+
+/// Whether the record of an item is there, but cannot be decoded.
+pub(super) fn is_damaged(records: &IdentityRecords, item: &str) -> bool {
+    records.get(&record_name(item)).is_some_and(|record| Known::decode(record).is_none())
+}
+
 impl Known {
     pub(super) fn decode(record: &[u8]) -> Option<Known> {
         serde_json::from_slice(record.get(HEAD_BYTES..)?).ok()
     }
 
-    /// One that was never known counts as removed long ago.
+    /// One that was never known counts as removed long ago. Before deciding anything by that, ask [`is_damaged`].
     pub(super) fn of(records: &IdentityRecords, item: &str) -> Known {
         let stored = records.get(&record_name(item)).and_then(|record| Known::decode(record));
         stored.unwrap_or(Known { removed_unix_ms: Some(0), ..Known::default() })

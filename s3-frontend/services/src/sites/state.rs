@@ -23,6 +23,8 @@ pub(crate) struct SiteState {
     pub(super) digests: OfRecords<(u64, Vec<u64>)>,
     /// See [`super::survey::fingerprint`].
     pub(super) fingerprint: OfRecords<u64>,
+    /// The items whose records cannot be decoded, as people are told.
+    pub(super) damaged_items: OfRecords<Vec<String>>,
     /// By the access key of a site, which changes when the site is added again.
     pub(super) pushed: RefCell<HashMap<String, Rc<Pushed>>>,
     /// By site: when a node of an older release has last answered.

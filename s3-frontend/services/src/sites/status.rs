@@ -2,15 +2,18 @@
 
 use super::group::Group;
 use super::history::Verdict;
+use super::known::{self, Known};
 use super::link::{Link, PROBLEMS_MAX};
 use super::message::Behind;
 use super::restore::report;
+use super::state::SiteState;
 use super::survey::fingerprint;
 use super::{denials, held, history_record, ineffective};
 use buckets_admin_api::{OtherSite, Sites};
-use buckets_engine::api::ObjectError;
+use buckets_engine::api::{IdentityRecords, ObjectError};
 use buckets_s3_core::server::Shared;
 use futures::future::try_join_all;
+use std::sync::Arc;
 
 /// A refusal that has lasted for less is no problem yet: a new bucket causes some.
 const PROBLEM_AFTER_MS: u64 = 10_000;
@@ -42,6 +45,22 @@ pub(super) async fn behind(shared: &Shared, site: u8) -> Result<Option<Behind>, 
     Ok((!is_first).then_some(Behind { all_ms, held_ms }))
 }
 
+/// Names the items whose records cannot be decoded.
+async fn damaged_items(shared: &Shared, records: &Arc<IdentityRecords>) -> Vec<String> {
+    if let Some(damaged) = SiteState::of(shared).damaged_items.get(records) {
+        return damaged;
+    }
+    let mut damaged = Vec::new();
+    for (name, record) in known::all(records, "") {
+        if damaged.len() < PROBLEMS_MAX && Known::decode(record).is_none() {
+            damaged.push(format!("{name} is not exchanged: {}", known::DAMAGED));
+        }
+        shared.env.yield_if_needed().await;
+    }
+    SiteState::of(shared).damaged_items.set(records, damaged.clone());
+    damaged
+}
+
 /// Asks all partitions here, but no other site.
 pub(crate) async fn status(shared: &Shared) -> Result<Sites, ObjectError> {
     let Some(group) = Group::of(shared) else { return Ok(Sites::default()) };
@@ -52,6 +71,7 @@ pub(crate) async fn status(shared: &Shared) -> Result<Sites, ObjectError> {
     let (fingerprint, now) = (fingerprint(shared, &buckets).await, shared.env.unix_millis());
     let ineffective_settings = ineffective::settings(shared, &buckets).await;
     let records = shared.access.callers.records();
+    let damaged = damaged_items(shared, &records).await;
     let age = |unix_ms: u64| now.saturating_sub(unix_ms);
     let others = group.others.iter().zip(backlogs).map(|(site, backlog)| {
         let link = Link::of(shared, site.number);
@@ -115,6 +135,7 @@ pub(crate) async fn status(shared: &Shared) -> Result<Sites, ObjectError> {
                 .iter()
                 .chain(&link.problems)
                 .chain(unsent)
+                .chain(&damaged)
                 .cloned()
                 .chain(denials::problems(&records, site.number).take(PROBLEMS_MAX))
                 .chain(waiting)

@@ -158,7 +158,7 @@ async fn notice_buckets(shared: &Shared, buckets: &[Arc<BucketInfo>], now: Now) 
         .map(|(name, _)| &name[BUCKET.len()..]);
     let names: BTreeSet<&str> = existing.chain(buckets.iter().map(|bucket| bucket.name.as_str())).collect();
     let mut result = Ok(());
-    for name in names {
+    for name in names.into_iter().filter(|name| buckets::check_intact(shared, name).is_ok()) {
         let present = settings::present_of(shared, buckets::shared_bucket(shared, name).as_deref()).await?;
         if !Known::of(&records, &buckets::item_name(name)).describes(present.as_ref()) {
             result = result.and(buckets::notice(shared, name, now).await.map(drop));
@@ -189,7 +189,9 @@ async fn remove_links(shared: &Shared, group: &Group) -> Result<(), ObjectError>
 async fn forget_items(shared: &Shared, before_unix_ms: Option<u64>) -> Result<(), ObjectError> {
     let records = shared.access.callers.records();
     let is_old = |record: &[u8]| {
-        before_unix_ms.is_none_or(|before| known::head(record).1.is_some_and(|removed| removed < before))
+        before_unix_ms.is_none_or(|before| {
+            known::head(record).1.is_some_and(|removed| removed < before) && Known::decode(record).is_some()
+        })
     };
     let old = known::all(&records, "").filter(|(_, record)| is_old(record));
     let changes = old

@@ -141,6 +141,9 @@ async fn stamp_former_changes(shared: &Shared, group: &Group) -> Result<(), Obje
     }
     for bucket in former_buckets.iter().filter(|bucket| bucket.settings.may_have_sites()) {
         let name = buckets::item_name(&bucket.name);
+        if known::is_damaged(&records, &name) {
+            continue;
+        }
         let before = Known::of(&records, &name);
         let present = match settings::present_of(shared, Some(bucket)).await {
             // A client has changed it since, or the leader reports that it cannot be read.

@@ -121,6 +121,7 @@ async fn ask_voters(
             Err(Refusal::Overloaded) if leader.is_none_or(|leader| leader == replica) => {
                 failure = Refusal::Overloaded;
             }
+            Err(refusal @ Refusal::Object(_)) => failure = refusal,
             Ok(_) | Err(_) => {}
         }
     }

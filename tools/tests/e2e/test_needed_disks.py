@@ -82,7 +82,7 @@ def test_needed_disks_of_the_only_node_are_not_replaced_and_are_used_again_after
     with Bucketsd(name="needed").format() as server:
         server.start()
         write_without(server, server.disks[0])
-        server.kill()
+        server.terminate()
         needed = server.disks[2:]
         unmount(needed)
         damage.bring_back(server.disks[0])

@@ -375,8 +375,13 @@ impl NodeAdmin for StoreAdmin {
             change::check_given_up(&change, &self.store.topology(), &silent)
                 .map_err(ObjectError::Conflict)?;
             let given_up = change::given_up(&change, &self.store.topology(), &missing);
-            let checked = self.store.check_dispensable(&given_up).await;
-            checked.map_err(|error| ObjectError::Conflict(change::with_way_on(&change, error)))?;
+            match self.store.check_dispensable(&given_up).await {
+                Ok(()) => {}
+                // A partition without a majority may not know its last writes until this change has been made.
+                Err(ObjectError::Unavailable(_))
+                    if change::is_reversible(&change, &self.store.topology()) => {}
+                Err(error) => return Err(ObjectError::Conflict(change::with_way_on(&change, error))),
+            }
             if let TopologyChange::LoseDisks { disks, accept_loss: true } = &change
                 && !is_dry_run
             {

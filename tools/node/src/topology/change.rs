@@ -312,6 +312,12 @@ pub(crate) fn given_up(
     topology.disks().filter(|(set, _, disk)| is_given_up(*set, disk)).map(|(.., disk)| disk.number).collect()
 }
 
+/// Whether the disks that a change gives up are used again if they return. Replacing or removing them later has its own check.
+pub(crate) fn is_reversible(change: &TopologyChange, topology: &TopologyJson) -> bool {
+    let stays = |disk: &u16| topology.disk(*disk).is_some_and(|disk| disk.state == MemberState::Active);
+    matches!(change, TopologyChange::LoseDisks { disks, .. } if disks.iter().all(stays))
+}
+
 /// The refusal of a change, if objects may need the disks that it gives up.
 pub(crate) fn with_way_on(change: &TopologyChange, error: ObjectError) -> String {
     let why = match error {
@@ -871,5 +877,21 @@ mod tests {
         spaces.remove(&DiskUuid::from_bytes([1; 16]));
         let error = check_reported(&change, &moves, &after, &spaces).unwrap_err();
         assert!(error.starts_with("it is not known how full /d1 is"), "{error}");
+    }
+
+    #[test]
+    fn the_chunks_of_missing_disks_are_counted_before_they_leave() {
+        let (topology, missing) = (founded("2+2", 5, 5), BTreeSet::from([1]));
+        let lose = |accept_loss| TopologyChange::LoseDisks { disks: vec![1], accept_loss };
+        let remove = |accept_loss| TopologyChange::RemoveDisks { disks: vec![0, 1], accept_loss };
+        for change in [lose(false), remove(false), TopologyChange::RemoveSet { set: 0 }] {
+            assert_eq!(given_up(&change, &topology, &missing), [1], "{change:?}");
+        }
+        for change in [lose(true), remove(true)] {
+            assert!(given_up(&change, &topology, &missing).is_empty(), "{change:?}");
+        }
+        assert!(is_reversible(&lose(false), &topology) && !is_reversible(&remove(false), &topology));
+        let draining = topology.after(&Change::RemoveDisks { disks: vec![1] }).unwrap();
+        assert!(!is_reversible(&lose(false), &draining));
     }
 }

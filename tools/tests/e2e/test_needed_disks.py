@@ -1,4 +1,4 @@
-"""An object lacks a chunk, so it needs more disks than the erasure code says. No command gives these up, and the runbook's way back works."""
+"""An object lacks a chunk, so it needs more disks than the code says. No command gives them up, and the runbook's way back works."""
 
 import time
 

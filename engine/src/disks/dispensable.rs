@@ -1,9 +1,10 @@
-//! Finds out whether disks can be given up without losing an object.
+//! Decides whether disks, or the chunks that a damaged disk has lost, can be given up without losing an object.
 //!
 //! Counting disks is not enough: a write may have reached only one disk more than a read needs, and readers find chunks damaged.
 //!
 //! What must hold: disks are dispensable only if the topology leaves enough others, and each partition that may have chunks on them has confirmed
-//! that its parts with queued repairs can be read without them. A partition that does not answer confirms nothing.
+//! that its parts with queued repairs can be read without them. A partition that does not answer confirms nothing. A disk that has found
+//! damage does not count among the others, so disks that are damaged alike prove nothing for each other.
 
 use crate::api::ObjectError;
 use crate::core::Core;
@@ -13,10 +14,12 @@ use crate::net::message::{PrivateRequest, Refusal, Reply};
 use crate::partition;
 use crate::records::rows;
 use crate::times;
+use buckets_disk::DiscardProof;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::rc::Rc;
 
 /// Partitions that are asked at the same time.
@@ -25,7 +28,39 @@ const ASKED_AT_ONCE: usize = 16;
 /// Fails with `Conflict` if objects need one of the disks that are `gone`, and with `Unavailable` if that is not known. Other disks that are out of
 /// service may come back, but do not count either.
 pub(crate) async fn check(core: &Rc<Core>, gone: &[DiskIndex]) -> Result<(), ObjectError> {
+    check_trusting(core, gone, |_, damaged_chunks| damaged_chunks.is_none_or(|chunks| chunks == 0)).await
+}
+
+/// Permits a disk to give up the chunks that it has lost. Nobody has asked for that, so only other disks count that say that they are whole.
+pub(crate) async fn prove(core: &Rc<Core>, disk: DiskIndex) -> Option<DiscardProof> {
+    let is_whole = |state, damaged_chunks| state == DiskState::InService && damaged_chunks == Some(0);
+    check_trusting(core, &[disk], is_whole).await.ok()?;
+    #[expect(clippy::disallowed_methods, reason = "this is the function that decides")]
+    Some(DiscardProof::others_can_rebuild(core.map.disk(disk).uuid))
+}
+
+/// What an operator can do for a disk that has lost chunks, while there is no proof.
+pub(crate) fn way_on(disk: &Path) -> String {
+    format!(
+        "nothing is given up unless other disks are known to have the data: put the file back, or stop the node and run \
+         `bucketsctl disk check {}`",
+        disk.display()
+    )
+}
+
+/// `is_trusted` gets the state of another disk, and the number of its damaged chunks if it has reported one.
+async fn check_trusting(
+    core: &Rc<Core>,
+    gone: &[DiskIndex],
+    is_trusted: impl Fn(DiskState, Option<u64>) -> bool,
+) -> Result<(), ObjectError> {
     check_topology(&core.map, gone).map_err(ObjectError::Conflict)?;
+    // Before the partitions are asked: a disk reports its damage at least until they have queued the repairs.
+    let scrubs = core.deployment_report().await.map(|report| report.scrubs).unwrap_or_default();
+    let damaged_chunks = |disk| scrubs.get(&disk).map(|scrub| scrub.damaged_chunks);
+    let doubtful = core.map.disks().filter(|(index, disk)| !is_trusted(disk.state(), damaged_chunks(*index)));
+    check_topology_without(&core.map, gone, doubtful.map(|(index, _)| index).collect())
+        .map_err(|why| ObjectError::Conflict(format!("other disks have damaged chunks, so that {why}")))?;
     let groups = groups_with_chunks(&core.map, gone);
     let answers = stream::iter(groups).map(async |group| (group, check_group(core, group, gone).await));
     let mut answers = answers.buffer_unordered(ASKED_AT_ONCE);
@@ -53,9 +88,18 @@ pub(crate) fn reason(error: ObjectError) -> String {
 
 /// The part of [`check`] that asks nobody.
 pub(crate) fn check_topology(map: &NodeMap, gone: &[DiskIndex]) -> Result<(), String> {
-    let silent =
+    check_topology_without(map, gone, BTreeSet::new())
+}
+
+/// `silent`: disks that do not count, beside those that are out of service.
+fn check_topology_without(
+    map: &NodeMap,
+    gone: &[DiskIndex],
+    mut silent: BTreeSet<DiskIndex>,
+) -> Result<(), String> {
+    let out =
         map.disks().filter(|(_, disk)| !matches!(disk.state(), DiskState::InService | DiskState::ReadOnly));
-    let silent = silent.map(|(index, _)| index).collect();
+    silent.extend(out.map(|(index, _)| index));
     match map.topology().shortage_without(gone, &silent) {
         Some((left, needed)) => Err(format!(
             "some objects would have {left} of their disks left, and {needed} are needed to read them"

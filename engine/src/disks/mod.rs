@@ -8,7 +8,6 @@ pub(crate) mod new_root;
 pub(crate) mod old_copy;
 pub(crate) mod pending_chunks;
 pub mod rebuild;
-pub(crate) mod rebuildable;
 mod repair_order;
 pub(crate) mod replacement;
 pub(crate) mod replicas;

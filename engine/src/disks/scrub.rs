@@ -21,7 +21,7 @@ use crate::core::pace::{Class, REPEAT_PAUSE_FACTOR};
 use crate::core::scrubs::{DiskScrub, END, Schedule, position_of};
 use crate::core::table_scrub::{TableScrub, read_stretch};
 use crate::core::{Core, Next};
-use crate::disks::rebuildable;
+use crate::disks::dispensable;
 use crate::disks::unreferenced_chunks::search_unreferenced;
 use crate::map::{DiskIndex, TokenBucket};
 use crate::net::message::results::OwnersPage;
@@ -554,11 +554,11 @@ enum NotDropped {
 
 async fn drop_lost_rows(core: &Rc<Core>, index: DiskIndex, disk: &Disk) -> Result<(), NotDropped> {
     let Some(lost) = disk.chunks().find_lost_rows().await? else { return Ok(()) };
-    match core.while_open(index, disk, rebuildable::prove(core, index)).await.flatten() {
+    match core.while_open(index, disk, dispensable::prove(core, index)).await.flatten() {
         Some(proof) => Ok(disk.chunks().discard_rows(lost, &proof).await?),
         None => {
             let damage = lost.damage().map(|damage| damage.to_string()).unwrap_or_default();
-            Err(NotDropped::Unproven(format!("{damage}; {}", rebuildable::way_on(disk.path()))))
+            Err(NotDropped::Unproven(format!("{damage}; {}", dispensable::way_on(disk.path()))))
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::core::pace::REPEAT_PAUSE_FACTOR;
 use crate::core::workers::Next;
 use crate::disks::replicas;
 use crate::disks::{
-    background_flush, old_copy, pending_chunks, rebuild, rebuildable, replacement, root_copy, scrub,
+    background_flush, dispensable, old_copy, pending_chunks, rebuild, replacement, root_copy, scrub,
 };
 use crate::map::{DiskIndex, DiskState};
 use crate::net::message::Leadership;
@@ -273,7 +273,7 @@ async fn inspect(
     let mapped = core.map.disk(index);
     let of_index = IndexOptions::new(core.caches.index.clone());
     let is_overdue = matches!(opening, Opening::Again { gives_up: true, .. });
-    let gives_up_unreadable = is_overdue && rebuildable::prove(core, index).await.is_some();
+    let gives_up_unreadable = is_overdue && dispensable::prove(core, index).await.is_some();
     let mut options = DiskOptions {
         gives_up_unreadable,
         gathered_bytes_max: core.options.hard_disks.then_some(GATHERED_BYTES_MAX),
@@ -311,10 +311,10 @@ async fn open_inspected(
     }
     let proof = match opening {
         Opening::AtStart { .. } => None,
-        Opening::Again { .. } => rebuildable::prove(core, index).await,
+        Opening::Again { .. } => dispensable::prove(core, index).await,
     };
     let Some(proof) = proof else {
-        return Err(format!("{damage}; {}", rebuildable::way_on(&core.map.disk(index).path)));
+        return Err(format!("{damage}; {}", dispensable::way_on(&core.map.disk(index).path)));
     };
     Ok((inspected.open_discarding(&proof).await.map_err(|error| error.to_string())?, None))
 }

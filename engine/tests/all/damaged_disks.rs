@@ -150,6 +150,19 @@ fn chunk_tables_that_are_damaged_alike_keep_their_rows() {
     });
 }
 
+/// The damaged table cannot be repaired, so no partition knows which chunks are missing.
+#[test]
+fn a_disk_is_needed_while_another_one_has_a_damaged_chunk_table() {
+    let layout = layout(2, 1);
+    let (_simulation, node) = filled(1, layout);
+    assert!(node.disk(path(0)).flip_byte(file_in(&node, 0, "chunks.0"), 100, 1));
+    node.disk(path(1)).remove();
+    run_for(&node, layout, 20).run(0, async |store| {
+        let refusal = store.check_dispensable(&[1]).await.unwrap_err();
+        assert!(refusal.to_string().contains("damaged chunks"), "{refusal}");
+    });
+}
+
 #[test]
 fn the_operator_can_give_up_lost_chunks_but_no_replica() {
     let layout = layout(1, 0);

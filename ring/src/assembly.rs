@@ -220,8 +220,8 @@ impl fmt::Display for RefusedDisk {
 pub enum AssemblyError {
     /// No disk is formatted.
     #[error(
-        "none of the {0} disks is formatted: check that they are mounted; only for a new deployment, run `bucketsctl format`; for a new \
-         node, `bucketsctl node add`; if disks were added later, name one of them with --disks"
+        "none of the {0} disks is formatted: check that they are mounted, and have their .buckets.sys/format.json; only for a new \
+         deployment, run `bucketsctl format`; for a new node, `bucketsctl node add`; if disks were added later, name one of them with --disks"
     )]
     NoneFormatted(usize),
     /// No disk can be used.

@@ -2,6 +2,7 @@
 
 use crate::chunk::Chunks;
 use crate::counters::Counters;
+use crate::damage::Condition;
 use crate::directories::DiskDirectories;
 use crate::fence::Fence;
 use crate::identity::Identity;
@@ -38,8 +39,8 @@ pub(crate) struct DiskCore {
     pub(crate) use_count: Cell<u64>,
     /// Whether the count was raised since the disk was opened.
     pub(crate) is_use_recorded: Cell<bool>,
-    /// See [`crate::InspectedDisk::open_read_only`].
-    pub(crate) is_read_only: bool,
+    /// What the inspection has found, if the disk is only read: see [`crate::InspectedDisk::open_read_only`].
+    pub(crate) read_only: Option<Condition>,
     pub(crate) uuid: DiskUuid,
     /// As it was when the disk was opened.
     pub(crate) identity: Identity,

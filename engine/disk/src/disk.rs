@@ -3,6 +3,7 @@
 use crate::chunk::Chunks;
 use crate::core::DiskCore;
 use crate::counters::CounterValues;
+use crate::damage::{Condition, Damage};
 use crate::directories::DiskDirectories;
 use crate::error::{DiskError, DiskFormatError, DiskOpenError, ReplicaError};
 use crate::identity::{self, FormatMode};
@@ -144,6 +145,14 @@ impl Disk {
     /// Flushes everything, and then records that flushing in the background has ended.
     pub async fn end_background_flushes(&self) -> std::io::Result<()> {
         background_flush::end(&self.core).await
+    }
+
+    /// The damage of a disk that was opened with [`crate::InspectedDisk::open_read_only`].
+    pub fn damage(&self) -> Option<&Damage> {
+        match &self.core.read_only {
+            Some(Condition::Damaged(damage)) => Some(damage),
+            _ => None,
+        }
     }
 
     /// Fails if it accepts no writes any more.
@@ -376,7 +385,7 @@ impl Disk {
     /// same.
     pub async fn close(&self) -> Result<(), DiskError> {
         let core = &self.core;
-        if core.is_read_only {
+        if core.read_only.is_some() {
             return Ok(());
         }
         core.is_ending.set(true);

@@ -59,7 +59,10 @@ pub enum DiskOpenError {
         path: PathBuf,
     },
     /// `format.json` cannot be read or is not valid.
-    #[error("{path}: format.json is damaged ({what}): restore it from a backup, or replace the disk")]
+    #[error(
+        "{path}: format.json is damaged ({what}): restore .buckets.sys/format.json from a backup or, \
+         if other disks have the data, replace the disk"
+    )]
     FormatDamaged {
         /// The disk's directory.
         path: PathBuf,
@@ -67,7 +70,10 @@ pub enum DiskOpenError {
         what: String,
     },
     /// Neither copy of the superblock is valid.
-    #[error("{path}: both copies of the superblock are damaged ({what}): replace the disk")]
+    #[error(
+        "{path}: both copies of the superblock are damaged ({what}): restore .buckets.sys/superblock from a backup or, \
+         if other disks have the data, replace the disk"
+    )]
     SuperblockDamaged {
         /// The disk's directory.
         path: PathBuf,

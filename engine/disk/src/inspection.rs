@@ -227,7 +227,9 @@ impl LockedDisk {
         let existing = self.existing(&generations, dir).await?;
         let newest = existing.last().or(generations.last()).copied().unwrap_or(0);
         match self.read_index(dir(newest), CHUNK_TABLE_KEY, Loss::AllChunks).await? {
-            Ok(table) if existing.len() > 1 => Ok((table, Some(given_up(dir(existing[0]), Loss::AllChunks)))),
+            Ok(table) if existing.len() > 1 => {
+                Ok((table, Some(given_up(dir(existing[0]), &dir(newest), Loss::AllChunks))))
+            }
             Ok(table) => Ok((table, None)),
             Err(damage) => match self.read_index(dir(newest + 1), CHUNK_TABLE_KEY, Loss::AllChunks).await? {
                 Ok(next) => Ok((next, Some(damage))),
@@ -246,7 +248,7 @@ impl LockedDisk {
             let index = match self.existing(&generations, dir).await?[..] {
                 [] => continue,
                 [only] => self.read_index(dir(only), &group_key(group), Loss::Replica).await?,
-                [first, ..] => Err(given_up(dir(first), Loss::Replica)),
+                [first, .., last] => Err(given_up(dir(first), &dir(last), Loss::Replica)),
             };
             indexes.insert(group, index);
         }
@@ -394,6 +396,10 @@ fn missing_index(dir: &Path, loss: Loss) -> DamagedFile {
 }
 
 /// For an index beside which there is a later generation.
-fn given_up(dir: PathBuf, loss: Loss) -> DamagedFile {
-    DamagedFile { path: dir, what: "was given up by an earlier start".to_owned(), loss }
+fn given_up(dir: PathBuf, later: &Path, loss: Loss) -> DamagedFile {
+    let what = format!(
+        "was given up for {}; if you have since copied the intact disk over this one, copy it into an empty folder instead",
+        later.display()
+    );
+    DamagedFile { path: dir, what, loss }
 }

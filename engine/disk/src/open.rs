@@ -77,7 +77,8 @@ impl InspectedDisk {
     /// a whole file of chunks is lost.
     pub async fn open_read_only(self) -> Result<Disk, DiskOpenError> {
         self.refuse_if(|damage| damage.costs_all_chunks() || self.space.files.is_any_missing())?;
-        let InspectedDisk { disk, names, table, space, chunk_records, replicas, log_end, .. } = self;
+        let InspectedDisk { disk, condition, names, table, space, chunk_records, replicas, log_end, .. } =
+            self;
         let opening = Opening::new(disk, names, log_end, chunk_records.last_lsn);
         opening.fence.close();
         let chunks =
@@ -91,7 +92,7 @@ impl InspectedDisk {
         let core = opening.into_core(chunks, replicas, reserve);
         core.flusher_ended.set(true);
         core.housekeeping_ended.set(true);
-        Ok(Disk { core: Rc::new(DiskCore { is_read_only: true, ..core }) })
+        Ok(Disk { core: Rc::new(DiskCore { read_only: Some(condition), ..core }) })
     }
 
     fn refuse_if(&self, prevents: impl FnOnce(&Damage) -> bool) -> Result<(), DiskOpenError> {
@@ -276,7 +277,7 @@ impl Opening {
             _locks: disk.locks,
             use_count: Cell::new(disk.use_count),
             is_use_recorded: Cell::new(false),
-            is_read_only: false,
+            read_only: None,
             identity: disk.identity,
             options: disk.options,
             fence,

@@ -42,8 +42,8 @@ pub(crate) async fn prove(core: &Rc<Core>, disk: DiskIndex) -> Option<DiscardPro
 /// What an operator can do for a disk that has lost chunks, while there is no proof.
 pub(crate) fn way_on(disk: &Path) -> String {
     format!(
-        "nothing is given up unless other disks are known to have the data: put the file back, or stop the node and run \
-         `bucketsctl disk check {}`",
+        "nothing is given up unless other disks are known to have the data: put the file back as it was last written and restart the \
+         node, or stop it and run `bucketsctl disk check {}`",
         disk.display()
     )
 }

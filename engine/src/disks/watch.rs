@@ -5,7 +5,8 @@
 //! - A disk that fails or hangs is out of service for all cores at once; the node goes on, or starts, with the others.
 //! - No disk is opened while an earlier attempt is under way: its writes may still take effect.
 //! - A disk that was missing at the start, or disappeared later, is opened as soon as it is found again. A copy of a disk that was open is not.
-//! - A damaged disk stays unchanged, unless it has only lost chunks that other disks can rebuild. With a damaged replica it is only read.
+//! - A damaged disk stays unchanged, unless it has only lost chunks that other disks can rebuild. Until that is known, and with a damaged
+//!   replica, it is only read.
 //! - What cannot be read counts as damaged only while other disks can rebuild it: the errors may end, however long they have lasted.
 
 use crate::core::Core;
@@ -52,8 +53,8 @@ const NOT_GIVEN_UP: &str = "other disks may lack its data, so none of it is give
                             disk with ddrescue, and mount that here";
 
 /// The way on for a disk with a damaged replica.
-const NOT_CHANGED: &str =
-    "nothing on the disk was changed, so it is whole again if you put the file back and restart the node";
+const NOTHING_GIVEN_UP: &str = "nothing was given up, so the disk is whole again if you put the file back as it was last written (not from an \
+                                earlier backup) and restart the node";
 
 /// When a disk is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,6 +138,14 @@ fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
                     reopen_pause = (reopen_pause * 2).min(times::REOPEN_PAUSE_MAX);
                     disk.chunks().end_grants().await;
                     let _ = disk.close().await;
+                } else if disk.damage().is_some_and(Damage::costs_only_chunks)
+                    && checks.is_multiple_of(ABSENT_CHECK_PERIOD)
+                    && dispensable::prove(core, index).await.is_some()
+                {
+                    core.retire(index, DiskState::Absent, "it has lost chunks that other disks can rebuild, and is opened again");
+                    disk.chunks().end_grants().await;
+                    drop(disk);
+                    open_disk(core, index, again, former.as_ref()).await;
                 } else if dispensable_since
                     .is_some_and(|since| core.env.now().since(since) >= times::OLD_COPY_FORMAT_AFTER)
                 {
@@ -254,11 +263,13 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening, former: 
     let opened =
         async { open_inspected(core, index, inspect(core, index, opening, former).await?, opening).await };
     match opened.await {
-        Ok((disk, None)) => take_into_service(core, index, disk, opening).await,
-        Ok((disk, Some(damage))) => {
-            add_open_disk(core, index, disk);
-            core.make_read_only(index, &format!("{damage}; {NOT_CHANGED}"));
-        }
+        Ok(disk) => match disk.damage().map(|damage| format!("{damage}; {}", way_on(damage, disk.path()))) {
+            None => take_into_service(core, index, disk, opening).await,
+            Some(reason) => {
+                add_open_disk(core, index, disk);
+                core.make_read_only(index, &reason);
+            }
+        },
         Err(reason) => note_not_opened(core, index, &reason),
     }
 }
@@ -293,30 +304,29 @@ async fn inspect(
     }
 }
 
-/// Opens a disk as far as its condition permits. Returns it with its damage if it can only be read. Errors: why it stays closed, for operators.
+/// Opens a disk as far as its condition permits. Errors: why it stays closed, for operators.
 async fn open_inspected(
     core: &Rc<Core>,
     index: DiskIndex,
     inspected: InspectedDisk,
     opening: Opening,
-) -> Result<(Disk, Option<Damage>), String> {
-    let Condition::Damaged(damage) = inspected.condition().clone() else {
-        return Ok((inspected.open().await.map_err(|error| error.to_string())?, None));
+) -> Result<Disk, String> {
+    let Condition::Damaged(damage) = inspected.condition() else {
+        return inspected.open().await.map_err(|error| error.to_string());
     };
-    if !damage.costs_only_chunks() {
-        return match inspected.open_read_only().await {
-            Ok(disk) => Ok((disk, Some(damage))),
-            Err(error) => Err(format!("{error}; {NOT_CHANGED}")),
-        };
+    if damage.costs_only_chunks()
+        && matches!(opening, Opening::Again { .. })
+        && let Some(proof) = dispensable::prove(core, index).await
+    {
+        return inspected.open_discarding(&proof).await.map_err(|error| error.to_string());
     }
-    let proof = match opening {
-        Opening::AtStart { .. } => None,
-        Opening::Again { .. } => dispensable::prove(core, index).await,
-    };
-    let Some(proof) = proof else {
-        return Err(format!("{damage}; {}", dispensable::way_on(&core.map.disk(index).path)));
-    };
-    Ok((inspected.open_discarding(&proof).await.map_err(|error| error.to_string())?, None))
+    // Repairs of other disks may need the chunks that it still has.
+    let way_on = way_on(damage, &core.map.disk(index).path);
+    inspected.open_read_only().await.map_err(|error| format!("{error}; {way_on}"))
+}
+
+fn way_on(damage: &Damage, disk: &Path) -> String {
+    if damage.costs_only_chunks() { dispensable::way_on(disk) } else { NOTHING_GIVEN_UP.to_owned() }
 }
 
 fn add_open_disk(core: &Core, index: DiskIndex, disk: Disk) {

@@ -105,27 +105,41 @@ fn disks_that_all_lack_a_file_are_whole_when_it_is_put_back() {
     });
 }
 
+/// With K = M, their replicas are needed for a majority.
 #[test]
 fn as_many_disks_as_may_fail_give_up_their_chunks_and_are_rebuilt() {
-    for folder in ["chunks.0", "space"] {
-        let layout = layout(3, 2);
+    for (k, m, folder) in [(3, 2, "chunks.0"), (3, 2, "space"), (2, 2, "chunks.0"), (1, 1, "chunks.0")] {
+        let layout = layout(k, m);
         let (_simulation, node) = filled(1, layout);
-        for disk in 0..2 {
+        for disk in 0..m {
             take_away(&node, file_in(&node, disk, folder));
         }
         let cluster = run_for(&node, layout, 60);
-        for disk in 0..2 {
-            assert_eq!(
-                cluster.map.disk(disk).state(),
-                DiskState::InService,
-                "{}",
-                cluster.map.disk(disk).reason()
-            );
+        for disk in (0..m).map(|disk| cluster.map.disk(disk.into())) {
+            assert_eq!(disk.state(), DiskState::InService, "{k}+{m}: {}", disk.reason());
         }
         node.crash();
-        (3..5).for_each(|disk| node.disk(path(disk)).remove());
+        (k..k + m).for_each(|disk| node.disk(path(disk)).remove());
         check_all(&model::start(&node, layout));
     }
+}
+
+/// There is no proof until the other disk is repaired, and that needs a chunk of the first one.
+#[test]
+fn a_disk_that_waits_for_a_proof_still_gives_its_chunks() {
+    let layout = layout(2, 1);
+    let (_simulation, node) = filled(1, layout);
+    let (file, mut content) = take_away(&node, file_in(&node, 0, "space"));
+    content.truncate(content.iter().rposition(|byte| *byte != 0).unwrap() / 4096 * 4096);
+    put_back(&node, &(file, content));
+    assert!(node.disk(path(1)).flip_byte(file_in(&node, 1, "space"), 100, 1));
+    let cluster = run_for(&node, layout, 0);
+    check_all(&cluster);
+    node.run(0, async |env| env.sleep(Duration::from_secs(90)).await);
+    assert_eq!(cluster.map.disk(0).state(), DiskState::InService, "{}", cluster.map.disk(0).reason());
+    node.crash();
+    node.disk(path(2)).remove();
+    check_all(&model::start(&node, layout));
 }
 
 /// All are in service, and their scrubs find the damage at the same time.

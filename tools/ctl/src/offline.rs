@@ -57,6 +57,7 @@ pub fn idle_node() -> NodeOptions {
 /// A running engine.
 pub(crate) struct OfflineEngine {
     core: Cores<Option<Question>>,
+    map: Arc<NodeMap>,
     /// Disks that are not used, and why.
     pub(crate) refused: Vec<String>,
     _locks: Vec<DiskLock>,
@@ -82,9 +83,16 @@ impl OfflineEngine {
         let locks = locks.collect::<Result<Vec<_>, _>>()?;
         real::preflight(&paths)?;
         let map = NodeMap::new(&assembly, None, 1, INLINE_BYTES_DEFAULT).ok_or(OfflineError::NoSets)?;
-        let core = Cores::start(Arc::new(map), &idle_node(), None, 1, serve).map_err(OfflineError::Core)?;
+        let map = Arc::new(map);
+        let core = Cores::start(map.clone(), &idle_node(), None, 1, serve).map_err(OfflineError::Core)?;
         let refused = assembly.refused.iter().map(ToString::to_string).collect();
-        Ok(OfflineEngine { core, refused, _locks: locks })
+        Ok(OfflineEngine { core, map, refused, _locks: locks })
+    }
+
+    /// Why disks that were found are not in service. This is known once a question was answered.
+    pub(crate) fn faults(&self) -> Vec<String> {
+        let faulty = self.map.disks().filter(|(_, disk)| disk.is_member && !disk.state().is_in_service());
+        faulty.map(|(_, disk)| disk.reason()).filter(|reason| !reason.is_empty()).collect()
     }
 
     fn send(&self, question: Option<Question>) {

@@ -79,6 +79,7 @@ def test_a_missing_table_is_named_and_nothing_is_changed(index):
         stop(node)
         checked = run("bucketsctl", "disk", "check", folder, "--json")
         assert checked.returncode == 4 and str(table) in json.loads(checked.stdout)["faults"][0], checked
+        assert str(table) in run("bucketsctl", "verify", "--offline", "--disks", folder).stderr
         assert snapshot(folder) == before
 
         late.rename(table)

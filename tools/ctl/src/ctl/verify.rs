@@ -76,6 +76,9 @@ pub(super) fn run(
             tell(format_args!("a disk is not used: {refused}"));
         }
         let verified = verify_and_show(&engine, chunks_max);
+        for fault in engine.faults() {
+            tell(format_args!("a disk is not in service: {fault}"));
+        }
         engine.end();
         verified?
     } else {

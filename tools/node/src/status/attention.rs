@@ -446,8 +446,7 @@ fn of_damage(info: &ServerInfo) -> Option<Concern> {
     let damaged: Vec<&DiskInfo> = info.disks().filter(|disk| chunks_of(disk) > 0).collect();
     let chunks = count(damaged.iter().map(|disk| chunks_of(disk)).sum(), "damaged chunk");
     let title = disks_that(&damaged, &format!("has {chunks}"), &format!("have {chunks}"));
-    let detail =
-        "they are rebuilt from the other chunks of their objects; replace the disk if new ones appear";
+    let detail = "they are rebuilt from the other chunks of their objects, if there are any; replace the disk if new ones appear";
     (!damaged.is_empty()).then(|| concern(Severity::Warning, title, detail))
 }
 
@@ -468,8 +467,8 @@ fn of_space(info: &ServerInfo) -> Option<Concern> {
 fn of_repairs(info: &ServerInfo) -> Vec<Concern> {
     let mut found = Vec::new();
     if !info.unreadable.is_empty() {
-        let detail = "bring back the disks that have their chunks; if instead their records are damaged, delete them; moves and changes of the \
-                      erasure code may wait for them; `bucketsctl verify` names all";
+        let detail = "bring back the disks that have their chunks, or the files that `bucketsctl disk check` names; if instead their \
+                      records are damaged, delete them; moves and changes of the erasure code may wait for them; `bucketsctl verify` names all";
         found.push(concern(Severity::Critical, "some objects cannot be repaired", detail));
     }
     let lacking = info.repairs.map_or(0, |repairs| repairs.parts_lacking());

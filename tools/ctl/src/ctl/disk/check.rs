@@ -101,7 +101,10 @@ fn write_text(out: &mut dyn Write, checked: &Checked) -> io::Result<()> {
     for fault in &checked.faults {
         writeln!(out, "! {fault}")?;
     }
-    writeln!(out, "If you have an intact copy of such a file, put it back: nothing is lost then.")?;
+    writeln!(
+        out,
+        "If you have such a file as it was last written, put it back: nothing is lost then. Do not take it from an earlier backup."
+    )?;
     let otherwise = match (checked.can_accept_loss, checked.has_lost_all_chunks) {
         (true, true) => {
             "Otherwise, --accept-loss gives up ALL chunks of this disk. If it is the only disk, nearly every object is lost then."

@@ -2,7 +2,7 @@
 //!
 //! What must hold: batches are written one at a time and in order, each after the previous one is durable. Every segment begins with a
 //! checkpoint of all replicas, in a write of its own. A batch of records is followed by another batch after at most `wal_seal_delay`, so
-//! that damage to it is not taken for a torn write.
+//! that damage to it is not taken for a torn write. The log of a closed disk ends with a checkpoint.
 
 use crate::core::DiskCore;
 use crate::counters::add;
@@ -52,7 +52,7 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
             group_commit.note_write(records, began, core.env.now());
             written
         } else if core.closing.get() {
-            if !sealed && let Err(error) = write_seal(&core).await {
+            if let Err(error) = write_end(&core, sealed).await {
                 core.fence.fail("write to the log", &error);
             }
             break;
@@ -128,6 +128,20 @@ async fn write_seal(core: &Rc<DiskCore>) -> io::Result<()> {
     write(core, BatchKind::Seal, 0, first_lsn, data_lsn, empty_batch(ALIGNMENT)).await?;
     add(&core.counters.wal_seals, 1);
     Ok(())
+}
+
+/// Ends the log of a disk that is closed. Its indexes were flushed, so with a checkpoint nothing before it is needed, and damage there costs
+/// nothing. The checkpoint also seals the last batch. It gets no new segment, for which there may be no space.
+async fn write_end(core: &Rc<DiskCore>, is_sealed: bool) -> io::Result<()> {
+    let payload = checkpoint_payload(&core.checkpoint());
+    let bytes = batch_bytes(payload.len() - HEADER_BYTES);
+    if core.segments.borrow().fits(bytes) || extend(core).await? && core.segments.borrow().fits(bytes) {
+        append_checkpoint(core, payload, core.wal.next_unwritten_lsn()).await
+    } else if is_sealed {
+        Ok(())
+    } else {
+        write_seal(core).await
+    }
 }
 
 /// Writes a checkpoint in the middle of a segment, so that the result of recovery does not depend on the damaged part of the log.

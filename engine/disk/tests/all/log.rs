@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed step is a failed test")]
 
 use crate::rig::{Content, chunk, entry, holds, open, open_damaged, write};
-use buckets_disk::{ChunkWriteError, Disk, DiskError, DiskOptions, HardState, ReplicaStore};
+use buckets_disk::{ChunkWriteError, Condition, Disk, DiskError, DiskOptions, HardState, ReplicaStore};
 use buckets_env::sim::{Fault, SimNode, sweep};
 use buckets_env::{Env, OpenMode, WriteMode};
 use buckets_index::{Position, WriteBatch};
@@ -582,6 +582,34 @@ fn damage_before_a_checkpoint_costs_nothing_that_was_flushed() {
         assert_eq!(damaged_replicas(&disk), []);
         assert_eq!(disk.existing_replica(GroupId(2)).unwrap().hard_state().vote, 7);
     });
+}
+
+/// The indexes have all entries, and the last checkpoint has the hard state.
+#[test]
+fn any_one_page_of_the_log_of_a_closed_disk_can_be_lost() {
+    let (_simulation, node) = crate::rig::formatted(16);
+    three_replicas(&node);
+    node.crash();
+    node.run(0, async |env| {
+        let disk = open(&env).await;
+        (1..4).for_each(|group| apply(&disk.existing_replica(GroupId(group)).unwrap(), 1, 4));
+        disk.close().await.unwrap();
+    });
+    let (file, _) = find(&node, &entry(3, 1, 333).data);
+    let end = node.peek_file(&file).unwrap().iter().rposition(|byte| *byte != 0).unwrap() as u64;
+    for at in (20..end).step_by(4096) {
+        assert!(node.disk(crate::rig::PATH).flip_byte(&file, at, 1));
+        node.run(0, async |env| {
+            let inspected =
+                Disk::inspect(&env, crate::rig::path(), crate::rig::options(), None).await.unwrap();
+            assert!(!matches!(inspected.condition(), Condition::Damaged(_)), "{:?}", inspected.condition());
+            let disk = inspected.open_read_only().await.unwrap();
+            let replica = disk.existing_replica(GroupId(2)).unwrap();
+            assert_eq!((replica.last_index(), replica.hard_state().vote), (3, 7));
+            assert!(holds(&disk, chunk(1, 0), &CONTENT).await);
+        });
+        assert!(node.disk(crate::rig::PATH).flip_byte(&file, at, 1));
+    }
 }
 
 #[test]

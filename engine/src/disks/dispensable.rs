@@ -28,13 +28,35 @@ const ASKED_AT_ONCE: usize = 16;
 /// Fails with `Conflict` if objects need one of the disks that are `gone`, and with `Unavailable` if that is not known. Other disks that are out of
 /// service may come back, but do not count either.
 pub(crate) async fn check(core: &Rc<Core>, gone: &[DiskIndex]) -> Result<(), ObjectError> {
-    check_trusting(core, gone, |_, damaged_chunks| damaged_chunks.is_none_or(|chunks| chunks == 0)).await
+    check_topology(&core.map, gone).map_err(ObjectError::Conflict)?;
+    // Before the partitions are asked: a disk reports its damage at least until they have queued the repairs.
+    check_whole_disks(core, gone).await?;
+    let groups = groups_with_chunks(&core.map, gone);
+    let answers = stream::iter(groups).map(async |group| (group, check_group(core, group, gone).await));
+    let mut answers = answers.buffer_unordered(ASKED_AT_ONCE);
+    while let Some((group, answer)) = answers.next().await {
+        match answer {
+            Ok(()) => {}
+            Err(Refusal::Object(needed @ ObjectError::Conflict(_))) => return Err(needed),
+            Err(Refusal::Overloaded) => {
+                let why = format!(
+                    "the leader of {group} is too busy or too old to say whether its objects need these disks"
+                );
+                return Err(ObjectError::Unavailable(why));
+            }
+            Err(refusal) => {
+                let why =
+                    format!("it is not known whether the objects of {group} need these disks ({refusal})");
+                return Err(ObjectError::Unavailable(why));
+            }
+        }
+    }
+    Ok(())
 }
 
-/// Permits a disk to give up the chunks that it has lost. Nobody has asked for that, so only other disks count that say that they are whole.
+/// Permits a disk to give up the chunks that it has lost, if no object needs the disk.
 pub(crate) async fn prove(core: &Rc<Core>, disk: DiskIndex) -> Option<DiscardProof> {
-    let is_whole = |state, damaged_chunks| state == DiskState::InService && damaged_chunks == Some(0);
-    check_trusting(core, &[disk], is_whole).await.ok()?;
+    check(core, &[disk]).await.ok()?;
     #[expect(clippy::disallowed_methods, reason = "this is the function that decides")]
     Some(DiscardProof::others_can_rebuild(core.map.disk(disk).uuid))
 }
@@ -48,34 +70,25 @@ pub(crate) fn way_on(disk: &Path) -> String {
     )
 }
 
-/// `is_trusted` gets the state of another disk, and the number of its damaged chunks if it has reported one.
-async fn check_trusting(
-    core: &Rc<Core>,
-    gone: &[DiskIndex],
-    is_trusted: impl Fn(DiskState, Option<u64>) -> bool,
-) -> Result<(), ObjectError> {
-    check_topology(&core.map, gone).map_err(ObjectError::Conflict)?;
-    // Before the partitions are asked: a disk reports its damage at least until they have queued the repairs.
+/// Counts only the disks that say that they are whole. A read-only disk, or one with a damaged chunk table, may lack chunks for which no repair
+/// is queued.
+async fn check_whole_disks(core: &Rc<Core>, gone: &[DiskIndex]) -> Result<(), ObjectError> {
+    let map = &core.map;
     let scrubs = core.deployment_report().await.map(|report| report.scrubs).unwrap_or_default();
-    let damaged_chunks = |disk| scrubs.get(&disk).map(|scrub| scrub.damaged_chunks);
-    let doubtful = core.map.disks().filter(|(index, disk)| !is_trusted(disk.state(), damaged_chunks(*index)));
-    check_topology_without(&core.map, gone, doubtful.map(|(index, _)| index).collect())
-        .map_err(|why| ObjectError::Conflict(format!("other disks have damaged chunks, so that {why}")))?;
-    let groups = groups_with_chunks(&core.map, gone);
-    let answers = stream::iter(groups).map(async |group| (group, check_group(core, group, gone).await));
-    let mut answers = answers.buffer_unordered(ASKED_AT_ONCE);
-    while let Some((group, answer)) = answers.next().await {
-        match answer {
-            Ok(()) => {}
-            Err(Refusal::Object(needed @ ObjectError::Conflict(_))) => return Err(needed),
-            Err(refusal) => {
-                let why =
-                    format!("it is not known whether the objects of {group} need these disks ({refusal})");
-                return Err(ObjectError::Unavailable(why));
-            }
-        }
-    }
-    Ok(())
+    let is_damaged = |disk: &DiskIndex| {
+        map.disk(*disk).state() == DiskState::ReadOnly
+            || scrubs.get(disk).is_some_and(|scrub| scrub.damaged_chunks > 0)
+    };
+    let disks = || map.disks().map(|(disk, _)| disk);
+    let mut doubtful: BTreeSet<DiskIndex> = disks().filter(is_damaged).collect();
+    check_topology_without(map, gone, doubtful.clone()).map_err(|why| {
+        ObjectError::Conflict(format!("other disks are read-only or have damaged chunks, so that {why}"))
+    })?;
+    // A node that only answers requests runs no scrubs.
+    doubtful.extend(disks().filter(|disk| core.options.maintains && !scrubs.contains_key(disk)));
+    check_topology_without(map, gone, doubtful).map_err(|_| {
+        ObjectError::Unavailable("other disks have not reported whether they are damaged".to_owned())
+    })
 }
 
 /// Why [`check`] has failed, as a part of a sentence.
@@ -174,6 +187,10 @@ async fn ask_voters(
 
 /// Whether the partition confirms that no repair is queued for a disk that stays.
 async fn are_others_complete(core: &Rc<Core>, group: GroupId, gone: &[DiskIndex]) -> bool {
+    // Chunks that only such a disk has count as unrepairable, not as queued.
+    if gone.iter().any(|disk| core.map.disk(*disk).is_lost()) {
+        return false;
+    }
     let places = core.map.places(group.as_partition().unwrap_or_default());
     let others = places.map(|(_, place)| place.disk).filter(|disk| !gone.contains(disk));
     let others: Vec<DiskIndex> = others.filter(|disk| core.map.is_readable(*disk)).collect();

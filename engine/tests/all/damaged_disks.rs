@@ -1,7 +1,7 @@
 //! A damaged disk gives up chunks only if other disks can rebuild them, or if the operator accepts the loss.
 
 use crate::model::{self, BUCKET, Cluster, Content, Layout, check_content, path, put};
-use crate::verify::stop;
+use crate::verify::{stop, verify};
 use buckets_engine::api::WriteCondition;
 use buckets_engine::disk_check::{self, LostChunks};
 use buckets_engine::format::DiskSizes;
@@ -174,6 +174,37 @@ fn a_disk_is_needed_while_another_one_has_a_damaged_chunk_table() {
     run_for(&node, layout, 20).run(0, async |store| {
         let refusal = store.check_dispensable(&[1]).await.unwrap_err();
         assert!(refusal.to_string().contains("damaged chunks"), "{refusal}");
+    });
+}
+
+/// It may also be an old copy, which lacks the newest chunks.
+#[test]
+fn a_disk_is_needed_while_another_one_is_read_only() {
+    let layout = layout(3, 2);
+    let (_simulation, node) = filled(1, layout);
+    take_away(&node, file_in(&node, 0, "groups"));
+    run_for(&node, layout, 5).run(0, async |store| {
+        store.check_dispensable(&[0, 1]).await.unwrap();
+        let refusal = store.check_dispensable(&[1, 2]).await.unwrap_err();
+        assert!(refusal.to_string().contains("read-only"), "{refusal}");
+    });
+}
+
+#[test]
+fn an_object_that_is_lost_already_needs_no_disk() {
+    let layout = layout(3, 2);
+    let (_simulation, node) = filled(1, layout);
+    for disk in 0..3 {
+        // The first object.
+        assert!(node.disk(path(disk)).flip_byte(file_in(&node, disk, "space"), 100, 1));
+    }
+    run_for(&node, layout, 40).run(0, async |store| assert_eq!(verify(&store).await.0.unreadable.len(), 1));
+    node.crash();
+    node.disk(path(4)).remove();
+    // Without a scrub, no disk reports the damage again.
+    model::start(&node, layout).run(0, async |store| {
+        store.env().sleep(Duration::from_secs(5)).await;
+        store.check_dispensable(&[4]).await.unwrap();
     });
 }
 

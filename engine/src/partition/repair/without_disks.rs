@@ -3,6 +3,7 @@
 //! What must hold:
 //! - Only parts with a repair row are examined. Every other part has a chunk at each of its places, so the topology answers for it.
 //! - A chunk counts only if a disk that stays says that it has it, and no reader has found it damaged.
+//! - A part that is recorded as lost needs no disk, unless a disk that was declared lost or is damaged may bring it back.
 //! - A record that cannot be decoded is an error, because its part may need any disk.
 
 use crate::api::ObjectError;
@@ -44,23 +45,27 @@ pub(super) async fn check_page(
     drop(scan);
     // A lost disk may have chunks of places that the topology no longer connects with it.
     let is_any_lost = core.map.lost_disks().iter().any(|disk| gone.contains(disk));
-    let mut parts: Vec<(Part, u32)> = Vec::new();
+    let mut parts: Vec<(Part, RepairRecord)> = Vec::new();
     for (object, record) in page {
         core.env.yield_if_needed().await;
         let _latches = references::lock(core, group, &record.owner).await;
         let found = references::find_with_chunks(core, &view, group, &record.owner, object).await?;
         let Some((_, part)) = found else { continue };
         if is_any_lost || chunks_on(core, &part.placement, |disk| gone.contains(&disk)) != 0 {
-            let damaged = if record.is_damaged { record.bad_chunks } else { 0 };
-            let is_leaving = |disk| gone.contains(&disk) && core.map.is_readable(disk);
-            let excluded = damaged | chunks_on(core, &part.placement, is_leaving);
-            parts.push((part, excluded));
+            parts.push((part, record));
         }
     }
     let found = find_chunks(core, parts.iter().map(|(part, _)| part)).await;
-    for ((part, excluded), chunks) in parts.iter().zip(found) {
-        let (left, needed) = ((chunks.present & !excluded).count_ones(), part.placement.k);
-        if left < needed.into() {
+    for ((part, record), chunks) in parts.iter().zip(found) {
+        let damaged = if record.is_damaged { record.bad_chunks } else { 0 };
+        let leaving =
+            chunks_on(core, &part.placement, |disk| gone.contains(&disk) && core.map.is_readable(disk));
+        let (left, needed) = ((chunks.present & !damaged & !leaving).count_ones(), part.placement.k);
+        let at_best = (chunks.present | chunks.silent) & !record.unrepairable | leaving;
+        let is_lost = record.unrepairable != 0
+            && at_best.count_ones() < needed.into()
+            && core.map.lost_disks().is_empty();
+        if left < needed.into() && !is_lost {
             let why = format!(
                 "some objects would have {left} of their chunks left, and {needed} are needed to read them"
             );

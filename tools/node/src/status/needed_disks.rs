@@ -26,7 +26,8 @@ pub(super) async fn correct_advice(store: &Store, map: &NodeMap, concerns: &mut 
         concern.command = None;
         concern.severity = concern.severity.min(Severity::Warning);
         concern.detail += &format!(
-            "; but first bring back the disks that are out of service: without them, {why}, so giving them up loses these objects"
+            "; but first bring back the disks that are out of service: without them, {why}, so giving them up, which takes \
+             --accept-loss, loses these objects"
         );
     }
 }

@@ -47,7 +47,7 @@ pub struct SignedIn {
     /// What else the provider says of them, by the names of condition keys: `jwt:email`.
     pub claims: Vec<(String, String)>,
     /// The texts, numbers and booleans in the token, by the names of their claims: trust policies can ask for them. A claim with several comes
-    /// once for each.
+    /// once for each. `jwt:groups` is not from the token: it has groups that conditions may trust, but that make nobody a member here.
     pub token_claims: Vec<(String, String)>,
 }
 

@@ -158,6 +158,12 @@ impl Condition {
         self.set != Some(about_others) && !matches!(self.values, Values::Missing(_))
     }
 
+    /// Whether further values of a key of groups cannot change this result for those that are there.
+    pub(crate) fn is_final(&self, holds: bool) -> bool {
+        matches!(self.values, Values::Missing(_))
+            || holds == self.set.map_or(!self.is_not, |set| set == SetOperator::Any)
+    }
+
     /// Whether a request without the key fulfils it.
     pub(crate) fn holds_if_missing(&self) -> bool {
         match &self.values {

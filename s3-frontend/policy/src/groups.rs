@@ -4,7 +4,8 @@
 //! What must hold:
 //! - A denial for a group reaches all of its members, whether or not the group exists here.
 //! - A provider may spell a group in several ways, such as by name and by DN. A further spelling gives no access.
-//! - A session may have room for only some groups. A condition that depends on the others gives no access.
+//! - A session may have room for only some groups. A condition on the provider's key that depends on the others gives no access.
+//!   `aws:groups` is never in doubt, because a session lists all of its groups that exist here.
 
 use crate::condition::Condition;
 use crate::decide::Policies;
@@ -41,11 +42,14 @@ pub(crate) fn holds(condition: &Condition, request: &Request<'_>, is_denial: boo
         (false, false) if request.value(&condition.key, 0).is_some() => std::slice::from_ref(&*LOCAL),
         _ => &[],
     };
-    let is_present = |key: &&ConditionKey| request.value(key, 0).is_some() || are_incomplete(key, request);
+    let is_present = |key: &&ConditionKey| request.value(key, 0).is_some();
     let mut keys = std::iter::once(&condition.key).chain(further.iter().filter(is_present));
-    let holds_for = |key: &ConditionKey| match is_in_doubt(condition, key, request) {
-        true => is_denial,
-        false => condition.holds_for(key, request, is_denial),
+    let holds_for = |key: &ConditionKey| {
+        let holds = condition.holds_for(key, request, is_denial);
+        let is_certain = is_local
+            || is_present(&key) && condition.is_final(holds)
+            || !is_in_doubt(condition, key, request);
+        if is_certain { holds } else { is_denial }
     };
     if is_denial { keys.any(holds_for) } else { keys.all(holds_for) }
 }

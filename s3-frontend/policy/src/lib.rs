@@ -41,6 +41,7 @@
 mod action;
 mod arn;
 mod builtin;
+mod claims;
 mod condition;
 mod decide;
 mod document;
@@ -65,6 +66,7 @@ mod wildcard;
 
 pub use action::{Action, ResourceType};
 pub use builtin::{BUILTIN_POLICIES, builtin_policy};
+pub use claims::UNTRUSTED_GROUPS;
 pub use decide::{
     Decision, Policies, PolicyRef, PolicyType, Reason, StatementRef, decide, decide_without_owner,
 };

@@ -1,6 +1,7 @@
 //! One statement: read, checked and compiled.
 
 use crate::action::{Action, ActionSet, COMPLETE_SERVICES, ResourceType};
+use crate::claims::OtherClaims;
 use crate::condition::Condition;
 use crate::error::{PolicyError, Problem};
 use crate::groups;
@@ -38,6 +39,8 @@ pub(crate) struct Statement {
     denies_by_variable: bool,
     /// Whether an entry of `Action` begins with `sts:`.
     names_sts: bool,
+    /// Whether it may ask for what an identity provider says.
+    uses_claims: bool,
 }
 
 /// A field and its `Not...` form, of which a statement has one at most.
@@ -117,7 +120,9 @@ impl Statement {
             conditions: conditions.into(),
             denies_by_variable: false,
             names_sts: entries.iter().any(|entry| entry.is_of("sts")),
+            uses_claims: false,
         };
+        statement.uses_claims = statement.uses(&[KeyName::Other, KeyName::AwsGroups]);
         statement.denies_by_variable = !is_allow && statement.variables().next().is_some();
         Ok(statement)
     }
@@ -132,21 +137,25 @@ impl Statement {
             Some(principals) => principals.match_principal(&request.principal)?,
             None => PrincipalMatch::Direct,
         };
-        // A role may trust a provider that the bucket's owner does not: its claims must not open what a bucket grants to everybody.
+        let is_meant = |request: &Request<'_>| {
+            self.is_about(s3_arn, request)
+                || self.denies_by_variable && self.is_about_some_value(s3_arn, request)
+        };
+        if !self.uses_claims {
+            return is_meant(request).then_some(matched);
+        }
+        // A role may trust a provider that the bucket's owner does not.
         let is_role =
             matches!(request.principal, Principal::Identity(who) if who.kind == IdentityKind::AssumedRole);
         let is_of_bucket = self.principals.is_some() && self.resources.is_some();
-        if is_role
-            && is_of_bucket
-            && self.is_allow
-            && matched == PrincipalMatch::Direct
-            && self.uses(&[KeyName::Other])
-        {
-            return None;
-        }
-        let is_meant = self.is_about(s3_arn, request)
-            || self.denies_by_variable && self.is_about_some_value(s3_arn, request);
-        is_meant.then_some(matched)
+        let distrusts = is_role && is_of_bucket;
+        let others =
+            [distrusts.then(|| OtherClaims::none(request)), OtherClaims::with_untrusted_groups(request)];
+        let with_others =
+            others.iter().flatten().map(|claims| is_meant(&Request { context: claims, ..request.clone() }));
+        let mut answers = std::iter::once(is_meant(request)).chain(with_others);
+        let applies = if self.is_allow { answers.all(|is| is) } else { answers.any(|is| is) };
+        applies.then_some(matched)
     }
 
     /// Whether it is about the request if a variable with several values stands for one of them.

@@ -100,6 +100,41 @@ fn the_claims_of_a_role_open_nothing_that_a_bucket_grants_to_everybody() {
         fixture.client().await.put("/bucket?policy", policy_of([grant])).await.expect(204);
         assert!(reads(&fixture, "WebIdentity", "key", None).await);
         assert!(!reads(&fixture, "WebIdentity", "key", Some("first")).await);
+        let resources = ["arn:aws:s3:::bucket/key", "arn:aws:s3:::bucket/${jwt:sub}"];
+        let grant =
+            json!({ "Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": resources });
+        fixture.client().await.put("/bucket?policy", policy_of([grant])).await.expect(204);
+        assert!(reads(&fixture, "WebIdentity", "other", Some("first")).await);
+    });
+}
+
+#[test]
+fn a_group_that_the_provider_is_not_trusted_with_only_takes_access_away() {
+    with_providers(|fixture| async move {
+        for role in [None, Some("first")] {
+            put_policy(&fixture, "probe", [statement("Allow", "StringEquals", "jwt:groups", "a")]).await;
+            assert!(!reads(&fixture, "WebIdentity", "b ~a", role).await);
+            assert!(reads(&fixture, "WebIdentity", "a ~b", role).await);
+            set_probe(&fixture, &[statement("Deny", "StringNotEquals", "jwt:groups", "a")]).await;
+            assert!(!reads(&fixture, "WebIdentity", "~a", role).await);
+            for key in ["jwt:groups", "aws:groups"] {
+                set_probe(&fixture, &[statement("Deny", "StringEquals", key, "a")]).await;
+                assert!(!reads(&fixture, "WebIdentity", "b ~a", role).await);
+                assert!(reads(&fixture, "WebIdentity", "b ~c", role).await);
+            }
+        }
+    });
+}
+
+#[test]
+fn the_groups_of_a_directory_fit_with_one_spelling_of_each_dn() {
+    with_providers(|fixture| async move {
+        let dn = |number| format!("CN=group-{number},OU=Groups,OU=Europe,DC=corp,DC=example,DC=org");
+        let groups: Vec<_> = (0..35).map(|number| format!("group-{number} {}", dn(number))).collect();
+        set_probe(&fixture, &[statement("Deny", "StringLike", "ldap:groups", "out*")]).await;
+        assert!(reads(&fixture, "LDAPIdentity", &groups.join(" "), None).await);
+        set_probe(&fixture, &[statement("Deny", "StringEquals", "ldap:groups", &dn(7))]).await;
+        assert!(!reads(&fixture, "LDAPIdentity", &groups.join(" "), None).await);
     });
 }
 

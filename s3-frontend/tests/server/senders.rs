@@ -17,7 +17,8 @@ use std::time::Duration;
 
 pub const PROVIDER: &str = "arn:aws:iam::000000000000:oidc-provider/id.example.com";
 
-/// In place of a provider and a directory, which the simulator cannot reach. The token or the password is the list of groups.
+/// In place of a provider and a directory, which the simulator cannot reach. The token or the password is the list of groups. `~` marks
+/// one that the provider is not trusted to name.
 #[derive(Debug)]
 struct Providers;
 
@@ -39,12 +40,16 @@ impl IdentityProviders for Providers {
             Credentials::WebIdentityToken { token, .. } => {
                 let others =
                     ["amr", "email", "oaud", "team"].map(|claim| pair(claim, &format!("her-{claim}")));
+                let of_group = |group: &str| match group.strip_prefix('~') {
+                    Some(group) => pair("groups", group),
+                    None => pair("jwt:groups", group),
+                };
                 let of_claim = |claim| pair(&format!("jwt:{claim}"), &format!("her-{claim}"));
                 SignedIn {
                     provider: "id.example.com".to_owned(),
                     audience: "store".to_owned(),
                     claims: CLAIMS.into_iter().map(of_claim).chain([pair("jwt:aud", "second")]).collect(),
-                    token_claims: token.split(' ').map(|group| pair("groups", group)).chain(others).collect(),
+                    token_claims: token.split(' ').map(of_group).chain(others).collect(),
                     ..who
                 }
             }

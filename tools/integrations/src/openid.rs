@@ -379,6 +379,11 @@ impl Provider {
         let token_claims = token_claims.filter(|(name, _)| !name.eq_ignore_ascii_case("oaud"));
         let token_claims =
             token_claims.chain(texts(claims.get("aud")).map(|text| ("oaud".to_owned(), text.to_owned())));
+        // Whether the claim `groups` can fulfil the conditions of a grant, as it always can at MinIO. No token can say so by itself.
+        let is_trusted = group_claim == "groups" || self.settings.minio.is_some();
+        let groups = claims.get("groups").filter(|_| is_trusted);
+        let groups = groups.into_iter().flat_map(scalars).map(|group| ("jwt:groups".to_owned(), group));
+        let token_claims = token_claims.filter(|(name, _)| name != "jwt:groups").chain(groups);
         // A provider that may name no policies could still send a claim without a name.
         let names_in = |claim: &String| names(claims.get(claim).filter(|_| !claim.is_empty()));
         let mut policies = names_in(policy_claim);

@@ -109,3 +109,81 @@ def test_a_trust_policy_sees_claims_that_are_not_text():
             for is_verified in (True, False):
                 web_token = token(iss=issuer, aud="buckets", email_verified=is_verified)
                 assert bool(exchange(node.endpoint, web_token, RoleArn=role, RoleSessionName="session")) == is_verified
+
+
+def policy(*statements):
+    return json.dumps({"Version": "2012-10-17", "Statement": statements})
+
+
+def on_groups(effect, value, operator="StringEquals", key="jwt:groups"):
+    return {"Effect": effect, "Action": "s3:GetObject", "Resource": "arn:aws:s3:::data/*", "Condition": {operator: {key: value}}}
+
+
+EVERYTHING = {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}
+
+
+def prepare_staff(node):
+    """Stores `data/0`. Returns a function that replaces the policy of the group `staff`."""
+    root, iam = node.client(), client(node.endpoint, ACCESS_KEY, SECRET_KEY, service="iam")
+    root.create_bucket(Bucket="data")
+    root.put_object(Bucket="data", Key="0", Body=b"")
+    for name in ("staff", "guests"):
+        iam.create_group(GroupName=name)
+    return lambda *statements: iam.put_group_policy(GroupName="staff", PolicyName="own", PolicyDocument=policy(*statements))
+
+
+def reads(node, keys):
+    assert keys
+    return bool(readable(node.endpoint, keys, ["0"]))
+
+
+def test_claims_that_are_not_trusted_give_no_access():
+    with TwoNames.run() as provider:
+        issuer = f"{provider}/realms/main"
+        settings = f'compatibility = "aws"\n[openid]\nissuer = "{issuer}"\naudience = "buckets"\ngroup_claim = "roles"\n'
+        with Bucketsd().configure(settings).format() as node:
+            set_policy = prepare_staff(node.start())
+            claims = {"roles": ["staff"], "groups": ["admins"], "jwt:groups": ["admins"], "preferred_username": "0"}
+            web_token = token(iss=issuer, aud="buckets", policy="", **claims)
+            person = exchange(node.endpoint, web_token)
+            for statements, expected in [
+                ([on_groups("Allow", "admins")], False),
+                ([on_groups("Allow", "staff")], True),
+                ([EVERYTHING, on_groups("Deny", "admins")], False),
+                ([EVERYTHING], True),
+            ]:
+                set_policy(*statements)
+                assert reads(node, person) == expected, statements
+
+            iam = client(node.endpoint, ACCESS_KEY, SECRET_KEY, service="iam")
+            trusted = {"Federated": f"arn:aws:iam::000000000000:oidc-provider/{issuer.removeprefix('http://')}"}
+            trust = policy({"Effect": "Allow", "Principal": trusted, "Action": "sts:*"})
+            arn = iam.create_role(RoleName="partner", AssumeRolePolicyDocument=trust)["Role"]["Arn"]
+            role = exchange(node.endpoint, web_token, RoleArn=arn, RoleSessionName="session")
+            everybody, home = {"Principal": "*", "Action": "s3:GetObject"}, "arn:aws:s3:::data/${jwt:preferred_username}"
+            public = {"Effect": "Allow", **everybody, "Resource": ["arn:aws:s3:::data/0", home]}
+            node.client().put_bucket_policy(Bucket="data", Policy=policy(public))
+            assert reads(node, role)
+            node.client().put_bucket_policy(Bucket="data", Policy=policy(public, {"Effect": "Deny", **everybody, "NotResource": home}))
+            assert reads(node, person) and not reads(node, role)
+
+
+def test_many_groups_leave_no_doubt_about_those_that_exist_here():
+    with TwoNames.run() as provider:
+        issuer = f"{provider}/realms/main"
+        with Bucketsd().configure(f'compatibility = "aws"\n[openid]\nissuer = "{issuer}"\naudience = "buckets"\n').format() as node:
+            set_policy = prepare_staff(node.start())
+            groups = ["staff", *(f"{number:036}" for number in range(100))]
+            person = exchange(node.endpoint, token(iss=issuer, aud="buckets", policy="", groups=groups))
+            denial = on_groups("Deny", "interns", key="aws:groups") | {"Principal": "*"}
+            node.client().put_bucket_policy(Bucket="data", Policy=policy(denial))
+            for statements, expected in [
+                ([on_groups("Allow", "staf*", "StringLike")], True),
+                ([on_groups("Allow", "staff")], True),
+                ([EVERYTHING, on_groups("Deny", "guests")], True),
+                ([EVERYTHING, on_groups("Deny", "staf*", "StringNotLike")], True),
+                ([EVERYTHING, on_groups("Deny", groups[-1])], False),
+                ([on_groups("Allow", "staff", "ForAllValues:StringEquals")], False),
+            ]:
+                set_policy(*statements)
+                assert reads(node, person) == expected, statements

@@ -3,14 +3,19 @@
 //! What must hold: a token has all groups that the provider names, or says for which groups it still tells the truth.
 
 use buckets_identity::directory::{is_dn, normalized_dn};
-use buckets_identity::{Caller, Session, SessionOf, SignedIn, openid_provider_arn};
-use buckets_policy::{KNOWN_GROUPS_SUFFIX, SESSION_CLAIMS};
+use buckets_identity::{
+    Caller, Group, Records, Session, SessionOf, SignedIn, list_of_account, openid_provider_arn,
+};
+use buckets_policy::{KNOWN_GROUPS_SUFFIX, SESSION_CLAIMS, UNTRUSTED_GROUPS};
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::limits::SESSION_TOKEN_BYTES_MAX;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Names of condition keys and their values. A key with several values comes once for each.
 type Claims = Vec<(String, String)>;
+
+/// Names of groups, each with the condition key that has it.
+type Groups = BTreeMap<String, &'static str>;
 
 /// Bytes of JSON that the groups may bring a token to. Base64 adds a third, and later sessions need room for their policies.
 const JSON_BYTES_MAX: usize = SESSION_TOKEN_BYTES_MAX * 5 / 8;
@@ -21,21 +26,31 @@ const SYNTAX_BYTES: usize = r#"["",""],"#.len();
 pub(super) fn for_trust(who: &SignedIn, account: &str) -> Claims {
     let mut claims = who.claims.clone();
     claims.extend(of_provider(who, account, |_| true));
-    claims.extend(groups(who).into_iter().map(|group| (groups_key(who).to_owned(), group)));
+    claims.extend(groups(who).iter().map(as_claim));
     claims
 }
 
 /// What the policies of a session can ask for, beside what [`SessionOf::Federated`] says.
 pub(super) fn all(who: &SignedIn, session: &Session) -> Claims {
-    let mut claims = without_groups(who, session);
-    claims.extend(further_groups(who, session).into_iter().map(|group| (groups_key(who).to_owned(), group)));
-    claims
+    with_groups(who, session, &further_groups(groups(who), session))
 }
 
-/// As [`all`], but if the groups do not fit into a token, only with those that the policies of the holder name.
-pub(super) fn for_token(who: &SignedIn, session: &Session, holder: &Caller) -> Claims {
+/// As [`all`], but if the groups do not fit into a token, only with those that the policies of the holder name or that exist here.
+pub(super) fn for_token(who: &SignedIn, session: &Session, holder: &Caller, records: &Records) -> Claims {
     let mut room = JSON_BYTES_MAX.saturating_sub(to_json(session).len());
-    let (all, groups) = (all(who, session), further_groups(who, session));
+    let policies = holder.policies(None);
+    let named: BTreeSet<_> = policies.named_groups().collect();
+    let mut groups = groups(who);
+    if is_of_directory(who) {
+        // A policy may spell a DN as the directory does.
+        for name in &named {
+            if normalized_dn(name).is_some_and(|dn| groups.contains_key(&dn)) {
+                groups.insert((*name).to_owned(), groups_key(who));
+            }
+        }
+    }
+    let groups = further_groups(groups, session);
+    let all = with_groups(who, session, &groups);
     if groups.is_empty() || bytes(&all) <= room {
         return all;
     }
@@ -44,10 +59,12 @@ pub(super) fn for_token(who: &SignedIn, session: &Session, holder: &Caller) -> C
     // The key has to be there even if the policies name no group.
     claims.push((known_key.clone(), String::new()));
     room = room.saturating_sub(bytes(&claims));
-    let policies = holder.policies(None);
-    for name in policies.named_groups().collect::<BTreeSet<_>>() {
+    let local = list_of_account::<Group>(records, &session.account).map(|(name, _)| name);
+    let (own, others): (Vec<_>, Vec<_>) =
+        local.filter(|name| !named.contains(name)).partition(|name| groups.contains_key(*name));
+    for name in named.iter().copied().chain(own).chain(others) {
         let mut added = vec![(known_key.clone(), name.to_owned())];
-        added.extend(groups.get(name).map(|group| (groups_key(who).to_owned(), group.clone())));
+        added.extend(groups.get_key_value(name).map(as_claim));
         let Some(left) = room.checked_sub(bytes(&added)) else { break };
         room = left;
         claims.extend(added);
@@ -55,13 +72,21 @@ pub(super) fn for_token(who: &SignedIn, session: &Session, holder: &Caller) -> C
     tracing::info!(
         subject = who.subject,
         groups = groups.len(),
-        "a session has room only for the groups that its policies name; other conditions on groups give it no access"
+        "a session has room only for the groups that its policies name or that exist here; conditions that depend on others give it no access"
     );
     claims
 }
 
 fn bytes(claims: &[(String, String)]) -> usize {
     claims.iter().map(|(key, value)| key.len() + value.len() + SYNTAX_BYTES).sum()
+}
+
+fn as_claim((group, key): (&String, &&'static str)) -> (String, String) {
+    ((*key).to_owned(), group.clone())
+}
+
+fn with_groups(who: &SignedIn, session: &Session, groups: &Groups) -> Claims {
+    without_groups(who, session).into_iter().chain(groups.iter().map(as_claim)).collect()
 }
 
 fn without_groups(who: &SignedIn, session: &Session) -> Claims {
@@ -94,21 +119,25 @@ fn groups_key(who: &SignedIn) -> &'static str {
     if is_of_directory(who) { "ldap:groups" } else { "jwt:groups" }
 }
 
-/// All groups that the provider names, in each spelling that a policy may have.
-fn groups(who: &SignedIn) -> BTreeSet<String> {
+/// All groups that the provider names. A DN has MinIO's spelling.
+fn groups(who: &SignedIn) -> Groups {
     // A directory also names the user's own DN.
     let is_user = |name: &String| who.claims.iter().any(|(key, dn)| key == "ldap:user" && dn == name);
-    let named = who.groups.iter().filter(|name| !is_user(name));
-    let dns =
-        named.clone().filter(|name| is_of_directory(who) && is_dn(name)).filter_map(|dn| normalized_dn(dn));
-    // MinIO reads this claim, whichever one gives permissions.
-    let in_token = who.token_claims.iter().filter(|(claim, _)| claim == "groups").map(|(_, group)| group);
-    named.chain(in_token).cloned().chain(dns).collect()
+    let spelled = |name: &String| {
+        normalized_dn(name).filter(|_| is_of_directory(who) && is_dn(name)).unwrap_or_else(|| name.clone())
+    };
+    let in_token = |wanted: &'static str| {
+        who.token_claims.iter().filter(move |(claim, _)| claim == wanted).map(|(_, group)| group.clone())
+    };
+    // A denial for the claim `groups` holds even if another claim gives permissions.
+    let mut groups: Groups = in_token("groups").map(|group| (group, UNTRUSTED_GROUPS)).collect();
+    let trusted = who.groups.iter().filter(|name| !is_user(name)).map(spelled).chain(in_token("jwt:groups"));
+    groups.extend(trusted.map(|group| (group, groups_key(who))));
+    groups
 }
 
 /// The groups without those that exist here: the session has these already, and they count only while they are enabled.
-fn further_groups(who: &SignedIn, session: &Session) -> BTreeSet<String> {
-    let mut further = groups(who);
+fn further_groups(mut further: Groups, session: &Session) -> Groups {
     if let SessionOf::Federated { groups, .. } = &session.of {
         for (name, _) in groups {
             further.remove(name);

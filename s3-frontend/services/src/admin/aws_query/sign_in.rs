@@ -83,7 +83,7 @@ async fn issue(
     };
     let seconds =
         u32::try_from((session.expires_unix_ms - session.issued_unix_ms) / 1000).unwrap_or(u32::MAX);
-    let claims = claims::for_token(who, session, &holder);
+    let claims = claims::for_token(who, session, &holder, &records);
     let holder = holder.with_claims(claims);
     for &action in actions {
         if holder.policies(None).identity.iter().any(|policy| policy.limits_sign_in(action)) {

@@ -3,7 +3,6 @@
 use crate::edit::Edit;
 use crate::error::{IdentityError, Problem};
 use crate::names::{DEFAULT_ACCOUNT, check_access_key, check_secret_key};
-use crate::policy::check_new_policy;
 use crate::record::{AccessKey, Account, Records, User, get, get_of_account};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -68,7 +67,7 @@ impl Edit<'_> {
             let message = format!("Access key with name {access_key} already exists.");
             return Err(Problem::EntityAlreadyExists.because(message));
         }
-        check_policy(new.policy.as_deref())?;
+        self.check_key_policy(&access_key, new.policy.as_deref(), None)?;
         check_description(&[&new.name, &new.description])?;
         let is_operator = user.is_none() && account == DEFAULT_ACCOUNT;
         let keys_max = if is_operator { OPERATOR_KEYS_MAX } else { KEYS_MAX };
@@ -96,6 +95,17 @@ impl Edit<'_> {
         Ok((access_key, secret_key))
     }
 
+    fn check_key_policy(
+        &mut self,
+        access_key: &str,
+        policy: Option<&str>,
+        stored: Option<&str>,
+    ) -> Result<(), IdentityError> {
+        let Some(policy) = policy else { return Ok(()) };
+        check_managed_policy_size(policy)?;
+        self.check_policy(access_key, policy, PolicyKind::Session, stored).map(drop)
+    }
+
     /// Fails unless an access key still has the owner of `authorized`, the record for which a request was allowed. Somebody else may have
     /// created a key with the same name since then.
     pub fn check_key_owner(&mut self, access_key: &str, authorized: &AccessKey) -> Result<(), IdentityError> {
@@ -108,7 +118,8 @@ impl Edit<'_> {
 
     pub fn change_key(&mut self, access_key: &str, change: KeyChange) -> Result<(), IdentityError> {
         let key: AccessKey = self.get(access_key)?;
-        check_policy(change.policy.as_deref().filter(|policy| !policy.is_empty()))?;
+        let new_policy = change.policy.as_deref().filter(|policy| !policy.is_empty());
+        self.check_key_policy(access_key, new_policy, key.policy.as_deref())?;
         let policy = change.policy.or(key.policy).filter(|policy| !policy.is_empty());
         check_description(&[
             change.name.as_deref().unwrap_or_default(),
@@ -190,15 +201,5 @@ fn check_description(texts: &[&str]) -> Result<(), IdentityError> {
             "The name and description of a key can have at most {DESCRIPTION_BYTES_MAX} bytes."
         ))),
         false => Ok(()),
-    }
-}
-
-fn check_policy(policy: Option<&str>) -> Result<(), IdentityError> {
-    match policy {
-        Some(policy) => {
-            check_managed_policy_size(policy)?;
-            check_new_policy(policy, PolicyKind::Session)
-        }
-        None => Ok(()),
     }
 }

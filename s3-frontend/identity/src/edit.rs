@@ -29,6 +29,8 @@ pub struct Edit<'a> {
     pub(crate) random: &'a dyn Fn() -> u64,
     pub(crate) seal: Seal<'a>,
     pub(crate) root: &'a str,
+    /// `Some` after [`Edit::keep_ineffective`].
+    pub(crate) ineffective: Option<Vec<String>>,
 }
 
 /// Encrypts the secret of this name.
@@ -43,7 +45,16 @@ impl<'a> Edit<'a> {
         seal: Seal<'a>,
         root: &'a str,
     ) -> Edit<'a> {
-        Edit { records, touched: BTreeMap::new(), decoded_bytes: 0, now_unix_ms, random, seal, root }
+        Edit {
+            records,
+            touched: BTreeMap::new(),
+            decoded_bytes: 0,
+            now_unix_ms,
+            random,
+            seal,
+            root,
+            ineffective: None,
+        }
     }
 
     /// What changes, and what the decisions depended on. Fails if an account would exceed one of its limits.

@@ -3,8 +3,8 @@
 use crate::edit::Edit;
 use crate::error::{IdentityError, Problem};
 use crate::names::check_iam_name;
-use crate::policy::{check_new_policy, is_builtin};
-use crate::record::{Group, Permissions, Policy, Role, User, in_account};
+use crate::policy::is_builtin;
+use crate::record::{Group, Permissions, Policy, Role, User, get_of_account, in_account};
 use buckets_policy::{PolicyKind, minio, policy_chars};
 
 /// Managed policies that a user, group or role can have.
@@ -75,7 +75,16 @@ impl Edit<'_> {
         text: &str,
     ) -> Result<(), IdentityError> {
         check_iam_name("policy", name)?;
-        check_new_policy(text, PolicyKind::Identity)?;
+        let records = self.records();
+        let stored = match holder {
+            Holder::User(name) => get_of_account::<User>(records, account, name).map(|user| user.permissions),
+            Holder::Group(name) => {
+                get_of_account::<Group>(records, account, name).map(|group| group.permissions)
+            }
+            Holder::Role(name) => get_of_account::<Role>(records, account, name).map(|role| role.permissions),
+        };
+        let stored = stored.and_then(|mut permissions| permissions.inline.remove(name));
+        self.check_policy(name, text, PolicyKind::Identity, stored.as_deref())?;
         self.change_permissions(account, holder, |permissions| {
             permissions.inline.insert(name.to_owned(), text.to_owned());
             let texts = || permissions.inline.values();

@@ -111,7 +111,7 @@ impl Edit<'_> {
         }
         check_path(path)?;
         check_tags(&tags)?;
-        check(text)?;
+        self.check_managed(account, name, text)?;
         let policy = Policy {
             id: self.random_text("ANPA", 17),
             path: path.to_owned(),
@@ -141,7 +141,7 @@ impl Edit<'_> {
 
     /// Puts a new version in the place of the default one, which is not kept. Its other versions stay.
     pub fn replace_policy(&mut self, account: &str, name: &str, text: &str) -> Result<(), IdentityError> {
-        check(text)?;
+        self.check_managed(account, name, text)?;
         let now_unix_ms = self.now_unix_ms;
         self.update(account, name, |policy: &mut Policy| {
             policy.version = policy.next_version(now_unix_ms);
@@ -159,7 +159,7 @@ impl Edit<'_> {
         text: &str,
         is_default: bool,
     ) -> Result<u32, IdentityError> {
-        check(text)?;
+        self.check_managed(account, name, text)?;
         let created_unix_ms = self.now_unix_ms;
         let number = self.update(account, name, |policy: &mut Policy| {
             if policy.other_versions.len() + 1 >= VERSIONS_MAX {
@@ -246,15 +246,47 @@ impl Edit<'_> {
         self.remove::<Policy>(&path);
         Ok(())
     }
-}
 
-fn check(text: &str) -> Result<(), IdentityError> {
-    check_managed_policy_size(text)?;
-    check_new_policy(text, PolicyKind::Identity)
+    /// For policies that move here from a file or another store. They stay whole, even with a restriction that cannot take effect.
+    pub fn keep_ineffective(&mut self) {
+        self.ineffective.get_or_insert_default();
+    }
+
+    /// Names the statements that only [`Edit::keep_ineffective`] has let pass.
+    pub fn take_ineffective(&mut self) -> Vec<String> {
+        self.ineffective.take().unwrap_or_default()
+    }
+
+    fn check_managed(&mut self, account: &str, name: &str, text: &str) -> Result<(), IdentityError> {
+        check_managed_policy_size(text)?;
+        let stored = policy_text(self.records(), account, name);
+        self.check_policy(name, text, PolicyKind::Identity, stored.as_deref()).map(drop)
+    }
+
+    /// Checks a policy that is to replace the `stored` one. `name` is its own, or that of its key or role.
+    pub(crate) fn check_policy(
+        &mut self,
+        name: &str,
+        text: &str,
+        kind: PolicyKind<'_>,
+        stored: Option<&str>,
+    ) -> Result<Document, IdentityError> {
+        let document = Document::parse(text, kind)?;
+        if kind != PolicyKind::Trust {
+            document.check_provider_keys()?;
+        }
+        match &mut self.ineffective {
+            Some(kept) => {
+                kept.extend(document.ineffective_statements().iter().map(|fault| format!("{name}: {fault}")));
+            }
+            None => document.check_new(stored.and_then(|text| Document::parse(text, kind).ok()).as_ref())?,
+        }
+        Ok(document)
+    }
 }
 
 /// Checks a policy that somebody gives to users, access keys or sessions.
 pub fn check_new_policy(text: &str, kind: PolicyKind<'_>) -> Result<(), IdentityError> {
-    Document::parse(text, kind)?.check_new()?;
+    Document::parse(text, kind)?.check_provider_keys()?;
     Ok(())
 }

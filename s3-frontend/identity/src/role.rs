@@ -3,9 +3,9 @@
 use crate::edit::Edit;
 use crate::error::{IdentityError, Problem};
 use crate::names::{check_iam_name, check_path};
-use crate::record::{ResourcePolicy, Role, in_account};
+use crate::record::{ResourcePolicy, Role, get_of_account, in_account};
 use crate::tags::check_identity_tags;
-use buckets_policy::{Document, PolicyKind, check_managed_policy_size};
+use buckets_policy::{PolicyKind, check_managed_policy_size};
 
 /// In seconds, as at AWS.
 const SESSION_SECONDS: std::ops::RangeInclusive<u32> = 3600..=43_200;
@@ -22,7 +22,7 @@ impl Edit<'_> {
         check_iam_name("role", name)?;
         check_path(&role.path)?;
         check_identity_tags(&role.tags)?;
-        let trust = self.trust_policy(trust)?;
+        let trust = self.trust_policy(account, name, trust)?;
         let session_seconds_max = match role.session_seconds_max {
             0 => *SESSION_SECONDS.start(),
             seconds => check_seconds(seconds)?,
@@ -35,7 +35,7 @@ impl Edit<'_> {
 
     /// Replaces the policy that says who may assume a role.
     pub fn set_trust(&mut self, account: &str, name: &str, trust: &str) -> Result<(), IdentityError> {
-        let trust = self.trust_policy(trust)?;
+        let trust = self.trust_policy(account, name, trust)?;
         self.update(account, name, |role: &mut Role| {
             role.trust = trust;
             Ok(())
@@ -43,11 +43,17 @@ impl Edit<'_> {
     }
 
     /// Unlike IAM, this takes ARNs that nobody has: roles can name each other and themselves, and all of them are restored one by one.
-    fn trust_policy(&self, text: &str) -> Result<ResourcePolicy, IdentityError> {
+    fn trust_policy(
+        &mut self,
+        account: &str,
+        name: &str,
+        text: &str,
+    ) -> Result<ResourcePolicy, IdentityError> {
         check_managed_policy_size(text)?;
-        let document = Document::parse(text, PolicyKind::Trust)?;
-        document.check_new()?;
-        Ok(ResourcePolicy::new(self.records(), &document))
+        let records = self.records();
+        let stored = get_of_account::<Role>(records, account, name).map(|role| role.trust.text(records));
+        let document = self.check_policy(name, text, PolicyKind::Trust, stored.as_deref())?;
+        Ok(ResourcePolicy::new(records, &document))
     }
 
     /// Changes the description of a role and its longest session; `None` stays.

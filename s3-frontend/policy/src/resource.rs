@@ -112,6 +112,12 @@ impl Resources {
         self.is_not
     }
 
+    /// Whether both have the same entries, in any order.
+    pub(crate) fn is_same(&self, other: &Resources) -> bool {
+        let has_all = |one: &Resources, of: &Resources| of.list.iter().all(|entry| one.list.contains(entry));
+        self.is_not == other.is_not && has_all(self, other) && has_all(other, self)
+    }
+
     /// Whether each of them names a service, such as S3, so that nothing of other services is meant.
     pub(crate) fn name_services(&self) -> bool {
         !self.is_not && self.list.iter().all(|pattern| pattern.arn.scope()[2].fixed().is_some())

@@ -1,5 +1,7 @@
 //! Restrictions that could never take effect: a new policy with one is refused, and a stored one is still read.
 
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
 use buckets_policy::{BUILTIN_POLICIES, Document, PolicyKind, minio};
 use serde_json::{Value, json};
 
@@ -16,11 +18,16 @@ fn a_restriction_without_effect_is_refused_by_name() {
     let allowed = |statement| with(statement, "Effect", "Allow");
     // What differs from a denial of reading, or of assuming a role; and what the refusal names.
     for (kind, changes, named) in [
-        (identity, when("StringEquals", "aws:SourceVpce"), Some("aws:SourceVpce")),
+        (identity, when("StringEquals", "aws:SourceVpce"), None),
+        (identity, when("StringEquals", "aws:MultiFactorAuthAge"), None),
+        (identity, when("StringEquals", "jtw:email"), Some("jtw:email")),
+        (identity, when("StringNotEquals", "jtw:email"), None),
+        (identity, when("StringEquals", "localhost:8080:email"), None),
+        (identity, when("StringEquals", "sts:DurationSeconds"), None),
         (identity, when("StringNotEquals", "aws:SourceVpce"), None),
         (identity, allowed(when("StringEquals", "aws:SourceArn")), None),
         (identity, allowed(when("StringNotEquals", "jtw:groups")), Some("jtw:groups")),
-        (identity, allowed(when("StringEquals", "id.example.com:team")), Some("id.example.com:team")),
+        (identity, allowed(when("StringEquals", "id.example.com:team")), None),
         (identity, with(when("StringEquals", "ec2:Region"), "Action", "ec2:*"), None),
         (identity, when("StringEquals", "sts:RoleSessionName"), Some("sts:RoleSessionName")),
         (identity, when("StringEquals", "s3:prefix"), Some("s3:prefix")),
@@ -30,7 +37,8 @@ fn a_restriction_without_effect_is_refused_by_name() {
             with(when("StringEquals", "s3:ExistingObjectTag/a"), "Action", "s3:DeleteObject"),
             Some("Tag/a"),
         ),
-        (identity, allowed(json!({ "Resource": "arn:aws:s3:::b/${jwt:nickname}" })), Some("jwt:nickname")),
+        (identity, allowed(json!({ "Resource": "arn:aws:s3:::b/${jwt:nickname}" })), None),
+        (identity, json!({ "Resource": "arn:aws:s3:::b/${jwt:nickname}" }), Some("jwt:nickname")),
         (identity, json!({ "Resource": "arn:aws:s3:::b/${aws:SourceIdentity, 'a'}" }), None),
         (identity, json!({ "Resource": "arn:aws:s3:us-east-1::b/*" }), Some("us-east-1")),
         (identity, json!({ "Resource": ["arn:aws:s3:::a/*", "arn:aws-cn:s3:::b/*"] }), Some("aws-cn")),
@@ -58,16 +66,55 @@ fn a_restriction_without_effect_is_refused_by_name() {
             statement[field] = value.clone();
         }
         let text = json!({ "Version": "2012-10-17", "Statement": statement }).to_string();
-        let refusal = Document::parse(&text, kind).unwrap().check_new().err().map(|error| error.to_string());
+        let refusal =
+            Document::parse(&text, kind).unwrap().check_new(None).err().map(|error| error.to_string());
         assert_eq!(refusal.is_some(), named.is_some(), "{text}: {refusal:?}");
         assert!(refusal.zip(named).is_none_or(|(refusal, named)| refusal.contains(named)), "{text}");
     }
 }
 
+fn denials(denials: &[(&[&str], &str)]) -> Document {
+    let statement = |(actions, key): &(&[&str], &str)| json!({ "Effect": "Deny", "Action": actions, "Resource": "*", "Condition": { "StringEquals": { *key: "x" } } });
+    let statements: Vec<_> = denials.iter().map(statement).collect();
+    let text = json!({ "Version": "2012-10-17", "Statement": statements }).to_string();
+    Document::parse(&minio::translate(&text, PolicyKind::Identity).unwrap(), PolicyKind::Identity).unwrap()
+}
+
+#[test]
+fn each_denied_action_has_to_support_the_key() {
+    let rows: &[(&[&str], &str, bool)] = &[
+        (&["s3:DeleteObject"], "s3:RequestObjectTag/a", false),
+        (&["s3:DeleteObject"], "s3:object-lock-legal-hold", false),
+        (&["s3:GetObject"], "s3:x-amz-storage-class", false),
+        (&["s3:GetObject", "s3:DeleteObject"], "s3:ExistingObjectTag/a", false),
+        (&["s3:DeleteBucket"], "s3:prefix", false),
+        (&["s3:*"], "s3:prefix", true),
+        (&["s3:*"], "s3:ExistingObjectTag/a", true),
+        (&["s3:DeleteObject"], "s3:versionid", true),
+        (&["s3:GetObject", "s3:PutObject"], "s3:x-amz-server-side-encryption", true),
+        (&["s3:ListBucket", "s3:ListBucketMultipartUploads", "ec2:*"], "s3:prefix", true),
+        (&["s3:PutObjectTagging"], "s3:RequestObjectTag/a", true),
+        (&["s3:BypassGovernanceRetention"], "s3:object-lock-mode", true),
+    ];
+    for &(actions, key, is_accepted) in rows {
+        assert_eq!(denials(&[(actions, key)]).check_new(None).is_ok(), is_accepted, "{actions:?} {key}");
+    }
+}
+
+#[test]
+fn a_statement_that_is_stored_already_is_not_refused() {
+    let old: (&[&str], _) = (&["s3:GetObject", "s3:DeleteObject"], "s3:prefix");
+    let stored = denials(&[old]);
+    let reordered = denials(&[(&["s3:*"], "s3:prefix"), (&["s3:DeleteObject", "s3:GetObject"], "s3:prefix")]);
+    assert_eq!(reordered.check_new(Some(&stored)), Ok(()));
+    let refusal = denials(&[old, (&["s3:PutObject"], "s3:prefix")]).check_new(Some(&stored)).unwrap_err();
+    assert_eq!(refusal.statement, Some(2));
+}
+
 #[test]
 fn built_in_policies_could_be_saved() {
     for (name, text) in BUILTIN_POLICIES {
-        assert_eq!(Document::parse(text, PolicyKind::Identity).unwrap().check_new(), Ok(()), "{name}");
+        assert_eq!(Document::parse(text, PolicyKind::Identity).unwrap().check_new(None), Ok(()), "{name}");
     }
 }
 

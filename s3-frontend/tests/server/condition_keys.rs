@@ -176,8 +176,8 @@ const OF_QUERIES: &[(&str, &str, &str)] = &[
     ("sts:RoleSessionName", "me", "sts AssumeRole RoleSessionName=me RoleArn=arn:aws:iam::000000000000:role/first"),
 ];
 
-/// No request has them, so a denial that needs one is refused.
-const NEVER_PRESENT: &str = "aws:CalledVia aws:CalledViaAWSMCP aws:CalledViaFirst aws:CalledViaLast aws:ChatbotSourceArn
+/// Only AWS's networks, services and second factors set them. A denial that needs one is accepted.
+const OF_AWS: &str = "aws:CalledVia aws:CalledViaAWSMCP aws:CalledViaFirst aws:CalledViaLast aws:ChatbotSourceArn
     aws:Ec2InstanceSourcePrivateIPv4 aws:Ec2InstanceSourceVpc aws:IdentityCenterInstanceArn aws:IdentityStoreArn aws:IsMcpServiceAction
     aws:MultiFactorAuthAge aws:OriginIdentity/a aws:PrincipalOrgID aws:PrincipalOrgPaths aws:PrincipalServiceName
     aws:PrincipalServiceNamesList aws:ResourceOrgID aws:ResourceOrgPaths aws:SignInSessionArn aws:SourceAccount aws:SourceArn
@@ -186,9 +186,12 @@ const NEVER_PRESENT: &str = "aws:CalledVia aws:CalledViaAWSMCP aws:CalledViaFirs
     codebuild:ProjectArn ec2:RoleDelivery ec2:SourceInstanceArn glue:CredentialIssuingService glue:RoleAssumedBy identitystore:UserId
     lambda:SourceFunctionArn s3:AccessGrantScope s3:AccessGrantsInstanceArn s3:AccessGrantsLocationScope s3:AccessPointNetworkOrigin
     s3:AccessPointTag/a s3:DataAccessPointAccount s3:DataAccessPointArn s3:deliverySourceArn s3:destinationRegion s3:ExistingJobOperation
-    s3:ExistingJobPriority s3:InventoryAccessibleOptionalFields s3:isReplicationPauseRequest s3:JobSuspendedCause s3:logType
-    s3:object-lock-event-hold s3:object-lock-event-hold-duration-days s3:RequestJobOperation s3:RequestJobPriority
-    s3:resourceArnBeingAuthorized ssm:SourceInstanceArn
+    s3:ExistingJobPriority s3:isReplicationPauseRequest s3:JobSuspendedCause s3:logType
+    s3:RequestJobOperation s3:RequestJobPriority
+    s3:resourceArnBeingAuthorized ssm:SourceInstanceArn";
+
+/// No request has them, so a denial that needs one is refused.
+const NEVER_PRESENT: &str = "s3:InventoryAccessibleOptionalFields s3:object-lock-event-hold s3:object-lock-event-hold-duration-days
     iam:PassedToService id.example.com:team jtw:groups jwt:gender jwt:groups/known ldap:cn sts:SourceIdentity svc:DurationSeconds";
 
 fn condition(key: &str, pattern: &str) -> Value {
@@ -209,7 +212,8 @@ fn value_for(values: Values, way: Way) -> &'static str {
 #[test]
 fn every_key_has_a_row() {
     let rows = OF_SENDERS.iter().map(|row| row.0).chain(OF_REQUESTS.iter().map(|row| row.0));
-    let rows: Vec<_> = rows.chain(NEVER_PRESENT.split_whitespace()).collect();
+    let rows: Vec<_> =
+        rows.chain(OF_AWS.split_whitespace()).chain(NEVER_PRESENT.split_whitespace()).collect();
     for name in KeyName::all() {
         let count = rows.iter().filter(|key| ConditionKey::parse(key).unwrap().name == name).count();
         assert_eq!(count, 1, "{}", name.text());
@@ -397,11 +401,10 @@ fn a_denial_that_needs_a_key_that_no_request_has_is_refused() {
                 assert!(reply.text().contains(key), "{}", reply.text());
             }
         }
-        let mut statement = denial("s3:*", "arn:aws:s3:::bucket/*", &condition("aws:SourceVpc", "vpc-1"));
-        statement["Principal"] = "*".into();
-        root.put("/bucket?policy", policy_of([&statement])).await.expect_error(400, "MalformedPolicy");
-        statement.as_object_mut().unwrap().remove("Resource");
-        statement["Action"] = "sts:*".into();
+        for key in OF_AWS.split_whitespace() {
+            set_probe(&fixture, &[denial("*", "*", &condition(key, "*"))]).await;
+        }
+        let statement = json!({ "Effect": "Deny", "Principal": "*", "Action": "sts:*", "Condition": condition("jwt:gender", "*") });
         set_guard(&fixture, statement).await.expect_error(400, "MalformedPolicyDocument");
     });
 }

@@ -100,6 +100,7 @@ pub(super) fn define(
     name: &str,
     definition: &Definition,
 ) -> Result<bool, IdentityError> {
+    edit.keep_ineffective();
     match definition {
         Definition::User(wanted) => define_user(edit, account, name, wanted),
         Definition::Group(wanted) => define_group(edit, account, name, wanted).map(|()| false),
@@ -116,6 +117,7 @@ pub(super) fn create_user(
     name: &str,
     wanted: &UserDefinition,
 ) -> Result<(), IdentityError> {
+    edit.keep_ineffective();
     if get_of_account::<User>(edit.records(), account, name).is_some() {
         let message = format!("User with name {name} already exists.");
         return Err(IdentityError { problem: Problem::EntityAlreadyExists, message });

@@ -195,6 +195,10 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
             let user = user.or(own.filter(|_| account == call.account().as_str()));
             call.check_may_create_key(user.is_none())?;
             let created = change(call, |edit| {
+                // A key that brings its secret moves here, as by a migration.
+                if secret_key.is_some() {
+                    edit.keep_ineffective();
+                }
                 let new = NewAccessKey {
                     access_key: access_key.clone(),
                     secret_key: secret_key.clone(),

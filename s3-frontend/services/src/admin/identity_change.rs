@@ -59,6 +59,7 @@ pub(crate) async fn change<T>(
         let records = call.access.callers.records();
         let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root);
         let decided = decide(&mut edit).map_err(ChangeError::Refused)?;
+        let ineffective = edit.take_ineffective();
         let changes = edit.into_changes().map_err(ChangeError::Refused)?;
         unique_arns::check(&records, &changes).map_err(ChangeError::Refused)?;
         check_space(call, &changes)?;
@@ -69,7 +70,15 @@ pub(crate) async fn change<T>(
             IdentityChange { name, present, next, needs_no_buckets_of }
         });
         match call.store.change_identities(changes.chain([turn.clone()]).collect()).await {
-            Ok(()) => return Ok(decided),
+            Ok(()) => {
+                for statement in ineffective {
+                    tracing::warn!(
+                        statement,
+                        "a policy was stored with a restriction that cannot take effect"
+                    );
+                }
+                return Ok(decided);
+            }
             // The other change may have taken the permission away. The client sends the request again, and it is authorized again.
             Err(ObjectError::OperationAborted) if has_caller_changed(call) => break,
             Err(ObjectError::OperationAborted) => {}

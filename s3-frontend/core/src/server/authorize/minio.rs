@@ -18,7 +18,7 @@ impl Call<'_> {
     }
 
     /// `bucketsctl` moves bucket policies between deployments, which may have different settings.
-    fn wants_stored_policy(&self) -> bool {
+    pub(crate) fn wants_stored_policy(&self) -> bool {
         self.header("x-buckets-policy-form") == Some("stored")
     }
 

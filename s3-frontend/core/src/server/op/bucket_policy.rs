@@ -21,10 +21,16 @@ pub(crate) async fn get_bucket_policy(call: &Call<'_>) -> S3Result<Response> {
 }
 
 pub(crate) async fn put_bucket_policy(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
-    set_bucket_policy(call, &call.read_document(body, BUCKET_POLICY_BYTES_MAX).await?).await
+    let document = call.read_document(body, BUCKET_POLICY_BYTES_MAX).await?;
+    set_bucket_policy(call, &document, call.wants_stored_policy()).await
 }
 
-pub(super) async fn set_bucket_policy(call: &Call<'_>, document: &[u8]) -> S3Result<Response> {
+/// `is_moved`: it comes from a file or another store, and stays whole even with a restriction that cannot take effect.
+pub(super) async fn set_bucket_policy(
+    call: &Call<'_>,
+    document: &[u8],
+    is_moved: bool,
+) -> S3Result<Response> {
     let text = std::str::from_utf8(document).map_err(|_| Code::MalformedPolicy)?;
     let malformed = |error: PolicyError| Code::MalformedPolicy.with_message(error.to_string());
     let kind = PolicyKind::Bucket(call.bucket());
@@ -43,7 +49,14 @@ pub(super) async fn set_bucket_policy(call: &Call<'_>, document: &[u8]) -> S3Res
     let text = if keeps_denial { Ok(text.into()) } else { call.policy_to_store(text, kind) };
     let text = text.map_err(|error| Code::MalformedPolicy.with_message(error.message))?;
     let policy = Document::parse(&text, kind).map_err(malformed)?;
-    policy.check_new().map_err(malformed)?;
+    if is_moved {
+        for fault in policy.ineffective_statements() {
+            let statement = format!("{}: {fault}", call.bucket());
+            tracing::warn!(statement, "a bucket policy has a restriction that cannot take effect");
+        }
+    } else {
+        policy.check_new(bucket.policy.as_ref()).map_err(malformed)?;
+    }
     if call.public_access_block(&bucket).block_public_policy && policy.is_public() {
         return Err(Code::AccessDenied
             .with_message("Public policies are prevented by the BlockPublicPolicy setting."));

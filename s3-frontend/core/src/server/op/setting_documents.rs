@@ -69,7 +69,7 @@ pub async fn put(call: &Call<'_>, bucket: &str, operation: Operation, document: 
         Operation::PutBucketNotificationConfiguration => {
             bucket_notification::set_bucket_notification(call, document).await
         }
-        Operation::PutBucketPolicy => bucket_policy::set_bucket_policy(call, document).await,
+        Operation::PutBucketPolicy => bucket_policy::set_bucket_policy(call, document, true).await,
         Operation::PutBucketTagging => bucket_tagging::set_bucket_tagging(call, document).await,
         Operation::PutBucketVersioning => bucket_versioning::set_bucket_versioning(call, document).await,
         Operation::PutObjectLockConfiguration => {

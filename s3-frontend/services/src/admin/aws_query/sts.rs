@@ -10,7 +10,9 @@ use buckets_identity::{
     Account, Caller, CallerError, DEFAULT_ACCOUNT, IdentityError, NewSession, Records, Role, Session,
     SessionPolicies, check_new_policy, find_policy, get, get_of_account, list_of_account, role_arn,
 };
-use buckets_policy::{Action, Decision, IdentityKind, PolicyKind, PolicyRef, Reason, minio, policy_chars};
+use buckets_policy::{
+    Action, Decision, Document, IdentityKind, PolicyKind, PolicyRef, Reason, minio, policy_chars,
+};
 use buckets_s3_core::protocol::limits::SESSION_TOKEN_BYTES_MAX;
 use buckets_s3_core::protocol::s3::auth::signing::SigningKey;
 use buckets_s3_core::protocol::s3::xml::writer::XmlWriter;
@@ -315,6 +317,8 @@ fn own_policy(call: &Call<'_>, text: &str) -> QueryResult<String> {
         false => text.to_owned(),
     };
     check_new_policy(&text, PolicyKind::Session)?;
+    let checked = Document::parse(&text, PolicyKind::Session).and_then(|policy| policy.check_new(None));
+    checked.map_err(IdentityError::from)?;
     Ok(text)
 }
 

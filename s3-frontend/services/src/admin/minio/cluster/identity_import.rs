@@ -258,6 +258,7 @@ fn check_not_wider(stored: &str, imported: &Value) -> Result<(), IdentityError> 
 }
 
 fn apply(call: &Call<'_>, edit: &mut Edit<'_>, name: &str, step: &Step<'_>) -> Result<(), IdentityError> {
+    edit.keep_ineffective();
     let account = call.account();
     let account = account.as_str();
     match *step {

@@ -1,0 +1,51 @@
+"""A restriction that cannot take effect is refused when somebody writes it, but not when its policy moves or is saved again."""
+
+import io
+import json
+import zipfile
+
+import botocore.exceptions
+import pytest
+
+from bucketsd import Bucketsd
+from server_command import Server
+
+DENIAL = {"Effect": "Deny", "Action": ["s3:GetObject"], "Resource": ["arn:aws:s3:::data/${jwt:given_name}/*"]}
+GRANT = {"Effect": "Allow", "Action": ["s3:GetObject"], "Resource": ["arn:aws:s3:::data/${jwt:given_name}/*"]}
+EVERYBODY = {"Principal": "*"}
+
+
+def policy(*statements):
+    return {"Version": "2012-10-17", "Statement": statements}
+
+
+def test_declared_policies_are_stored_and_can_be_saved_again(tmp_path):
+    def put(name, *statements):
+        (tmp_path / "policy.json").write_text(json.dumps(policy(*statements)))
+        return node.control("policy", "put", name, tmp_path / "policy.json").returncode == 0
+
+    bucket = {"settings": {"policy": policy(DENIAL | EVERYBODY)}}
+    declared = {"policies": {"moved": {"document": policy(DENIAL)}}, "buckets": {"data": bucket}}
+    (tmp_path / "declared.json").write_text(json.dumps(declared))
+    with Bucketsd().configure('compatibility = "aws"\n').format() as node:
+        node.start().control("apply", tmp_path / "declared.json", check=True)
+        assert "moved: Policy has an invalid condition key (statement 1" in node.log()
+        assert "data: Policy has an invalid condition key (statement 1" in node.log()
+        assert put("moved", GRANT, DENIAL) and put("new", GRANT)
+        assert not put("new", GRANT, DENIAL)
+        s3 = node.client()
+        s3.put_bucket_policy(Bucket="data", Policy=json.dumps(policy(GRANT | EVERYBODY, DENIAL | EVERYBODY)))
+        with pytest.raises(botocore.exceptions.ClientError, match="MalformedPolicy"):
+            s3.put_bucket_policy(Bucket="data", Policy=json.dumps(policy(DENIAL | EVERYBODY | {"Action": "s3:PutObject"})))
+
+
+def test_an_archive_of_minio_is_imported_whole(tmp_path):
+    file = io.BytesIO()
+    with zipfile.ZipFile(file, "w") as archive:
+        archive.writestr("iam-assets/policies.json", json.dumps({"moved": policy(GRANT, DENIAL)}))
+    (tmp_path / "iam.zip").write_bytes(file.getvalue())
+    with Server("data") as node:
+        node.start().tool("mc", "alias", "set", "store", node.endpoint, node.access_key, node.secret_key)
+        node.tool("mc", "admin", "cluster", "iam", "import", "store", tmp_path / "iam.zip")
+        assert "Deny" in node.tool("mc", "admin", "policy", "info", "store", "moved")
+        assert "moved: Policy has an invalid condition key (statement 2" in node.log()

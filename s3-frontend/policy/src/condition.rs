@@ -2,7 +2,6 @@
 
 use crate::arn::ArnPattern;
 use crate::error::{PolicyError, Problem};
-use crate::groups;
 use crate::json::Json;
 use crate::key::{ConditionKey, KeyName};
 use crate::network::Network;
@@ -177,9 +176,6 @@ impl Condition {
     pub(crate) fn holds(&self, request: &Request<'_>, is_denial: bool) -> bool {
         if request.context.was_checked(self.key.name) {
             return !is_denial;
-        }
-        if self.key.is_of_groups() {
-            return groups::holds(self, request, is_denial);
         }
         let matches = |source: &String| self.values.match_with(Value::Text(source), request) == Some(true);
         let match_denies = is_denial != self.is_not;

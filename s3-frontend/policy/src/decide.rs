@@ -2,6 +2,7 @@
 //! <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_evaluation-logic.html>.
 
 use crate::action::Action;
+use crate::condition::Condition;
 use crate::document::{Document, Evaluation};
 use crate::principal::PrincipalMatch;
 use crate::request::{Identity, IdentityKind, Principal, Request, Resource, S3_ARN_BYTES_MAX};
@@ -32,6 +33,13 @@ impl Policies<'_> {
     /// Whether a decision needs to know what a new object will be like.
     pub fn uses_new_object(&self) -> bool {
         self.all().any(Document::uses_new_object)
+    }
+
+    /// The groups that their conditions name without wildcards or variables.
+    pub fn named_groups(&self) -> impl Iterator<Item = &str> {
+        let statements = self.all().flat_map(|document| &document.statements);
+        let conditions = statements.flat_map(|statement| &statement.conditions);
+        conditions.filter(|condition| condition.key.is_of_groups()).flat_map(Condition::texts).flatten()
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Document> {

@@ -47,6 +47,7 @@ mod decide;
 mod document;
 mod error;
 mod fork;
+mod group_conditions;
 mod groups;
 mod ineffective;
 mod json;

@@ -4,6 +4,7 @@ use crate::action::{Action, ActionSet, COMPLETE_SERVICES, ResourceType};
 use crate::claims::OtherClaims;
 use crate::condition::Condition;
 use crate::error::{PolicyError, Problem};
+use crate::group_conditions;
 use crate::groups;
 use crate::json::Json;
 use crate::key::{ConditionKey, KeyName};
@@ -194,7 +195,10 @@ impl Statement {
             {
                 return !self.is_allow;
             }
-            condition.holds(request, !self.is_allow)
+            match condition.key.is_of_groups() {
+                true => group_conditions::holds(condition, request, !self.is_allow),
+                false => condition.holds(request, !self.is_allow),
+            }
         };
         self.resources.as_ref().is_none_or(is_about) && self.conditions.iter().all(holds)
     }

@@ -1,0 +1,51 @@
+//! Conditions on the groups of somebody: `aws:groups` for those that exist here, `jwt:groups` and `ldap:groups` for all that an identity
+//! provider names.
+//!
+//! What must hold:
+//! - A denial for a group reaches all of its members, whether or not the group exists here.
+//! - A provider may spell a group in several ways, such as by name and by DN. A further spelling gives no access.
+//! - A session may have room for only some groups. A condition on the provider's key that depends on the others gives no access.
+//!   `aws:groups` is never in doubt, because a session lists all of its groups that exist here.
+
+use crate::condition::Condition;
+use crate::groups::{LOCAL, are_incomplete, known_groups};
+use crate::key::{ConditionKey, KeyName};
+use crate::request::Request;
+use std::sync::LazyLock;
+
+static OF_PROVIDERS: LazyLock<[ConditionKey; 2]> = LazyLock::new(|| {
+    ["jwt:groups", "ldap:groups"].map(|name| ConditionKey { name: KeyName::Other, detail: name.into() })
+});
+
+/// [`Condition::holds`] for a condition on groups.
+pub(crate) fn holds(condition: &Condition, request: &Request<'_>, is_denial: bool) -> bool {
+    let is_local = condition.key.name == KeyName::AwsGroups;
+    let further: &[ConditionKey] = match (is_local, condition.asks_for_membership()) {
+        // MinIO has one list of groups for all three keys.
+        (true, true) if is_denial && !condition.is_not => &*OF_PROVIDERS,
+        // The groups that exist here have one spelling each.
+        (false, false) if request.value(&condition.key, 0).is_some() => std::slice::from_ref(&*LOCAL),
+        _ => &[],
+    };
+    let is_present = |key: &&ConditionKey| request.value(key, 0).is_some();
+    let mut keys = std::iter::once(&condition.key).chain(further.iter().filter(is_present));
+    let holds_for = |key: &ConditionKey| {
+        let holds = condition.holds_for(key, request, is_denial);
+        let is_certain = is_local
+            || is_present(&key) && condition.is_final(holds)
+            || !is_in_doubt(condition, key, request);
+        if is_certain { holds } else { is_denial }
+    };
+    if is_denial { keys.any(holds_for) } else { keys.all(holds_for) }
+}
+
+fn is_in_doubt(condition: &Condition, key: &ConditionKey, request: &Request<'_>) -> bool {
+    let is_known =
+        |name: &str| known_groups(key, request).any(|known| request.effort.step() && known == name);
+    let is_decided = || {
+        condition.asks_for_membership()
+            && (condition.is_not || !condition.if_exists)
+            && condition.texts().all(|name| name.is_some_and(is_known))
+    };
+    are_incomplete(key, request) && !is_decided()
+}

@@ -22,6 +22,18 @@ pub fn line(text: &str) -> String {
     shown
 }
 
+/// JSON or a script as it is shown: it keeps its line feeds and tabs, and other characters are escaped as in JSON.
+pub fn document(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        match is_escaped(character) && !matches!(character, '\n' | '\t') {
+            true => shown += &format!("\\u{:04x}", u32::from(character)),
+            false => shown.push(character),
+        }
+    }
+    shown
+}
+
 /// The same JSON with each text and each name as a [`line`].
 pub(crate) fn shown(value: &Value) -> Value {
     match value {

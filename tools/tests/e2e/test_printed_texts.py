@@ -11,7 +11,8 @@ import pytest
 
 from bucketsd import BINARIES, clean_environment, wait_until
 from real_mc import Mc
-from test_backup import new_node, variables
+from test_backup import document, new_node, variables
+from test_minio_admin import admin_of
 from test_replication import rules
 from test_replication_targets import adding, versioned
 from test_tiers import new_remote
@@ -76,10 +77,40 @@ def test_the_description_of_a_key_is_exact_only_for_programs(node, mc):
     node.control("key", "add", "described", "--description", HOSTILE, check=True)
     assert_harmless(mc.piped("--no-color", "admin", "user", "svcacct", "info", "s", "described"))
     assert_harmless(node.control("key", "list", check=True).stdout)
-    renamed = mc.directory / "program"
-    renamed.symlink_to(mc.program)
-    mc.program = str(renamed)
-    assert "\nfalse-line" in mc.piped("admin", "user", "svcacct", "info", "s", "described")
+    for name in ("mc.exe", "minio-client", "any-name"):
+        renamed = mc.directory / name
+        renamed.symlink_to(mc.program)
+        mc.program = str(renamed)
+        assert_harmless(mc.piped("--no-color", "admin", "user", "svcacct", "info", "s", "described"))
+    assert json.loads(admin_of(node, node.access_key, node.secret_key).get_service_account("described"))["description"] == HOSTILE
+
+
+def test_names_are_exact_only_for_programs(node, mc):
+    user, group, policy, key = (f"{kind}\u202e" for kind in ("user", "group", "policy", "key"))
+    (mc.directory / "policy.json").write_text(document({"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::a/*"}))
+    mc.piped("admin", "user", "add", "s", user, "secret-of-a-user")
+    mc.piped("admin", "group", "add", "s", group, user)
+    mc.piped("admin", "policy", "create", "s", policy, "policy.json")
+    mc.piped("admin", "policy", "attach", "s", policy, "--user", user)
+    mc.piped("admin", "user", "svcacct", "add", "s", user, "--access-key", key, "--secret-key", "secret-of-a-key")
+    for command in ("user ls s", "group ls s", "policy ls s", "policy entities s", "accesskey ls s --all", f"user svcacct ls s {user}"):
+        printed = mc.piped("--no-color", "admin", *command.split())
+        assert "\\u{202e}" in printed and "\u202e" not in printed, command
+    assert "s3:GetObject" in mc.piped("admin", "user", "policy", "s", user)
+    admin = admin_of(node, node.access_key, node.secret_key)
+    assert group in json.loads(admin.group_list())
+    assert json.loads(admin.list_service_account(user))["accounts"][0]["accessKey"] == key
+
+
+def test_policies_keep_their_meaning(node, mc):
+    resource = f"arn:aws:s3:::photos/{HOSTILE}"
+    policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": ["s3:GetObject"], "Resource": [resource]}]}
+    (mc.directory / "policy.json").write_text(json.dumps(policy, ensure_ascii=False))
+    mc.piped("admin", "policy", "create", "s", "hostile", "policy.json")
+    mc.piped("admin", "user", "svcacct", "add", "s", node.access_key, "--access-key", "limited", "--policy", "policy.json")
+    for command in ("policy info s hostile", "user svcacct info s limited --json"):
+        printed = mc.piped("--no-color", "admin", *command.split())
+        assert json.dumps(resource) in json.dumps(json.loads(printed)) and not re.search("[\x1b\x9b\u202e]", printed), (command, printed)
 
 
 def test_errors_and_the_log(node, mc):

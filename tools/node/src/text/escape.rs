@@ -6,7 +6,7 @@
 //! - JSON keeps its value.
 
 use crate::random;
-use buckets_s3::terminal_text::{self, is_escaped};
+use buckets_s3::terminal_text;
 use std::fmt::{self, Display};
 use std::io::{self, Write};
 use std::sync::LazyLock;
@@ -27,14 +27,7 @@ pub fn line(text: &str) -> String {
 
 /// JSON or a script as it is shown: it keeps its line feeds and tabs, and other characters are escaped as in JSON.
 pub fn document(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for character in text.chars() {
-        match is_escaped(character) && !matches!(character, '\n' | '\t') {
-            true => shown += &format!("\\u{:04x}", u32::from(character)),
-            false => shown.push(character),
-        }
-    }
-    shown
+    terminal_text::document(text)
 }
 
 /// A text as one word of a command for a shell.

@@ -7,10 +7,10 @@ use super::for_change;
 use super::instead::SESSIONS;
 use super::owner::Owner;
 use super::policies::time_text;
+use super::printed;
 use super::users::{no_such_user, required};
 use super::{account, encrypted_body};
 use crate::admin::identity_change::{ChangeError, change};
-use crate::terminal_text;
 use buckets_identity::{
     AccessKey, Caller, Holder, KeyChange, NewAccessKey, Records, User, get, get_of_account, keys_of,
     list_of_account,
@@ -46,18 +46,14 @@ struct KeyInfo {
 
 impl KeyInfo {
     fn new(call: &Call<'_>, access_key: &str, key: AccessKey) -> KeyInfo {
-        // `mc` prints what the owner of the key has written. Programs compare it with what they have set.
-        let agent = call.header("user-agent").unwrap_or_default();
-        let is_printed = agent.split(' ').any(|word| word.starts_with("mc/") || word.starts_with("mcli/"));
-        let shown = |text: String| if is_printed { terminal_text::line(&text) } else { text };
         KeyInfo {
-            access_key: access_key.to_owned(),
-            parent_user: owner_of(&key).name(call),
+            access_key: printed::text(call, access_key),
+            parent_user: printed::text(call, &owner_of(&key).name(call)),
             account_status: if key.is_disabled { "off" } else { "on" },
             implied_policy: key.policy.is_none(),
             policy: key.policy.map(|text| call.policy_to_show(&text, PolicyKind::Session)),
-            name: shown(key.name),
-            description: shown(key.description),
+            name: printed::text(call, &key.name),
+            description: printed::text(call, &key.description),
             expiration: key.expires_unix_ms.map(time_text),
         }
     }
@@ -73,6 +69,7 @@ impl KeyInfo {
         if info.implied_policy {
             info.policy = owner.map(|owner| account::policy(&owner).to_string());
         }
+        info.policy = info.policy.map(|policy| printed::policy(call, policy));
         info
     }
 
@@ -163,7 +160,7 @@ pub(super) async fn list_of_many(call: &Call<'_>) -> MinioResult {
         answer.insert(owner.name(call), json!({ "serviceAccounts": keys, "stsKeys": [] }));
         call.env.yield_if_needed().await;
     }
-    Ok(Answer::encrypted(&answer, None))
+    Ok(Answer::encrypted(&printed::names(call, &answer), None))
 }
 
 pub(super) async fn info(call: &Call<'_>) -> MinioResult {

@@ -5,6 +5,7 @@ use super::answer::{
 };
 use super::audit;
 use super::for_change;
+use super::printed;
 use super::users::{join, required};
 use crate::admin::identity_change::{ChangeError, change};
 use buckets_identity::{Group, IdentityError, Problem, User, get_of_account, list_of_account};
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 struct GroupInfo<'a> {
     name: &'a str,
     status: Status,
-    members: Vec<&'a str>,
+    members: Vec<String>,
     /// Their names, separated by commas.
     policy: String,
 }
@@ -40,7 +41,7 @@ pub(super) fn list(call: &Call<'_>) -> MinioResult {
     let account = call.account();
     let names: Vec<&str> =
         list_of_account::<Group>(&records, account.as_str()).map(|(name, _)| name).collect();
-    Ok(Answer::json(&names))
+    Ok(Answer::json(&printed::names(call, &names)))
 }
 
 pub(super) async fn info(call: &Call<'_>) -> MinioResult {
@@ -52,7 +53,7 @@ pub(super) async fn info(call: &Call<'_>) -> MinioResult {
     let mut members = Vec::new();
     for (user, record) in list_of_account::<User>(&records, account.as_str()) {
         if record.groups.contains(name) {
-            members.push(user);
+            members.push(printed::text(call, user));
         }
         call.env.yield_if_needed().await;
     }

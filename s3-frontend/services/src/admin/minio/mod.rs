@@ -26,6 +26,7 @@ mod logs;
 mod owner;
 mod policies;
 mod pools;
+mod printed;
 mod quota;
 mod replication;
 mod replication_status;

@@ -5,6 +5,7 @@ use super::answer::{
     POLICY_UNCHANGED, coded, parse,
 };
 use super::for_change;
+use super::printed;
 use super::users::required;
 use super::{audit, encrypted_body};
 use crate::admin::identity_change::change;
@@ -38,7 +39,7 @@ pub(super) async fn list(call: &Call<'_>) -> MinioResult {
     let mut documents = Map::new();
     for (name, policy) in policies(&records, call.account().as_str()) {
         let document = serde_json::from_str(&call.policy_to_show(&policy.text, PolicyKind::Identity));
-        documents.extend(document.ok().map(|document| (name, document)));
+        documents.extend(document.ok().map(|document| (printed::text(call, &name), document)));
         call.env.yield_if_needed().await;
     }
     Ok(Answer::json(&documents))
@@ -52,7 +53,7 @@ pub(super) fn info(call: &Call<'_>) -> MinioResult {
     let (_, policy) = found.ok_or_else(|| no_such_policy(name))?;
     let text = call.policy_to_show(&policy.text, PolicyKind::Identity);
     if call.query("v") != Some("2") {
-        return Ok(Answer::Json(text.into_bytes()));
+        return Ok(Answer::Json(printed::policy(call, text).into_bytes()));
     }
     let document: Value = parse(text.as_bytes())?;
     let mut info = json!({ "PolicyName": name, "Policy": document });
@@ -60,7 +61,7 @@ pub(super) fn info(call: &Call<'_>) -> MinioResult {
         info["CreateDate"] = time_text(policy.created_unix_ms).into();
         info["UpdateDate"] = time_text(policy.updated_unix_ms).into();
     }
-    Ok(Answer::json(&info))
+    Ok(Answer::Json(printed::policy(call, info.to_string()).into_bytes()))
 }
 
 pub(super) fn time_text(unix_ms: u64) -> String {
@@ -238,5 +239,5 @@ pub(super) fn entities(call: &Call<'_>) -> MinioResult {
         "groupMappings": mappings("group", &all_groups, &groups),
         "policyMappings": of_policies,
     });
-    Ok(Answer::encrypted(&answer, None))
+    Ok(Answer::encrypted(&printed::names(call, &answer), None))
 }

@@ -5,6 +5,7 @@ pub mod buckets;
 pub mod notification_targets;
 pub mod policy;
 pub mod users;
+pub mod widening;
 pub mod xml;
 
 /// Gets a sentence about each thing that is left out or changed.

@@ -1,9 +1,10 @@
 //! `mc admin cluster bucket import`. As at MinIO, it creates missing buckets, and leaves the settings that the archive lacks.
 //!
-//! What must hold: a bucket that exists gets no policy that allows more, and no other tags if policies can test them.
+//! What must hold: a bucket that exists gets no policy that allows more, no weaker lock, versioning or encryption, and no
+//! other tags if policies can test them. The log names each of its settings that changes.
 
 use super::transfer::{self, compute, log_differences, unreadable};
-use super::widening::Statements;
+use super::weakening::weakening;
 use crate::admin::minio::answer::{Answer, MinioResult};
 use crate::admin::remotes::{about, new_bucket};
 use crate::admin::set_quota_bytes;
@@ -11,6 +12,7 @@ use crate::minio_format::archive::{self, Files};
 use crate::minio_format::buckets::{add_missing_filters, note_versioning, parse_quota, parse_setting};
 use crate::minio_format::notification_targets::SourceTargets;
 use crate::minio_format::policy::translate_bucket_policy;
+use crate::minio_format::widening::Statements;
 use crate::minio_format::xml;
 use crate::notification_targets::summaries;
 use buckets_admin_api::EventTarget;
@@ -36,6 +38,22 @@ struct Setting {
     /// The root element of its XML.
     root: &'static str,
     operation: Operation,
+}
+
+impl Setting {
+    /// Its present document.
+    async fn read(self, call: &Call<'_>, bucket: &str) -> S3Result<Option<Vec<u8>>> {
+        let operation = match self.operation {
+            Operation::PutBucketVersioning => Operation::GetBucketVersioning,
+            Operation::PutObjectLockConfiguration => Operation::GetObjectLockConfiguration,
+            Operation::PutBucketLifecycleConfiguration => Operation::GetBucketLifecycleConfiguration,
+            Operation::PutBucketEncryption => Operation::GetBucketEncryption,
+            Operation::PutBucketTagging => Operation::GetBucketTagging,
+            Operation::PutBucketNotificationConfiguration => Operation::GetBucketNotificationConfiguration,
+            _ => Operation::GetBucketPolicy,
+        };
+        Box::pin(setting_documents::get(call, bucket, operation)).await
+    }
 }
 
 const fn setting(
@@ -194,8 +212,7 @@ async fn import_setting(
     if setting.name == "tagging"
         && call.bucket_access(name).await?.info.document(BucketDocument::Abac).is_some()
     {
-        let present = Box::pin(setting_documents::get(call, name, Operation::GetBucketTagging)).await?;
-        if present != Some(document) {
+        if setting.read(call, name).await? != Some(document) {
             return Err(invalid("Policies can test the tags of this bucket. Set them with `mc tag set`."));
         }
         return Ok(());
@@ -206,10 +223,42 @@ async fn import_setting(
         compute(call, move || translate(&bucket, setting, &document, &targets)).await?.map_err(invalid)?;
     notes.extend(differences);
     let Some(document) = document else { return Ok(()) };
-    if setting.name == "policy" && !is_new {
-        check_not_wider(call, name, &document).await?;
+    if is_new {
+        return Box::pin(setting_documents::put(call, name, setting.operation, &document)).await;
     }
-    Box::pin(setting_documents::put(call, name, setting.operation, &document)).await
+    replace_setting(call, name, setting, &document).await
+}
+
+/// Sets the document in a bucket that existed before the import.
+async fn replace_setting(call: &Call<'_>, name: &str, setting: Setting, document: &[u8]) -> S3Result<()> {
+    let present = setting.read(call, name).await?;
+    match setting.name {
+        "policy" => check_not_wider(call, name, document).await?,
+        "versioning" | "olock" | "sse" => check_not_weaker(setting, present.as_deref(), document)?,
+        _ => {}
+    }
+    Box::pin(setting_documents::put(call, name, setting.operation, document)).await?;
+    // The same setting has many spellings, but the server writes only one.
+    if !setting.read(call, name).await.is_ok_and(|stored| stored == present) {
+        tracing::warn!(
+            by = call.caller_name(),
+            bucket = name,
+            setting = setting.file,
+            "an import has replaced a setting of a bucket"
+        );
+    }
+    Ok(())
+}
+
+fn check_not_weaker(setting: Setting, present: Option<&[u8]>, imported: &[u8]) -> S3Result<()> {
+    let [present, imported] = [present, Some(imported)]
+        .map(|document| document.and_then(xml::to_json).map(|(_, value)| value).unwrap_or_default());
+    match weakening(setting.operation, &present, &imported) {
+        Some(change) => Err(invalid(format!(
+            "The archive would {change} in this bucket. If you want that, make the change here first."
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Fails if the imported policy may allow what that of the bucket does not. A bucket without one may have been made private.

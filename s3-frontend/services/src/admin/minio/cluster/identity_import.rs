@@ -4,11 +4,11 @@
 //! - All steps are tried on a copy of the records first. If one is refused, nothing changes.
 //! - A key appears together with all that limits it, or later. So an interrupted import leaves nobody without a denial.
 //! - What exists keeps the limits that the archive does not mention: denials, its boundary, its groups, and being disabled.
-//! - What exists gains no right, and a key keeps its secret: the one in the archive may have been revoked.
+//! - What exists gains no right, a key keeps its secret, and a user gets none: the one in the archive may have been revoked.
+//! - The log names all that is created. Nothing tells a new name from one that was removed here after the export.
 
 use super::identity_export::{INLINE_MARK, document_of};
-use super::transfer::{self, compute, log_differences, summary, unreadable};
-use super::widening::Statements;
+use super::transfer::{self, NAMED_MAX, compute, log_differences, summary, unreadable};
 use crate::admin::identity_change::change;
 use crate::admin::minio::answer::{Answer, INVALID_ARGUMENT, MinioResult};
 use crate::admin::minio::for_change;
@@ -19,6 +19,7 @@ use crate::admin::unique_arns;
 use crate::minio_format::archive::Files;
 use crate::minio_format::policy::{BUILT_IN, translate};
 use crate::minio_format::users::{self, Export, SECTIONS, ServiceAccount, file_name};
+use crate::minio_format::widening::Statements;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_admin_api::{GroupDefinition, Identities, UserDefinition};
@@ -44,6 +45,17 @@ enum Step<'a> {
     Group(&'a GroupDefinition),
     User { wanted: &'a UserDefinition, secret_key: &'a str },
     Key { wanted: &'a ServiceAccount, user: Option<&'a str>, secret_key: &'a str },
+}
+
+impl Step<'_> {
+    fn kind(&self) -> &'static str {
+        match self {
+            Step::Policy(_) => "policy",
+            Step::Group(_) => "group",
+            Step::User { .. } => "user",
+            Step::Key { .. } => "access key",
+        }
+    }
 }
 
 pub(in crate::admin::minio) async fn import_identities(
@@ -94,19 +106,24 @@ pub(in crate::admin::minio) async fn import_identities(
     let mut created = Vec::new();
     let mut skipped_users = Vec::new();
     for (name, step) in &steps {
+        call.env.yield_if_needed().await;
         let (secret_key, skipped) = match step {
+            _ if is_new(call, name, step) => {
+                created.push(format!("{} {name}", step.kind()));
+                continue;
+            }
             Step::User { secret_key, .. } => (*secret_key, &mut skipped_users),
             Step::Key { secret_key, .. } => (*secret_key, &mut skipped_keys),
             Step::Policy(_) | Step::Group(_) => continue,
         };
-        match get::<AccessKey>(&call.access.callers.records(), name) {
-            None => created.push((*name).clone()),
-            Some(key) if has_secret(call, name, &key, secret_key) => {}
-            Some(_) => {
-                notes.push(format!("access key {name} keeps the secret that it has here"));
-                skipped.push(*name);
-            }
+        if !has_secret(call, name, secret_key) {
+            notes.push(format!("{} {name} exists, and does not get the secret in the archive", step.kind()));
+            skipped.push(*name);
         }
+    }
+    // First, because the import may be interrupted.
+    for names in created.chunks(NAMED_MAX) {
+        tracing::warn!(by = call.caller_name(), names = summary(names), "an import creates identities");
         call.env.yield_if_needed().await;
     }
 
@@ -121,14 +138,6 @@ pub(in crate::admin::minio) async fn import_identities(
         change(call, |edit| apply(call, edit, name, step)).await?;
     }
     log_differences(call, &notes);
-    if !created.is_empty() {
-        // Nothing tells a new key from one that was removed here after the export.
-        tracing::warn!(
-            by = call.caller_name(),
-            keys = summary(&created),
-            "an import has created access keys"
-        );
-    }
     added["userPolicies"] = mappings(wanted.users.iter().map(|(name, user)| (name, &user.policies)));
     added["groupPolicies"] = mappings(wanted.groups.iter().map(|(name, group)| (name, &group.policies)));
     let foreign = |(name, policies): (&str, &str)| json!({ name: Vec::from_iter(policies.split(',')) });
@@ -141,7 +150,18 @@ pub(in crate::admin::minio) async fn import_identities(
     Ok(Answer::json(&json!({ "added": added, "skipped": skipped, "removed": {}, "failed": {} })))
 }
 
-fn has_secret(call: &Call<'_>, access_key: &str, key: &AccessKey, secret_key: &str) -> bool {
+fn is_new(call: &Call<'_>, name: &str, step: &Step<'_>) -> bool {
+    let (records, account) = (call.access.callers.records(), call.account());
+    match step {
+        Step::Policy(_) => get_of_account::<Policy>(&records, account.as_str(), name).is_none(),
+        Step::Group(_) => get_of_account::<Group>(&records, account.as_str(), name).is_none(),
+        Step::User { .. } => get_of_account::<User>(&records, account.as_str(), name).is_none(),
+        Step::Key { .. } => get::<AccessKey>(&records, name).is_none(),
+    }
+}
+
+fn has_secret(call: &Call<'_>, access_key: &str, secret_key: &str) -> bool {
+    let Some(key) = get::<AccessKey>(&call.access.callers.records(), access_key) else { return false };
     let sealed = STANDARD.decode(&key.sealed_secret).unwrap_or_default();
     call.store.decrypt_secret(access_key, &sealed).as_deref() == Some(secret_key)
 }
@@ -284,11 +304,11 @@ fn apply(call: &Call<'_>, edit: &mut Edit<'_>, name: &str, step: &Step<'_>) -> R
                     return wider_than_here(&format!("add this user to the group {group}"));
                 }
                 check_no_new_grants(edit, account, &present.permissions, &wanted.policies)?;
-            }
-            let present = present.unwrap_or_default();
-            if !present.keys.contains(name) {
+            } else {
+                // One change creates the user and its key, so an interrupted import leaves no user without it.
                 set_secret_key(call, edit, account, name, secret_key)?;
             }
+            let present = present.unwrap_or_default();
             set_policies(edit, account, Holder::User(name), &present.permissions, &wanted.policies)?;
             wanted.groups.iter().try_for_each(|group| edit.add_to_group(account, name, group))?;
             edit.set_user_disabled(account, name, present.is_disabled || !wanted.enabled)

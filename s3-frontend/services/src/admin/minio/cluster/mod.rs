@@ -8,7 +8,7 @@ mod bucket_import;
 mod identity_export;
 mod identity_import;
 mod transfer;
-mod widening;
+mod weakening;
 
 pub(super) use bucket_import::import_buckets;
 pub(super) use identity_import::import_identities;

@@ -14,8 +14,8 @@ const ARCHIVE_BYTES_MAX: usize = 8 << 20;
 const UNPACKED_BYTES_MAX: usize = 16 << 20;
 /// Imports on one core. The default account may always add its own.
 const IMPORTS_MAX: usize = 2;
-/// Problems that one refusal names.
-const NAMED_MAX: usize = 20;
+/// What one refusal or one line of the log names.
+pub(super) const NAMED_MAX: usize = 20;
 /// The file of an archive that says what it lacks. Imports ignore it.
 pub(super) const LEFT_OUT: &str = "left-out.txt";
 

@@ -10,11 +10,11 @@ const PATTERNS: [&str; 2] = ["Action", "Resource"];
 const EXACT: [&str; 4] = ["NotAction", "NotPrincipal", "NotResource", "Principal"];
 
 /// The statements of some policies, with a sorted list wherever a list may be.
-pub(super) struct Statements(Vec<Value>);
+pub struct Statements(Vec<Value>);
 
 impl Statements {
     /// A text that is no policy has none.
-    pub(super) fn of(texts: impl IntoIterator<Item = impl AsRef<str>>) -> Statements {
+    pub fn of(texts: impl IntoIterator<Item = impl AsRef<str>>) -> Statements {
         let mut all = Vec::new();
         for text in texts {
             let policy: Value = serde_json::from_str(text.as_ref()).unwrap_or_default();
@@ -29,7 +29,7 @@ impl Statements {
     }
 
     /// What replacing these statements by `imported` would do, if that widens access.
-    pub(super) fn widening(&self, imported: &Statements) -> Option<&'static str> {
+    pub fn widening(&self, imported: &Statements) -> Option<&'static str> {
         if !imported.covers(self, "Deny") {
             Some("lift a denial")
         } else if !self.allows_all_of(imported) {
@@ -39,7 +39,7 @@ impl Statements {
         }
     }
 
-    pub(super) fn allows_all_of(&self, other: &Statements) -> bool {
+    pub(crate) fn allows_all_of(&self, other: &Statements) -> bool {
         self.covers(other, "Allow")
     }
 

@@ -43,15 +43,63 @@ def ctl(*arguments, status=OK, **options):
     return done
 
 
-COMMANDS = [[], ["format"], ["topology"], ["topology", "show"], ["info"], ["log"], ["top"], ["trace"], ["why"], ["speedtest"], ["verify"], ["profile"], ["diag"], ["batch"], ["batch", "move"], ["node"], ["node", "list"], ["node", "info"], ["node", "drain"], ["node", "undrain"], ["disk"], ["disk", "list"], ["user"], ["user", "add"], ["user", "list"], ["user", "remove"],
-            ["key", "add"], ["group", "list"], ["policy", "attach"], ["policy", "simulate"], ["account", "add"]]
+COMMANDS = [
+    [],
+    ["format"],
+    ["topology"],
+    ["topology", "show"],
+    ["info"],
+    ["log"],
+    ["top"],
+    ["trace"],
+    ["why"],
+    ["speedtest"],
+    ["verify"],
+    ["profile"],
+    ["diag"],
+    ["batch"],
+    ["batch", "move"],
+    ["node"],
+    ["node", "list"],
+    ["node", "info"],
+    ["node", "drain"],
+    ["node", "undrain"],
+    ["disk"],
+    ["disk", "list"],
+    ["user"],
+    ["user", "add"],
+    ["user", "list"],
+    ["user", "remove"],
+    ["key", "add"],
+    ["group", "list"],
+    ["policy", "attach"],
+    ["policy", "simulate"],
+    ["account", "add"],
+]
 
 
 @pytest.mark.parametrize("command", COMMANDS, ids=lambda words: " ".join(words) or "bucketsctl")
 def test_every_command_has_help(command):
     text = ctl(*command, "--help").stdout
     assert "Usage: bucketsctl" in text
-    if command in (["format"], ["topology", "show"], ["info"], ["why"], ["speedtest"], ["verify"], ["profile"], ["diag"], ["node", "list"], ["node", "info"], ["node", "drain"], ["node", "undrain"], ["disk", "list"], ["user", "add"], ["user", "list"], ["user", "remove"]):
+    if command in (
+        ["format"],
+        ["topology", "show"],
+        ["info"],
+        ["why"],
+        ["speedtest"],
+        ["verify"],
+        ["profile"],
+        ["diag"],
+        ["node", "list"],
+        ["node", "info"],
+        ["node", "drain"],
+        ["node", "undrain"],
+        ["disk", "list"],
+        ["user", "add"],
+        ["user", "list"],
+        ["user", "remove"],
+    ):
         assert "--json" in text
 
 
@@ -421,7 +469,8 @@ def test_apply_makes_a_bucket_as_the_file_says(server, s3, bucket, tmp_path):
     }
     done = apply({"settings": settings, "quota": {"objects": 5}})
     assert done.returncode == OK and done.stdout.splitlines() == [
-        f"changed bucket {bucket}: {what}" for what in [*settings, "publicAccessBlock", "quota"]
+        f"changed bucket {bucket}: {what}".replace(": policy", ": policy (allows more)")
+        for what in [*settings, "publicAccessBlock", "quota"]
     ]
     s3.put_bucket_acl(Bucket=bucket, GrantRead="uri=http://acs.amazonaws.com/groups/global/AllUsers")
     full = exported()

@@ -13,11 +13,12 @@ from botocore import UNSIGNED
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from bucketsd import ACCESS_KEY, SECRET_KEY, clean_environment, wait_until
+from bucketsd import ACCESS_KEY, SECRET_KEY, clean_environment, run, wait_until
 from other_stores import run_minio
 from programs import program
 from server_command import Server
 from test_backup import document, iam_of, new_node
+from test_migrate import command
 from test_notification_targets import webhook
 from test_tiers import set_rule
 
@@ -89,9 +90,14 @@ class Side:
 
 
 @pytest.fixture
-def ours(tmp_path):
+def node():
     with new_node() as node:
-        yield Side(node.start().endpoint, tmp_path)
+        yield node.start()
+
+
+@pytest.fixture
+def ours(node, tmp_path):
+    return Side(node.endpoint, tmp_path)
 
 
 @pytest.fixture
@@ -381,3 +387,111 @@ def test_an_older_archive_opens_no_bucket_again(ours):
     assert "error" not in ours.import_files("bucket", {"data/policy.json": document(public, denial)})
     assert "lift a denial" in ours.import_files("bucket", {"data/policy.json": document(public)})
     assert ours.is_public("open") and not ours.is_public("private")
+
+
+def test_the_log_names_all_that_an_import_creates(node, ours):
+    keys = {f"key-{number}": {"parent": "anna", "secretKey": SECRET} for number in range(45)}
+    files = {
+        "users.json": {"anna": {"secretKey": SECRET}},
+        "groups.json": {"staff": {}},
+        "policies.json": {"old": json.loads(document(statement("Allow", "s3:GetObject")))},
+        "svcaccts.json": keys,
+    }
+
+    def created():
+        ours.import_files("iam", files)
+        lines = re.findall('an import creates identities.* names="(.*)"', node.control("log", check=True).stdout)
+        return sorted(name for line in lines for name in line.split("; "))
+
+    first = ["user anna", "group staff", "policy old", *(f"access key {key}" for key in keys)]
+    assert created() == sorted(first)
+    ours.mc("admin group rm s staff", "admin policy rm s old")
+    assert created() == sorted([*first, "group staff", "policy old"])
+
+
+def test_a_removed_secret_of_a_user_stays_removed(node, ours):
+    ours.mc("mb --with-versioning s/data")
+    files = {"users.json": {"anna": {"secretKey": SECRET}}, "user_mappings.json": {"anna": {"policy": "readwrite"}}}
+    for _ in range(2):
+        assert not json.loads(ours.import_files("iam", files))["skipped"]
+        assert "read" in ours.rights("anna")
+    node.control("key", "remove", "anna", check=True)
+    assert json.loads(ours.import_files("iam", files))["skipped"] == {"users": ["anna"]}
+    assert ours.rights("anna") == set()
+
+
+def test_an_older_archive_weakens_no_bucket(node, ours):
+    def lock(mode, period):
+        rule = f"<Rule><DefaultRetention><Mode>{mode}</Mode>{period}</DefaultRetention></Rule>" if mode else ""
+        rule = f"<ObjectLockEnabled>Enabled</ObjectLockEnabled>{rule}"
+        return {"locked/object-lock.xml": f"<ObjectLockConfiguration>{rule}</ObjectLockConfiguration>"}
+
+    def versioning(status):
+        return {"data/versioning.xml": f"<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>"}
+
+    def encryption(algorithm, key="", blocked="SSE-C"):
+        default = f"<SSEAlgorithm>{algorithm}</SSEAlgorithm><KMSMasterKeyID>{key}</KMSMasterKeyID>"
+        rule = f"<ApplyServerSideEncryptionByDefault>{default}</ApplyServerSideEncryptionByDefault>"
+        rule += f"<BlockedEncryptionTypes><EncryptionType>{blocked}</EncryptionType></BlockedEncryptionTypes>"
+        return {"data/bucket-encryption.xml": f"<ServerSideEncryptionConfiguration><Rule>{rule}</Rule></ServerSideEncryptionConfiguration>"}
+
+    def lifecycle(days):
+        rule = f"<Rule><ID>a</ID><Status>Enabled</Status><Expiration><Days>{days}</Days></Expiration></Rule>"
+        return {"data/lifecycle.xml": f"<LifecycleConfiguration>{rule}</LifecycleConfiguration>"}
+
+    def replaced():
+        return re.findall('replaced a setting.* bucket="(.*)" setting="(.*)"', node.control("log", check=True).stdout)
+
+    ours.mc("mb --with-lock s/locked")
+    strong = lock("COMPLIANCE", "<Years>1</Years>") | versioning("Enabled") | encryption("aws:kms", "first") | lifecycle(9)
+    for _ in range(2):
+        assert "error" not in ours.import_files("bucket", strong)
+    before = node.control("export", check=True).stdout
+    for files, named in [
+        (lock("GOVERNANCE", "<Years>2</Years>"), "compliance mode"),
+        (lock(None, None), "compliance mode"),
+        (lock("COMPLIANCE", "<Days>364</Days>"), "shorten the default retention"),
+        (versioning("Suspended"), "suspend versioning"),
+        (encryption("AES256"), "weaken the default encryption"),
+        (encryption("aws:kms", "second"), "replace the default KMS key"),
+        (encryption("aws:kms", "first", "NONE"), "allow SSE-C"),
+    ]:
+        assert named in ours.import_files("bucket", files)
+    assert node.control("export", check=True).stdout == before
+    assert replaced() == [("locked", "object-lock.xml")]
+    assert "error" not in ours.import_files("bucket", lock("COMPLIANCE", "<Days>366</Days>") | lifecycle(1))
+    assert replaced()[1:] == [("data", "lifecycle.xml"), ("locked", "object-lock.xml")]
+
+
+def test_migrate_and_apply_name_what_allows_more(node, ours, minio, tmp_path):
+    everything, denial = statement("Allow", "s3:*"), statement("Deny", "s3:GetObject", "data/private")
+    (tmp_path / "all.json").write_text(document(everything))
+    (tmp_path / "deny.json").write_text(document(everything, denial))
+    minio.mc(
+        "mb s/data",
+        "anonymous set download s/data",
+        "admin policy create s staff all.json",
+        f"admin user add s anna {SECRET}",
+        "admin policy attach s staff --user anna",
+        f"admin user svcacct add s anna --access-key app --secret-key {SECRET}",
+    )
+    line, environment = command(minio.url, node, "--users")
+
+    def migrate():
+        notes = run("bucketsctl", *line, environment=environment, check=True).stderr
+        return set(re.findall("bucketsctl: (.*): this change allows more", notes))
+
+    assert migrate() == set()
+    (tmp_path / "wide.json").write_text(node.control("export", check=True).stdout)
+    ours.mc("admin policy create s staff deny.json", "admin policy detach s staff --user anna", "anonymous set none s/data")
+    (tmp_path / "narrow.json").write_text(node.control("export", check=True).stdout)
+    ours.mc("admin user svcacct edit s app --policy deny.json")
+    wider = {"policy staff: document", "user anna: policies", "bucket data: policy"}
+    assert migrate() == wider | {"access key app"}
+    assert migrate() == set()
+
+    narrowed = node.control("apply", tmp_path / "narrow.json", check=True).stdout
+    assert "changed policy staff: document" in narrowed and "allows more" not in narrowed
+    assert set(json.loads(node.control("apply", tmp_path / "wide.json", "--dry-run", "--json").stdout)["allowingMore"]) == wider
+    printed = node.control("apply", tmp_path / "wide.json", check=True).stdout
+    assert set(printed.splitlines()) == {f"changed {what} (allows more)" for what in wider}

@@ -1,6 +1,7 @@
 //! `bucketsctl apply`
 
 pub(super) mod key_changes;
+pub(super) mod wider;
 
 use super::export::{accounts, note, read, read_buckets, with_identities};
 use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, SETTINGS, file, xml};
@@ -118,10 +119,13 @@ impl Action {
     }
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Applied {
     changes: Vec<String>,
+    /// Those of the changes that let something which exists allow more.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    allowing_more: Vec<String>,
     is_dry_run: bool,
     /// Keys of new users and accounts; shown once.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -134,9 +138,8 @@ struct Applied {
 pub(in crate::ctl) fn apply(args: ApplyArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     let wanted = file::load(&args.file).map_err(CtlError::Other)?;
     let client = args.server.connect()?;
-    let applied =
-        Applied { changes: Vec::new(), is_dry_run: args.dry_run, keys: Vec::new(), kept: Vec::new() };
-    let mut run = Run { out, client: &client, applied };
+    let applied = Applied { is_dry_run: args.dry_run, ..Applied::default() };
+    let mut run = Run { out, client: &client, applied, wider: BTreeSet::new() };
     let result = run.apply(&wanted);
     let Run { out, applied, .. } = run;
     // Also after an error: keys of new users are not shown again.
@@ -154,6 +157,8 @@ struct Run<'a, 'o> {
     out: &'a mut Output<'o>,
     client: &'a AdminClient,
     applied: Applied,
+    /// The planned changes that allow more.
+    wider: BTreeSet<String>,
 }
 
 impl Run<'_, '_> {
@@ -208,13 +213,14 @@ impl Run<'_, '_> {
 
     /// All [`differences`], and the given keys that are not among `keys`.
     fn differences(
-        &self,
+        &mut self,
         account: Option<&str>,
         wanted: &Configuration,
         present: &Configuration,
         keys: &[KeyInfo],
     ) -> Vec<Change> {
         let mut changes = differences(account, wanted, present);
+        self.wider.extend(wider::among(&changes, wanted, present));
         key_changes::generate_none(&mut changes, |user| {
             !present.users.contains_key(user) && wanted.read_keys.iter().any(|key| key.user == user)
         });
@@ -239,8 +245,13 @@ impl Run<'_, '_> {
                     ))
                 })?,
             };
+            let is_wider = self.wider.contains(&what);
+            if is_wider {
+                self.applied.allowing_more.push(what.clone());
+            }
             if !self.out.is_json {
-                writeln!(self.out, "{}{what}", if is_dry_run { "would change " } else { "changed " })?;
+                let changed = if is_dry_run { "would change" } else { "changed" };
+                writeln!(self.out, "{changed} {what}{}", if is_wider { " (allows more)" } else { "" })?;
                 if let Some(CreatedKey { access_key, secret_key, .. }) = &key {
                     writeln!(self.out, "access key {access_key}, secret key {secret_key} (not shown again)")?;
                 }

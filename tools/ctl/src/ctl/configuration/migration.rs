@@ -4,7 +4,7 @@
 //! - While objects are copied, no setting refuses, removes or locks the copies, or sends notifications about them.
 //! - Each run names all that differs from the source, not only what it has tried to change.
 
-use super::apply::{Action, BLOCK, Change, IGNORING, bucket_differences, differences, perform};
+use super::apply::{Action, BLOCK, Change, IGNORING, bucket_differences, differences, perform, wider};
 use super::export::{
     bucket_names, is_of_minio, list_buckets, listed_buckets, note, read_bucket, read_bucket_with,
     translate_from_minio, with_identities,
@@ -248,7 +248,11 @@ impl SourceBucket {
             None
         });
         bucket_differences(&self.name, &wanted, present.as_ref(), &mut changes);
+        let buckets = present.map(|bucket| (self.name.clone(), bucket)).into_iter().collect();
+        let present = Configuration { buckets, ..Configuration::default() };
+        let wider = wider::among(&changes, &Configuration::default(), &present);
         outcomes.extend(make(client, changes, is_dry_run)?);
+        note_wider(&outcomes, &wider);
         Ok(outcomes)
     }
 
@@ -365,11 +369,12 @@ fn copy_export(
     // An outdated key is removed, and then counts as a new one.
     let (outdated, keys): (Vec<_>, Vec<_>) =
         keys.into_iter().partition(|key| existing == Existing::Update && export.is_outdated(caller, key));
-    let remove = |KeyInfo { access_key, .. }: KeyInfo| {
+    let remove = |key: &KeyInfo| {
+        let access_key = key.access_key.clone();
         let what = format!("access key {access_key}: remove the outdated copy");
         Change { what, action: Action::Identity(IdentityRequest::RemoveKey { access_key }) }
     };
-    let mut outcomes = make(client, outdated.into_iter().map(remove).collect(), is_dry_run)?;
+    let mut outcomes = make(client, outdated.iter().map(remove).collect(), is_dry_run)?;
     for KeyInfo { access_key, .. } in keys.iter().filter(|key| key.is_enabled) {
         // It may also have been created here.
         if access_key != caller && !export.has_key(access_key) {
@@ -397,7 +402,7 @@ fn copy_export(
         }
         outcomes.extend(made);
     }
-    let present = with_identities(client, None, BTreeMap::new())?;
+    let mut present = with_identities(client, None, BTreeMap::new())?;
     // Defining a user whose key was refused would create it with a generated secret.
     wanted.users.retain(|name, _| added.contains(name.as_str()) || present.users.contains_key(name));
     if existing == Existing::Keep {
@@ -410,14 +415,23 @@ fn copy_export(
         let stays = || Err(AdminClientError::Unsuitable("it exists here, and stays as it is".to_owned()));
         outcomes.extend(differences(None, &kept, &present).into_iter().map(|change| (change.what, stays())));
     }
-    outcomes.extend(make(client, differences(None, &wanted, &present), is_dry_run)?);
+    let changes = differences(None, &wanted, &present);
+    present.users.retain(|name, _| !added.contains(name.as_str()));
+    let mut wider = wider::among(&changes, &wanted, &present);
+    outcomes.extend(make(client, changes, is_dry_run)?);
     let new_keys = export.new_keys(caller, is_new, &note).into_iter();
-    outcomes.extend(make(
-        client,
-        new_keys.map(|(name, request)| key_change(name, request)).collect(),
-        is_dry_run,
-    )?);
+    let changes: Vec<Change> = new_keys.map(|(name, request)| key_change(name, request)).collect();
+    wider.extend(wider::among_keys(&changes, &outdated));
+    outcomes.extend(make(client, changes, is_dry_run)?);
+    note_wider(&outcomes, &wider);
     Ok(outcomes)
+}
+
+/// Somebody may have taken these rights away here since an earlier run.
+fn note_wider(outcomes: &[Outcome], wider: &BTreeSet<String>) {
+    for (what, _) in outcomes.iter().filter(|(what, done)| done.is_ok() && wider.contains(what)) {
+        note(&format!("{what}: this change allows more than was allowed here before"));
+    }
 }
 
 fn key_change(access_key: &str, request: IdentityRequest) -> Change {

@@ -198,7 +198,7 @@ fn an_object_that_is_lost_already_needs_no_disk() {
         // The first object.
         assert!(node.disk(path(disk)).flip_byte(file_in(&node, disk, "space"), 100, 1));
     }
-    run_for(&node, layout, 40).run(0, async |store| assert_eq!(verify(&store).await.0.unreadable.len(), 1));
+    run_for(&node, layout, 40).run(0, async |store| assert_eq!(verify(&store).await.0.bad_parts.len(), 1));
     node.crash();
     node.disk(path(4)).remove();
     // Without a scrub, no disk reports the damage again.

@@ -363,6 +363,18 @@ impl Nodes {
         wait.await.unwrap();
     }
 
+    /// As `bucketsctl disk check --accept-loss` on a stopped node.
+    pub(crate) async fn give_up_lost_chunks(&self, node: usize, path: &str) {
+        let env = self.nodes[node].env(0);
+        let (inside, path) = (env.clone(), PathBuf::from(path));
+        let (done, wait) = oneshot::channel();
+        env.spawn(async move {
+            buckets_engine::disk_check::give_up_lost_chunks(&inside, &path, disk_sizes()).await.unwrap();
+            done.send(()).unwrap();
+        });
+        wait.await.unwrap();
+    }
+
     /// Formats disks that are to be added.
     pub(crate) async fn format_added(&self, node: usize, paths: &[&str]) -> Vec<NewDisk> {
         let mut disks = Vec::new();

@@ -101,6 +101,7 @@ fn objects_in_lost_packs_are_named_and_can_be_deleted() {
         store.delete(BUCKET, "later", None, WriteCondition::Always).await.unwrap();
         for node in 1..4 {
             damage_chunk_table(nodes, &env, node).await;
+            nodes.give_up_lost_chunks(node, "/d1").await;
         }
         (1..4).for_each(|node| drop(nodes.start(node)));
         // Node 0 has what it wrote in its cache.

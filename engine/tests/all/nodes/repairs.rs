@@ -227,6 +227,7 @@ fn unreadable_objects_are_reported_until_they_are_deleted() {
         }
         for node in 1..4 {
             damage_chunk_table(nodes, &env, node).await;
+            nodes.give_up_lost_chunks(node, "/d1").await;
         }
         (1..4).for_each(|node| drop(nodes.start(node)));
         // Node 0 has what it wrote in its cache.

@@ -377,7 +377,7 @@ mod tests {
         let original = Original { path: "/b/a", version: &version, current: None, is_moved: false };
         let headers = vec![("content-length".to_owned(), "9".to_owned())];
         let found = Response { status: 200, length: 9, headers, body: Vec::new() };
-        assert_eq!(original.name_for_copy(&found), "9///e");
+        assert_eq!(original.name_for_copy(&found), "9///copied/e");
     }
 
     #[test]

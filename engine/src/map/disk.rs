@@ -17,8 +17,8 @@ pub enum DiskState {
     Absent,
     /// A write or flush failed; the disk is opened again after a pause.
     Fenced,
-    /// Its metadata is damaged: its chunks can be read, each verified, but nothing is written to it and its replicas
-    /// are stopped. It must be replaced.
+    /// It is damaged: its chunks can be read, each verified, but nothing is written to it and its replicas
+    /// are stopped. It must be mended or replaced.
     ReadOnly,
     /// In service, but its chunk table was damaged. It may lack any of its chunks until all are rebuilt.
     Rebuilding,

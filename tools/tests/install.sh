@@ -166,6 +166,8 @@ install_release_tools() (
 
 install_image_tools() { install_release_tools && unpack registry docker-registry && install_testcontainers; }
 
+install_file_systems() { install_packages btrfs-progs e2fsprogs xfsprogs; }
+
 install_debootstrap() { install_packages debootstrap; }
 
 # It reads the JSON of a few versions of rustdoc, so a newer Rust may need a newer one.

@@ -1,7 +1,8 @@
 //! Files for direct, aligned I/O.
 //!
 //! What must hold: offsets and lengths of reads and writes are multiples of [`crate::ALIGNMENT`]. A short write is continued, never reported
-//! as success. A failed flush is reported once. The caller must fence the disk then: a second flush would succeed without the lost data.
+//! as success. A failed flush is reported once. A second flush would succeed without the lost data, so the caller must fence the disk.
+//! If it [`is_out_of_space`], the caller may instead write again, or give up, everything that was not flushed before.
 //! A flush has happened when it returns, unless a [`crate::FlushSwitch`] defers it.
 
 use crate::flush_switch::FileSwitch;
@@ -9,6 +10,11 @@ use crate::stalls::Cause;
 use crate::{AlignedBuf, AlignedBytes, Env, dispatch, real};
 use std::io;
 use std::time::Duration;
+
+/// Whether an error is ENOSPC or EDQUOT. Any change of a file or a directory can fail in this way, also an overwrite and a flush.
+pub fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
 
 /// How [`crate::Env::open`] opens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -51,6 +51,11 @@ impl FlushSwitch {
         self.0.is_deferring.get()
     }
 
+    /// Whether a deferred flush has failed, so that writes may be lost that were reported as durable.
+    pub fn has_failed(&self) -> bool {
+        self.0.has_failed.get()
+    }
+
     /// Waits until a flush is deferred that has not begun. One task waits at a time.
     pub async fn until_deferred(&self) {
         while self.0.deferred.borrow().is_empty() {

@@ -38,7 +38,7 @@ pub use fair_lock::{FairGuard, FairLock};
 pub use fair_queue::{FairQueue, Waiting};
 pub use fair_shares::{FairShares, NO_ACCOUNT, SenderId};
 pub use fault::{DiskFaults, Fault};
-pub use file::{File, OpenMode, SharedFile, WriteMode};
+pub use file::{File, OpenMode, SharedFile, WriteMode, is_out_of_space};
 pub use flush_switch::FlushSwitch;
 pub use net::{DetachedStream, Listener, ReadHalf, Stream, WriteHalf};
 pub use notify::{Notify, NotifyAll};
@@ -403,6 +403,16 @@ impl Env {
     /// Free and total space of the file system of `path`.
     pub async fn disk_space(&self, path: &Path) -> io::Result<DiskSpace> {
         dispatch!(self, e => e.disk_space(path).await)
+    }
+
+    /// Whether files in this directory are copied on write, as on btrfs and ZFS: overwriting them takes new space. False if that is not known.
+    pub async fn copies_on_write(&self, path: &Path) -> bool {
+        dispatch!(self, e => e.copies_on_write(path).await)
+    }
+
+    /// The space that a file takes on its file system. Holes take none.
+    pub async fn allocated_bytes(&self, path: &Path) -> io::Result<u64> {
+        dispatch!(self, e => e.allocated_bytes(path).await)
     }
 
     /// Identifies the file system of `path`: the same for all directories on it, and no others, until the machine restarts.

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::os::fd::BorrowedFd;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-const ZFS_SUPER_MAGIC: i128 = 0x2fc1_2fc1;
+pub(super) const ZFS_SUPER_MAGIC: i128 = 0x2fc1_2fc1;
 
 /// The devices that have refused the write of the preflight. Not every file system reports its alignment.
 static REFUSING_DEVICES: Mutex<BTreeSet<u64>> = Mutex::new(BTreeSet::new());

@@ -1,7 +1,7 @@
 //! What both back ends take and return for a system call on a disk.
 #![expect(unsafe_code, reason = "the kernel fills the pieces of one buffer at the same time")]
 
-use crate::AlignedBuf;
+use crate::{AlignedBuf, is_out_of_space};
 use std::io;
 use std::ops::Range;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -31,7 +31,8 @@ impl FileStatus {
 
 /// The error of the flush of a write, in a form that nobody takes for transient: a failed flush must not be retried.
 pub(super) fn failed_flush(error: io::Error) -> io::Error {
-    io::Error::other(format!("the flush failed: {error}"))
+    let kind = if is_out_of_space(&error) { error.kind() } else { io::ErrorKind::Other };
+    io::Error::new(kind, format!("the flush failed: {error}"))
 }
 
 /// A buffer that the kernel fills, shared by the pieces of one read. Its bytes are accessible only after [`ReadBuffer::into_filled`], which

@@ -1,6 +1,7 @@
 //! The environment of a real core.
 
 use super::core::Core;
+use super::direct_io::ZFS_SUPER_MAGIC;
 use super::disk_call::{QueueId, ReadBuffer};
 use super::disk_health;
 use super::faults::faults_of;
@@ -17,7 +18,7 @@ use crate::{
     Overloaded, Stream, WakeCore, WriteMode, core_queue,
 };
 use futures::future::LocalBoxFuture;
-use rustix::fs::{self, AtFlags, Dir, OFlags, StatxFlags};
+use rustix::fs::{self, AtFlags, Dir, IFlags, OFlags, StatxFlags};
 use std::ffi::OsString;
 use std::io;
 use std::net::SocketAddr;
@@ -291,6 +292,19 @@ impl RealEnv {
         Ok(DiskSpace { free_bytes, ..space })
     }
 
+    pub(crate) async fn copies_on_write(&self, path: &Path) -> bool {
+        self.ask_disk(path, copies_on_write).await.unwrap_or(false)
+    }
+
+    pub(crate) async fn allocated_bytes(&self, path: &Path) -> io::Result<u64> {
+        const BLOCK_BYTES: u64 = 512;
+        self.ask_disk(path, |location| {
+            let blocks = fs::statat(location.base(), &location.path, AtFlags::empty())?.st_blocks;
+            Ok(u64::try_from(blocks).unwrap_or(0) * BLOCK_BYTES)
+        })
+        .await
+    }
+
     pub(crate) async fn file_system_id(&self, path: &Path) -> io::Result<String> {
         self.ask_disk(path, |location| {
             let boot = boot_id()?;
@@ -325,6 +339,15 @@ fn space_of(location: &Location) -> io::Result<DiskSpace> {
     }
     let total_bytes = kernel::memory_bytes();
     Ok(DiskSpace { free_bytes: memory::available().unwrap_or(0).min(total_bytes), total_bytes })
+}
+
+fn copies_on_write(location: &Location) -> io::Result<bool> {
+    const BTRFS_SUPER_MAGIC: u32 = 0x9123_683e;
+    let directory = location.open(OFlags::RDONLY | OFlags::DIRECTORY)?;
+    let kind = i128::from(fs::fstatfs(&directory)?.f_type);
+    // New files inherit the flag of `chattr +C` from their directory.
+    let is_switched_off = || fs::ioctl_getflags(&directory).is_ok_and(|flags| flags.contains(IFlags::NOCOW));
+    Ok(kind == ZFS_SUPER_MAGIC || kind as u32 == BTRFS_SUPER_MAGIC && !is_switched_off())
 }
 
 /// The names in a directory, sorted.

@@ -3,13 +3,13 @@
 //! If the kernel fails to write a page from its cache, it keeps the page as if it were written, and reports the error to one flush only.
 //!
 //! What must hold:
-//! - No flush of a file succeeds beside or after one that fails: the lost page may have been its own.
+//! - No flush of a file succeeds beside one that fails: the lost page may have been its own. Later ones succeed only if space was lacking.
 //! - After a file is opened, reads return what the disk has.
 //! - One call extends a file at a time: a late ftruncate would cut off what another has added.
 
 use super::core::Core;
 use super::disk_call::{QueueId, failed_flush};
-use crate::FairLock;
+use crate::{FairLock, is_out_of_space};
 use futures::channel::oneshot;
 use rustix::fs::{self, Advice};
 use std::cell::Cell;
@@ -27,6 +27,8 @@ static EXTENDING: Mutex<BTreeSet<(u64, u64)>> = Mutex::new(BTreeSet::new());
 pub(super) struct BufferedFlushes {
     turn: FairLock,
     has_failed: Cell<bool>,
+    /// How many have failed for lack of space.
+    refusals: Cell<u64>,
 }
 
 impl BufferedFlushes {
@@ -46,12 +48,18 @@ impl BufferedFlushes {
     }
 
     async fn in_turn(&self, flush: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+        let refusals = self.refusals.get();
         let _turn = self.turn.lock().await;
         if self.has_failed.get() {
             return Err(io::Error::other("an earlier flush of the file has failed"));
         }
-        // Whatever the cause, data is lost: nobody may take it for a disk that is merely full.
-        flush.await.map_err(failed_flush).inspect_err(|_| self.has_failed.set(true))
+        if self.refusals.get() != refusals {
+            return Err(failed_flush(io::ErrorKind::StorageFull.into()));
+        }
+        flush.await.map_err(failed_flush).inspect_err(|error| match is_out_of_space(error) {
+            true => self.refusals.set(refusals + 1),
+            false => self.has_failed.set(true),
+        })
     }
 }
 
@@ -113,5 +121,19 @@ mod tests {
         assert!(failing.now_or_never().unwrap().is_err());
         assert!(beside.now_or_never().unwrap().is_err());
         assert!(succeeding().now_or_never().unwrap().is_err());
+    }
+
+    #[test]
+    fn a_flush_without_space_fails_only_those_beside_it() {
+        let flushes = BufferedFlushes::default();
+        let succeeding = || flushes.in_turn(async { Ok(()) });
+        let (end, ended) = oneshot::channel();
+        let (mut failing, mut beside) =
+            (pin!(flushes.in_turn(ended.map(Result::unwrap))), pin!(succeeding()));
+        assert!(failing.as_mut().now_or_never().is_none() && beside.as_mut().now_or_never().is_none());
+        end.send(Err(io::Error::from_raw_os_error(libc::EDQUOT))).unwrap();
+        assert!(is_out_of_space(&failing.now_or_never().unwrap().unwrap_err()));
+        assert!(is_out_of_space(&beside.now_or_never().unwrap().unwrap_err()));
+        assert!(succeeding().now_or_never().unwrap().is_ok());
     }
 }

@@ -2,7 +2,7 @@
 
 use super::start_error::StartError;
 use super::{backend, direct_io, kernel};
-use crate::{ALIGNMENT, AlignedBuf};
+use crate::{ALIGNMENT, AlignedBuf, is_out_of_space};
 use rustix::fs::{FallocateFlags, fallocate};
 use std::fs::File;
 use std::io;
@@ -109,7 +109,7 @@ fn supports_direct_io(disk: &Path, probe: &Path) -> Result<bool, StartError> {
     match direct {
         Ok(is_direct) => Ok(is_direct),
         // A full disk can be read, and what is deleted makes space. Where O_DIRECT is not supported, the file is not even opened.
-        Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(true),
+        Err(error) if is_out_of_space(&error) => Ok(true),
         // Either O_DIRECT is not supported, or something else is wrong: an attempt without it shows which.
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {
             create(probe, 0).map(|_| false).map_err(failed)

@@ -116,6 +116,10 @@ impl DiskOp {
     }
 
     pub(super) fn apply(self, files: &mut FileSystem, rng: &mut SimRng) -> io::Result<DiskAnswer> {
+        // Changes and flushes of files do this themselves, because they may lose data.
+        if self.is_changing() && !matches!(self, DiskOp::Change { .. } | DiskOp::Flush { .. }) {
+            files.disks[self.disk(files)].grant_space(rng)?;
+        }
         match self {
             DiskOp::Read { file, offset, len } => {
                 files.read(file.ino, file.removals, offset, len, rng).map(DiskAnswer::Data)

@@ -239,6 +239,15 @@ impl SimEnv {
         }
     }
 
+    pub(crate) async fn copies_on_write(&self, path: &Path) -> bool {
+        let files = &self.world.nodes.borrow()[self.process.node as usize].files;
+        files.disks[files.disk_of(path)].copies_on_write
+    }
+
+    pub(crate) async fn allocated_bytes(&self, path: &Path) -> io::Result<u64> {
+        self.world.nodes.borrow()[self.process.node as usize].files.allocated_bytes(path)
+    }
+
     pub(crate) async fn file_system_id(&self, path: &Path) -> io::Result<String> {
         let node = self.process.node;
         let disk = self.world.nodes.borrow()[node as usize].files.disk_of(path);

@@ -69,6 +69,11 @@ pub(super) struct Disk {
     /// The error number of a file's flush that fails.
     pub(super) flush_error: i32,
     pub(super) refuses_holes: bool,
+    pub(super) copies_on_write: bool,
+    /// See [`super::SimDisk::refuse_space`].
+    pub(super) refusals_per_million: u32,
+    /// See [`super::SimDisk::overstate_space`].
+    pub(super) overstated_bytes: u64,
     pub(super) planned: Vec<OneShot>,
     pub(super) counts: DiskIoCounts,
     pub(super) head: Head,
@@ -87,6 +92,9 @@ impl Disk {
             read_delay_ms: 0,
             flush_error: libc::EIO,
             refuses_holes: false,
+            copies_on_write: false,
+            refusals_per_million: 0,
+            overstated_bytes: 0,
             planned: Vec::new(),
             counts: DiskIoCounts::default(),
             head: Head::default(),
@@ -97,6 +105,14 @@ impl Disk {
 
     pub(super) fn used_bytes(&self) -> u64 {
         self.used_bytes
+    }
+
+    /// Fails at random, see [`super::SimDisk::refuse_space`].
+    pub(super) fn grant_space(&self, rng: &mut SimRng) -> io::Result<()> {
+        match rng.per_million(self.refusals_per_million) {
+            true => Err(io::Error::from_raw_os_error(*rng.pick(&[libc::ENOSPC, libc::EDQUOT]))),
+            false => Ok(()),
+        }
     }
 
     /// Whether `fault` occurs now: injected for this operation, or at random.
@@ -201,10 +217,10 @@ impl FileSystem {
 
     pub(super) fn space(&self, path: &Path) -> io::Result<DiskSpace> {
         let disk = &self.disks[self.present_disk_of(path)?];
-        let free_bytes = disk.capacity_bytes.saturating_sub(disk.used_bytes);
+        let free_bytes = disk.capacity_bytes.saturating_sub(disk.used_bytes) + disk.overstated_bytes;
         Ok(DiskSpace {
             free_bytes: if disk.faults.full { 0 } else { free_bytes },
-            total_bytes: disk.capacity_bytes,
+            total_bytes: disk.capacity_bytes + disk.overstated_bytes,
         })
     }
 
@@ -502,6 +518,13 @@ impl FileSystem {
         let disk = self.disk_of_handle(ino, removals)?;
         let (mut change, mut mode) = (change, mode);
         let mut is_flush_failed = false;
+        if let Err(error) = self.disks[disk].grant_space(rng) {
+            if matches!(change, Change::Write { .. }) {
+                self.inode(ino).lose_cache(0, vec![change], Survival::Mixed, rng);
+                self.count_used_bytes(disk);
+            }
+            return Err(error);
+        }
         if let Change::Write { offset, data, end } = &mut change {
             self.disks[disk].counts.writes += 1;
             self.disks[disk].counts.bytes_written += data.len() as u64;
@@ -542,6 +565,10 @@ impl FileSystem {
         let inode = self.inode(ino);
         let (before, growth) = (inode.used_bytes(), inode.growth_bytes(&change));
         let disk = &self.disks[disk];
+        let growth = match &change {
+            Change::Write { data, .. } if disk.copies_on_write => data.len() as u64,
+            _ => growth,
+        };
         if growth > 0 && (disk.faults.full || disk.used_bytes + growth > disk.capacity_bytes) {
             return Err(ErrorKind::StorageFull.into());
         }
@@ -560,8 +587,11 @@ impl FileSystem {
     pub(super) fn flush(&mut self, ino: Ino, removals: u32, upto: u64, rng: &mut SimRng) -> io::Result<()> {
         let disk = self.disk_of_handle(ino, removals)?;
         self.disks[disk].counts.flushes += 1;
-        if self.disks[disk].has_fault(Fault::Flush, rng) {
-            let error = io::Error::from_raw_os_error(self.disks[disk].flush_error);
+        let failed = match self.disks[disk].has_fault(Fault::Flush, rng) {
+            true => Err(io::Error::from_raw_os_error(self.disks[disk].flush_error)),
+            false => self.disks[disk].grant_space(rng),
+        };
+        if let Err(error) = failed {
             if rng.one_in(2) {
                 return Err(error);
             }
@@ -712,6 +742,10 @@ impl FileSystem {
         let mut content = vec![0; inode.size() as usize];
         inode.read(0, &mut content);
         Ok(content)
+    }
+
+    pub(super) fn allocated_bytes(&self, path: &Path) -> io::Result<u64> {
+        self.inodes.get(&self.file(path)?).map(Inode::used_bytes).ok_or_else(|| no_entry(path))
     }
 
     /// All visible files below `prefix`, sorted by path.

@@ -376,6 +376,22 @@ impl SimDisk {
         self.with_disk(|disk| disk.flush_error = libc::ENOSPC);
     }
 
+    /// Makes its file system one that copies on write: every write needs as much free space as it is long.
+    pub fn copy_on_write(&self) {
+        self.with_disk(|disk| disk.copies_on_write = true);
+    }
+
+    /// Lets so many of a million changes fail with ENOSPC or EDQUOT, however much space is reported: writes, flushes, allocations, holes and changes
+    /// of names. A part of such a write may be written, and such a flush may lose its data.
+    pub fn refuse_space(&self, per_million: u32) {
+        self.with_disk(|disk| disk.refusals_per_million = per_million);
+    }
+
+    /// Reports so many more bytes as free than there are, as a pool of drives or a file system with quotas does.
+    pub fn overstate_space(&self, bytes: u64) {
+        self.with_disk(|disk| disk.overstated_bytes = bytes);
+    }
+
     /// Makes its file system one that cannot punch holes.
     pub fn refuse_holes(&self) {
         self.with_disk(|disk| disk.refuses_holes = true);

@@ -5,7 +5,7 @@
 //!   when a root without them is durable and no reader uses them.
 //! - Root edits happen one after the other. An edit that was prepared before the content was replaced (see [`crate::Loader`]) is
 //!   discarded.
-//! - A failed flush, or a failed write of a root, is never retried: the index is poisoned. Two errors are retried from the source
+//! - After a failed write or flush the index is poisoned. Two errors are retried from the source
 //!   data: a full disk until there is space, and a failed read a few times by a flush, ever more rarely by a compaction.
 //! - Tasks run only while there is something to do, at most one flush and one compaction for each index, and yield between slices of
 //!   work.
@@ -20,11 +20,12 @@ use crate::limits::{
 };
 use crate::memtable::Memtable;
 use crate::output::Output;
-use crate::root::{Position, Root};
+use crate::root::{Position, Root, RootFiles};
 use crate::slots::{Lag, Slot};
 use crate::table::Table;
 use crate::table_name;
 use crate::tombstones::TombstoneCheck;
+use buckets_env::is_out_of_space;
 use futures::future::{Either, select};
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -397,7 +398,10 @@ impl Index {
         drop(present);
         if !edit.added.is_empty() {
             let synced = state.env.sync_dir(&state.dir).await;
-            synced.map_err(|error| IndexError::io(".", "flush of the directory", error))?;
+            if let Err(error) = synced {
+                self.discard(edit);
+                return Err(IndexError::io(".", "flush of the directory", error));
+            }
         }
         let root = Root {
             generation: background.root_generation.get() + 1,
@@ -411,7 +415,7 @@ impl Index {
             self.discard(edit);
             return Err(error);
         }
-        root_files.write(&root).await?;
+        self.write_root(root_files, &root).await?;
         background.root_generation.set(root.generation);
         // No await from here on: the durable edit becomes visible at once and as a whole.
         let mut view = View::clone(&state.view.borrow());
@@ -435,6 +439,26 @@ impl Index {
         let kept: BTreeSet<u64> = edit.added.iter().map(|(_, table)| table.number()).collect();
         background.discard(removed.into_iter().filter(|table| !kept.contains(&table.number())), None);
         Ok(())
+    }
+
+    /// On a full disk this waits for space. The edit cannot be given up any more, because a copy may have the new root.
+    async fn write_root(&self, files: &RootFiles, root: &Root) -> Result<(), IndexError> {
+        let (state, mut has_waited) = (&self.state, false);
+        loop {
+            match files.write(root).await {
+                Err(error) if error.is_full_disk() && !self.is_stopped() => {
+                    has_waited = true;
+                    *state.flush_lacks_space.borrow_mut() = Some(error);
+                    state.changed.notify();
+                    self.wait_for_space().await;
+                }
+                Err(error) if error.is_full_disk() => return Err(IndexError::Closed),
+                written => {
+                    state.flush_lacks_space.borrow_mut().take_if(|_| has_waited);
+                    return written;
+                }
+            }
+        }
     }
 
     /// Writes both copies of the root again. A copy may be damaged, and an idle index would notice it only when it is opened again.
@@ -556,7 +580,9 @@ impl Index {
 
     /// The file system frees the space of removed files only after this.
     async fn free_removed(&self) {
-        if let Err(error) = self.state.env.sync_dir(&self.state.dir).await {
+        if let Err(error) = self.state.env.sync_dir(&self.state.dir).await
+            && !is_out_of_space(&error)
+        {
             self.poison(IndexError::io(".", "flush of the directory", error));
         }
     }

@@ -1,6 +1,6 @@
 //! Errors of an index.
 
-use crate::table_name;
+use buckets_env::is_out_of_space;
 use std::io;
 use std::sync::Arc;
 
@@ -87,12 +87,9 @@ impl IndexError {
         self.is_damage() || gives_up && self.is_unreadable()
     }
 
-    /// True where the disk has no space for a table or a longer root. Nothing is lost, and the operation is retried.
+    /// True where the disk has no space for a change. Nothing is lost, and the operation is retried.
     pub fn is_full_disk(&self) -> bool {
-        let IndexError::Io { file, operation, source } = self else { return false };
-        let is_full = matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
-        let is_of_table = [CREATE, WRITE].contains(operation) && table_name::parse(file).is_some();
-        is_full && (is_of_table || *operation == RESERVE)
+        matches!(self, IndexError::Io { source, .. } if is_out_of_space(source))
     }
 
     /// True where stored bytes are wrong, as opposed to an I/O error.

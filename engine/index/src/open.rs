@@ -96,7 +96,13 @@ impl InspectedIndex {
         }
         let OpenedRoot { files, mut root, repaired } = RootFiles::open(env, dir, *identity, roots).await?;
         root.next_table = remove_leftovers(env, dir, &names, &root.tables).await?.max(root.next_table);
+        let lacks_copy = files.refused.get().is_some();
         let index = Index::new(place, &root, levels, Some(files));
+        if lacks_copy {
+            let waiting = index.clone();
+            // It waits for space. Any other error poisons the index.
+            index.state.env.spawn(async move { drop(waiting.rewrite_root().await) });
+        }
         let mut counters = index.state.counters.get();
         counters.damages += repaired;
         index.state.counters.set(counters);

@@ -6,6 +6,7 @@
 //!   is whole, and damage to one copy loses nothing.
 //! - [`RootFiles::open`] flushes both copies before it returns. That a copy can be read is no proof that it is durable: after a
 //!   failed flush it may be only in the disk's cache.
+//! - A copy that a full disk has refused may be torn, so it is written before the other one.
 //! - If both copies are damaged, or missing while there are tables, the index is damaged. It is never taken for a new one.
 
 use crate::block::{Block, BlockKind, HEADER_BYTES, claimed_pages, seal};
@@ -122,6 +123,8 @@ pub(crate) struct RootFiles {
     identity: [u8; 16],
     /// In each copy.
     reserved_bytes: Cell<u64>,
+    /// The copy whose last write has failed.
+    pub(crate) refused: Cell<Option<usize>>,
 }
 
 /// The result of [`RootFiles::open`].
@@ -183,20 +186,34 @@ impl RootFiles {
         let RootCopies { copies, root, is_new } = found;
         let mut repaired = 0;
         let mut files = Vec::with_capacity(2);
-        for (name, copy) in COPIES.into_iter().zip(copies) {
-            files.push(match copy {
-                Copy::Whole(file, held) if held == root => {
-                    file.sync_data().await.map_err(|error| IndexError::io(name, "flush", error))?;
-                    file
+        let mut refused = None;
+        // First, because writing the other copy may tear it.
+        for (name, copy) in COPIES.into_iter().zip(&copies) {
+            if let Copy::Whole(file, held) = copy
+                && *held == root
+            {
+                file.sync_data().await.map_err(|error| IndexError::io(name, "flush", error))?;
+            }
+        }
+        for (number, (name, copy)) in COPIES.into_iter().zip(copies).enumerate() {
+            // Reads must not wait for space. The other copy has the root.
+            let mut rewrite = async |file: &File| match write_copy(file, name, &root, &identity).await {
+                Err(error) if error.is_full_disk() => {
+                    refused = Some(number);
+                    Ok(())
                 }
+                written => written,
+            };
+            files.push(match copy {
+                Copy::Whole(file, held) if held == root => file,
                 Copy::Whole(file, _) => {
-                    write_copy(&file, name, &root, &identity).await?;
+                    rewrite(&file).await?;
                     file
                 }
                 Copy::Damaged(file, damage) => {
                     tracing::warn!(dir = %dir.display(), %damage, "rewriting a damaged copy of the root");
                     repaired += 1;
-                    write_copy(&file, name, &root, &identity).await?;
+                    rewrite(&file).await?;
                     file
                 }
                 Copy::Missing => create_copy(env, dir, name, &root, &identity).await?,
@@ -212,7 +229,12 @@ impl RootFiles {
             let size = file.size().await.map_err(|error| IndexError::io(name, "size", error))?;
             reserved_bytes = reserved_bytes.min(size);
         }
-        let files = RootFiles { files, identity, reserved_bytes: Cell::new(reserved_bytes) };
+        let files = RootFiles {
+            files,
+            identity,
+            reserved_bytes: Cell::new(reserved_bytes),
+            refused: Cell::new(refused),
+        };
         Ok(OpenedRoot { files, root, repaired })
     }
 
@@ -229,10 +251,13 @@ impl RootFiles {
         Ok(())
     }
 
-    /// Writes and flushes both copies. After an error neither may be trusted to be durable: the caller must poison the index.
+    /// Writes and flushes both copies. After an error neither may be trusted to be durable: the caller must poison the index, or write
+    /// the same root again if the disk is full.
     pub(crate) async fn write(&self, root: &Root) -> Result<(), IndexError> {
-        for (file, name) in self.files.iter().zip(COPIES) {
-            write_copy(file, name, root, &self.identity).await?;
+        let first = self.refused.take().unwrap_or(0);
+        for number in [first, 1 - first] {
+            let written = write_copy(&self.files[number], COPIES[number], root, &self.identity).await;
+            written.inspect_err(|_| self.refused.set(Some(number)))?;
         }
         Ok(())
     }

@@ -16,8 +16,8 @@ use crate::replica::store::ReplicaStore;
 use crate::replica::{group_key, index_identity};
 use crate::wal::Wal;
 use crate::{background_flush, use_count};
-use buckets_env::Env;
 use buckets_env::stalls::Durations;
+use buckets_env::{Env, is_out_of_space};
 use buckets_index::{Index, IndexCounters, IndexError};
 use buckets_ring::format::FormatJson;
 use buckets_ring::id::{DeploymentId, DiskUuid, GroupId};
@@ -299,7 +299,14 @@ impl Disk {
         let removed = replica.log.write_removed()?;
         core.wal.durable(removed).await?;
         replica.close_index().await;
-        if let Err(error) = identity::remove_group_files(&core.env, &core.metadata_path, group).await {
+        let remove = async || identity::remove_group_files(&core.env, &core.metadata_path, group).await;
+        let mut removed = remove().await;
+        while removed.as_ref().is_err_and(is_out_of_space) {
+            core.env.sleep(core.options.housekeeping_interval).await;
+            core.fence.check()?;
+            removed = remove().await;
+        }
+        if let Err(error) = removed {
             // The record of the removal must stay in the log until it is complete. The next open completes it.
             core.fence.fail("removal of a replica", &error);
             return Err(ReplicaError::Remove { what: error.to_string().into() });

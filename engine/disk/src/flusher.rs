@@ -13,7 +13,7 @@ use crate::wal::batch::{BatchHeader, BatchKind, HEADER_BYTES, batch_bytes, empty
 use crate::wal::record::Checkpoint;
 use crate::wal::segment::{self, LiveSegment, Segment};
 use buckets_env::stalls::Cause;
-use buckets_env::{ALIGNMENT, AlignedBuf, WriteMode};
+use buckets_env::{ALIGNMENT, AlignedBuf, WriteMode, is_out_of_space};
 use bytes::BufMut;
 use std::io::{self, ErrorKind};
 use std::rc::Rc;
@@ -162,6 +162,11 @@ async fn make_room(core: &Rc<DiskCore>, bytes: usize, first_lsn: u64) -> io::Res
         if extend(core).await? {
             continue;
         }
+        // A step takes much less space than a second segment.
+        if core.segments.borrow().count() == 1 && core.segments.borrow().short_current().is_some() {
+            wait_for_space(core).await?;
+            continue;
+        }
         roll(core, first_lsn).await?;
         let segments = core.segments.borrow();
         let usable = segments.fits(bytes) || segments.short_current().is_some();
@@ -181,7 +186,7 @@ async fn extend(core: &DiskCore) -> io::Result<bool> {
         (short.file.clone(), start..whole.min(start + wal_step_bytes(whole)))
     };
     match segment::fill(&file, added.clone()).await {
-        Err(error) if is_lack_of_space(&error) => return Ok(false),
+        Err(error) if is_out_of_space(&error) => return Ok(false),
         filled => filled?,
     }
     if let Some(current) = core.segments.borrow_mut().current_mut() {
@@ -192,8 +197,15 @@ async fn extend(core: &DiskCore) -> io::Result<bool> {
     Ok(true)
 }
 
-fn is_lack_of_space(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+/// Pauses before another attempt, while the housekeeping makes space. Fails if the disk is being closed: the waiting records were not acknowledged.
+async fn wait_for_space(core: &DiskCore) -> io::Result<()> {
+    if core.is_ending.get() || core.fence.is_closed() {
+        return Err(io::Error::new(ErrorKind::StorageFull, "no space for the end of the log"));
+    }
+    core.wal.set_lacks_space(true);
+    core.wake_housekeeping();
+    core.env.sleep(FULL_LOG_RETRY).await;
+    Ok(())
 }
 
 /// Begins the next segment with a checkpoint, and then says so at the end of the previous one. If a segment that has begun is not found
@@ -247,11 +259,8 @@ async fn free_segment(core: &Rc<DiskCore>, first_lsn: u64) -> io::Result<Segment
             if may_add_segment(core) && add_segment(core).await? {
                 continue;
             }
-            if core.is_ending.get() {
-                // The waiting records were not acknowledged.
-                return Err(io::Error::new(ErrorKind::StorageFull, "no space for the end of the log"));
-            }
-            core.wal.set_lacks_space(true);
+            wait_for_space(core).await?;
+            continue;
         }
         core.wake_housekeeping();
         core.env.sleep(FULL_LOG_RETRY).await;
@@ -293,7 +302,7 @@ pub(crate) async fn add_segment(core: &Rc<DiskCore>) -> io::Result<bool> {
             segments.give_reusable(segment);
             Ok(true)
         }
-        Err(error) if is_lack_of_space(&error) => {
+        Err(error) if is_out_of_space(&error) => {
             // Not for each attempt: there are many in a second.
             if !std::mem::replace(&mut segments.lacks_space, true) {
                 tracing::warn!(disk = %core.path.display(), %error, "no space to extend the disk's log: writes have to wait if this lasts");
@@ -406,7 +415,15 @@ async fn write_at(
     batch.put_bytes(0, header.batch_bytes() - batch.len());
     core.seal.close(&header, &mut batch);
     let offset = u64::from(header.page) * ALIGNMENT as u64;
-    place.segment.segment.file.write_at(offset, batch.freeze(), WriteMode::Flushed).await?;
+    let (file, batch) = (&place.segment.segment.file, batch.freeze());
+    // Only this batch is unflushed, so a flush that fails can lose nothing else.
+    while let Err(error) = file.write_at(offset, batch.clone(), WriteMode::Flushed).await {
+        if !is_out_of_space(&error) || core.flush_switch.has_failed() {
+            return Err(error);
+        }
+        wait_for_space(core).await?;
+    }
+    core.wal.set_lacks_space(false);
     add(&core.counters.wal_batches, 1);
     add(&core.counters.wal_bytes, header.batch_bytes() as u64);
     Ok(header)

@@ -12,7 +12,7 @@ use crate::recent_use::RecentUse;
 use crate::replica::messages::Upkeep;
 use crate::wal::segment::{self, Segment};
 use buckets_env::stalls::Cause;
-use buckets_env::{DiskSpace, Instant};
+use buckets_env::{DiskSpace, Instant, is_out_of_space};
 use std::cmp::Reverse;
 use std::rc::Rc;
 
@@ -65,7 +65,8 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
         let is_small = is_small(&core, space, &recent_use);
         let is_at_rest = is_log_at_rest(&core, &recent_use);
         let needs_spares = !(is_small && has_short_log(&core, is_at_rest));
-        make_space(&core, space, needs_spares).await;
+        let small_reserve_bytes = small_reserve_bytes(&core, &recent_use);
+        make_space(&core, space, if needs_spares { core.reserve.bytes() } else { small_reserve_bytes }).await;
         core.chunks.expire_writers();
         core.chunks.write_stalled(interval * STALLED_PERIOD);
         free_segments(&core, is_at_rest);
@@ -74,7 +75,7 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
         }
         begin_segment_while_short(&core);
         if is_at_rest {
-            shrink_at_rest(&core, is_small).await;
+            shrink_at_rest(&core, is_small, small_reserve_bytes).await;
         } else {
             remove_surplus_segments(&core).await;
         }
@@ -94,17 +95,31 @@ fn note_use(core: &DiskCore, recent_use: &mut RecentUse, begins_period: bool) {
 async fn give_back_chunk_space(core: &DiskCore, recent_use: &mut RecentUse) {
     // Chunks may have been written during this round.
     note_use(core, recent_use, false);
-    core.chunks.inner.space.give_back_surplus(recent_use.needed_units()).await;
+    let space = &core.chunks.inner.space;
+    space.give_back_surplus(recent_use.needed_units()).await;
+    space.punch_released().await;
+    space.retry_refused_step();
 }
 
-/// Whether a disk that grows on demand has too little data to need a spare segment and a reserve file. They let deletes go on when it is full:
+/// Whether a disk that grows on demand has too little data to need a spare segment and a whole reserve file. They let deletes go on when it is full:
 /// but it is far from full, and deletes would free less than they take.
 fn is_small(core: &DiskCore, space: Option<DiskSpace>, recent_use: &RecentUse) -> bool {
-    let chunk_bytes = bytes_of(recent_use.peak_units());
-    let table_bytes = || core.replicas.borrow().values().map(|replica| replica.table_bytes()).sum::<u64>();
     core.options.grows_on_demand
         && space.is_none_or(|space| space.free_bytes >= 2 * core.options.space_reserve_bytes)
-        && chunk_bytes + table_bytes() < core.reserve.bytes()
+        && data_bytes(core, recent_use) < core.reserve.bytes()
+}
+
+fn data_bytes(core: &DiskCore, recent_use: &RecentUse) -> u64 {
+    let table_bytes: u64 = core.replicas.borrow().values().map(|replica| replica.table_bytes()).sum();
+    bytes_of(recent_use.peak_units()) + table_bytes
+}
+
+/// The reserve file of a small disk: a quarter of its data, in steps of the log. Another program may fill the file system at any moment.
+fn small_reserve_bytes(core: &DiskCore, recent_use: &RecentUse) -> u64 {
+    let step_bytes = wal_step_bytes(core.segments.borrow().segment_bytes());
+    let steps = (data_bytes(core, recent_use) / step_bytes).div_ceil(4);
+    // A step does not fit into the space that a file of its own size leaves.
+    if steps == 0 { 0 } else { ((steps + 1) * step_bytes).min(core.reserve.bytes()) }
 }
 
 /// Whether the log is the first half of one segment, or soon will be. The second half gives the time to fill the next one.
@@ -129,7 +144,9 @@ fn usable_bytes(core: &DiskCore, space: DiskSpace) -> u64 {
 
 fn note_space(core: &DiskCore, space: Option<DiskSpace>) {
     if let Some(space) = space {
-        let short = usable_bytes(core, space) < core.options.floor_bytes;
+        let is_below_floor = usable_bytes(core, space) < core.options.floor_bytes;
+        // A quota or a pool of drives refuses writes while it reports free space.
+        let short = is_below_floor || core.wal.lacks_space();
         if short != core.short_of_space.replace(short) {
             let (disk, free_bytes) = (core.metadata_path.display(), space.free_bytes);
             match short {
@@ -144,16 +161,20 @@ fn note_space(core: &DiskCore, space: Option<DiskSpace>) {
     }
 }
 
-async fn make_space(core: &DiskCore, space: Option<DiskSpace>, needs_spares: bool) {
+async fn make_space(core: &DiskCore, space: Option<DiskSpace>, reserve_bytes: u64) {
     if let Some(space) = space {
         let usable_bytes = usable_bytes(core, space);
-        if needs_spares && let Err(error) = core.reserve.update(space.free_bytes, core.lacks_space()).await {
+        let is_waiting = core.lacks_space() && core.reserve.present_bytes() == 0;
+        if let Err(error) = core.reserve.update(space.free_bytes, reserve_bytes, core.lacks_space()).await {
             core.fence.fail("flush of the disk's directory", &error);
         }
-        // Before it counts as short. Space of the disk is of no use to a fast device.
-        let wanted_bytes = core.options.space_reserve_bytes / 4 * 3;
-        if usable_bytes < wanted_bytes && core.identity.fast_device.is_none() {
-            core.chunks.inner.space.give_back(wanted_bytes - usable_bytes).await;
+        // Both begin before it counts as short.
+        let wanted_bytes = (core.options.space_reserve_bytes / 4 * 3).saturating_sub(usable_bytes);
+        let needed_bytes = (core.options.floor_bytes / 8).saturating_mul(9).saturating_sub(usable_bytes);
+        let needed_bytes = needed_bytes.max(if is_waiting { core.reserve.bytes() } else { 0 });
+        // Space of the disk is of no use to a fast device.
+        if wanted_bytes.max(needed_bytes) > 0 && core.identity.fast_device.is_none() {
+            core.chunks.inner.space.give_back(wanted_bytes, needed_bytes, usable_bytes).await;
         }
     }
 }
@@ -239,8 +260,8 @@ async fn remove_surplus_segments(core: &Rc<DiskCore>) {
     }
 }
 
-/// Removes the segments that a log at rest does not need. A small disk needs no spare one, and no reserve file.
-async fn shrink_at_rest(core: &DiskCore, is_small: bool) {
+/// Removes the segments that a log at rest does not need. A small disk needs no spare one, and a smaller reserve file.
+async fn shrink_at_rest(core: &DiskCore, is_small: bool, small_reserve_bytes: u64) {
     let needs_spares = !(is_small && has_short_log(core, true));
     let surplus = {
         let mut segments = core.segments.borrow_mut();
@@ -258,7 +279,7 @@ async fn shrink_at_rest(core: &DiskCore, is_small: bool) {
         remove_segment(core, surplus).await;
     }
     if !needs_spares
-        && core.reserve.present_bytes() > 0
+        && core.reserve.present_bytes() > small_reserve_bytes
         && let Err(error) = core.reserve.remove().await
     {
         core.fence.fail("removal of the reserve file", &error);
@@ -272,7 +293,9 @@ async fn remove_segment(core: &DiskCore, surplus: Segment) {
         tracing::warn!(disk = %core.path.display(), %error, "cannot remove a log segment");
     }
     // The file system frees the space only after this.
-    if let Err(error) = core.env.sync_dir(&dir).await {
+    if let Err(error) = core.env.sync_dir(&dir).await
+        && !is_out_of_space(&error)
+    {
         core.fence.fail("flush of the log's directory", &error);
     }
 }

@@ -2,11 +2,11 @@
 //!
 //! What must hold: on a full disk deletes go on. They need a log segment, and the indexes need space for a table before a compaction
 //! frees any. So a file of that size exists while nobody needs the space. It is removed when a flush, a compaction or the log waits for
-//! space. It has no data: after a crash it may exist or not.
+//! space. A disk with little data has a shorter one. It has no data: after a crash it may exist or not.
 
 use crate::identity;
 use crate::limits::DiskOptions;
-use buckets_env::{Env, OpenMode};
+use buckets_env::{Env, OpenMode, is_out_of_space};
 use std::cell::Cell;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ pub(crate) struct Reserve {
     disk: PathBuf,
     path: PathBuf,
     bytes: u64,
-    exists: Cell<bool>,
+    present_bytes: Cell<u64>,
 }
 
 impl Reserve {
@@ -26,67 +26,74 @@ impl Reserve {
             disk: disk.to_owned(),
             path: identity::reserve_file(disk),
             bytes: options.reserve_file_bytes(),
-            exists: Cell::new(true),
+            present_bytes: Cell::new(0),
         }
     }
 
     /// Called when the disk is opened. Keeps the file only if `needed` bytes are free beside it, because recovery may need them.
     pub(crate) async fn make_room(&self, needed: u64) -> io::Result<()> {
-        if self.can_stay(needed).await { Ok(()) } else { self.remove().await }
+        let size = self.size().await.unwrap_or(0);
+        self.present_bytes.set(size);
+        let can_stay = (1..=self.bytes).contains(&size)
+            && self.env.disk_space(&self.disk).await.is_ok_and(|space| space.free_bytes >= needed);
+        if can_stay { Ok(()) } else { self.remove().await }
     }
 
-    /// Whether the file is whole and `needed` bytes are free beside it, for all disks of the file system.
-    async fn can_stay(&self, needed: u64) -> bool {
-        let Ok(file) = self.env.open(&self.path, OpenMode::Existing).await else { return false };
-        let is_whole = file.size().await.is_ok_and(|size| size == self.bytes);
-        is_whole && self.env.disk_space(&self.disk).await.is_ok_and(|space| space.free_bytes >= needed)
+    async fn size(&self) -> io::Result<u64> {
+        self.env.open(&self.path, OpenMode::Existing).await?.size().await
     }
 
-    /// Size of the file.
+    /// The full size of the file.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
     /// Size of the file if it exists, else 0.
     pub(crate) fn present_bytes(&self) -> u64 {
-        if self.exists.get() { self.bytes } else { 0 }
+        self.present_bytes.get()
     }
 
-    /// Removes the file when its space is needed, and creates it again when there is space. An error means that the disk has failed.
-    pub(crate) async fn update(&self, free_bytes: u64, is_needed: bool) -> io::Result<()> {
-        match (self.exists.get(), is_needed) {
-            (true, true) => {
-                tracing::info!(path = %self.path.display(), "removing the reserve file: the disk is full, and its log or indexes need space");
-                self.remove().await
-            }
-            (false, false) if free_bytes >= self.bytes => self.create().await,
-            _ => Ok(()),
+    /// Removes the file when its space is needed, and gives it `wanted_bytes` when there is space. An error means that the disk has failed.
+    pub(crate) async fn update(&self, free_bytes: u64, wanted_bytes: u64, is_needed: bool) -> io::Result<()> {
+        let missing = wanted_bytes.saturating_sub(self.present_bytes());
+        if is_needed && self.present_bytes() > 0 {
+            tracing::info!(path = %self.path.display(), "removing the reserve file: the disk is full, and its log or indexes need space");
+            return self.remove().await;
         }
+        // With a margin, or it would take back the very space that it has given.
+        if !is_needed && missing > 0 && free_bytes >= missing + missing / 4 {
+            return self.grow(wanted_bytes).await;
+        }
+        Ok(())
     }
 
-    async fn create(&self) -> io::Result<()> {
-        let created = async {
-            let file = self.env.open(&self.path, OpenMode::CreateNew).await?;
-            file.allocate(0, self.bytes).await
+    async fn grow(&self, bytes: u64) -> io::Result<()> {
+        let is_new = self.present_bytes() == 0;
+        let grown = async {
+            let mode = if is_new { OpenMode::CreateNew } else { OpenMode::Existing };
+            self.env.open(&self.path, mode).await?.allocate(0, bytes).await
         };
-        match created.await {
-            Ok(()) => {
-                self.exists.set(true);
-                Ok(())
-            }
+        match grown.await {
+            Ok(()) => self.present_bytes.set(bytes),
             // Something else has taken the space meanwhile.
-            Err(_) => self.remove().await,
+            Err(error) if is_out_of_space(&error) && !is_new => {}
+            Err(_) => self.remove().await?,
         }
+        Ok(())
     }
 
-    /// Removes the file, durably. An error means that the disk has failed.
+    /// Removes the file, durably, unless even that lacks space. An error means that the disk has failed.
     pub(crate) async fn remove(&self) -> io::Result<()> {
         match self.env.remove_file(&self.path).await {
+            Err(error) if is_out_of_space(&error) => return Ok(()),
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        self.exists.set(false);
+        self.present_bytes.set(0);
         // The file system frees the space only after this.
-        self.env.sync_dir(&identity::system_dir(&self.disk)).await
+        match self.env.sync_dir(&identity::system_dir(&self.disk)).await {
+            Err(error) if is_out_of_space(&error) => Ok(()),
+            flushed => flushed,
+        }
     }
 }

@@ -12,7 +12,7 @@
 
 use crate::error::DiskOpenError;
 use crate::identity::{self, Identity, system_dir, use_count_file};
-use buckets_env::Env;
+use buckets_env::{Env, is_out_of_space};
 use std::ffi::OsStr;
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
@@ -93,9 +93,7 @@ pub(crate) async fn raise(env: &Env, disk: &Path, folder: &Path, count: u64) -> 
     let next = count.saturating_add(1);
     for place in [folder, disk] {
         match env.write_file_durably(&use_count_file(place), &encode(next)).await {
-            Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
-                return Ok(count);
-            }
+            Err(error) if is_out_of_space(&error) => return Ok(count),
             written => written?,
         }
     }

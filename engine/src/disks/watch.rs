@@ -33,7 +33,6 @@ use buckets_ring::rebuild_progress::RebuildProgress;
 use futures::FutureExt;
 use futures::future::{Either, LocalBoxFuture, join_all, select};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::Path;
 use std::pin::pin;
 use std::rc::Rc;
@@ -348,8 +347,7 @@ async fn take_into_service(core: &Rc<Core>, index: DiskIndex, disk: Disk, openin
     {
         tracing::warn!(disk = %mapped.path.display(), %error, "cannot write the topology to a disk");
         // While it can only be read, it must not count as back: others would never take over its chunks.
-        let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
-        if was_fenced && !is_full {
+        if was_fenced && !buckets_env::is_out_of_space(&error) {
             let _ = disk.close().await;
             return mapped.set_state(DiskState::Fenced, &format!("it still fails to write: {error}"));
         }

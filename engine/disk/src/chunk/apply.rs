@@ -43,6 +43,8 @@ pub(crate) struct Unapplied {
     pub(crate) change: Change,
     /// The flushes that make the data of a finished chunk durable.
     pub(crate) flushes: Vec<FlushTicket>,
+    /// While it waits for them: [`Space::losses`] when the chunk was begun.
+    pub(crate) losses: Option<u64>,
     /// The data is durable.
     pub(crate) ready: Rc<Cell<bool>>,
 }
@@ -122,8 +124,11 @@ impl Chunks {
     /// Called when a flush of a space file has ended: the data of some chunks may be durable now.
     pub(crate) fn data_flushed(&self) {
         let inner = &self.inner;
-        for record in &inner.state.borrow().unapplied {
-            if !record.ready.get() && record.flushes.iter().all(|&ticket| inner.space.is_flushed(ticket)) {
+        self.withdraw_lost_chunks();
+        for record in &mut inner.state.borrow_mut().unapplied {
+            if record.losses.is_some() && record.flushes.iter().all(|&ticket| inner.space.is_flushed(ticket))
+            {
+                record.losses = None;
                 record.ready.set(true);
                 inner.wal.data_durable(crate::wal::Lsn(record.lsn));
             }

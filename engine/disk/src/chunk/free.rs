@@ -7,6 +7,8 @@
 //! Pure: no I/O.
 
 mod holes;
+mod long_runs;
+mod released;
 
 pub(crate) use holes::{PIECE_UNITS, Pieces};
 
@@ -70,6 +72,10 @@ pub(crate) struct FreeMap {
     dirty: BTreeSet<u32>,
     small_cursor: u64,
     large_cursor: u64,
+    /// One bit for each page: 0 = it has no free piece. Releases set it, and searches clear it.
+    may_have_piece: Vec<u64>,
+    /// See [`FreeMap::track_releases`]. For each page, one bit for each piece.
+    released: Option<BTreeMap<u32, u64>>,
 }
 
 impl FreeMap {
@@ -86,6 +92,8 @@ impl FreeMap {
             dirty: BTreeSet::new(),
             small_cursor: 0,
             large_cursor: 0,
+            may_have_piece: Vec::new(),
+            released: None,
         }
     }
 
@@ -128,6 +136,7 @@ impl FreeMap {
         self.pages.resize(pages, Page::Free);
         self.free_in_page.resize(pages, 0);
         self.has_free.resize(pages.div_ceil(64), 0);
+        self.may_have_piece.resize(pages.div_ceil(64), 0);
         let mut unit = std::mem::replace(&mut self.units, units);
         while unit < units {
             let page = page_of(unit);
@@ -145,6 +154,7 @@ impl FreeMap {
     /// Notes that a page has `free` free units now. If that says which ones, its bitmap is dropped.
     fn set_free(&mut self, page: u32, free: u32) {
         let at = page as usize;
+        self.may_have_piece[at / 64] |= u64::from(free > self.free_in(page)) << (at % 64);
         self.free = self.free - u64::from(self.free_in(page)) + u64::from(free);
         self.free_in_page[at] = free as u16;
         self.has_free[at / 64] &= !(1 << (at % 64));
@@ -228,6 +238,9 @@ impl FreeMap {
                 let free = self.free_in(page);
                 self.set_free(page, if used { free - flipped } else { free + flipped });
                 changed += u64::from(flipped);
+                if let Some(released) = self.released.as_mut().filter(|_| !used) {
+                    *released.entry(page).or_default() |= 1 << word_of(unit);
+                }
             }
             unit += count;
         }

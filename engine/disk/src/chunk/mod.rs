@@ -13,6 +13,7 @@ pub(crate) mod checksummed;
 pub(crate) mod free;
 pub(crate) mod grant;
 pub(crate) mod lost;
+mod lost_flush;
 pub(crate) mod order;
 pub(crate) mod ordered_scrub;
 mod pins;
@@ -157,18 +158,19 @@ impl Chunks {
         free::bytes_of(self.inner.space.free.borrow().used())
     }
 
-    /// What is free in the space files.
+    /// What is free in the space files, and has its space on the file system.
     pub fn free_bytes(&self) -> u64 {
-        free::bytes_of(self.inner.space.free.borrow().free())
+        let space = &self.inner.space;
+        if space.is_thin() { 0 } else { free::bytes_of(space.free.borrow().free()) }
     }
 
     /// The present use of chunk space.
     pub async fn space_use(&self) -> std::io::Result<SpaceUse> {
         let inner = &self.inner;
         let free_bytes = inner.env.disk_space(inner.space.dir()).await?.free_bytes;
-        let map = inner.space.free.borrow();
+        let free_bytes = if inner.space.is_refused() { 0 } else { free_bytes };
         Ok(SpaceUse {
-            reserved_bytes: free::bytes_of(map.allocated()),
+            reserved_bytes: self.used_bytes() + self.free_bytes(),
             used_bytes: self.used_bytes(),
             reservable_bytes: free_bytes.saturating_sub(inner.space.reserve_bytes()),
         })

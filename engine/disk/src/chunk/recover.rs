@@ -160,6 +160,7 @@ pub(crate) async fn recover(
     }
     // Only now it is known which pages are free.
     chunks.inner.space.open_holes().await;
+    chunks.inner.space.follow_file_system().await;
     Ok(chunks)
 }
 

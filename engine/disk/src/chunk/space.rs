@@ -2,10 +2,11 @@
 //!
 //! What must hold: units are numbered over all files in order, so that the position of a unit never changes. All files but the last have
 //! their full size. A chunk waits for a flush that starts after the chunk's last write has ended; all that wait share the next one. A failed
-//! flush fences the disk.
+//! flush fences the disk. If it only lacked space, it is a *loss*: no chunk that was begun before it and is not durable yet is ever acknowledged.
 
 mod files;
 mod holes;
+mod thin;
 mod view;
 
 pub(crate) use files::FoundFiles;
@@ -17,7 +18,9 @@ use crate::counters::{Counters, add};
 use crate::error::{ChunkWriteError, DiskError};
 use crate::fence::Fence;
 use crate::limits::{DiskOptions, SPACE_FILES_MAX, UNIT_BYTES};
-use buckets_env::{AlignedBytes, Env, File, OpenMode, SharedFile, WaitList, WriteMode};
+use buckets_env::{
+    AlignedBytes, Env, FairLock, File, Instant, OpenMode, SharedFile, WaitList, WriteMode, is_out_of_space,
+};
 use futures::channel::oneshot;
 use holes::Punching;
 use std::cell::{Cell, RefCell};
@@ -25,6 +28,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
+use thin::Thin;
 
 /// The smallest step by which space files grow, in units.
 const STEP_UNITS_MIN: u64 = 64;
@@ -44,6 +49,12 @@ const AHEAD_DIVISOR: u64 = 8;
 const ON_DEMAND_DIVISOR: u64 = 8;
 const ON_DEMAND_FIRST_UNITS: u64 = 1024;
 
+/// Allocations of at least so many units avoid small gaps while the files can grow.
+const LONG_UNITS_MIN: u32 = 256;
+
+/// After a step was refused, or space was too short for long runs, the next attempt waits so long unless a write needs it.
+const STEP_RETRY: Duration = Duration::from_secs(10);
+
 struct SpaceFile {
     file: File,
     flushes: Rc<Flushes>,
@@ -56,6 +67,8 @@ struct Flushes {
     /// The last flush that a chunk waits for.
     wanted: Cell<u64>,
     running: Cell<bool>,
+    /// Held during a flush: the file system reports lost data to only one of several.
+    turn: FairLock,
 }
 
 /// A flush of one file that starts after the ticket was given out.
@@ -85,6 +98,13 @@ pub(crate) struct Space {
     last_step: Cell<u64>,
     grown_wait: Rc<WaitList>,
     punching: Punching,
+    thin: Thin,
+    /// When the file system last refused space that it reported as free, unless it has granted a step since.
+    refused_at: Cell<Option<Instant>>,
+    /// Until then the files do not grow for the sake of long runs.
+    cramped_until: Cell<Option<Instant>>,
+    /// How many flushes have failed for lack of space.
+    losses: Cell<u64>,
 }
 
 impl Space {
@@ -117,6 +137,10 @@ impl Space {
             last_step: Cell::new(0),
             grown_wait,
             punching: Punching::default(),
+            thin: Thin::default(),
+            refused_at: Cell::new(None),
+            cramped_until: Cell::new(None),
+            losses: Cell::new(0),
         };
         for found in files {
             space.push_file(found.file.ok_or(io::ErrorKind::NotFound)?);
@@ -143,6 +167,7 @@ impl Space {
             done: Cell::new(0),
             wanted: Cell::new(0),
             running: Cell::new(false),
+            turn: FairLock::default(),
         });
         Arc::make_mut(&mut self.shared_files.borrow_mut()).push(file.share());
         self.files.borrow_mut().push(SpaceFile { file, flushes });
@@ -160,6 +185,55 @@ impl Space {
             }
             self.grow(u64::from(units)).await?;
         }
+    }
+
+    /// Allocates many units in long runs, and grows the files for that. `None` for few units, and if space is not plentiful.
+    pub(crate) async fn allocate_long(self: &Rc<Self>, units: u32, goal: Option<u64>) -> Option<Vec<Extent>> {
+        if units < LONG_UNITS_MIN {
+            return None;
+        }
+        loop {
+            if let Some(extents) = self.free.borrow_mut().allocate_long(units, goal) {
+                return Some(extents);
+            }
+            if self.is_refused() || self.cramped_until.get().is_some_and(|until| self.env.now() < until) {
+                return None;
+            }
+            let before = self.free.borrow().allocated();
+            let available = self.available_units(self.env.disk_space(&self.dir).await.ok()?.free_bytes);
+            if available <= before / AHEAD_DIVISOR + u64::from(units) * AHEAD_DIVISOR {
+                self.cramped_until.set(Some(self.env.now().after(STEP_RETRY)));
+                return None;
+            }
+            // Another write may have made them grow meanwhile.
+            if self.free.borrow().allocated() == before {
+                self.grow(units.into()).await.ok()?;
+            }
+        }
+    }
+
+    /// Whether the file system has less space than it reports, as with a quota or a pool of drives.
+    pub(crate) fn is_refused(&self) -> bool {
+        self.refused_at.get().is_some()
+    }
+
+    /// Notes that a write, a flush or a step has failed for lack of space.
+    fn note_refusal(&self) {
+        self.refused_at.set(Some(self.env.now()));
+    }
+
+    /// Finds out whether a file system that has refused space has some again.
+    pub(crate) fn retry_refused_step(self: &Rc<Self>) {
+        let is_due = self.refused_at.get().is_some_and(|at| self.env.now().since(at) >= STEP_RETRY);
+        if is_due && !self.growing.get() && !self.fence.is_closed() {
+            self.note_refusal();
+            drop(self.start_step(0));
+        }
+    }
+
+    /// The number of losses since the disk was opened.
+    pub(crate) fn losses(&self) -> u64 {
+        self.losses.get()
     }
 
     /// Allocates `units` units if the space files need not grow.
@@ -219,10 +293,10 @@ impl Space {
 
     async fn grow_alone(&self, units: u64) -> Result<(), ChunkWriteError> {
         match self.add_step(units).await {
-            Ok(()) => Ok(()),
-            Err(error)
-                if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) =>
-            {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(ChunkWriteError::NoSpace),
+            Err(error) if is_out_of_space(&error) => {
+                self.note_refusal();
                 Err(ChunkWriteError::NoSpace)
             }
             // Also after a failed flush, which may have lost blocks of chunks.
@@ -245,18 +319,27 @@ impl Space {
         step.min((available / STEP_DIVISOR).max(STEP_UNITS_MIN))
     }
 
-    async fn add_step(&self, units: u64) -> io::Result<()> {
+    /// False if the file system reports too little space.
+    async fn add_step(&self, units: u64) -> io::Result<bool> {
         let available = self.available_units(self.env.disk_space(&self.dir).await?.free_bytes);
         let used = self.free.borrow().used();
         let step = self.step_for(used, available).max(units).min(available);
         if step < STEP_UNITS_MIN.min(self.step_units) || self.free.borrow().free() + step < units {
-            return Err(io::ErrorKind::StorageFull.into());
+            return Ok(false);
         }
         let grows_ahead = available > self.free.borrow().allocated() / AHEAD_DIVISOR;
-        if self.fill_holes(step).await? {
-            self.last_step.set(if grows_ahead { step } else { 0 });
-            return Ok(());
+        // Thin files fill holes without asking for space, which would not show that a refusal has ended.
+        let fills_holes = !(self.is_thin() && self.is_refused());
+        if !(fills_holes && self.fill_holes(step).await?) {
+            self.extend(step).await?;
         }
+        self.refused_at.set(None);
+        self.last_step.set(if grows_ahead { step } else { 0 });
+        Ok(true)
+    }
+
+    /// Adds at most `step` units at the end.
+    async fn extend(&self, step: u64) -> io::Result<()> {
         let have = self.free.borrow().units();
         let number = have / self.units_per_file;
         if number >= u64::from(SPACE_FILES_MAX) {
@@ -273,11 +356,17 @@ impl Space {
             }
         };
         let step = step.min(self.units_per_file - inside);
-        file.allocate(bytes_of(inside), bytes_of(step)).await?;
+        let losses = self.losses();
+        let allocated = file.allocate(bytes_of(inside), bytes_of(step)).await;
+        // A refused allocation may have taken all that was left for the log.
+        if self.is_thin() || allocated.as_ref().is_err_and(is_out_of_space) {
+            // If this fails, it only wastes space.
+            let _ = file.punch_hole(bytes_of(inside), bytes_of(step)).await;
+        }
+        allocated?;
         // The new size must be durable before chunks are written there.
-        flush_new_space(&file).await?;
+        self.flush_new_space(number as usize, losses).await?;
         self.free.borrow_mut().grow(have + step);
-        self.last_step.set(if grows_ahead { step } else { 0 });
         Ok(())
     }
 
@@ -312,6 +401,7 @@ impl Space {
         let mut at = 0;
         for part in parts {
             let file = self.file(part.file)?;
+            self.until_not_punched(*part).await;
             file.write_at(part.offset, data.slice(at..at + part.bytes), WriteMode::Unflushed).await?;
             at += part.bytes;
         }
@@ -344,11 +434,9 @@ impl Space {
     async fn run_flushes(&self, file: usize, flushes: &Flushes, flushed: impl Fn()) {
         while flushes.wanted.get() > flushes.started.get() && !self.fence.is_closed() {
             flushes.started.set(flushes.started.get() + 1);
-            let outcome = match self.file(file) {
-                Ok(file) => file.sync_data().await,
-                Err(error) => Err(error),
-            };
-            if let Err(error) = outcome {
+            if let Err(error) = self.sync(file).await
+                && !is_out_of_space(&error)
+            {
                 self.fence.fail("flush of chunk space", &error);
             }
             if self.fence.is_closed() {
@@ -361,7 +449,25 @@ impl Space {
         flushes.running.set(false);
     }
 
-    /// Whether the flush of the ticket has ended.
+    /// Flushes a file, and counts a loss. After other errors the caller must fence the disk.
+    async fn sync(&self, number: usize) -> io::Result<()> {
+        let (file, flushes) = (self.file(number)?, self.files.borrow()[number].flushes.clone());
+        let _turn = flushes.turn.lock().await;
+        let flushed = file.sync_data().await;
+        if flushed.as_ref().is_err_and(is_out_of_space) {
+            self.losses.set(self.losses.get() + 1);
+            self.note_refusal();
+        }
+        flushed
+    }
+
+    /// Flushes what was allocated since there were so many `losses`. Another flush may have lost it.
+    async fn flush_new_space(&self, number: usize, losses: u64) -> io::Result<()> {
+        self.sync(number).await?;
+        if self.losses() == losses { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
+    }
+
+    /// Whether the flush of the ticket has ended. It has succeeded unless [`Space::losses`] has grown.
     pub(crate) fn is_flushed(&self, ticket: FlushTicket) -> bool {
         self.files.borrow()[ticket.file].flushes.done.get() >= ticket.number
     }
@@ -376,11 +482,6 @@ impl Drop for Growing<'_> {
         self.space.growing.set(false);
         self.space.grown_wait.reach_all();
     }
-}
-
-/// Its error never counts as a full disk, even if it is ENOSPC: the flush may have lost blocks of chunks, so the disk must be fenced.
-async fn flush_new_space(file: &File) -> io::Result<()> {
-    file.sync_data().await.map_err(io::Error::other)
 }
 
 fn path_of(dir: &Path, number: u32) -> PathBuf {

@@ -19,7 +19,7 @@ use crate::limits::{
 };
 use crate::wal::record::ChunkOp;
 use crate::wal::{Lsn, Urgency};
-use buckets_env::{AlignedBuf, AlignedBytes, FairLock, Instant, WaitList};
+use buckets_env::{AlignedBuf, AlignedBytes, FairLock, Instant, WaitList, is_out_of_space};
 use buckets_ring::format::BlockChecksum;
 use bytes::{BufMut, Bytes};
 use std::cell::{Cell, RefCell};
@@ -39,6 +39,8 @@ const DELETE_MEMTABLES_MAX: usize = 8;
 pub(crate) struct Writer {
     chunk: ChunkId,
     began: Instant,
+    /// [`super::space::Space::losses`] then.
+    losses: u64,
     state: RefCell<WriterState>,
     /// Held until blocks have their place, so that those after them get a later one.
     turn: FairLock,
@@ -60,11 +62,11 @@ struct WriterState {
     last_block_bytes: u32,
     checksums: Vec<u8>,
     touched: Instant,
-    failed: Option<DiskError>,
+    failed: Option<ChunkWriteError>,
 }
 
 impl Writer {
-    fn new(chunk: ChunkId, kind: BlockChecksum, now: Instant) -> Writer {
+    fn new(chunk: ChunkId, kind: BlockChecksum, now: Instant, losses: u64) -> Writer {
         let state = WriterState {
             kind,
             extents: Vec::new(),
@@ -81,6 +83,7 @@ impl Writer {
         Writer {
             chunk,
             began: now,
+            losses,
             state: RefCell::new(state),
             turn: FairLock::default(),
             inflight: Cell::new(0),
@@ -174,6 +177,7 @@ impl Chunks {
         if !self.is_current(&writer) {
             return Err(ChunkWriteError::NotOpen);
         }
+        self.check_written(&writer)?;
         self.check_blocks(&writer, block, &data, len)?;
         if let Some(bytes_max) = self.inner.options.gathered_bytes_max {
             self.add_blocks(&writer, &checksums, len);
@@ -188,8 +192,16 @@ impl Chunks {
         let ended = self.write_block(&writer, places, data);
         drop(turn);
         writer.idle.wait(0, || ended.get().then_some(())).await;
-        let failed = writer.state.borrow().failed.clone();
-        failed.map_or(Ok(()), |error| Err(error.into()))
+        self.check_written(&writer)
+    }
+
+    /// Aborts the chunk if a write of it has failed.
+    fn check_written(&self, writer: &Rc<Writer>) -> Result<(), ChunkWriteError> {
+        let Some(error) = writer.state.borrow().failed.clone() else { return Ok(()) };
+        if self.is_current(writer) {
+            self.abort(writer.chunk);
+        }
+        Err(error)
     }
 
     /// Counts the next blocks, and keeps their checksums.
@@ -274,7 +286,7 @@ impl Chunks {
         {
             return Err(ChunkWriteError::TooManyWriters);
         }
-        let writer = Rc::new(Writer::new(chunk, inner.kind, inner.env.now()));
+        let writer = Rc::new(Writer::new(chunk, inner.kind, inner.env.now(), inner.space.losses()));
         state.writers.insert(chunk, writer.clone());
         Ok(writer)
     }
@@ -334,6 +346,7 @@ impl Chunks {
     /// Allocates space for `units` more units of the writer.
     async fn reserve(&self, writer: &Rc<Writer>, units: u32, is_last: bool) -> Result<(), ChunkWriteError> {
         let space = &self.inner.space;
+        space.admit(units.into()).await?;
         let (missing, wanted, goal) = {
             let state = writer.state.borrow();
             if state.used_units + u64::from(units) <= state.reserved_units {
@@ -342,7 +355,8 @@ impl Chunks {
             let missing = state.used_units + u64::from(units) - state.reserved_units;
             (missing as u32, state.wanted(units, is_last), state.extents.last().map(Extent::end))
         };
-        let extents = match space.allocate_now(wanted, goal) {
+        let long = space.allocate_long(wanted, goal).await;
+        let extents = match long.or_else(|| space.allocate_now(wanted, goal)) {
             Some(extents) => extents,
             // Where space is short, nothing is allocated ahead.
             None => self.allocate(missing, goal).await?,
@@ -391,9 +405,14 @@ impl Chunks {
                     add(&inner.counters.block_writes, 1);
                     add(&inner.counters.block_write_bytes, data.len() as u64);
                 }
+                Err(error) if is_out_of_space(&error) => {
+                    inner.space.note_refused_write();
+                    add(&inner.counters.refused_no_space, 1);
+                    writer.state.borrow_mut().failed = Some(ChunkWriteError::NoSpace);
+                }
                 Err(error) => {
                     inner.fence.fail("write of a block", &error);
-                    writer.state.borrow_mut().failed = inner.fence.check().err();
+                    writer.state.borrow_mut().failed = inner.fence.check().err().map(Into::into);
                 }
             }
             chunks.free_aborted();
@@ -452,17 +471,17 @@ impl Chunks {
             self.write_gathered(&writer, true).await?;
         }
         writer.idle.wait(0, || (writer.inflight.get() == 0).then_some(())).await;
+        self.check_written(&writer)?;
         if writer.state.borrow().blocks != blocks || !writer.state.borrow().gathered.is_empty() {
             return Err(ChunkWriteError::NotOpen);
-        }
-        if let Some(error) = writer.state.borrow().failed.clone() {
-            return Err(error.into());
         }
         let tickets = self.flush_files(&writer);
         let (lsn, ready) = self.log_finish(&writer, blocks, owner, tickets).await?;
         // A flush may have ended before the record was queued.
         self.data_flushed();
-        self.finished(lsn, &ready).await
+        self.finished(lsn, &ready).await?;
+        // It was withdrawn. If the loss came after its flush, it is merely not acknowledged.
+        if writer.losses == self.inner.space.losses() { Ok(()) } else { Err(ChunkWriteError::NoSpace) }
     }
 
     fn flush_files(&self, writer: &Writer) -> Vec<FlushTicket> {
@@ -495,14 +514,18 @@ impl Chunks {
         // Usually there was none.
         let replaced = self.replaced(chunk).await;
         let replaced = replaced.unwrap_or(Replaced { is_unread: true, ..Replaced::default() });
+        if replaced.rows > 0 || replaced.is_unread {
+            self.flushes_ended(&flushes).await?;
+        }
         let mut state = inner.state.borrow_mut();
         let current = state.writers.get(&chunk).is_some_and(|w| Rc::ptr_eq(w, writer));
         // Blocks written after the flush began are not durable.
         if !current || writer.state.borrow().blocks != blocks {
             return Err(ChunkWriteError::NotOpen);
         }
-        if writer.record_bytes() + owner.len() > inner.wal.record_bytes_max() {
-            // Free space is in such small pieces that it is of no use for this chunk.
+        // Free space may be in such small pieces that it is of no use for this chunk.
+        let is_too_scattered = writer.record_bytes() + owner.len() > inner.wal.record_bytes_max();
+        if is_too_scattered || writer.losses != inner.space.losses() {
             drop(state);
             self.abort(chunk);
             return Err(ChunkWriteError::NoSpace);
@@ -518,7 +541,14 @@ impl Chunks {
         state.pending.insert(chunk, PendingChunk { chunk, owner: owner.clone(), began: writer.began, since });
         let change = Change::Finish { entry: Rc::new(entry), owner, replaced };
         let ready = Rc::new(Cell::new(false));
-        state.queue(Unapplied { lsn: lsn.0, chunk, change, flushes, ready: ready.clone() });
+        state.queue(Unapplied {
+            lsn: lsn.0,
+            chunk,
+            change,
+            flushes,
+            losses: Some(writer.losses),
+            ready: ready.clone(),
+        });
         drop(state);
         let mut free = inner.space.free.borrow_mut();
         surplus.into_iter().for_each(|extent| release(&mut free, extent));
@@ -590,6 +620,7 @@ impl Chunks {
             chunk,
             change: Change::Confirm,
             flushes: Vec::new(),
+            losses: None,
             ready: Rc::new(Cell::new(true)),
         });
         Ok(true)
@@ -649,6 +680,7 @@ impl Chunks {
             chunk,
             change: Change::Delete { replaced },
             flushes: Vec::new(),
+            losses: None,
             ready: Rc::new(Cell::new(true)),
         });
         add(&inner.counters.chunks_deleted, 1);

@@ -6,7 +6,8 @@
 //! - A record that nobody waits for starts no write ([`Urgency::Lazy`]). Whatever begins to wait for one must call [`Wal::hurry`].
 //! - At most one batch is in flight, so a crash can tear at most the last batch of the log. Anything else that does not verify is
 //!   damage.
-//! - A record is durable when the write of its batch (RWF_DSYNC) has succeeded. A failed write fences the disk.
+//! - A record is durable when the write of its batch (RWF_DSYNC) has succeeded. A failed write fences the disk, unless space was lacking:
+//!   then the whole batch is written again.
 //! - Segments are filled with zeroes before their first use, and reused, so that appending changes no metadata of the file system.
 
 pub(crate) mod batch;
@@ -154,7 +155,7 @@ impl Wal {
         Lsn(self.inner.queue.borrow().next_lsn - 1)
     }
 
-    /// True while the log waits for space for another segment.
+    /// True while the log waits for space.
     pub fn lacks_space(&self) -> bool {
         self.inner.lacks_space.get()
     }

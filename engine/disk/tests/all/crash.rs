@@ -6,7 +6,9 @@
 #![allow(clippy::unwrap_used, reason = "a failed step is a failed test")]
 
 use crate::rig::{Content, chunk, entry, holds};
-use buckets_disk::{ChunkId, ChunkReadError, Disk, DiskOptions, HardState, LogEntry, ReplicaStore};
+use buckets_disk::{
+    ChunkId, ChunkReadError, ChunkWriteError, Disk, DiskOptions, HardState, LogEntry, ReplicaStore,
+};
 use buckets_env::Env;
 use buckets_env::sim::{SimNode, SimRng, Simulation, sweep, sweep_with_found};
 use buckets_index::{Position, WriteBatch};
@@ -41,6 +43,9 @@ struct Model {
     /// Unconfirmed chunks, with their content.
     unconfirmed: BTreeSet<(ChunkId, u64)>,
     acknowledged: u64,
+    /// Whether the file system refuses changes for lack of space.
+    refuses_space: bool,
+    refused: u64,
 }
 
 type Shared = Rc<RefCell<Model>>;
@@ -94,11 +99,51 @@ fn a_hard_disk_with_a_fast_device_survives_a_crash_at_any_operation() {
     });
 }
 
+/// Any write, flush, allocation or change of a name may get ENOSPC or EDQUOT, and lose its data. The disk never fails.
+#[test]
+fn acknowledged_data_survives_refusals_of_space_and_crashes() {
+    sweep(0..120, |seed| {
+        let options = DiskOptions { grows_on_demand: seed % 3 == 0, ..crate::rig::options() };
+        let (simulation, node) = crate::rig::formatted_with(Simulation::new(seed), &options);
+        let sim_disk = node.disk(crate::rig::PATH);
+        if seed % 2 == 0 {
+            sim_disk.copy_on_write();
+        }
+        let model = Rc::new(RefCell::new(Model { refuses_space: true, ..Model::default() }));
+        let mut rng = simulation.rng();
+        for _ in 0..4 {
+            sim_disk.refuse_space([10_000, 30_000, 80_000][rng.below(3) as usize]);
+            node.crash_at_io(1 + rng.below(1200));
+            assert_eq!(work_until_crash(&node, &model, options.clone(), rng.fork()), None);
+            node.cancel_crash();
+            sim_disk.refuse_space(0);
+            check(&node, &model, options.clone());
+        }
+        assert!(model.borrow().acknowledged > 0 && model.borrow().refused > 0 || seed != 0);
+    });
+}
+
+/// Repeats a step that may lack space.
+async fn with_space<T, E: std::fmt::Debug>(
+    env: &Env,
+    model: &Shared,
+    step: impl AsyncFn() -> Result<T, E>,
+) -> T {
+    loop {
+        match step().await {
+            Ok(done) => return done,
+            Err(error) => assert!(model.borrow().refuses_space, "{error:?}"),
+        }
+        env.sleep(Duration::from_millis(10)).await;
+    }
+}
+
 /// Opens the disk and writes to it. `None`: the node crashed.
 fn work_until_crash(node: &SimNode, model: &Shared, options: DiskOptions, mut rng: SimRng) -> Option<()> {
     let model = model.clone();
     node.try_run(0, |env| async move {
-        let disk = Disk::open(&env, crate::rig::path(), options).await.unwrap();
+        let open = async || Disk::open(&env, crate::rig::path(), options.clone()).await;
+        let disk = with_space(&env, &model, open).await;
         disk.record_use().await.unwrap();
         for group in 0..GROUPS {
             env.spawn(append_for_ever(env.clone(), disk.clone(), GroupId(group), model.clone(), rng.fork()));
@@ -112,7 +157,7 @@ fn work_until_crash(node: &SimNode, model: &Shared, options: DiskOptions, mut rn
 }
 
 async fn append_for_ever(env: Env, disk: Disk, group: GroupId, model: Shared, mut rng: SimRng) {
-    let replica = disk.replica(group).await.unwrap();
+    let replica = with_space(&env, &model, async || disk.replica(group).await).await;
     with(&model, group, |m| m.created = true);
     let mut term = replica.hard_state().term.max(1);
     let (log, applied) = with(&model, group, |m| (m.acked.clone(), m.applied));
@@ -199,20 +244,30 @@ async fn write_for_ever(env: Env, disk: Disk, writer: u64, model: Shared, mut rn
                 model.borrow_mut().unconfirmed.insert((id, content.seed));
                 match crate::rig::write(&disk, id, &content, b"owner").await {
                     Ok(()) => set(&model, id, vec![Some(content)]),
-                    Err(error) => panic!("{error}"),
+                    Err(error) => {
+                        assert!(model.borrow().refuses_space && error == ChunkWriteError::NoSpace, "{error}");
+                        model.borrow_mut().refused += 1;
+                        // What can be read is whole.
+                        let is_there = disk.chunks().shape(id).await.unwrap().is_some();
+                        assert!(!is_there || disk.chunks().read(id, 0, 1).await.is_ok());
+                        env.sleep(Duration::from_millis(5)).await;
+                        continue;
+                    }
                 }
                 model.borrow_mut().acknowledged += 1;
             }
             6 => {
                 let before = possible(&model, id);
                 set(&model, id, [before, vec![None]].concat());
-                chunks.delete(id).await.unwrap();
+                with_space(&env, &model, async || chunks.delete(id).await).await;
                 assert_eq!(chunks.read(id, 0, 1).await.unwrap_err(), ChunkReadError::Missing);
             }
             7 => {
                 let content = random_content(&mut rng);
                 let data = content.block(0);
-                chunks.append(id, 0, crate::rig::padded(&data), data.len() as u32).await.unwrap();
+                let append =
+                    async || chunks.append(id, 0, crate::rig::padded(&data), data.len() as u32).await;
+                with_space(&env, &model, append).await;
                 chunks.abort(id);
             }
             8 => {

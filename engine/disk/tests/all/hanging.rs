@@ -107,7 +107,7 @@ fn a_failed_flush_of_new_space_fences_the_disk_although_its_writer_has_given_up(
 
 /// The next flush would succeed, also for the blocks that this one has lost.
 #[test]
-fn a_flush_of_new_space_that_reports_a_full_disk_fences_it() {
+fn a_flush_of_new_space_that_reports_a_full_disk_fails_all_unflushed_chunks() {
     let (_simulation, node) = formatted(1);
     node.run(0, async |env: Env| {
         let disk = open(&env).await;
@@ -117,7 +117,8 @@ fn a_flush_of_new_space_that_reports_a_full_disk_fences_it() {
         node.disk(PATH).inject_fault(Fault::Flush, 0);
         // It needs another step.
         let appended = disk.chunks().append(chunk(2, 0), 0, padded(&bytes(2, 1 << 20)), 1 << 20).await;
-        assert!(matches!(appended, Err(ChunkWriteError::Disk(_))), "{appended:?}");
-        assert!(disk.chunks().finish(chunk(1, 0), 1, bytes::Bytes::new()).await.is_err());
+        assert_eq!(appended, Err(ChunkWriteError::NoSpace));
+        let finished = disk.chunks().finish(chunk(1, 0), 1, bytes::Bytes::new()).await;
+        assert_eq!((finished, disk.check_writable()), (Err(ChunkWriteError::NoSpace), Ok(())));
     });
 }

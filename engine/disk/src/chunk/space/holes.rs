@@ -4,15 +4,15 @@
 //! What must hold:
 //! - Only units that are free in the free map become *holes* of the files. So their deletion is durable, and nobody reads or writes them. They
 //!   leave the map before they are punched, and return only through [`Space::fill_holes`]. The two never run at the same time.
-//! - Nothing is allocated in a hole before it has its space again: a write there might find the disk full, which would fence it. So the file
+//! - Nothing is allocated in a hole before it has its space again: a write there might find the disk full. So the file
 //!   `holes` names a page before it gets a hole. All free pieces of the pages that it names become holes when the disk is opened. An empty file
 //!   names all pages, and can be written when no block is free.
 
-use super::{Growing, ON_DEMAND_FIRST_UNITS, Space, flush_new_space};
+use super::{Growing, ON_DEMAND_FIRST_UNITS, Space};
 use crate::chunk::free::{PIECE_UNITS, Pieces, bytes_of};
 use crate::chunk_entry::Extent;
 use crate::limits::{FREE_PAGE_UNITS, UNIT_BYTES};
-use buckets_env::Instant;
+use buckets_env::{Instant, is_out_of_space};
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::io;
@@ -22,6 +22,8 @@ const HOLES_FILE: &str = "holes";
 const PAGE_BYTES: u64 = FREE_PAGE_UNITS as u64 * UNIT_BYTES;
 /// About so many calls punch or fill holes at once, each within one page. Chunks wait for new space meanwhile.
 const CALLS_AT_ONCE: usize = 64;
+/// The same while the log and the indexes lack space.
+const URGENT_CALLS_AT_ONCE: usize = 1024;
 /// Most pages that are searched for free pieces at once.
 const SEARCHED_PAGES_MAX: u32 = 4096;
 /// A pause follows that is so many times as long as punching took: the file system lets reads and writes of the file wait for each hole.
@@ -43,16 +45,47 @@ pub(super) struct Punching {
 }
 
 impl Space {
-    /// Gives back `bytes`, or less where not so much is free in whole pages, or for one step.
-    pub(crate) async fn give_back(&self, bytes: u64) {
+    /// Gives back `wanted_bytes`, as far as whole pages are free. Smaller gaps are left to new chunks, except for `needed_bytes`: whoever deletes on
+    /// a full disk must be able to write again. `usable_bytes` are free on the file system.
+    pub(crate) async fn give_back(&self, wanted_bytes: u64, needed_bytes: u64, usable_bytes: u64) {
+        if self.is_thin() {
+            return self.release_all();
+        }
         let Some(_ended) = self.begin_punching() else { return };
         self.last_step.set(0);
-        let pages = (bytes.div_ceil(PAGE_BYTES) as usize).min(CALLS_AT_ONCE);
+        let pages = (wanted_bytes.div_ceil(PAGE_BYTES) as usize).min(CALLS_AT_ONCE);
         let unused = self.free.borrow().unused_pages(pages);
-        let bytes = self.make_holes(unused).await;
+        let mut bytes = self.make_holes(unused).await;
+        if bytes == 0 && needed_bytes > 0 {
+            bytes = self.make_holes(self.last_free_pieces(needed_bytes)).await;
+        }
+        // Thin files take no chunk before the whole reserve is free.
+        let gap_bytes = bytes_of(self.free.borrow().free());
+        let would_suffice = gap_bytes >= needed_bytes && gap_bytes + usable_bytes > self.reserve_bytes();
+        if bytes == 0 && needed_bytes > 0 && would_suffice && !self.punching.has_failed.get() {
+            self.release_all();
+            bytes = gap_bytes;
+        }
         if bytes > 0 {
             tracing::info!(dir = %self.dir.display(), bytes, "returned the space of deleted chunks to the file system, because rows need it");
         }
+    }
+
+    /// Free pieces with about so many bytes, from the last to the first.
+    fn last_free_pieces(&self, bytes: u64) -> Vec<Pieces> {
+        let free = self.free.borrow();
+        let mut units = bytes.div_ceil(UNIT_BYTES).next_multiple_of(PIECE_UNITS.into());
+        let (mut found, mut calls) = (Vec::new(), 0);
+        for page in (0..free.page_count()).rev() {
+            let pieces = free.free_pieces(page).at_most(units);
+            found.extend((!pieces.is_empty()).then_some(pieces));
+            units -= pieces.units();
+            calls += pieces.runs().count();
+            if units == 0 || calls >= URGENT_CALLS_AT_ONCE {
+                break;
+            }
+        }
+        found
     }
 
     /// Lets [`Space::give_back_surplus`] search all pages once, unless it is doing so.
@@ -194,17 +227,13 @@ impl Space {
         let path = self.dir.join(HOLES_FILE);
         match self.env.write_file_durably(&path, &file).await {
             // Files of root may take more than other users can. Then only the holes themselves make room for their list.
-            Err(error)
-                if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) =>
-            {
-                self.env.write_file_durably(&path, &[]).await
-            }
+            Err(error) if is_out_of_space(&error) => self.env.write_file_durably(&path, &[]).await,
             written => written,
         }
     }
 
-    /// Gives back the space of holes. If that fails, it is not tried again before the disk is opened the next time: each attempt would take free
-    /// units from the chunks.
+    /// Gives back the space of holes. If that fails although there is space, it is not tried again before the disk is opened the next time: each
+    /// attempt would take free units from the chunks.
     async fn punch(&self, holes: &[Pieces]) {
         let runs: Vec<Extent> = holes.iter().flat_map(|pieces| pieces.runs()).collect();
         let punch = async || {
@@ -218,6 +247,11 @@ impl Space {
             Ok::<(), io::Error>(())
         };
         let Err(error) = punch().await else { return };
+        if is_out_of_space(&error) {
+            let first =
+                holes.iter().map(|pieces| pieces.page).chain(self.punching.unpunched_from.get()).min();
+            return self.punching.unpunched_from.set(first);
+        }
         tracing::warn!(dir = %self.dir.display(), %error, "cannot return the space of deleted chunks to the file system");
         self.punching.has_failed.set(true);
         if error.kind() == io::ErrorKind::Unsupported {
@@ -238,15 +272,17 @@ impl Space {
         let holes: Vec<Pieces> =
             self.free.borrow().holes_from(0).take(CALLS_AT_ONCE).map_while(take).collect();
         // What lies between the holes of a page has its space, and does not change.
-        let spans: Vec<Extent> = holes.iter().map(|pieces| pieces.span()).collect();
+        let spans: Vec<Extent> =
+            holes.iter().filter(|_| !self.is_thin()).map(|pieces| pieces.span()).collect();
         let mut files = BTreeSet::new();
+        let losses = self.losses();
         for part in self.parts(&spans).unwrap_or_default() {
             self.file(part.file)?.allocate(part.offset, part.bytes as u64).await?;
             files.insert(part.file);
         }
         // Chunks are written there only after this.
         for file in files {
-            flush_new_space(&self.file(file)?).await?;
+            self.flush_new_space(file, losses).await?;
         }
         holes.iter().for_each(|pieces| self.free.borrow_mut().fill_holes(*pieces));
         Ok(!holes.is_empty())

@@ -280,6 +280,12 @@ impl GroupHost {
         outcome.await.unwrap_or(Err(ProposeError::Unknown))
     }
 
+    /// Whether the group has one voter, which is on this core, and whose log has been waiting for space for seconds.
+    pub fn is_out_of_space(&self, group: GroupId) -> bool {
+        let (replicas, now) = (self.core.replicas.borrow(), self.core.env.now());
+        of_group(&replicas, group).any(|handle| handle.replica.borrow().is_out_of_space(now))
+    }
+
     /// The disk whose flush a new entry waited for last, if the group's leader is on this core.
     pub fn last_flush(&self, group: GroupId, entry: Position) -> Option<DiskUuid> {
         self.core.leading_replica(group)?.replica.borrow().last_flush(entry)

@@ -6,7 +6,8 @@
 //!   leave earlier, because they promise nothing.
 //! - Entries are applied in order, each once, after they are committed and durable here.
 //! - A proposal is answered `Ok` only after its own entry (same index *and* term) was applied.
-//! - A read is answered only after a majority has confirmed the leader, and everything that was committed before is applied.
+//! - A read is answered only after a majority has confirmed the leader, and everything that was committed before is applied. A sole voter on a
+//!   full disk does not wait for the first entry of its term (`full_disk`).
 //! - Until its group is founded ([`crate::founding`]) a replica takes no messages, ticks or proposals.
 //! - The members change when their entry is applied, in log order.
 
@@ -14,6 +15,7 @@ mod apply_queue;
 mod elections;
 mod flushes;
 mod founding;
+mod full_disk;
 mod lagging;
 mod last_flushes;
 mod leadership;
@@ -308,6 +310,7 @@ impl Replica {
         }
         self.forget_silent_leader();
         self.set_election_timeout();
+        self.commit_durable_entries();
         self.record_commit(now);
         if self.leads() {
             self.retry_snapshots(now);
@@ -586,7 +589,9 @@ impl Replica {
                 effects.again = true;
                 break;
             }
-            if !matches!(self.rows.index().back_pressure().now_or_never(), Some(Ok(()))) {
+            // Reads wait for committed entries, so these must not wait for space. The log cannot grow then, which limits them.
+            let index = self.rows.index();
+            if !index.back_pressure().now_or_never().map_or(index.lacks_space(), |ready| ready.is_ok()) {
                 effects.is_stalled = true;
                 break;
             }

@@ -97,6 +97,7 @@ pub(crate) async fn serve(core: &Rc<Core>, group: GroupId, op: PartitionOp, from
             partition_op::TakeRows::answer(Box::pin(split::take::take_rows(core, group, number, rows)).await)
         }
         _ if core.splits.stage(group) >= Some(Stage::Draining) => Err(Refusal::NotLeader),
+        _ if core.host.is_out_of_space(group) => Err(Refusal::NoSpace),
         mut op => {
             let term = core.leader_term(group).ok_or(Refusal::NotLeader)?;
             // They may have been placed before a split. Both halves had the same places then.

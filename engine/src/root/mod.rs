@@ -50,6 +50,9 @@ pub(crate) async fn serve(core: &Rc<Core>, op: RootOp) -> Answer {
         }
         op => op,
     };
+    if core.host.is_out_of_space(GroupId::ROOT) {
+        return Err(Refusal::NoSpace);
+    }
     let RootOp::ChangeIdentities(changes) = &op else { return commit(core, op).await };
     core.lead(GroupId::ROOT)?;
     let turn = core.root.identity_turns.wait(&core.env, changes).await?;

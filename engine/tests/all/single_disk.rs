@@ -4,10 +4,11 @@ use crate::model::nodes::format_of_new;
 use crate::model::{self, BUCKET, Cluster, Content, HEAL_AFTER, Layout, check_content, path, put};
 use crate::verify::{stop, wait_for_chunks};
 use buckets_disk::FormatMode;
-use buckets_engine::api::WriteCondition;
+use buckets_engine::api::{ObjectError, WriteCondition};
 use buckets_engine::format::{DiskSizes, format_disk};
 use buckets_engine::node::NodeOptions;
 use buckets_engine::object::store::Store;
+use buckets_env::DiskFaults;
 use buckets_env::sim::{SimNode, sweep};
 use buckets_ring::coding::Coding;
 use buckets_ring::id::DiskUuid;
@@ -123,6 +124,50 @@ fn a_single_disk_survives_crashes_and_after_a_recode_its_own_loss() {
             node.disk(path(disk)).remove();
         }
         start(&node, GROWN).run(0, async |store| check(&store, written).await);
+    });
+}
+
+/// The file system copies on write, and another program takes each byte that becomes free. So not even the log can be written.
+#[test]
+fn a_single_disk_that_takes_no_write_is_read_also_after_a_restart() {
+    sweep(0..6, |seed| {
+        let (_simulation, node) = model::new_node(seed, SINGLE);
+        let (disk, written) = (node.disk(path(0)), &Cell::new(0));
+        disk.copy_on_write();
+        let only_read = async |store: &Store| {
+            check(store, written).await;
+            store.env().sleep(Duration::from_secs(5)).await;
+            let refused = put(store, "new", content(0), WriteCondition::Always).await;
+            assert_eq!(refused.err(), Some(ObjectError::NoSpace));
+            check(store, written).await;
+            assert_eq!(store.ready(), Ok(()));
+        };
+        let cluster = start(&node, SINGLE);
+        cluster.run(0, async |store| {
+            fill(&store, written).await;
+            disk.faults(DiskFaults { full: true, ..DiskFaults::default() });
+            // It may happen later.
+            assert!(put(&store, "waiting", content(0), WriteCondition::Always).await.is_err());
+            only_read(&store).await;
+            if seed % 3 == 0 {
+                stop(&store, &cluster).await;
+            }
+        });
+        if seed % 2 == 0 {
+            node.crash()
+        } else {
+            node.kill()
+        }
+        start(&node, SINGLE).run(1, async |store| {
+            only_read(&store).await;
+            disk.faults(DiskFaults::default());
+            store.env().sleep(Duration::from_secs(5)).await;
+            for _ in 0..7 {
+                write(&store, written).await;
+            }
+        });
+        node.crash();
+        start(&node, SINGLE).run(0, async |store| check(&store, written).await);
     });
 }
 

@@ -31,7 +31,9 @@ impl Replica {
         let was_slow = now < self.leadership.slow_until;
         let has_whole_log =
             self.founding.stage() != Stage::Blank && self.has_members() && self.knows_its_era();
-        let hangs = self.flushes.waits_since().is_some_and(|since| now.since(since) >= HANGS_AFTER);
+        // A log that waits for space does not delay reads.
+        let hangs = self.flushes.waits_since().is_some_and(|since| now.since(since) >= HANGS_AFTER)
+            && !self.index().is_short_of_space();
         let has_vote = |members: &Members| members.all_voters().any(|voter| voter == self.disk);
         let is_non_voter =
             !has_vote(&self.state.members.borrow()) && !self.possible_members().iter().any(has_vote);

@@ -1,0 +1,49 @@
+//! Reads on a full disk, whose log may take no record at all, not even the first entry of a new leader.
+//!
+//! What must hold: a sole voter has committed exactly its durable entries, unless one of them changes the members. Nobody can outvote it or
+//! overwrite them. So once it has applied them, its rows have every acknowledged write and none that may be lost.
+
+use super::Replica;
+use crate::message::entry_kind;
+use crate::status::RowsState;
+use crate::view::View;
+use buckets_env::Instant;
+use raft::eraftpb::EntryType;
+use std::time::Duration;
+
+/// If a flush on a nearly full disk takes so long, the disk has no space left that it could free for its log.
+const STUCK_AFTER: Duration = Duration::from_secs(2);
+
+impl Replica {
+    fn is_alone_on_full_disk(&self) -> bool {
+        self.leads()
+            && self.index().is_short_of_space()
+            && !self.is_inactive()
+            && self.rows.state() != RowsState::Loading
+            && self.state.members.borrow().all_voters().eq([self.disk])
+    }
+
+    /// After a start, Raft would commit the last entries only with the first one of a new term.
+    pub(super) fn commit_durable_entries(&mut self) {
+        let log = &self.node.raft.raft_log;
+        let durable = log.persisted;
+        if durable <= log.committed || !self.is_alone_on_full_disk() {
+            return;
+        }
+        let unapplied = self.store.entries(self.applied().index + 1..durable + 1, usize::MAX);
+        if unapplied.iter().all(|entry| entry.kind == entry_kind(EntryType::EntryNormal)) {
+            self.node.raft.raft_log.commit_to(durable);
+        }
+    }
+
+    /// The rows with every acknowledged write, if this is the sole voter and its disk is full.
+    pub(crate) fn view_on_full_disk(&self) -> Option<View> {
+        self.view_at(self.node.raft.raft_log.persisted).filter(|_| self.is_alone_on_full_disk())
+    }
+
+    /// Whether this is the sole voter, and its log has been waiting for space.
+    pub(crate) fn is_out_of_space(&self, now: Instant) -> bool {
+        let is_stuck = self.flushes.waits_since().is_some_and(|since| now.since(since) >= STUCK_AFTER);
+        is_stuck && self.is_alone_on_full_disk()
+    }
+}

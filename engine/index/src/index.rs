@@ -15,7 +15,7 @@ use crate::error::IndexError;
 use crate::levels::{Levels, ROWS_PER_TOMBSTONE_MAX, Shape};
 use crate::limits::{
     BYTES_PER_SKIPPED_TOMBSTONE, COMPACTIONS_AT_ONCE, FROZEN_MEMTABLES_MAX, KEY_BYTES_MAX,
-    LONG_VALUE_BYTES_MIN, REST_LONG_VALUES_SHARE_MAX,
+    LONG_VALUE_BYTES_MIN, LONG_VALUES_COST_FACTOR, REST_LONG_VALUES_SHARE_MAX, SKIPPED_TOMBSTONES_PER_CHECK,
 };
 use crate::memtable::{Memtable, Sequence};
 use crate::root::{Position, Root, RootFiles};
@@ -214,6 +214,8 @@ pub(crate) struct State {
     pub(crate) checked_for_rest: Cell<Option<Position>>,
     /// The last position that two such calls in a row have found.
     pub(crate) rested_at: Cell<Option<Position>>,
+    /// See [`Index::skipped_tombstones`].
+    skipped_tombstones: Cell<u64>,
     pub(crate) changed: NotifyAll,
     pub(crate) background: Background,
 }
@@ -321,6 +323,7 @@ impl Index {
             space_is_short: Cell::new(false),
             checked_for_rest: Cell::new(None),
             rested_at: Cell::new(None),
+            skipped_tombstones: Cell::new(0),
             options,
         };
         Index { state: Rc::new(state) }
@@ -426,12 +429,43 @@ impl Index {
             active.bytes() >= state.options.short_memtable_bytes_min
                 && active.tombstones() * ROWS_PER_TOMBSTONE_MAX >= active.entries() + older
         };
-        let skipped = state.active.borrow().skipped_tombstones();
-        let slows_scans = skipped * BYTES_PER_SKIPPED_TOMBSTONE >= state.options.memtable_bytes_max as u64;
-        if older > 0 && is_worth || slows_scans && !self.has_many_long_values() {
+        if older > 0 && is_worth || self.is_flush_worth_for_scans() {
             self.freeze();
         }
         self.start_compaction();
+    }
+
+    /// Whether scans have spent more on skipping the tombstones of the active memtable than its flush costs.
+    fn is_flush_worth_for_scans(&self) -> bool {
+        let worth_bytes = self.state.active.borrow().skipped_tombstones() * BYTES_PER_SKIPPED_TOMBSTONE;
+        // An owner that makes all flushes itself has set no limit.
+        let cost_bytes = self.state.options.memtable_bytes_max as u64;
+        worth_bytes >= cost_bytes.saturating_mul(LONG_VALUES_COST_FACTOR)
+            || worth_bytes >= cost_bytes && !self.has_many_long_values()
+    }
+
+    /// Counts tombstones that a scan has skipped in a long run, and starts to remove them as soon as that is worth it. The consumer of a queue
+    /// would skip them thousands of times before the next [`Index::flush_deletions`].
+    pub(crate) fn note_skipped(&self, tombstones: u64) {
+        let state = &self.state;
+        let before = state.skipped_tombstones.replace(state.skipped_tombstones.get() + tombstones);
+        let is_check_due = before % SKIPPED_TOMBSTONES_PER_CHECK + tombstones >= SKIPPED_TOMBSTONES_PER_CHECK;
+        if !is_check_due || self.is_stopped() {
+            return;
+        }
+        // Scans do not wait for back pressure, so they must not add to the frozen memtables.
+        let view = state.view.borrow().clone();
+        let has_room = view.frozen.is_empty() && view.levels.level0().len() < state.options.level0_tables_max;
+        if has_room && self.is_flush_worth_for_scans() {
+            self.freeze();
+        }
+        self.start_compaction();
+    }
+
+    /// How many tombstones scans have skipped in long runs since the index was opened. Tests bound the cost of scans with it.
+    #[doc(hidden)]
+    pub fn skipped_tombstones(&self) -> u64 {
+        self.state.skipped_tombstones.get()
     }
 
     /// Reclaims the space of deleted rows of a small index, if nothing was applied since the last call. Call it from time to time.

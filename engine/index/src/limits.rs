@@ -48,6 +48,10 @@ pub(crate) const HIDING_TOMBSTONES_MIN: usize = 16;
 pub(crate) const TOMBSTONES_PER_CHECK: usize = 8;
 /// Each tombstone that scans have skipped in a long run is worth writing so many bytes to remove it. That takes less time than the scans took.
 pub(crate) const BYTES_PER_SKIPPED_TOMBSTONE: u64 = 32;
+/// Whenever scans have skipped so many more tombstones in long runs, the index checks whether removing them is worth it.
+pub(crate) const SKIPPED_TOMBSTONES_PER_CHECK: u64 = 1 << 14;
+/// A memtable with many long values is flushed for scans only after they have skipped so many times as many tombstones.
+pub(crate) const LONG_VALUES_COST_FACTOR: u64 = 8;
 /// An index at rest is compacted where this rewrites at most so many bytes for each tombstone. If each hides a body of 4 KiB, an eighth of
 /// the tables is left to deleted rows at most.
 pub(crate) const REST_BYTES_PER_TOMBSTONE_MAX: u64 = 32 << 10;

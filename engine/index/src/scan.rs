@@ -140,6 +140,7 @@ impl Scan {
             tombstones += 1;
             if tombstones.is_multiple_of(TOMBSTONES_PER_SLICE) {
                 self.merge.note_skipped(TOMBSTONES_PER_SLICE as u64);
+                self.index.note_skipped(TOMBSTONES_PER_SLICE as u64);
                 self.index.state.env.yield_if_needed().await;
             }
         }

@@ -531,3 +531,47 @@ fn scans_do_not_skip_the_same_tombstones_for_ever() {
         index.close().await;
     });
 }
+
+/// The consumer of a queue asks for its first row. Nobody calls `flush_deletions` meanwhile.
+#[test]
+fn the_first_row_of_a_queue_costs_the_same_after_any_number_of_deleted_ones() {
+    let key = |number: u64| Bytes::from(format!("queue/{number:09}"));
+    for (deleted, were_flushed, has_long_values) in
+        [(2000, false, false), (20_000, false, false), (20_000, true, false), (20_000, false, true)]
+    {
+        let simulation = Simulation::new(1);
+        let node = simulation.node("a");
+        let disk = node.disk("/disk");
+        node.run(0, |env| async move {
+            let index = open(&env, &IndexOptions::new(BlockCache::new(1 << 20))).await.unwrap();
+            let mut batch = WriteBatch::new();
+            (0..=deleted).for_each(|number| batch.put(key(number), vec![7; 100]));
+            if has_long_values {
+                (0..200).for_each(|number| batch.put(format!("rest/{number}"), vec![7; 4096]));
+            }
+            index.apply(batch, position(1));
+            if were_flushed {
+                index.flush().await.unwrap();
+            }
+            let mut batch = WriteBatch::new();
+            (0..deleted).for_each(|number| batch.delete(key(number)));
+            index.apply(batch, position(2));
+            let skipped_by = async |scans: u32| {
+                let before = index.skipped_tombstones();
+                for _ in 0..scans {
+                    let first = index.scan(Bound::Unbounded, Bound::Unbounded).next().await.unwrap();
+                    assert_eq!(first.map(|(key, _)| key), Some(key(deleted)));
+                    env.sleep(std::time::Duration::from_millis(100)).await;
+                }
+                index.skipped_tombstones() - before
+            };
+            assert!(skipped_by(1).await > deleted * 9 / 10);
+            skipped_by(200).await;
+            let written = disk.io_counts().bytes_written;
+            assert_eq!(skipped_by(200).await, 0, "after {deleted} rows");
+            assert_eq!(disk.io_counts().bytes_written, written);
+            assert!(index.counters().flushes <= 2, "{:?}", index.counters());
+            index.close().await;
+        });
+    }
+}

@@ -10,19 +10,22 @@ use super::unpacked_bodies::UnpackedBodies;
 use super::write_barriers::WriteBarriers;
 use crate::limits::Limits;
 use crate::map::DiskIndex;
+use crate::records::manifest::ChunkOwner;
 use crate::stats::counters::CoreCounters;
 use crate::stats::slow_commits::SlowCommits;
 use crate::times;
-use buckets_env::Instant;
+use buckets_env::{Instant, NotifyAll};
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Number of damaged records that are remembered.
 const DAMAGED_RECORDS_MAX: usize = 1000;
 /// Maximum number of them that are reported.
 const DAMAGED_REPORTED_MAX: usize = 10;
+/// Number of versions that wait for an early join.
+const EARLY_JOINS_MAX: usize = 256;
 
 /// The state of the partitions that a core leads.
 pub(crate) struct LedPartitions {
@@ -32,6 +35,7 @@ pub(crate) struct LedPartitions {
     pub(crate) repairs: RepairQueue,
     pub(crate) events: EventQueue,
     pub(crate) unpacked_bodies: UnpackedBodies,
+    pub(crate) early_joins: EarlyJoins,
     /// The rows of renames in progress, and when this core learned of each.
     pub(crate) begun_renames: RefCell<BTreeMap<(GroupId, Bytes), Instant>>,
     pub(crate) lock_clocks: LockClocks,
@@ -40,6 +44,35 @@ pub(crate) struct LedPartitions {
     pub(crate) progress: Progress,
     pub(crate) damaged_records: DamagedRecords,
     pub(crate) damaged_rows: RefCell<BTreeMap<GroupId, DamagedRows>>,
+}
+
+/// The versions that have so many small parts that these are joined before the next round, in the order in which they came.
+#[derive(Default)]
+pub(crate) struct EarlyJoins {
+    waiting: RefCell<VecDeque<(GroupId, ChunkOwner)>>,
+    added: NotifyAll,
+}
+
+impl EarlyJoins {
+    /// Adds a version, unless it waits already or too many do. The next round finds it anyway.
+    pub(crate) fn add(&self, group: GroupId, owner: ChunkOwner) {
+        let mut waiting = self.waiting.borrow_mut();
+        if waiting.len() < EARLY_JOINS_MAX && waiting.iter().all(|(_, other)| other.version != owner.version)
+        {
+            waiting.push_back((group, owner));
+        }
+        drop(waiting);
+        self.added.notify();
+    }
+
+    pub(crate) fn take(&self) -> Option<(GroupId, ChunkOwner)> {
+        self.waiting.borrow_mut().pop_front()
+    }
+
+    /// Waits until there is one.
+    pub(crate) async fn wait(&self) {
+        self.added.until(|| (!self.waiting.borrow().is_empty()).then_some(())).await;
+    }
 }
 
 /// Rows that background work keeps because it cannot decode them, each with what it is about and the hash of its value.
@@ -109,6 +142,7 @@ impl LedPartitions {
             repairs: RepairQueue::new(limits.queued_repairs_max),
             events: EventQueue::new(events_waiting_max),
             unpacked_bodies: UnpackedBodies::new(unpacked_bytes_max),
+            early_joins: EarlyJoins::default(),
             begun_renames: RefCell::default(),
             lock_clocks: LockClocks::default(),
             slow_commits: SlowCommits::default(),

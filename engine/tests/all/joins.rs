@@ -118,6 +118,30 @@ fn appended_parts_are_joined_and_look_the_same() {
     });
 }
 
+/// Each append logs the manifest, and no round of joins comes meanwhile.
+#[test]
+fn an_append_writes_about_as_much_after_many_others_as_after_few() {
+    let (_simulation, node) = model::new_node(0, layout());
+    start(&node, Duration::from_secs(3600)).run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        let mut log = Log::put(&store, KEY, None).await;
+        let written =
+            || (0..layout().disks()).map(|disk| node.disk(path(disk)).io_counts().bytes_written).sum::<u64>();
+        let mut bytes = Vec::new();
+        for _ in 0..5 {
+            let before = written();
+            log.append(&store, 128).await;
+            bytes.push((written() - before) / 128);
+        }
+        assert!(bytes[4] < bytes[0] * 3 / 2, "{bytes:?}");
+        log.check(&store, None).await;
+        store.env().sleep(FREED_AFTER).await;
+        assert!(stored_parts(&store).await < 100);
+        log.check(&store, None).await;
+        check_clean(&verify(&store).await);
+    });
+}
+
 #[test]
 fn a_read_keeps_the_parts_that_it_began_with() {
     let (_simulation, node) = model::new_node(0, layout());

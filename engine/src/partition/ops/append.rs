@@ -11,6 +11,7 @@ use crate::digest::{PartDigest, multipart_checksum, multipart_md5};
 use crate::net::message::Refusal;
 use crate::partition::bucket::check_encrypted;
 use crate::partition::proposal::Proposal;
+use crate::partition::rewrite::joining;
 use crate::partition::transition::{Cause, Transition};
 use crate::partition::version::{FoundVersion, KeyView, check_condition, check_not_being_renamed};
 use crate::partition::{abandoned_parts, moves};
@@ -62,9 +63,14 @@ pub(in crate::partition) async fn append(
     let mut manifest = longer(current.clone(), record)?;
     manifest.modified_unix_ms = manifest.modified_unix_ms.max(open.least_unix_ms);
     let outcome = PutOutcome::of(&manifest);
+    let is_join_due = joining::is_due_early(core, manifest.parts());
+    let joined_early = is_join_due.then(|| ChunkOwner::of_version(bucket, key.key, object));
     let transition = Transition::change(FoundVersion::current(current), manifest, Cause::Append);
     key.apply(&mut proposal, &open, transition).await?;
     key.commit(&mut proposal).await?;
+    if let Some(owner) = joined_early {
+        core.partitions.early_joins.add(group, owner);
+    }
     Ok(Box::new(outcome))
 }
 

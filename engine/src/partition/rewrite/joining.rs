@@ -7,16 +7,17 @@
 //!   is left to join. So nothing else needs to know of it, and it still leads to the parts after the object was renamed.
 //! - The same row leads to parts that were written while disks were away, and have fewer data chunks. These are *widened*: written again like
 //!   after a change of the code, once all disks of the partition are back, fast and not full.
+//! - Each append logs the whole manifest. So a version that gets many small parts does not wait for the next round: they are joined *early*.
 //! - Encrypted and compressed parts are never joined: each has its own key, or its own index of blocks.
 
 use super::recode::write_parts;
 use super::{check_disks, check_may_rewrite, read, rewrite_parts};
 use crate::api::ObjectError;
 use crate::chunk::write_part;
-use crate::core::Core;
 use crate::core::backlog::Work;
 use crate::core::groups::Lead;
 use crate::core::pace::{Class, Pacer};
+use crate::core::{Core, Next};
 use crate::digest::BodyDigest;
 use crate::net::message::Refusal;
 use crate::partition::proposal::Proposal;
@@ -36,6 +37,9 @@ use std::time::Duration;
 const FULL_BYTES: u64 = 1 << 20;
 /// A shorter part is joined with the next one however short that is, because much of its chunks is padding.
 const SHORT_BYTES: u64 = 128 << 10;
+/// Whenever a version has a multiple of so many parts, they are joined early if that removes at least half as many. So many take about a page
+/// of the log. A join that fails is not repeated with each append.
+const EARLY_JOIN_PARTS: usize = 64;
 /// Parts that are read at the same time.
 const READS_AT_ONCE: usize = 8;
 /// Rows `A` that are read at once.
@@ -52,6 +56,34 @@ pub(crate) fn join_parts(core: &Rc<Core>, interval: Duration) {
         WORK,
         join_in,
     );
+    let when_due = |core: &Rc<Core>| {
+        let core = core.clone();
+        Next::When(Box::pin(async move { core.partitions.early_joins.wait().await }))
+    };
+    core.start_worker("join", when_due(core), async move |core| {
+        if let Some((group, owner)) = core.partitions.early_joins.take()
+            && let Err(refusal) = join_early(core, group, owner).await
+        {
+            // The next round tries again, and reports it if it lasts.
+            tracing::debug!(%group, %refusal, "cannot join appended parts early");
+        }
+        when_due(core)
+    });
+}
+
+/// Whether the parts that a version has after an append are to be joined before the next round.
+pub(in crate::partition) fn is_due_early(core: &Core, parts: &[BodyPart]) -> bool {
+    core.options.joins_parts
+        && parts.len().is_multiple_of(EARLY_JOIN_PARTS)
+        && runs(parts).iter().map(|run| run.len() - 1).sum::<usize>() >= EARLY_JOIN_PARTS / 2
+}
+
+/// Does not pause, because it has to keep up with the appends. Leaves the row `A` to the next round.
+async fn join_early(core: &Rc<Core>, group: GroupId, owner: ChunkOwner) -> Result<(), Refusal> {
+    let mut parts = parts_of(core, &core.lead(group)?, group, &owner).await?;
+    // The last append may still be repeated, and is recognised by its part.
+    parts.pop();
+    join_runs(core, group, &Rc::new(owner), &parts, Class::Clients).await
 }
 
 /// Adds the row by which a version is found, if some of its parts are to be joined.
@@ -113,21 +145,7 @@ async fn join_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<
     let owner = Rc::new(decoded(ChunkOwner::decode(record))?);
     let lead = core.lead(group)?;
     let parts = parts_of(core, &lead, group, &owner).await?;
-    for run in runs(&parts).into_iter().filter(|_| core.options.joins_parts) {
-        // An object may have thousands of runs.
-        check_may_rewrite(core, group)?;
-        let pacer = Pacer::begin(core, Class::Maintenance(Work::Pack));
-        let write = async |run: &[BodyPart]| write(core, &owner, run).await;
-        let joined = rewrite_parts(core, group, &owner, [&parts[run]], write).await;
-        pacer.pause().await;
-        match joined {
-            // The version has changed or is gone, and so may the chunks of its other runs be.
-            Ok(joined) if joined.is_empty() => break,
-            Ok(_) => {}
-            // Later runs do not wait for one that cannot be read.
-            Err(refusal) => core.note_failed_part(WORK, &group, &refusal),
-        }
-    }
+    join_runs(core, group, &owner, &parts, Class::Maintenance(Work::Pack)).await?;
     if let Err(refusal) = widen(core, group, &owner, &parts_of(core, &lead, group, &owner).await?).await {
         core.note_failed_part(WIDENING, &group, &refusal);
     }
@@ -138,6 +156,32 @@ async fn join_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<
         let mut proposal = Proposal::default();
         proposal.batch.delete(rows::to_join(owner.version));
         proposal.commit(core, group, lead.term).await?;
+    }
+    Ok(())
+}
+
+/// Joins each run of these parts of a version.
+async fn join_runs(
+    core: &Rc<Core>,
+    group: GroupId,
+    owner: &Rc<ChunkOwner>,
+    parts: &[BodyPart],
+    class: Class,
+) -> Result<(), Refusal> {
+    for run in runs(parts).into_iter().filter(|_| core.options.joins_parts) {
+        // An object may have thousands of runs.
+        check_may_rewrite(core, group)?;
+        let pacer = Pacer::begin(core, class);
+        let write = async |run: &[BodyPart]| write(core, owner, run).await;
+        let joined = rewrite_parts(core, group, owner, [&parts[run]], write).await;
+        pacer.pause().await;
+        match joined {
+            // The version has changed or is gone, and so may the chunks of its other runs be.
+            Ok(joined) if joined.is_empty() => break,
+            Ok(_) => {}
+            // Later runs do not wait for one that cannot be read.
+            Err(refusal) => core.note_failed_part(WORK, &group, &refusal),
+        }
     }
     Ok(())
 }

@@ -145,6 +145,50 @@ fn nodes_that_crash_during_joins_lose_nothing_and_leave_nothing() {
     });
 }
 
+/// The client goes on appending while the parts are joined.
+#[test]
+fn a_node_that_crashes_during_an_early_join_loses_no_append() {
+    /// The first early join begins with this line.
+    const DUE: usize = 64;
+    const LINES: usize = 2 * DUE + 4;
+    sweep(0..3, |seed| {
+        let simulation = Simulation::new(seed);
+        let nodes = Nodes::format(&simulation, three_nodes());
+        nodes.pack_after.set(Some(Duration::from_secs(3600)));
+        run_nodes(simulation, nodes, async |simulation, nodes, env| {
+            with_bucket(nodes, &env).await;
+            let (log, failing) = (SharedLog::new(BUCKET), seed as usize % 3);
+            let store = nodes.store(&env, (failing + 1) % 3, 0).await;
+            let append_until = async |lines: usize| {
+                let began = env.now();
+                while log.known_lines.get() < lines {
+                    if let Err(error) = log.append(&store, log.known_lines.get()).await {
+                        assert!(env.now().since(began) < Duration::from_secs(60), "{error:?}");
+                        env.sleep(Duration::from_millis(100)).await;
+                        // The append may have happened.
+                        drop(log.check(&store).await);
+                    }
+                }
+            };
+            append_until(DUE).await;
+            let node = &nodes.nodes[failing];
+            node.crash_at_io(1 + simulation.rng().below(60));
+            append_until(DUE + 8).await;
+            node.cancel_crash();
+            nodes.crash(failing);
+            nodes.start(failing);
+            nodes.store(&env, failing, 0).await;
+            wait_until_complete(&env, nodes).await;
+            env.sleep(Duration::from_secs(10)).await;
+            append_until(LINES).await;
+            env.sleep(2 * FREED_AFTER).await;
+            assert_eq!(log.check(&store).await, Ok(LINES));
+            assert!(stored_part_ids(&store).await.len() < DUE / 2);
+            check_clean(&verify(&store).await);
+        });
+    });
+}
+
 /// Without one of the disks, new parts would have fewer data chunks, and take more space for good.
 #[test]
 fn the_other_runs_of_an_object_wait_when_a_disk_fails() {

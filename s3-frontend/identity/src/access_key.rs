@@ -1,9 +1,12 @@
 //! Access keys: a user can have several, so that a new one is in use before the old one is removed.
+//!
+//! What must hold: an expired key is removed only to make room for a new key of the same owner, and no more of them than that needs. It can
+//! be renewed until then, and the clock may be wrong.
 
 use crate::edit::Edit;
 use crate::error::{IdentityError, Problem};
 use crate::names::{DEFAULT_ACCOUNT, check_access_key, check_secret_key};
-use crate::record::{AccessKey, Account, Records, User, get, get_of_account};
+use crate::record::{AccessKey, Account, AccountLimit, Records, User, get, get_of_account};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_policy::{PolicyKind, check_managed_policy_size};
@@ -52,7 +55,8 @@ pub fn keys_of(records: &Records, account: &str, user: Option<&str>) -> Vec<(Str
 }
 
 impl Edit<'_> {
-    /// Creates an access key for a user, or (`None`) for the account's root user, and returns it with its secret key.
+    /// Creates an access key for a user, or (`None`) for the account's root user, and returns it with its secret key. At a limit, it replaces
+    /// the owner's keys that have expired first.
     pub fn create_key(
         &mut self,
         account: &str,
@@ -69,15 +73,10 @@ impl Edit<'_> {
         }
         self.check_key_policy(&access_key, new.policy.as_deref(), None)?;
         check_description(&[&new.name, &new.description])?;
-        let is_operator = user.is_none() && account == DEFAULT_ACCOUNT;
-        let keys_max = if is_operator { OPERATOR_KEYS_MAX } else { KEYS_MAX };
+        let mut names = BTreeSet::new();
         let owner = self.change_keys(account, user, |keys| {
+            names.clone_from(keys);
             keys.insert(access_key.clone());
-            if keys.len() > keys_max {
-                let message = format!("A user can have at most {keys_max} access keys.");
-                return Err(Problem::LimitExceeded.because(message));
-            }
-            Ok(())
         })?;
         let key = AccessKey {
             account: account.to_owned(),
@@ -92,7 +91,53 @@ impl Edit<'_> {
             description: new.description,
         };
         self.add(&access_key, &key)?;
+        names.remove(&access_key);
+        self.make_room(&key, &names)?;
         Ok((access_key, secret_key))
+    }
+
+    /// Removes expired keys until a key that was just added exceeds no limit. `others`: the other keys of its owner.
+    fn make_room(&mut self, added: &AccessKey, others: &BTreeSet<String>) -> Result<(), IdentityError> {
+        let account = added.account.as_str();
+        let user = added.user.as_ref().map(|(name, _)| name.as_str());
+        let is_operator = user.is_none() && account == DEFAULT_ACCOUNT;
+        let keys_max = if is_operator { OPERATOR_KEYS_MAX } else { KEYS_MAX };
+        // There can be more than the limit if several sites have added keys at the same time.
+        let mut count = others.len() + 1;
+        if count <= keys_max && AccountLimit::AccessKeys.of(account).is_none() {
+            return Ok(());
+        }
+        let now_unix_ms = self.now_unix_ms;
+        let expiry = |key: AccessKey| {
+            let is_own = key.account == added.account && key.user == added.user;
+            key.expires_unix_ms.filter(|expires| is_own && *expires <= now_unix_ms)
+        };
+        // The change does not depend on the keys that stay.
+        let records = self.records();
+        let expired: BTreeSet<(u64, &String)> =
+            others.iter().filter_map(|name| Some((expiry(get(records, name)?)?, name))).collect();
+        for (_, name) in expired {
+            if count <= keys_max && !self.exceeds_limit_of(account)? {
+                break;
+            }
+            // This change may have renewed it.
+            if self.find(name)?.and_then(expiry).is_none() {
+                continue;
+            }
+            self.remove_key(account, user, name)?;
+            self.replaced_keys.push(name.clone());
+            count -= 1;
+        }
+        if count > keys_max {
+            let message = format!("A user can have at most {keys_max} access keys.");
+            return Err(Problem::LimitExceeded.because(message));
+        }
+        Ok(())
+    }
+
+    /// Names the expired access keys that new ones have replaced.
+    pub fn take_replaced_keys(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.replaced_keys)
     }
 
     fn check_key_policy(
@@ -150,12 +195,21 @@ impl Edit<'_> {
     pub fn delete_key(&mut self, access_key: &str) -> Result<(), IdentityError> {
         let key: AccessKey = self.get(access_key)?;
         let user = key.user.as_ref().map(|(name, _)| name.as_str());
-        self.change_keys(&key.account, user, |keys| {
+        self.remove_key(&key.account, user, access_key)?;
+        self.check_root_keys(&key)
+    }
+
+    fn remove_key(
+        &mut self,
+        account: &str,
+        user: Option<&str>,
+        access_key: &str,
+    ) -> Result<(), IdentityError> {
+        self.change_keys(account, user, |keys| {
             keys.remove(access_key);
-            Ok(())
         })?;
         self.remove::<AccessKey>(access_key);
-        self.check_root_keys(&key)
+        Ok(())
     }
 
     /// Fails if `changed` was the last access key with which the root user of its account can sign: nobody in the account could create another
@@ -180,16 +234,16 @@ impl Edit<'_> {
         &mut self,
         account: &str,
         user: Option<&str>,
-        change: impl FnOnce(&mut BTreeSet<String>) -> Result<(), IdentityError>,
+        change: impl FnOnce(&mut BTreeSet<String>),
     ) -> Result<Option<(String, String)>, IdentityError> {
         let Some(name) = user else {
             let mut record = self.account(account)?;
-            change(&mut record.keys)?;
+            change(&mut record.keys);
             self.set(account, &record);
             return Ok(None);
         };
         self.update(account, name, |user: &mut User| {
-            change(&mut user.keys)?;
+            change(&mut user.keys);
             Ok(Some((name.to_owned(), user.id.clone())))
         })
     }

@@ -71,6 +71,20 @@ impl Edit<'_> {
         Ok(())
     }
 
+    /// Whether the change, as it is so far, would exceed a limit of this account.
+    pub(crate) fn exceeds_limit_of(&mut self, account: &str) -> Result<bool, IdentityError> {
+        for ((of, limit), growth) in self.growth() {
+            let Some(max) = limit.of(account) else { continue };
+            if of == account && growth > 0 {
+                let AccountUsage(usage) = self.find::<AccountUsage>(account)?.unwrap_or_default();
+                if usage.get(&limit).unwrap_or(&0).saturating_add_signed(growth) > max {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
     /// What the change adds to each account. It is negative for what is removed.
     fn growth(&self) -> BTreeMap<(String, AccountLimit), i64> {
         let mut growth = BTreeMap::new();

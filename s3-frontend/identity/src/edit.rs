@@ -31,6 +31,8 @@ pub struct Edit<'a> {
     pub(crate) root: &'a str,
     /// `Some` after [`Edit::keep_ineffective`].
     pub(crate) ineffective: Option<Vec<String>>,
+    /// See [`Edit::take_replaced_keys`].
+    pub(crate) replaced_keys: Vec<String>,
 }
 
 /// Encrypts the secret of this name.
@@ -54,6 +56,7 @@ impl<'a> Edit<'a> {
             seal,
             root,
             ineffective: None,
+            replaced_keys: Vec::new(),
         }
     }
 

@@ -5,7 +5,7 @@
 use buckets_identity::{
     AccessKey, Caller, CallerError, DEFAULT_ACCOUNT, Edit, Holder, IdentityError, KeyChange, NewAccessKey,
     NewSession, Problem, RateLimits, Record, Records, ResourcePolicy, Role, SessionOf, SessionPolicies,
-    SignedIn, User, UserQuota, get, get_of_account, managed_policy, other_spelling,
+    SignedIn, User, UserQuota, get, get_of_account, keys_of, managed_policy, other_spelling,
 };
 use buckets_policy::{Action, Document, Effort, PolicyKind, Principal, Request, Resource, decide};
 use bytes::Bytes;
@@ -608,6 +608,97 @@ fn the_limit_on_the_access_keys_of_a_tenant_does_not_lock_out_its_root_user() {
     assert_eq!(store.edit(|edit| edit.move_user(TENANT, "user-0", Some("renamed"), None)), Ok(()));
     store.edit(|edit| edit.delete_user(TENANT, "user-1")).unwrap();
     assert_eq!(store.edit(|edit| add_key(edit, Some("renamed"))), Ok(()));
+}
+
+/// Adds a key of a user. The time of all changes is 7.
+fn add_key(
+    store: &mut Store,
+    account: &str,
+    user: &str,
+    key: &str,
+    expires: u64,
+) -> Result<Vec<String>, Problem> {
+    let new =
+        NewAccessKey { access_key: Some(key.into()), expires_unix_ms: Some(expires), ..Default::default() };
+    store.edit(|edit| {
+        edit.create_key(account, Some(user), new)?;
+        Ok(edit.take_replaced_keys())
+    })
+}
+
+#[test]
+fn a_key_beyond_the_limit_replaces_only_the_one_that_has_expired_first() {
+    let mut store = Store::default();
+    let lasting = store.add_user("alice");
+    store.add_user("bob");
+    let mut add = |user, key: &str, expires| add_key(&mut store, DEFAULT_ACCOUNT, user, key, expires);
+    assert_eq!(add("bob", "of-bob", 1), Ok(vec![]));
+    for (key, expires) in [("second", 5), ("third", 7), ("was-first", 2)] {
+        assert_eq!(add("alice", key, expires), Ok(vec![]));
+    }
+    for number in 0..96 {
+        assert_eq!(add("alice", &format!("valid-{number}"), 8), Ok(vec![]));
+    }
+    assert_eq!(add("alice", "second", 8), Err(Problem::EntityAlreadyExists));
+    for replaced in ["was-first", "second", "third"] {
+        assert_eq!(add("alice", &format!("after-{replaced}"), 8), Ok(vec![replaced.to_owned()]));
+    }
+    assert_eq!(add("alice", "too-many", 8), Err(Problem::LimitExceeded));
+    assert_eq!(keys_of(&store.records, DEFAULT_ACCOUNT, Some("alice")).len(), 100);
+    let exists = |key: &str| get::<AccessKey>(&store.records, key).is_some();
+    assert_eq!([&*lasting, "of-bob", "second"].map(exists), [true, true, false]);
+}
+
+/// Sites that add keys at the same time can give a user more than the limit.
+#[test]
+fn expired_keys_make_room_after_sites_have_exceeded_the_limit() {
+    let mut store = Store::default();
+    store.add_user("alice");
+    for number in 0..97 {
+        add_key(&mut store, DEFAULT_ACCOUNT, "alice", &format!("valid-{number}"), 8).unwrap();
+    }
+    let mut other = Store { records: store.records.clone(), ..Store::default() };
+    for (site, keys) in
+        [(&mut store, [("east-1", 1), ("east-2", 4)]), (&mut other, [("west-1", 2), ("west-2", 3)])]
+    {
+        for (key, expires) in keys {
+            add_key(site, DEFAULT_ACCOUNT, "alice", key, expires).unwrap();
+        }
+    }
+    for name in ["key/west-1", "key/west-2"] {
+        store.records.insert_mut(name.to_owned(), other.records[name].clone());
+    }
+    for change in buckets_identity::sites::mend(&store.records, &|_| None).0 {
+        store.records.insert_mut(change.name, change.next.unwrap());
+    }
+    assert_eq!(
+        add_key(&mut store, DEFAULT_ACCOUNT, "alice", "new", 8).unwrap(),
+        ["east-1", "west-1", "west-2"]
+    );
+    assert_eq!(keys_of(&store.records, DEFAULT_ACCOUNT, Some("alice")).len(), 100);
+}
+
+#[test]
+fn own_expired_keys_make_room_in_a_full_account() {
+    let mut store = store_with_tenant();
+    for user in ["alice", "bob"] {
+        store.edit(|edit| edit.create_user(TENANT, user, "/", Default::default())).unwrap();
+    }
+    for (key, expires) in [("old-1", 1), ("old-2", 2)] {
+        assert_eq!(add_key(&mut store, TENANT, "alice", key, expires), Ok(vec![]));
+    }
+    let mut number = 0;
+    for bytes in [60_000, 4000, 0] {
+        let description = "d".repeat(bytes);
+        let create = |edit: &mut Edit<'_>, name: String| {
+            edit.create_policy(TENANT, &name, "/", READ_ALL, &description, Default::default())
+        };
+        while store.edit(|edit| create(edit, format!("policy-{number}"))).is_ok() {
+            number += 1;
+        }
+    }
+    assert_eq!(add_key(&mut store, TENANT, "bob", "of-bob", 8), Err(Problem::LimitExceeded));
+    assert_eq!(add_key(&mut store, TENANT, "alice", "new", 8).unwrap(), ["old-1"]);
 }
 
 #[test]

@@ -60,6 +60,7 @@ pub(crate) async fn change<T>(
         let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root);
         let decided = decide(&mut edit).map_err(ChangeError::Refused)?;
         let ineffective = edit.take_ineffective();
+        let replaced_keys = edit.take_replaced_keys();
         let changes = edit.into_changes().map_err(ChangeError::Refused)?;
         unique_arns::check(&records, &changes).map_err(ChangeError::Refused)?;
         check_space(call, &changes)?;
@@ -75,6 +76,12 @@ pub(crate) async fn change<T>(
                     tracing::warn!(
                         statement,
                         "a policy was stored with a restriction that cannot take effect"
+                    );
+                }
+                for access_key in replaced_keys {
+                    tracing::info!(
+                        access_key,
+                        "an expired access key was removed to make room for a new one"
                     );
                 }
                 return Ok(decided);

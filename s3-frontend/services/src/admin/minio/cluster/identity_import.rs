@@ -239,9 +239,10 @@ async fn try_all(call: &Call<'_>, steps: &[(&String, Step<'_>)]) -> Vec<String> 
     let random = || call.env.random_u64();
     let seal = |name: &str, secret: &str| call.store.encrypt_secret(name, secret);
     let mut refusals = Vec::new();
-    for (name, step) in steps {
+    for (at, (name, step)) in steps.iter().enumerate() {
         let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root);
         let changes = apply(call, &mut edit, name, step)
+            .and_then(|()| check_not_imported(&edit.take_replaced_keys(), &steps[at + 1..]))
             .and_then(|()| edit.into_changes())
             .and_then(|changes| unique_arns::check(&records, &changes).map(|()| changes))
             .unwrap_or_else(|error| {
@@ -249,13 +250,24 @@ async fn try_all(call: &Call<'_>, steps: &[(&String, Step<'_>)]) -> Vec<String> 
                 Vec::new()
             });
         for change in changes {
-            if let Some(next) = change.next {
-                records.insert_mut(change.name, next);
+            match change.next {
+                Some(next) => records.insert_mut(change.name, next),
+                None => drop(records.remove_mut(&change.name)),
             }
         }
         call.env.yield_if_needed().await;
     }
     refusals
+}
+
+/// Fails if a later step would create an expired key again that has just made room. It might come back without its end.
+fn check_not_imported(replaced_keys: &[String], later: &[(&String, Step<'_>)]) -> Result<(), IdentityError> {
+    let is_imported =
+        |key: &&String| later.iter().any(|(name, step)| name == key && matches!(step, Step::Key { .. }));
+    match replaced_keys.iter().find(is_imported) {
+        Some(key) => wider_than_here(&format!("remove the expired access key {key} and create it again")),
+        None => Ok(()),
+    }
 }
 
 fn refusal(message: &str) -> Result<(), IdentityError> {

@@ -21,6 +21,7 @@ pub mod directory;
 mod edit;
 mod error;
 mod group;
+mod holders;
 mod names;
 mod openid_provider;
 mod permissions;
@@ -40,6 +41,7 @@ pub use buckets_policy::CLAIMS;
 pub use caller::{Caller, CallerError, LastUse, NewSession, explain_anonymous, parse_at_most};
 pub use edit::{Edit, RecordChange};
 pub use error::{IdentityError, Problem};
+pub use holders::{Holders, PolicyHolders};
 pub use names::{
     DEFAULT_ACCOUNT, canonical_id, check_access_key, check_iam_name, check_name, check_secret_key, group_arn,
     names_in_arn, openid_provider_arn, openid_provider_name, policy_arn, role_arn, user_arn,
@@ -51,8 +53,8 @@ pub use policy::{
 pub use record::{
     AccessKey, Account, AccountLimit, Group, OpenIdProvider, Permissions, Policy, PolicyVersion,
     PublicAccessBlock, RateLimits, Record, Records, ResourcePolicy, Role, User, UserQuota, access_key_record,
-    account_of_record, account_record, find_account, get, get_of_account, list, list_of_account,
-    list_of_account_from, other_spelling,
+    account_of_record, account_record, find_account, get, get_of_account, list, list_named, list_of_account,
+    list_of_account_from, other_spelling, records_decoded,
 };
 pub use renewal::keys_to_renew;
 pub use session::{Session, SessionKey, SessionOf, SessionPolicies};

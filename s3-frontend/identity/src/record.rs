@@ -5,8 +5,10 @@ use bytes::Bytes;
 use rpds::RedBlackTreeMapSync;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::{NonZeroU32, NonZeroU64};
+use std::rc::Rc;
 
 /// How many beginnings of names [`other_spelling`] follows at the same time. Ordinary names need a few. More are only needed if
 /// somebody has created names to slow it down.
@@ -311,7 +313,18 @@ pub(crate) fn row<R: Record>(path: &str) -> String {
     format!("{}/{path}", R::KIND)
 }
 
+thread_local! {
+    static DECODED: Cell<u64> = const { Cell::new(0) };
+}
+
+/// How many records this thread has decoded. Tests bound the cost of requests with it.
+#[doc(hidden)]
+pub fn records_decoded() -> u64 {
+    DECODED.get()
+}
+
 pub(crate) fn decode<R: Record>(record: &[u8]) -> Option<R> {
+    DECODED.set(DECODED.get() + 1);
     serde_json::from_slice(record).ok()
 }
 
@@ -403,6 +416,17 @@ pub fn list_of_account_from<'a, R: Record>(
     first: &str,
 ) -> impl Iterator<Item = (&'a str, R)> {
     list_from(records, row::<R>(&in_account(account, "")), first)
+}
+
+/// The records of an account that have one of `names`, which are sorted, from the name `first` on.
+pub fn list_named<'a, R: Record>(
+    records: &'a Records,
+    account: &'a str,
+    names: &'a [Rc<str>],
+    first: &str,
+) -> impl Iterator<Item = (&'a str, R)> + use<'a, R> {
+    let names = &names[names.partition_point(|name| **name < *first)..];
+    names.iter().filter_map(move |name| Some((&**name, get_of_account(records, account, name)?)))
 }
 
 fn list_from<'a, R: Record>(

@@ -1,6 +1,6 @@
 //! MinIO's admin protocol, as its clients speak it.
 
-use crate::access::put_policy;
+use crate::access::{identities, put_policy};
 use crate::client::{Client, Reply, Request};
 use crate::fixture::{ACCESS_KEY, Fixture, SECRET_KEY, with_options, with_server};
 use crate::sts::holder;
@@ -742,5 +742,84 @@ fn temporary_or_limited_credentials_make_no_lasting_ones() {
         expect_error(refused, 403, "AccessDenied");
         let added = ending.ask_encrypted("PUT", "add-service-account", json!({})).await;
         assert!(ending.open(added)["credentials"]["expiration"].as_str().unwrap().starts_with("2100-01-01"));
+    });
+}
+
+#[test]
+fn expired_keys_make_room_in_each_api() {
+    with_server(|fixture| async move {
+        let mut root = Admin::root(&fixture).await;
+        root.add_user("alice", "").await;
+        let end = fixture.env.unix_millis() + 60_000;
+        for number in 1..100 {
+            let key = json!({ "user": "alice", "accessKey": format!("old-{number}"), "expiresUnixMs": end + number });
+            identities(&fixture, json!({ "addKey": key })).await;
+        }
+        let alice = [("UserName", "alice")];
+        fixture
+            .client()
+            .await
+            .query("iam", "CreateAccessKey", &alice)
+            .await
+            .expect_error(409, "LimitExceeded");
+        fixture.env.sleep(Duration::from_secs(61)).await;
+
+        let (mut root, mut iam) = (Admin::root(&fixture).await, fixture.client().await);
+        iam.query("iam", "CreateAccessKey", &alice).await.expect(200);
+        identities(&fixture, json!({ "addKey": { "user": "alice" } })).await;
+        root.ask_encrypted("PUT", "add-service-account", json!({ "targetUser": "alice" })).await.expect(200);
+        let keys = iam.query("iam", "ListAccessKeys", &alice).await.expect(200).elements("AccessKeyId");
+        assert_eq!(keys.len(), 100);
+        assert_eq!(
+            [1, 2, 3, 4].map(|number| keys.contains(&format!("old-{number}"))),
+            [false, false, false, true]
+        );
+    });
+}
+
+/// Clients ask such questions once for each user, group or policy.
+#[test]
+fn questions_about_one_group_or_policy_do_not_read_all_users() {
+    const USERS: u64 = 60;
+    const ARN: (&str, &str) = ("PolicyArn", "arn:aws:iam::aws:policy/readonly");
+    with_server(|fixture| async move {
+        let mut iam = fixture.client().await;
+        for number in 0..USERS {
+            iam.query("iam", "CreateUser", &[("UserName", &format!("user-{number}"))]).await.expect(200);
+            let policy = json!([{ "Effect": "Allow", "Action": "s3:GetObject", "Resource": "*" }]);
+            put_policy(&fixture, &format!("policy-{number}"), policy).await;
+        }
+        iam.query("iam", "CreateGroup", &[("GroupName", "staff")]).await.expect(200);
+        let mut root = Admin::root(&fixture).await;
+        // Each change shows in the next answer.
+        for (actions, user, expected) in [
+            (["AddUserToGroup", "AttachUserPolicy"], "user-7", &["user-7"][..]),
+            (["AddUserToGroup", "AttachUserPolicy"], "user-3", &["user-3", "user-7"]),
+            (["RemoveUserFromGroup", "DetachUserPolicy"], "user-7", &["user-3"]),
+        ] {
+            iam.query("iam", actions[0], &[("UserName", user), ("GroupName", "staff")]).await.expect(200);
+            iam.query("iam", actions[1], &[("UserName", user), ARN]).await.expect(200);
+            let mut decoded = 0;
+            // The first round after a change reads all users once.
+            for _ in 0..2 {
+                let before = buckets_identity::records_decoded();
+                let group = json_of(&root.ask("GET", "group?group=staff").await.expect(200));
+                assert_eq!(group["members"], json!(expected));
+                let group = iam.query("iam", "GetGroup", &[("GroupName", "staff")]).await.expect(200);
+                assert_eq!(group.elements("UserName"), expected);
+                let holders = iam.query("iam", "ListEntitiesForPolicy", &[ARN]).await.expect(200);
+                assert_eq!(holders.elements("UserName"), expected);
+                let policy = iam.query("iam", "GetPolicy", &[ARN]).await.expect(200);
+                assert_eq!(policy.element("AttachmentCount"), Some(expected.len().to_string()));
+                let entities =
+                    root.ask("GET", "idp/builtin/policy-entities?policy=readonly&user=user-3").await;
+                let entities = root.open(entities);
+                assert_eq!(entities["policyMappings"][0]["users"], json!(expected));
+                assert_eq!(entities["userMappings"][0]["policies"], json!(["readonly"]));
+                root.ask("GET", "info-canned-policy?name=policy-5").await.expect(200);
+                decoded = buckets_identity::records_decoded() - before;
+            }
+            assert!(decoded < USERS / 2, "{decoded} records were read");
+        }
     });
 }

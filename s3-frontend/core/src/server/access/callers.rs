@@ -17,8 +17,8 @@ use buckets_engine::api::{AccountId, IdentityRecords};
 use buckets_engine::object::store::Store;
 use buckets_identity::sites::denial_record;
 use buckets_identity::{
-    AccessKey, Account, Caller, CallerError, DEFAULT_ACCOUNT, PublicAccessBlock, SessionKey, UserQuota,
-    account_record, canonical_id, get, list,
+    AccessKey, Account, Caller, CallerError, DEFAULT_ACCOUNT, Holders, PublicAccessBlock, SessionKey,
+    UserQuota, account_record, canonical_id, get, list,
 };
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -55,6 +55,8 @@ struct Known {
     /// All accounts, once somebody asks for one.
     by_canonical_id: Option<HashMap<String, AccountId>>,
     accounts: HashMap<AccountId, Rc<Account>>,
+    /// By account, once somebody asks for them.
+    holders: HashMap<String, Rc<Holders>>,
     /// Of the owners and creators of buckets, also of those who have none.
     quotas: HashMap<QuotaHolder, Quota>,
 }
@@ -289,6 +291,23 @@ impl Callers {
             Rc::new(account)
         });
         found.clone()
+    }
+
+    /// Who is in the groups of an account and who has its policies, according to `records`. They are read once for each state of the records.
+    pub async fn holders(&self, records: &Arc<IdentityRecords>, account: &str) -> Rc<Holders> {
+        let are_known = || Arc::ptr_eq(records, &self.known.borrow().records);
+        if are_known()
+            && let Some(holders) = self.known.borrow().holders.get(account)
+        {
+            return holders.clone();
+        }
+        let env = self.store.env();
+        let holders = Rc::new(Holders::read(records, account, async || env.yield_if_needed().await).await);
+        // The records may have changed meanwhile.
+        if are_known() {
+            self.known.borrow_mut().holders.insert(account.to_owned(), holders.clone());
+        }
+        holders
     }
 
     /// The quota of a user or account.

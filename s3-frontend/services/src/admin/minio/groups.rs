@@ -51,10 +51,8 @@ pub(super) async fn info(call: &Call<'_>) -> MinioResult {
     let missing = || no_such_group(name);
     let group = get_of_account::<Group>(&records, account.as_str(), name).ok_or_else(missing)?;
     let mut members = Vec::new();
-    for (user, record) in list_of_account::<User>(&records, account.as_str()) {
-        if record.groups.contains(name) {
-            members.push(printed::text(call, user));
-        }
+    for user in call.access.callers.holders(&records, account.as_str()).await.of_group(name) {
+        members.push(printed::text(call, user));
         call.env.yield_if_needed().await;
     }
     let status = Status::of(group.is_disabled);

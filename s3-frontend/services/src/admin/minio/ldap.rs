@@ -107,7 +107,8 @@ pub(super) async fn entities(call: &Call<'_>) -> MinioResult {
     }
     // The users and the groups of each policy.
     let mut holders: BTreeMap<String, [Option<Vec<&str>>; 2]> = BTreeMap::new();
-    for (dn, group) in with_policies(&records) {
+    let lists_holders = shows_all || !policies.is_empty();
+    for (dn, group) in lists_holders.then(|| with_policies(&records)).into_iter().flatten() {
         for policy in group.permissions.attached {
             holders.entry(policy).or_default()[usize::from(group.path != LDAP_USER_PATH)]
                 .get_or_insert_default()

@@ -158,7 +158,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         (Put, "set-user-or-group-policy") => policies::replace(call).await,
         (Post, "idp/builtin/policy/attach") => policies::associate(call, body, true).await,
         (Post, "idp/builtin/policy/detach") => policies::associate(call, body, false).await,
-        (Get, "idp/builtin/policy-entities") => policies::entities(call),
+        (Get, "idp/builtin/policy-entities") => policies::entities(call).await,
 
         (Post, "idp/ldap/policy/attach") => ldap::associate(call, body, true).await,
         (Post, "idp/ldap/policy/detach") => ldap::associate(call, body, false).await,

@@ -10,7 +10,8 @@ use super::users::required;
 use super::{audit, encrypted_body};
 use crate::admin::identity_change::change;
 use buckets_identity::{
-    Group, Holder, Permissions, Policy, Problem, Records, User, get_of_account, list_of_account, policies,
+    Group, Holder, Permissions, Policy, Problem, Records, User, get_of_account, list_of_account,
+    managed_policy, policies,
 };
 use buckets_policy::{Action, PolicyKind};
 use buckets_s3_core::protocol::date::iso8601_millis;
@@ -21,6 +22,7 @@ use buckets_s3_core::server::request_body::RequestBody;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// What a client wants to attach or detach.
 #[derive(Deserialize)]
@@ -49,8 +51,8 @@ pub(super) async fn list(call: &Call<'_>) -> MinioResult {
 pub(super) fn info(call: &Call<'_>) -> MinioResult {
     call.check_admin(Action::GetPolicy)?;
     let (records, name) = (call.access.callers.records(), required(call, "name")?);
-    let found = policies(&records, call.account().as_str()).into_iter().find(|(known, _)| known == name);
-    let (_, policy) = found.ok_or_else(|| no_such_policy(name))?;
+    let policy =
+        managed_policy(&records, call.account().as_str(), name).ok_or_else(|| no_such_policy(name))?;
     let text = call.policy_to_show(&policy.text, PolicyKind::Identity);
     if call.query("v") != Some("2") {
         return Ok(Answer::Json(printed::policy(call, text).into_bytes()));
@@ -183,8 +185,58 @@ fn attached(records: &Records, account: &str, holder: Holder<'_>) -> MinioResult
     Ok(permissions.attached)
 }
 
+/// The managed policies of users or of groups, by name. Those who have none are left out.
+type Attached = BTreeMap<String, BTreeSet<String>>;
+
+fn with_policies(name: &str, permissions: Permissions) -> Option<(String, BTreeSet<String>)> {
+    (!permissions.attached.is_empty()).then(|| (name.to_owned(), permissions.attached))
+}
+
+/// The policies of all users, and those of all groups.
+fn attached_to_all(records: &Records, account: &str) -> [Attached; 2] {
+    let users = list_of_account::<User>(records, account);
+    let groups = list_of_account::<Group>(records, account);
+    [
+        users.filter_map(|(name, user)| with_policies(name, user.permissions)).collect(),
+        groups.filter_map(|(name, group)| with_policies(name, group.permissions)).collect(),
+    ]
+}
+
+/// The policies of these users and their groups, of these groups, and of the holders of these policies.
+async fn attached_to_chosen(
+    call: &Call<'_>,
+    records: &Arc<Records>,
+    users: &BTreeSet<&str>,
+    groups: &BTreeSet<&str>,
+    policies: &BTreeSet<&str>,
+) -> [Attached; 2] {
+    let account = call.account();
+    let account = account.as_str();
+    let mut user_names: BTreeSet<String> = users.iter().map(|name| (*name).to_owned()).collect();
+    let mut group_names: BTreeSet<String> = groups.iter().map(|name| (*name).to_owned()).collect();
+    if !policies.is_empty() {
+        let holders = call.access.callers.holders(records, account).await;
+        for found in policies.iter().filter_map(|policy| holders.of_policy(policy)) {
+            user_names.extend(found.users.iter().map(ToString::to_string));
+            group_names.extend(found.groups.iter().map(ToString::to_string));
+        }
+    }
+    let mut of_users = Attached::new();
+    for name in &user_names {
+        let Some(user) = get_of_account::<User>(records, account, name) else { continue };
+        if users.contains(name.as_str()) {
+            group_names.extend(user.groups);
+        }
+        of_users.extend(with_policies(name, user.permissions));
+        call.env.yield_if_needed().await;
+    }
+    let of_group =
+        |name: &String| with_policies(name, get_of_account::<Group>(records, account, name)?.permissions);
+    [of_users, group_names.iter().filter_map(of_group).collect()]
+}
+
 /// Who has which policies. Parameters choose users, groups and policies; without any all are shown.
-pub(super) fn entities(call: &Call<'_>) -> MinioResult {
+pub(super) async fn entities(call: &Call<'_>) -> MinioResult {
     for action in [Action::ListGroups, Action::ListUsers, Action::ListUserPolicies] {
         call.check_admin(action)?;
     }
@@ -194,17 +246,12 @@ pub(super) fn entities(call: &Call<'_>) -> MinioResult {
     let (users, groups, policies) = (chosen("user"), chosen("group"), chosen("policy"));
     let shows_all = users.is_empty() && groups.is_empty() && policies.is_empty();
     let (account, records) = (call.account(), call.access.callers.records());
-    let with_policies = |(name, permissions): (&str, Permissions)| {
-        (!permissions.attached.is_empty()).then(|| (name.to_owned(), permissions.attached))
+    let [all_users, all_groups] = match shows_all {
+        true => attached_to_all(&records, account.as_str()),
+        false => attached_to_chosen(call, &records, &users, &groups, &policies).await,
     };
-    let all_users = list_of_account::<User>(&records, account.as_str());
-    let all_users: BTreeMap<_, _> =
-        all_users.map(|(name, user)| (name, user.permissions)).filter_map(with_policies).collect();
-    let all_groups = list_of_account::<Group>(&records, account.as_str());
-    let all_groups: BTreeMap<_, _> =
-        all_groups.map(|(name, group)| (name, group.permissions)).filter_map(with_policies).collect();
 
-    let mappings = |kind: &str, all: &BTreeMap<String, BTreeSet<String>>, chosen: &BTreeSet<&str>| -> Value {
+    let mappings = |kind: &str, all: &Attached, chosen: &BTreeSet<&str>| -> Value {
         let shown = all.iter().filter(|(name, _)| shows_all || chosen.contains(name.as_str()));
         shown.map(|(name, policies)| json!({ kind: name, "policies": policies })).collect()
     };

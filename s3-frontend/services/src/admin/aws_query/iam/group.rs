@@ -3,7 +3,7 @@
 use super::page::Page;
 use super::{Iam, user};
 use crate::admin::aws_query::error::QueryResult;
-use buckets_identity::{Group, Holder, User, get_of_account, group_arn, list_of_account_from};
+use buckets_identity::{Group, Holder, User, get_of_account, group_arn, list_named, list_of_account_from};
 use buckets_s3_core::protocol::s3::xml::writer::XmlWriter;
 
 pub(super) async fn create(iam: &Iam<'_>, xml: &mut XmlWriter) -> QueryResult<()> {
@@ -18,8 +18,9 @@ pub(super) async fn get(iam: &Iam<'_>, xml: &mut XmlWriter) -> QueryResult<()> {
     let name = iam.required("GroupName")?;
     write(iam, xml, name, &iam.group(name)?);
     let page = Page::read(iam.parameters)?;
-    let users = list_of_account_from::<User>(&iam.records, iam.account, page.marker);
-    let members = page.choose(&iam.call.env, users, |user| user.groups.contains(name)).await;
+    let holders = iam.call.access.callers.holders(&iam.records, iam.account).await;
+    let users = list_named::<User>(&iam.records, iam.account, holders.of_group(name), page.marker);
+    let members = page.choose(&iam.call.env, users, |_| true).await;
     page.write(xml, "Users", members, |xml, name, user| user::write(iam, xml, name, &user));
     Ok(())
 }

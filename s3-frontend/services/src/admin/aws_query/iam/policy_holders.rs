@@ -3,10 +3,9 @@
 use super::Iam;
 use super::page::{ITEMS_MAX, ListsPage};
 use crate::admin::aws_query::error::QueryResult;
-use buckets_identity::{
-    Group, Permissions, Policy, Record, Role, User, list_of_account, list_of_account_from,
-};
+use buckets_identity::{Group, Permissions, Policy, PolicyHolders, Record, Role, User, list_named};
 use buckets_s3_core::protocol::s3::xml::writer::XmlWriter;
+use std::rc::Rc;
 
 /// How a policy is used: the values of `PolicyUsageFilter`.
 pub(super) const USAGES: [&str; 2] = ["PermissionsPolicy", "PermissionsBoundary"];
@@ -50,9 +49,12 @@ pub(super) async fn list(iam: &Iam<'_>, xml: &mut XmlWriter) -> QueryResult<()> 
         has_it && holder.path.starts_with(prefix)
     };
     let mut page = ListsPage::read(parameters, ITEMS_MAX)?;
-    write(iam, xml, &mut page, kind, &is_wanted, of_group).await;
-    write(iam, xml, &mut page, kind, &is_wanted, of_user).await;
-    write(iam, xml, &mut page, kind, &is_wanted, of_role).await;
+    let holders = iam.call.access.callers.holders(&iam.records, iam.account).await;
+    let nobody = PolicyHolders::default();
+    let PolicyHolders { groups, users, roles, .. } = holders.of_policy(policy).unwrap_or(&nobody);
+    write(iam, xml, &mut page, kind, groups, &is_wanted, of_group).await;
+    write(iam, xml, &mut page, kind, users, &is_wanted, of_user).await;
+    write(iam, xml, &mut page, kind, roles, &is_wanted, of_role).await;
     page.end(xml)
 }
 
@@ -61,19 +63,18 @@ async fn write<R: Record>(
     xml: &mut XmlWriter,
     page: &mut ListsPage<'_>,
     kind: Option<&str>,
+    names: &[Rc<str>],
     is_wanted: &dyn Fn(&PolicyHolder<'_>) -> bool,
     of: fn(&R) -> PolicyHolder<'_>,
 ) {
     let noun = R::NOUN;
     let (list, name_field, id_field) = (format!("Policy{noun}s"), format!("{noun}Name"), format!("{noun}Id"));
-    let is_kind_wanted = kind.is_none_or(|kind| kind == noun);
+    let names = if kind.is_none_or(|kind| kind == noun) { names } else { &[] };
     page.write(
         &iam.call.env,
         xml,
         &list,
-        |first| {
-            list_of_account_from::<R>(&iam.records, iam.account, first).take_while(move |_| is_kind_wanted)
-        },
+        |first| list_named::<R>(&iam.records, iam.account, names, first),
         |record| is_wanted(&of(record)),
         |xml, name, record| {
             xml.text(&name_field, name);
@@ -85,20 +86,14 @@ async fn write<R: Record>(
 
 /// Counts who has each built-in policy. Only the record of a policy can have these numbers, and built-in ones have none.
 pub(super) async fn count_builtin(iam: &Iam<'_>, policies: &mut [(String, Policy)]) {
-    if policies.iter().any(|(_, policy)| policy.id.is_empty()) {
-        count(iam, policies, of_group).await;
-        count(iam, policies, of_user).await;
-        count(iam, policies, of_role).await;
+    if policies.iter().all(|(_, policy)| !policy.id.is_empty()) {
+        return;
     }
-}
-
-async fn count<R: Record>(iam: &Iam<'_>, policies: &mut [(String, Policy)], of: fn(&R) -> PolicyHolder<'_>) {
-    for (_, record) in list_of_account::<R>(&iam.records, iam.account) {
-        let PolicyHolder { permissions, boundary, .. } = of(&record);
-        for (name, policy) in policies.iter_mut().filter(|(_, policy)| policy.id.is_empty()) {
-            policy.attachments += u32::from(permissions.attached.contains(name.as_str()));
-            policy.boundaries += u32::from(boundary == Some(name.as_str()));
+    let holders = iam.call.access.callers.holders(&iam.records, iam.account).await;
+    for (name, policy) in policies.iter_mut().filter(|(_, policy)| policy.id.is_empty()) {
+        if let Some(found) = holders.of_policy(name) {
+            policy.attachments = found.attachments;
+            policy.boundaries = found.boundaries;
         }
-        iam.call.env.yield_if_needed().await;
     }
 }

@@ -7,6 +7,8 @@
 //! - Returned blocks were verified by the core that read them, or reconstructed from such blocks.
 //! - While one window of stripes is sent, the next one is read; if few clients read, up to [`WINDOWS_AHEAD_MAX`], which may be those of
 //!   the next parts.
+//! - A read that began before a split goes on wherever the chunks are: they move with their key, but once they are garbage, they stay with
+//!   the partition that had the key then.
 
 use super::shared;
 use crate::api::{BodyBlock, ObjectError};
@@ -27,6 +29,7 @@ use buckets_stripe::{Codec, Piece, StripeLayout};
 use futures::channel::oneshot;
 use futures::stream::{FuturesUnordered, StreamExt};
 use futures::{FutureExt, select_biased};
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
@@ -306,6 +309,8 @@ pub(super) struct PartReader {
     /// Whether it reads through the caches, and together with others.
     is_shared: bool,
     client: ClientRead,
+    /// The partition that had the chunks when that of the key did not.
+    found_in: Cell<Option<u16>>,
 }
 
 impl PartReader {
@@ -327,6 +332,7 @@ impl PartReader {
             owner,
             is_shared: false,
             client: ClientRead::BACKGROUND,
+            found_in: Cell::new(None),
         })
     }
 
@@ -411,6 +417,35 @@ impl PartReader {
 
     /// Reads the blocks of `stripes` of the chunks `wanted`.
     pub(super) async fn read_chunks(
+        &self,
+        stripes: Range<u32>,
+        wanted: &BTreeSet<u8>,
+    ) -> Result<Window, ObjectError> {
+        match self.read_in_partition(stripes.clone(), wanted).await {
+            Err(error) if self.has_key_moved() => {
+                Box::pin(self.read_in_lineage(stripes, wanted)).await.ok_or(error)
+            }
+            read => read,
+        }
+    }
+
+    /// Tries each partition that has had the key since the part's record was read, and remembers the one that has the chunks.
+    async fn read_in_lineage(&self, stripes: Range<u32>, wanted: &BTreeSet<u8>) -> Option<Window> {
+        let (topology, first) = (self.core.map.topology(), self.part.placement.partition);
+        let present = self.partition_of_key();
+        for partition in topology.lineage(present).take_while(|partition| *partition >= first) {
+            // Without an owner, it reports no missing chunks.
+            let mut reader = PartReader::new(&self.core, &self.part, None).ok()?;
+            reader.part.placement.partition = partition;
+            if let Ok(window) = reader.read_in_partition(stripes.clone(), wanted).await {
+                self.found_in.set((partition != present).then_some(partition));
+                return Some(window);
+            }
+        }
+        None
+    }
+
+    async fn read_in_partition(
         &self,
         stripes: Range<u32>,
         wanted: &BTreeSet<u8>,
@@ -636,7 +671,7 @@ impl PartReader {
 
     /// Counts a failed read, has a bad chunk repaired, and logs what is new.
     fn report_failure(&self, number: u8, stripes: &Range<u32>, refusal: &Refusal) {
-        if *refusal == Refusal::ChunkMissing && self.may_be_missing(number) {
+        if *refusal == Refusal::ChunkMissing && (self.may_be_missing(number) || self.has_key_moved()) {
             return;
         }
         match refusal {
@@ -690,8 +725,18 @@ impl PartReader {
         })
     }
 
-    /// The partition that has the part now. It may have split since the read began, and the halves may have moved apart.
+    /// The partition whose disks are read.
     fn partition(&self) -> u16 {
+        self.found_in.get().unwrap_or_else(|| self.partition_of_key())
+    }
+
+    /// Whether a split has given the key to another partition since the part's record was read.
+    fn has_key_moved(&self) -> bool {
+        self.partition_of_key() != self.part.placement.partition
+    }
+
+    /// The partition that has the key now. It may have split since the read began, and the halves may have moved apart.
+    fn partition_of_key(&self) -> u16 {
         match &self.owner {
             Some(owner) if self.core.map.has_split() => self.core.map.partition_for(owner.bucket, &owner.key),
             _ => self.part.placement.partition,

@@ -60,6 +60,31 @@ pub(super) async fn ask_borrowers(core: &Rc<Core>, group: GroupId) -> Result<(),
     Ok(())
 }
 
+/// Whether the record of a borrower has a loan, or its garbage, which may still be read. Garbage does not follow its key in a split.
+async fn is_borrowed(core: &Rc<Core>, owner: ChunkOwner, id: ObjectId) -> Result<bool, Refusal> {
+    let ask = async |group| {
+        let question = partition_op::AbandonIfUnreferenced { owner: owner.clone(), object: id };
+        let answer = core.env.timeout(times::QUESTION_TIMEOUT, core.ask_group(group, question)).await;
+        Ok::<_, Refusal>(answer.ok_or(Refusal::Unknown)?? == PartUse::Referenced)
+    };
+    if ask(core.map.group_for(owner.bucket, &owner.key)).await? {
+        return Ok(true);
+    }
+    let topology = core.map.topology();
+    let present = topology.partition_of(owner.bucket, owner.key.as_bytes());
+    for former in present.into_iter().flat_map(|present| topology.lineage(present).skip(1)) {
+        let group = topology.group_of(former);
+        if ask(group).await? {
+            return Ok(true);
+        }
+        // The question has followed the key instead.
+        if core.map.has_left(group) {
+            return Err(Refusal::Split);
+        }
+    }
+    Ok(false)
+}
+
 /// Ends a loan unless its borrower has it.
 pub(in crate::partition) async fn end_if_unused(
     core: &Rc<Core>,
@@ -72,11 +97,7 @@ pub(in crate::partition) async fn end_if_unused(
     let row = rows::loan(bucket, key, lender.version, id);
     let Some(loan) = read_record(core, &lead.view, group, &row, Loan::decode).await? else { return Ok(()) };
     let is_used = match loan.borrower {
-        Some(owner) => {
-            let question = partition_op::AbandonIfUnreferenced { owner, object: id };
-            let answer = core.env.timeout(times::QUESTION_TIMEOUT, borrowing::ask(core, question)).await;
-            answer.ok_or(Refusal::Unknown)?? == PartUse::Referenced
-        }
+        Some(owner) => is_borrowed(core, owner, id).await?,
         // Both rows were written in one batch.
         None => {
             read_row(core, &lead.view, group, &rows::preserved(bucket, key, Loan::epoch_of_snapshots(id)))

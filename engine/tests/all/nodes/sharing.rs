@@ -367,6 +367,33 @@ fn a_slow_reader_keeps_the_parts_that_deduplication_replaces() {
     });
 }
 
+/// The lender asks for its new loans after a split has parted the garbage of the copies from their keys.
+#[test]
+fn a_slow_reader_of_a_deleted_copy_keeps_its_loan_after_a_split() {
+    run(0, async |_, nodes, env| {
+        let (store, mut streams) = (with_bucket(nodes, &env).await, Vec::new());
+        for number in 0..6 {
+            let [source, key] = ["source", "copy"].map(|name| format!("{name}{number}"));
+            put(&store, BUCKET, &source, LARGE).await;
+            copy(&store, (BUCKET, &source), (BUCKET, &key)).await.unwrap();
+            streams.push(store.open(BUCKET, &key, None).await.unwrap().read(0..LARGE.len));
+            delete(&store, BUCKET, &source).await;
+            delete(&store, BUCKET, &key).await;
+        }
+        store.change_topology(Change::SplitPartitions { partitions: 3 }).await.unwrap();
+        env.sleep(Duration::from_secs(120)).await;
+        assert_eq!(store.topology().splits.done, 3);
+        for mut stream in streams {
+            let mut bytes = Vec::new();
+            while let Some(block) = stream.next().await.unwrap() {
+                bytes.extend_from_slice(&block);
+            }
+            assert!(bytes == LARGE.bytes());
+        }
+        wait_until(&env, "all chunks are removed", async || stored_part_ids(&store).await.is_empty()).await;
+    });
+}
+
 #[test]
 fn nothing_is_shared_before_the_format_level_is_raised() {
     run_fixed(0, three_nodes(), async |_, nodes, env| {

@@ -2,14 +2,16 @@
 
 use super::{check_all, check_records, one_node, put_all, small_nodes, split};
 use crate::model::nodes::{Nodes, Plan};
-use crate::model::{BUCKET, Content, put};
+use crate::model::{BUCKET, Content, customer_key, put};
 use crate::nodes::grow::{key, start_load_with};
 use crate::nodes::{
     list_keys, pages_of, run, run_fixed, run_partition, wait_until, wait_until_complete, with_bucket,
 };
 use buckets_engine::api::WriteCondition;
+use buckets_engine::object::get::ObjectReader;
 use buckets_engine::object::store::Store;
 use buckets_env::Env;
+use buckets_env::sim::sweep;
 use buckets_ring::coding::Coding;
 use buckets_ring::plan::Change;
 use buckets_ring::topology::{LEVEL_OF_SPLITS, Splits};
@@ -63,6 +65,53 @@ fn one_partition_grows_to_three_sets() {
             }
             grow(nodes, &env, &store, Change::AddSet { disks }).await;
         }
+    });
+}
+
+/// The garbage of an object stays with the partition that had its key, while the halves of that partition move apart. Leaders change, too.
+#[test]
+fn downloads_of_replaced_objects_go_on_while_a_set_is_added() {
+    const DOWNLOADS: usize = 24;
+    let old = |number: usize| Content { seed: 2 + 6 * number as u64, len: 60_000 };
+    sweep(0..3, |seed| {
+        run_partition(seed, small_nodes(), async |simulation, nodes, env| {
+            let (store, reader) = (with_bucket(nodes, &env).await, nodes.store(&env, 1, 0).await);
+            let (mut random, mut streams) = (simulation.rng(), Vec::new());
+            for number in 0..DOWNLOADS {
+                put(&store, &key(number), old(number), WriteCondition::Always).await.unwrap();
+                let opened = reader.open(BUCKET, &key(number), None).await.unwrap();
+                let opened = customer_key(old(number)).into_iter().fold(opened, ObjectReader::unlocked_by);
+                streams.push(opened.read(0..old(number).len));
+            }
+            // Few, so that some halves have no garbage, which would keep their former disks from being emptied.
+            let early = random.below(DOWNLOADS as u64) as usize;
+            for number in [early, (early + 1) % DOWNLOADS, (early + 2) % DOWNLOADS] {
+                put_empty(&store, number).await;
+            }
+            let mut disks = Vec::new();
+            for node in 0..3 {
+                disks.extend(nodes.format_added(node, &["/d2"]).await);
+            }
+            store.change_topology(Change::AddSet { disks }).await.unwrap();
+            for _ in 0..4 {
+                env.sleep(Duration::from_millis(random.below(3000))).await;
+                put_empty(&store, random.below(DOWNLOADS as u64) as usize).await;
+            }
+            nodes.kill(2);
+            env.sleep(Duration::from_millis(random.below(5000))).await;
+            nodes.start(2);
+            env.sleep(Duration::from_secs(60)).await;
+            assert!(store.topology().splits.done > 0);
+            for (number, mut stream) in streams.into_iter().enumerate() {
+                let mut bytes = Vec::new();
+                while let Some(block) = stream.next().await.unwrap() {
+                    bytes.extend_from_slice(&block);
+                }
+                assert!(bytes == old(number).bytes(), "{number}");
+            }
+            wait_until_complete(&env, nodes).await;
+            check_records(&store).await;
+        });
     });
 }
 

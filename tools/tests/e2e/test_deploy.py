@@ -91,7 +91,11 @@ def test_the_health_of_each_disk_is_written_to_a_file(tmp_path):
     environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "RUNTIME_DIRECTORY": str(written)}
     subprocess.run(shlex.split(command.replace("$$", "$")), env=environment, check=True)
     files = {path.name: path.read_text() for path in written.iterdir()}
-    assert files == {f"{disk}.json": f"--json --health --attributes /dev/{disk}\n" for disk in disks}
+    assert files == {f"{disk}.json": f"--json --nocheck standby,3 --health --attributes /dev/{disk}\n" for disk in disks}
+    # Disks that sleep keep their last answers.
+    smartctl.write_text("#!/bin/sh\necho asleep\nexit 3\n")
+    subprocess.run(shlex.split(command.replace("$$", "$")), env=environment, check=True)
+    assert {path.name: path.read_text() for path in written.iterdir()} == files
 
 
 def settings_of(unit):
@@ -200,7 +204,9 @@ def test_a_drain_of_zero_seconds_has_a_time_limit():
 def test_the_ansible_role_has_no_faults_that_its_linter_finds(tmp_path):
     shutil.copytree(DEPLOY / "ansible", tmp_path / "ansible")
     environment = clean_environment() | {"HOME": str(tmp_path)}
-    done = subprocess.run([program("ansible-lint"), "--offline", "--nocolor"], cwd=tmp_path / "ansible", env=environment, capture_output=True, text=True)
+    done = subprocess.run(
+        [program("ansible-lint"), "--offline", "--nocolor"], cwd=tmp_path / "ansible", env=environment, capture_output=True, text=True
+    )
     assert done.returncode == 0, done.stdout + done.stderr
 
 

@@ -210,6 +210,8 @@ pub(crate) const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(3);
 pub(crate) const DISK_LATE_AFTER: Duration = Duration::from_secs(1);
 /// The start and the end of a core do not wait for a disk that has not answered for this long.
 pub(crate) const DISK_UNRESPONSIVE_AFTER: Duration = Duration::from_secs(10);
+/// The only node lets its disks sleep if they were not needed for this long.
+pub(crate) const DISKS_REST_AFTER: Duration = Duration::from_secs(60);
 /// A disk that has not answered for this long is out of service.
 pub(crate) const DISK_HANGING_AFTER: Duration = Duration::from_secs(60);
 /// A disk that cannot read an index, or a table of it, for so long has lost it: a controller that is being reset takes less.

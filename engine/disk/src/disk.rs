@@ -14,10 +14,11 @@ use crate::replica::on_disk::{IndexPlace, Replica, ReplicaPlace};
 use crate::replica::state::ReplicaState;
 use crate::replica::store::ReplicaStore;
 use crate::replica::{group_key, index_identity};
+use crate::superblock::SUPERBLOCK_FILE;
 use crate::wal::Wal;
 use crate::{background_flush, use_count};
 use buckets_env::stalls::Durations;
-use buckets_env::{Env, is_out_of_space};
+use buckets_env::{Env, OpenMode, is_out_of_space};
 use buckets_index::{Index, IndexCounters, IndexError};
 use buckets_ring::format::FormatJson;
 use buckets_ring::id::{DeploymentId, DiskUuid, GroupId};
@@ -67,6 +68,15 @@ impl Disk {
         let Err(displaced) = in_place else { return own };
         let found = identity::read(&core.unpinned_env, &core.path, Some(&core.identity)).await?;
         if found.format.disk == core.uuid { Err(displaced) } else { Ok(found.format) }
+    }
+
+    /// Whether the disk's paths still lead to its directories, and its superblock can be opened. The kernel knows that without the device, so
+    /// this wakes no disk that sleeps.
+    pub async fn is_in_place(&self) -> bool {
+        let core = &self.core;
+        let superblock = identity::system_dir(&core.path).join(SUPERBLOCK_FILE);
+        self.directories().check_in_place(&core.unpinned_env).await.is_ok()
+            && core.env.open(&superblock, OpenMode::Existing).await.is_ok()
     }
 
     /// Which directories it consists of, for [`Disk::open_again`].

@@ -100,6 +100,7 @@ impl Core {
         batch: WriteBatch,
         sums: impl IntoIterator<Item = SumChange>,
     ) -> Result<Position, Refusal> {
+        self.note_disk_use();
         let start = self.env.now();
         let proposed = self.host.propose_with_sums(group, term, &batch, sums).await;
         if let Ok(entry) = proposed {

@@ -44,6 +44,7 @@ pub(crate) mod remotes;
 pub(crate) mod repair_queue;
 mod replicas;
 mod requests;
+mod rest;
 pub(crate) mod root_view;
 pub(crate) mod routing;
 pub(crate) mod rules;

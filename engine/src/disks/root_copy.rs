@@ -43,7 +43,9 @@ pub(crate) fn keep_current(core: &Rc<Core>, index: DiskIndex, disk: Disk) {
             return Next::After(pause);
         }
         let (version, read_at) = match stored {
-            Some((version, read_at)) if now.since(read_at) < times::ROOT_COPY_CHECK_INTERVAL => {
+            Some((version, read_at))
+                if now.since(read_at) < times::ROOT_COPY_CHECK_INTERVAL || core.do_disks_rest() =>
+            {
                 (version, read_at)
             }
             _ => (read(&disk).await.version, now),

@@ -7,6 +7,7 @@
 //!   the space that is added while it has time left.
 //! - Clients come first: a scrub has one read in flight for each disk, within the disk's budget, and pauses for longer than its reads
 //!   take. The pauses are shorter the further it is behind its schedule.
+//! - While the disks rest, a scrub reads ahead of its schedule in a few stretches, so that they can sleep in between.
 //! - Damage is repaired as if a reader had met it: the partition of a damaged chunk rebuilds it from others; a replica
 //!   with a damaged table fetches its rows from another voter; what a damaged part of the log has is in memory, too, and
 //!   is stored elsewhere. Small files whose content is in memory are written again instead of being verified.
@@ -48,6 +49,8 @@ use std::time::Duration;
 const READ_RETRIES_MAX: u32 = 4;
 /// A scrub has the largest backlog when it is late by one part in so many of the time for a pass.
 const LATE_DIVISOR: u32 = 50;
+/// The number of stretches of a pass over disks that rest: one a day by default.
+const STRETCHES: u64 = 14;
 /// Maximum number of bytes that are read at once.
 const READ_BYTES_MAX: u32 = 1 << 20;
 
@@ -139,6 +142,8 @@ struct Pass<'a> {
     chunks: ChunkScrub,
     /// When the next read may begin.
     next_read: Instant,
+    /// Until so much is [`DiskScrub::done`], it does not wait for its schedule.
+    stretch_end: u64,
     stored_at: Instant,
     /// The end of the log when the share was last computed.
     logged: Cell<Lsn>,
@@ -170,6 +175,7 @@ impl Pass<'_> {
             schedule: scrub.schedule(&core.options.scrub, now, core.env.unix_millis()),
             chunks,
             next_read: now,
+            stretch_end: 0,
             stored_at: now,
             logged: Cell::new(disk.wal().last_lsn()),
         }
@@ -230,7 +236,16 @@ impl Pass<'_> {
             if now < self.schedule.due(END) && self.scrub.done() < END {
                 measure_space(self.core, self.disk, self.scrub);
             }
-            let pause = self.schedule.due(self.scrub.done()).max(self.next_read).since(now);
+            let done = self.scrub.done();
+            let until_due = self.schedule.due(done).since(now);
+            if !self.core.do_disks_rest() {
+                self.stretch_end = 0;
+            } else if done >= self.stretch_end && until_due < times::SCRUB_PAUSE_MIN {
+                self.stretch_end = done.saturating_add(END / STRETCHES + 1);
+            }
+            let until_next_read = self.next_read.since(now);
+            let pause =
+                if done < self.stretch_end { until_next_read } else { until_due.max(until_next_read) };
             match self.scrub.has_room() {
                 true if pause < times::SCRUB_PAUSE_MIN => return true,
                 true => env.sleep(pause.min(times::POLL)).await,

@@ -442,18 +442,20 @@ fn not_responding(time: Duration) -> String {
     format!("it has not responded for {} s", time.as_secs())
 }
 
-/// Why an open disk is not there any more; `None` if it is.
+/// Why an open disk is not there any more; `None` if it is. A disk that rests is read only if its files are not in place.
 async fn why_gone(core: &Rc<Core>, index: DiskIndex, disk: &Disk) -> Option<String> {
-    let mut check = pin!(disk.check_identity());
+    let mut check = pin!(async {
+        if core.do_disks_rest() && disk.is_in_place().await {
+            return None;
+        }
+        wrong_disk(disk.check_identity().await.as_deref(), core.map.disk(index).uuid)
+    });
     let mut found = core.env.timeout(times::DISK_LATE_AFTER, check.as_mut()).await;
     if found.is_none() {
         compare_with_voters(core, index);
         found = core.env.timeout(times::DISK_HANGING_AFTER - times::DISK_LATE_AFTER, check).await;
     }
-    match found {
-        Some(found) => wrong_disk(found.as_deref(), core.map.disk(index).uuid),
-        None => Some(not_responding(times::DISK_HANGING_AFTER)),
-    }
+    found.unwrap_or_else(|| Some(not_responding(times::DISK_HANGING_AFTER)))
 }
 
 /// Writes an empty entry in each group that is led by this disk. A leader transfers leadership if its disk is slower than those of

@@ -61,6 +61,8 @@ pub struct MappedNode {
     silent_since: AtomicU64,
     /// Until when it counts as in use, in nanoseconds of the clock.
     in_use_until: AtomicU64,
+    /// Of this node: see [`crate::core::Core::note_disk_use`].
+    pub(crate) disks_used_at_seconds: AtomicU64,
     watched: AtomicBool,
     draining: AtomicBool,
     ending: AtomicBool,
@@ -93,6 +95,7 @@ impl MappedNode {
             found_at: AtomicU64::new(0),
             silent_since: AtomicU64::new(0),
             in_use_until: AtomicU64::new(0),
+            disks_used_at_seconds: AtomicU64::new(0),
             watched: AtomicBool::new(true),
             draining: AtomicBool::new(false),
             ending: AtomicBool::new(false),

@@ -338,6 +338,7 @@ impl Store {
     /// Prepares a stop that does not disturb other nodes: hands over the leaderships of this core. Core 0 also waits for
     /// the requests of other nodes, on all cores. Takes at most a few seconds.
     pub async fn retire(&self) {
+        Box::pin(partition::store_lock_clocks(&self.core)).await;
         match self.core.number {
             0 => other_nodes::retire_all_cores(&self.core).await,
             _ => self.core.hand_over(times::HAND_OVER_TIMEOUT).await,

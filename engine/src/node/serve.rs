@@ -19,13 +19,18 @@ use std::sync::Arc;
 /// See [`crate::core::Serve`].
 pub(crate) fn boxed(core: &Rc<Core>, request: Request) -> LocalBoxFuture<'_, Answer> {
     // Clients need these. Others, such as the removal of chunks, follow from background work.
-    match &request {
-        Request::Partition { op, .. } if op.is_of_client() => core.current.note_client_work(),
-        Request::List { .. } | Request::ChunkReadShared { .. } => core.current.note_client_work(),
-        Request::Partition { .. } | Request::ChunkAppend { .. } | Request::ChunkRead { .. } => {
-            core.current.note_work();
-        }
-        _ => {}
+    let is_of_client = match &request {
+        Request::Partition { op, .. } => op.is_of_client(),
+        other => matches!(other, Request::List { .. } | Request::ChunkReadShared { .. }),
+    };
+    let is_for_chunk = matches!(request, Request::ChunkAppend { .. } | Request::ChunkRead { .. });
+    if is_of_client {
+        core.current.note_client_work();
+    } else if is_for_chunk || matches!(request, Request::Partition { .. }) {
+        core.current.note_work();
+    }
+    if is_of_client || is_for_chunk {
+        core.note_disk_use();
     }
     // Separate, because reads of objects are frequent, and the futures of other requests are larger.
     match request {

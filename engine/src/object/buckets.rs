@@ -8,7 +8,7 @@ use crate::api::{
 use crate::in_place::pin_in_place;
 use crate::net::message::{Refusal, RootOp, TypedRequest, root_op};
 use crate::records::format_level;
-use crate::records::lifecycle_rules::{Lifecycle, Subject};
+use crate::records::lifecycle_rules::{Calendar, Lifecycle, Subject};
 use crate::records::remote::DEFAULT_ENCRYPTION_RECORD;
 use crate::records::root_state::records::BucketRecord;
 use buckets_index::VALUE_BYTES_MAX;
@@ -251,8 +251,10 @@ impl Store {
         modified_unix_ms: u64,
     ) -> Option<(u64, String)> {
         let rules = self.rules_with_timeout(bucket).await?;
-        let (at, rule) =
-            rules.expires(&Subject { key, size, tagging, modified_unix_ms }, self.core.options.day_ms)?;
+        let (at, rule) = rules.expires(
+            &Subject { key, size, tagging, modified_unix_ms },
+            Calendar::of(self.core.options.day_ms),
+        )?;
         Some((at, rule.id.clone()))
     }
 
@@ -264,7 +266,8 @@ impl Store {
         upload: UploadId,
     ) -> Option<(u64, String)> {
         let rules = self.rules_with_timeout(bucket).await?;
-        let (at, rule) = rules.upload_expires(key, upload.unix_ms(), self.core.options.day_ms)?;
+        let (at, rule) =
+            rules.upload_expires(key, upload.unix_ms(), Calendar::of(self.core.options.day_ms))?;
         Some((at, rule.id.clone()))
     }
 

@@ -13,6 +13,7 @@ pub mod get;
 mod invariants;
 mod links;
 pub(crate) mod list;
+mod lock_clock_lag;
 mod lost_partitions;
 mod metadata;
 mod migration;

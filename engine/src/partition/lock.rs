@@ -4,31 +4,47 @@
 //! - Versions are permanently removed in one place (`transition/decide.rs`: `remove`), which checks their lock here. A
 //!   bucket with object lock is always versioned, so no write replaces a version.
 //! - A retention ends only when the wall clock has reached its end, too: the lock clock may have started with a wrong time.
+//! - The lock clock has to reach an explicit date. A default retention also ends when its duration has passed in running time. For that, its
+//!   lag is stored beside its version, and counts only for that date and in this partition.
 
-use super::lock_clock::{is_wall_clock_right, now_unix_ms, put_clock};
+use super::lock_clock::{Times, is_wall_clock_right, put_clock};
 use super::proposal::Proposal;
+use super::scan::read_row;
+use super::version::KeyTransaction;
 use crate::api::{BucketSettings, ObjectError, ObjectLock, Retention, RetentionMode};
-use crate::core::Core;
-use crate::core::groups::Lead;
 use crate::net::message::Refusal;
-use crate::records::manifest::Manifest;
-use buckets_ring::id::GroupId;
-use std::rc::Rc;
+use crate::records::format_level::LEVEL_OF_LAGS;
+use crate::records::manifest::{Manifest, decode_numbers, encode_numbers};
+use crate::records::rows;
 
 /// Clients whose clocks differ by more are refused, in milliseconds.
 const SKEW_MS: u64 = 15 * 60_000;
 
-/// The lock clock at the end of a retention, if it is at `now_unix_ms` now.
-pub(super) fn ends_at(core: &Core, retention: &Retention, now_unix_ms: u64) -> u64 {
-    let ahead_ms = now_unix_ms.saturating_sub(core.wall_unix_ms());
-    retention.until_unix_ms.saturating_add(ahead_ms)
+/// The lag at the start of the default retention of a version, in milliseconds; 0 for an explicit date.
+pub(super) async fn retention_lag_ms(key: &KeyTransaction<'_>, version: &Manifest) -> Result<u64, Refusal> {
+    let Some(retention) = version.lock.retention else { return Ok(0) };
+    let row = rows::retention_lag(key.bucket, key.key.as_bytes(), version.object);
+    let record = read_row(key.core, &key.lead.view, key.group, &row).await?;
+    Ok(match record.map(|record| decode_numbers("lag of a retention", &record)) {
+        Some(Ok([until_unix_ms, lag_ms])) if until_unix_ms == retention.until_unix_ms => lag_ms,
+        _ => 0,
+    })
+}
+
+/// The time that is compared with the end of a version's retention, in Unix milliseconds.
+pub(super) async fn retention_now(key: &KeyTransaction<'_>, version: &Manifest) -> Result<u64, Refusal> {
+    let times = Times::read(key.core, key.lead, key.group).await?;
+    let now = times.for_retention(0);
+    let may_depend_on_lag = version
+        .lock
+        .retention
+        .is_some_and(|retention| (now + 1..=times.wall).contains(&retention.until_unix_ms));
+    Ok(if may_depend_on_lag { times.for_retention(retention_lag_ms(key, version).await?) } else { now })
 }
 
 /// Applies the bucket's default lock to a new version. Refuses locks in a bucket without object lock.
 pub(super) async fn lock_new(
-    core: &Rc<Core>,
-    lead: &Lead,
-    group: GroupId,
+    key: &KeyTransaction<'_>,
     settings: &BucketSettings,
     manifest: &mut Manifest,
     proposal: &mut Proposal,
@@ -40,7 +56,8 @@ pub(super) async fn lock_new(
     if manifest.lock == ObjectLock::default() && lock.default.is_none() {
         return Ok(());
     }
-    let now = put_clock(&mut proposal.batch, core, lead, group).await?;
+    let core = key.core;
+    let now = put_clock(&mut proposal.batch, core, key.lead, key.group).await?;
     if manifest.lock.retention.is_none()
         && let Some(default) = &lock.default
     {
@@ -52,25 +69,25 @@ pub(super) async fn lock_new(
         };
         let until_unix_ms = begins.saturating_add(default.period.millis());
         manifest.lock.retention = Some(Retention { mode: default.mode, until_unix_ms });
+        let lag_ms = Times::read(core, key.lead, key.group).await?.lag_ms(core, begins);
+        if lag_ms > 0 && core.map.topology().level >= LEVEL_OF_LAGS {
+            let row = rows::retention_lag(key.bucket, key.key.as_bytes(), manifest.object);
+            proposal.batch.put(row, encode_numbers([until_unix_ms, lag_ms]));
+        }
     }
     Ok(())
 }
 
 /// Fails if the version is locked.
 pub(super) async fn check_removable(
-    core: &Rc<Core>,
-    lead: &Lead,
-    group: GroupId,
-    lock: &ObjectLock,
+    key: &KeyTransaction<'_>,
+    version: &Manifest,
     bypasses_governance: bool,
 ) -> Result<(), Refusal> {
-    let is_held = lock.legal_hold == Some(true);
-    let is_retained = match &lock.retention {
+    let is_held = version.lock.legal_hold == Some(true);
+    let is_retained = match &version.lock.retention {
         Some(Retention { mode: RetentionMode::Governance, .. }) if bypasses_governance => false,
-        Some(retention) => {
-            let now = now_unix_ms(core, lead, group).await?;
-            now < ends_at(core, retention, now)
-        }
+        Some(retention) => Box::pin(retention_now(key, version)).await? < retention.until_unix_ms,
         None => false,
     };
     if is_held || is_retained { Err(ObjectError::Locked.into()) } else { Ok(()) }

@@ -6,6 +6,10 @@
 //! - It goes back only if it started during a jump of the wall clock, and the same leader sees that jump undone. Otherwise a clock that
 //!   started ahead of the real time stays ahead, and objects expire later.
 //! - Objects expire only when both this clock and the wall clock say so: either may be ahead.
+//! - Downtime looks like a wall clock that jumped ahead, so this clock has to reach every date. Only a duration may end before that, once the
+//!   partition has been led for that long. The *running time* measures this: it is the clock without its gains. A write stores its *lag*, by
+//!   which the running time was behind its date. See [`super::write_lags`] and [`super::lock`].
+//! - The stored clock may be behind the one in memory, which only makes locks last longer.
 
 use super::scan::read_record;
 use crate::api::ObjectError;
@@ -13,21 +17,30 @@ use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::lock_clocks::LockClock;
 use crate::net::message::Refusal;
-use crate::records::manifest::{decode_number, encode_number};
+use crate::records::format_level::LEVEL_OF_LAGS;
+use crate::records::manifest::{decode_numbers, encode_numbers};
 use crate::records::rows;
+use crate::times;
 use buckets_index::WriteBatch;
 use buckets_ring::id::GroupId;
+use futures::future::join_all;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// How often per day the clock is stored; a new leader continues from the stored value.
 const STORED_PER_DAY: u64 = 288;
 
+/// The name of that work where it fails.
+const STORE: &str = "store the clock of object locks";
+
 /// A clock that is behind gains one part in this many of the time that passes.
 const GAINS_ONE_IN: u64 = 8;
 
 /// After this many days without a jump, the wall clock counts as right.
 const STEADY_DAYS: u32 = 7;
+
+/// A lag of less than this part of a day is ignored. Clocks differ, and each restart loses some minutes.
+const LAG_MIN_DIVISOR: u64 = 24;
 
 /// A larger change between two readings of the wall clock is a jump, in milliseconds.
 const JUMP_MS: u64 = 60_000;
@@ -43,7 +56,7 @@ async fn read(core: &Core, lead: &Lead, group: GroupId) -> Result<Option<LockClo
         if known.began_in_jump && is_wall_clock_as_usual(core) {
             let now = core.env.now();
             let unix_ms = known.unix_ms_at(now).min(core.wall_unix_ms());
-            known = LockClock { term: lead.term, unix_ms, since: now, began_in_jump: false };
+            known = LockClock { unix_ms, since: now, began_in_jump: false, ..known };
             core.partitions.lock_clocks.clocks.borrow_mut().insert(group, known);
         }
         return Ok(Some(known));
@@ -52,55 +65,139 @@ async fn read(core: &Core, lead: &Lead, group: GroupId) -> Result<Option<LockClo
     if core.partitions.lock_clocks.absent.borrow().get(&group) == Some(&lead.term) {
         return Ok(None);
     }
-    let decode = |row: &[u8]| decode_number("lock clock", row);
+    let decode = |row: &[u8]| decode_numbers("lock clock", row);
     let written = read_record(core, &lead.view, group, &rows::lock_clock(), decode).await?;
-    let Some(unix_ms) = written else {
+    let Some([unix_ms, gained_ms, confirmed_lag_ms]) = written else {
         core.partitions.lock_clocks.absent.borrow_mut().insert(group, lead.term);
         return Ok(None);
     };
-    let clock = LockClock { term: lead.term, unix_ms, since: core.env.now(), began_in_jump: false };
+    let clock = LockClock {
+        term: lead.term,
+        unix_ms,
+        since: core.env.now(),
+        began_in_jump: false,
+        gained_ms,
+        confirmed_lag_ms,
+    };
     core.partitions.lock_clocks.clocks.borrow_mut().insert(group, clock);
     Ok(Some(clock))
 }
 
-/// The partition's lock clock, in Unix milliseconds. It starts with the wall clock when first needed.
-pub(super) async fn now_unix_ms(core: &Core, lead: &Lead, group: GroupId) -> Result<u64, Refusal> {
-    let clock = read(core, lead, group).await?;
-    Ok(clock.map_or_else(|| core.wall_unix_ms(), |clock| clock.unix_ms_at(core.env.now())))
+/// Whether the partition has ever needed its lock clock.
+pub(super) async fn is_started(core: &Core, lead: &Lead, group: GroupId) -> Result<bool, Refusal> {
+    Ok(read(core, lead, group).await?.is_some())
 }
 
-/// The least modification time of new versions: the time of the lock clock, or 0 if it was never needed.
+/// The least modification time of new versions: the time of the lock clock with its confirmed lag, or 0 if it was never needed.
 pub(super) async fn least_unix_ms(core: &Core, lead: &Lead, group: GroupId) -> Result<u64, Refusal> {
     let clock = read(core, lead, group).await?;
-    Ok(clock.map_or(0, |clock| clock.unix_ms_at(core.env.now())))
+    Ok(clock.map_or(0, |clock| clock.confirmed_unix_ms_at(core.env.now())))
 }
 
-/// The time for expirations: the earlier of both clocks, or the wall clock if it is known to be right. After a long
-/// pause the lock clock is behind for months.
+/// See [`Times::expiry`].
 pub(super) async fn expiry_unix_ms(core: &Core, lead: &Lead, group: GroupId) -> Result<u64, Refusal> {
-    let wall = core.wall_unix_ms();
     match is_wall_clock_right(core) {
-        true => Ok(wall),
-        false => Ok(now_unix_ms(core, lead, group).await?.min(wall)),
+        true => Ok(core.wall_unix_ms()),
+        false => Ok(Times::read(core, lead, group).await?.expiry),
     }
+}
+
+/// The clocks of a partition at one moment, in Unix milliseconds. A lock clock that was never needed shows the wall clock.
+#[derive(Clone, Copy)]
+pub(super) struct Times {
+    pub(super) wall: u64,
+    lock: u64,
+    running: u64,
+    /// The time for expirations: the earlier of both clocks, or the wall clock if it is known to be right. After a long pause the lock
+    /// clock is behind for months. What the wall clock has confirmed of that also counts after a restart.
+    pub(super) expiry: u64,
+}
+
+impl Times {
+    pub(super) async fn read(core: &Core, lead: &Lead, group: GroupId) -> Result<Times, Refusal> {
+        let clock = read(core, lead, group).await?;
+        let (now, wall) = (core.env.now(), core.wall_unix_ms());
+        let Some(clock) = clock else { return Ok(Times { wall, lock: wall, running: wall, expiry: wall }) };
+        let expiry = if is_wall_clock_right(core) { wall } else { clock.confirmed_unix_ms_at(now).min(wall) };
+        Ok(Times { wall, lock: clock.unix_ms_at(now), running: clock.running_ms_at(now), expiry })
+    }
+
+    /// These times, if nothing that is due after `unix_ms` may expire.
+    pub(super) fn until(self, unix_ms: u64) -> Times {
+        Times { wall: self.wall.min(unix_ms), expiry: self.expiry.min(unix_ms), ..self }
+    }
+
+    /// The lag of a write with this date, in milliseconds; 0 if the lock clock is hardly behind it.
+    pub(super) fn lag_ms(self, core: &Core, written_unix_ms: u64) -> u64 {
+        match behind_ms(core, self.lock, written_unix_ms) {
+            0 => 0,
+            _ => written_unix_ms.saturating_sub(self.running),
+        }
+    }
+
+    /// The time that is compared with the end of a retention. `lag_ms` is that of its start, or 0 for an explicit date.
+    pub(super) fn for_retention(self, lag_ms: u64) -> u64 {
+        self.running.saturating_add(lag_ms).max(self.lock).min(self.wall)
+    }
+
+    /// How long before its date a duration ends by [`Times::expiry`], if it began with this lag. In milliseconds.
+    pub(super) fn credit_ms(self, lag_ms: u64) -> u64 {
+        self.for_retention(lag_ms).saturating_sub(self.expiry)
+    }
+}
+
+/// How far a lock clock is behind a time, in milliseconds; 0 if that is negligible.
+fn behind_ms(core: &Core, lock_unix_ms: u64, unix_ms: u64) -> u64 {
+    let behind_ms = unix_ms.saturating_sub(lock_unix_ms);
+    if behind_ms < core.options.day_ms / LAG_MIN_DIVISOR { 0 } else { behind_ms }
+}
+
+/// The most that the clock of a partition which this core leads is behind the wall clock, in milliseconds.
+pub(crate) async fn lock_clock_lag_ms(core: &Core) -> u64 {
+    let mut lag_ms = 0;
+    for group in core.led_groups() {
+        if let Ok(lead) = core.lead(group)
+            && let Ok(times) = Times::read(core, &lead, group).await
+        {
+            lag_ms = lag_ms.max(times.wall.saturating_sub(times.lock));
+        }
+    }
+    lag_ms
 }
 
 /// Stores and adjusts the clocks of the partitions that this core leads.
 pub(crate) fn maintain_lock_clocks(core: &Rc<Core>) {
     core.partitions.lock_clocks.usual_ahead_ms.set(wall_ahead_ms(core));
-    core.work_every(
-        "lock clocks",
-        Duration::from_millis(core.options.day_ms / STORED_PER_DAY + 1),
-        async move |core| {
-            // This also notices a jump back and forth.
-            if is_wall_clock_steady(core, 24) {
-                core.partitions.lock_clocks.usual_ahead_ms.set(wall_ahead_ms(core));
-            }
-            for group in core.led_groups() {
-                core.attempted("store the clock of object locks", group, keep_clock(core, group).await);
-            }
-        },
-    );
+    let mut stored_at = core.env.now();
+    let interval = Duration::from_millis(core.options.day_ms / STORED_PER_DAY + 1);
+    core.work_every("lock clocks", interval, async move |core| {
+        let clocks = &core.partitions.lock_clocks;
+        // This also notices a jump back and forth.
+        if is_wall_clock_steady(core, 24) {
+            clocks.usual_ahead_ms.set(wall_ahead_ms(core));
+        }
+        clocks.write_lags.borrow_mut().retain(|group, lags| core.host.leader_term(*group) == Some(lags.term));
+        // While the disks rest, the pauses double up to a day. So a crash loses at most half of the time since the start.
+        let pause = stored_at.since(core.started).min(Duration::from_millis(core.options.day_ms));
+        let stores = !core.do_disks_rest() || core.env.now().since(stored_at) >= pause;
+        if stores {
+            stored_at = core.env.now();
+        }
+        for group in core.led_groups() {
+            core.attempted(STORE, group, keep_clock(core, group, stores).await);
+        }
+    });
+}
+
+/// Stores the clocks before the only node stops: its disks may have rested for long.
+pub(crate) async fn store_lock_clocks(core: &Rc<Core>) {
+    if core.map.has_others() {
+        return;
+    }
+    let store = async |group| {
+        core.attempted(STORE, group, keep_clock(core, group, true).await);
+    };
+    core.env.timeout(times::QUESTION_TIMEOUT, join_all(core.led_groups().into_iter().map(store))).await;
 }
 
 /// Whether the nodes agree on the time, and the wall clock has not jumped for [`STEADY_DAYS`].
@@ -137,8 +234,8 @@ fn is_wall_clock_steady(core: &Core, hours: u32) -> bool {
     now.since(since) >= Duration::from_millis(core.options.day_ms) / 24 * hours
 }
 
-/// Stores the clock, and advances it if it is behind.
-async fn keep_clock(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+/// Advances the clock if it is behind, and `stores` it.
+async fn keep_clock(core: &Rc<Core>, group: GroupId, stores: bool) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     let Some(clock) = read(core, &lead, group).await? else { return Ok(()) };
     let now = core.env.now();
@@ -148,10 +245,21 @@ async fn keep_clock(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
         true => core.wall_unix_ms().saturating_sub(shown).min(passed_ms / GAINS_ONE_IN),
         false => 0,
     };
-    let mut batch = WriteBatch::new();
-    batch.put(rows::lock_clock(), encode_number(shown + gained));
-    core.propose(group, lead.term, batch).await?;
-    let clock = LockClock { unix_ms: shown + gained, since: now, ..clock };
+    let unix_ms = shown + gained;
+    // This node may not have heard yet of the level at which an earlier leader has stored the clock.
+    let has_lags = core.map.topology().level >= LEVEL_OF_LAGS || clock.gained_ms > 0;
+    let gained_ms = if has_lags { clock.gained_ms.saturating_add(gained) } else { 0 };
+    let behind_ms = behind_ms(core, unix_ms, core.wall_unix_ms());
+    let confirmed_lag_ms = match has_lags && is_wall_clock_right(core) {
+        true => behind_ms,
+        false => behind_ms.min(clock.confirmed_lag_ms.saturating_sub(gained)),
+    };
+    if stores {
+        let mut batch = WriteBatch::new();
+        batch.put(rows::lock_clock(), encode_numbers([unix_ms, gained_ms, confirmed_lag_ms]));
+        core.propose(group, lead.term, batch).await?;
+    }
+    let clock = LockClock { unix_ms, since: now, gained_ms, confirmed_lag_ms, ..clock };
     core.partitions.lock_clocks.clocks.borrow_mut().insert(group, clock);
     Ok(())
 }
@@ -178,12 +286,14 @@ pub(super) async fn put_clock(
                 unix_ms: core.wall_unix_ms(),
                 since: core.env.now(),
                 began_in_jump,
+                gained_ms: 0,
+                confirmed_lag_ms: 0,
             };
             core.partitions.lock_clocks.clocks.borrow_mut().insert(group, clock);
             clock
         }
     };
     let now = clock.unix_ms_at(core.env.now());
-    batch.put(rows::lock_clock(), encode_number(now));
+    batch.put(rows::lock_clock(), encode_numbers([now, clock.gained_ms, clock.confirmed_lag_ms]));
     Ok(now)
 }

@@ -38,6 +38,7 @@ mod transition;
 mod upload_clock;
 mod usage;
 mod version;
+mod write_lags;
 
 use crate::api::ChangeableHeader;
 use crate::core::Core;
@@ -57,7 +58,7 @@ pub(crate) use cleanup::stale_uploads::expire_uploads;
 pub(crate) use damaged_rows::report_damaged_rows;
 pub(crate) use events::{add_waiting_copies, count_events, deliver_events, maintain_events, waiting_events};
 pub(crate) use lifecycle::{apply_rules, measure_expirations};
-pub(crate) use lock_clock::{are_ages_known, maintain_lock_clocks};
+pub(crate) use lock_clock::{are_ages_known, lock_clock_lag_ms, maintain_lock_clocks, store_lock_clocks};
 pub(crate) use lost_bodies::list_lost_bodies;
 pub(crate) use moves::{check_generation, have_writers_ended, record_generation};
 pub(crate) use ops::damaged_renames::is_always_copied;

@@ -1,11 +1,12 @@
 //! Schedules checks of keys by lifecycle rules. Each write does this in its own batch.
 
-use super::lock_clock;
+use super::lock_clock::Times;
 use super::version::KeyView;
+use super::write_lags;
 use crate::api::BucketSettings;
 use crate::core::groups::Lead;
 use crate::net::message::Refusal;
-use crate::records::lifecycle_rules::{Written, days_after};
+use crate::records::lifecycle_rules::{Calendar, Written};
 use crate::records::rows;
 use buckets_index::WriteBatch;
 use bytes::Bytes;
@@ -19,11 +20,13 @@ pub(super) async fn schedule(
     written: Written,
 ) -> Result<(), Refusal> {
     let Some(id) = settings.lifecycle else { return Ok(()) };
-    let day_ms = key.core.options.day_ms;
-    let now = lock_clock::expiry_unix_ms(key.core, lead, key.group).await?;
+    let times = Times::read(key.core, lead, key.group).await?;
+    let credit_ms = times.credit_ms(write_lags::of_write(key.core, lead, key.group, times.wall));
+    let calendar = Calendar { day_ms: key.core.options.day_ms, credit_ms };
+    let now = times.expiry + credit_ms;
     let check = match key.core.cached_rules(key.bucket, id) {
-        Some(rules) => rules.next_check(key.key, written, now, day_ms),
-        None => Some(days_after(now, 0, day_ms)),
+        Some(rules) => rules.next_check(key.key, written, now, calendar),
+        None => Some(calendar.after(now, 0)),
     };
     check
         .iter()

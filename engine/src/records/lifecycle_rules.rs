@@ -54,9 +54,9 @@ pub struct Transition {
 }
 
 impl Transition {
-    fn due(&self, since_unix_ms: u64, day_ms: u64) -> u64 {
+    fn due(&self, since_unix_ms: u64, calendar: Calendar) -> u64 {
         match (self.days, self.date) {
-            (Some(days @ 1..), _) => days_after(since_unix_ms, days, day_ms),
+            (Some(days @ 1..), _) => calendar.after(since_unix_ms, days),
             (_, date) => date.unwrap_or(0),
         }
     }
@@ -101,16 +101,16 @@ pub struct Expiration {
 }
 
 impl Expiration {
-    fn of_object(&self, written_unix_ms: u64, day_ms: u64) -> Option<u64> {
-        let after = |days| days_after(written_unix_ms, days, day_ms);
+    fn of_object(&self, written_unix_ms: u64, calendar: Calendar) -> Option<u64> {
+        let after = |days| calendar.after(written_unix_ms, days);
         self.days.map(after).or_else(|| Some(self.date?.max(after(0))))
     }
 
     /// For a delete marker without older versions.
-    fn of_marker(&self, written_unix_ms: u64, day_ms: u64) -> Option<u64> {
+    fn of_marker(&self, written_unix_ms: u64, calendar: Calendar) -> Option<u64> {
         match self.deletes_markers {
-            Some(true) => Some(days_after(written_unix_ms, 0, day_ms)),
-            _ => self.of_object(written_unix_ms, day_ms),
+            Some(true) => Some(calendar.after(written_unix_ms, 0)),
+            _ => self.of_object(written_unix_ms, calendar),
         }
     }
 }
@@ -154,6 +154,26 @@ pub(crate) enum Written {
 pub(crate) fn days_after(unix_ms: u64, days: u32, day_ms: u64) -> u64 {
     let after = unix_ms.saturating_add(u64::from(days).saturating_mul(day_ms));
     after.checked_next_multiple_of(day_ms).unwrap_or(u64::MAX)
+}
+
+/// How the days of rules are counted for one write.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Calendar {
+    pub(crate) day_ms: u64,
+    /// Days end so much earlier, because the clock that they are compared with is behind. Dates do not.
+    pub(crate) credit_ms: u64,
+}
+
+impl Calendar {
+    /// For a clock that is right.
+    pub(crate) const fn of(day_ms: u64) -> Calendar {
+        Calendar { day_ms, credit_ms: 0 }
+    }
+
+    /// See [`days_after`].
+    pub(crate) fn after(self, unix_ms: u64, days: u32) -> u64 {
+        days_after(unix_ms, days, self.day_ms).saturating_sub(self.credit_ms)
+    }
 }
 
 impl LifecycleFilter {
@@ -209,7 +229,7 @@ impl Lifecycle {
         &self,
         version: &Subject<'_>,
         replaced: Option<(u64, u32)>,
-        day_ms: u64,
+        calendar: Calendar,
     ) -> Vec<(u64, &str)> {
         let is_large_enough = |filter: &LifecycleFilter| {
             self.transition_size_varies
@@ -224,22 +244,22 @@ impl Lifecycle {
         });
         let applying = all.filter(|transition| newer >= transition.newer_kept.unwrap_or(0));
         let mut timed: Vec<_> =
-            applying.map(|transition| (transition.due(since, day_ms), &*transition.class)).collect();
+            applying.map(|transition| (transition.due(since, calendar), &*transition.class)).collect();
         timed.sort_unstable();
         timed
     }
 
     /// When a current object expires, and by which rule.
-    pub(crate) fn expires(&self, object: &Subject<'_>, day_ms: u64) -> Option<(u64, &LifecycleRule)> {
+    pub(crate) fn expires(&self, object: &Subject<'_>, calendar: Calendar) -> Option<(u64, &LifecycleRule)> {
         let covering = self.enabled().filter(|rule| rule.filter.covers(object));
-        let of_rule = |rule: &LifecycleRule| rule.expiration?.of_object(object.modified_unix_ms, day_ms);
+        let of_rule = |rule: &LifecycleRule| rule.expiration?.of_object(object.modified_unix_ms, calendar);
         covering.filter_map(|rule| Some((of_rule(rule)?, rule))).min_by_key(|(at, _)| *at)
     }
 
     /// When a delete marker without older versions is removed.
-    pub(crate) fn marker_expires(&self, marker: &Subject<'_>, day_ms: u64) -> Option<u64> {
+    pub(crate) fn marker_expires(&self, marker: &Subject<'_>, calendar: Calendar) -> Option<u64> {
         let covering = self.enabled().filter(|rule| rule.filter.covers(marker));
-        covering.filter_map(|rule| rule.expiration?.of_marker(marker.modified_unix_ms, day_ms)).min()
+        covering.filter_map(|rule| rule.expiration?.of_marker(marker.modified_unix_ms, calendar)).min()
     }
 
     /// When a version is removed that became noncurrent at `replaced_unix_ms`. `newer` is the number of newer
@@ -249,12 +269,12 @@ impl Lifecycle {
         version: &Subject<'_>,
         replaced_unix_ms: u64,
         newer: u32,
-        day_ms: u64,
+        calendar: Calendar,
     ) -> Option<u64> {
         let covering = self.enabled().filter(|rule| rule.filter.covers(version));
         let of_rule = |rule: &LifecycleRule| {
             let NoncurrentExpiration { days, newer_kept } = rule.noncurrent?;
-            (newer >= newer_kept.unwrap_or(0)).then(|| days_after(replaced_unix_ms, days, day_ms))
+            (newer >= newer_kept.unwrap_or(0)).then(|| calendar.after(replaced_unix_ms, days))
         };
         covering.filter_map(of_rule).min()
     }
@@ -264,11 +284,10 @@ impl Lifecycle {
         &self,
         key: &str,
         begun_unix_ms: u64,
-        day_ms: u64,
+        calendar: Calendar,
     ) -> Option<(u64, &LifecycleRule)> {
         let covering = self.enabled().filter(|rule| rule.filter.covers_key(key));
-        let of_rule =
-            |rule: &LifecycleRule| Some(days_after(begun_unix_ms, rule.abort_uploads_days?, day_ms));
+        let of_rule = |rule: &LifecycleRule| Some(calendar.after(begun_unix_ms, rule.abort_uploads_days?));
         covering.filter_map(|rule| Some((of_rule(rule)?, rule))).min_by_key(|(at, _)| *at)
     }
 
@@ -278,14 +297,16 @@ impl Lifecycle {
         key: &str,
         written: Written,
         now_unix_ms: u64,
-        day_ms: u64,
+        calendar: Calendar,
     ) -> Option<u64> {
-        let after = |days| days_after(now_unix_ms, days, day_ms);
+        let after = |days| calendar.after(now_unix_ms, days);
         let of_rule = |rule: &LifecycleRule| {
             let expiration = rule.expiration.unwrap_or_default();
             let (ended, leaves_older) = match written {
-                Written::Object { leaves_older } => (expiration.of_object(now_unix_ms, day_ms), leaves_older),
-                Written::DeleteMarker => (expiration.of_marker(now_unix_ms, day_ms), true),
+                Written::Object { leaves_older } => {
+                    (expiration.of_object(now_unix_ms, calendar), leaves_older)
+                }
+                Written::DeleteMarker => (expiration.of_marker(now_unix_ms, calendar), true),
                 Written::Upload => (rule.abort_uploads_days.map(after), false),
                 Written::Versions => return Some(after(0)),
             };
@@ -298,7 +319,9 @@ impl Lifecycle {
                     if transition.newer_kept.is_some() {
                         after(0)
                     } else {
-                        transition.due(now_unix_ms, day_ms).max(now_unix_ms)
+                        transition
+                            .due(now_unix_ms, calendar)
+                            .max(now_unix_ms.saturating_sub(calendar.credit_ms))
                     }
                 },
             );
@@ -334,7 +357,7 @@ mod tests {
             |date| LifecycleRule { expiration: Some(Expiration { date: Some(date), ..none }), ..rule("") };
         let expires = |rules: Vec<LifecycleRule>| {
             let rules = Lifecycle { rules, ..Lifecycle::default() };
-            rules.expires(&subject("logs/1"), DAY).map(|(at, rule)| (at, rule.id.clone()))
+            rules.expires(&subject("logs/1"), Calendar::of(DAY)).map(|(at, rule)| (at, rule.id.clone()))
         };
         assert_eq!(expires(vec![days("", 3)]), Some((14 * DAY, String::new())));
         assert_eq!(expires(vec![days("", 3), days("logs/", 1)]), Some((12 * DAY, "logs/".to_owned())));
@@ -377,7 +400,7 @@ mod tests {
                 &subject("k"),
                 20 * DAY + 1,
                 newer,
-                DAY,
+                Calendar::of(DAY),
             )
         };
         assert_eq!(expires(noncurrent(2, None), 0), Some(23 * DAY));
@@ -421,7 +444,7 @@ mod tests {
             ("c", next, Some(11)),
             ("d", Written::Versions, None),
         ] {
-            let check = rules.next_check(key, written, now, DAY);
+            let check = rules.next_check(key, written, now, Calendar::of(DAY));
             assert_eq!(check, expected.map(|day| day * DAY), "{key} {written:?}");
         }
     }

@@ -73,12 +73,19 @@ async fn commit(core: &Rc<Core>, op: RootOp) -> Answer {
             RootOp::SetKey { present, sealed: core.with_own_copies(&sealed)? }
         }
         RootOp::RecordLastUses(uses) => {
+            // A key that only asks for metrics must not wake the disks every hour.
+            let precision_ms = if core.do_disks_rest() { core.options.day_ms } else { 0 };
             let mut newer = Vec::new();
-            for (name, unix_ms) in uses {
+            for (name, unix_ms) in uses.into_iter().filter(|(name, _)| state.identities.contains_key(name)) {
                 let stored = last_use(core, &lead.view, &name).await?;
-                if stored.is_none_or(|stored| stored < unix_ms || is_in_future(stored, core.wall_unix_ms())) {
+                if stored.is_none_or(|stored| {
+                    stored.saturating_add(precision_ms) < unix_ms || is_in_future(stored, core.wall_unix_ms())
+                }) {
                     newer.push((name, unix_ms));
                 }
+            }
+            if newer.is_empty() {
+                return root_op::RecordLastUses::answer(core.confirm_leader(GroupId::ROOT, lead.term).await);
             }
             RootOp::RecordLastUses(newer)
         }

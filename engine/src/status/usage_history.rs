@@ -1,7 +1,7 @@
 //! Records what buckets hold, once an hour, so that operators see how they grow.
 //!
 //! What must hold: there is at most one sample an hour, whichever node leads the root group. After a week only the first of each day is left,
-//! and after 400 days none.
+//! and after 400 days none. Disks that rest are not woken for a sample that equals the last one.
 
 use crate::api::ObjectError;
 use crate::core::Core;
@@ -28,12 +28,16 @@ const OUTDATED_MAX: usize = 2;
 pub(crate) fn record_usage(core: &Rc<Core>) {
     let interval_ms = (core.options.day_ms / SAMPLES_PER_DAY).max(INTERVAL_MS_MIN);
     let [pause, retry] = [60, 6].map(|part| Duration::from_millis(interval_ms / part));
-    let mut recorded = None;
+    let (mut recorded, mut last) = (None, None);
     core.start_worker("usage history", Next::After(pause), async move |core| {
         let unix_ms = core.wall_unix_ms() / interval_ms * interval_ms;
         if core.host.leader_term(GroupId::ROOT).is_some() && recorded != Some(unix_ms) {
-            match core.attempted("record the usage of buckets", "", record(core, unix_ms).await) {
-                Some(()) => recorded = Some(unix_ms),
+            match core.attempted(
+                "record the usage of buckets",
+                "",
+                record(core, unix_ms, last.as_ref()).await,
+            ) {
+                Some(sample) => (recorded, last) = (Some(unix_ms), Some(sample)),
                 None => return Next::After(retry),
             }
         }
@@ -41,23 +45,30 @@ pub(crate) fn record_usage(core: &Rc<Core>) {
     });
 }
 
-/// Does nothing if another leader has recorded this sample.
-async fn record(core: &Rc<Core>, unix_ms: u64) -> Result<(), ObjectError> {
+/// Returns the sample. Stores nothing if another leader has recorded one for this time.
+async fn record(
+    core: &Rc<Core>,
+    unix_ms: u64,
+    last: Option<&UsageSample>,
+) -> Result<UsageSample, ObjectError> {
     let store = Store::new(core.clone());
-    let mut known: Vec<u64> = store.usage_history(None).await?.iter().map(|(at, _)| *at).collect();
-    if known.contains(&unix_ms) {
-        return Ok(());
-    }
-    known.push(unix_ms);
     let mut sample = UsageSample::default();
     // The bodies in packs count in the buckets of their objects.
     let buckets = store.usage_of_all().await?.into_iter().filter(|(bucket, _)| *bucket != BucketId::PACKS);
     sample.buckets = buckets.inspect(|(_, usage)| sample.total += *usage).collect();
     sample.buckets.sort_by_key(|(_, usage)| Reverse(usage.bytes));
     sample.buckets.truncate(BUCKETS_MAX);
+    if core.do_disks_rest() && last == Some(&sample) {
+        return Ok(sample);
+    }
+    let mut known: Vec<u64> = store.usage_history(None).await?.iter().map(|(at, _)| *at).collect();
+    if known.contains(&unix_ms) {
+        return Ok(sample);
+    }
+    known.push(unix_ms);
     let outdated = outdated(&known, unix_ms, core.options.day_ms);
     core.ask_root(root_op::RecordUsage { unix_ms, sample: sample.encode(), outdated }).await?;
-    Ok(())
+    Ok(sample)
 }
 
 /// Which samples to remove. Those from the future are there because a clock was wrong.

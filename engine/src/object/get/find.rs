@@ -122,6 +122,7 @@ impl Store {
         let core = &self.core;
         let group = core.map.group_for(query.bucket, query.key);
         if let Some(view) = core.own_view(group) {
+            core.note_disk_use();
             let mut read = pin!(partition::get(
                 core,
                 group,

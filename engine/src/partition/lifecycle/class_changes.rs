@@ -25,7 +25,8 @@ impl KeyCheck<'_> {
         if manifest.is_delete_marker() {
             return Ok(());
         }
-        let steps = self.rules.transitions(&subject(key.key, manifest), replaced, core.options.day_ms);
+        let calendar = self.calendar(replaced.map_or(manifest.modified_unix_ms, |(since, _)| since));
+        let steps = self.rules.transitions(&subject(key.key, manifest), replaced, calendar);
         let (due, later) = steps.split_at(steps.partition_point(|(at, _)| *at <= self.now));
         later.first().iter().for_each(|(at, _)| note(next, *at));
         let Some(&(_, last)) = due.last() else { return Ok(()) };

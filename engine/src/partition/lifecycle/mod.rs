@@ -8,19 +8,20 @@
 //! - A version that waits to be copied to another deployment is not removed before.
 //! - Nothing expires while other sites may have changed it, or the rules, before it was due: its removal would reach them, too.
 //! - The time is the earlier of the partition's lock clock and the wall clock, or a wall clock that was steady for days: one that jumps
-//!   expires nothing.
+//!   expires nothing. Days are freed of what the lock clock had lost before the write ([`write_lags`]); dates are not.
 
 mod class_changes;
 
 use super::bucket::{OpenBucket, bucket_exists, open_bucket, state_of};
 use super::events::may_wait_for_copy;
+use super::lock_clock::Times;
 use super::ops::multipart;
 use super::proposal::Proposal;
 use super::references::Versions;
 use super::scan::{decoded, next_row, read_row, read_rows, visit_rows};
 use super::transition::Actor;
 use super::version::{FoundVersion, KeyTransaction, KeyView, current_objects};
-use super::{lock, lock_clock};
+use super::{lock, lock_clock, write_lags};
 use crate::api::{
     BucketSettings, Deletion, DocumentId, Epoch, Heard, ObjectError, REPLICATION_PENDING, REPLICATION_TO,
     TAGGING, VersionId, Versioning,
@@ -31,7 +32,7 @@ use crate::core::groups::Lead;
 use crate::core::pace::Class;
 use crate::core::workers::Next;
 use crate::net::message::Refusal;
-use crate::records::lifecycle_rules::{Lifecycle, Subject};
+use crate::records::lifecycle_rules::{Calendar, Lifecycle, Subject};
 use crate::records::manifest::{Manifest, UploadRecord};
 use crate::records::rows::{self, RowKind};
 use crate::stats::counters::count;
@@ -233,8 +234,8 @@ async fn check_keys(
     let heard = heard_from_sites(core, bucket, &state_of(core, &lead.view, group, bucket).await?.settings);
     checks.retain(|row| rows::time_of_expiry_check(row).is_none_or(|due| due <= heard));
     let rules = core.rules(bucket, id).await?;
-    let now = lock_clock::expiry_unix_ms(core, lead, group).await?.min(heard);
-    let lock_now = lock_clock::now_unix_ms(core, lead, group).await?;
+    write_lags::load(core, lead, group).await?;
+    let times = Times::read(core, lead, group).await?.until(heard);
     let mut of_keys: Vec<(&str, &Bytes)> = Vec::with_capacity(checks.len());
     for row in &checks {
         let key = rows::parse_expiry_check(row).and_then(|(_, key)| str::from_utf8(key).ok());
@@ -247,7 +248,7 @@ async fn check_keys(
     // A key that was written several times can have several rows.
     for rows in of_keys.chunk_by(|(key, _), (next, _)| key == next) {
         let key = KeyView::new(core, group, &lead.view, bucket, rows[0].0);
-        checks.push(KeyCheck { key, rows, lead, id, rules: &rules, now, lock_now });
+        checks.push(KeyCheck { key, rows, lead, id, rules: &rules, now: times.expiry, times });
     }
     if versioning == Versioning::Off && checks.len() > 1 && check_together(&checks).await.is_ok() {
         return Ok(());
@@ -325,9 +326,9 @@ struct KeyCheck<'a> {
     lead: &'a Lead,
     id: DocumentId,
     rules: &'a Lifecycle,
+    /// The time for expirations.
     now: u64,
-    /// The lock clock.
-    lock_now: u64,
+    times: Times,
 }
 
 fn subject<'a>(key: &'a str, version: &'a Manifest) -> Subject<'a> {
@@ -381,6 +382,30 @@ impl KeyCheck<'_> {
         }
     }
 
+    /// How days are counted from a write with this time.
+    fn calendar(&self, written_unix_ms: u64) -> Calendar {
+        let KeyView { core, group, .. } = self.key;
+        let lag_ms = write_lags::of_write(core, self.lead, group, written_unix_ms);
+        Calendar { day_ms: core.options.day_ms, credit_ms: self.times.credit_ms(lag_ms) }
+    }
+
+    /// When the retention of a version ends, by the time for expirations; 0 if it has none any more.
+    async fn locked_until(&self, key: &KeyTransaction<'_>, version: &Manifest) -> Result<u64, Refusal> {
+        let Some(retention) = version.lock.retention else { return Ok(0) };
+        let times = Times::read(key.core, key.lead, key.group).await?;
+        if times.for_retention(0) >= retention.until_unix_ms {
+            return Ok(0);
+        }
+        let lag_ms = lock::retention_lag_ms(key, version).await?;
+        let left_ms = retention.until_unix_ms.saturating_sub(times.for_retention(lag_ms));
+        if left_ms == 0 {
+            return Ok(0);
+        }
+        // If the clocks differ, the version is still locked then: it is checked once a day.
+        let at_least = self.now + left_ms.min(key.core.options.day_ms);
+        Ok(retention.until_unix_ms.saturating_sub(self.times.credit_ms(lag_ms)).max(at_least))
+    }
+
     /// Replaces the rows that scheduled this check.
     fn schedule_next(&self, proposal: &mut Proposal, next: Option<u64>) {
         let KeyView { bucket, key, .. } = self.key;
@@ -422,7 +447,7 @@ impl KeyCheck<'_> {
             for (row, record) in uploads {
                 let begun = decoded(UploadRecord::decode(&record))?.initiated_unix_ms;
                 let Some((_, upload)) = rows::parse_upload(&row) else { continue };
-                match self.rules.upload_expires(key, begun, core.options.day_ms) {
+                match self.rules.upload_expires(key, begun, self.calendar(begun)) {
                     Some((at, _)) if at <= self.now => {
                         let _latch = core.partitions.latches.lock(group, row).await;
                         let _open = self.open().await?;
@@ -450,7 +475,7 @@ impl KeyCheck<'_> {
         next: &mut Option<u64>,
     ) -> Result<bool, Refusal> {
         let Some(current) = current else { return Ok(false) };
-        match self.rules.expires(&subject(key.key, &current), key.core.options.day_ms) {
+        match self.rules.expires(&subject(key.key, &current), self.calendar(current.modified_unix_ms)) {
             Some((at, _)) if at <= self.now => {
                 let transition = key.delete(open, Some(current), Actor::Rule).await?;
                 key.apply(proposal, open, transition).await?;
@@ -495,16 +520,9 @@ impl KeyCheck<'_> {
             // Delete markers do not count among the newest versions to keep.
             let is_marker = version.is_delete_marker();
             let newer_ones = if is_marker { u32::MAX } else { newer };
-            let at = self.rules.noncurrent_expires(&subject, replaced, newer_ones, core.options.day_ms);
+            let at = self.rules.noncurrent_expires(&subject, replaced, newer_ones, self.calendar(replaced));
             newer += u32::from(!is_marker);
-            let retention = version.lock.retention.as_ref();
-            let locked_until = retention.map_or(0, |retention| {
-                match lock::ends_at(core, retention, self.lock_now).saturating_sub(self.lock_now) {
-                    0 => 0,
-                    // If the clocks differ, the version is still locked then: it is checked once a day.
-                    left => retention.until_unix_ms.max(self.now + left.min(core.options.day_ms)),
-                }
-            });
+            let locked_until = self.locked_until(key, &version).await?;
             let due_before = due.len();
             match at.map(|at| at.max(locked_until)) {
                 // Removing the legal hold schedules a check.
@@ -543,7 +561,7 @@ impl KeyCheck<'_> {
         self.remove(key, open, proposal, &due).await?;
         // The newest version is noncurrent, so it is a delete marker.
         let Some(marker) = newest.filter(|_| kept == 0) else { return Ok(false) };
-        match self.rules.marker_expires(&subject(key.key, &marker), core.options.day_ms) {
+        match self.rules.marker_expires(&subject(key.key, &marker), self.calendar(marker.modified_unix_ms)) {
             Some(at) if at <= self.now => self.remove(key, open, proposal, &[marker.version()]).await?,
             Some(at) => note(next, at),
             None => {}

@@ -3,6 +3,7 @@
 use crate::api::{LockChange, ObjectError, Retention, RetentionMode, VersionId};
 use crate::core::Core;
 use crate::net::message::Refusal;
+use crate::partition::lock::retention_now;
 use crate::partition::lock_clock::put_clock;
 use crate::partition::proposal::Proposal;
 use crate::partition::transition::{Attribute, Cause, Transition};
@@ -30,7 +31,7 @@ pub(in crate::partition) async fn set_lock(
         return Err(deleted(&found.manifest).into());
     }
     let mut proposal = Proposal::default();
-    let now = put_clock(&mut proposal.batch, core, &lead, group).await?.min(core.wall_unix_ms());
+    put_clock(&mut proposal.batch, core, &lead, group).await?;
     let mut manifest = found.manifest.clone();
     let lock = &mut manifest.lock;
     let attribute = match wanted {
@@ -39,6 +40,7 @@ pub(in crate::partition) async fn set_lock(
             Attribute::LegalHold
         }
         LockChange::Retention { retention, bypasses_governance } => {
+            let now = retention_now(&key, &found.manifest).await?;
             if !may_change(lock.retention, retention, now, bypasses_governance) {
                 return Err(ObjectError::Locked.into());
             }

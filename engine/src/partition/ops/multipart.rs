@@ -24,6 +24,7 @@ use crate::partition::scan::{decoded, forget, next_row, read_record, read_row};
 use crate::partition::transition::{Cause, NewVersion};
 use crate::partition::upload_clock::upload_clock_ms;
 use crate::partition::version::{KeyView, check_condition};
+use crate::partition::write_lags;
 use crate::partition::{abandoned_parts, latch, moves, next_check};
 use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::lifecycle_rules::Written;
@@ -68,6 +69,11 @@ pub(in crate::partition) async fn create(
     let mut batch = WriteBatch::new();
     batch.put(row.clone(), record.encode());
     batch.put(rows::upload_by_age(record.begun_clock_ms, upload), row);
+    let noted = write_lags::note(&mut batch, core, &lead, group, record.initiated_unix_ms).await;
+    // Without rules, an upload does not depend on the lock clock, whose rows may be damaged.
+    if open.settings.lifecycle.is_some() {
+        noted?;
+    }
     let key = KeyView::new(core, group, &lead.view, bucket, key);
     next_check::schedule(&mut batch, &key, &lead, &open.settings, Written::Upload).await?;
     core.propose(group, lead.term, batch).await?;
@@ -205,7 +211,7 @@ pub(in crate::partition) async fn complete(
     check_condition(&condition, current.as_ref())?;
     versions.check_newest(&condition, current.as_ref()).await?;
     let mut proposal = Proposal::requested_by(requester);
-    lock_new(core, &lead, group, &open.settings, &mut manifest, &mut proposal).await?;
+    lock_new(&versions, &open.settings, &mut manifest, &mut proposal).await?;
     let owner = || ChunkOwner::of_version(bucket, &key, object);
     if manifest.own_parts().any(|part| core.map.is_too_narrow(part)) {
         proposal.batch.put(rows::to_join(object), owner().encode());

@@ -57,7 +57,7 @@ pub(in crate::partition) async fn put(
         }
         _ => check_condition(condition, current.as_ref())?,
     }
-    lock::lock_new(core, &lead, group, &open.settings, &mut manifest, &mut proposal).await?;
+    lock::lock_new(&versions, &open.settings, &mut manifest, &mut proposal).await?;
     proposal.add_parts(manifest.parts(), || ChunkOwner::of_version(bucket, key, manifest.object));
     let said_unix_ms = manifest.modified_unix_ms;
     let transition =

@@ -257,7 +257,7 @@ impl KeyTransaction<'_> {
         let version = version.map(|version| &version.manifest);
         check_deletion(&deletion.condition, version)?;
         let Some(version) = version else { return Ok(()) };
-        check_removable(self.core, self.lead, self.group, &version.lock, deletion.bypasses_governance).await
+        check_removable(self, version, deletion.bypasses_governance).await
     }
 }
 

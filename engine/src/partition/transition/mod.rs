@@ -15,6 +15,7 @@ mod decide;
 mod events;
 mod follow_ups;
 mod invariants;
+mod lags;
 mod sites;
 mod snapshots;
 mod version_rows;
@@ -141,6 +142,7 @@ impl KeyTransaction<'_> {
         bodies::derive(self, proposal, &mut transition).await?;
         version_rows::derive(self, proposal, &transition);
         events::derive(self, proposal, settings, &transition);
+        lags::derive(self, proposal, settings, &transition).await?;
         follow_ups::derive(self, proposal, settings, &transition).await?;
         Ok(transition.steps.pop().and_then(|last| last.after).map(|version| version.manifest))
     }

@@ -722,6 +722,27 @@ pub(crate) fn decode_number(record: &'static str, bytes: &[u8]) -> Result<u64, B
     number.map_err(|_| BadRecord { record })
 }
 
+/// Encodes a record of several numbers. If only the first one is not 0, it is a record of [`encode_number`].
+pub(crate) fn encode_numbers<const N: usize>(numbers: [u64; N]) -> Bytes {
+    let len = if numbers.iter().skip(1).all(|number| *number == 0) { 1 } else { N };
+    numbers.iter().take(len).flat_map(|number| number.to_le_bytes()).collect()
+}
+
+/// Decodes such a record.
+pub(crate) fn decode_numbers<const N: usize>(
+    record: &'static str,
+    bytes: &[u8],
+) -> Result<[u64; N], BadRecord> {
+    if bytes.len() != 8 && bytes.len() != 8 * N {
+        return Err(BadRecord { record });
+    }
+    let mut numbers = [0; N];
+    for (number, bytes) in numbers.iter_mut().zip(bytes.chunks(8)) {
+        *number = decode_number(record, bytes)?;
+    }
+    Ok(numbers)
+}
+
 /// Encodes the settings of a bucket.
 pub(crate) fn encode_settings(settings: &BucketSettings) -> Bytes {
     let mut out = BytesMut::with_capacity(8);

@@ -70,7 +70,7 @@ row_kinds! {
     RulesChanged = b'l',
     /// `-> generation`: the leader must know this topology or a newer one.
     KnownGeneration = b'm',
-    /// `-> Unix ms`: the clock that determines when locks and objects expire.
+    /// `-> Unix ms, ms, ms`: the clock that determines when locks and objects expire, its gains, and its confirmed lag.
     LockClock = b'c',
     /// `-> ms`: the clock that determines the age of uploads.
     UploadClock = b't',
@@ -136,6 +136,10 @@ row_kinds! {
     RootUsage = b'V',
     /// `name -> Unix ms`: when the identity record was last used.
     RootLastUse = b'W',
+    /// `Unix ms -> ms`: the lag of the last write of the day that ends then.
+    WriteLag = 0x80,
+    /// `bucket escaped(key) object -> Unix ms, ms`: the end of a default retention, and the lag at its start.
+    RetentionLag = 0x81,
 }
 
 /// Which half gets a row when its partition splits.
@@ -212,7 +216,7 @@ impl RowKind {
             Kind::CompletedUpload | Kind::Renamed => plain(16),
             Kind::RenamedAt => plain(8 + 16),
             Kind::Version | Kind::SmallBody | Kind::Preserved | Kind::Removal => escaped(8),
-            Kind::Upload | Kind::KeptBody | Kind::ToMirror => escaped(16),
+            Kind::Upload | Kind::KeptBody | Kind::ToMirror | Kind::RetentionLag => escaped(16),
             Kind::Loan => escaped(16 + 16),
             Kind::ToJoin | Kind::ToMove | Kind::ToDeduplicate | Kind::NewLoan => {
                 Split::ByValue(KeyInValue::ChunkOwner)
@@ -234,6 +238,7 @@ impl RowKind {
             | Kind::KnownGeneration
             | Kind::LockClock
             | Kind::UploadClock
+            | Kind::WriteLag
             | Kind::LostChunksSearch => Split::Both,
             Kind::VersionOrder | Kind::Usage | Kind::Sums | Kind::Closed | Kind::TakenRows => Split::Neither,
             Kind::RootDocument
@@ -276,6 +281,8 @@ impl RowKind {
             | Kind::KnownGeneration
             | Kind::LockClock
             | Kind::UploadClock
+            | Kind::WriteLag
+            | Kind::RetentionLag
             | Kind::LostChunksSearch
             | Kind::Usage
             | Kind::DeletedDamage

@@ -450,6 +450,21 @@ pub fn lock_clock() -> Bytes {
     RowKind::LockClock.start()
 }
 
+/// The lag of the writes of the day that ends at this time.
+pub(crate) fn write_lag(day_end_unix_ms: u64) -> Bytes {
+    Bytes::from([&[RowKind::WriteLag.byte()][..], &day_end_unix_ms.to_be_bytes()].concat())
+}
+
+/// The end of the day of such a row.
+pub(crate) fn parse_write_lag(row: &[u8]) -> Option<u64> {
+    Some(u64::from_be_bytes(row.get(1..)?.try_into().ok()?))
+}
+
+/// The lag of a version's default retention.
+pub(crate) fn retention_lag(bucket: BucketId, key: &[u8], version: ObjectId) -> Bytes {
+    escaped_row(RowKind::RetentionLag, bucket, key, version.as_bytes())
+}
+
 /// The partition's upload clock.
 pub fn upload_clock() -> Bytes {
     RowKind::UploadClock.start()

@@ -1,6 +1,7 @@
 //! Partitions split while clients use them: no request fails, and everything goes with its key. Failures during a split are in
 //! [`super::faults`].
 
+mod downtime;
 mod events;
 mod growth;
 mod load;

@@ -483,6 +483,16 @@ pub(crate) fn of_future_snapshots(count: u64) -> String {
     text.0
 }
 
+pub(crate) fn of_lock_clock(lag: Duration) -> String {
+    let mut text = Text::default();
+    text.gauge(
+        "buckets_lock_clock_lag_seconds",
+        "How far the clock of locks and lifecycle rules is behind after downtime, in the partitions that this node leads.",
+        lag.as_secs(),
+    );
+    text.0
+}
+
 fn labels(disk: &DiskStatus) -> String {
     format!("disk=\"{}\",path=\"{}\"", disk.uuid, escaped(&disk.endpoint))
 }

@@ -4,11 +4,12 @@ use crate::flush_mode;
 use crate::status::concern::{concern, count};
 use crate::status::last_answer::{Answer, Asker, LastAnswer};
 use crate::status::metrics::{
-    certificate_expiry, metrics, of_flushes, of_future_snapshots, of_links, of_volume,
+    certificate_expiry, metrics, of_flushes, of_future_snapshots, of_links, of_lock_clock, of_volume,
 };
 use crate::status::minio_metrics::MinioMetrics;
 use crate::status::server_info::{awaits_only_leaders, disk_usages, server_info};
 use crate::status::{attention, broken_links, changed_nodes, master_key, needed_disks, stop_check, workers};
+use crate::text::age::duration;
 use crate::topology::{change, recode};
 use crate::volume::{FormerVolume, Volume};
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -38,6 +39,9 @@ use std::time::Duration;
 
 /// The pauses before the nodes are asked again for what new leaders know. Together, they are longer than an election.
 const NEW_LEADER_PAUSES_MS: [u64; 6] = [50, 100, 200, 400, 600, 650];
+
+/// Where a test has shortened the days, a restart is still not shown as a lag of the lock clock.
+const LAG_SHOWN_MIN: Duration = Duration::from_secs(15);
 
 /// What is the same on all cores.
 #[derive(Clone)]
@@ -107,6 +111,16 @@ impl StoreAdmin {
         let detail = "their contents are right; schedules go on, and remove theirs in turn; `bucketsctl snapshot list` shows the dates, \
                       and `bucketsctl snapshot remove` removes a snapshot";
         (snapshots > 0).then(|| concern(Severity::Note, title, detail))
+    }
+
+    async fn concern_of_lock_clock(&self) -> Option<Concern> {
+        let lag = self.store.lock_clock_lag().await;
+        let title = format!("the clock of locks and lifecycle rules is {} behind", duration(lag.as_secs()));
+        let detail = "it stops while the deployment is off, and regains 3 hours in each day that it runs; explicit dates of retentions and \
+                      rules are reached up to that much later; days of rules and default retentions only wait for downtime after the write, \
+                      from format level 10 on";
+        let hour = Duration::from_millis(self.store.day_ms() / 24);
+        (lag >= hour.max(LAG_SHOWN_MIN)).then(|| concern(Severity::Note, title, detail))
     }
 
     fn concerns_of_flushes(&self) -> impl Iterator<Item = Concern> {
@@ -241,6 +255,7 @@ impl NodeAdmin for StoreAdmin {
             info.attention.extend(master_key::of_keys_set_aside(self.store.count_keys_set_aside()));
             info.attention.extend(self.concerns_of_flushes());
             info.attention.extend(self.concern_of_future_snapshots().await);
+            info.attention.extend(self.concern_of_lock_clock().await);
             info.attention.extend(self.options.set_up_concerns.load().iter().cloned());
             info.attention.extend(self.options.volume.iter().flat_map(|volume| volume.concerns_of_start()));
             info.attention
@@ -438,6 +453,7 @@ impl NodeAdmin for StoreAdmin {
                         + &of_flushes(&self.store)
                         + &of_links(&self.store)
                         + &of_future_snapshots(self.store.count_future_snapshots().await)
+                        + &of_lock_clock(self.store.lock_clock_lag().await)
                         + &of_volume(self.options.volume.as_deref(), &self.store)
                 }
                 Err(_) => String::new(),

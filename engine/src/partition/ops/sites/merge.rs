@@ -14,7 +14,7 @@ use crate::core::groups::Lead;
 use crate::net::message::Refusal;
 use crate::net::message::results::Merged;
 use crate::partition::bucket::{OpenBucket, check_encrypted};
-use crate::partition::lock::check_removable;
+use crate::partition::lock::{check_removable, retention_now};
 use crate::partition::lock_clock::put_clock;
 use crate::partition::ops::lock_change::may_change;
 use crate::partition::ops::multipart;
@@ -121,7 +121,7 @@ pub(super) async fn version(
         key.revive(&mut proposal, &removed);
     }
     if let Some(null) = &null {
-        check_removable(core, lead, group, &null.manifest.lock, false).await?;
+        check_removable(&key, &null.manifest, false).await?;
     }
     if manifest.lock.retention.is_some() {
         put_clock(&mut proposal.batch, core, lead, group).await?;
@@ -170,8 +170,8 @@ async fn merged(
         }
     }
     if merged.lock.retention != mine.lock.retention {
-        let now =
-            put_clock(&mut proposal.batch, key.core, key.lead, key.group).await?.min(key.core.wall_unix_ms());
+        put_clock(&mut proposal.batch, key.core, key.lead, key.group).await?;
+        let now = retention_now(key, own).await?;
         if !may_change(version.lock.retention, other.lock.retention, now, true) {
             return Err(ObjectError::Locked.into());
         }

@@ -1,0 +1,36 @@
+//! The lags that free durations of earlier downtime survive a split, and are stored only from their format level on.
+
+use super::{OBJECTS, content, one_node, split};
+use crate::downtime::{DAY, HOUR, create_locked_bucket, removes};
+use crate::model::{BUCKET, put_into};
+use crate::nodes::run_fixed;
+use buckets_engine::api::WriteCondition;
+use buckets_ring::plan::Change;
+use std::time::Duration;
+
+#[test]
+fn durations_are_freed_of_earlier_downtime_in_both_halves_and_only_from_level_10_on() {
+    for level in [9, 10] {
+        run_fixed(0, one_node(), async |_, nodes, env| {
+            let store = nodes.store(&env, 0, 0).await;
+            store.change_topology(Change::RaiseLevel { level }).await.unwrap();
+            create_locked_bucket(&store).await;
+            nodes.crash(0);
+            env.sleep(DAY * 20).await;
+            nodes.start(0);
+            let (store, mut written) = (nodes.store(&env, 0, 0).await, Vec::new());
+            for number in 0..OBJECTS {
+                let key = format!("days{number}");
+                let version = put_into(&store, BUCKET, &key, content(0), WriteCondition::Always).await;
+                written.push((key, version.unwrap()));
+            }
+            split(&store).await;
+            nodes.nodes[0].pause(DAY * 2 + HOUR);
+            env.sleep(DAY * 2 + HOUR + Duration::from_secs(10)).await;
+            for (key, version) in written {
+                assert_eq!(store.head(BUCKET, &key, None).await.is_err(), level == 10, "{key}");
+                assert_eq!(removes(&store, &key, version).await, level == 10, "{key}");
+            }
+        });
+    }
+}

@@ -29,6 +29,7 @@ mod partition;
 mod placement;
 mod records;
 mod root;
+pub mod salvage;
 pub mod sizing;
 mod stats;
 mod status;

@@ -8,7 +8,7 @@
 //! - After one failed write or flush nothing is acknowledged any more ([`DiskError::Fenced`]).
 //! - All I/O goes through [`buckets_env::Env`], so that everything here also runs in the simulator.
 //!
-//! Modules, from the top: `open` (recovery, in order), `inspection` (reads the disk first) with `log_contents` and `damage` (what it
+//! Modules, from the top: `salvage` (reads what is left of a damaged disk); `open` (recovery, in order), `inspection` (reads the disk first) with `log_contents` and `damage` (what it
 //! finds); `other_cores` (replicas that run there) and `disk` (the handle);
 //! `background_flush` (defers flushes); `log_scrub` (verifies the log); `housekeeping` (frees and prepares log segments) and
 //! `flusher` (writes the log) with `group_commit` (when a write starts); `core` (the state that these share); `replica` (a Raft group's log and index) and `chunk` (chunk space
@@ -45,6 +45,7 @@ mod read_again;
 mod recent_use;
 mod replica;
 mod reserve;
+pub mod salvage;
 mod superblock;
 mod use_count;
 mod wal;

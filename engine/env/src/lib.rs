@@ -356,6 +356,16 @@ impl Env {
         env
     }
 
+    /// An environment of this core that opens files only for reading, and neither locks nor flushes them. So it works on a read-only mount, and
+    /// a write to such a file fails. The simulator has no such mounts, and opens files as always.
+    pub fn for_reading(&self) -> Env {
+        match self {
+            Env::Real(env) => Env::Real(env.for_reading()),
+            #[cfg(feature = "sim")]
+            Env::Sim(_) => self.clone(),
+        }
+    }
+
     /// Which directory a path leads to. In the simulator, a path always leads to the same one.
     pub async fn directory_id(&self, path: &Path) -> io::Result<DirectoryId> {
         match self {

@@ -9,7 +9,7 @@
 //! - Memory does not grow with the number of keys, except for the tails of the tables (some bytes for a thousand keys). Index,
 //!   filter and data blocks are in the core's [`BlockCache`].
 //!
-//! Modules, from the top: `open` (inspection, and what a crash has left), `background` (flush, compaction, root edits), `load` (replacing everything), `lost_rows` (damaged blocks),
+//! Modules, from the top: `salvage` (reads what is left of a damaged index), `open` (inspection, and what a crash has left), `background` (flush, compaction, root edits), `load` (replacing everything), `lost_rows` (damaged blocks),
 //! `tombstones` and `scan`; `index` (apply, get); `levels` (the set of tables, pure), `cursor` (merging), `memtable`, `table` and
 //! `table_writer`, `root`, `cache`; at the bottom `row_map`, `block`, `filter`, `checksum`. docs/formats/index.md describes the bytes.
 
@@ -35,6 +35,7 @@ mod open;
 mod output;
 mod root;
 mod row_map;
+pub mod salvage;
 mod scan;
 mod slots;
 mod table;

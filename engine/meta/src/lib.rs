@@ -19,6 +19,7 @@ mod members;
 mod message;
 mod payload;
 mod replica;
+pub mod salvage;
 mod status;
 mod sums;
 mod terms;

@@ -165,7 +165,7 @@ impl ReadGrant {
 }
 
 /// Whether a block of `len` bytes is padded with zeroes, and its checksum begins with `expected`.
-pub(super) fn is_intact(
+pub(crate) fn is_intact(
     kind: BlockChecksum,
     identity: &ChunkIdentity,
     block: u32,

@@ -42,11 +42,16 @@ pub struct RealEnv {
     core: Rc<Core>,
     pinned: Rc<PinnedDirectories>,
     pub(crate) flush_switch: Option<FlushSwitch>,
+    only_reads: bool,
 }
 
 impl RealEnv {
     pub(super) fn new(core: Rc<Core>) -> RealEnv {
-        RealEnv { core, pinned: Rc::default(), flush_switch: None }
+        RealEnv { core, pinned: Rc::default(), flush_switch: None, only_reads: false }
+    }
+
+    pub(crate) fn for_reading(&self) -> RealEnv {
+        RealEnv { only_reads: true, ..self.clone() }
     }
 
     pub(crate) fn now(&self) -> Instant {
@@ -136,6 +141,13 @@ impl RealEnv {
     }
 
     pub(crate) async fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
+        if self.only_reads {
+            if mode != OpenMode::Existing {
+                return Err(io::ErrorKind::ReadOnlyFilesystem.into());
+            }
+            let location = self.pinned.locate(path)?;
+            return Ok(File::Real(RealFile::open_for_reading(&self.core, path, &location).await?));
+        }
         let switch = self.flush_switch.as_ref().and_then(|switch| switch.of_file(path));
         Ok(File::Real(RealFile::open(&self.core, path, &self.pinned.locate(path)?, mode, switch).await?))
     }

@@ -55,7 +55,7 @@ struct OpenFile {
     buffered: Option<Rc<BufferedFlushes>>,
     injector: Option<FaultInjector>,
     switch: Option<FileSwitch>,
-    /// `None` for a [`SharedRealFile`], which the core that opened it has counted.
+    /// `None` for a [`SharedRealFile`], which the core that opened it has counted, and for a file without a lock.
     _open: Option<OpenHandle>,
 }
 
@@ -103,7 +103,11 @@ impl RealFile {
         mode: OpenMode,
         switch: Option<FileSwitch>,
     ) -> io::Result<RealFile> {
-        let (descriptor, direct) = open_direct(core, location, mode).await?;
+        let create = match mode {
+            OpenMode::Existing => 0,
+            OpenMode::CreateNew => libc::O_CREAT | libc::O_EXCL,
+        };
+        let (descriptor, direct) = open_direct(core, location, libc::O_RDWR | create).await?;
         let mut descriptor = Arc::new(descriptor);
         let handle = wait_for_previous_process(core, &mut descriptor).await?;
         if !direct && mode == OpenMode::Existing {
@@ -124,6 +128,27 @@ impl RealFile {
                 _open: Some(handle),
             }),
         })
+    }
+
+    /// Neither waits for a previous process nor flushes what that has written.
+    pub(super) async fn open_for_reading(
+        core: &Rc<Core>,
+        path: &Path,
+        location: &Location,
+    ) -> io::Result<RealFile> {
+        let descriptor = Arc::new(open_direct(core, location, libc::O_RDONLY).await?.0);
+        let device = core.reactor.status(QueueId::NAMES, &descriptor).await?.device;
+        let open = OpenFile {
+            core: core.clone(),
+            descriptor: Some(descriptor),
+            device,
+            queue: core.reactor.queue_of(device),
+            buffered: None,
+            injector: FaultInjector::new(core, path),
+            switch: None,
+            _open: None,
+        };
+        Ok(RealFile { open: Rc::new(open) })
     }
 
     pub(crate) fn share(&self) -> SharedRealFile {
@@ -352,20 +377,16 @@ impl RealFile {
 }
 
 /// Opens a file with O_DIRECT, or without it where the file system does not support that (`false`).
-async fn open_direct(core: &Rc<Core>, location: &Location, mode: OpenMode) -> io::Result<(OwnedFd, bool)> {
-    let create = match mode {
-        OpenMode::Existing => 0,
-        OpenMode::CreateNew => libc::O_CREAT | libc::O_EXCL,
-    };
-    match core.open(location.clone(), libc::O_RDWR | libc::O_DIRECT | create).await {
+async fn open_direct(core: &Rc<Core>, location: &Location, flags: i32) -> io::Result<(OwnedFd, bool)> {
+    match core.open(location.clone(), flags | libc::O_DIRECT).await {
         // The kernel checks O_DIRECT after it has created the file, so the file exists now.
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {
-            let descriptor = core.open(location.clone(), libc::O_RDWR | (create & libc::O_CREAT)).await?;
+            let descriptor = core.open(location.clone(), flags & !libc::O_EXCL).await?;
             Ok((descriptor, false))
         }
         Ok(direct) if direct_io::needs_larger_alignment(direct.as_fd()) => {
             core.reactor.close(direct);
-            Ok((core.open(location.clone(), libc::O_RDWR).await?, false))
+            Ok((core.open(location.clone(), flags & libc::O_ACCMODE).await?, false))
         }
         other => Ok((other?, true)),
     }

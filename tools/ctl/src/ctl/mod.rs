@@ -38,6 +38,7 @@ mod recover;
 mod remote;
 mod replace_command;
 mod replication;
+mod salvage;
 mod scrub;
 mod secret;
 mod set;
@@ -159,6 +160,12 @@ enum Command {
     /// --accept-loss, the objects of partitions that have lost most of their disks are given up for good, so that all keys can be written
     /// and listed again.
     Recover(recover::RecoverArgs),
+    /// Copy all objects from the folders of a stopped node to plain files
+    ///
+    /// Needs no server, also reads damaged folders and read-only mounts, and never writes to them. DIR/objects.jsonl lists each object with
+    /// its metadata, and what could not be read. The exit code is 4 if something is lost or may be outdated, and 3 if only names of buckets
+    /// are lost.
+    Salvage(salvage::SalvageArgs),
     /// Manage users and their limits
     #[command(subcommand)]
     User(identity::user::UserCommand),
@@ -362,6 +369,7 @@ impl Cli {
             Command::Scrub(command) => scrub::run(command, out),
             Command::Upgrade(args) => upgrade::run(args, out),
             Command::Recover(args) => recover::run(args, out),
+            Command::Salvage(args) => salvage::run(args, out),
             Command::User(command) => identity::user::run(command, out),
             Command::Key(command) => identity::key::run(command, out),
             Command::Group(command) => identity::group::run(command, out),

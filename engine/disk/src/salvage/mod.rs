@@ -1,0 +1,175 @@
+//! Reads what is left of a disk, whatever is damaged.
+//!
+//! What must hold: no file changes, and the disk is not locked here. A damaged file costs only what depends on it, and is named in the faults.
+
+mod chunks;
+mod log;
+
+pub use chunks::SalvagedChunks;
+
+use crate::identity;
+use crate::raft_log::LogEntry;
+use crate::replica::{group_key, index_identity};
+use crate::superblock::{SUPERBLOCK_FILE, Superblock};
+use buckets_env::{ALIGNMENT, Env, OpenMode};
+use buckets_index::salvage::SalvagedIndex;
+use buckets_index::{BlockCache, Position};
+use buckets_ring::format::{FORMAT_FILE, FormatJson};
+use buckets_ring::id::GroupId;
+use buckets_ring::topology::TopologyJson;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// What can be read of a disk.
+#[non_exhaustive]
+pub struct SalvagedDisk {
+    /// Its chunks, and which disk it is.
+    pub chunks: SalvagedChunks,
+    /// Its replicas.
+    pub replicas: BTreeMap<GroupId, SalvagedReplica>,
+    /// Its copy of the topology, which may be outdated.
+    pub topology: Option<TopologyJson>,
+    /// Its copy of the root group's rows, which may be outdated and is not verified yet.
+    pub root_copy: Option<Bytes>,
+    /// One sentence for each damaged file. Indexes find theirs while they are read.
+    pub faults: Vec<String>,
+}
+
+/// What can be read of a replica.
+#[non_exhaustive]
+pub struct SalvagedReplica {
+    /// Without `entries`.
+    pub index: SalvagedIndex,
+    /// Those after the position of the index, in order. Some may be missing.
+    pub entries: Vec<LogEntry>,
+    /// The entries up to this one may have been replaced by others that are lost.
+    pub doubtful_index: u64,
+    /// The last entry that it is known to have had.
+    pub last: Position,
+    /// False if it may have had later entries.
+    pub is_end_known: bool,
+    /// The members of its group; empty if they are not known.
+    pub conf: Bytes,
+}
+
+impl SalvagedDisk {
+    /// Reads the identity, the log and the roots of the indexes. Fails with a sentence if nothing says which disk this is.
+    pub async fn read(env: &Env, path: &Path, cache: &BlockCache) -> Result<SalvagedDisk, String> {
+        let (env, mut faults) = (&env.for_reading(), Vec::new());
+        let (superblock, metadata) = read_identity(env, path, &mut faults).await?;
+        let read_index = async |dir: PathBuf, key: &[u8]| {
+            SalvagedIndex::read(env, &dir, index_identity(superblock.disk, key), cache).await
+        };
+        let generations = identity::chunk_table_generations(env, &metadata).await.unwrap_or_default();
+        let table_dir = |generation| identity::chunk_table_dir(&metadata, generation);
+        let newest = with_files(env, &generations, table_dir).await.pop();
+        let table = read_index(newest.unwrap_or_else(|| table_dir(0)), b"chunk table").await;
+        let mut indexes = BTreeMap::new();
+        for (group, generations) in identity::group_generations(env, &metadata).await.unwrap_or_default() {
+            let dir = |generation| identity::group_dir(&metadata, group, generation);
+            let mut dirs = with_files(env, &generations, dir).await.into_iter();
+            if let Some(first) = dirs.next() {
+                let mut index = read_index(first, &group_key(group)).await;
+                // An old release has given up the first generation, and begun an empty one.
+                if dirs.next().is_some() {
+                    index.note_lost_changes();
+                }
+                indexes.insert(group, index);
+            }
+        }
+        let flushed = indexes.iter().map(|(group, index)| (*group, index.flushed())).collect();
+        let log_dir = identity::wal_dir(&metadata);
+        let log = log::read(env, &log_dir, &superblock, flushed, table.flushed().index).await;
+        faults.extend(log.fault);
+        let system = identity::system_dir(path);
+        let is_old_copy = env.read_file(&system.join(identity::OLD_COPY_FILE)).await.is_ok();
+        let mut replicas = BTreeMap::new();
+        for (group, logged) in log.replicas {
+            let index = match indexes.remove(&group) {
+                Some(index) => index,
+                None => read_index(identity::group_dir(&metadata, group, 0), &group_key(group)).await,
+            };
+            let replica = SalvagedReplica {
+                index,
+                last: logged.last(),
+                is_end_known: logged.is_end_known() && !is_old_copy,
+                doubtful_index: logged.doubtful_index,
+                conf: logged.conf,
+                entries: logged.entries.into_values().collect(),
+            };
+            replicas.insert(group, replica);
+        }
+        let topology = identity::read_topology(env, path).await.unwrap_or_else(|error| {
+            faults.push(format!("the topology in {} cannot be used: {error}", system.display()));
+            None
+        });
+        let root_copy = env.read_file(&system.join(identity::ROOT_COPY_FILE)).await.ok().map(Bytes::from);
+        let chunks = SalvagedChunks::new(env, identity::space_dir(path), superblock, table, log.chunks);
+        Ok(SalvagedDisk { chunks, replicas, topology, root_copy, faults })
+    }
+}
+
+/// The directories of those generations that are not empty.
+async fn with_files(env: &Env, generations: &[u32], dir: impl Fn(u32) -> PathBuf) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for dir in generations.iter().copied().map(dir) {
+        if env.list_dir(&dir).await.is_ok_and(|names| !names.is_empty()) {
+            found.push(dir);
+        }
+    }
+    found
+}
+
+/// The superblock, and the folder with the log and the indexes. Either the superblock or `format.json` is enough.
+async fn read_identity(
+    env: &Env,
+    path: &Path,
+    faults: &mut Vec<String>,
+) -> Result<(Superblock, PathBuf), String> {
+    let fault = match identity::read(env, path, None).await {
+        Ok(found) => return Ok((found.superblock, found.fast_folder().unwrap_or_else(|| path.to_owned()))),
+        Err(error) => error.to_string(),
+    };
+    let system = identity::system_dir(path);
+    let format = env.read_file(&system.join(FORMAT_FILE)).await.unwrap_or_default();
+    let (format, fast_device) = FormatJson::parse_with_fast_device(&format).ok().unzip();
+    let folder = fast_device.flatten().zip(format.as_ref());
+    let folder = folder.map(|(device, format)| identity::fast_folder(&device, format.disk));
+    let metadata = folder.unwrap_or_else(|| path.to_owned());
+    let superblock = match (read_superblock(env, &system).await, format) {
+        (Some(superblock), _) => superblock,
+        (None, Some(format)) => Superblock {
+            deployment: format.deployment,
+            disk: format.disk,
+            wal_segment_bytes: longest_file(env, &identity::wal_dir(&metadata)).await,
+            space_file_bytes: longest_file(env, &identity::space_dir(path)).await,
+        },
+        (None, None) => return Err(fault),
+    };
+    faults.push(fault);
+    Ok((superblock, metadata))
+}
+
+async fn read_superblock(env: &Env, system: &Path) -> Option<Superblock> {
+    let file = env.open(&system.join(SUPERBLOCK_FILE), OpenMode::Existing).await.ok()?;
+    for offset in [0, ALIGNMENT as u64] {
+        if let Ok(page) = file.read_at(offset, ALIGNMENT).await
+            && let Ok(superblock) = Superblock::decode(&page)
+        {
+            return Some(superblock);
+        }
+    }
+    None
+}
+
+/// Stands for the full size of a segment or a space file. Only a file that is still growing is shorter.
+async fn longest_file(env: &Env, dir: &Path) -> u64 {
+    let mut longest = ALIGNMENT as u64;
+    for name in env.list_dir(dir).await.unwrap_or_default() {
+        if let Ok(file) = env.open(&dir.join(name), OpenMode::Existing).await {
+            longest = longest.max(file.size().await.unwrap_or(0));
+        }
+    }
+    longest
+}

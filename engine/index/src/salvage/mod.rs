@@ -1,0 +1,189 @@
+//! Reads what is left of an index, whatever is damaged.
+//!
+//! What must hold:
+//! - No file changes, and every row is from a verified block.
+//! - A row is *certain* only if nothing that is lost can have replaced or deleted it. A range is *complete* only if nothing that is lost can
+//!   have had a row in it.
+//! - Memory does not grow with the number of rows, apart from the changes that the owner applies.
+
+mod table;
+
+use crate::block::BlockIter;
+use crate::cache::BlockCache;
+use crate::index::WriteBatch;
+use crate::root::{Position, RootCopies, TableEntry};
+use crate::table_name;
+use buckets_env::Env;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use table::{Content, SalvagedTable};
+
+/// A page has at most so many of the applied changes.
+const PAGE_CHANGES_MAX: usize = 256;
+
+/// The last change of a key that can be read.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Row {
+    /// `None` if it was deleted, or is not found.
+    pub value: Option<Bytes>,
+    /// False if a later change may be lost.
+    pub is_certain: bool,
+}
+
+/// The rows of a short range of keys.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Page {
+    /// Deleted ones, too.
+    pub rows: BTreeMap<Bytes, Row>,
+    /// Where the range ends, and the next page begins.
+    pub end: Bytes,
+    /// False if rows may be missing.
+    pub is_complete: bool,
+}
+
+/// An index that is only read.
+pub struct SalvagedIndex {
+    dir: PathBuf,
+    /// The newest first. Tables with the same age have no key in common.
+    tables: Vec<(usize, SalvagedTable)>,
+    flushed: Position,
+    /// Each with the number of losses before it.
+    changes: BTreeMap<Bytes, (Option<Bytes>, u32)>,
+    /// How often changes were lost after the tables.
+    losses: u32,
+    root_fault: Option<String>,
+}
+
+impl SalvagedIndex {
+    /// Reads the root and the tails of the tables. `identity` as for [`crate::Index::open`].
+    pub async fn read(env: &Env, dir: &Path, identity: [u8; 16], cache: &BlockCache) -> SalvagedIndex {
+        let names = env.list_dir(dir).await.unwrap_or_default();
+        let (mut entries, flushed, root_fault) = match RootCopies::read(env, dir, &identity, &names).await {
+            Ok(found) => (found.root.tables, found.root.position, None),
+            Err(error) => {
+                let fault = format!("{}: {error}", dir.display());
+                (entries_without_root(env, dir, &names).await, Position::default(), Some(fault))
+            }
+        };
+        entries.sort_by_key(|entry| entry.level);
+        let mut tables = Vec::with_capacity(entries.len());
+        for (at, &entry) in entries.iter().enumerate() {
+            let age = if entry.level == 0 { at } else { entries.len() + usize::from(entry.level) };
+            tables.push((age, SalvagedTable::open(env, dir, &identity, entry, cache).await));
+        }
+        // Only the root says which of two tables is the newer one.
+        let losses = root_fault.is_some().into();
+        SalvagedIndex { dir: dir.to_owned(), tables, flushed, changes: BTreeMap::new(), losses, root_fault }
+    }
+
+    /// See [`crate::Index::flushed`]. Zero if the root is lost.
+    pub fn flushed(&self) -> Position {
+        self.flushed
+    }
+
+    /// Adds the next changes of the owner's log, in memory.
+    pub fn apply(&mut self, batch: &WriteBatch) {
+        for (key, value) in batch.iter() {
+            self.changes.insert(key.clone(), (value.cloned(), self.losses));
+        }
+    }
+
+    /// Notes that the owner's log has lost changes at this point.
+    pub fn note_lost_changes(&mut self) {
+        self.losses += 1;
+    }
+
+    /// One sentence for each file in which damage was found so far.
+    pub fn faults(&self) -> Vec<String> {
+        let of_tables = self.tables.iter().filter_map(|(_, table)| table.fault());
+        let of_tables = of_tables.map(|error| format!("{}: {error}", self.dir.display()));
+        self.root_fault.iter().cloned().chain(of_tables).collect()
+    }
+
+    /// The row of one key.
+    pub async fn get(&self, key: &[u8]) -> Row {
+        if let Some((value, losses)) = self.changes.get(key) {
+            return Row { value: value.clone(), is_certain: *losses == self.losses };
+        }
+        let mut lost_age = None;
+        for (age, table) in &self.tables {
+            match table.get(key).await {
+                Ok(None) => {}
+                Ok(Some(value)) => {
+                    let is_newest = lost_age.is_none_or(|lost| lost == *age);
+                    return Row { value, is_certain: self.losses == 0 && is_newest };
+                }
+                Err(table::Lost) => lost_age = lost_age.or(Some(*age)),
+            }
+        }
+        Row { value: None, is_certain: self.losses == 0 && lost_age.is_none() }
+    }
+
+    /// The first rows from `start` on, and before `end`. `start` must be before `end`.
+    pub async fn page(&self, start: &Bytes, end: &Bytes) -> Page {
+        assert!(start < end);
+        let mut end = end.clone();
+        if let Some((key, _)) = self.changes.range(start.clone()..end.clone()).nth(PAGE_CHANGES_MAX) {
+            end = key.clone();
+        }
+        let mut pieces = Vec::with_capacity(self.tables.len());
+        for (age, table) in &self.tables {
+            let piece = table.piece_at(start).await;
+            end = end.min(piece.end);
+            pieces.push((*age, table, piece.content));
+        }
+        let mut rows = BTreeMap::new();
+        for (key, (value, losses)) in self.changes.range(start.clone()..end.clone()) {
+            rows.insert(key.clone(), Row { value: value.clone(), is_certain: *losses == self.losses });
+        }
+        let mut lost: Vec<(usize, &SalvagedTable)> = Vec::new();
+        for (age, table, content) in pieces {
+            let mut block = match content {
+                Content::Nothing => continue,
+                Content::Rows(block) => BlockIter::new(block),
+                Content::Lost => {
+                    lost.push((age, table));
+                    continue;
+                }
+            };
+            let mut step = block.seek(start);
+            while step == Ok(true) && block.key() < &end[..] {
+                if !rows.contains_key(block.key()) {
+                    let mut is_certain = self.losses == 0;
+                    for (_, newer) in lost.iter().filter(|(lost_age, _)| *lost_age < age) {
+                        is_certain = is_certain && !newer.may_have(block.key()).await;
+                    }
+                    let row = Row { value: block.value_bytes(), is_certain };
+                    rows.insert(Bytes::copy_from_slice(block.key()), row);
+                }
+                step = block.advance();
+            }
+            if step.is_err() {
+                lost.push((age, table));
+            }
+        }
+        Page { rows, end, is_complete: self.losses == 0 && lost.is_empty() }
+    }
+}
+
+impl Page {
+    /// Makes its range shorter.
+    pub fn end_at(&mut self, end: &Bytes) {
+        if *end < self.end {
+            self.rows.split_off(end);
+            self.end = end.clone();
+        }
+    }
+}
+
+/// The tables whose tails can be found, those with the highest numbers first.
+async fn entries_without_root(env: &Env, dir: &Path, names: &[String]) -> Vec<TableEntry> {
+    let mut entries = Vec::new();
+    for number in names.iter().rev().filter_map(|name| table_name::parse(name)) {
+        entries.extend(table::entry_in_tail(env, dir, number).await);
+    }
+    entries
+}

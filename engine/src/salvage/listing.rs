@@ -1,0 +1,282 @@
+//! Lists the objects of each partition, and copies them.
+//!
+//! What must hold: each range of rows that is not complete is reported for each bucket that may have keys in it.
+
+use super::bodies::Bodies;
+use super::decode::Failure;
+use super::findings::{Destination, SalvagedObject, State, UnlistedKeys};
+use super::folders::{Bucket, Folders};
+use super::group::Group;
+use crate::api::{Epoch, Layer, RemoteId, Usage, Versioning};
+use crate::partition::{as_inherited, inherited_id};
+use crate::records::manifest::{ChunkOwner, Manifest, SHARED_PARTS, decode_number};
+use crate::records::rows::{self, RowKind};
+use buckets_meta::parse_sums;
+use buckets_ring::id::BucketId;
+use bytes::Bytes;
+use std::io;
+use std::ops::Range;
+
+const MAY_BE_OUTDATED: &str = "a later change of this key may be lost";
+
+/// Gives all objects to `destination`. `has_versions`: also noncurrent versions, and what only snapshots have.
+pub(super) async fn copy_all(
+    folders: &Folders,
+    has_versions: bool,
+    destination: &mut dyn Destination,
+) -> io::Result<()> {
+    destination.expect(total_bytes(folders).await);
+    let mut listing = Listing { folders, bodies: Bodies::new(folders), destination };
+    listing.note_what_is_elsewhere()?;
+    let kinds = [RowKind::Object, RowKind::Version, RowKind::Preserved];
+    for partition in &folders.partitions {
+        for kind in &kinds[..if has_versions { kinds.len() } else { 1 }] {
+            listing.copy_rows(partition, *kind, None).await?;
+        }
+    }
+    for (&id, bucket) in &folders.buckets {
+        let layers = bucket.settings.lower();
+        for (depth, &layer) in layers.iter().enumerate() {
+            let fork = Fork { id, nearer: &layers[..depth], layer };
+            for partition in &folders.partitions {
+                listing.copy_rows(partition, RowKind::Object, Some(fork)).await?;
+                listing.copy_rows(partition, RowKind::Preserved, Some(fork)).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// What the buckets of clients hold, with their noncurrent versions.
+async fn total_bytes(folders: &Folders) -> u64 {
+    let mut bytes = 0u64;
+    for partition in &folders.partitions {
+        for (row, sums) in partition.pages(RowKind::Usage.all()).collect().await.0 {
+            if rows::parse_bucket(&row).is_some_and(is_of_clients) {
+                bytes = bytes.saturating_add(parse_sums(&sums).map_or(0, |sums| Usage::from(sums).bytes));
+            }
+        }
+    }
+    bytes
+}
+
+fn is_of_clients(bucket: BucketId) -> bool {
+    ![BucketId::PACKS, SHARED_PARTS, BucketId::CLASS_PARTS].contains(&bucket)
+        && RemoteId::of_bucket(bucket).is_none()
+}
+
+/// A snapshot that a fork shows.
+#[derive(Clone, Copy)]
+struct Fork<'a> {
+    id: BucketId,
+    /// The layers between them.
+    nearer: &'a [Layer],
+    layer: Layer,
+}
+
+/// A row with a manifest.
+struct Listed {
+    kind: RowKind,
+    bucket: BucketId,
+    key: String,
+    /// `None` if it cannot be decoded.
+    manifest: Option<Manifest>,
+    /// The last epoch in which it was current.
+    until: Epoch,
+    is_certain: bool,
+}
+
+struct Listing<'a> {
+    folders: &'a Folders,
+    bodies: Bodies<'a>,
+    destination: &'a mut dyn Destination,
+}
+
+impl Listing<'_> {
+    fn note_what_is_elsewhere(&mut self) -> io::Result<()> {
+        let mut note = |bucket: Option<&String>, reason: &str| {
+            let keys =
+                UnlistedKeys { bucket: bucket.cloned(), from: None, to: None, reason: reason.to_owned() };
+            self.destination.unlisted(&keys)
+        };
+        let Folders { topology, partitions, disks, buckets, .. } = self.folders;
+        // An only disk has all partitions, and only a group with one voter has certain rows there.
+        if topology.is_none() && (partitions.is_empty() || disks.len() > 1) {
+            note(None, "the topology is lost, so it is not known whether the folders have all partitions")?;
+        }
+        for Bucket { name, settings, .. } in buckets.values() {
+            if settings.gateway().is_some() {
+                note(Some(name), "it is a gateway bucket, and its objects are in the remote store")?;
+            } else if settings.migration_source_with_keys().is_some() {
+                note(
+                    Some(name),
+                    "it is being migrated, and some objects are only on the former server or in MinIO's files",
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies the objects in all rows of a kind, or those that a fork inherits.
+    async fn copy_rows(
+        &mut self,
+        partition: &Group,
+        kind: RowKind,
+        fork: Option<Fork<'_>>,
+    ) -> io::Result<()> {
+        let mut pages = partition.pages(fork.map_or(kind.all(), |fork| kind.in_bucket(fork.layer.bucket)));
+        let mut gap: Option<Range<Bytes>> = None;
+        while let Some((start, page)) = pages.next().await {
+            if !page.is_complete {
+                gap = Some(gap.map_or(start, |gap| gap.start)..page.end);
+            } else if let Some(gap) = gap.take() {
+                self.note_gap(partition, kind, &gap, fork)?;
+            }
+            for (row, found) in page.rows {
+                let (Some(record), Some((bucket, key))) = (found.value, rows::parse_key(&row)) else {
+                    continue;
+                };
+                let until = match kind {
+                    RowKind::Preserved => {
+                        rows::parse_preserved(&row).map_or(Epoch::PRESENT, |(_, until)| until)
+                    }
+                    _ => Epoch::PRESENT,
+                };
+                let key = String::from_utf8_lossy(&key).into_owned();
+                let manifest = Manifest::decode(&record).ok();
+                let listed = Listed { kind, bucket, key, manifest, until, is_certain: found.is_certain };
+                match fork {
+                    Some(fork) => self.copy_inherited(listed, fork).await?,
+                    None => self.copy_own(listed).await?,
+                }
+            }
+        }
+        gap.map_or(Ok(()), |gap| self.note_gap(partition, kind, &gap, fork))
+    }
+
+    async fn copy_own(&mut self, listed: Listed) -> io::Result<()> {
+        let settings = self.folders.buckets.get(&listed.bucket).map(|bucket| &bucket.settings);
+        // A gateway bucket only has a cache here.
+        if !is_of_clients(listed.bucket) || settings.is_some_and(|settings| settings.gateway().is_some()) {
+            return Ok(());
+        }
+        let mut object = self.describe(listed.bucket, &listed);
+        if settings.is_none() && self.folders.has_all_buckets {
+            (object.state, object.reason) = (State::MaybeOutdated, Some("its bucket was removed".to_owned()));
+        }
+        object.is_current = listed.kind == RowKind::Object;
+        if listed.kind == RowKind::Preserved {
+            let since = listed.manifest.as_ref().map_or(Epoch::FIRST, Manifest::epoch);
+            let snapshots = settings.map_or(&[][..], |settings| settings.snapshots().all);
+            object.snapshot =
+                match snapshots.iter().rfind(|snapshot| snapshot.epoch().sees(since, listed.until)) {
+                    Some(snapshot) if snapshot.name.is_empty() => Some(snapshot.version.to_string()),
+                    Some(snapshot) => Some(snapshot.name.clone()),
+                    // Its snapshots were removed.
+                    None if self.folders.has_all_buckets => return Ok(()),
+                    None => Some(format!("epoch-{}", listed.until.get())),
+                };
+        }
+        self.copy(&listed, object).await
+    }
+
+    async fn copy_inherited(&mut self, mut listed: Listed, fork: Fork<'_>) -> io::Result<()> {
+        let since = listed.manifest.as_ref().map_or(Epoch::FIRST, Manifest::epoch);
+        if !Epoch::from(fork.layer.epoch).sees(since, listed.until) {
+            return Ok(());
+        }
+        let above = [Layer { bucket: fork.id, epoch: Epoch::PRESENT.get() }];
+        for &Layer { bucket, epoch } in above.iter().chain(fork.nearer) {
+            let whiteout = rows::whiteout(bucket, listed.key.as_bytes());
+            let whiteout = self.folders.row_of(bucket, &listed.key, &whiteout).await;
+            let since = whiteout.value.and_then(|since| decode_number("covered key", &since).ok());
+            if since.is_some_and(|since| since < epoch) {
+                return Ok(());
+            }
+            listed.is_certain &= whiteout.is_certain;
+        }
+        let own = rows::object(fork.id, listed.key.as_bytes());
+        if self.folders.row_of(fork.id, &listed.key, &own).await.value.is_some() {
+            return Ok(());
+        }
+        let mut object = self.describe(fork.id, &listed);
+        object.info = listed.manifest.clone().map(|manifest| {
+            let id = inherited_id(fork.id, manifest.object);
+            as_inherited(manifest, id).info(Versioning::Enabled)
+        });
+        self.copy(&listed, object).await
+    }
+
+    /// As a current object of `shown_in`, before its body is read.
+    fn describe(&self, shown_in: BucketId, listed: &Listed) -> SalvagedObject {
+        let bucket = self.folders.buckets.get(&shown_in);
+        SalvagedObject {
+            bucket: bucket.map_or_else(|| shown_in.to_string(), |bucket| bucket.name.clone()),
+            account: bucket.and_then(|bucket| bucket.owner),
+            key: listed.key.clone(),
+            info: listed.manifest.as_ref().map(|manifest| manifest.info(Versioning::Enabled)),
+            is_current: true,
+            is_delete_marker: listed.manifest.as_ref().is_some_and(Manifest::is_delete_marker),
+            snapshot: None,
+            state: if listed.is_certain { State::Whole } else { State::MaybeOutdated },
+            reason: (!listed.is_certain).then(|| MAY_BE_OUTDATED.to_owned()),
+        }
+    }
+
+    async fn copy(&mut self, listed: &Listed, mut object: SalvagedObject) -> io::Result<()> {
+        let copied = match &listed.manifest {
+            Some(manifest) => {
+                let owner = ChunkOwner::of_version(listed.bucket, &listed.key, manifest.object);
+                let mut output = |bytes: &[u8]| self.destination.append(bytes);
+                self.bodies.copy(&owner, manifest, listed.kind == RowKind::Preserved, &mut output).await
+            }
+            None => Err("its record is damaged, or was written by a later release".into()),
+        };
+        match copied {
+            Ok(()) => {}
+            Err(Failure::Lost(reason)) => (object.state, object.reason) = (State::Lost, Some(reason)),
+            Err(Failure::Destination(error)) => return Err(error),
+        }
+        self.destination.finish(&object)
+    }
+
+    fn note_gap(
+        &mut self,
+        partition: &Group,
+        kind: RowKind,
+        gap: &Range<Bytes>,
+        fork: Option<Fork<'_>>,
+    ) -> io::Result<()> {
+        let what = if kind == RowKind::Object || fork.is_some() { "objects" } else { "old versions" };
+        let reason = match partition.is_missing() {
+            true => format!("{what} may be missing, because the folders have no replica of a partition"),
+            false => format!("{what} may be missing, because metadata is damaged or too few disks are here"),
+        };
+        let Folders { buckets, has_all_buckets, .. } = self.folders;
+        if fork.is_none() && (!has_all_buckets || *gap == kind.all()) {
+            self.destination.unlisted(&UnlistedKeys {
+                bucket: None,
+                from: None,
+                to: None,
+                reason: reason.clone(),
+            })?;
+            return Ok(());
+        }
+        for (&id, bucket) in buckets.iter().filter(|(id, _)| fork.is_none_or(|fork| fork.id == **id)) {
+            let all = kind.in_bucket(fork.map_or(id, |fork| fork.layer.bucket));
+            if gap.start < all.end && all.start < gap.end {
+                let from = (gap.start > all.start).then(|| key_at(kind, &gap.start));
+                let to = (gap.end < all.end).then(|| key_at(kind, &gap.end));
+                let bucket = Some(bucket.name.clone());
+                self.destination.unlisted(&UnlistedKeys { bucket, from, to, reason: reason.clone() })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The key at a position among the rows of a bucket.
+fn key_at(kind: RowKind, position: &Bytes) -> String {
+    let row = if kind == RowKind::Object { position.clone() } else { rows::object_at(position) };
+    String::from_utf8_lossy(rows::parse_object(&row).unwrap_or_default()).trim_end_matches('\0').to_owned()
+}

@@ -1,0 +1,188 @@
+//! Writes the files of a salvage.
+//!
+//! Invariants:
+//! - Nothing is written outside the directory: each name is opened in its parent, and no link is followed.
+//! - No file is overwritten. A body gets its name when it is complete; if that name is taken or refused, it gets a generated one.
+//! - Only the owner may read the files, because some of them were encrypted.
+
+use rustix::fs::{self, AtFlags, Mode, OFlags, RenameFlags};
+use rustix::io::Errno;
+use std::fs::{DirBuilder, File};
+use std::io::{self, BufWriter, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+pub(super) const LIST_FILE: &str = "objects.jsonl";
+/// The body that is being written.
+const INCOMPLETE_FILE: &str = "incomplete";
+/// Has the files with generated names.
+const OTHER_DIR: &str = "other";
+/// A generated name ends with so many characters of the key, so that it keeps its extension.
+const KEY_CHARS_KEPT: usize = 60;
+/// A directory that mkfs creates.
+const HARMLESS_NAME: &str = "lost+found";
+
+pub(super) struct Files {
+    root: OwnedFd,
+    /// Created with its first line, so that a salvage that cannot begin leaves the directory empty.
+    list: Option<BufWriter<File>>,
+    body: Option<File>,
+    /// The file system has refused the size of the body.
+    is_too_large: bool,
+    /// The directory of the last file, and its path.
+    parent: Option<(String, OwnedFd)>,
+    generated_names: u64,
+}
+
+/// Where a body went.
+pub(super) enum Kept {
+    AsNamed,
+    /// With its path.
+    Renamed(String),
+    TooLarge,
+}
+
+impl Files {
+    /// Fails unless `to` is new or empty, and outside all `sources`.
+    pub(super) fn create(to: &Path, sources: &[PathBuf]) -> io::Result<Files> {
+        let to = std::path::absolute(to)?;
+        let exists = to.try_exists()?;
+        let nearest = if exists { &to } else { to.parent().unwrap_or(&to) };
+        // By inode, because a folder may be mounted in several places.
+        let id = |path: &Path| path.metadata().ok().map(|found| (found.dev(), found.ino()));
+        for above in nearest.canonicalize()?.ancestors().filter_map(id) {
+            if let Some(source) = sources.iter().find(|source| id(source) == Some(above)) {
+                return Err(io::Error::other(format!("it is inside {}", source.display())));
+            }
+        }
+        if !exists {
+            DirBuilder::new().mode(0o700).create(&to)?;
+        }
+        for entry in to.read_dir()? {
+            if entry?.file_name() != HARMLESS_NAME {
+                return Err(io::Error::other("it is not empty"));
+            }
+        }
+        let root = File::open(&to)?.into();
+        Ok(Files { root, list: None, body: None, is_too_large: false, parent: None, generated_names: 0 })
+    }
+
+    pub(super) fn list(&mut self) -> io::Result<&mut BufWriter<File>> {
+        let list = match self.list.take() {
+            Some(list) => list,
+            None => BufWriter::new(create_file(&self.root, LIST_FILE)?),
+        };
+        Ok(self.list.insert(list))
+    }
+
+    fn body(&mut self) -> io::Result<&mut File> {
+        let body = match self.body.take() {
+            Some(body) => body,
+            None => create_file(&self.root, INCOMPLETE_FILE)?,
+        };
+        Ok(self.body.insert(body))
+    }
+
+    pub(super) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if self.is_too_large {
+            return Ok(());
+        }
+        match self.body()?.write_all(bytes) {
+            Err(error) if error.kind() == io::ErrorKind::FileTooLarge => self.is_too_large = true,
+            Err(error) => {
+                // This leaves space for the rest of the list.
+                let _ = self.discard();
+                return Err(error);
+            }
+            Ok(()) => {}
+        }
+        Ok(())
+    }
+
+    /// Removes what was appended.
+    pub(super) fn discard(&mut self) -> io::Result<()> {
+        self.is_too_large = false;
+        match self.body.take() {
+            Some(_) => Ok(fs::unlinkat(&self.root, INCOMPLETE_FILE, AtFlags::empty())?),
+            None => Ok(()),
+        }
+    }
+
+    /// Gives what was appended the name `path`, or one that is made from `key`.
+    pub(super) fn keep(&mut self, path: &str, key: &str, modified_unix_ms: u64) -> io::Result<Kept> {
+        if self.is_too_large {
+            self.discard()?;
+            return Ok(Kept::TooLarge);
+        }
+        // Some file systems have no times, or not this one. The list has it in any case.
+        let _ = self.body()?.set_modified(SystemTime::UNIX_EPOCH + Duration::from_millis(modified_unix_ms));
+        self.body = None;
+        let is_safe = |name: &str| !["", ".", ".."].contains(&name) && !name.contains('\0');
+        if path.split('/').all(is_safe) {
+            match self.rename(path) {
+                Ok(()) => return Ok(Kept::AsNamed),
+                Err(error @ (Errno::NOSPC | Errno::DQUOT | Errno::IO)) => return Err(error.into()),
+                // File systems refuse names with many different errors.
+                Err(_) => {}
+            }
+        }
+        self.generated_names += 1;
+        let path = format!("{OTHER_DIR}/{}-{}", self.generated_names, plain_end_of(key));
+        self.rename(&path)?;
+        Ok(Kept::Renamed(path))
+    }
+
+    fn rename(&mut self, path: &str) -> Result<(), Errno> {
+        let (dir, name) = path.rsplit_once('/').ok_or(Errno::INVAL)?;
+        let parent = match self.parent.take() {
+            Some(last) if last.0 == dir => last,
+            _ => (dir.to_owned(), create_dirs(&self.root, dir)?),
+        };
+        let (_, parent) = &*self.parent.insert(parent);
+        match fs::renameat_with(&self.root, INCOMPLETE_FILE, parent, name, RenameFlags::NOREPLACE) {
+            // NFS and FUSE may lack that flag. Nobody else can write to the directory in between.
+            Err(Errno::INVAL | Errno::NOSYS) => match fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW) {
+                Err(Errno::NOENT) => fs::renameat(&self.root, INCOMPLETE_FILE, parent, name),
+                Err(error) => Err(error),
+                Ok(_) => Err(Errno::EXIST),
+            },
+            renamed => renamed,
+        }
+    }
+
+    /// Makes all files durable, with one flush.
+    pub(super) fn flush(&mut self) -> io::Result<()> {
+        self.list()?.flush()?;
+        Ok(fs::syncfs(&self.root)?)
+    }
+}
+
+fn create_file(dir: &OwnedFd, name: &str) -> io::Result<File> {
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+    Ok(fs::openat(dir, name, flags, Mode::RUSR | Mode::WUSR)?.into())
+}
+
+fn create_dirs(root: &OwnedFd, path: &str) -> Result<OwnedFd, Errno> {
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let mut dir: Option<OwnedFd> = None;
+    for name in path.split('/') {
+        let parent = dir.as_ref().unwrap_or(root);
+        dir = Some(match fs::openat(parent, name, flags, Mode::empty()) {
+            Err(Errno::NOENT) => {
+                fs::mkdirat(parent, name, Mode::RWXU)?;
+                fs::openat(parent, name, flags, Mode::empty())?
+            }
+            opened => opened?,
+        });
+    }
+    dir.ok_or(Errno::INVAL)
+}
+
+/// The end of a key, in characters that every file system takes.
+fn plain_end_of(key: &str) -> String {
+    let skipped = key.chars().count().saturating_sub(KEY_CHARS_KEPT);
+    let plain = |sign: char| if sign.is_ascii_alphanumeric() || ".-".contains(sign) { sign } else { '_' };
+    key.chars().skip(skipped).map(plain).collect::<String>().trim_end_matches('.').to_owned()
+}

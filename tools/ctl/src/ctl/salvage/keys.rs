@@ -1,0 +1,57 @@
+//! Finds the master keys for a salvage, wherever a node may have had them.
+
+use super::super::CtlError;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use buckets_engine::encryption::MasterKeys;
+use buckets_engine::salvage::Request;
+use buckets_ring::format::SYSTEM_DIR;
+use buckets_tools_node::cluster::ClusterFile;
+use buckets_tools_node::keys::master_keys::{self, KeySource, MASTER_KEYS_FILE, MASTER_KEYS_VARIABLE};
+use std::path::{Path, PathBuf};
+
+const MINIO_VARIABLE: &str = "MINIO_KMS_SECRET_KEY";
+/// As `bucketsd server` names it in the folders.
+const CLUSTER_FILE: &str = "cluster.toml";
+
+/// Fails if keys that the operator has given cannot be used. Returns the faults of those in the folders.
+pub(super) fn add_to(
+    request: &mut Request,
+    file: Option<PathBuf>,
+    cluster: Option<&Path>,
+) -> Result<Vec<String>, CtlError> {
+    let is_set = |name| std::env::var(name).ok().filter(|text| !text.is_empty());
+    let load = |source| master_keys::load(&source, false).map(|keys| keys.get().cloned());
+    let given = [file.map(KeySource::File), is_set(MASTER_KEYS_VARIABLE).map(|_| KeySource::Environment)];
+    for source in given.into_iter().flatten() {
+        request.master_keys.extend(load(source).map_err(|error| CtlError::Other(error.to_string()))?);
+    }
+    if let Some(text) = is_set(MINIO_VARIABLE) {
+        let invalid =
+            || CtlError::Other(format!("{MINIO_VARIABLE} must be NAME:KEY, with 32 bytes in Base64"));
+        request.master_keys.push(parse_minio_key(&text).ok_or_else(invalid)?);
+    }
+    if let Some(path) = cluster {
+        request.secrets.push(ClusterFile::load(path)?.secrets);
+    }
+    let mut faults = Vec::new();
+    for system in request.folders.iter().map(|folder| folder.join(SYSTEM_DIR)) {
+        let (keys, cluster) = (system.join(MASTER_KEYS_FILE), system.join(CLUSTER_FILE));
+        if keys.exists() {
+            match load(KeySource::OnDisk(keys)) {
+                Ok(keys) => request.master_keys.extend(keys),
+                Err(error) => faults.push(error.to_string()),
+            }
+        }
+        // Its mode is not checked: a copy on a USB disk may have none.
+        if let Ok(text) = std::fs::read_to_string(&cluster) {
+            request.secrets.extend(ClusterFile::parse(&cluster, &text).ok().map(|file| file.secrets));
+        }
+    }
+    Ok(faults)
+}
+
+fn parse_minio_key(text: &str) -> Option<MasterKeys> {
+    let (_name, encoded) = text.trim().trim_matches(['"', '\'']).split_once(':')?;
+    MasterKeys::new(vec![STANDARD.decode(encoded).ok()?.try_into().ok()?])
+}

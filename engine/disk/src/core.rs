@@ -12,10 +12,12 @@ use crate::mirrors::Mirrors;
 use crate::replica::messages::{Closing, ToReplica};
 use crate::replica::on_disk::Replica;
 use crate::reserve::Reserve;
+use crate::second_copies::SecondCopies;
 use crate::wal::Wal;
 use crate::wal::batch::BatchSeal;
 use crate::wal::record::Checkpoint;
 use crate::wal::segment::Segments;
+use crate::wal::stored_end::StoredEnd;
 use buckets_env::stalls::Durations;
 use buckets_env::{Env, FairLock, FileLock, FlushSwitch, WaitList};
 use buckets_ring::id::{DiskUuid, GroupId};
@@ -55,11 +57,13 @@ pub(crate) struct DiskCore {
     pub(crate) seal: BatchSeal,
     pub(crate) wal: Wal,
     pub(crate) segments: RefCell<Segments>,
+    pub(crate) stored_end: StoredEnd,
     pub(crate) replicas: RefCell<BTreeMap<GroupId, Rc<Replica>>>,
     pub(crate) mirrors: Mirrors,
     pub(crate) group_locks: Locks<GroupId>,
-    /// Held while `topology.json` is replaced.
+    /// Held while `topology.json`, or another file with a second copy, is replaced.
     pub(crate) topology_lock: FairLock,
+    pub(crate) copies: SecondCopies,
     pub(crate) chunks: Chunks,
     /// See [`crate::Disk::mark_old_copy`].
     pub(crate) is_old_copy: Cell<bool>,
@@ -69,6 +73,8 @@ pub(crate) struct DiskCore {
     pub(crate) segment_wanted: Cell<bool>,
     /// A checkpoint should make the retired segments reusable now.
     pub(crate) retired_unwanted: Cell<bool>,
+    /// The disk has come to rest: a checkpoint should follow the last record.
+    pub(crate) is_at_rest: Cell<bool>,
     /// The disk is being closed: the log does not wait for space any more.
     pub(crate) is_ending: Cell<bool>,
     /// The flusher should end after the last record.

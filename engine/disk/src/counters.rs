@@ -59,7 +59,7 @@ counters! {
     wal_relogs,
     /// Times that an index was flushed to free a segment.
     wal_forced_flushes,
-    /// Damaged places found in the log.
+    /// Damaged places found in the log, and damaged files that have a second copy.
     wal_damages,
     /// Incomplete last batches found when the disk was opened (after a crash, no damage).
     wal_torn_tails,

@@ -7,7 +7,7 @@ use crate::damage::{Condition, Damage};
 use crate::directories::DiskDirectories;
 use crate::error::{DiskError, DiskFormatError, DiskOpenError, ReplicaError};
 use crate::identity::{self, FormatMode};
-use crate::limits::DiskOptions;
+use crate::limits::{DiskOptions, FLUSHES_AT_ONCE};
 use crate::log_scrub::LogScrub;
 use crate::replica::messages::Closing;
 use crate::replica::on_disk::{IndexPlace, Replica, ReplicaPlace};
@@ -16,7 +16,7 @@ use crate::replica::store::ReplicaStore;
 use crate::replica::{group_key, index_identity};
 use crate::superblock::SUPERBLOCK_FILE;
 use crate::wal::Wal;
-use crate::{background_flush, use_count};
+use crate::{background_flush, second_copies, use_count};
 use buckets_env::stalls::Durations;
 use buckets_env::{Env, OpenMode, is_out_of_space};
 use buckets_index::{Index, IndexCounters, IndexError};
@@ -24,14 +24,11 @@ use buckets_ring::format::FormatJson;
 use buckets_ring::id::{DeploymentId, DiskUuid, GroupId};
 use buckets_ring::rebuild_progress::RebuildProgress;
 use buckets_ring::scrub::{ScrubJson, ScrubOrder};
-use buckets_ring::topology::TopologyJson;
+use buckets_ring::topology::{LEVEL_OF_SECOND_COPIES, MemberState, TopologyJson};
 use futures::stream::{self, StreamExt};
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
-
-/// Indexes that are flushed at the same time when a disk is closed. Each flush pauses, and waits for the disk.
-const FLUSHES_AT_ONCE: usize = 8;
 
 /// An open disk, owned by one core. Clones are handles of the same one.
 #[derive(Clone)]
@@ -60,7 +57,7 @@ impl Disk {
     /// damaged while the other one is intact, it is written again.
     pub async fn check_identity(&self) -> Result<Rc<FormatJson>, DiskOpenError> {
         let core = &self.core;
-        let own = identity::check(&core.env, &core.path, &core.identity).await;
+        let own = identity::check(&core.env, &core.path, &core.identity, || core.copies.suspect()).await;
         let mut directories = self.directories();
         let in_place = directories.check_in_place(&core.unpinned_env).await;
         directories.is_displaced = own.is_ok() && in_place.is_err();
@@ -91,7 +88,14 @@ impl Disk {
 
     /// Writes the files of the disk's identity again: nobody would notice that they are damaged before the next start.
     pub async fn rewrite_identity(&self) -> std::io::Result<()> {
+        second_copies::write_missing(&self.core).await;
+        let _one_at_a_time = self.core.topology_lock.lock().await;
         identity::rewrite(&self.core.env, &self.core.path, &self.core.identity).await
+    }
+
+    /// Why a file that this disk stores twice could not be written or restored at the last attempt. It is tried again.
+    pub fn second_copy_failure(&self) -> Option<String> {
+        self.core.copies.failure()
     }
 
     /// Whether formatting has finished: it writes the topology last, which may have been damaged since.
@@ -325,15 +329,29 @@ impl Disk {
         Ok(())
     }
 
-    /// Writes the topology, durably.
+    /// Writes the topology, durably. From then on the disk uses its format level.
     pub async fn write_topology(&self, topology: &TopologyJson) -> std::io::Result<()> {
-        self.write_topology_file(&topology.to_bytes()).await
+        self.write_encoded_topology(topology, &topology.to_bytes()).await
     }
 
     /// The same with the result of [`TopologyJson::to_bytes`], which several disks can share.
+    pub async fn write_encoded_topology(&self, topology: &TopologyJson, file: &[u8]) -> std::io::Result<()> {
+        let core = &self.core;
+        self.write_topology_file(file).await?;
+        // Only now an earlier release refuses the disk.
+        if topology.level >= LEVEL_OF_SECOND_COPIES {
+            core.stored_end.begin_to_keep();
+            let disks = topology.disks().filter(|(.., disk)| disk.state != MemberState::Removed);
+            if disks.count() == 1 && !core.copies.are_kept.replace(true) {
+                second_copies::write_missing(core).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Only writes that file, and its second copy if the disk has one.
     pub async fn write_topology_file(&self, file: &[u8]) -> std::io::Result<()> {
-        let _one_at_a_time = self.core.topology_lock.lock().await;
-        identity::write_topology(&self.core.env, &self.core.path, file).await
+        second_copies::write_topology(&self.core, file).await
     }
 
     /// The disk's copy of the root group's rows, if it has one.
@@ -411,6 +429,10 @@ impl Disk {
         core.wal.wake_flusher();
         core.ended_wait.wait(0, || core.flusher_ended.get().then_some(())).await;
         background_flush::close(core).await;
+        if !core.fence.is_closed() {
+            core.stored_end.store().await;
+            core.stored_end.advance().await;
+        }
         let outcome = flushed.and(core.fence.check());
         core.fence.close();
         // Their late writes would overwrite what the next life of the disk has written.
@@ -421,6 +443,9 @@ impl Disk {
             replica.close_index().await;
         }
         core.chunks.inner.table.clone().close().await;
+        if outcome.is_ok() {
+            second_copies::write_missing(core).await;
+        }
         // After a restart, a copy at its path must not be paired with the other half of the original.
         let is_displaced = core.directories.borrow().is_displaced;
         if (outcome.is_ok() || is_displaced) && core.is_use_recorded.get() {

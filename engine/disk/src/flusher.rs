@@ -2,7 +2,7 @@
 //!
 //! What must hold: batches are written one at a time and in order, each after the previous one is durable. Every segment begins with a
 //! checkpoint of all replicas, in a write of its own. A batch of records is followed by another batch after at most `wal_seal_delay`, so
-//! that damage to it is not taken for a torn write. The log of a closed disk ends with a checkpoint.
+//! that damage to it is not taken for a torn write. The log of a disk that is closed or at rest ends with a checkpoint.
 
 use crate::core::DiskCore;
 use crate::counters::add;
@@ -15,6 +15,7 @@ use crate::wal::segment::{self, LiveSegment, Segment};
 use buckets_env::stalls::Cause;
 use buckets_env::{ALIGNMENT, AlignedBuf, WriteMode, is_out_of_space};
 use bytes::BufMut;
+use futures::future::join;
 use std::io::{self, ErrorKind};
 use std::rc::Rc;
 use std::time::Duration;
@@ -31,7 +32,12 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
     // The last batch found by recovery may have no successor, so it is sealed, too.
     let mut sealed = false;
     core.segments.borrow_mut().checkpoint_bytes = checkpoint_payload(&core.checkpoint()).len();
-    let woken = || core.closing.get() || core.segment_wanted.get() || core.retired_unwanted.get();
+    let woken = || {
+        core.closing.get()
+            || core.segment_wanted.get()
+            || core.retired_unwanted.get()
+            || core.is_at_rest.get()
+    };
     let mut group_commit = GroupCommit::default();
     loop {
         // Tasks that can run now first add their records to the batch. A write is submitted only after them anyway.
@@ -48,7 +54,7 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
             // Lazy records, too, are written before the log is closed or left for another segment.
             sealed = false;
             let (records, began) = (batch.urgent, core.env.now());
-            let written = write_records(&core, batch).await;
+            let written = write_records_and_withdraw_mark(&core, batch).await;
             group_commit.note_write(records, began, core.env.now());
             written
         } else if core.closing.get() {
@@ -62,6 +68,8 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
         } else if core.retired_unwanted.replace(false) {
             sealed = false;
             free_retired(&core, core.wal.next_unwritten_lsn()).await.map(drop)
+        } else if core.is_at_rest.replace(false) {
+            write_last_checkpoint(&core).await.map(drop)
         } else if sealed && !core.wal.has_records() {
             core.wal.batch_ready(|| woken() || core.wal.has_records()).await;
             continue;
@@ -74,7 +82,7 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
             let lazy = core.wal.take_batch();
             sealed = lazy.is_none();
             match lazy {
-                Some(batch) => write_records(&core, batch).await,
+                Some(batch) => write_records_and_withdraw_mark(&core, batch).await,
                 None => write_seal(&core).await,
             }
         };
@@ -84,6 +92,11 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
     }
     core.flusher_ended.set(true);
     core.ended_wait.reach_all();
+}
+
+/// The records are acknowledged as soon as they are durable. Only the next batch waits until a final mark is withdrawn.
+async fn write_records_and_withdraw_mark(core: &Rc<DiskCore>, batch: OpenBatch) -> io::Result<()> {
+    join(write_records(core, batch), core.stored_end.withdraw()).await.0
 }
 
 async fn write_records(core: &Rc<DiskCore>, batch: OpenBatch) -> io::Result<()> {
@@ -131,16 +144,25 @@ async fn write_seal(core: &Rc<DiskCore>) -> io::Result<()> {
 }
 
 /// Ends the log of a disk that is closed. Its indexes were flushed, so with a checkpoint nothing before it is needed, and damage there costs
-/// nothing. The checkpoint also seals the last batch. It gets no new segment, for which there may be no space.
+/// nothing. The checkpoint also seals the last batch.
 async fn write_end(core: &Rc<DiskCore>, is_sealed: bool) -> io::Result<()> {
+    if write_last_checkpoint(core).await? || is_sealed { Ok(()) } else { write_seal(core).await }
+}
+
+/// Writes a checkpoint for which no record waits. False if there is no space for it.
+async fn write_last_checkpoint(core: &Rc<DiskCore>) -> io::Result<bool> {
     let payload = checkpoint_payload(&core.checkpoint());
     let bytes = batch_bytes(payload.len() - HEADER_BYTES);
     if core.segments.borrow().fits(bytes) || extend(core).await? && core.segments.borrow().fits(bytes) {
-        append_checkpoint(core, payload, core.wal.next_unwritten_lsn()).await
-    } else if is_sealed {
-        Ok(())
+        match append_checkpoint(core, payload, core.wal.next_unwritten_lsn()).await {
+            // The next batch takes its place.
+            Err(error) if is_out_of_space(&error) => Ok(false),
+            written => written.map(|()| true),
+        }
+    } else if core.segments.borrow().reusable_count() > 0 {
+        roll(core, core.wal.next_unwritten_lsn()).await.map(|()| true)
     } else {
-        write_seal(core).await
+        Ok(false)
     }
 }
 
@@ -149,7 +171,9 @@ async fn write_checkpoint(core: &Rc<DiskCore>) -> io::Result<()> {
     core.checkpoint_wanted.set(false);
     let first_lsn = core.wal.next_unwritten_lsn();
     let payload = checkpoint_payload(&core.checkpoint());
-    if !core.segments.borrow().fits(batch_bytes(payload.len() - HEADER_BYTES)) {
+    if core.segment_wanted.replace(false)
+        || !core.segments.borrow().fits(batch_bytes(payload.len() - HEADER_BYTES))
+    {
         // The next segment begins with one.
         return roll(core, first_lsn).await;
     }
@@ -359,7 +383,10 @@ fn checkpoint_payload(checkpoint: &Checkpoint) -> AlignedBuf {
 
 async fn append_checkpoint(core: &Rc<DiskCore>, payload: AlignedBuf, first_lsn: u64) -> io::Result<()> {
     core.segments.borrow_mut().checkpoint_bytes = batch_bytes(payload.len() - HEADER_BYTES);
-    write(core, BatchKind::Checkpoint, 0, first_lsn, 0, payload).await
+    let content = payload[HEADER_BYTES..].to_vec();
+    let header = write(core, BatchKind::Checkpoint, 0, first_lsn, 0, payload).await?;
+    core.stored_end.note_checkpoint(header, content);
+    Ok(())
 }
 
 /// The position of a batch.
@@ -377,7 +404,7 @@ async fn write(
     first_lsn: u64,
     data_lsn: u64,
     batch: AlignedBuf,
-) -> io::Result<()> {
+) -> io::Result<BatchHeader> {
     let place = {
         let segments = core.segments.borrow();
         let Some(current) = segments.current() else { unreachable!("`make_room` was called") };
@@ -390,7 +417,7 @@ async fn write(
     if let Some(current) = segments.current_mut() {
         current.end_lsn = header.end_lsn();
     }
-    Ok(())
+    Ok(header)
 }
 
 async fn write_at(

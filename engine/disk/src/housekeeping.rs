@@ -10,6 +10,8 @@ use crate::flusher::{add_segment, may_add_segment, segments_allowed, segments_wa
 use crate::limits::wal_step_bytes;
 use crate::recent_use::RecentUse;
 use crate::replica::messages::Upkeep;
+use crate::rest::Rest;
+use crate::second_copies;
 use crate::wal::segment::{self, Segment};
 use buckets_env::stalls::Cause;
 use buckets_env::{DiskSpace, Instant, is_out_of_space};
@@ -37,6 +39,7 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
     let mut checked_for_rest = core.env.now();
     let mut use_period_began = core.env.now();
     let mut recent_use = RecentUse::default();
+    let mut rest = Rest::default();
     while !core.fence.is_closed() {
         let _ = core.env.timeout(interval, core.housekeeping_woken()).await;
         fence_for_failed_index(&core);
@@ -80,6 +83,8 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
             remove_surplus_segments(&core).await;
         }
         give_back_chunk_space(&core, &mut recent_use).await;
+        second_copies::keep_up(&core).await;
+        rest.keep_up(&core).await;
     }
 }
 

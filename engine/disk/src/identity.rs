@@ -12,6 +12,8 @@
 //! <disk>/.buckets.sys/background-flush see `background_flush`
 //! <disk>/.buckets.sys/root-copy        on some disks: a copy of the root group's rows (see `engine`)
 //! <disk>/.buckets.sys/superblock       see `superblock`
+//! <disk>/.buckets.sys/*.copy           see `second_copies`
+//! <disk>/.buckets.sys/checkpoint, log-end           see `wal::stored_end`
 //! <disk>/.buckets.sys/reserve          no data, see `reserve`
 //! <disk>/.buckets.sys/wal/00000000.wal ...          segments of the log, see `wal`
 //! <disk>/.buckets.sys/chunks.0/                     index: the chunk table, see `chunk_entry`
@@ -19,9 +21,9 @@
 //! <disk>/.buckets.sys/groups/00000001.0/ ...        index of one Raft group: number, generation
 //! ```
 //!
-//! If `format.json` names a fast device, then `reserve`, `wal`, `chunks.0` and `groups` are in `<fast device>/<disk uuid>/.buckets.sys`, with a copy of
-//! the superblock that says whose they are. Only formatting creates that folder: without it the disk is not opened. Both places have a file
-//! `use-count` (see `use_count`).
+//! If `format.json` names a fast device, then `reserve`, `wal` with its stored end, `chunks.0` and `groups` are in
+//! `<fast device>/<disk uuid>/.buckets.sys`, with a copy of the superblock that says whose they are. Only formatting creates that folder:
+//! without it the disk is not opened. Both places have a file `use-count` (see `use_count`).
 
 use crate::error::{DiskFormatError, DiskOpenError};
 use crate::limits::{DiskOptions, WAL_SEGMENTS_INITIAL, wal_step_bytes};
@@ -55,10 +57,12 @@ pub enum FormatMode {
 pub(crate) struct Identity {
     pub(crate) format: Rc<FormatJson>,
     /// The bytes that `format` was parsed from.
-    format_file: Vec<u8>,
+    pub(crate) format_file: Vec<u8>,
     pub(crate) superblock: Superblock,
     /// As `format.json` names it.
     pub(crate) fast_device: Option<PathBuf>,
+    /// A second copy had to stand in for one of the two files.
+    has_used_copy: bool,
 }
 
 impl Identity {
@@ -76,6 +80,13 @@ pub fn fast_folder(fast_device: &Path, disk: DiskUuid) -> PathBuf {
 /// The file that a disk with a fast device, and its folder there, have once they were in service.
 pub fn use_count_file(disk_or_folder: &Path) -> PathBuf {
     system_dir(disk_or_folder).join("use-count")
+}
+
+/// The second copy of a small file in the system directory. Only a disk that no other disk can rebuild has one.
+pub fn copy_of(file: &Path) -> PathBuf {
+    let mut path = file.as_os_str().to_owned();
+    path.push(".copy");
+    path.into()
 }
 
 pub(crate) fn system_dir(disk: &Path) -> PathBuf {
@@ -164,9 +175,30 @@ pub(crate) async fn clear_dir(env: &Env, dir: &Path) -> io::Result<()> {
 pub(crate) async fn remove_group_files(env: &Env, disk: &Path, group: GroupId) -> io::Result<()> {
     let found = group_generations(env, disk).await?;
     for generation in found.get(&group).into_iter().flatten() {
-        clear_dir(env, &group_dir(disk, group, *generation)).await?;
+        clear_group_dir(env, &group_dir(disk, group, *generation)).await?;
     }
     Ok(())
+}
+
+async fn clear_group_dir(env: &Env, dir: &Path) -> io::Result<()> {
+    clear_dir(env, &buckets_index::table_copies_dir(dir)).await?;
+    clear_dir(env, dir).await
+}
+
+/// Removes a file, if it exists.
+pub(crate) async fn remove_durably(env: &Env, file: &Path) -> io::Result<()> {
+    match env.remove_file(file).await {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => env.sync_dir(file.parent().unwrap_or(file)).await,
+    }
+}
+
+/// Reads a file, or else its second copy, and returns whether it was the copy. The error is that of the file.
+async fn read_either<T, E>(file: &Path, read: impl AsyncFn(&Path) -> Result<T, E>) -> Result<(T, bool), E> {
+    match read(file).await {
+        Ok(found) => Ok((found, false)),
+        Err(error) => read(&copy_of(file)).await.map(|found| (found, true)).or(Err(error)),
+    }
 }
 
 /// Formats the directory `path` as a disk with this identity.
@@ -191,9 +223,9 @@ pub(crate) async fn format(
         env.create_dir_all(folder).await.map_err(failed("create its folder on the fast device"))?;
     }
     let old = system_dir(path).join(FORMAT_FILE);
-    match env.read_file(&old).await {
+    match read_either(&old, async |file| env.read_file(file).await).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Ok(bytes) if mode == FormatMode::New => {
+        Ok((bytes, _)) if mode == FormatMode::New => {
             let old = FormatJson::parse(&bytes).ok();
             let name = |id: Option<String>| id.unwrap_or_else(|| "unknown".to_owned());
             return Err(DiskFormatError::AlreadyFormatted {
@@ -204,8 +236,9 @@ pub(crate) async fn format(
         }
         Ok(_) => {
             // The identity is removed first: a partly destroyed disk must not count as formatted.
-            env.remove_file(&old).await.map_err(failed("remove the old format.json"))?;
-            env.sync_dir(&system_dir(path)).await.map_err(failed("remove the old format.json"))?;
+            for file in [&copy_of(&old), &old] {
+                remove_durably(env, file).await.map_err(failed("remove the old format.json"))?;
+            }
         }
         Err(error) => return Err(failed("read format.json")(error)),
     }
@@ -246,7 +279,7 @@ async fn clear(env: &Env, path: &Path) -> io::Result<()> {
     if names.iter().any(|name| name == GROUPS_DIR) {
         for (group, generations) in group_generations(env, path).await? {
             for generation in generations {
-                clear_dir(env, &group_dir(path, group, generation)).await?;
+                clear_group_dir(env, &group_dir(path, group, generation)).await?;
             }
         }
     }
@@ -302,30 +335,32 @@ async fn create_log(env: &Env, path: &Path, format: &FormatJson, options: &DiskO
 }
 
 /// Reads the disk's identity, and checks that its files belong together. `format.json` names all founding disks of the deployment, so it is not parsed
-/// again if it has not changed since `known` was read.
+/// again if it has not changed since `known` was read. A second copy stands in for a file that is missing or damaged.
 pub(crate) async fn read(
     env: &Env,
     path: &Path,
     known: Option<&Identity>,
 ) -> Result<Identity, DiskOpenError> {
     let file = system_dir(path).join(FORMAT_FILE);
-    let bytes = match env.read_file(&file).await {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err(DiskOpenError::NotFormatted { path: path.to_owned() });
+    let read_format = async |file: &Path| {
+        let bytes = env.read_file(file).await.map_err(|source| match source.kind() {
+            io::ErrorKind::NotFound => DiskOpenError::NotFormatted { path: path.to_owned() },
+            _ => DiskOpenError::Io { path: file.to_owned(), doing: "read it", source },
+        })?;
+        if let Some(known) = known.filter(|known| known.format_file == bytes) {
+            return Ok((bytes, known.format.clone(), known.fast_device.clone()));
         }
-        Err(source) => return Err(DiskOpenError::Io { path: file, doing: "read it", source }),
+        match FormatJson::parse_with_fast_device(&bytes) {
+            Ok((format, fast_device)) => Ok((bytes, Rc::new(format), fast_device)),
+            Err(error) => {
+                Err(DiskOpenError::FormatDamaged { path: path.to_owned(), what: error.to_string() })
+            }
+        }
     };
-    let (format, fast_device) = match known.filter(|known| known.format_file == bytes) {
-        Some(known) => (known.format.clone(), known.fast_device.clone()),
-        None => FormatJson::parse_with_fast_device(&bytes)
-            .map(|(format, fast_device)| (Rc::new(format), fast_device))
-            .map_err(|error| DiskOpenError::FormatDamaged {
-                path: path.to_owned(),
-                what: error.to_string(),
-            })?,
-    };
-    let superblock = read_superblock(env, path).await?;
+    let ((bytes, format, fast_device), is_format_copy) = read_either(&file, read_format).await?;
+    let read_superblock_at = async |file: &Path| read_superblock_file(env, path, file.to_owned()).await;
+    let (superblock, is_superblock_copy) =
+        read_either(&system_dir(path).join(SUPERBLOCK_FILE), read_superblock_at).await?;
     if (superblock.disk, superblock.deployment) != (format.disk, format.deployment) {
         return Err(DiskOpenError::Swapped {
             path: path.to_owned(),
@@ -333,7 +368,8 @@ pub(crate) async fn read(
             superblock: superblock.disk.to_string(),
         });
     }
-    let identity = Identity { format, format_file: bytes, superblock, fast_device };
+    let has_used_copy = is_format_copy || is_superblock_copy;
+    let identity = Identity { format, format_file: bytes, superblock, fast_device, has_used_copy };
     let Some(folder) = identity.fast_folder() else { return Ok(identity) };
     let what = match read_superblock(env, &folder).await {
         Ok(found) if found == superblock => return Ok(identity),
@@ -364,10 +400,20 @@ pub(crate) async fn check_complete(env: &Env, path: &Path, folder: &Path) -> Res
 }
 
 /// The identity in the directory of an open disk, which was `known` when it was opened. `format.json` or the superblock is written again if it
-/// is damaged while the other one is unchanged.
-pub(crate) async fn check(env: &Env, path: &Path, known: &Identity) -> Result<Rc<FormatJson>, DiskOpenError> {
+/// is damaged while the other one is unchanged. If a second copy stands in for it, `used_copy` is called instead.
+pub(crate) async fn check(
+    env: &Env,
+    path: &Path,
+    known: &Identity,
+    used_copy: impl FnOnce(),
+) -> Result<Rc<FormatJson>, DiskOpenError> {
     let damage = match read(env, path, Some(known)).await {
-        Ok(found) => return Ok(found.format),
+        Ok(found) => {
+            if found.has_used_copy {
+                used_copy();
+            }
+            return Ok(found.format);
+        }
         Err(damage) => damage,
     };
     let Identity { format, superblock, .. } = known;
@@ -423,7 +469,10 @@ pub(crate) async fn rewrite(env: &Env, path: &Path, known: &Identity) -> io::Res
 }
 
 async fn read_superblock(env: &Env, path: &Path) -> Result<Superblock, DiskOpenError> {
-    let name = system_dir(path).join(SUPERBLOCK_FILE);
+    read_superblock_file(env, path, system_dir(path).join(SUPERBLOCK_FILE)).await
+}
+
+async fn read_superblock_file(env: &Env, path: &Path, name: PathBuf) -> Result<Superblock, DiskOpenError> {
     let damaged = |what: String| DiskOpenError::SuperblockDamaged { path: path.to_owned(), what };
     let file = match env.open(&name, OpenMode::Existing).await {
         Ok(file) => file,
@@ -449,10 +498,11 @@ async fn read_superblock(env: &Env, path: &Path) -> Result<Superblock, DiskOpenE
     })
 }
 
-/// The topology in the disk's file; `None` where there is none. Errors: the file is damaged.
+/// The topology in the disk's file, or else in its second copy; `None` where there is none. Errors: the file is damaged.
 pub(crate) async fn read_topology(env: &Env, path: &Path) -> Result<Option<TopologyJson>, String> {
-    match env.read_file(&system_dir(path).join(TOPOLOGY_FILE)).await {
-        Ok(bytes) => TopologyJson::parse(&bytes).map(Some).map_err(|error| error.to_string()),
+    let read = async |file: &Path| TopologyJson::parse(&env.read_file(file).await?).map_err(io::Error::other);
+    match read_either(&system_dir(path).join(TOPOLOGY_FILE), read).await {
+        Ok((topology, _)) => Ok(Some(topology)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error.to_string()),
     }
@@ -475,14 +525,10 @@ pub(crate) async fn write_rebuild(
     path: &Path,
     rebuild: Option<&RebuildProgress>,
 ) -> io::Result<()> {
-    let dir = system_dir(path);
-    let file = dir.join(REBUILD_FILE);
+    let file = system_dir(path).join(REBUILD_FILE);
     match rebuild {
         Some(rebuild) => env.write_file_durably(&file, &rebuild.to_bytes()).await,
-        None => match env.remove_file(&file).await {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => env.sync_dir(&dir).await,
-        },
+        None => remove_durably(env, &file).await,
     }
 }
 

@@ -18,10 +18,11 @@ use crate::read_again::read_again;
 use crate::replica::replay::ReplicaReplay;
 use crate::replica::state::ReplicaState;
 use crate::replica::{group_key, index_identity};
-use crate::use_count;
 use crate::wal::batch::BatchSeal;
 use crate::wal::replay::{Gap, LogEnd, Replay};
 use crate::wal::segment;
+use crate::wal::stored_end::FoundEnd;
+use crate::{second_copies, use_count};
 use buckets_env::{Env, FileLock, FlushSwitch};
 use buckets_index::{IndexError, InspectedIndex};
 use buckets_ring::id::{DeploymentId, DiskUuid, GroupId};
@@ -45,12 +46,19 @@ pub struct InspectedDisk {
     /// Groups whose removal is in the log, and that still have files.
     pub(crate) removed: Vec<GroupId>,
     pub(crate) log_end: LogEnd,
+    pub(crate) stored_end: FoundEnd,
+    pub(crate) harmless_faults: Vec<String>,
 }
 
 impl InspectedDisk {
     /// What was found.
     pub fn condition(&self) -> &Condition {
         &self.condition
+    }
+
+    /// One sentence for each damaged file that costs nothing, without a full stop. The disk mends or drops it after it was opened for writing.
+    pub fn harmless_faults(&self) -> &[String] {
+        &self.harmless_faults
     }
 
     /// The disk's UUID.
@@ -156,19 +164,28 @@ impl LockedDisk {
 
     async fn inspect(self) -> Result<InspectedDisk, DiskOpenError> {
         let names = self.list(&identity::system_dir(&self.path)).await?;
-        let (table, mut table_damage) = self.read_chunk_table(&names).await?;
-        let mut indexes = self.read_groups().await?;
-        let mut log = self.read_log(&table, &indexes).await?;
+        let metadata_dir = identity::system_dir(&self.metadata_path);
+        let metadata_names = match self.identity.fast_device {
+            Some(_) => self.list(&metadata_dir).await?,
+            None => names.clone(),
+        };
+        let (table, mut table_damage) = self.read_chunk_table(&metadata_names).await?;
+        let (mut indexes, groups_damage) = self.read_groups().await?;
+        let stored_end =
+            FoundEnd::read(&self.env, &metadata_dir, &metadata_names, self.identity.format.disk).await;
+        let mut harmless_faults = self.damaged_copies(&names, &stored_end, &indexes).await;
+        let mut log = self.read_log(&table, &indexes, &stored_end).await?;
         // It is created before the first record.
         if table_damage.is_none() && !table.exists() && (log.end.next_lsn > 1 || log.chunks.lost) {
             table_damage = Some(missing_index(table.dir(), Loss::AllChunks));
         }
         add(&self.counters.table_damages, table_damage.is_some().into());
-        let mut damaged = Vec::from_iter(table_damage);
+        let mut damaged = Vec::from_iter(groups_damage.into_iter().chain(table_damage));
         let (mut replicas, mut removed) = (BTreeMap::new(), Vec::new());
         let groups: BTreeSet<GroupId> = indexes.keys().chain(log.replicas.keys()).copied().collect();
         for group in groups {
             let (index, replay) = (indexes.remove(&group), log.replicas.remove(&group));
+            let replay = replay.filter(|replay| !(index.is_some() && replay.may_be_created_again()));
             if replay.as_ref().is_some_and(ReplicaReplay::is_removed) {
                 removed.extend(index.map(|_| group));
                 continue;
@@ -190,6 +207,17 @@ impl LockedDisk {
         if log.chunks.lost && table.exists() && !damaged.iter().any(|file| file.loss == Loss::Replica) {
             damaged.push(self.lost_records(&log, table.dir(), Loss::SomeChunks));
         }
+        if log.end.unreadable
+            && !self.options.gives_up_unreadable
+            && (log.end.may_hide_segment || !damaged.is_empty())
+        {
+            let source = io::Error::other("some of it cannot be read now");
+            return Err(failed(&identity::wal_dir(&self.metadata_path), "read the log", source));
+        }
+        if log.end.gap.is_some() && damaged.is_empty() {
+            let DamagedFile { path, what, .. } = self.lost_records(&log, table.dir(), Loss::Replica);
+            harmless_faults.push(format!("{} {what}", path.display()));
+        }
         let space = self.read_space(&table, &log.chunks).await?;
         for (path, what) in space.files.incomplete() {
             damaged.push(DamagedFile { path: path.to_owned(), what, loss: Loss::SomeChunks });
@@ -210,19 +238,32 @@ impl LockedDisk {
             replicas,
             removed,
             log_end,
+            stored_end,
+            harmless_faults,
         })
     }
 
-    /// The newest chunk table; if that is lost, the next generation and the reason. `names` are those in the disk's system directory.
+    /// Names and counts the damaged files whose content is also stored elsewhere. `names` are those in the disk's system directory.
+    async fn damaged_copies(
+        &self,
+        names: &[String],
+        stored_end: &FoundEnd,
+        indexes: &BTreeMap<GroupId, FoundIndex>,
+    ) -> Vec<String> {
+        let mut faults = second_copies::faults(&self.env, &self.path, &self.identity, names).await;
+        faults.extend(stored_end.faults.iter().map(|(path, what)| format!("{} {what}", path.display())));
+        let tables = indexes.values().flatten().flat_map(InspectedIndex::damaged_copies);
+        faults.extend(tables.map(|table| format!("{} is missing or damaged", table.display())));
+        add(&self.counters.wal_damages, faults.len() as u64);
+        faults
+    }
+
+    /// The newest chunk table; if that is lost, the next generation and the reason. `names` are those beside its directory.
     async fn read_chunk_table(
         &self,
         names: &[String],
     ) -> Result<(InspectedIndex, Option<DamagedFile>), DiskOpenError> {
-        let generations = match self.identity.fast_device {
-            Some(_) => &self.list(&identity::system_dir(&self.metadata_path)).await?,
-            None => names,
-        };
-        let generations = identity::chunk_table_generations_among(generations);
+        let generations = identity::chunk_table_generations_among(names);
         let dir = |generation| identity::chunk_table_dir(&self.metadata_path, generation);
         let existing = self.existing(&generations, dir).await?;
         let newest = existing.last().or(generations.last()).copied().unwrap_or(0);
@@ -238,10 +279,17 @@ impl LockedDisk {
         }
     }
 
-    async fn read_groups(&self) -> Result<BTreeMap<GroupId, FoundIndex>, DiskOpenError> {
-        let found = identity::group_generations(&self.env, &self.metadata_path).await;
-        let found =
-            found.map_err(|source| failed(&identity::groups_dir(&self.metadata_path), "list it", source))?;
+    /// The indexes of the groups, and the damage if their directory is missing.
+    async fn read_groups(
+        &self,
+    ) -> Result<(BTreeMap<GroupId, FoundIndex>, Option<DamagedFile>), DiskOpenError> {
+        let groups_dir = identity::groups_dir(&self.metadata_path);
+        let found = match identity::group_generations(&self.env, &self.metadata_path).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Ok((BTreeMap::new(), Some(missing_index(&groups_dir, Loss::Replica))));
+            }
+            found => found.map_err(|source| failed(&groups_dir, "list it", source))?,
+        };
         let mut indexes = BTreeMap::new();
         for (group, generations) in found {
             let dir = |generation| identity::group_dir(&self.metadata_path, group, generation);
@@ -252,7 +300,7 @@ impl LockedDisk {
             };
             indexes.insert(group, index);
         }
-        Ok(indexes)
+        Ok((indexes, None))
     }
 
     /// The generations that were created completely.
@@ -293,13 +341,14 @@ impl LockedDisk {
         &self,
         table: &InspectedIndex,
         indexes: &BTreeMap<GroupId, FoundIndex>,
+        stored_end: &FoundEnd,
     ) -> Result<LogContents, DiskOpenError> {
         let dir = identity::wal_dir(&self.metadata_path);
         let read = async || {
             let seal = BatchSeal::new(self.identity.format.disk);
             let segment_bytes = self.identity.superblock.wal_segment_bytes;
-            let replay =
-                Replay::begin(&self.env, &dir, seal, segment_bytes, self.options.grows_on_demand).await?;
+            let grows = self.options.grows_on_demand;
+            let replay = Replay::begin(&self.env, &dir, seal, segment_bytes, grows, stored_end).await?;
             let flushed =
                 indexes.iter().filter_map(|(group, index)| Some((*group, index.as_ref().ok()?.flushed())));
             Ok(LogContents::read(&self.env, replay, flushed.collect(), table.flushed().index, &self.counters)
@@ -307,9 +356,6 @@ impl LockedDisk {
         };
         let has_failed = |log: &io::Result<LogContents>| log.as_ref().is_ok_and(|log| log.end.unreadable);
         let log = read_again(&self.env, has_failed, read).await;
-        if has_failed(&log) && !self.options.gives_up_unreadable {
-            return Err(failed(&dir, "read the log", io::Error::other("some of it cannot be read now")));
-        }
         log.map_err(|source| failed(&dir, "read the log", source))
     }
 

@@ -10,7 +10,8 @@
 //!
 //! Modules, from the top: `salvage` (reads what is left of a damaged disk); `open` (recovery, in order), `inspection` (reads the disk first) with `log_contents` and `damage` (what it
 //! finds); `other_cores` (replicas that run there) and `disk` (the handle);
-//! `background_flush` (defers flushes); `log_scrub` (verifies the log); `housekeeping` (frees and prepares log segments) and
+//! `background_flush` (defers flushes); `log_scrub` (verifies the log); `housekeeping` (frees and prepares log segments) with `rest` (the
+//! checkpoint of an idle disk) and `second_copies`;
 //! `flusher` (writes the log) with `group_commit` (when a write starts); `core` (the state that these share); `replica` (a Raft group's log and index) and `chunk` (chunk space
 //! and its table); `directories` (which ones were opened); `identity`, `superblock` and `use_count` (files that say which disk this is); `wal` (the log: one write commits everything that
 //! waits); at the bottom `chunk_entry` and `raft_log` (what records consist of). docs/formats/disk.md describes the bytes.
@@ -45,7 +46,9 @@ mod read_again;
 mod recent_use;
 mod replica;
 mod reserve;
+mod rest;
 pub mod salvage;
+mod second_copies;
 mod superblock;
 mod use_count;
 mod wal;
@@ -68,7 +71,7 @@ pub use error::{
     ChunkReadError, ChunkWriteError, DiskError, DiskFormatError, DiskOpenError, NOT_DAMAGE, NotStarted,
     ReplicaError,
 };
-pub use identity::{FormatMode, fast_folder, use_count_file};
+pub use identity::{FormatMode, copy_of, fast_folder, use_count_file};
 pub use inspection::InspectedDisk;
 pub use limits::{
     BLOCK_BYTES_MAX, CHUNK_BLOCKS_MAX, DiskOptions, OWNER_BYTES_MAX, RECORD_BYTES_MAX, UNIT_BYTES,

@@ -37,6 +37,8 @@ const OBJECTS_BYTES_MIN: u64 = 64 << 20;
 pub(crate) const WAL_SEGMENTS_INITIAL: u32 = 3;
 /// A short segment grows by one part in so many of a whole one. Writes wait meanwhile: for 2 MiB, with the usual segments.
 const WAL_SEGMENT_STEPS: u64 = 32;
+/// Indexes that are flushed at the same time when a disk is closed or comes to rest. Each flush pauses, and waits for the disk.
+pub(crate) const FLUSHES_AT_ONCE: usize = 8;
 /// Most space files of one disk.
 pub(crate) const SPACE_FILES_MAX: u32 = 1 << 16;
 /// Units in one stored page of the free map.

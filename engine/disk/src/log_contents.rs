@@ -8,14 +8,14 @@ use crate::wal::replay::{Item, LogEnd, Replay};
 use buckets_env::Env;
 use buckets_index::Position;
 use buckets_ring::id::GroupId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// What was read from the log.
 pub(crate) struct LogContents {
     pub(crate) replicas: BTreeMap<GroupId, ReplicaReplay>,
     pub(crate) chunks: ChunkReplay,
-    /// Some records are lost. Nobody may need them any more.
+    /// Some records after the last checkpoint are lost. Nobody may need them any more.
     pub(crate) has_lost_records: bool,
     pub(crate) end: LogEnd,
 }
@@ -73,6 +73,7 @@ struct ReplayState {
     replicas: BTreeMap<GroupId, ReplicaReplay>,
     tail: Vec<ChunkTail>,
     chain: u64,
+    /// The lost ranges after the last checkpoint.
     lost: Vec<Range<u64>>,
     /// The first record that is still in the log.
     start_lsn: Option<u64>,
@@ -109,9 +110,15 @@ impl ReplayState {
             self.check_chunk_chain(checkpoint.chunk_chain, counters);
             self.chain = checkpoint.chunk_chain;
         }
+        let named: BTreeSet<GroupId> = checkpoint.replicas.iter().map(|replica| replica.group).collect();
+        for (_, replica) in self.replicas.iter_mut().filter(|(group, _)| !named.contains(group)) {
+            replica.absent_from_checkpoint();
+        }
         for replica in checkpoint.replicas {
             self.replica(replica.group).checkpoint(replica, next_lsn);
         }
+        // Any other replica is created later.
+        self.lost.clear();
     }
 
     fn record(&mut self, lsn: u64, record: Record, counters: &Counters) {

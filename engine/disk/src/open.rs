@@ -22,10 +22,12 @@ use crate::mirrors::Mirrors;
 use crate::replica::on_disk::Replica;
 use crate::replica::state::ReplicaState;
 use crate::reserve::Reserve;
+use crate::second_copies::SecondCopies;
 use crate::wal::Wal;
 use crate::wal::batch::BatchSeal;
 use crate::wal::replay::LogEnd;
 use crate::wal::segment::Segments;
+use crate::wal::stored_end::{FoundEnd, StoredEnd};
 use crate::{flusher, housekeeping};
 use buckets_env::{Env, WaitList};
 use buckets_index::{Index, InspectedIndex};
@@ -77,9 +79,19 @@ impl InspectedDisk {
     /// a whole file of chunks is lost.
     pub async fn open_read_only(self) -> Result<Disk, DiskOpenError> {
         self.refuse_if(|damage| damage.costs_all_chunks() || self.space.files.is_any_missing())?;
-        let InspectedDisk { disk, condition, names, table, space, chunk_records, replicas, log_end, .. } =
-            self;
-        let opening = Opening::new(disk, names, log_end, chunk_records.last_lsn);
+        let InspectedDisk {
+            disk,
+            condition,
+            names,
+            table,
+            space,
+            chunk_records,
+            replicas,
+            log_end,
+            stored_end,
+            ..
+        } = self;
+        let opening = Opening::new(disk, names, log_end, &stored_end, chunk_records.last_lsn);
         opening.fence.close();
         let chunks =
             recover_for_reading(space, opening.chunk_base(table.reader(), false), chunk_records).await;
@@ -130,14 +142,26 @@ impl InspectedDisk {
 
     /// Adds each index that it opens to `indexes`.
     async fn recover(self, indexes: &mut Vec<Index>) -> Result<DiskCore, DiskOpenError> {
-        let InspectedDisk { disk, condition, names, table, space, chunk_records, replicas, removed, log_end } =
-            self;
+        let InspectedDisk {
+            disk,
+            condition,
+            names,
+            table,
+            space,
+            chunk_records,
+            replicas,
+            removed,
+            log_end,
+            stored_end,
+            harmless_faults,
+        } = self;
         let is_table_lost = matches!(&condition, Condition::Damaged(damage) if damage.costs_all_chunks());
         let has_gap = log_end.gap.is_some();
-        if has_gap && !matches!(condition, Condition::Damaged(_)) {
-            tracing::warn!(disk = %disk.path.display(), "a part of the log is damaged, but its records are also stored elsewhere");
+        let needs_segment = log_end.needs_segment;
+        for fault in &harmless_faults {
+            tracing::warn!(disk = %disk.path.display(), fault, "a file is damaged, but all that it had is also stored elsewhere");
         }
-        let opening = Opening::new(disk, names, log_end, chunk_records.last_lsn);
+        let opening = Opening::new(disk, names, log_end, &stored_end, chunk_records.last_lsn);
         let LockedDisk { env, path, metadata_path, .. } = &opening.disk;
         let reserve = opening.reserve();
         let made_room = reserve.make_room(opening.disk.options.reserved_bytes()).await;
@@ -163,8 +187,10 @@ impl InspectedDisk {
             let removed = remove_old_chunk_tables(env, metadata_path).await;
             removed.map_err(|source| failed(path, "remove a damaged chunk table", source))?;
         }
+        opening.stored_end.mend(&stored_end).await;
         let core = opening.into_core(chunks, stores, reserve);
         core.checkpoint_wanted.set(has_gap || is_table_lost);
+        core.segment_wanted.set(needs_segment);
         Ok(core)
     }
 }
@@ -192,14 +218,31 @@ struct Opening {
     log_end: LogEnd,
     fence: Fence,
     wal: Wal,
+    stored_end: StoredEnd,
 }
 
 impl Opening {
-    fn new(disk: LockedDisk, names: Vec<String>, log_end: LogEnd, last_lsn: u64) -> Opening {
+    fn new(
+        disk: LockedDisk,
+        names: Vec<String>,
+        log_end: LogEnd,
+        found: &FoundEnd,
+        last_lsn: u64,
+    ) -> Opening {
         let fence = Fence::new();
         let segment_bytes = disk.identity.superblock.wal_segment_bytes;
         let wal = Wal::new(fence.clone(), disk.counters.clone(), last_lsn + 1, segment_bytes);
-        Opening { disk, names, log_end, fence, wal }
+        let dir = identity::system_dir(&disk.metadata_path);
+        let stored_end = StoredEnd::new(
+            &disk.env,
+            dir,
+            disk.identity.format.disk,
+            &wal,
+            &fence,
+            &disk.flush_switch,
+            found,
+        );
+        Opening { disk, names, log_end, fence, wal, stored_end }
     }
 
     fn has_file(&self, name: &str) -> bool {
@@ -261,12 +304,15 @@ impl Opening {
     ) -> DiskCore {
         let is_old_copy = self.has_file(identity::OLD_COPY_FILE);
         let has_background_flush_file = self.has_file(BACKGROUND_FLUSH_FILE);
-        let Opening { disk, log_end, fence, wal, .. } = self;
+        let copies = SecondCopies::new(&self.names);
+        let Opening { disk, log_end, fence, wal, stored_end, .. } = self;
         let housekeeping_wait = Rc::new(WaitList::default());
         fence.wakes(&housekeeping_wait);
         DiskCore {
             segments: RefCell::new(segments(&disk, log_end)),
             mirrors: Mirrors::new(&disk.env),
+            stored_end,
+            copies,
             uuid: disk.identity.format.disk,
             seal: BatchSeal::new(disk.identity.format.disk),
             env: disk.env,
@@ -294,6 +340,7 @@ impl Opening {
             checkpoint_wanted: Cell::new(false),
             segment_wanted: Cell::new(false),
             retired_unwanted: Cell::new(false),
+            is_at_rest: Cell::new(false),
             is_ending: Cell::new(false),
             closing: Cell::new(false),
             flusher_ended: Cell::new(false),
@@ -321,10 +368,10 @@ fn segments(disk: &LockedDisk, end: LogEnd) -> Segments {
     }
     segments.page = end.page;
     segments.batch_number = end.next_batch_number;
-    if end.unreadable
+    if (end.unreadable || end.gap.is_some())
         && let Some(newest) = segments.current().map(|current| current.number)
     {
-        // Otherwise the next start might find the same pages at the end of the log.
+        // Otherwise the next start would find the same damage, perhaps at the end of the log.
         segments.note_damage(newest);
     }
     segments

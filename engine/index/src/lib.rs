@@ -9,7 +9,8 @@
 //! - Memory does not grow with the number of keys, except for the tails of the tables (some bytes for a thousand keys). Index,
 //!   filter and data blocks are in the core's [`BlockCache`].
 //!
-//! Modules, from the top: `salvage` (reads what is left of a damaged index), `open` (inspection, and what a crash has left), `background` (flush, compaction, root edits), `load` (replacing everything), `lost_rows` (damaged blocks),
+//! Modules, from the top: `salvage` (reads what is left of a damaged index), `open` (inspection, and what a crash has left) with `table_copies`,
+//! `background` (flush, compaction, root edits), `load` (replacing everything), `lost_rows` (damaged blocks),
 //! `tombstones` and `scan`; `index` (apply, get); `levels` (the set of tables, pure), `cursor` (merging), `memtable`, `table` and
 //! `table_writer`, `root`, `cache`; at the bottom `row_map`, `block`, `filter`, `checksum`. docs/formats/index.md describes the bytes.
 
@@ -39,6 +40,7 @@ pub mod salvage;
 mod scan;
 mod slots;
 mod table;
+mod table_copies;
 mod table_name;
 mod table_writer;
 mod tombstones;
@@ -54,3 +56,4 @@ pub use open::InspectedIndex;
 pub use root::Position;
 pub use scan::Scan;
 pub use slots::CompactionSlots;
+pub use table_copies::{copy_tables, table_copies_dir};

@@ -10,6 +10,7 @@ use crate::levels::Levels;
 use crate::limits::OPENS_AT_ONCE;
 use crate::root::{OpenedRoot, Position, RootCopies, RootFiles, TableEntry, is_root_name};
 use crate::table::Table;
+use crate::table_copies::DamagedCopies;
 use crate::table_name;
 use buckets_env::Env;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -41,6 +42,7 @@ pub struct InspectedIndex {
     names: Vec<String>,
     roots: RootCopies,
     levels: Levels,
+    damaged_copies: DamagedCopies,
 }
 
 impl InspectedIndex {
@@ -56,13 +58,16 @@ impl InspectedIndex {
             names => names.map_err(of_directory)?,
         };
         let roots = RootCopies::read(env, &dir, &identity, &names).await?;
-        let tables = open_tables(env, &dir, &identity, &roots.root.tables, &options.cache).await?;
+        let entries = &roots.root.tables;
+        let damaged_copies = DamagedCopies::find(env, &dir, &identity, entries).await;
+        let tables = open_tables(env, &dir, &identity, entries, &damaged_copies, &options.cache).await?;
         let levels = Levels::new(tables)?;
         Ok(InspectedIndex {
             place: IndexPlace { env: env.clone(), dir, identity, options },
             names,
             roots,
             levels,
+            damaged_copies,
         })
     }
 
@@ -74,6 +79,11 @@ impl InspectedIndex {
     /// False if the directory has no index, so that [`InspectedIndex::open`] would create one.
     pub fn exists(&self) -> bool {
         !self.roots.is_new
+    }
+
+    /// The damaged files of tables whose other file is whole: see [`crate::copy_tables`].
+    pub fn damaged_copies(&self) -> Vec<PathBuf> {
+        self.damaged_copies.paths(self.dir())
     }
 
     /// See [`Index::flushed`].
@@ -88,12 +98,13 @@ impl InspectedIndex {
 
     /// Makes the root durable in both copies, removes the tables that it does not name, and starts the background work.
     pub async fn open(self) -> Result<Index, IndexError> {
-        let InspectedIndex { place, names, roots, levels } = self;
+        let InspectedIndex { place, names, roots, levels, damaged_copies } = self;
         let IndexPlace { env, dir, identity, .. } = &place;
         if names.is_empty() {
             // Also if the directory is there: whoever created it may have crashed before its parent was flushed.
             env.create_dir_all(dir).await.map_err(of_directory)?;
         }
+        damaged_copies.drop_damaged(env, dir).await.map_err(of_directory)?;
         let OpenedRoot { files, mut root, repaired } = RootFiles::open(env, dir, *identity, roots).await?;
         root.next_table = remove_leftovers(env, dir, &names, &root.tables).await?.max(root.next_table);
         let lacks_copy = files.refused.get().is_some();
@@ -121,10 +132,12 @@ async fn open_tables(
     dir: &Path,
     identity: &[u8; 16],
     entries: &[TableEntry],
+    damaged_copies: &DamagedCopies,
     cache: &BlockCache,
 ) -> Result<Vec<(u8, Rc<Table>)>, IndexError> {
     stream::iter(entries)
         .map(|&entry| async move {
+            let dir = &damaged_copies.dir_of(dir, &entry);
             let table = match Table::open(env, dir, identity, entry, cache).await {
                 Err(error) if error.is_of_reading() => {
                     open_without_tail(env, dir, identity, entry, cache, error).await

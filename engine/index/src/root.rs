@@ -216,7 +216,14 @@ impl RootFiles {
                     rewrite(&file).await?;
                     file
                 }
-                Copy::Missing => create_copy(env, dir, name, &root, &identity).await?,
+                Copy::Missing => {
+                    // Only a crash during the creation of an index leaves one copy.
+                    if root.generation > 1 {
+                        tracing::warn!(dir = %dir.display(), name, "rewriting a missing copy of the root");
+                        repaired += 1;
+                    }
+                    create_copy(env, dir, name, &root, &identity).await?
+                }
             });
         }
         if !is_new {

@@ -60,10 +60,10 @@ impl TopologyFiles {
             let has_failed = before == Some(Written::Failed);
             self.written.borrow_mut().insert(index, Written::UnderWay);
             let file = encoded.get_or_insert_with(|| Rc::new(topology.to_bytes())).clone();
-            let (generation, written) = (topology.generation, self.written.clone());
+            let (topology, written) = (topology.clone(), self.written.clone());
             core.env.spawn(async move {
-                let now = match disk.write_topology_file(&file).await {
-                    Ok(()) => Written::Generation(generation),
+                let now = match disk.write_encoded_topology(&topology, &file).await {
+                    Ok(()) => Written::Generation(topology.generation),
                     Err(error) => {
                         // It is tried again and again, and reported once.
                         if !has_failed {

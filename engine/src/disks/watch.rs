@@ -122,6 +122,8 @@ fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
             (_, Some(disk)) => {
                 let gone = why_gone(core, index, &disk).await;
                 former = Some(disk.directories());
+                let copied = disk.second_copy_failure().map_or(Ok(()), Err);
+                core.attempted("write the second copy of a file", mapped.path.display(), copied);
                 was_fenced = matches!(disk.check_writable(), Err(DiskError::Fenced { .. }));
                 if let Some(reason) = gone {
                     core.retire(index, DiskState::Absent, &reason);

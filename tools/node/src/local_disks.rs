@@ -53,11 +53,11 @@ pub(crate) fn remove_first_start_mark(disk: &Endpoint) -> io::Result<()> {
     }
 }
 
-/// Reads the identity files of a disk.
+/// Reads the identity files of a disk. A second copy stands in for one that is missing or damaged.
 pub fn identify(disk: &Endpoint) -> FoundDisk {
     let system = system_dir(disk);
     let (format, topology) = match fs::read_dir(disk.path()) {
-        Ok(_) => (identity_file(&system.join(FORMAT_FILE)), identity_file(&system.join(TOPOLOGY_FILE))),
+        Ok(_) => (format_file(&system), topology_file(&system)),
         Err(error) => (FoundFile::Unreadable(error.to_string()), FoundFile::Unreadable(error.to_string())),
     };
     FoundDisk { endpoint: disk.clone(), format, topology }
@@ -65,7 +65,7 @@ pub fn identify(disk: &Endpoint) -> FoundDisk {
 
 /// The fast device that the `format.json` of a disk names, and the disk's folder there.
 pub(crate) fn fast_device(disk: &Endpoint) -> Option<(PathBuf, PathBuf)> {
-    let FoundFile::Bytes(bytes) = identity_file(&system_dir(disk).join(FORMAT_FILE)) else { return None };
+    let FoundFile::Bytes(bytes) = format_file(&system_dir(disk)) else { return None };
     let (format, device) = FormatJson::parse_with_fast_device(&bytes).ok()?;
     device.map(|device| (device.clone(), buckets_disk::fast_folder(&device, format.disk)))
 }
@@ -145,6 +145,23 @@ fn parse_topology(disk: &FoundDisk) -> Option<Result<TopologyJson, TopologyError
     Some(TopologyJson::parse(bytes))
 }
 
+fn format_file(system: &Path) -> FoundFile {
+    let is_damaged = |bytes: &[u8]| matches!(FormatJson::parse(bytes), Err(FormatError::Seal(_)));
+    file_or_copy(&system.join(FORMAT_FILE), is_damaged)
+}
+
+fn topology_file(system: &Path) -> FoundFile {
+    let is_damaged = |bytes: &[u8]| matches!(TopologyJson::parse(bytes), Err(TopologyError::Seal(_)));
+    file_or_copy(&system.join(TOPOLOGY_FILE), is_damaged)
+}
+
+/// The disk names a damaged file when it is opened, and restores it.
+fn file_or_copy(path: &Path, is_damaged: impl Fn(&[u8]) -> bool) -> FoundFile {
+    let is_intact = |file: &FoundFile| matches!(file, FoundFile::Bytes(bytes) if !is_damaged(bytes));
+    let (file, copy) = (identity_file(path), identity_file(&buckets_disk::copy_of(path)));
+    if is_intact(&copy) && !is_intact(&file) { copy } else { file }
+}
+
 fn identity_file(path: &Path) -> FoundFile {
     let read = || -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
@@ -222,7 +239,7 @@ fn try_inspect(disk: &Endpoint) -> io::Result<DirectoryState> {
     }
     let system = system_dir(disk);
     let stored_bytes = allocated_bytes(&system)?;
-    match identity_file(&system.join(FORMAT_FILE)) {
+    match format_file(&system) {
         FoundFile::Bytes(bytes) => {
             Ok(DirectoryState::Formatted { format: FormatJson::parse(&bytes), stored_bytes })
         }

@@ -33,7 +33,7 @@ pub(crate) struct Replica {
     pub(crate) limits: LogLimits,
     pub(crate) index: RefCell<IndexPlace>,
     counters: Counters,
-    /// The index is being flushed to free a log segment.
+    /// The index is being flushed, so that less of the log is needed.
     is_flushing: Cell<bool>,
 }
 
@@ -239,7 +239,14 @@ impl Replica {
             return self.relog(until_lsn);
         }
         add(&self.counters.wal_forced_flushes, 1);
-        self.is_flushing.set(true);
+        self.start_flush(env, until_lsn);
+    }
+
+    /// Starts a flush of the index, unless one is under way. Afterwards the unflushed entries before `until_lsn` are logged again.
+    pub(crate) fn start_flush(self: &Rc<Self>, env: &Env, until_lsn: u64) {
+        if self.is_flushing.replace(true) {
+            return;
+        }
         let replica = self.clone();
         env.spawn(async move {
             // After a failure the index is poisoned, which the housekeeping detects.

@@ -60,6 +60,16 @@ impl ReplicaReplay {
         self.removed
     }
 
+    /// True where records are lost after its removal, which may have created it again.
+    pub(crate) fn may_be_created_again(&self) -> bool {
+        self.removed && !self.suspected.is_empty()
+    }
+
+    /// A checkpoint does not name it, so it was removed before, even if that record is lost.
+    pub(crate) fn absent_from_checkpoint(&mut self) {
+        self.begin_anew(0, true);
+    }
+
     /// Takes the state in a checkpoint; `next_lsn` is the first record after it.
     pub(crate) fn checkpoint(&mut self, checkpoint: ReplicaCheckpoint, next_lsn: u64) {
         // Otherwise the checkpoint counts records that were not durable yet. They follow it in the log, unless a crash came first. Then other
@@ -93,6 +103,8 @@ impl ReplicaReplay {
     pub(crate) fn record(&mut self, lsn: u64, previous: u64, record: ReplicaRecord) {
         self.check_chain(previous);
         self.chain = lsn;
+        // The record that has created it again may be lost.
+        self.removed = false;
         match record {
             ReplicaRecord::Append { state, entries, again } => {
                 self.take(&state);

@@ -9,6 +9,7 @@ use crate::superblock::Superblock;
 use crate::wal::batch::BatchSeal;
 use crate::wal::record::{ChunkRecord, Record, ReplicaCheckpoint, ReplicaRecord, State};
 use crate::wal::replay::{Item, Replay};
+use crate::wal::stored_end::FoundEnd;
 use buckets_env::Env;
 use buckets_index::Position;
 use buckets_ring::id::GroupId;
@@ -63,13 +64,14 @@ pub(super) async fn read(
     env: &Env,
     dir: &Path,
     superblock: &Superblock,
+    stored_end: &FoundEnd,
     flushed: BTreeMap<GroupId, Position>,
     table_flushed: u64,
 ) -> Log {
     let replicas = flushed.into_iter().map(|(group, flushed)| (group, LoggedReplica::new(flushed, &[])));
     let mut reading = Reading { replicas: replicas.collect(), ..Reading::default() };
     let seal = BatchSeal::new(superblock.disk);
-    let fault = match Replay::begin(env, dir, seal, superblock.wal_segment_bytes, true).await {
+    let fault = match Replay::begin(env, dir, seal, superblock.wal_segment_bytes, true, stored_end).await {
         Ok(mut replay) => {
             while let Some(item) = replay.next().await {
                 reading.take(item);

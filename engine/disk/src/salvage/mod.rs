@@ -11,6 +11,7 @@ use crate::identity;
 use crate::raft_log::LogEntry;
 use crate::replica::{group_key, index_identity};
 use crate::superblock::{SUPERBLOCK_FILE, Superblock};
+use crate::wal::stored_end::FoundEnd;
 use buckets_env::{ALIGNMENT, Env, OpenMode};
 use buckets_index::salvage::SalvagedIndex;
 use buckets_index::{BlockCache, Position};
@@ -80,7 +81,10 @@ impl SalvagedDisk {
         }
         let flushed = indexes.iter().map(|(group, index)| (*group, index.flushed())).collect();
         let log_dir = identity::wal_dir(&metadata);
-        let log = log::read(env, &log_dir, &superblock, flushed, table.flushed().index).await;
+        let metadata_dir = identity::system_dir(&metadata);
+        let names = env.list_dir(&metadata_dir).await.unwrap_or_default();
+        let stored_end = FoundEnd::read(env, &metadata_dir, &names, superblock.disk).await;
+        let log = log::read(env, &log_dir, &superblock, &stored_end, flushed, table.flushed().index).await;
         faults.extend(log.fault);
         let system = identity::system_dir(path);
         let is_old_copy = env.read_file(&system.join(identity::OLD_COPY_FILE)).await.is_ok();

@@ -14,6 +14,7 @@ pub(crate) mod batch;
 pub(crate) mod record;
 pub(crate) mod replay;
 pub(crate) mod segment;
+pub(crate) mod stored_end;
 
 use crate::chunk_entry::ChunkId;
 use crate::counters::{Counters, add};

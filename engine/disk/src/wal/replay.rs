@@ -5,12 +5,15 @@
 //! - Bytes that do not verify are *damage* if a valid batch follows them, or if they cannot be read and the next batch may be there. Otherwise
 //!   they are the *torn tail* of a crash: at most one batch is in flight, and it was not acknowledged.
 //! - A file that ends where the next batch would be was cut short: the log always leaves a page after its last batch.
+//! - A log that has less than its [stored end](super::stored_end) is damaged. The stored checkpoint is returned if the log has lost it, and no
+//!   record is lost after a final mark.
 //! - Nothing is written before [`LogEnd::prepare`].
 //! - A lost part is returned as the range of missing record numbers, before the records that follow it.
 
 use super::batch::{BatchHeader, BatchKind, BatchSeal};
 use super::record::{Checkpoint, Record, read_records};
 use super::segment::{self, LiveSegment, Segment};
+use super::stored_end::{FoundEnd, Mark};
 use crate::limits::{IO_BYTES_MAX, wal_step_bytes};
 use buckets_env::{ALIGNMENT, AlignedBuf, Env, File, OpenMode};
 use std::collections::{BTreeMap, VecDeque};
@@ -20,8 +23,8 @@ use std::path::Path;
 
 const PAGE: u64 = ALIGNMENT as u64;
 
-/// After the loss of a part that could not be read, segment and batch numbers go on higher by this: more than one log has. Some day that part
-/// may be readable again, and must not count as newer than what was written since.
+/// After the loss of a part that could not be read, or of the end of the log, segment and batch numbers go on higher by this: more than one
+/// log has. Some day that part may be readable again, and must not count as newer than what was written since.
 const NUMBERS_SKIPPED: u64 = 1 << 32;
 
 /// So many files are named of which one may have had a missing segment.
@@ -60,6 +63,10 @@ pub(crate) struct LogEnd {
     pub(crate) torn_tail: bool,
     /// Records are lost, perhaps because a page could not be read. Another attempt may read it.
     pub(crate) unreadable: bool,
+    /// So much of a file could not be read that it may have records which nothing else shows.
+    pub(crate) may_hide_segment: bool,
+    /// The files have lost their last batches, so the log must continue in another segment.
+    pub(crate) needs_segment: bool,
     /// The highest segment number in any file.
     pub(crate) newest_number: u64,
 }
@@ -74,6 +81,9 @@ impl LogEnd {
 
     /// Makes the files ready for writing, and flushes what was read.
     pub(crate) async fn prepare(&self, env: &Env, dir: &Path, segment_bytes: u64) -> io::Result<()> {
+        if self.live.is_empty() {
+            env.create_dir_all(dir).await?;
+        }
         for slot in &self.short.unfinished {
             env.remove_file(&segment::path(dir, *slot)).await?;
         }
@@ -155,8 +165,15 @@ pub(crate) struct Replay {
     gap: Option<Gap>,
     /// The file ends where the batch after the last valid one would be.
     is_cut_short: bool,
-    /// Returned by the next call, after the loss before it.
-    held: Option<Item>,
+    /// Returned by the next calls.
+    held: VecDeque<Item>,
+    /// The checkpoint that is stored outside the log, until it was returned.
+    stored: Option<(BatchHeader, Checkpoint)>,
+    mark: Option<Mark>,
+    /// See [`LogEnd::may_hide_segment`].
+    may_hide_segment: bool,
+    /// See [`LogEnd::needs_segment`].
+    needs_segment: bool,
     ended: bool,
     torn_tail: bool,
     newest_number: u64,
@@ -172,14 +189,18 @@ impl Replay {
         seal: BatchSeal,
         segment_bytes: u64,
         grows_on_demand: bool,
+        stored: &FoundEnd,
     ) -> io::Result<Replay> {
         let segment_pages = segment_bytes / PAGE;
         let mut found = BTreeMap::new();
         let mut unused = Vec::new();
         let (mut unreadable_slots, mut has_loss) = (Vec::new(), false);
         let mut short_files = ShortFiles::default();
-        let slots: Vec<u32> =
-            env.list_dir(dir).await?.iter().filter_map(|name| segment::slot_of(name)).collect();
+        let names = match env.list_dir(dir).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            names => names?,
+        };
+        let slots: Vec<u32> = names.iter().filter_map(|name| segment::slot_of(name)).collect();
         for &slot in &slots {
             let path = segment::path(dir, slot);
             let file = env.open(&path, OpenMode::Existing).await?;
@@ -218,8 +239,9 @@ impl Replay {
         }
         let next_slot = slots.iter().max().map_or(0, |last| last.saturating_add(1));
         let absent = (0..=next_slot).rev().filter(|slot| !slots.contains(slot));
-        let vacant_slots =
-            short_files.unfinished.iter().copied().chain(absent).take(VACANT_SLOTS_NAMED).collect();
+        let suspects = unreadable_slots.iter().chain(&short_files.unfinished);
+        let vacant_slots = suspects.copied().chain(absent).take(VACANT_SLOTS_NAMED).collect();
+        let stored_number = stored.checkpoint.as_ref().map(|(header, _)| header.segment);
         let mut replay = Replay {
             seal,
             segment_bytes,
@@ -240,10 +262,14 @@ impl Replay {
             has_loss,
             gap: None,
             is_cut_short: false,
-            held: None,
+            held: VecDeque::new(),
+            stored: stored.checkpoint.clone(),
+            mark: stored.mark,
+            may_hide_segment: has_loss,
+            needs_segment: false,
             ended: false,
             torn_tail: false,
-            newest_number: found.keys().next_back().copied().unwrap_or(0),
+            newest_number: found.keys().next_back().copied().max(stored_number).unwrap_or(0),
             next_begun: false,
         };
         replay.choose_live(found).await;
@@ -295,18 +321,14 @@ impl Replay {
 
     /// The next item; `None` at the end.
     pub(crate) async fn next(&mut self) -> Option<Item> {
-        if let Some(item) = self.held.take() {
-            return Some(item);
-        }
-        while !self.ended {
+        while self.held.is_empty() && !self.ended {
             if self.reader.is_none() && !self.next_segment() {
-                return self.finish();
-            }
-            if let Some(item) = self.next_in_segment().await {
-                return Some(item);
+                self.finish();
+            } else if let Some((header, item)) = self.next_in_segment().await {
+                self.accept(&header, item);
             }
         }
-        None
+        self.held.pop_front()
     }
 
     fn next_segment(&mut self) -> bool {
@@ -319,8 +341,8 @@ impl Replay {
         true
     }
 
-    /// The next item of the current segment; `None` at its end.
-    async fn next_in_segment(&mut self) -> Option<Item> {
+    /// The next valid batch of the current segment; `None` at its end.
+    async fn next_in_segment(&mut self) -> Option<(BatchHeader, Item)> {
         let number = self.done.last()?.live.number;
         // A batch with an older number is from an earlier use of the segment, or was given up.
         let oldest = self.expected_number.unwrap_or(0);
@@ -352,7 +374,7 @@ impl Replay {
                 && let Some(item) = decode(&self.seal, &header, &batch)
             {
                 self.page += header.batch_bytes() as u64 / PAGE;
-                return Some(self.accept(&header, item));
+                return Some((header, item));
             }
             // With a header there was a batch, and it is damaged.
             self.suspect |= header.is_some();
@@ -360,19 +382,50 @@ impl Replay {
         }
     }
 
-    fn accept(&mut self, header: &BatchHeader, item: Item) -> Item {
-        let first = self.expected_number.is_none();
-        let contiguous = match self.expected_number {
+    /// Whether no batch is missing before this one.
+    fn is_next(&self, header: &BatchHeader) -> bool {
+        match self.expected_number {
             Some(expected) if self.begins_segment_after_crash(header, expected) => true,
             Some(expected) => header.number == expected,
             // The log begins with the checkpoint of its oldest segment.
             None => !self.suspect && header.page == 0 && header.kind == BatchKind::Checkpoint,
-        };
-        let lost =
-            if first { 0..header.first_lsn } else { self.next_lsn..header.first_lsn.max(self.next_lsn) };
-        if !contiguous {
-            self.gap = Some(self.gap_before(Some(header)));
         }
+    }
+
+    /// Reports the records between the last valid batch and `end_lsn` as lost.
+    fn lose_until(&mut self, end_lsn: u64) {
+        let start = if self.expected_number.is_some() { self.next_lsn } else { 0 };
+        self.held.push_back(Item::Lost(start..end_lsn.max(start)));
+        self.has_loss = true;
+    }
+
+    /// Continues after the stored checkpoint, if it is one of the batches that are lost before `next`. Returns whether it is.
+    fn insert_stored(&mut self, next: Option<&BatchHeader>) -> bool {
+        let is_lost = |stored: &BatchHeader| match (self.expected_number, next) {
+            (_, Some(next)) if next.number <= stored.number => false,
+            (Some(expected), _) => expected <= stored.number,
+            // It may be much older than the oldest segment.
+            (None, Some(next)) => next.segment == stored.segment || next.first_lsn == stored.first_lsn,
+            (None, None) => true,
+        };
+        let Some((header, checkpoint)) = self.stored.take_if(|(header, _)| is_lost(header)) else {
+            return false;
+        };
+        self.lose_until(header.first_lsn);
+        self.held.push_back(Item::Checkpoint { next_lsn: header.first_lsn, checkpoint });
+        self.expected_number = Some(header.number + 1);
+        self.next_lsn = header.first_lsn;
+        true
+    }
+
+    fn accept(&mut self, header: &BatchHeader, item: Item) {
+        if !self.is_next(header) {
+            self.gap = Some(self.gap_before(Some(header)));
+            if !(self.insert_stored(Some(header)) && self.is_next(header)) {
+                self.lose_until(header.first_lsn);
+            }
+        }
+        self.held.push_back(item);
         self.is_cut_short = self.ends_file_too_early(header);
         self.expected_number = Some(header.number + 1);
         self.next_lsn = header.end_lsn();
@@ -386,12 +439,6 @@ impl Replay {
                 segment.end_page = self.page;
             }
         }
-        if contiguous {
-            return item;
-        }
-        self.has_loss = true;
-        self.held = Some(item);
-        Item::Lost(lost)
     }
 
     /// Whether a short file ends with this batch, which was just read.
@@ -424,16 +471,26 @@ impl Replay {
     }
 
     /// Ends the replay. The part after the last valid batch may be torn or unreadable.
-    fn finish(&mut self) -> Option<Item> {
+    fn finish(&mut self) {
         self.ended = true;
         let nothing = self.expected_number.is_none();
-        self.torn_tail = self.suspect && !nothing;
-        if nothing || self.hides_batch || self.next_begun || self.is_cut_short {
-            self.has_loss = true;
+        let lacks_checkpoint = self.insert_stored(None);
+        let marked_lsn = self.mark.map_or(0, |mark| mark.next_lsn);
+        let lacks_stored = lacks_checkpoint || marked_lsn > self.next_lsn;
+        let is_final = self.expected_number.is_some() && self.mark == Some(Mark::final_at(self.next_lsn));
+        self.may_hide_segment &= !is_final;
+        self.torn_tail = self.suspect && !nothing && !lacks_stored;
+        if nothing || self.hides_batch || self.next_begun || self.is_cut_short || lacks_stored {
             self.gap = Some(self.gap_before(None));
-            return Some(Item::Lost(if nothing { 0 } else { self.next_lsn }..u64::MAX));
+            self.needs_segment = is_final || lacks_stored;
+            if !is_final {
+                self.lose_until(u64::MAX);
+            } else if !lacks_checkpoint {
+                self.lose_until(self.next_lsn);
+            }
+            // If the loss is accepted, the mark must stay true.
+            self.next_lsn = self.next_lsn.max(marked_lsn);
         }
-        None
     }
 
     /// Where the log continues, after [`Replay::next`] has returned `None`.
@@ -445,7 +502,7 @@ impl Replay {
         }
         let page = self.done.last().map_or(0, |done| done.end_page);
         let unreadable = self.unreadable && self.has_loss;
-        let skipped = if unreadable { NUMBERS_SKIPPED } else { 0 };
+        let skipped = if unreadable || self.needs_segment { NUMBERS_SKIPPED } else { 0 };
         let live = |done: Done| LiveSegment { end_page: done.end_page as u32, ..done.live };
         let is_unreadable = |segment: &Segment| self.unreadable_slots.contains(&segment.slot);
         let (unreadable_unused, unused) = self.unused.into_iter().partition(is_unreadable);
@@ -461,6 +518,8 @@ impl Replay {
             data_lsn: self.data_lsn,
             torn_tail: self.torn_tail,
             unreadable,
+            may_hide_segment: self.may_hide_segment,
+            needs_segment: self.needs_segment,
             newest_number: self.newest_number + skipped,
         }
     }

@@ -14,7 +14,7 @@ const PAGE: usize = 4096;
 const CONTENT: Content = Content { seed: 1, blocks: 2, block_bytes: 5000, last_block_bytes: 70 };
 
 /// Gives a file this content; `None` removes it.
-async fn set_file(env: &Env, path: &Path, content: Option<&[u8]>) {
+pub(crate) async fn set_file(env: &Env, path: &Path, content: Option<&[u8]>) {
     let _ = env.remove_file(path).await;
     if let Some(content) = content {
         let file = env.open(path, OpenMode::CreateNew).await.unwrap();

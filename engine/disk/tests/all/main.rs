@@ -20,3 +20,5 @@ mod removal;
 mod rest;
 mod rig;
 mod round_trip;
+mod second_copies;
+mod stored_end;

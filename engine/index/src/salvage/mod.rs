@@ -12,6 +12,7 @@ use crate::block::BlockIter;
 use crate::cache::BlockCache;
 use crate::index::WriteBatch;
 use crate::root::{Position, RootCopies, TableEntry};
+use crate::table_copies::DamagedCopies;
 use crate::table_name;
 use buckets_env::Env;
 use bytes::Bytes;
@@ -69,9 +70,11 @@ impl SalvagedIndex {
             }
         };
         entries.sort_by_key(|entry| entry.level);
+        let damaged_copies = DamagedCopies::find(env, dir, &identity, &entries).await;
         let mut tables = Vec::with_capacity(entries.len());
         for (at, &entry) in entries.iter().enumerate() {
             let age = if entry.level == 0 { at } else { entries.len() + usize::from(entry.level) };
+            let dir = &damaged_copies.dir_of(dir, &entry);
             tables.push((age, SalvagedTable::open(env, dir, &identity, entry, cache).await));
         }
         // Only the root says which of two tables is the newer one.

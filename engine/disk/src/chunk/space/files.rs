@@ -31,7 +31,11 @@ impl FoundFiles {
         units_needed: u64,
     ) -> io::Result<FoundFiles> {
         let units_per_file = file_bytes / UNIT_BYTES;
-        let last = env.list_dir(dir).await?.iter().filter_map(|name| number_of(name)).max();
+        let names = match env.list_dir(dir).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            names => names?,
+        };
+        let last = names.iter().filter_map(|name| number_of(name)).max();
         let count = u64::from(last.map_or(0, |last| last + 1)).max(units_needed.div_ceil(units_per_file));
         let mut files = Vec::new();
         for number in 0..count {
@@ -74,6 +78,9 @@ impl FoundFiles {
     /// Gives the [`FoundFiles::incomplete`] files their size, so that chunks in later files keep their position. What they lacked reads as damaged
     /// chunks from now on.
     pub(crate) async fn complete(&mut self, env: &Env) -> io::Result<()> {
+        if self.files.iter().all(|found| found.file.is_none()) {
+            env.create_dir_all(&self.dir).await?;
+        }
         for found in self.files.iter_mut().filter(|found| found.units < found.units_needed) {
             let file = match found.file.take() {
                 Some(file) => file,

@@ -11,8 +11,9 @@ use buckets_index::{BlockCache, IndexOptions};
 use buckets_ring::coding::Coding;
 use buckets_ring::format::{BlockChecksum, FormatJson};
 use buckets_ring::id::{DeploymentId, DiskUuid, ObjectId};
+use buckets_ring::topology::{NewDisk, TopologyJson, TopologySet};
 use bytes::Bytes;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Where the disk is.
@@ -20,6 +21,27 @@ pub(crate) const PATH: &str = "/disk";
 
 pub(crate) fn path() -> &'static Path {
     Path::new(PATH)
+}
+
+/// After so long without a record, a disk has stored its checkpoint.
+pub(crate) const REST: Duration = Duration::from_secs(8);
+
+/// A file in the disk's system directory.
+pub(crate) fn system(name: &str) -> PathBuf {
+    path().join(".buckets.sys").join(name)
+}
+
+/// The topology of the disk's deployment, if that had so many disks.
+pub(crate) fn topology(disks: u8, level: u16, generation: u64) -> TopologyJson {
+    let disk = |number| NewDisk {
+        uuid: disk_uuid(number),
+        endpoint: format!("/disk{number}").parse().unwrap(),
+        capacity_bytes: 1 << 40,
+    };
+    let coding = if disks == 1 { "1+0" } else { "2+2" };
+    let set = TopologySet::new(0, coding.parse().unwrap(), (0..disks).map(disk).collect());
+    let found = TopologyJson::found(format_json(BlockChecksum::Xxh3).deployment, vec![set], Some(4));
+    TopologyJson { level, generation, ..found }
 }
 
 pub(crate) fn options() -> DiskOptions {

@@ -1,0 +1,187 @@
+//! Second copies of the small files without which a disk is useless, for a disk that no other disk can rebuild.
+//!
+//! What must hold:
+//! - `format.json` and the superblock never change. A copy of one counts only if it names the same disk as the other file.
+//! - The copy of `topology.json` is replaced or removed before that file is. So it is never the older one.
+//! - A disk that has any of these copies keeps all of them, and those of the tables of the root group.
+//! - A missing copy is no damage: a crash or a full disk may have prevented it. It is written when that is possible.
+
+use crate::core::DiskCore;
+use crate::identity::{self, Identity, copy_of, system_dir};
+use crate::replica::{group_key, index_identity};
+use crate::superblock::SUPERBLOCK_FILE;
+use buckets_env::{Env, Instant};
+use buckets_ring::format::FORMAT_FILE;
+use buckets_ring::id::GroupId;
+use buckets_ring::topology::{TOPOLOGY_FILE, TopologyJson};
+use std::cell::{Cell, RefCell};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// After a failure, the copies are written again after so many intervals of the housekeeping.
+const RETRY_PERIOD: u32 = 120;
+
+/// What an open disk knows about its copies.
+#[derive(Default)]
+pub(crate) struct SecondCopies {
+    pub(crate) are_kept: Cell<bool>,
+    /// Nothing is known to be wrong since the files were last compared.
+    are_compared: Cell<bool>,
+    /// The flushed position and the size of the root group's tables when they were last copied.
+    copied_root: Cell<Option<(u64, u64)>>,
+    /// When the last attempt has failed, and why.
+    failure: RefCell<Option<(Instant, String)>>,
+}
+
+impl SecondCopies {
+    /// `names` are the files in the disk's system directory.
+    pub(crate) fn new(names: &[String]) -> SecondCopies {
+        SecondCopies { are_kept: Cell::new(has_any(names)), ..SecondCopies::default() }
+    }
+
+    /// Lets the housekeeping compare the files again.
+    pub(crate) fn suspect(&self) {
+        self.are_compared.set(false);
+    }
+
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.failure.borrow().as_ref().map(|(_, error)| error.clone())
+    }
+}
+
+fn has_any(names: &[String]) -> bool {
+    let copies = [FORMAT_FILE, SUPERBLOCK_FILE, TOPOLOGY_FILE].map(|file| copy_of(Path::new(file)));
+    names.iter().any(|name| copies.iter().any(|copy| copy == Path::new(name)))
+}
+
+/// One sentence for each damaged file whose content is known, without a full stop. `names` are the files in the system directory.
+pub(crate) async fn faults(env: &Env, disk: &Path, known: &Identity, names: &[String]) -> Vec<String> {
+    if !has_any(names) {
+        return Vec::new();
+    }
+    let wrong = wrong_files(env, disk, known).await.into_iter();
+    wrong.filter_map(|file| Some(format!("{} {}", file.path.display(), file.fault?))).collect()
+}
+
+struct WrongFile {
+    path: PathBuf,
+    /// Continues a sentence that begins with the path. `None` for a missing copy.
+    fault: Option<String>,
+    /// What it should contain.
+    content: Vec<u8>,
+}
+
+impl WrongFile {
+    fn new(path: &Path, found: &io::Result<Vec<u8>>, is_copy: bool, content: &[u8]) -> WrongFile {
+        let fault = match found {
+            Ok(_) => Some("is damaged or outdated".to_owned()),
+            Err(error) if error.kind() == ErrorKind::NotFound => (!is_copy).then(|| "is missing".to_owned()),
+            Err(error) => Some(format!("cannot be read: {error}")),
+        };
+        WrongFile { path: path.to_owned(), fault, content: content.to_vec() }
+    }
+}
+
+async fn wrong_files(env: &Env, disk: &Path, known: &Identity) -> Vec<WrongFile> {
+    let dir = system_dir(disk);
+    let mut wrong = Vec::from_iter(wrong_topology(env, &dir, known).await);
+    let superblock = known.superblock.encode();
+    for (name, content) in [(FORMAT_FILE, &known.format_file[..]), (SUPERBLOCK_FILE, &superblock[..])] {
+        for (path, is_copy) in [(dir.join(name), false), (copy_of(&dir.join(name)), true)] {
+            let found = env.read_file(&path).await;
+            if !found.as_ref().is_ok_and(|found| found == content) {
+                wrong.push(WrongFile::new(&path, &found, is_copy, content));
+            }
+        }
+    }
+    wrong
+}
+
+/// `None` also if both files are damaged. After a crash, the copy may be the newer one.
+async fn wrong_topology(env: &Env, dir: &Path, known: &Identity) -> Option<WrongFile> {
+    let generation = |found: &io::Result<Vec<u8>>| {
+        let topology = TopologyJson::parse(found.as_ref().ok()?).ok()?;
+        (topology.deployment == known.format.deployment).then_some(topology.generation)
+    };
+    let path = dir.join(TOPOLOGY_FILE);
+    let first = env.read_file(&path).await;
+    let copy = env.read_file(&copy_of(&path)).await;
+    match (generation(&first), generation(&copy)) {
+        (None, Some(_)) => Some(WrongFile::new(&path, &first, false, &copy.ok()?)),
+        (of_first, of_copy) if of_copy < of_first => {
+            Some(WrongFile::new(&copy_of(&path), &copy, true, &first.ok()?))
+        }
+        _ => None,
+    }
+}
+
+/// Replaces `topology.json`, durably.
+pub(crate) async fn write_topology(core: &DiskCore, content: &[u8]) -> io::Result<()> {
+    let _one_at_a_time = core.topology_lock.lock().await;
+    let (env, dir) = (&core.env, system_dir(&core.path));
+    let copy = copy_of(&dir.join(TOPOLOGY_FILE));
+    if core.copies.are_kept.get()
+        && !env.read_file(&copy).await.is_ok_and(|found| found == content)
+        && env.write_file_durably(&copy, content).await.is_err()
+    {
+        // On a full disk, this also makes room for the other file.
+        identity::remove_durably(env, &copy).await?;
+        core.copies.suspect();
+    }
+    identity::write_topology(env, &core.path, content).await
+}
+
+/// Writes the files that are missing or damaged, and copies new tables of the root group. Reads nothing while all is done.
+pub(crate) async fn keep_up(core: &DiskCore) {
+    let copies = &core.copies;
+    let root = core.replica(GroupId::ROOT).map(|root| (root.progress().flushed, root.table_bytes()));
+    let is_due = match &*copies.failure.borrow() {
+        Some((at, _)) => core.env.now().since(*at) >= core.options.housekeeping_interval * RETRY_PERIOD,
+        None => !copies.are_compared.get() || copies.copied_root.get() != root,
+    };
+    if is_due {
+        copies.copied_root.set(root);
+        write_missing(core).await;
+    }
+}
+
+/// The same at once.
+pub(crate) async fn write_missing(core: &DiskCore) {
+    let copies = &core.copies;
+    if !copies.are_kept.get() || core.read_only.is_some() {
+        return;
+    }
+    copies.are_compared.set(true);
+    let error = write_small_files(core).await.and(copy_root_tables(core).await).err();
+    if let Some(error) = &error
+        && copies.failure.borrow().is_none()
+    {
+        tracing::warn!(disk = %core.path.display(), %error, "cannot write the second copy of a file now");
+    }
+    copies.failure.replace(error.map(|error| (core.env.now(), error.to_string())));
+}
+
+async fn write_small_files(core: &DiskCore) -> io::Result<()> {
+    let _one_at_a_time = core.topology_lock.lock().await;
+    let found = identity::read(&core.env, &core.path, Some(&core.identity)).await;
+    if found.map_err(io::Error::other)?.superblock != core.identity.superblock {
+        return Err(io::Error::other("the directory has the files of another disk"));
+    }
+    for file in wrong_files(&core.env, &core.path, &core.identity).await {
+        let written = core.env.write_file_durably(&file.path, &file.content).await;
+        written.map_err(|error| io::Error::other(format!("{}: {error}", file.path.display())))?;
+        if let Some(fault) = file.fault {
+            tracing::warn!(path = %file.path.display(), fault, "restored a file that is stored twice");
+        }
+    }
+    Ok(())
+}
+
+async fn copy_root_tables(core: &DiskCore) -> io::Result<()> {
+    let _not_removed = core.group_locks.lock(GroupId::ROOT).await;
+    if core.replica(GroupId::ROOT).is_none() {
+        return Ok(());
+    }
+    let dir = identity::group_dir(&core.metadata_path, GroupId::ROOT, 0);
+    buckets_index::copy_tables(&core.env, &dir, index_identity(core.uuid, &group_key(GroupId::ROOT))).await
+}

@@ -1,0 +1,115 @@
+//! A single disk has its small files twice, so that it survives the loss of either one.
+
+#![allow(clippy::unwrap_used, reason = "a failed step is a failed test")]
+
+use crate::damage::{Shared, check, fill};
+use crate::inspection::set_file;
+use crate::rig::{self, PATH, open, system};
+use buckets_disk::{Condition, Disk, FormatMode};
+use buckets_env::sim::{SimNode, Simulation};
+use buckets_ring::format::BlockChecksum;
+use buckets_ring::topology::TopologyJson;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// A closed disk of a deployment with so many disks. Also returns how many blocks it has.
+fn closed(disks: u8) -> (Simulation, SimNode, Shared, usize) {
+    let (simulation, node) = rig::formatted(1);
+    let (model, mut rng) = (Shared::default(), simulation.rng());
+    let blocks = node.run(0, async |env| {
+        let disk = open(&env).await;
+        disk.write_topology(&rig::topology(disks, 10, 1)).await.unwrap();
+        fill(&env, &disk, &model, &mut rng, 12).await.unwrap();
+        let blocks = check(&disk, &model).await;
+        disk.close().await.unwrap();
+        blocks
+    });
+    (simulation, node, model, blocks)
+}
+
+fn copies(node: &SimNode) -> Vec<PathBuf> {
+    node.files(PATH).into_iter().filter(|file| file.to_str().unwrap().contains(".copy")).collect()
+}
+
+#[test]
+fn either_copy_of_a_file_is_named_and_mended() {
+    let copies = copies(&closed(1).1);
+    assert_eq!(copies.len(), 5, "format, superblock, topology, checkpoint and a table: {copies:?}");
+    let originals = copies.iter().map(|copy| PathBuf::from(copy.to_str().unwrap().replace(".copy", "")));
+    for file in originals.chain(copies.clone()).chain([system("log-end")]) {
+        for harm in ["missing", "empty", "flipped", "unreadable"] {
+            let (_simulation, node, model, blocks) = closed(1);
+            node.run(0, async |env| {
+                match harm {
+                    "missing" => set_file(&env, &file, None).await,
+                    "empty" => set_file(&env, &file, Some(&[])).await,
+                    "flipped" => assert!(node.disk(PATH).flip_byte(&file, 30, 1)),
+                    _ => assert!(node.disk(PATH).make_unreadable(&file, 0)),
+                }
+                let inspect = async || Disk::inspect(&env, rig::path(), rig::options(), None).await.unwrap();
+                let changes = node.changing_ios();
+                let inspected = inspect().await;
+                assert_eq!((inspected.condition(), node.changing_ios()), (&Condition::Whole, changes));
+                assert!(Disk::has_topology(&env, rig::path()).await);
+                let is_named = inspected.harmless_faults().concat().starts_with(file.to_str().unwrap());
+                assert!(is_named || harm == "missing", "{file:?} {harm}");
+                let disk = inspected.open().await.unwrap();
+                assert_eq!(check(&disk, &model).await, blocks);
+                disk.close().await.unwrap();
+                drop(disk);
+                assert_eq!(inspect().await.harmless_faults(), [""; 0], "{file:?} {harm}");
+            });
+            assert!(node.peek_file(&file).is_ok(), "{file:?} {harm}");
+        }
+    }
+}
+
+#[test]
+fn a_file_that_is_damaged_while_the_disk_is_open_is_restored() {
+    let (_simulation, node, ..) = closed(1);
+    let file = system("format.json");
+    let before = node.peek_file(&file).unwrap();
+    node.run(0, async |env| {
+        let disk = open(&env).await;
+        env.sleep(Duration::from_secs(1)).await;
+        assert!(node.disk(PATH).flip_byte(&file, 30, 1));
+        disk.check_identity().await.unwrap();
+        env.sleep(Duration::from_secs(1)).await;
+    });
+    assert_eq!(node.peek_file(&file).unwrap(), before);
+}
+
+#[test]
+fn the_copy_of_the_topology_is_never_the_older_one() {
+    for crash_at in 1.. {
+        let (_simulation, node, ..) = closed(1);
+        let work = node.try_run(0, async |env| {
+            let disk = open(&env).await;
+            node.crash_at_io(crash_at);
+            disk.write_topology(&rig::topology(1, 10, 2)).await.unwrap();
+        });
+        let generation =
+            |name| TopologyJson::parse(&node.peek_file(system(name)).unwrap()).unwrap().generation;
+        assert!(generation("topology.json.copy") >= generation("topology.json"));
+        if work.is_ok() {
+            return assert_eq!(generation("topology.json"), 2);
+        }
+    }
+}
+
+#[test]
+fn one_of_several_disks_has_only_its_checkpoint_twice() {
+    assert_eq!(copies(&closed(4).1), [system("checkpoint.copy")]);
+}
+
+#[test]
+fn formatting_respects_a_copy_or_removes_all_of_them() {
+    let (_simulation, node, ..) = closed(1);
+    node.run(0, async |env| {
+        set_file(&env, &system("format.json"), None).await;
+        let json = rig::format_json(BlockChecksum::Xxh3);
+        assert!(Disk::format(&env, rig::path(), &json, FormatMode::New, &rig::options()).await.is_err());
+        Disk::format(&env, rig::path(), &json, FormatMode::Overwrite, &rig::options()).await.unwrap();
+    });
+    assert_eq!(copies(&node), [PathBuf::new(); 0]);
+}

@@ -1,0 +1,144 @@
+//! Second copies of the tables of a small index, in a directory beside it.
+//!
+//! What must hold: a copy takes the place of a table only if all its blocks verify as those of the table that the root names. Tables never change,
+//! so such a copy cannot be outdated.
+
+use crate::block::{Block, BlockKind, claimed_pages, claims_kind};
+use crate::checksum::FileSeed;
+use crate::limits::PAGE_BYTES;
+use crate::root::{RootCopies, TableEntry};
+use crate::table_name;
+use buckets_env::Env;
+use bytes::Bytes;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// The directory with the copies of the tables of the index in `dir`.
+pub fn table_copies_dir(dir: &Path) -> PathBuf {
+    let mut path = dir.as_os_str().to_owned();
+    path.push(".copy");
+    path.into()
+}
+
+/// Copies the tables of the index in `dir` that have no copy yet, and removes all other copies. The index may be open. Each table is read into memory.
+pub async fn copy_tables(env: &Env, dir: &Path, identity: [u8; 16]) -> io::Result<()> {
+    let RootCopies { root, is_new, .. } =
+        RootCopies::read(env, dir, &identity, &[]).await.map_err(io::Error::other)?;
+    if is_new {
+        return Err(io::Error::other(format!("{} has no root", dir.display())));
+    }
+    let tables: Vec<String> = root.tables.iter().map(|table| table_name::of(table.number)).collect();
+    let copies_dir = table_copies_dir(dir);
+    let copies = list(env, &copies_dir).await?;
+    for name in copies.iter().filter(|name| !tables.contains(name)) {
+        env.remove_file(&copies_dir.join(name)).await?;
+    }
+    for name in tables.iter().filter(|name| !copies.contains(name)) {
+        let table = match env.read_file(&dir.join(name)).await {
+            // A compaction has replaced it meanwhile.
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            table => table?,
+        };
+        env.create_dir_all(&copies_dir).await?;
+        env.write_file_durably(&copies_dir.join(name), &table).await?;
+    }
+    Ok(())
+}
+
+async fn list(env: &Env, dir: &Path) -> io::Result<Vec<String>> {
+    match env.list_dir(dir).await {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        names => names,
+    }
+}
+
+/// The tables of which one of two files is damaged, by name.
+#[derive(Default)]
+pub(crate) struct DamagedCopies {
+    /// Their copies are whole.
+    tables: Vec<String>,
+    /// Their tables are whole.
+    copies: Vec<String>,
+}
+
+impl DamagedCopies {
+    /// Reads both files of each table that has a copy, and changes nothing.
+    pub(crate) async fn find(
+        env: &Env,
+        dir: &Path,
+        identity: &[u8; 16],
+        tables: &[TableEntry],
+    ) -> DamagedCopies {
+        let (mut found, copies_dir) = (DamagedCopies::default(), table_copies_dir(dir));
+        if tables.is_empty() {
+            return found;
+        }
+        let copies = list(env, &copies_dir).await.unwrap_or_default();
+        for table in tables {
+            let name = table_name::of(table.number);
+            if !copies.contains(&name) {
+                continue;
+            }
+            let is_whole = async |dir: &Path| {
+                env.read_file(&dir.join(&name)).await.is_ok_and(|file| verifies(file.into(), identity, table))
+            };
+            match (is_whole(dir).await, is_whole(&copies_dir).await) {
+                (false, true) => found.tables.push(name),
+                (true, false) => found.copies.push(name),
+                _ => {}
+            }
+        }
+        found
+    }
+
+    /// The directory from which a table of the index in `dir` is read.
+    pub(crate) fn dir_of(&self, dir: &Path, table: &TableEntry) -> PathBuf {
+        match self.tables.contains(&table_name::of(table.number)) {
+            true => table_copies_dir(dir),
+            false => dir.to_owned(),
+        }
+    }
+
+    pub(crate) fn paths(&self, dir: &Path) -> Vec<PathBuf> {
+        let tables = self.tables.iter().map(|name| dir.join(name));
+        tables.chain(self.copies.iter().map(|name| table_copies_dir(dir).join(name))).collect()
+    }
+
+    /// Leaves only the whole file of each table, in the directory of the index. That needs no space.
+    pub(crate) async fn drop_damaged(&self, env: &Env, dir: &Path) -> io::Result<()> {
+        let copies_dir = table_copies_dir(dir);
+        for name in &self.tables {
+            env.rename(&copies_dir.join(name), &dir.join(name)).await?;
+            env.sync_dir(dir).await?;
+        }
+        for name in &self.copies {
+            env.remove_file(&copies_dir.join(name)).await?;
+        }
+        if self.tables.is_empty() && self.copies.is_empty() {
+            Ok(())
+        } else {
+            env.sync_dir(&copies_dir).await
+        }
+    }
+}
+
+/// Whether a file consists of the blocks of this table.
+fn verifies(file: Bytes, identity: &[u8; 16], table: &TableEntry) -> bool {
+    const KINDS: [BlockKind; 4] = [BlockKind::Data, BlockKind::Index, BlockKind::Filter, BlockKind::Tail];
+    if file.len() != table.pages as usize * PAGE_BYTES {
+        return false;
+    }
+    let seed = FileSeed::table(identity, table.number, table.salt);
+    let mut page = 0;
+    while page < table.pages {
+        let rest = file.slice(page as usize * PAGE_BYTES..);
+        let kind = KINDS.into_iter().find(|kind| claims_kind(&rest, *kind));
+        let pages = claimed_pages(&rest).filter(|pages| (1..=table.pages - page).contains(pages));
+        let (Some(kind), Some(pages)) = (kind, pages) else { return false };
+        if Block::verify(rest.slice(..pages as usize * PAGE_BYTES), kind, seed, page).is_err() {
+            return false;
+        }
+        page += pages;
+    }
+    true
+}

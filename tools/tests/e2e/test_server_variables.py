@@ -77,8 +77,9 @@ def test_a_stored_master_key_stays_usable_until_it_is_removed():
         node.start().store_encrypted()
         assert restart(node, MINIO_KMS_SECRET_KEY=KEY).has_encrypted()
         assert restart(node).has_encrypted()
-        (node.disks[0] / ".buckets.sys/master.keys").unlink()
+        (stored := node.disks[0] / ".buckets.sys/master.keys").unlink()
         assert restart(node, MINIO_KMS_SECRET_KEY=KEY).has_encrypted()
+        assert not stored.exists() and "master.keys.copy is not used" in node.log()
 
 
 def test_without_root_access_only_users_get_in():

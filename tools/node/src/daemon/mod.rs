@@ -257,6 +257,7 @@ fn run_node(
     let flush = flush_mode::decide(flush, &config, &assembly).map_err(DaemonError::Setup)?;
     config.bucket_folders = bucket_folders::Recorded::read(&assembly);
     addresses::choose(&mut config)?;
+    disks::restore_master_key(&config, &assembly);
     if let Some(server) = server {
         server.adopt(&mut config, &assembly)?;
     }

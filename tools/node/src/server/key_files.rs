@@ -1,6 +1,8 @@
 //! The files with keys that `bucketsd server` keeps in the system directory of each disk, so that they last as long as the data.
 //!
 //! Invariant: a copy is never overwritten. It may be the only one with the right key.
+//!
+//! A single disk has the master key twice. The other files can be made again.
 
 use super::error::ServerError;
 use crate::cluster::{CLUSTER_FILE, ClusterFile};
@@ -10,6 +12,7 @@ use crate::local_disks::{self, system_dir};
 use buckets_engine::map::NodeMap;
 use buckets_ring::Endpoint;
 use buckets_ring::assembly::Assembly;
+use buckets_ring::topology::LEVEL_OF_SECOND_COPIES;
 use buckets_s3::text_file;
 use std::fs::{self, Permissions};
 use std::io;
@@ -23,6 +26,10 @@ use zeroize::Zeroizing;
 pub(super) const DEFAULTS_FILE: &str = "defaults";
 /// The content of [`DEFAULTS_FILE`], and a line of the cluster file. It is a comment, because earlier releases refuse unknown fields there.
 pub(super) const DEFAULTS_MARK: &str = "# Keep this line: server defaults 2\n";
+
+const MASTER_KEYS_COPY: &str = "master.keys.copy";
+/// What a damaged [`MASTER_KEYS_FILE`] is renamed to.
+const MASTER_KEYS_DAMAGED: &str = "master.keys.damaged";
 
 /// How often new disks are looked for.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -67,6 +74,41 @@ pub(crate) fn master_key_on_disks(assembly: &Assembly) -> Option<PathBuf> {
     find(&disks, MASTER_KEYS_FILE)
 }
 
+/// Puts the second copy of the master key in place if no disk has an intact file. That needs no space. With `has_other_keys`, a missing file stays
+/// missing: that is how an operator retires its key.
+pub(crate) fn restore_master_key(disks: &[Endpoint], has_other_keys: bool) {
+    let copies = read_all(disks, MASTER_KEYS_COPY);
+    let Some(copy) = best(&copies) else { return };
+    let files = read_all(disks, MASTER_KEYS_FILE);
+    let (path, name) = (copy.path.with_file_name(MASTER_KEYS_FILE), copy.path.display());
+    let restore = || {
+        if path.exists() {
+            fs::rename(&path, path.with_file_name(MASTER_KEYS_DAMAGED))?;
+        }
+        fs::rename(&copy.path, &path)
+    };
+    match (best(&files), &copy.text) {
+        (Some(KeyFile { text: Some(_), .. }), None) => match fs::remove_file(&copy.path) {
+            Ok(()) => tracing::warn!("{name} is damaged, and is written again"),
+            Err(error) => tracing::warn!("{name} is damaged, and cannot be removed: {error}"),
+        },
+        (Some(KeyFile { path, text: Some(text) }), Some(copied)) if text != copied => tracing::warn!(
+            "{name} differs from {}, which is used; remove the wrong one, and the next start restores it",
+            path.display()
+        ),
+        (None, _) if has_other_keys => {
+            tracing::warn!("{name} is not used, but has a former master key: move it to your backup, too");
+        }
+        (None | Some(KeyFile { text: None, .. }), Some(_)) => match restore() {
+            Ok(()) => {
+                tracing::warn!("{} was missing or damaged, and was restored from {name}", path.display())
+            }
+            Err(error) => tracing::error!("{} cannot be restored from {name}: {error}", path.display()),
+        },
+        _ => {}
+    }
+}
+
 fn best(copies: &[KeyFile]) -> Option<&KeyFile> {
     let votes = |copy: &&KeyFile| {
         copies.iter().filter(|other| other.text.is_some() && other.text == copy.text).count()
@@ -89,18 +131,21 @@ fn read_all(disks: &[Endpoint], name: &'static str) -> Vec<KeyFile> {
 fn is_intact(name: &str, text: &str) -> bool {
     match name {
         CLUSTER_FILE => ClusterFile::parse(Path::new(name), text).is_ok(),
-        MASTER_KEYS_FILE => master_keys::parse(text, name).is_ok(),
+        MASTER_KEYS_FILE | MASTER_KEYS_COPY => master_keys::parse(text, name).is_ok(),
         DEFAULTS_FILE => true,
         _ => toml::from_str::<Credentials>(text).is_ok(),
     }
 }
 
 /// Returns whether all disks have all files now.
-fn copy_missing(disks: &[Endpoint]) -> bool {
+fn copy_missing(disks: &[Endpoint], keeps_second_copy: bool) -> bool {
     let mut is_complete = true;
-    for name in [MASTER_KEYS_FILE, CLUSTER_FILE, CREDENTIALS_FILE, DEFAULTS_FILE] {
-        if let Some(KeyFile { text: Some(text), .. }) = best(&read_all(disks, name))
-            && let Err(error) = store(disks, name, text)
+    let files = [MASTER_KEYS_FILE, CLUSTER_FILE, CREDENTIALS_FILE, DEFAULTS_FILE].map(|name| (name, name));
+    for (from, to) in
+        files.into_iter().chain(keeps_second_copy.then_some((MASTER_KEYS_FILE, MASTER_KEYS_COPY)))
+    {
+        if let Some(KeyFile { text: Some(text), .. }) = best(&read_all(disks, from))
+            && let Err(error) = store(disks, to, text)
         {
             tracing::warn!("a disk has no copy of the keys: {error}");
             is_complete = false;
@@ -112,18 +157,20 @@ fn copy_missing(disks: &[Endpoint]) -> bool {
 /// Starts a thread that copies the files to each disk that comes into service. All original disks may be replaced before the next start.
 pub(crate) fn copy_to_new_disks(map: Arc<NodeMap>) -> io::Result<()> {
     let copy = move || {
-        let mut complete = Vec::new();
+        let mut complete = (Vec::new(), false);
         loop {
             let in_service = map.disks_of(map.own).filter(|(index, _)| map.in_service(*index));
             let present: Vec<_> = in_service.map(|(_, disk)| (disk.uuid, disk.path.clone())).collect();
-            if present != complete {
+            let keeps_second_copy =
+                map.disks_of(map.own).count() == 1 && map.topology().level >= LEVEL_OF_SECOND_COPIES;
+            if (&present, keeps_second_copy) != (&complete.0, complete.1) {
                 let disks: Vec<Endpoint> =
                     present.iter().filter_map(|(_, path)| path.to_str()?.parse().ok()).collect();
                 // A disk that was missing at the start may still have its mark, and holds data from now on.
                 let marked =
                     disks.iter().filter(|disk| local_disks::remove_first_start_mark(disk).is_err()).count();
-                match copy_missing(&disks) && marked == 0 {
-                    true => complete = present,
+                match copy_missing(&disks, keeps_second_copy) && marked == 0 {
+                    true => complete = (present, keeps_second_copy),
                     false => std::thread::sleep(RETRY_INTERVAL),
                 }
             }

@@ -5,13 +5,15 @@ use crate::times;
 use buckets_disk::{Condition, DiscardProof, Disk, DiskOpenError, InspectedDisk};
 use buckets_env::Env;
 use buckets_index::{BlockCache, Index, IndexError, IndexOptions};
+use buckets_ring::format::SYSTEM_DIR;
+use buckets_ring::topology::TOPOLOGY_FILE;
 use futures::future::LocalBoxFuture;
 use std::path::Path;
 
 /// Cache for index blocks, in bytes.
 const CACHE_BYTES: usize = 16 << 20;
 
-/// The damage of a disk's log, indexes and space files. The bytes of its chunks are not read.
+/// The damage of a disk's identity, log, indexes and space files. The bytes of its chunks are not read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Findings {
@@ -19,6 +21,8 @@ pub struct Findings {
     pub faults: Vec<String>,
     /// What [`give_up_lost_chunks`] would give up. `None` if it would not help.
     pub lost_chunks: Option<LostChunks>,
+    /// The same for each damaged file that costs nothing. The node mends it when it runs.
+    pub harmless_faults: Vec<String>,
 }
 
 /// Which chunks a disk has lost.
@@ -57,12 +61,23 @@ pub fn examine<'a>(
     sizes: DiskSizes,
 ) -> LocalBoxFuture<'a, Result<Findings, CheckFailed>> {
     Box::pin(async move {
-        let inspected = inspect(env, path, sizes).await?;
+        let inspected = match inspect(env, path, sizes).await {
+            Err(error) if is_damaged_identity(env, path, &error).await => {
+                return Ok(Findings { faults: vec![error.to_string()], ..Findings::default() });
+            }
+            inspected => inspected?,
+        };
+        let mut harmless_faults = inspected.harmless_faults().to_vec();
+        let mut of_topology = damaged_topology(env, path).await;
+        if !Disk::identify(env, path).await.is_ok_and(|format| format.sets.concat().len() == 1) {
+            harmless_faults.extend(of_topology.take());
+        }
         if let Condition::Damaged(damage) = inspected.condition() {
             let lost = if damage.costs_all_chunks() { LostChunks::All } else { LostChunks::Some };
             return Ok(Findings {
-                faults: damage.faults().collect(),
+                faults: damage.faults().chain(of_topology).collect(),
                 lost_chunks: damage.costs_only_chunks().then_some(lost),
+                harmless_faults,
             });
         }
         let disk = inspected.open_read_only().await?;
@@ -71,8 +86,29 @@ pub fn examine<'a>(
         for replica in disk.groups().into_iter().filter_map(|group| disk.existing_replica(group)) {
             faults.extend(damaged_tables(replica.index()).await);
         }
-        Ok(Findings { faults, lost_chunks })
+        faults.extend(of_topology);
+        Ok(Findings { faults, lost_chunks, harmless_faults })
     })
+}
+
+/// False for a directory that never was a disk.
+async fn is_damaged_identity(env: &Env, path: &Path, error: &DiskOpenError) -> bool {
+    match error {
+        DiskOpenError::FormatDamaged { .. }
+        | DiskOpenError::SuperblockDamaged { .. }
+        | DiskOpenError::Swapped { .. } => true,
+        DiskOpenError::NotFormatted { .. } => {
+            env.list_dir(&path.join(SYSTEM_DIR)).await.is_ok_and(|names| !names.is_empty())
+        }
+        _ => false,
+    }
+}
+
+async fn damaged_topology(env: &Env, path: &Path) -> Option<String> {
+    let file = path.join(SYSTEM_DIR).join(TOPOLOGY_FILE);
+    let fault =
+        "is missing, damaged or of a later release; a node takes it from any other disk of the deployment";
+    (!Disk::has_topology(env, path).await).then(|| format!("{} {fault}", file.display()))
 }
 
 /// Lets the disk in `path` go on without the chunks that it has lost. Objects whose other chunks do not suffice can never be read again.

@@ -104,6 +104,54 @@ def test_the_operator_gives_up_the_end_of_a_space_file_and_keeps_the_rest():
         wait_until(lambda: "key9" in node.beside("verify", check=False), tell=node.log_tail)
 
 
+@pytest.mark.parametrize("harm", ["missing", "overwritten"])
+def test_a_stopped_folder_needs_neither_its_log_nor_the_first_copy_of_its_small_files(harm):
+    with Server("data") as node:
+        fill(node, node.terminate)
+        folder = node.folders[0]
+        small = [system(folder) / name for name in ("format.json", "topology.json", "superblock", "master.keys")]
+        saved = [file.read_bytes() for file in small]
+        tables = list(system(folder).glob("groups/00000000.0/*.tbl"))
+        assert tables
+        for file in [*small, *tables, system(folder) / "checkpoint", *system(folder).glob("wal/*"), *system(folder).rglob("root-a")]:
+            file.unlink() if harm == "missing" else file.write_bytes(b"?" * file.stat().st_size)
+        checked = json.loads(run("bucketsctl", "disk", "check", folder, "--json", check=True).stdout)
+        assert checked["faults"] == [] and str(tables[0]) in " ".join(checked["harmlessFaults"])
+        check_all(node.start())
+        node.client().put_object(Bucket="kept", Key="later", Body=b"later")
+        node.terminate()
+        assert [file.read_bytes() for file in small] == saved
+        assert all(file.with_name(f"{file.name}.copy").read_bytes() == file.read_bytes() for file in small)
+        assert json.loads(run("bucketsctl", "disk", "check", folder, "--json", check=True).stdout)["harmlessFaults"] == []
+        check_all(node.start())
+
+
+@pytest.mark.long
+def test_a_folder_that_is_killed_at_rest_does_not_need_its_log():
+    with Server("data") as node:
+        fill(node, lambda: None)
+        mark = system(node.folders[0]) / "log-end"
+        wait_until(lambda: mark.read_bytes()[32] == 1, 150, tell=node.log_tail)
+        node.kill()
+        shutil.rmtree(system(node.folders[0]) / "wal")
+        check_all(node.start())
+
+
+def test_the_check_exits_with_4_for_each_missing_part_that_costs_something():
+    with Server("data") as node:
+        fill(node, node.kill)
+        folder = node.folders[0]
+        for name in ("wal", "space", "groups", "superblock", "topology.json", "format.json"):
+            paths = list(system(folder).glob(f"{name}*"))
+            for path in paths:
+                path.rename(node.directory / path.name)
+            checked = run("bucketsctl", "disk", "check", folder)
+            assert checked.returncode == 4 and name in checked.stdout, checked
+            for path in paths:
+                (node.directory / path.name).rename(path)
+        check_all(node.start())
+
+
 def copy(source, target):
     subprocess.run(["cp", "-a", "--sparse=always", source, target], check=True)
 

@@ -38,6 +38,8 @@ struct Checked {
     /// Whether --accept-loss would help with some of it.
     can_accept_loss: bool,
     has_given_up_chunks: bool,
+    /// The damage that costs nothing.
+    harmless_faults: Vec<String>,
     #[serde(skip)]
     has_lost_all_chunks: bool,
 }
@@ -78,11 +80,12 @@ async fn check(env: &Env, path: &Path, accepts_loss: bool) -> Result<Checked, Ch
         disk_check::give_up_lost_chunks(env, path, SIZES).await?;
         findings = disk_check::examine(env, path, SIZES).await?;
     }
-    let Findings { faults, lost_chunks, .. } = findings;
+    let Findings { faults, lost_chunks, harmless_faults, .. } = findings;
     Ok(Checked {
         faults,
         can_accept_loss: lost_chunks.is_some(),
         has_given_up_chunks: gives_up,
+        harmless_faults,
         has_lost_all_chunks: lost_chunks == Some(LostChunks::All),
     })
 }
@@ -95,8 +98,12 @@ fn write_text(out: &mut dyn Write, checked: &Checked) -> io::Result<()> {
              names the objects that cannot be read."
         )?;
     }
+    for fault in &checked.harmless_faults {
+        writeln!(out, "{fault}. That costs nothing, and the node mends it when it runs.")?;
+    }
     if checked.faults.is_empty() {
-        return writeln!(out, "The log and the indexes are whole. The bytes of objects were not read.");
+        let found = if checked.harmless_faults.is_empty() { "are whole" } else { "have lost nothing" };
+        return writeln!(out, "The log and the indexes {found}. The bytes of objects were not read.");
     }
     for fault in &checked.faults {
         writeln!(out, "! {fault}")?;

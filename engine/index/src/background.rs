@@ -281,6 +281,9 @@ impl Index {
                     if failed_reads == 0 {
                         failing_since = now;
                     }
+                    if error.is_unreadable() {
+                        self.note_fault(&error);
+                    }
                     state.unreadable_for.set(now.since(failing_since));
                     failed_reads += 1;
                     if failed_reads > READ_RETRIES_MAX {
@@ -308,6 +311,10 @@ impl Index {
         let added = if moved {
             compaction.upper.iter().map(|table| (into, table.clone())).collect()
         } else {
+            // Otherwise each attempt would write again all rows before a bad sector.
+            for table in compaction.inputs() {
+                table.check_unread().await?;
+            }
             let mut output = Output::new(self, into, state.options.table_bytes_max);
             if !self.merge_tables(&compaction, epoch, &mut output, slot).await? {
                 return Ok(());

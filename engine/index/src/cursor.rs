@@ -69,6 +69,8 @@ impl Blocks {
 /// Walks a run: tables in key order that do not overlap.
 pub(crate) struct RunCursor {
     tables: Rc<[Rc<Table>]>,
+    /// The tables from this one on are not read.
+    tables_end: usize,
     table: usize,
     state: State,
     blocks: Blocks,
@@ -94,7 +96,21 @@ impl RunCursor {
     }
 
     fn new(tables: Rc<[Rc<Table>]>, blocks: Blocks) -> RunCursor {
-        RunCursor { tables, table: 0, state: State::Unpositioned, blocks, data: None, lost: Rc::default() }
+        RunCursor {
+            tables_end: tables.len(),
+            tables,
+            table: 0,
+            state: State::Unpositioned,
+            blocks,
+            data: None,
+            lost: Rc::default(),
+        }
+    }
+
+    /// Leaves out the tables that begin at or after `end`, so that their damage does not matter.
+    pub(crate) fn before(self, end: Option<&[u8]>) -> RunCursor {
+        let is_needed = |table: &Rc<Table>| end.is_none_or(|end| table.first_key() < end);
+        RunCursor { tables_end: self.tables.partition_point(is_needed), ..self }
     }
 
     /// The current key; `None` at the end.
@@ -143,7 +159,7 @@ impl RunCursor {
     /// Reads the next data block and moves to its first row, or to the end.
     pub(crate) async fn load(&mut self) -> Result<(), IndexError> {
         while self.state == State::NeedsBlock {
-            let Some(table) = self.tables.get(self.table).cloned() else {
+            let Some(table) = self.tables[..self.tables_end].get(self.table).cloned() else {
                 self.state = State::Done;
                 self.data = None;
                 return Ok(());
@@ -206,7 +222,7 @@ impl RunCursor {
         }
         self.table = self.tables.partition_point(|table| table.last_key() < target);
         self.blocks = Blocks::start(false);
-        let Some(table) = self.tables.get(self.table).cloned() else {
+        let Some(table) = self.tables[..self.tables_end].get(self.table).cloned() else {
             self.state = State::Done;
             return Ok(());
         };
@@ -310,7 +326,11 @@ async fn read_ahead(table: &Rc<Table>, place: Place, ahead: &mut Ahead) -> Resul
             // The longer the scan has been, the more it is likely to read.
             let wanted = (place.pages * ahead.misses).min(STREAM_PAGES).max(place.pages);
             let pages = wanted.min(table.data_pages() - place.page);
-            ahead.chunk = table.read_pages(Place { page: place.page, pages }).await?;
+            ahead.chunk = match table.read_pages(Place { page: place.page, pages }).await {
+                // The scan may end before the bad sector.
+                Err(error) if error.is_unreadable() && pages > place.pages => table.read_pages(place).await?,
+                read => read?,
+            };
             ahead.chunk_page = place.page;
             ahead.chunk.slice(..place.bytes())
         }

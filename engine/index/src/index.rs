@@ -561,16 +561,24 @@ impl Index {
                 if state.background.is_closed() {
                     return Some(Err(IndexError::Closed));
                 }
-                let view = state.view.borrow();
-                let is_lagging = view.frozen.len() >= FROZEN_MEMTABLES_MAX
-                    || view.levels.level0().len() >= state.options.level0_tables_max;
-                match (&*state.compaction_error.borrow(), is_lagging) {
+                match (&*state.compaction_error.borrow(), self.is_lagging()) {
                     (_, false) => Some(Ok(())),
                     (Some(error), true) => Some(Err(error.clone())),
                     (None, true) => None,
                 }
             })
             .await
+    }
+
+    fn is_lagging(&self) -> bool {
+        let view = self.state.view.borrow();
+        view.frozen.len() >= FROZEN_MEMTABLES_MAX
+            || view.levels.level0().len() >= self.state.options.level0_tables_max
+    }
+
+    /// Whether [`Index::back_pressure`] fails only because tables cannot be read. What is applied all the same can be read, and is flushed.
+    pub fn is_stuck(&self) -> bool {
+        self.state.compaction_error.borrow().is_some() && self.is_lagging() && !self.is_stopped()
     }
 
     /// The first failure of a write or a flush, after which nothing more becomes durable.
@@ -622,24 +630,36 @@ impl Index {
 
     pub(crate) fn count_damage<T>(&self, outcome: Result<T, IndexError>) -> Result<T, IndexError> {
         if let Err(error) = &outcome
-            && error.is_damage()
+            && (error.is_damage() || error.is_unreadable())
         {
             let mut counters = self.state.counters.get();
-            counters.damages += 1;
+            counters.damages += u64::from(error.is_damage());
             self.state.counters.set(counters);
-            let mut is_known = false;
-            if let IndexError::Damaged { file, .. } = error {
-                let view = self.state.view.borrow();
-                if let Some((_, table)) = view.levels.tables().find(|(_, table)| table.name() == file) {
-                    is_known = table.note_damage();
-                }
-            }
             // Each read of the table finds it again, until the table is replaced.
-            if !is_known {
+            if !self.note_fault(error) {
                 tracing::error!(dir = %self.state.dir.display(), %error, "an index is damaged");
             }
         }
         outcome
+    }
+
+    /// Returns the size of the table. One that only lacks what finds its rows is replaced, and no error.
+    pub(crate) async fn verify_table(&self, table: &Rc<Table>) -> Result<u64, IndexError> {
+        let env = &self.state.env;
+        let metadata = table.verify_metadata(env).await;
+        self.count_damage(verify_rows(table, env).await)?;
+        match self.count_damage(metadata) {
+            Err(error) if error.is_of_reading() => {
+                tracing::warn!(
+                    dir = %self.state.dir.display(), table = table.name(),
+                    "all rows of the damaged table are intact and are rewritten"
+                );
+                table.replace_soon();
+                self.start_compaction();
+            }
+            other => other?,
+        }
+        Ok(table.bytes())
     }
 }
 
@@ -657,26 +677,8 @@ impl Scrub {
         loop {
             let table = self.tables.pop()?.upgrade();
             if let Some(table) = table {
-                return Some(self.verify(&table).await);
+                return Some(self.index.verify_table(&table).await);
             }
         }
-    }
-
-    async fn verify(&self, table: &Rc<Table>) -> Result<u64, IndexError> {
-        let (index, env) = (&self.index, &self.index.state.env);
-        let metadata = table.verify_metadata(env).await;
-        index.count_damage(verify_rows(table, env).await)?;
-        match index.count_damage(metadata) {
-            Err(error) if error.is_of_reading() => {
-                tracing::warn!(
-                    dir = %index.state.dir.display(), table = table.name(),
-                    "all rows of the damaged table are intact and are rewritten"
-                );
-                table.replace_soon();
-                index.start_compaction();
-            }
-            other => other?,
-        }
-        Ok(table.bytes())
     }
 }

@@ -10,7 +10,8 @@
 //!   filter and data blocks are in the core's [`BlockCache`].
 //!
 //! Modules, from the top: `salvage` (reads what is left of a damaged index), `open` (inspection, and what a crash has left) with `table_copies`,
-//! `background` (flush, compaction, root edits), `load` (replacing everything), `lost_rows` (damaged blocks),
+//! `background` (flush, compaction, root edits), `load` (replacing everything),
+//! `lost_rows` and `damaged_tables` (damaged blocks),
 //! `tombstones` and `scan`; `index` (apply, get); `levels` (the set of tables, pure), `cursor` (merging), `memtable`, `table` and
 //! `table_writer`, `root`, `cache`; at the bottom `row_map`, `block`, `filter`, `checksum`. docs/formats/index.md describes the bytes.
 
@@ -19,6 +20,7 @@ mod block;
 mod cache;
 mod checksum;
 mod cursor;
+mod damaged_tables;
 mod detached;
 mod error;
 mod filter;

@@ -75,7 +75,7 @@ pub(crate) const COMPACTIONS_AT_ONCE: usize = 2;
 pub(crate) const FULL_DISK_RETRY_MILLIS: u64 = 1000;
 /// How long a flush or a compaction waits before it retries after a failed read, in milliseconds. The pause doubles with each failure.
 pub(crate) const READ_RETRY_MILLIS: u64 = 1000;
-/// The longest such pause: each attempt writes again what it can read.
+/// The longest such pause.
 pub(crate) const READ_RETRY_MILLIS_MAX: u64 = 16_000;
 /// After so many retries the flush poisons the index. A compaction reports its error ([`crate::Index::compaction_damage`]) and goes on trying.
 pub(crate) const READ_RETRIES_MAX: u32 = 3;

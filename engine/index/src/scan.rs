@@ -56,7 +56,6 @@ impl Index {
         let memtables = std::iter::once(&*active).chain(frozen).filter(|memtable| !memtable.is_empty());
         let memtables =
             memtables.map(|memtable| Source::Memtable(MemtableCursor::new(memtable.clone(), pin)));
-        let runs = runs.map(|run| Source::Run(Box::new(RunCursor::cached(run))));
         // The next possible key.
         let after = |key: Bytes| [&key[..], &[0]].concat();
         let start = match start {
@@ -69,7 +68,9 @@ impl Index {
             Bound::Included(key) => Some(after(key)),
             Bound::Excluded(key) => Some(key.to_vec()),
         };
-        let merge = Merge::new(memtables.chain(runs).collect(), start, end);
+        let runs = runs.map(|run| Source::Run(Box::new(RunCursor::cached(run).before(end.as_deref()))));
+        let sources = memtables.chain(runs).collect();
+        let merge = Merge::new(sources, start, end);
         Scan { index: self.clone(), pin, position: state.applied.get(), merge }
     }
 }

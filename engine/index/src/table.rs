@@ -74,6 +74,10 @@ pub(crate) struct Table {
     skipped_tombstones: Cell<u64>,
     /// A read has found damage, and it is not known yet which rows are lost.
     is_suspect: Cell<bool>,
+    /// The first read that has found damage or a bad sector.
+    fault: RefCell<Option<IndexError>>,
+    /// The last pages with rows that the disk has failed to read.
+    unread: Cell<Option<Place>>,
     /// See [`Table::replace_soon`].
     is_damaged: Cell<bool>,
     /// See [`Table::replace_without`].
@@ -153,6 +157,8 @@ impl Table {
             found_in_a_row: Cell::new(0),
             skipped_tombstones: Cell::new(0),
             is_suspect: Cell::new(false),
+            fault: RefCell::default(),
+            unread: Cell::new(None),
             is_damaged: Cell::new(false),
             lost: RefCell::default(),
         })
@@ -271,7 +277,7 @@ impl Table {
     /// Whether to read a filter that is not cached. It saves nothing if the key is there. In a damaged table, only the filter may be able to
     /// tell that it is not.
     fn is_filter_worth_a_read(&self) -> bool {
-        self.found_in_a_row.get() < FOUND_IN_A_ROW_MIN || self.is_damaged()
+        self.found_in_a_row.get() < FOUND_IN_A_ROW_MIN || self.is_damaged() || self.fault.borrow().is_some()
     }
 
     async fn look_up(&self, key: &[u8], hash: u64) -> Result<Option<Option<Bytes>>, IndexError> {
@@ -381,7 +387,18 @@ impl Table {
     pub(crate) async fn read_pages(&self, place: Place) -> Result<Bytes, IndexError> {
         let read = self.env.timeout(READ_TIMEOUT, read_pages(&self.file, place)).await;
         let read = read.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
+        if read.is_err() && place.page < self.data_pages() {
+            self.unread.set(Some(place));
+        }
         read.map_err(|error| IndexError::read(&self.name, place.offset(), error))
+    }
+
+    /// Fails if the disk still cannot read the rows that it has last failed to read.
+    pub(crate) async fn check_unread(&self) -> Result<(), IndexError> {
+        match self.unread.take() {
+            Some(place) => self.read_pages(place).await.map(drop),
+            None => Ok(()),
+        }
     }
 
     async fn read_block(&self, place: Place, kind: BlockKind) -> Result<Block, IndexError> {
@@ -409,9 +426,23 @@ impl Table {
         self.lost.borrow().clone()
     }
 
-    /// Returns whether that was known.
-    pub(crate) fn note_damage(&self) -> bool {
-        self.is_suspect.replace(true)
+    /// Notes damage or a bad sector. Returns whether either was known.
+    pub(crate) fn note_fault(&self, error: &IndexError) -> bool {
+        self.is_suspect.set(self.is_suspect() || error.is_damage());
+        let mut fault = self.fault.borrow_mut();
+        let was_known = fault.is_some();
+        fault.get_or_insert_with(|| error.clone());
+        was_known
+    }
+
+    pub(crate) fn fault(&self) -> Option<IndexError> {
+        self.fault.borrow().clone()
+    }
+
+    /// All its blocks were verified.
+    pub(crate) fn forget_fault(&self) {
+        self.fault.take();
+        self.is_suspect.set(false);
     }
 
     pub(crate) fn is_suspect(&self) -> bool {

@@ -6,6 +6,7 @@ use buckets_env::Env;
 use buckets_env::sim::{DiskFaults, Fault, SimNode, SimRng, Simulation, sweep};
 use buckets_index::{BlockCache, CompactionSlots, Index, IndexError, IndexOptions, WriteBatch};
 use futures::future::join;
+use std::ops::Bound;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -361,7 +362,6 @@ fn failed_reads_of_different_flushes_do_not_add_up() {
     });
 }
 
-/// Each attempt writes again what it can read.
 #[test]
 fn a_compaction_that_cannot_read_a_table_is_reported_and_seldom_retried() {
     let simulation = Simulation::new(1);
@@ -386,14 +386,71 @@ fn a_compaction_that_cannot_read_a_table_is_reported_and_seldom_retried() {
         assert!(index.compaction_damage(Duration::from_secs(30)).is_some_and(|error| error.is_unreadable()));
         // Since the last attempt, the disk may be able to read it.
         assert!(index.compaction_damage(Duration::from_secs(50)).is_none());
-        let before = disk.io_counts().reads;
+        assert_eq!(index.damaged_tables().len(), 1);
+        let before = disk.io_counts();
         env.sleep(Duration::from_secs(600)).await;
-        let attempts = (disk.io_counts().reads - before) / tables;
+        assert_eq!(disk.io_counts().writes, before.writes);
+        // Each reads only the bad sector.
+        let attempts = disk.io_counts().reads - before.reads;
         assert!((10..60).contains(&attempts), "{attempts} attempts in ten minutes");
         // It may have been only the controller.
         disk.make_readable();
         env.sleep(Duration::from_secs(20)).await;
         assert!(index.compaction_damage(Duration::ZERO).is_none() && index.counters().tables == 1);
+    });
+}
+
+/// An index with one table for each of these ranges of keys. Each row has a block of its own.
+async fn with_tables(env: &Env, ranges: &[std::ops::Range<u8>]) -> Index {
+    let options = IndexOptions { block_bytes: 512, ..IndexOptions::new(BlockCache::new(0)) };
+    let index = open(env, &options).await.unwrap();
+    for (number, keys) in (1..).zip(ranges) {
+        let mut rows = WriteBatch::new();
+        keys.clone().for_each(|key| rows.put(vec![key], vec![key; 3000]));
+        index.apply(rows, position(number));
+        index.flush().await.unwrap();
+    }
+    index
+}
+
+async fn count_rows_before(index: &Index, end: u8) -> Result<u8, IndexError> {
+    let mut scan = index.scan(Bound::Unbounded, Bound::Excluded(vec![end].into()));
+    let mut count = 0;
+    while scan.next().await?.is_some() {
+        count += 1;
+    }
+    Ok(count)
+}
+
+#[test]
+fn a_scan_that_ends_before_a_bad_sector_succeeds() {
+    let simulation = Simulation::new(1);
+    let node = simulation.node("a");
+    let disk = node.disk("/disk");
+    node.run(0, async |env| {
+        let index = with_tables(&env, &[0..40, 50..60]).await;
+        let files = node.files(dir());
+        assert!(disk.make_unreadable(&files[0], 20 * 4096) && disk.make_unreadable(&files[1], 0));
+        assert_eq!(count_rows_before(&index, 19).await.unwrap(), 19);
+        assert!(count_rows_before(&index, 21).await.is_err());
+    });
+}
+
+#[test]
+fn a_damaged_table_is_named_until_it_is_whole_again() {
+    let simulation = Simulation::new(1);
+    let node = simulation.node("a");
+    let disk = node.disk("/disk");
+    node.run(0, async |env| {
+        let index = with_tables(&env, &[0..10, 5..20]).await;
+        let table = node.files(dir()).swap_remove(0);
+        assert!(disk.flip_byte(&table, 100, 1));
+        assert!(index.get(&[0]).await.is_err());
+        index.verify_damaged_tables().await;
+        assert_eq!(index.damaged_tables()[0].0, table);
+        assert!(disk.flip_byte(&table, 100, 1));
+        index.verify_damaged_tables().await;
+        assert!(index.damaged_tables().is_empty() && !index.may_have_lost_rows());
     });
 }
 

@@ -4,7 +4,7 @@
 
 use buckets_ring::id::DiskUuid;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The state of a disk's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,6 +57,11 @@ impl Damage {
     /// One sentence for each file, without a full stop.
     pub fn faults(&self) -> impl Iterator<Item = String> {
         self.files.iter().map(|file| format!("{} {}", file.path.display(), file.what))
+    }
+
+    /// The path of each file, and what continues a sentence that begins with it.
+    pub fn files(&self) -> impl Iterator<Item = (&Path, &str)> {
+        self.files.iter().map(|file| (file.path.as_path(), file.what.as_str()))
     }
 
     fn costs(&self, loss: Loss) -> bool {

@@ -366,7 +366,7 @@ impl LockedDisk {
     ) -> Result<FoundSpace, DiskOpenError> {
         let dir = identity::space_dir(&self.path);
         let file_bytes = self.identity.superblock.space_file_bytes;
-        let gives_up = self.options.gives_up_unreadable;
+        let gives_up = self.skips_unreadable_rows();
         let found = FoundSpace::read(&self.env, &dir, file_bytes, &table.reader(), records, gives_up).await;
         found.map_err(|error| self.chunk_error(error))
     }
@@ -393,6 +393,11 @@ impl LockedDisk {
             }
         };
         DamagedFile { path, what, loss }
+    }
+
+    /// See [`crate::chunk::recover::ChunkBase::skips_unreadable`]. Without parity, no other disk serves the chunks while this one stays closed.
+    pub(crate) fn skips_unreadable_rows(&self) -> bool {
+        self.options.gives_up_unreadable || self.identity.format.coding.m() == 0
     }
 
     pub(crate) fn chunk_error(&self, error: RecoverError) -> DiskOpenError {

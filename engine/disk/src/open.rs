@@ -284,6 +284,7 @@ impl Opening {
             wal: self.wal.clone(),
             table,
             table_lost,
+            skips_unreadable: self.disk.skips_unreadable_rows(),
         }
     }
 

@@ -202,6 +202,7 @@ impl Chunks {
             Change::Delete { replaced } => replaced,
             Change::Confirm => return,
         };
+        state.failed_reads.remove(&chunk);
         replaced.extents.iter().for_each(|&extent| free.mark_dirty(extent));
         if state.readers.contains_key(&chunk) {
             state.pending_free.entry(chunk).or_default().extend(&replaced.extents);

@@ -181,13 +181,8 @@ impl FreeMap {
         u64::from(extent.units) - self.change(extent, false)
     }
 
-    /// Marks all units as in use.
-    pub(crate) fn take_all(&mut self) {
-        (0..self.page_count()).for_each(|page| self.take_page(page));
-    }
-
     /// Marks all units of a page as in use.
-    fn take_page(&mut self, page: u32) {
+    pub(crate) fn take_page(&mut self, page: u32) {
         let whole = units_of_page(page);
         if whole.end() <= self.units {
             self.set_free(page, 0);
@@ -385,6 +380,22 @@ impl FreeMap {
         }
     }
 
+    /// As [`FreeMap::load_row`], but adds no units.
+    pub(crate) fn take_row(&mut self, page: u32, value: &[u8]) -> bool {
+        let mut stored = FreeMap::new();
+        if !stored.load_row(0, value) {
+            return false;
+        }
+        let first = units_of_page(page).start;
+        let mut unit = 0;
+        while unit < stored.units {
+            let free = stored.next_free(unit, stored.units).unwrap_or(stored.units);
+            self.take(Extent { start: first + unit, units: (free - unit) as u32 });
+            unit = stored.run_at(free, FREE_PAGE_UNITS).end();
+        }
+        true
+    }
+
     /// True where every unit of `extent` exists and is free.
     pub(crate) fn is_free(&self, extent: Extent) -> bool {
         self.run_at(extent.start, extent.units) == extent
@@ -514,7 +525,7 @@ mod tests {
         map.grow(3 * page + 100);
         assert_eq!(bitmap_bytes(&map), 0);
         // The last page is not complete, and gets free units when the map grows.
-        map.take_all();
+        (0..map.page_count()).for_each(|page| map.take_page(page));
         assert_eq!((map.free(), bitmap_bytes(&map)), (0, PAGE_WORDS * 8));
         map.grow(5 * page);
         let rest = Extent { start: 3 * page + 100, units: 2 * FREE_PAGE_UNITS - 100 };
@@ -554,7 +565,7 @@ mod tests {
     fn nearly_full(free_units: u64) -> FreeMap {
         let mut map = FreeMap::new();
         map.grow(PAGES * u64::from(FREE_PAGE_UNITS));
-        map.take_all();
+        (0..map.page_count()).for_each(|page| map.take_page(page));
         for number in 0..free_units {
             let page = number * (PAGES / free_units);
             map.release(Extent { start: page * u64::from(FREE_PAGE_UNITS) + 7, units: 1 });

@@ -2,7 +2,7 @@
 //!
 //! What must hold: only verified bytes are returned. An error names the block that does not verify.
 
-use super::pins::ReadPin;
+use super::pins::{FailedRead, ReadPin};
 use super::space::{Part, SpaceView};
 use crate::chunk_entry::Row;
 use crate::counters::add;
@@ -138,7 +138,9 @@ impl ReadGrant {
     }
 
     async fn read_part(&self, env: &Env, part: Part, block: u32) -> Result<AlignedBuf, ChunkReadError> {
-        self.space.read(env, part).await.map_err(|error| match error.kind() {
+        let read =
+            self.space.read(env, part).await.inspect_err(|_| self.note_failure(self.blocks.clone(), part));
+        read.map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => {
                 add(&self.pin.counters.blocks_damaged, 1);
                 ChunkReadError::Damaged { block }
@@ -150,11 +152,19 @@ impl ReadGrant {
         })
     }
 
+    fn note_failure(&self, blocks: Range<u32>, part: Part) {
+        let failure = FailedRead { first: blocks.start, count: blocks.end - blocks.start, file: part.file };
+        self.pin.counters.failure.set(Some(failure));
+    }
+
     fn verify(&self, row: &Row, block: u32, padded: AlignedBytes) -> Result<Block, ChunkReadError> {
         let identity = &self.identity;
         let counters = &self.pin.counters;
         if !is_intact(row.kind, identity, block, &padded, row.bytes_of(block), row.checksum(block)) {
             add(&counters.blocks_damaged, 1);
+            if let Some(&[part, ..]) = self.space.parts(&row.extents_of(block, block + 1)).as_deref() {
+                self.note_failure(block..block + 1, part);
+            }
             tracing::debug!(disk = %identity.disk, object = %identity.object, chunk = identity.chunk, block, "a block does not verify");
             return Err(ChunkReadError::Damaged { block });
         }

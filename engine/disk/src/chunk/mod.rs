@@ -10,6 +10,7 @@
 
 pub(crate) mod apply;
 pub(crate) mod checksummed;
+mod failed_reads;
 pub(crate) mod free;
 pub(crate) mod grant;
 pub(crate) mod lost;
@@ -80,6 +81,8 @@ pub(crate) struct Inner {
     pub(crate) counters: Counters,
     pub(crate) wal: Wal,
     pub(crate) table: Index,
+    /// See [`recover::ChunkBase::skips_unreadable`].
+    pub(crate) skips_unreadable: bool,
     pub(crate) space: Rc<Space>,
     pub(crate) locks: Locks<ChunkId>,
     pub(crate) state: Rc<RefCell<State>>,
@@ -101,6 +104,8 @@ pub(crate) struct State {
     /// Reads in flight.
     pub(crate) readers: BTreeMap<ChunkId, u32>,
     pub(crate) pins: pins::Pins,
+    /// See [`Chunks::damaged_space_files`].
+    pub(crate) failed_reads: BTreeMap<ChunkId, pins::FailedRead>,
     /// Units of deleted chunks that are still being read.
     pub(crate) pending_free: BTreeMap<ChunkId, Vec<Extent>>,
     /// Aborted chunks with writes in flight.

@@ -15,6 +15,18 @@ use std::time::Duration;
 /// The units of a deleted chunk are free at most so long after another core has read it.
 const COLLECT_INTERVAL: Duration = Duration::from_millis(20);
 
+/// Of so many chunks, a failed read is remembered.
+const FAILED_READS_MAX: usize = 64;
+
+/// Blocks of a chunk of which one was damaged or unreadable.
+#[derive(Clone, Copy)]
+pub(crate) struct FailedRead {
+    pub(super) first: u32,
+    pub(super) count: u32,
+    /// The number of the space file.
+    pub(super) file: usize,
+}
+
 /// What one read adds to the disk's counters of the same names.
 #[derive(Default)]
 pub(super) struct ReadCounters {
@@ -22,6 +34,7 @@ pub(super) struct ReadCounters {
     pub(super) block_read_bytes: Cell<u64>,
     pub(super) blocks_damaged: Cell<u64>,
     pub(super) read_errors: Cell<u64>,
+    pub(super) failure: Cell<Option<FailedRead>>,
 }
 
 /// One read of a chunk.
@@ -124,6 +137,11 @@ impl Chunks {
             add(&inner.counters.block_read_bytes, counters.block_read_bytes.get());
             add(&inner.counters.blocks_damaged, counters.blocks_damaged.get());
             add(&inner.counters.read_errors, counters.read_errors.get());
+            if let Some(failure) = counters.failure.get()
+                && state.failed_reads.len() < FAILED_READS_MAX
+            {
+                state.failed_reads.insert(chunk, failure);
+            }
             state.pins.lent -= usize::from(was_lent);
             let Some(readers) = state.readers.get_mut(&chunk) else { unreachable!("each pin is counted") };
             *readers -= 1;

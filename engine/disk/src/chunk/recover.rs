@@ -4,8 +4,8 @@
 //! - A chunk's finish record is valid only with all of its data. Where the log does not prove that the data was durable, the data is read,
 //!   verified and flushed. If it is incomplete, the record is discarded: it was not acknowledged.
 //! - The free map matches the rows of the table. After damage of the map, the table or the log, or if two chunks use the same unit, it is
-//!   rebuilt from all rows, and of two such chunks the newer one is kept. If neither the map nor all rows can be read, every unit counts as
-//!   in use: this loses space, but no readable data.
+//!   rebuilt from all rows, and of two such chunks the newer one is kept. If neither the map nor all rows can be read, the pages of the
+//!   map that cannot be read count as in use: this loses space, but no data.
 //! - If records or chunks are lost, their partitions are asked which chunks should be there ([`Chunks::lost_objects`]).
 
 use super::apply::{Change, Replaced, changed_free_rows, write_change};
@@ -15,7 +15,7 @@ use super::scrub::Rows;
 use super::space::{FoundFiles, Space};
 use super::{Chunks, Inner, PendingChunk, State};
 use crate::chunk_entry::{
-    ChunkId, Extent, chunk_key, chunk_of_pending_key, decode_objects, free_keys, lost_rows_key,
+    ChunkId, Extent, chunk_key, chunk_of_pending_key, decode_objects, free_key, free_keys, lost_rows_key,
     page_of_free_key, pending_key, pending_keys,
 };
 use crate::counters::add;
@@ -38,6 +38,8 @@ use std::rc::Rc;
 
 /// Chunks whose rows are looked up at the same time.
 const LOOK_UPS_AT_ONCE: usize = 64;
+/// After so many pages of the free map that cannot be read, no others are tried: a bad sector may take seconds each time.
+const UNREAD_PAGES_MAX: u32 = 16;
 
 /// A record that is not in the table yet.
 pub(crate) struct ChunkTail {
@@ -69,7 +71,7 @@ pub(crate) struct FoundSpace {
 }
 
 impl FoundSpace {
-    /// Changes nothing. `gives_up`: see [`crate::DiskOptions::gives_up_unreadable`].
+    /// Changes nothing. `gives_up`: see [`ChunkBase::skips_unreadable`].
     pub(crate) async fn read(
         env: &Env,
         space_dir: &Path,
@@ -116,7 +118,7 @@ pub(crate) async fn recover(
     base: ChunkBase,
     replay: ChunkReplay,
 ) -> Result<Chunks, RecoverError> {
-    let gives_up = base.options.gives_up_unreadable;
+    let gives_up = base.skips_unreadable;
     let map_known = found.map_known;
     found.files.complete(&base.env).await?;
     let space = found.into_space(&base)?;
@@ -186,6 +188,8 @@ pub(crate) struct ChunkBase {
     pub(crate) table: Index,
     /// The table was too damaged to be opened, and is empty now.
     pub(crate) table_lost: bool,
+    /// Recovery goes on without the blocks of the table that the disk cannot read, as without damaged ones. Their rows stay.
+    pub(crate) skips_unreadable: bool,
 }
 
 impl ChunkBase {
@@ -207,6 +211,7 @@ impl ChunkBase {
             counters: self.counters,
             wal: self.wal,
             table: self.table,
+            skips_unreadable: self.skips_unreadable,
             space,
             locks: Locks::default(),
             state,
@@ -266,7 +271,7 @@ impl Chunks {
                         .insert(chunk, PendingChunk { chunk, owner, began: since, since });
                 }
                 Ok(None) => return Ok(()),
-                Err(error) if !error.is_lost(inner.options.gives_up_unreadable) => return Err(error.into()),
+                Err(error) if !error.is_lost(inner.skips_unreadable) => return Err(error.into()),
                 Err(error) => {
                     // Chunks without an object may remain until repair compares chunks with manifests.
                     tracing::error!(dir = %inner.space.dir().display(), %error, "the list of pending chunks is damaged");
@@ -301,6 +306,7 @@ impl Chunks {
                     let entry = Rc::new(entry);
                     if lsn > data_lsn && !self.is_whole(chunk, &entry).await {
                         add(&inner.counters.chunks_voided, 1);
+                        inner.state.borrow_mut().failed_reads.remove(&chunk);
                         discarded.get_or_insert(lsn);
                         continue;
                     }
@@ -363,7 +369,7 @@ impl Chunks {
         };
         let replaced = match found {
             Ok(replaced) => replaced,
-            Err(error) if !error.is_lost(inner.options.gives_up_unreadable) => {
+            Err(error) if !error.is_lost(inner.skips_unreadable) => {
                 return Err(RecoverError::Table(error.to_string()));
             }
             Err(error) => {
@@ -401,7 +407,7 @@ impl Chunks {
         let claimed = read_again(&inner.env, has_failed, async || self.units_claimed_twice().await).await;
         let (before, conflicting, mut obsolete) = match claimed {
             Ok((map, conflicting, obsolete)) => (inner.space.free.replace(map), conflicting, obsolete),
-            Err(error) if !error.is_lost(inner.options.gives_up_unreadable) => {
+            Err(error) if !error.is_lost(inner.skips_unreadable) => {
                 return Err(RecoverError::Table(error.to_string()));
             }
             Err(error) => {
@@ -409,7 +415,7 @@ impl Chunks {
                 tracing::error!(dir = %inner.space.dir().display(), %error, "some of the chunk table cannot be read");
                 add(&inner.counters.table_damages, 1);
                 if !map_known {
-                    inner.space.free.borrow_mut().take_all();
+                    self.take_stored_pages().await;
                     // Pages that change are stored like this. The row makes the next start try again, even if it can read the map.
                     self.put_lost_objects();
                 }
@@ -434,6 +440,25 @@ impl Chunks {
             }
         }
         Ok(())
+    }
+
+    /// Marks the units as in use that the stored map has, and all units of the pages that cannot be read. The last pages come first: they have the
+    /// space that was added since the damage, which each start would otherwise lose.
+    async fn take_stored_pages(&self) {
+        let inner = &self.inner;
+        let page_count = inner.space.free.borrow().page_count();
+        let mut unread = 0;
+        for page in (0..page_count).rev() {
+            let row =
+                if unread < UNREAD_PAGES_MAX { inner.table.get(&free_key(page)).await.ok() } else { None };
+            let is_known = row
+                .is_some_and(|row| row.is_none_or(|row| inner.space.free.borrow_mut().take_row(page, &row)));
+            if !is_known {
+                unread += 1;
+                inner.space.free.borrow_mut().take_page(page);
+            }
+            inner.env.yield_if_needed().await;
+        }
     }
 
     /// Returns the units in use, those that several rows use, and the removal of rows that nobody needs.

@@ -161,6 +161,10 @@ impl Space {
         &self.dir
     }
 
+    pub(crate) fn path_of_file(&self, number: usize) -> PathBuf {
+        path_of(&self.dir, number as u32)
+    }
+
     fn push_file(&self, file: File) {
         let flushes = Rc::new(Flushes {
             started: Cell::new(0),

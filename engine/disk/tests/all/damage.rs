@@ -671,7 +671,7 @@ fn chunks_whose_rows_are_not_found_keep_their_space_only_until_the_next_start() 
     }
 }
 
-/// Until then, every unit counts as in use.
+/// Until then, the pages of the free map that cannot be read count as in use.
 #[test]
 fn free_space_is_found_again_when_the_chunk_table_can_be_read_again() {
     let (_simulation, node) = crate::rig::formatted(1);
@@ -692,6 +692,31 @@ fn free_space_is_found_again_when_the_chunk_table_can_be_read_again() {
         let disk = open(&env).await;
         let audit = disk.chunks().audit().await.unwrap();
         assert_eq!((audit.claimed_units, audit.used_units), (2, 2));
+    });
+}
+
+#[test]
+fn restarts_with_a_damaged_free_map_take_no_more_space() {
+    let (_simulation, node) = crate::rig::formatted(1);
+    let content = Content { seed: 1, blocks: 1, block_bytes: 100, last_block_bytes: 100 };
+    node.run(0, async |env| {
+        let disk = open(&env).await;
+        write(&disk, chunk(1, 0), &content, b"").await.unwrap();
+        disk.close().await.unwrap();
+        let files = node.files(crate::rig::path().join(".buckets.sys/chunks.0"));
+        let table = files.iter().find(|file| file.extension().is_some_and(|kind| kind == "tbl")).unwrap();
+        assert!(node.disk(crate::rig::PATH).flip_byte(table, 100, 1));
+        let mut used = Vec::new();
+        for number in 2..8 {
+            let disk = open(&env).await;
+            write(&disk, chunk(number, 0), &content, b"").await.unwrap();
+            used.push(disk.chunks().used_bytes());
+            disk.close().await.unwrap();
+        }
+        assert!(used.is_sorted_by(|before, after| after - before == 4096), "{used:?}");
+        assert!(node.disk(crate::rig::PATH).flip_byte(table, 100, 1));
+        let audit = open(&env).await.chunks().audit().await.unwrap();
+        assert_eq!((audit.claimed_units, audit.used_units, audit.overlapping_units), (7, 7, 0));
     });
 }
 

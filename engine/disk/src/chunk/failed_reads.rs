@@ -1,0 +1,28 @@
+//! Names the space files in which reads of chunks have failed.
+//!
+//! What must hold: this is known only in memory. A file is named until these chunks can be read again, or were deleted or written again.
+
+use super::Chunks;
+use super::pins::FailedRead;
+use crate::error::ChunkReadError;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+impl Chunks {
+    /// The space files in which reads have found damaged or unreadable blocks.
+    pub fn damaged_space_files(&self) -> BTreeSet<PathBuf> {
+        self.collect_pins();
+        let state = self.inner.state.borrow();
+        state.failed_reads.values().map(|read| self.inner.space.path_of_file(read.file)).collect()
+    }
+
+    /// Reads these blocks again, and forgets those that are intact now.
+    pub async fn verify_damaged_blocks(&self) {
+        let failed_reads = self.inner.state.borrow().failed_reads.clone();
+        for (chunk, FailedRead { first, count, .. }) in failed_reads {
+            if let Ok(_) | Err(ChunkReadError::Missing) = self.read_blocks(chunk, first, count).await {
+                self.inner.state.borrow_mut().failed_reads.remove(&chunk);
+            }
+        }
+    }
+}

@@ -24,7 +24,7 @@ use crate::terms::{UNKNOWN, VoterTerms};
 use crate::view::{RowsId, View};
 use buckets_disk::{Disk, ReplicaStore};
 use buckets_env::{Env, NotifyAll};
-use buckets_index::{Position, WriteBatch};
+use buckets_index::{Index, Position, WriteBatch};
 use buckets_ring::id::{DiskUuid, GroupId};
 use bytes::Bytes;
 use flush_queue::FlushQueue;
@@ -272,6 +272,10 @@ impl GroupHost {
         let leader = core
             .leading_replica(group)
             .ok_or_else(|| ProposeError::NotLeader { leader: core.leader(group) })?;
+        // An empty entry adds no table, and a new leader may need one before it serves reads.
+        if leader.replica.borrow().is_read_only() && !(batch.is_empty() && sums.is_empty()) {
+            return Err(ProposeError::Overloaded);
+        }
         let (answer, outcome) = oneshot::channel();
         let deadline = core.env.now().after(PROPOSE_TIMEOUT);
         leader.replica.borrow_mut().propose(Proposal { payload, sums, term, deadline, answer });
@@ -422,6 +426,23 @@ impl GroupHost {
             "replicas keep the context with which they were added"
         );
         change(&mut self.core.context.borrow_mut());
+    }
+
+    /// Whether a replica of this core is the only voter of its group, so that no other one can replace its rows.
+    pub fn is_sole_voter(&self, group: GroupId, disk: DiskUuid) -> bool {
+        self.core.replica((group, disk)).is_some_and(|handle| handle.replica.borrow().has_only_rows())
+    }
+
+    /// The indexes of all such replicas, with their disks.
+    pub fn indexes_of_sole_voters(&self) -> Vec<(DiskUuid, Index)> {
+        let replicas = self.core.replicas.borrow();
+        let sole = replicas.values().filter(|handle| handle.replica.borrow().has_only_rows());
+        sole.map(|handle| (handle.key.1, handle.replica.borrow().index().clone())).collect()
+    }
+
+    /// Whether the group's leader is on this core, and refuses changes with [`ProposeError::Overloaded`] until its damaged tables are mended.
+    pub fn is_read_only(&self, group: GroupId) -> bool {
+        self.core.leading_replica(group).is_some_and(|leader| leader.replica.borrow().is_read_only())
     }
 
     /// Some rows of a replica cannot be read. Another voter has to lead, and all rows are fetched from it. The replica goes on voting, because
@@ -613,6 +634,7 @@ impl Core {
             let mut replica = handle.replica.borrow_mut();
             match index.failure() {
                 Some(_) => replica.fail(INDEX_FAILED),
+                None if replica.is_read_only() => {}
                 None => replica.rows_stuck(error.is_damage(), self.env.now()),
             }
         }

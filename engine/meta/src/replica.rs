@@ -591,7 +591,9 @@ impl Replica {
             }
             // Reads wait for committed entries, so these must not wait for space. The log cannot grow then, which limits them.
             let index = self.rows.index();
-            if !index.back_pressure().now_or_never().map_or(index.lacks_space(), |ready| ready.is_ok()) {
+            let has_room =
+                index.back_pressure().now_or_never().map_or(index.lacks_space(), |ready| ready.is_ok());
+            if !has_room && !self.is_read_only() {
                 effects.is_stalled = true;
                 break;
             }

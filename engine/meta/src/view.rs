@@ -75,7 +75,12 @@ impl View {
 
     /// All rows from a key on, undecided ones as they are in the index, and whether there may be undecided ones.
     pub fn scan_shown(&self, start: Bytes) -> (ViewScan, bool) {
-        let rows = self.index.scan(Bound::Included(start), Bound::Unbounded);
+        self.scan_shown_to(start, Bound::Unbounded)
+    }
+
+    /// As [`View::scan_shown`], up to `end`.
+    pub fn scan_shown_to(&self, start: Bytes, end: Bound<Bytes>) -> (ViewScan, bool) {
+        let rows = self.index.scan(Bound::Included(start), end);
         (ViewScan { disk: self.disk, rows, is_undecided: false }, self.undecided.is_some())
     }
 }

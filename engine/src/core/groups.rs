@@ -1,6 +1,6 @@
 //! Decisions and reads in the Raft groups of this core.
 
-use super::Core;
+use super::{Core, damaged_files};
 use crate::api::ObjectError;
 use crate::core::splits::Stage;
 use crate::map::DiskIndex;
@@ -112,6 +112,9 @@ impl Core {
             ProposeError::NotLeader { .. } | ProposeError::StaleTerm { .. } | ProposeError::Lost => {
                 Refusal::NotLeader
             }
+            ProposeError::Overloaded if self.host.is_read_only(group) => {
+                damaged_files::damaged_rows(group).into()
+            }
             ProposeError::Overloaded => Refusal::Overloaded,
             ProposeError::TooLarge => {
                 ObjectError::Internal("the change exceeds the maximum size of a log entry".into()).into()
@@ -145,8 +148,11 @@ impl Core {
             ReadError::NotLeader { .. } | ReadError::Timeout => Refusal::NotLeader,
         })?;
         self.check_view(group, &view)?;
-        self.check_open(group, &view).await?;
-        Ok(view)
+        match self.check_open(group, &view).await {
+            // The row that says so is damaged. A read on the only node does not need it: see `own_view`.
+            Err(Refusal::Object(_)) if !self.map.has_others() && self.map.is_serving(group) => Ok(view),
+            checked => checked.map(|()| view),
+        }
     }
 
     /// As [`Core::read_view`] for a read that begins on this core, if this core leads the group and need not ask others whether it still does.
@@ -193,7 +199,8 @@ impl Core {
         }
     }
 
-    /// Handles a damaged table in a replica's index: another replica takes over and answers the request.
+    /// Handles a damaged table in a replica's index: another replica takes over and answers the request. If there is none, the request fails. Its
+    /// error is never `Internal`, which would permit to remove the record.
     pub(crate) fn index_refusal(&self, group: GroupId, error: &ViewError) -> Refusal {
         let ViewError::Index { disk, error: cause } = error else {
             return ObjectError::Unavailable(format!("{group} has no majority of voters: {error}")).into();
@@ -205,17 +212,23 @@ impl Core {
             return Refusal::NotLeader;
         }
         self.report_bad_rows(group, *disk, cause);
-        Refusal::NotLeader
+        match self.host.is_sole_voter(group, *disk) {
+            true => damaged_files::damaged_rows(group).into(),
+            false => Refusal::NotLeader,
+        }
     }
 
-    /// Has a replica on this core fetch its rows again, because the disk has damaged them or cannot read them.
+    /// Has a replica on this core fetch its rows again, because the disk has damaged them or cannot read them. A sole voter keeps them.
     pub(crate) fn report_bad_rows(&self, group: GroupId, disk: DiskUuid, error: &IndexError) {
+        self.count_damaged_rows(disk);
+        if self.host.is_sole_voter(group, disk) {
+            return;
+        }
         let name = self.map.disk_of(disk).map(|disk| self.map.disk_name(disk));
         tracing::error!(
             disk = name, %group, %error,
             "metadata on a disk is damaged or cannot be read: it is fetched again from other disks"
         );
-        self.count_damaged_rows(disk);
         match error.is_damage() {
             true => self.host.index_damaged(group, disk),
             false => self.host.index_unreadable(group, disk),

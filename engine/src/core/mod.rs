@@ -17,6 +17,7 @@ pub(crate) mod cache_budget;
 pub(crate) mod caches;
 mod calls;
 pub(crate) mod codecs;
+pub(crate) mod damaged_files;
 mod disk_budgets;
 mod disk_workers;
 pub(crate) mod eras;
@@ -126,6 +127,8 @@ pub(crate) struct Core {
     pub(crate) failed_disks: RefCell<BTreeSet<DiskIndex>>,
     /// The scrubs of these disks.
     pub(crate) scrubs: RefCell<BTreeMap<DiskIndex, Rc<DiskScrub>>>,
+    /// Damage that no other disk can make up for.
+    pub(crate) damaged_files: damaged_files::DamagedFiles,
     /// The replicas that this core runs.
     pub(crate) host: GroupHost,
     /// The stores of those whose disks belong to other cores.
@@ -257,6 +260,7 @@ impl Core {
             disks: RefCell::default(),
             failed_disks: RefCell::default(),
             scrubs: RefCell::default(),
+            damaged_files: Default::default(),
             host: parts.host,
             mirrors: parts.mirrors,
             table_scrubs: Default::default(),

@@ -157,7 +157,7 @@ impl Core {
         }
         if self.root.version().is_none() {
             return Err(ObjectError::Unavailable(
-                "the node is starting and has not loaded the buckets yet".into(),
+                "the node has not loaded the buckets yet; if this lasts, `bucketsctl info` says why".into(),
             ));
         }
         if self.map.is_founding_root() {

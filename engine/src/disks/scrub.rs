@@ -15,6 +15,7 @@
 //!   refers to the chunk, nothing is lost.
 //! - A damaged part of the chunk table costs the chunks whose rows it had, and nothing else. If other disks can rebuild them, these rows are dropped, and the
 //!   partitions are asked which chunks should be there. The table says for which objects that is left to do, also after a crash.
+//! - A disk that has the only copies, and had errors lately, verifies its tables when it is opened.
 //! - After each pass, chunks that nothing refers to are removed.
 
 use crate::core::backlog::{Work, pause_after};
@@ -66,10 +67,17 @@ pub(crate) async fn scrub_disk(core: Rc<Core>, index: DiskIndex, disk: Disk, was
     if core.map.incoming_moves(index).iter().any(|place| place.moving.goes_back) {
         search_unreferenced(&core, index);
     }
+    // No record says which tables were damaged before the start.
+    let had_errors = scrub.progress(&core.options.scrub, core.env.unix_millis()).error_days > 0;
+    let mut verifies_tables = had_errors && core.map.has_only_copies(index);
     core.start_worker("scrub", Next::at_once(), async move |core| {
         if !core.is_open(index, &disk) {
             core.scrubs.borrow_mut().retain(|_, there| !Rc::ptr_eq(there, &scrub));
             return Next::End;
+        }
+        if verifies_tables {
+            verifies_tables = !Pass::new(core, index, &disk, &scrub).verify_all_tables().await;
+            return Next::at_once();
         }
         match scrub.state(&core.options.scrub) {
             ScrubState::Scheduled | ScrubState::Requested => {
@@ -218,6 +226,16 @@ impl Pass<'_> {
             store(self.core, self.scrub, self.disk).await;
             search_unreferenced(self.core, self.index);
         }
+    }
+
+    /// Verifies everything but the chunks, and leaves the position as it is. False if it was interrupted.
+    async fn verify_all_tables(mut self) -> bool {
+        for group in self.disk.groups() {
+            if !(self.wait().await && self.verify_replica(group).await) {
+                return false;
+            }
+        }
+        self.wait().await && self.verify_metadata().await
     }
 
     /// Waits until the next read may begin. False if the pass must end.
@@ -538,7 +556,10 @@ fn repair_table(core: &Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScr
             let is_unreadable = matches!(&error, NotDropped::Failed(error) if error.is_unreadable());
             let since = fails_since.filter(|_| is_unreadable).unwrap_or(now);
             fails_since = Some(since);
-            if now.since(since) >= times::UNREADABLE_FOR && core.is_open(index, &disk) {
+            if now.since(since) >= times::UNREADABLE_FOR
+                && core.is_open(index, &disk)
+                && !core.map.has_only_copies(index)
+            {
                 core.make_read_only(index, &format!("its chunk table cannot be read: {error}"));
             }
             (next_attempt, pause) = (now.after(pause), (pause * 2).min(times::RETRY_LATE));

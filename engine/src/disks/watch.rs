@@ -8,6 +8,7 @@
 //! - A damaged disk stays unchanged, unless it has only lost chunks that other disks can rebuild. Until that is known, and with a damaged
 //!   replica, it is only read.
 //! - What cannot be read counts as damaged only while other disks can rebuild it: the errors may end, however long they have lasted.
+//! - A disk with the only copies stays in service if it cannot read blocks of its tables, because nothing else would serve its other objects.
 
 use crate::core::Core;
 use crate::core::pace::REPEAT_PAUSE_FACTOR;
@@ -154,6 +155,7 @@ fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
                     old_copy::format_as_replacement(core, index, &disk).await;
                 } else if mapped.state() != DiskState::ReadOnly
                     && let Some(error) = disk.chunk_table_failure(times::UNREADABLE_FOR)
+                    && !core.map.has_only_copies(index)
                 {
                     core.make_read_only(index, &format!("its chunk table cannot be read: {error}"));
                 } else if checks.is_multiple_of(SPACE_CHECK_PERIOD) {
@@ -293,7 +295,9 @@ async fn inspect(
     };
     let (disks, groups) = (core.map.disks_of(core.map.own).count(), core.map.groups().count());
     core.options.sizing.limit_disk(&mut options, disks, groups, core.map.partitions_of(index).len());
-    match Disk::inspect(&core.env, &mapped.path, options, former).await {
+    let found = Disk::inspect(&core.env, &mapped.path, options, former).await;
+    core.damaged_files.note_inspection(index, &found);
+    match found {
         // Somebody has added a disk that was prepared for another deployment. The node would refuse it at its next start.
         Ok(foreign) if foreign.deployment() != core.map.deployment => {
             Err(format!("it was formatted for another deployment, {}", foreign.deployment()))

@@ -374,6 +374,15 @@ impl NodeMap {
         state.is_some_and(|state| state.is_in_service() || state == DiskState::ReadOnly)
     }
 
+    /// Whether a disk has chunks that are stored without parity.
+    pub(crate) fn has_only_copies(&self, index: DiskIndex) -> bool {
+        let topology = self.topology.load();
+        let mut layouts = topology.partitions.iter().flat_map(|partition| partition.layouts());
+        layouts.any(|(coding, places)| {
+            coding.m() == 0 && places.iter().any(|place| place.disks().any(|disk| disk == index))
+        })
+    }
+
     /// Whether a disk that is being drained is out of service, so that it may never be emptied.
     pub(crate) fn is_draining_unavailable(&self, index: DiskIndex) -> bool {
         let state = self.topology.load().disk(index).map(|disk| disk.state);

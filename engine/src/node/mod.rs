@@ -322,6 +322,7 @@ fn start_maintenance(core: &Rc<Core>, options: &NodeOptions, hanging: HangingDis
     partition::deduplicate(core, options.pack_after.unwrap_or(times::REWRITE_INTERVAL_MAX));
     partition::tidy_shared_bodies(core);
     partition::report_damaged_rows(core);
+    crate::core::damaged_files::watch(core);
     partition::relocate_bodies(core);
     crate::object::maintain_remotes(core);
     root::snapshots::follow_schedules(core);
@@ -451,10 +452,12 @@ async fn on_become_leader(core: Rc<Core>, leadership: Leadership) {
 
 /// Loads what the new leader of a partition needs to free and repair chunks, to end renames, and to write.
 async fn begin_leading(core: &Rc<Core>, group: GroupId, term: u64) -> Result<(), Refusal> {
-    partition::rescan_garbage(core, group).await?;
-    partition::rescan_renames(core, group).await?;
-    partition::count_events(core, group).await?;
+    // A damaged block with rows of one kind does not hold up the others.
+    let garbage = partition::rescan_garbage(core, group).await;
+    let renames = partition::rescan_renames(core, group).await;
+    let events = partition::count_events(core, group).await;
     core.record_era(group, term).await?;
+    garbage.and(renames).and(events)?;
     // Last, because there may be millions while a disk is being rebuilt.
     partition::rescan_repairs(core, group, term).await
 }

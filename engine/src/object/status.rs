@@ -121,7 +121,7 @@ pub struct GroupVoters {
 
 impl Store {
     /// Whether requests can be served, or why not. A node that is still opening its disks can often read but not write;
-    /// it is ready when all its disks are open, or enough voters are in service.
+    /// it is ready when all its disks are open, or enough voters are in service. A node that can read only some partitions is ready.
     pub fn ready(&self) -> Result<(), String> {
         let map = &self.core.map;
         if let Some(reason) = map.why_fenced() {
@@ -141,6 +141,13 @@ impl Store {
                 "" => format!("disk {name} is being opened"),
                 reason => format!("disk {name}: {reason}"),
             });
+        }
+        // With other nodes, the check of the root group covers this.
+        let can_read = |group| map.voters_in_service(group).intersects_every_quorum();
+        if !map.has_others() && !map.all_partitions().into_iter().any(can_read) {
+            return Err(
+                "too few disks are in service to read any object: `bucketsctl info` says why".to_owned()
+            );
         }
         self.core.check_root().map_err(|error| error.to_string())
     }

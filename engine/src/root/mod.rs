@@ -27,6 +27,7 @@ use buckets_ring::topology::{MemberState, TopologyDisk};
 use bytes::Bytes;
 use change::change;
 use space::SpaceCheck;
+use std::ops::Bound;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -285,11 +286,11 @@ pub(crate) async fn load_root_without_majority(core: &Rc<Core>) -> Result<(), Re
 }
 
 async fn load(core: &Rc<Core>, view: &View, version: u64) -> Result<RootState, Refusal> {
-    let (mut scan, is_partial) = view.scan_shown(RowKind::RootBucket.start());
+    let (mut scan, is_partial) =
+        view.scan_shown_to(RowKind::RootBucket.start(), Bound::Excluded(RowKind::RootIdentity.end()));
     let mut changes = Vec::new();
     while let Some((row, record)) =
         scan.next().await.map_err(|error| core.index_refusal(GroupId::ROOT, &error))?
-        && row < RowKind::RootIdentity.end()
     {
         changes.push((row, Some(record)));
     }

@@ -68,7 +68,7 @@ counters! {
         blocks_reconstructed,
         /// Blocks with a wrong checksum.
         blocks_damaged,
-        /// Damaged rows and tables of partition replicas; another replica took over.
+        /// Damaged rows and tables of partition replicas; another replica took over, if there is one.
         rows_damaged,
         /// Missing or damaged chunks that were reconstructed.
         chunks_repaired,

@@ -154,6 +154,9 @@ pub mod work {
     pub const ACCEPT_CLONE: &str = "accept a clone of a node";
     /// Fails while none of a node's master keys fits. It is reported at once.
     pub const DECRYPT_KEY: &str = "decrypt the deployment's key";
+    /// Files are damaged whose data no other disk has. The subject is the path of one, and the error continues a sentence that begins with it. It is
+    /// reported at once.
+    pub const READ_ONLY_COPY: &str = "read the only copy of some data";
 }
 
 /// The error of [`work::DECRYPT_KEY`] on a node that has decrypted the key earlier. Other nodes compare this text.

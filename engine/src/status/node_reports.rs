@@ -96,6 +96,9 @@ impl Core {
         report.workers = self.workers.report(now);
         report.paces = self.report_paces();
         report.failing = self.failures.report(now);
+        report
+            .failing
+            .extend(self.report_damaged_files().map(|files| (work::READ_ONLY_COPY.to_owned(), files)));
         if self.number == 0 {
             report
                 .failing

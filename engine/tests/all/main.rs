@@ -10,6 +10,7 @@ mod appends;
 mod background_flush;
 mod blocks_on_any_core;
 mod compression;
+mod damaged_blocks;
 mod damaged_disks;
 mod damaged_records;
 mod damaged_renames;

@@ -1,4 +1,7 @@
 //! The rows of one replica: damaged or outdated ones are replaced by a snapshot of another voter.
+//!
+//! What must hold: a sole voter keeps its rows, and goes on applying what is committed, because reads wait for that. If its tables cannot be
+//! compacted any more, it refuses new changes instead.
 
 use super::Replica;
 use crate::log::AppliedState;
@@ -133,6 +136,16 @@ impl Rows {
 }
 
 impl Replica {
+    /// Whether it is the sole voter, and has too many tables that cannot be compacted.
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.rows.index.is_stuck() && self.has_only_rows()
+    }
+
+    /// Whether it is the sole voter, and no learner of a group that has one.
+    pub(crate) fn has_only_rows(&self) -> bool {
+        self.state.members.borrow().all_voters().eq([self.disk])
+    }
+
     /// Some rows cannot be read: another voter should lead, and all rows must be fetched again.
     pub(crate) fn rows_damaged(&mut self, now: Instant) {
         self.rows.unreadable_since = None;

@@ -15,6 +15,7 @@
 
 mod fault_tracker;
 mod plan;
+mod single_disk;
 
 use crate::model::history::{Begun, Did, History, Version};
 use crate::model::{

@@ -3,6 +3,7 @@
 //! What must hold: a node starts here as the daemon does, with the disks that can be found; a removed disk cannot be
 //! found; contents with different seeds have different bytes and, unless empty, different ETags.
 
+pub(crate) mod bad_sectors;
 pub(crate) mod cloud;
 pub(crate) mod history;
 pub(crate) mod nodes;

@@ -1,0 +1,265 @@
+//! With one disk, a bad block fails only what depends on it, is named until it is mended, and costs nothing once it is put back.
+
+use crate::model::bad_sectors::{BadSector, Harm, PAGE_BYTES, files_in, used_pages};
+use crate::model::{self, BUCKET, Cluster, Content, Layout, check_content, path, put, read};
+use crate::verify::{check_clean, stop, verify};
+use buckets_engine::api::{BucketDocument, ListRequest, ObjectError, WriteCondition};
+use buckets_engine::message::ScrubChange;
+use buckets_engine::object::store::Store;
+use buckets_engine::report::work;
+use buckets_env::sim::{SimNode, Simulation};
+use buckets_ring::coding::Coding;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const LAYOUT: Layout = Layout { cores: 2, coding: Coding::SINGLE, partitions: 1 };
+const OBJECTS: u64 = 200;
+const HARMS: [Harm; 2] = [Harm::WrongByte, Harm::Unreadable];
+const ROOT: &str = "groups/00000000.0";
+const PARTITION: &str = "groups/00000001.0";
+
+fn key(number: u64) -> String {
+    format!("key{number:04}")
+}
+
+/// Each has a chunk.
+fn content(number: u64) -> Content {
+    Content { seed: number * 15 + 1, len: 9000 }
+}
+
+/// Starts the node for some steps, and stops it.
+fn run<T>(node: &SimNode, steps: impl AsyncFnOnce(&Store) -> T) -> T {
+    let cluster = model::start(node, LAYOUT);
+    let result = cluster.run(0, async |store| {
+        let result = steps(&store).await;
+        stop(&store, &cluster).await;
+        result
+    });
+    node.crash();
+    result
+}
+
+/// A stopped node whose objects have replaced older ones.
+fn filled() -> (Simulation, SimNode) {
+    let (simulation, node) = model::new_node(1, LAYOUT);
+    run(&node, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        for number in 0..OBJECTS {
+            put(store, &key(number), Content { seed: 0, len: 1 }, WriteCondition::Always).await.unwrap();
+        }
+        for number in 0..OBJECTS {
+            put(store, &key(number), content(number), WriteCondition::Always).await.unwrap();
+        }
+        sleep(store, 30).await;
+    });
+    (simulation, node)
+}
+
+async fn sleep(store: &Store, seconds: u64) {
+    store.env().sleep(Duration::from_secs(seconds)).await;
+}
+
+fn largest_table(node: &SimNode, folder: &str) -> PathBuf {
+    files_in(node, folder, "tbl").into_iter().max_by_key(|file| used_pages(node, file).len()).unwrap()
+}
+
+/// The newest table and its page with these bytes.
+fn find(node: &SimNode, folder: &str, wanted: &[u8]) -> (PathBuf, usize) {
+    let in_file = |file: PathBuf| {
+        let at = node.peek_file(&file).unwrap().windows(wanted.len()).position(|bytes| bytes == wanted)?;
+        Some((file, at / PAGE_BYTES))
+    };
+    files_in(node, folder, "tbl").into_iter().rev().find_map(in_file).unwrap()
+}
+
+/// The objects that get an error. All others must have their bytes.
+async fn failing_objects(store: &Store) -> Vec<u64> {
+    let mut failing = Vec::new();
+    for number in 0..OBJECTS {
+        match read(store, &key(number)).await {
+            Ok(found) => {
+                assert!(found.is_some_and(|found| found.bytes == content(number).bytes()), "{number}")
+            }
+            Err(ObjectError::Unavailable(_)) => failing.push(number),
+            Err(error) => panic!("{number}: {error:?}"),
+        }
+    }
+    failing
+}
+
+async fn named_file(store: &Store) -> Option<PathBuf> {
+    store
+        .status()
+        .await
+        .unwrap()
+        .own
+        .failing
+        .get(work::READ_ONLY_COPY)
+        .map(|files| files.subject.clone().into())
+}
+
+/// Writes until tables have to be compacted. Returns how many writes were refused.
+async fn write_others(store: &Store, count: u64) -> u64 {
+    let mut refused = 0;
+    for number in 0..count {
+        let content = Content { seed: 1, len: if number % 2 == 0 { 8000 } else { 9000 } };
+        match put(store, &format!("other{}", number % 50), content, WriteCondition::Always).await {
+            Ok(()) => {}
+            Err(ObjectError::Unavailable(_) | ObjectError::SlowDown) => refused += 1,
+            Err(error) => panic!("{error:?}"),
+        }
+    }
+    refused
+}
+
+/// The damage costs the same few objects through writes, scrubs and restarts, and none after it is undone.
+fn check_bad_sector(node: &SimNode, file: &Path, page: usize, harm: Harm) {
+    let bad = BadSector::new(node, file, page, harm);
+    let failing = run(node, async |store| {
+        let failing = failing_objects(store).await;
+        assert!((1..OBJECTS as usize / 3).contains(&failing.len()), "{harm:?}: {failing:?}");
+        assert_eq!(named_file(store).await.as_deref(), Some(file));
+        write_others(store, 300).await;
+        store.change_scrubs(ScrubChange::Start).await;
+        sleep(store, 150).await;
+        assert_eq!(failing_objects(store).await, failing, "{harm:?}");
+        failing
+    });
+    run(node, async |store| {
+        sleep(store, 10).await;
+        assert_eq!(named_file(store).await.as_deref(), Some(file), "{harm:?}: before any read");
+        assert_eq!(failing_objects(store).await, failing, "{harm:?}");
+    });
+    bad.undo(node);
+    run(node, async |store| {
+        assert_eq!(failing_objects(store).await, [0u64; 0]);
+        assert_eq!(write_others(store, 20).await, 0);
+        sleep(store, 60).await;
+        let report = store.status().await.unwrap().own;
+        assert!(report.failing.is_empty() && report.unreadable.is_empty(), "{report:?}");
+        check_clean(&verify(store).await);
+    });
+}
+
+/// Where a partition has the current versions of some objects.
+fn block_of_objects(node: &SimNode) -> (PathBuf, usize) {
+    find(node, PARTITION, content(OBJECTS / 2).seed.to_string().as_bytes())
+}
+
+#[test]
+fn a_bad_block_of_a_partition_fails_only_its_objects() {
+    for harm in HARMS {
+        let (_simulation, node) = filled();
+        let (file, page) = block_of_objects(&node);
+        check_bad_sector(&node, &file, page, harm);
+    }
+}
+
+#[test]
+fn a_bad_block_of_the_chunk_table_fails_only_its_objects() {
+    for harm in HARMS {
+        let (_simulation, node) = filled();
+        check_bad_sector(&node, &largest_table(&node, "chunks.0"), 1, harm);
+    }
+}
+
+#[test]
+fn a_bad_block_of_a_chunk_fails_only_its_object() {
+    for harm in HARMS {
+        let (_simulation, node) = filled();
+        check_bad_sector(&node, &files_in(&node, "space", "space")[0], 1, harm);
+    }
+}
+
+/// Otherwise its chunks would be left behind, or a lock that it has would end.
+#[test]
+fn an_object_in_a_bad_block_is_neither_listed_nor_changed() {
+    let (_simulation, node) = filled();
+    let (file, page) = block_of_objects(&node);
+    let bad = BadSector::new(&node, &file, page, Harm::WrongByte);
+    let cluster = model::start(&node, LAYOUT);
+    cluster.run(0, async |store| {
+        let failing = failing_objects(&store).await;
+        let (first, last) = (key(failing[0]), key(failing[failing.len() - 1] + 1));
+        let list = async |after| {
+            store.list(BUCKET, ListRequest { after, max_keys: 1000, ..Default::default() }).await
+        };
+        assert!(list(None).await.unwrap_err().to_string().contains("damaged"));
+        assert!(list(Some(last)).await.is_ok());
+        assert!(store.delete(BUCKET, &first, None, WriteCondition::Always).await.is_err());
+        assert!(put(&store, &first, content(0), WriteCondition::IfAbsent).await.is_err());
+        assert!(store.ready().is_ok());
+        // A cable may have been at fault.
+        bad.undo(&node);
+        sleep(&store, 65).await;
+        assert_eq!((failing_objects(&store).await, named_file(&store).await), (Vec::new(), None));
+    });
+}
+
+#[test]
+fn a_partition_that_cannot_compact_refuses_writes_and_says_why() {
+    let (_simulation, node) = filled();
+    let (file, page) = block_of_objects(&node);
+    BadSector::new(&node, &file, page, Harm::WrongByte);
+    run(&node, async |store| {
+        assert!(write_others(store, 300).await > 0);
+        let refusal = put(store, "new", content(0), WriteCondition::Always).await.unwrap_err();
+        assert!(refusal.to_string().contains("damaged"), "{refusal}");
+    });
+}
+
+#[test]
+fn a_bad_block_of_documents_fails_only_these() {
+    let (_simulation, node) = model::new_node(1, LAYOUT);
+    let policy = "a policy ".repeat(1000);
+    run(&node, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        put(store, "key", content(0), WriteCondition::Always).await.unwrap();
+        let bucket = store.bucket(BUCKET).await.unwrap();
+        store.set_document(&bucket, BucketDocument::Website, Some("-".repeat(9000).into())).await.unwrap();
+        store.set_document(&bucket, BucketDocument::Policy, Some(policy.clone().into())).await.unwrap();
+    });
+    let (file, page) = find(&node, ROOT, policy.as_bytes());
+    BadSector::new(&node, &file, page + 1, Harm::WrongByte);
+    run(&node, async |store| {
+        assert!(matches!(
+            store.document(BUCKET, BucketDocument::Policy).await,
+            Err(ObjectError::Unavailable(_))
+        ));
+        check_content(store, "key", content(0)).await;
+        assert_eq!(named_file(store).await, Some(file));
+    });
+}
+
+/// The store of a node that has run for a while, and is not ready.
+fn check_not_ready(node: &SimNode, cluster: &Cluster, file: Option<&Path>) {
+    node.run(0, async |env| {
+        env.sleep(Duration::from_secs(20)).await;
+        let store = cluster.started_store(0).unwrap();
+        assert!(store.ready().is_err());
+        assert!(matches!(read(&store, &key(0)).await, Err(ObjectError::Unavailable(_))));
+        assert_eq!(named_file(&store).await.as_deref(), file);
+    });
+}
+
+/// Without all of them, a bucket might seem to be missing, or a policy that denies.
+#[test]
+fn a_node_that_cannot_read_its_buckets_and_users_is_not_ready() {
+    let (_simulation, node) = filled();
+    let (file, page) = find(&node, ROOT, BUCKET.as_bytes());
+    let bad = BadSector::new(&node, &file, page, Harm::WrongByte);
+    check_not_ready(&node, &model::start(&node, LAYOUT), Some(&file));
+    node.crash();
+    bad.undo(&node);
+    assert_eq!(run(&node, failing_objects), [0u64; 0]);
+}
+
+#[test]
+fn a_node_without_its_only_disk_is_not_ready() {
+    let (_simulation, node) = filled();
+    let cluster = model::start(&node, LAYOUT);
+    cluster.run(0, async |_| node.disk(path(0)).remove());
+    check_not_ready(&node, &cluster, None);
+    node.disk(path(0)).restore();
+    cluster.run(0, async |store| assert_eq!(failing_objects(&store).await, [0u64; 0]));
+}

@@ -159,6 +159,14 @@ groups:
           runbook_url: "docs/reference/runbooks.md#objects-cannot-be-repaired"
           summary: "{{ $labels.instance }} found objects that cannot be repaired"
           description: "Too few of their chunks are left. Do not format or remove any disks: missing ones may have the chunks. `bucketsctl info` names the objects."
+      - alert: BucketsOnlyCopyDamaged
+        expr: buckets_damaged_files > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          runbook_url: "docs/reference/runbooks.md#the-only-copy-is-damaged"
+          summary: "{{ $labels.file }} on {{ $labels.instance }} is damaged, and no other disk has its data"
+          description: "Requests that need this data fail, and nothing is given up. `bucketsctl info` says what is wrong. Put the file back, or stop the node and run `bucketsctl salvage FOLDER... --to DIR`."
       - alert: BucketsScrubDamageStays
         expr: buckets_disk_scrub_damaged_chunks > 0
         for: 2h
@@ -283,7 +291,7 @@ groups:
           summary: "lines are missing in the audit log of {{ $labels.instance }}"
           description: "The disk of the log is full or too slow, or the webhook for the lines does not respond. The log of bucketsd shows which."
       - alert: BucketsWorkFails
-        expr: max by (work) (buckets_work_failing_seconds) > 30 * 60
+        expr: max by (work) (buckets_work_failing_seconds{work!="read the only copy of some data"}) > 30 * 60
         labels: { severity: warning }
         annotations:
           runbook_url: "docs/reference/runbooks.md#background-work-fails"

@@ -257,6 +257,8 @@ tests:
       - { series: 'buckets_audit_dropped_total{job="buckets",instance="b:9000"}', values: '0x20 7x10' }
       - { series: 'buckets_work_failing_seconds{job="buckets",instance="a:9000",work="pack small bodies"}', values: '60+60x30' }
       - { series: 'buckets_work_failing_seconds{job="buckets",instance="b:9000",work="end renames"}', values: '_x20 60+60x10' }
+      - { series: 'buckets_work_failing_seconds{job="buckets",instance="a:9000",work="read the only copy of some data"}', values: '60+60x30' }
+      - { series: 'buckets_damaged_files{job="buckets",instance="a:9000",file="/data/7.tbl"}', values: '2x30' }
       - { series: 's3_panics_total{job="buckets",instance="a:9000"}', values: '1x30' }
       - { series: 's3_panics_total{job="buckets",instance="b:9000"}', values: '0x20 1x10' }
     alert_rule_test:
@@ -268,6 +270,14 @@ tests:
               runbook_url: "docs/reference/runbooks.md#background-work-fails"
               summary: "background work cannot pack small bodies"
               description: "It is tried again until it succeeds. `bucketsctl info` shows where it fails, and the last error."
+      - eval_time: 30m
+        alertname: BucketsOnlyCopyDamaged
+        exp_alerts:
+          - exp_labels: { severity: "critical", job: "buckets", instance: "a:9000", file: "/data/7.tbl" }
+            exp_annotations:
+              runbook_url: "docs/reference/runbooks.md#the-only-copy-is-damaged"
+              summary: "/data/7.tbl on a:9000 is damaged, and no other disk has its data"
+              description: "Requests that need this data fail, and nothing is given up. `bucketsctl info` says what is wrong. Put the file back, or stop the node and run `bucketsctl salvage FOLDER... --to DIR`."
       - eval_time: 30m
         alertname: BucketsRequestsPanic
         exp_alerts:

@@ -3,8 +3,8 @@
 //! Invariant: everything follows from the other fields of [`ServerInfo`]. No I/O.
 
 use crate::status::concern::{concern, count};
-use crate::status::stalled_work;
 use crate::status::stop_check::stop_check;
+use crate::status::{damaged_files, stalled_work};
 use crate::text::age::duration;
 use crate::text::escape::shell_word;
 use crate::text::size::ByteSize;
@@ -41,6 +41,9 @@ fn summary(info: &ServerInfo) -> String {
     };
     if let Some(set) = info.sets.iter().find(|set| set.failures_tolerated.is_none()) {
         return format!("some data of set {} cannot be read, {state}", set.set);
+    }
+    if let Some(files) = damaged_files::among(&info.failing_work) {
+        return format!("{} is damaged, and no other disk has its data", files.subject);
     }
     if !info.unreadable.is_empty() {
         return format!("some objects cannot be repaired, {state}");
@@ -98,7 +101,9 @@ fn fewer_devices(info: &ServerInfo) -> Option<String> {
 
 /// What needs attention, the most urgent first.
 fn concerns(info: &ServerInfo) -> Vec<Concern> {
-    let mut found = Vec::new();
+    let mut found = Vec::from_iter(damaged_files::of_files(info));
+    // The usual advice for damage relies on other disks.
+    let can_repair = found.is_empty();
     if let Some(why) = &info.not_ready {
         found.push(concern(Severity::Note, "load balancers should not use this node", why));
     }
@@ -118,17 +123,19 @@ fn concerns(info: &ServerInfo) -> Vec<Concern> {
     found.extend(away.filter_map(|node| of_disks_of_silent_node(info, node)));
     found.extend(info.disks().filter_map(of_returned_disk));
     let works = |disk: &&DiskInfo| disk.condition.is_in_service() && !disk.draining;
-    found.extend(info.disks().filter(works).filter_map(of_failing_disk));
+    found.extend(info.disks().filter(works).filter_map(|disk| of_failing_disk(disk, can_repair)));
     found.extend(of_slow_disks(info));
-    found.extend(of_damage(info));
+    if can_repair {
+        found.extend(of_damage(info));
+    }
     found.extend(of_space(info));
-    found.extend(of_repairs(info));
+    found.extend(of_repairs(info, can_repair));
     found.extend(stalled_work::of_jobs(info));
     found.extend(of_key_service(info));
     found.extend(of_dropped_events(info));
     found.extend(info.late_targets.iter().map(of_target));
-    // A missing master key has a concern of its own.
-    let failing_work = info.failing_work.iter().filter(|failing| failing.work != work::DECRYPT_KEY);
+    let has_own_concern = |work: &str| [work::DECRYPT_KEY, work::READ_ONLY_COPY].contains(&work);
+    let failing_work = info.failing_work.iter().filter(|failing| !has_own_concern(&failing.work));
     found.extend(failing_work.map(|failing| stalled_work::of_failing_work(info, failing)));
     if info.can_finish_upgrade {
         let detail = "all nodes run the new version; when everything works, finish the upgrade; after that, you cannot go back";
@@ -398,12 +405,12 @@ fn of_returned_disk(disk: &DiskInfo) -> Option<Concern> {
 }
 
 /// A disk that works, but probably not for long.
-fn of_failing_disk(disk: &DiskInfo) -> Option<Concern> {
+fn of_failing_disk(disk: &DiskInfo, can_repair: bool) -> Option<Concern> {
     let error_days = disk.scrub.map_or(0, |scrub| scrub.error_days);
     let wear_percent = disk.health.wear_percent.unwrap_or(0);
     let (state, detail) = if disk.health.failing == Some(true) {
         ("is about to fail".to_owned(), "its SMART status says so; replace it soon")
-    } else if error_days >= ERROR_DAYS_MIN {
+    } else if error_days >= ERROR_DAYS_MIN && can_repair {
         let detail = "it returned damaged data, or failed to read or write; clients are not affected, but such disks often fail; replace \
                       it soon";
         (format!("had errors on {error_days} of the last 30 days"), detail)
@@ -464,7 +471,7 @@ fn of_space(info: &ServerInfo) -> Option<Concern> {
     (!nearly_full.is_empty()).then(|| concern(Severity::Warning, title, detail))
 }
 
-fn of_repairs(info: &ServerInfo) -> Vec<Concern> {
+fn of_repairs(info: &ServerInfo, can_repair: bool) -> Vec<Concern> {
     let mut found = Vec::new();
     if !info.unreadable.is_empty() {
         let detail = "bring back the disks that have their chunks, or the files that `bucketsctl disk check` names; if instead their \
@@ -472,7 +479,7 @@ fn of_repairs(info: &ServerInfo) -> Vec<Concern> {
         found.push(concern(Severity::Critical, "some objects cannot be repaired", detail));
     }
     let lacking = info.repairs.map_or(0, |repairs| repairs.parts_lacking());
-    if lacking > 0 {
+    if lacking > 0 && can_repair {
         let lack = if lacking == 1 { "lacks" } else { "lack" };
         let title = format!("{} of objects {lack} chunks", count(lacking, "part"));
         found.push(concern(Severity::Note, title, "they are being repaired; you do not have to do anything"));

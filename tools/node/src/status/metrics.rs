@@ -130,6 +130,12 @@ pub(crate) fn metrics(status: &NodeStatus) -> String {
         "How long this background work has been failing; absent if it succeeds, or has been failing for less than a minute.",
         own.failing.iter().map(|(work, failing)| (format!("work=\"{}\"", escaped(work)), failing.seconds)),
     );
+    let damaged = own.failing.get(buckets_engine::report::work::READ_ONLY_COPY).into_iter();
+    text.gauges(
+        "buckets_damaged_files",
+        "Damaged files of this node whose data no other disk has; `file` names one of them. Absent if there are none.",
+        damaged.map(|files| (format!("file=\"{}\"", escaped(&files.subject)), files.subjects)),
+    );
     text.counters(
         "buckets_worker_errors_total",
         "Errors of a background worker. Some are normal while leaders change; `bucketsctl worker list` shows the last one.",

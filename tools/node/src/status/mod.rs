@@ -4,6 +4,7 @@ pub mod attention;
 mod broken_links;
 mod changed_nodes;
 mod concern;
+mod damaged_files;
 mod free_space;
 pub(crate) mod last_answer;
 mod master_key;

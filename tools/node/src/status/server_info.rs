@@ -2,8 +2,8 @@
 //!
 //! Invariant: nothing is reported as well that is not known to be well.
 
-use crate::status::free_space;
 use crate::status::partitions::partitions_info;
+use crate::status::{damaged_files, free_space};
 use crate::topology::node_loss::FailureDomains;
 use crate::topology::recode::recoded_sets;
 use crate::verdict::{SetHealth, accepts_writes, overall};
@@ -60,7 +60,8 @@ pub(crate) fn server_info(status: &NodeStatus) -> ServerInfo {
     let nodes: Vec<NodeInfo> = nodes.map(|node| node_info(node, topology)).collect();
     let unreadable: Vec<String> = reports(status).flat_map(|report| report.unreadable.clone()).collect();
     let may_lack_chunks = repairs.partitions_unknown > 0 || repairs.places_in_doubt() > 0;
-    let of_objects = match unreadable.is_empty() {
+    let failing_work = failing_work(status);
+    let of_objects = match unreadable.is_empty() && damaged_files::among(&failing_work).is_none() {
         true if may_lack_chunks => Verdict::Degraded,
         true => Verdict::Safe,
         false => Verdict::AtRisk,
@@ -107,7 +108,7 @@ pub(crate) fn server_info(status: &NodeStatus) -> ServerInfo {
         key_service_failures: key_service_failures(status),
         events_dropped: reports(status).map(|report| report.counters.events_dropped).sum(),
         late_targets: late_targets(status),
-        failing_work: failing_work(status),
+        failing_work,
         expirations: expirations(status),
         backlogs: backlogs(status),
         cached_bytes: reports(status).map(|report| report.counters.block_cache_bytes).sum(),
@@ -1023,6 +1024,21 @@ mod tests {
             format!("it has been failing on node {node} for {time}, and is tried again: a record is damaged")
         );
         assert!(metrics(&status).contains("\nbuckets_work_failing_seconds{work=\"end renames\"} 70\n"));
+    }
+
+    #[test]
+    fn a_damaged_only_copy_is_named_with_the_next_command() {
+        let (subject, error) = ("/data/7.tbl".into(), "is damaged at byte 4096".into());
+        let files = report::FailingWork { subjects: 2, subject, seconds: 1, error };
+        let failing = [(report::work::READ_ONLY_COPY.to_owned(), files)].into();
+        let mut status = status(NodeState::Up, Some(NodeReport::default()));
+        status.own = NodeReport { failing, ..NodeReport::default() };
+        status.nodes[0].report = Some(status.own.clone());
+        let info = crate::status::attention::explained(server_info(&status));
+        assert_eq!(info.verdict, Verdict::AtRisk);
+        let detail = &info.attention[0].detail;
+        assert!(detail.starts_with("/data/7.tbl") && detail.contains("bucketsctl salvage /"), "{detail}");
+        assert!(metrics(&status).contains("\nbuckets_damaged_files{file=\"/data/7.tbl\"} 2\n"));
     }
 
     #[test]

@@ -1,0 +1,31 @@
+//! Names the damaged files that have the only copy of some data, and says how to go on.
+//!
+//! What must hold: the command is part of the text, because the node has to be stopped first. No I/O.
+
+use crate::status::concern::{concern, count};
+use crate::text::escape::shell_word;
+use buckets_admin_api::{Concern, FailingWork, ServerInfo, Severity};
+use buckets_engine::report::work;
+
+/// One of the files as the subject, and how many there are.
+pub(super) fn among(failing_work: &[FailingWork]) -> Option<&FailingWork> {
+    failing_work.iter().find(|failing| failing.work == work::READ_ONLY_COPY)
+}
+
+pub(super) fn of_files(info: &ServerInfo) -> Option<Concern> {
+    let FailingWork { subjects, subject: path, node, error, .. } = among(&info.failing_work)?;
+    let of_node = info.disks().filter(|disk| disk.node.as_deref().unwrap_or_default() == node);
+    let folders: Vec<String> = of_node.map(|disk| shell_word(&disk.path)).collect();
+    let on_node = if node.is_empty() { String::new() } else { format!(" on node {node}") };
+    let others = match subjects.saturating_sub(1) {
+        0 => String::new(),
+        1 => "; 1 more file is damaged".to_owned(),
+        more => format!("; {} are damaged", count(more, "more file")),
+    };
+    let detail = format!(
+        "{path}{on_node} {error}{others}; requests that need this data fail, and nothing is given up; put the file back as it was last \
+         written and restart the node, or stop the node and get the other objects out: bucketsctl salvage {} --to DIR",
+        folders.join(" ")
+    );
+    Some(concern(Severity::Critical, "the only copy of some data is damaged", detail))
+}

@@ -1,0 +1,90 @@
+"""With one folder, a bad block fails only what needs it, and the node says so until the block is put back."""
+
+import json
+import pathlib
+import random
+
+import pytest
+from botocore.exceptions import ClientError
+
+from bucketsd import run, wait_until
+from server_command import Server
+
+OBJECTS = {f"key{number:02}": random.Random(number).randbytes(5000) for number in range(60)} | {"large": random.Random(60).randbytes(300_000)}
+
+
+def flip(node, pattern, wanted):
+    """Flips a bit of these bytes, in the first file that has them. Returns the file, and what undoes it."""
+    files = sorted(pathlib.Path(node.folders[0]).glob(f".buckets.sys/{pattern}"))
+    path = next(path for path in files if wanted in path.read_bytes())
+    offset = path.read_bytes().index(wanted)
+
+    def toggle():
+        with open(path, "r+b") as file:
+            file.seek(offset)
+            byte = file.read(1)[0]
+            file.seek(offset)
+            file.write(bytes([byte ^ 1]))
+
+    toggle()
+    return path, toggle
+
+
+def failing_keys(node):
+    s3, failing = node.client(), []
+    for key, body in OBJECTS.items():
+        try:
+            assert s3.get_object(Bucket="kept", Key=key)["Body"].read() == body
+        except ClientError as error:
+            assert error.response["ResponseMetadata"]["HTTPStatusCode"] == 503, error
+            failing.append(key)
+    return failing
+
+
+def info(node):
+    return run("bucketsctl", "info", environment=node.environment())
+
+
+@pytest.mark.parametrize(("pattern", "key"), [("groups/*/*.tbl", "key30"), ("space/*.space", "large")])
+def test_a_damaged_file_is_named_until_it_is_mended(pattern, key):
+    with Server("data") as node:
+        s3 = node.start().client(retries=3)
+        s3.create_bucket(Bucket="kept")
+        for name, body in OBJECTS.items():
+            s3.put_object(Bucket="kept", Key=name, Body=body)
+        node.terminate()
+        path, undo = flip(node, pattern, OBJECTS[key][:100])
+        failing = failing_keys(node.start())
+        assert key in failing and len(failing) <= 3
+        assert node.ask("/ready")[0] == 200
+
+        def is_named():
+            said = info(node)
+            words = "".join(said.stdout.split())
+            return said.returncode != 0 and str(path) in words and f"bucketsctlsalvage{node.folders[0]}--toDIR" in words
+
+        wait_until(is_named, tell=lambda: info(node).stdout)
+        # The console shows these.
+        assert str(path) in json.loads(node.beside("info", "--json", check=False))["attention"][0]["detail"]
+        # The next start knows it without a request for the object.
+        wait_until(lambda: '"errorDays": 1' in node.beside("info", "--json", check=False))
+        node.terminate()
+        node.start()
+        wait_until(is_named, tell=lambda: info(node).stdout)
+
+        node.terminate()
+        undo()
+        assert failing_keys(node.start()) == []
+        wait_until(lambda: info(node).returncode == 0, tell=lambda: info(node).stdout)
+
+
+def test_a_node_without_its_only_folder_is_not_ready():
+    with Server("data") as node:
+        node.start().store_encrypted()
+        folder = pathlib.Path(node.folders[0])
+        away = folder.rename(node.directory / "away")
+        wait_until(lambda: node.ask("/ready")[0] == 503, tell=node.log_tail)
+        assert node.ask("/minio/health/cluster")[0] == 503
+        away.rename(folder)
+        node.wait_ready()
+        assert node.has_encrypted()

@@ -72,6 +72,14 @@ fn find(node: &SimNode, folder: &str, wanted: &[u8]) -> (PathBuf, usize) {
     files_in(node, folder, "tbl").into_iter().rev().find_map(in_file).unwrap()
 }
 
+/// Damages a page of a table of the root group, and of its second copy.
+fn damage_root(node: &SimNode, file: &Path, page: usize) -> Vec<BadSector> {
+    let mut files = files_in(node, &format!("{ROOT}.copy"), "tbl");
+    files.retain(|copy| copy.file_name() == file.file_name());
+    files.push(file.to_owned());
+    files.iter().map(|file| BadSector::new(node, file, page, Harm::WrongByte)).collect()
+}
+
 /// The objects that get an error. All others must have their bytes.
 async fn failing_objects(store: &Store) -> Vec<u64> {
     let mut failing = Vec::new();
@@ -220,7 +228,7 @@ fn a_bad_block_of_documents_fails_only_these() {
         store.set_document(&bucket, BucketDocument::Policy, Some(policy.clone().into())).await.unwrap();
     });
     let (file, page) = find(&node, ROOT, policy.as_bytes());
-    BadSector::new(&node, &file, page + 1, Harm::WrongByte);
+    damage_root(&node, &file, page + 1);
     run(&node, async |store| {
         assert!(matches!(
             store.document(BUCKET, BucketDocument::Policy).await,
@@ -247,10 +255,10 @@ fn check_not_ready(node: &SimNode, cluster: &Cluster, file: Option<&Path>) {
 fn a_node_that_cannot_read_its_buckets_and_users_is_not_ready() {
     let (_simulation, node) = filled();
     let (file, page) = find(&node, ROOT, BUCKET.as_bytes());
-    let bad = BadSector::new(&node, &file, page, Harm::WrongByte);
+    let bad = damage_root(&node, &file, page);
     check_not_ready(&node, &model::start(&node, LAYOUT), Some(&file));
     node.crash();
-    bad.undo(&node);
+    bad.into_iter().for_each(|bad| bad.undo(&node));
     assert_eq!(run(&node, failing_objects), [0u64; 0]);
 }
 

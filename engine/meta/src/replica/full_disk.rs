@@ -20,7 +20,7 @@ impl Replica {
             && self.index().is_short_of_space()
             && !self.is_inactive()
             && self.rows.state() != RowsState::Loading
-            && self.state.members.borrow().all_voters().eq([self.disk])
+            && self.has_only_rows()
     }
 
     /// After a start, Raft would commit the last entries only with the first one of a new term.

@@ -180,7 +180,7 @@ def test_all_kinds_of_objects_come_out_after_a_kill():
         assert old["snapshots/shared/before/large"] == body(2 * MIB, 2 * MIB) and old["snapshots/shared/before/small"] == body(100, 100)
         assert state_of(folder) == before
 
-        with missing(folder / ".buckets.sys/master.keys"):
+        with missing(*folder.glob(".buckets.sys/master.keys*")):
             without_key = Salvage(folder)
             assert without_key.done.returncode == 4 and all(line["isCurrent"] for line in without_key.lines)
             assert "--master-keys" in without_key.current["shared", "copy"]["reason"]
@@ -277,10 +277,11 @@ def tables(folder, index):
     return found
 
 
-@pytest.mark.parametrize("name", ["format.json", "superblock", "topology.json", "groups/00000001.0/root-a"])
+@pytest.mark.parametrize("name", ["format.json", "superblock", "topology.json", "groups/00000001.0/root-a", "wal", "checkpoint"])
 def test_a_small_file_is_not_needed(stopped, name):
+    """Nor is its second copy, which earlier format levels do not have."""
     folder, bodies = stopped
-    with missing(folder / ".buckets.sys" / name):
+    with missing(*folder.glob(f".buckets.sys/{name}*")):
         Salvage(folder).assert_whole({("many", key): one for key, one in bodies.items()})
 
 
@@ -299,9 +300,32 @@ def test_without_roots_all_may_be_outdated(stopped):
     assert found.share_of(bodies) > 0.9 and found.done.returncode == 4
 
 
+def test_second_copies_stand_in(stopped):
+    folder, bodies = stopped
+    lost = tables(folder, "groups/00000000.0")
+    with missing(*lost, folder / ".buckets.sys/master.keys"):
+        found = Salvage(folder)
+    found.assert_whole({("many", key): one for key, one in bodies.items()})
+    assert f"{lost[0]} is missing or damaged" in found.summary["faults"]
+
+
+def test_a_missing_index_is_named(stopped):
+    folder, bodies = stopped
+    with missing(index := folder / ".buckets.sys/groups/00000001.0", folder / ".buckets.sys/wal"):
+        found = Salvage(folder)
+    assert found.share_of(bodies) < 1 and f"{index} is missing or empty" in found.summary["faults"]
+
+
+def test_a_terminal_shows_the_progress(stopped, tmp_path):
+    ours, theirs = os.openpty()
+    with open(ours, "rb", buffering=0) as terminal, open(theirs, "wb") as stderr:
+        subprocess.run([BINARIES / "bucketsctl", "salvage", stopped[0], "--to", tmp_path], stderr=stderr, check=True, timeout=600)
+        assert re.search(rb"\d+ objects, .* 0 lost", terminal.read(4096))
+
+
 def test_a_bucket_without_a_name_has_its_id(stopped):
     folder, bodies = stopped
-    with missing(*tables(folder, "groups/00000000.0"), *folder.glob(".buckets.sys/root-copy*")):
+    with missing(*tables(folder, "groups/00000000.0*")):
         found = Salvage(folder)
     assert found.share_of(bodies) > 0.99 and found.summary["withoutBucketName"] == len(bodies) - 1
     assert all(re.fullmatch(r"[0-9a-f-]{36}", bucket) for bucket, _ in found.current)

@@ -55,15 +55,20 @@ pub struct SalvagedIndex {
     changes: BTreeMap<Bytes, (Option<Bytes>, u32)>,
     /// How often changes were lost after the tables.
     losses: u32,
-    root_fault: Option<String>,
+    /// Those that were found when it was read.
+    faults: Vec<String>,
 }
 
 impl SalvagedIndex {
     /// Reads the root and the tails of the tables. `identity` as for [`crate::Index::open`].
     pub async fn read(env: &Env, dir: &Path, identity: [u8; 16], cache: &BlockCache) -> SalvagedIndex {
         let names = env.list_dir(dir).await.unwrap_or_default();
+        let mut is_missing = false;
         let (mut entries, flushed, root_fault) = match RootCopies::read(env, dir, &identity, &names).await {
-            Ok(found) => (found.root.tables, found.root.position, None),
+            Ok(found) => {
+                is_missing = found.is_new;
+                (found.root.tables, found.root.position, None)
+            }
             Err(error) => {
                 let fault = format!("{}: {error}", dir.display());
                 (entries_without_root(env, dir, &names).await, Position::default(), Some(fault))
@@ -79,7 +84,12 @@ impl SalvagedIndex {
         }
         // Only the root says which of two tables is the newer one.
         let losses = root_fault.is_some().into();
-        SalvagedIndex { dir: dir.to_owned(), tables, flushed, changes: BTreeMap::new(), losses, root_fault }
+        // Whether a missing index had rows shows in the owner's log.
+        let missing = is_missing.then(|| format!("{} is missing or empty", dir.display()));
+        let copied = damaged_copies.paths(dir).into_iter();
+        let copied = copied.map(|table| format!("{} is missing or damaged", table.display()));
+        let faults = root_fault.into_iter().chain(missing).chain(copied).collect();
+        SalvagedIndex { dir: dir.to_owned(), tables, flushed, changes: BTreeMap::new(), losses, faults }
     }
 
     /// See [`crate::Index::flushed`]. Zero if the root is lost.
@@ -103,7 +113,7 @@ impl SalvagedIndex {
     pub fn faults(&self) -> Vec<String> {
         let of_tables = self.tables.iter().filter_map(|(_, table)| table.fault());
         let of_tables = of_tables.map(|error| format!("{}: {error}", self.dir.display()));
-        self.root_fault.iter().cloned().chain(of_tables).collect()
+        self.faults.iter().cloned().chain(of_tables).collect()
     }
 
     /// The row of one key.

@@ -160,7 +160,7 @@ enum Command {
     /// --accept-loss, the objects of partitions that have lost most of their disks are given up for good, so that all keys can be written
     /// and listed again.
     Recover(recover::RecoverArgs),
-    /// Copy all objects from the folders of a stopped node to plain files
+    /// Copy the objects in a stopped node's folders to plain files
     ///
     /// Needs no server, also reads damaged folders and read-only mounts, and never writes to them. DIR/objects.jsonl lists each object with
     /// its metadata, and what could not be read. The exit code is 4 if something is lost or may be outdated, and 3 if only names of buckets

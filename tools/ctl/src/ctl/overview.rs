@@ -44,6 +44,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
             "scrub",
             "upgrade",
             "recover",
+            "salvage",
             "master-key",
             "secret",
         ],

@@ -90,13 +90,21 @@ pub(super) struct List {
     expected_bytes: u64,
     read_bytes: u64,
     began: Instant,
-    shown: Instant,
+    /// When the progress is shown next.
+    progress_due: Instant,
 }
 
 impl List {
     pub(super) fn new(files: Files) -> List {
         let now = Instant::now();
-        List { files, summary: Summary::default(), expected_bytes: 0, read_bytes: 0, began: now, shown: now }
+        List {
+            files,
+            summary: Summary::default(),
+            expected_bytes: 0,
+            read_bytes: 0,
+            began: now,
+            progress_due: now,
+        }
     }
 
     pub(super) fn close(mut self, faults: Vec<String>) -> io::Result<Summary> {
@@ -119,10 +127,11 @@ impl List {
     }
 
     fn show_progress(&mut self) {
-        if self.shown.elapsed() < PROGRESS_INTERVAL {
+        let now = Instant::now();
+        if now < self.progress_due {
             return;
         }
-        self.shown = Instant::now();
+        self.progress_due = now + PROGRESS_INTERVAL;
         let Summary { whole, maybe_outdated, lost, .. } = self.summary;
         let per_second = (self.read_bytes as f64 / self.began.elapsed().as_secs_f64()) as u64;
         let left = seconds_left(self.expected_bytes.saturating_sub(self.read_bytes), per_second);

@@ -43,6 +43,7 @@ class Deployment:
         self.node = nodes[0]
         self.writes = writes
         self.draw = random.Random(os.environ.get("BUCKETS_POWER_SEED", "1"))
+        self.start_seconds = 90
         self.cuts = 0
         self.unflushed_writes = 0
         self.faults = []
@@ -53,7 +54,7 @@ class Deployment:
             node.log_path.unlink(missing_ok=True)
             node.spawn()
         for node in self.nodes:
-            node.wait_ready(90)
+            node.wait_ready(self.start_seconds)
 
     def kill(self):
         for node in self.nodes:
@@ -91,8 +92,11 @@ class Deployment:
         self.cuts += 1
         self.unflushed_writes += self.disks.cut(*cut)
         self.disks.mount()
-        self.start(self.draw.choice((1, 2, 3)))
-        faults = self.writes.check(self.node, cut[0])
+        try:
+            self.start(self.draw.choice((1, 2, 3)))
+            faults = self.writes.check(self.node, cut[0])
+        except (AssertionError, ConnectionError) as refusal:
+            faults = [f"does not serve: {refusal}"]
         faults += [f"logged: {line}" for node in self.nodes for line in node.log().splitlines() if " ERROR " in line or "panic" in line]
         if self.cuts % 4 == 0 and (verified := self.node.control("verify")).returncode != 0:
             faults.append(f"verify: {verified.stdout}{verified.stderr}")
@@ -134,7 +138,9 @@ def test_one_folder_keeps_every_acknowledged_write(kind):
 
 def test_the_control_loses_writes_that_were_answered_before_their_flush():
     with deployment(arguments=["--flush", "background"], is_durable=False) as one:
-        one.round(lambda: one.load(4), cuts=6)
+        # Some of these cuts leave files that the node refuses.
+        one.start_seconds = 10
+        one.round(lambda: one.load(4), cuts=8)
         assert any(fault.startswith(("lost or outdated", "unreadable")) for fault in one.faults)
         assert not any(fault.startswith("wrong bytes") for fault in one.faults)
 

@@ -85,7 +85,8 @@ impl SalvagedDisk {
         let names = env.list_dir(&metadata_dir).await.unwrap_or_default();
         let stored_end = FoundEnd::read(env, &metadata_dir, &names, superblock.disk).await;
         let log = log::read(env, &log_dir, &superblock, &stored_end, flushed, table.flushed().index).await;
-        faults.extend(stored_end.faults.into_iter().chain(log.fault));
+        faults.extend(stored_end.faults.iter().map(|(path, what)| format!("{} {what}", path.display())));
+        faults.extend(log.fault);
         let system = identity::system_dir(path);
         let is_old_copy = env.read_file(&system.join(identity::OLD_COPY_FILE)).await.is_ok();
         let mut replicas = BTreeMap::new();

@@ -96,7 +96,14 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
 
 /// The records are acknowledged as soon as they are durable. Only the next batch waits until a final mark is withdrawn.
 async fn write_records_and_withdraw_mark(core: &Rc<DiskCore>, batch: OpenBatch) -> io::Result<()> {
-    join(write_records(core, batch), core.stored_end.withdraw()).await.0
+    join(write_records(core, batch), core.stored_end.withdraw()).await.0?;
+    // A full file system may refuse even to remove it.
+    while core.stored_end.may_be_final() {
+        wait_for_space(core).await?;
+        core.stored_end.withdraw().await;
+        core.wal.set_lacks_space(false);
+    }
+    Ok(())
 }
 
 async fn write_records(core: &Rc<DiskCore>, batch: OpenBatch) -> io::Result<()> {

@@ -281,7 +281,11 @@ impl StoredEnd {
         }
     }
 
-    /// Makes sure, durably, that the mark is not final.
+    pub(crate) fn may_be_final(&self) -> bool {
+        self.may_be_final.get()
+    }
+
+    /// Makes sure, durably, that the mark is not final, unless space is lacking.
     pub(crate) async fn withdraw(&self) {
         if !self.may_be_final.get() {
             return;

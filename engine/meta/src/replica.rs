@@ -6,8 +6,7 @@
 //!   leave earlier, because they promise nothing.
 //! - Entries are applied in order, each once, after they are committed and durable here.
 //! - A proposal is answered `Ok` only after its own entry (same index *and* term) was applied.
-//! - A read is answered only after a majority has confirmed the leader, and everything that was committed before is applied. A sole voter on a
-//!   full disk does not wait for the first entry of its term (`full_disk`).
+//! - A read is answered only after a majority has confirmed the leader, and everything that was committed before is applied.
 //! - Until its group is founded ([`crate::founding`]) a replica takes no messages, ticks or proposals.
 //! - The members change when their entry is applied, in log order.
 

@@ -281,11 +281,12 @@ impl Core {
             }
             let known = self.leaders.borrow().get(&group).copied();
             // Voters in service may fail to elect a leader: emptied disks do not vote, and some voters may not reach
-            // each other.
+            // each other. Full disks may take no vote.
             let is_leaderless = is_read
                 && attempt > 0
                 && attempt % 2 == 0
-                && self.env.now().since(elected_at) > times::NO_LEADER_TIMEOUT;
+                && (self.env.now().since(elected_at) > times::NO_LEADER_TIMEOUT
+                    || self.map.are_voters_nearly_full(group));
             let answer = match self.leader_of(group, attempt) {
                 // Boxed because it is rare.
                 _ if !voters.are_majority() || is_leaderless => {

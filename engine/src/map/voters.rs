@@ -76,6 +76,11 @@ impl NodeMap {
         voters
     }
 
+    /// Whether the disks of all voters of a group are nearly full.
+    pub(crate) fn are_voters_nearly_full(&self, group: GroupId) -> bool {
+        self.voters(group).all(|disk| self.disk(disk).is_nearly_full())
+    }
+
     /// Counts the voters of a group in service. During a move the new or the former disk suffices. Where the voters may be
     /// those of either erasure code, these are the ones that can do more.
     pub fn voters_in_service(&self, group: GroupId) -> Voters {

@@ -476,7 +476,7 @@ fn load_root(core: &Rc<Core>) {
             core.map.disks().any(|(_, disk)| !disk.is_removed() && disk.state() == DiskState::Starting);
         if !is_awaiting && !core.map.surely_has_majority(GroupId::ROOT) {
             core.attempted("read the buckets", "", root::load_root_without_majority(core).await);
-        } else if core.disks.borrow().values().any(|disk| disk.wal().lacks_space()) {
+        } else if core.map.are_voters_nearly_full(GroupId::ROOT) {
             // A leader would have to write its log before it loads them.
             core.attempted("read the buckets", "", core.refresh_root().await.map_err(Refusal::from));
         }

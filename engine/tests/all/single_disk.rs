@@ -139,7 +139,10 @@ fn a_single_disk_that_takes_no_write_is_read_also_after_a_restart() {
             store.env().sleep(Duration::from_secs(5)).await;
             let refused = put(store, "new", content(0), WriteCondition::Always).await;
             assert_eq!(refused.err(), Some(ObjectError::NoSpace));
+            let began = store.env().now();
             check(store, written).await;
+            assert!(store.env().now().since(began) < Duration::from_secs(5), "reads wait for a leader");
+            assert!(model::read(store, "waiting").await.is_ok());
             assert_eq!(store.ready(), Ok(()));
         };
         let cluster = start(&node, SINGLE);

@@ -92,7 +92,8 @@ fn a_failed_flush_of_new_space_fences_the_disk_although_its_writer_has_given_up(
         let (_simulation, node) = formatted(1);
         node.run(0, async |env: Env| {
             let disk = open(&env).await;
-            env.sleep(Duration::from_secs(1)).await;
+            // Until it has come to rest.
+            env.sleep(Duration::from_secs(10)).await;
             let (delay_ms, flush_error_per_million) = (1000, 1_000_000);
             node.disk(PATH).faults(DiskFaults { delay_ms, flush_error_per_million, ..DiskFaults::default() });
             env.sleep(Duration::from_secs(20)).await;
@@ -116,9 +117,10 @@ fn a_flush_of_new_space_that_reports_a_full_disk_fails_all_unflushed_chunks() {
         node.disk(PATH).report_failed_flushes_as_full();
         node.disk(PATH).inject_fault(Fault::Flush, 0);
         // It needs another step.
-        let appended = disk.chunks().append(chunk(2, 0), 0, padded(&bytes(2, 1 << 20)), 1 << 20).await;
-        assert_eq!(appended, Err(ChunkWriteError::NoSpace));
-        let finished = disk.chunks().finish(chunk(1, 0), 1, bytes::Bytes::new()).await;
-        assert_eq!((finished, disk.check_writable()), (Err(ChunkWriteError::NoSpace), Ok(())));
+        disk.chunks().append(chunk(2, 0), 0, padded(&bytes(2, 1 << 20)), 1 << 20).await.unwrap();
+        for object in [1, 2] {
+            let finished = disk.chunks().finish(chunk(object, 0), 1, bytes::Bytes::new()).await;
+            assert_eq!((finished, disk.check_writable()), (Err(ChunkWriteError::NoSpace), Ok(())));
+        }
     });
 }

@@ -139,11 +139,7 @@ impl GroupHost {
     ) -> Result<View, ReadError> {
         let core = &self.core;
         let not_leader = || ReadError::NotLeader { leader: core.leader(group) };
-        let Some(leader) = core.confirmable_leader(group) else {
-            let view =
-                core.replicas_of(group).iter().find_map(|handle| handle.replica.borrow().view_on_full_disk());
-            return view.ok_or_else(not_leader);
-        };
+        let leader = core.confirmable_leader(group).ok_or_else(not_leader)?;
         if let Some(view) = core.confirmed_view(group, &leader, requester) {
             return Ok(view);
         }

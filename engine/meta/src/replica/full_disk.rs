@@ -1,13 +1,13 @@
-//! Reads on a full disk, whose log may take no record at all, not even the first entry of a new leader.
+//! A sole voter on a full disk, whose log may take no record at all. It cannot lead then, and is read by [`crate::GroupHost::quorum_loss_view`].
 //!
 //! What must hold: a sole voter has committed exactly its durable entries, unless one of them changes the members. Nobody can outvote it or
-//! overwrite them. So once it has applied them, its rows have every acknowledged write and none that may be lost.
+//! overwrite them. So once it has applied them, no key is undecided for a read.
 
 use super::Replica;
 use crate::message::entry_kind;
 use crate::status::RowsState;
-use crate::view::View;
 use buckets_env::Instant;
+use buckets_index::Position;
 use raft::eraftpb::EntryType;
 use std::time::Duration;
 
@@ -16,8 +16,7 @@ const STUCK_AFTER: Duration = Duration::from_secs(2);
 
 impl Replica {
     fn is_alone_on_full_disk(&self) -> bool {
-        self.leads()
-            && self.index().is_short_of_space()
+        self.index().is_short_of_space()
             && !self.is_inactive()
             && self.rows.state() != RowsState::Loading
             && self.has_only_rows()
@@ -36,9 +35,13 @@ impl Replica {
         }
     }
 
-    /// The rows with every acknowledged write, if this is the sole voter and its disk is full.
-    pub(crate) fn view_on_full_disk(&self) -> Option<View> {
-        self.view_at(self.node.raft.raft_log.persisted).filter(|_| self.is_alone_on_full_disk())
+    /// The last entry that may be committed by now.
+    pub(super) fn last_committable(&self) -> Position {
+        let log = &self.node.raft.raft_log;
+        match log.term(log.persisted) {
+            Ok(term) if self.is_alone_on_full_disk() => Position { index: log.persisted, term },
+            _ => self.last(),
+        }
     }
 
     /// Whether this is the sole voter, and its log has been waiting for space.

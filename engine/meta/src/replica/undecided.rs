@@ -19,7 +19,7 @@ const HANGS_AFTER: Duration = Duration::from_secs(1);
 /// A result of [`Replica::undecided_keys`].
 pub(super) struct UndecidedKeys {
     keys: Rc<BTreeSet<Bytes>>,
-    /// The last applied entry and the last entry of the log.
+    /// The last applied entry and the last entry that may be committed.
     between: (Position, Position),
 }
 
@@ -49,7 +49,7 @@ impl Replica {
     /// The keys that entries after the applied ones change, committed or not, except by [`crate::Options::keeps_meaning`].
     /// `None`: such an entry changes the members, so that others may decide, or it cannot be read.
     pub(crate) fn undecided_keys(&self) -> Option<Rc<BTreeSet<Bytes>>> {
-        let between @ (applied, last) = (self.applied(), self.last());
+        let between @ (applied, last) = (self.applied(), self.last_committable());
         let mut known = self.undecided_keys.borrow_mut();
         if let Some(known) = known.as_ref().filter(|known| known.between == between) {
             return Some(known.keys.clone());

@@ -811,8 +811,8 @@ fn questions_about_one_group_or_policy_do_not_read_all_users() {
                 assert_eq!(holders.elements("UserName"), expected);
                 let policy = iam.query("iam", "GetPolicy", &[ARN]).await.expect(200);
                 assert_eq!(policy.element("AttachmentCount"), Some(expected.len().to_string()));
-                let entities =
-                    root.ask("GET", "idp/builtin/policy-entities?policy=readonly&user=user-3").await;
+                let path = format!("idp/builtin/policy-entities?policy=readonly&user={}", expected[0]);
+                let entities = root.ask("GET", &path).await;
                 let entities = root.open(entities);
                 assert_eq!(entities["policyMappings"][0]["users"], json!(expected));
                 assert_eq!(entities["userMappings"][0]["policies"], json!(["readonly"]));

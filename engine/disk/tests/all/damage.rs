@@ -90,8 +90,8 @@ pub(crate) async fn fill(
     Some(())
 }
 
-/// Checks that every result is right or an error. Returns how many chunks can be read.
-pub(crate) async fn check(disk: &Disk, model: &Shared) -> usize {
+/// How many blocks can be read. None may have wrong bytes.
+pub(crate) async fn readable_blocks(disk: &Disk, model: &Shared) -> usize {
     let chunks = model.borrow().chunks.clone();
     let mut good = 0;
     for (id, content) in &chunks {
@@ -113,6 +113,12 @@ pub(crate) async fn check(disk: &Disk, model: &Shared) -> usize {
             }
         }
     }
+    good
+}
+
+/// Checks that every result of a disk that was just opened is right or an error. Returns how many blocks can be read.
+pub(crate) async fn check(disk: &Disk, model: &Shared) -> usize {
+    let good = readable_blocks(disk, model).await;
     let (logs, attempted) = {
         let model = model.borrow();
         (model.logs.clone(), model.attempted.clone())

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step is a failed test")]
 
-use crate::damage::{Shared, check, fill};
+use crate::damage::{Shared, check, fill, readable_blocks};
 use crate::inspection::set_file;
 use crate::rig::{self, PATH, open, system};
 use buckets_disk::{Condition, Disk, FormatMode};
@@ -20,7 +20,7 @@ fn closed(disks: u8) -> (Simulation, SimNode, Shared, usize) {
         let disk = open(&env).await;
         disk.write_topology(&rig::topology(disks, 10, 1)).await.unwrap();
         fill(&env, &disk, &model, &mut rng, 12).await.unwrap();
-        let blocks = check(&disk, &model).await;
+        let blocks = readable_blocks(&disk, &model).await;
         disk.close().await.unwrap();
         blocks
     });

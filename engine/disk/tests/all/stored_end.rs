@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step is a failed test")]
 
-use crate::damage::{Shared, check, fill};
+use crate::damage::{Shared, check, fill, readable_blocks};
 use crate::inspection::set_file;
 use crate::rig::{self, PATH, REST, entry, open, system};
 use buckets_disk::{Condition, Disk, DiskOptions};
@@ -36,7 +36,7 @@ fn killed(
         disk.write_topology(&rig::topology(1, level, 1)).await.unwrap();
         fill(&env, &disk, &model, &mut rng, 8 + 25 * (seed % 3)).await.unwrap();
         env.sleep(pause).await;
-        check(&disk, &model).await
+        readable_blocks(&disk, &model).await
     });
     node.crash();
     (simulation, node, model, blocks)
@@ -89,7 +89,7 @@ fn a_disk_that_was_killed_at_rest_needs_no_part_of_its_log() {
             assert_eq!(check(&disk, &model).await, blocks);
             fill(&env, &disk, &model, &mut rng, 5).await.unwrap();
             env.sleep(Duration::from_secs(2)).await;
-            check(&disk, &model).await
+            readable_blocks(&disk, &model).await
         });
         node.crash();
         sim_disk.make_readable();

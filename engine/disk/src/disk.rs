@@ -219,7 +219,7 @@ impl Disk {
     }
 
     /// Why the chunk table cannot be compacted, if the disk has failed to read it for so long. While that lasts, the disk must not get more
-    /// chunks. Other damage can be repaired: see [`Chunks::drop_damaged_rows`].
+    /// chunks, if others can take them. Other damage can be repaired: see [`Chunks::drop_damaged_rows`].
     pub fn chunk_table_failure(&self, unreadable_for: Duration) -> Option<IndexError> {
         self.core.chunks.inner.table.compaction_damage(unreadable_for).filter(IndexError::is_unreadable)
     }

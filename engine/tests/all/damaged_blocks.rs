@@ -224,7 +224,8 @@ fn a_bad_block_of_documents_fails_only_these() {
         store.create_bucket(BUCKET, "").await.unwrap();
         put(store, "key", content(0), WriteCondition::Always).await.unwrap();
         let bucket = store.bucket(BUCKET).await.unwrap();
-        store.set_document(&bucket, BucketDocument::Website, Some("-".repeat(9000).into())).await.unwrap();
+        // This fills the block between the bucket and its policy.
+        store.set_document(&bucket, BucketDocument::Tagging, Some("-".repeat(40_000).into())).await.unwrap();
         store.set_document(&bucket, BucketDocument::Policy, Some(policy.clone().into())).await.unwrap();
     });
     let (file, page) = find(&node, ROOT, policy.as_bytes());

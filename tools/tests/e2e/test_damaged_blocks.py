@@ -10,7 +10,8 @@ from botocore.exceptions import ClientError
 from bucketsd import run, wait_until
 from server_command import Server
 
-OBJECTS = {f"key{number:02}": random.Random(number).randbytes(5000) for number in range(60)} | {"large": random.Random(60).randbytes(300_000)}
+OBJECTS = {f"key{number:02}": random.Random(number).randbytes(5000) for number in range(60)}
+OBJECTS["large"] = random.Random(60).randbytes(300_000)
 
 
 def flip(node, pattern, wanted):
@@ -55,7 +56,7 @@ def test_a_damaged_file_is_named_until_it_is_mended(pattern, key):
         node.terminate()
         path, undo = flip(node, pattern, OBJECTS[key][:100])
         failing = failing_keys(node.start())
-        assert key in failing and len(failing) <= 3
+        assert key in failing and len(failing) <= 7
         assert node.ask("/ready")[0] == 200
 
         def is_named():

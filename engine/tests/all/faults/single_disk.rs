@@ -32,7 +32,7 @@ const LIVES: u32 = 4;
 
 #[test]
 fn a_single_disk_gives_errors_but_no_wrong_answer_and_loses_nothing() {
-    sweep(0..8, |seed| {
+    sweep(0..32, |seed| {
         let layout =
             Layout { cores: 1 + seed as usize % 2, coding: Coding::SINGLE, partitions: 1 + seed as u16 % 3 };
         let (simulation, node) = model::new_node(seed, layout);

@@ -107,8 +107,13 @@ def test_the_operator_gives_up_the_end_of_a_space_file_and_keeps_the_rest():
 @pytest.mark.parametrize("harm", ["missing", "overwritten"])
 def test_a_stopped_folder_needs_neither_its_log_nor_the_first_copy_of_its_small_files(harm):
     with Server("data") as node:
-        fill(node, node.terminate)
         folder = node.folders[0]
+
+        def end():
+            wait_until((system(folder) / "master.keys.copy").exists)
+            node.terminate()
+
+        fill(node, end)
         small = [system(folder) / name for name in ("format.json", "topology.json", "superblock", "master.keys")]
         saved = [file.read_bytes() for file in small]
         tables = list(system(folder).glob("groups/00000000.0/*.tbl"))
@@ -119,7 +124,7 @@ def test_a_stopped_folder_needs_neither_its_log_nor_the_first_copy_of_its_small_
         assert checked["faults"] == [] and str(tables[0]) in " ".join(checked["harmlessFaults"])
         check_all(node.start())
         node.client().put_object(Bucket="kept", Key="later", Body=b"later")
-        node.terminate()
+        end()
         assert [file.read_bytes() for file in small] == saved
         assert all(file.with_name(f"{file.name}.copy").read_bytes() == file.read_bytes() for file in small)
         assert json.loads(run("bucketsctl", "disk", "check", folder, "--json", check=True).stdout)["harmlessFaults"] == []

@@ -77,6 +77,7 @@ def test_a_stored_master_key_stays_usable_until_it_is_removed():
         node.start().store_encrypted()
         assert restart(node, MINIO_KMS_SECRET_KEY=KEY).has_encrypted()
         assert restart(node).has_encrypted()
+        wait_until((node.disks[0] / ".buckets.sys/master.keys.copy").exists)
         (stored := node.disks[0] / ".buckets.sys/master.keys").unlink()
         assert restart(node, MINIO_KMS_SECRET_KEY=KEY).has_encrypted()
         assert not stored.exists() and "master.keys.copy is not used" in node.log()

@@ -136,7 +136,9 @@ fn a_log_that_has_lost_its_end_is_damaged_until_it_is_put_back() {
         let read = || log_files(&node).into_iter().map(|file| (node.peek_file(&file).unwrap(), file));
         let earlier: Vec<_> = read().collect();
         node.run(0, async |env| {
-            let replica = open(&env).await.replica(GroupId(7)).await.unwrap();
+            let disk = open(&env).await;
+            disk.write_topology(&rig::topology(1, 10, 1)).await.unwrap();
+            let replica = disk.replica(GroupId(7)).await.unwrap();
             replica.append(&[entry(1, 1, 100)], None, None).unwrap();
             replica.all_durable().await.unwrap();
             env.sleep(Duration::from_millis(300)).await;
@@ -148,7 +150,7 @@ fn a_log_that_has_lost_its_end_is_damaged_until_it_is_put_back() {
                 for (content, file) in files {
                     set_file(&env, &file, Some(&content)).await;
                 }
-                assert_eq!(matches!(condition(&env).await, Condition::Damaged(_)), is_damaged);
+                assert_eq!(matches!(condition(&env).await, Condition::Damaged(_)), is_damaged, "{seed} {has_rested}");
             }
         });
     }

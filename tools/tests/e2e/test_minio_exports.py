@@ -420,6 +420,23 @@ def test_a_removed_secret_of_a_user_stays_removed(node, ours):
     assert ours.rights("anna") == set()
 
 
+def test_an_expired_key_that_makes_room_does_not_come_back_without_its_end(ours):
+    def import_keys(keys, code=0):
+        return ours.import_files("iam", {"users.json": {"anna": {"secretKey": SECRET}}, "svcaccts.json": keys}, code)
+
+    def present():
+        return {key["AccessKeyId"] for key in ours.iam.list_access_keys(UserName="anna")["AccessKeyMetadata"]}
+
+    lasting = {"parent": "anna", "secretKey": SECRET}
+    import_keys({f"key-{number}": lasting for number in range(98)} | {"old": lasting | {"expiration": "2020-01-01T00:00:00Z"}})
+    before = present()
+    assert len(before) == 100
+    assert "remove the expired access key old and create it again" in import_keys({"new": lasting, "old": lasting}, code=1)
+    assert present() == before
+    import_keys({"new": lasting})
+    assert present() == before - {"old"} | {"new"}
+
+
 def test_an_older_archive_weakens_no_bucket(node, ours):
     def lock(mode, period):
         rule = f"<Rule><DefaultRetention><Mode>{mode}</Mode>{period}</DefaultRetention></Rule>" if mode else ""

@@ -16,7 +16,10 @@ fn fail_for_minutes(coding: Coding, failing: u8, folder: &str) -> (DiskState, St
     cluster.run(0, async |store| {
         store.create_bucket(BUCKET, "").await.unwrap();
         put(&store, "key", content, WriteCondition::Always).await.unwrap();
-        stop(&store, &cluster).await;
+        // After a clean stop, the log is not needed.
+        if folder != "/wal/" {
+            stop(&store, &cluster).await;
+        }
     });
     node.crash();
     for disk in (0..failing).map(path) {

@@ -227,7 +227,8 @@ impl Replica {
     }
 
     /// Makes this replica need no record before `until_lsn`. Logs the unflushed entries before it again if they have at most
-    /// `relog_bytes_max`, else starts a flush of the index first.
+    /// `relog_bytes_max`, else starts a flush of the index first. With `None` nothing is logged: the log waits for space, and a replica that has
+    /// not started yet would wait for that record, and so would its reads.
     pub(crate) fn release_log(self: &Rc<Self>, env: &Env, relog_bytes_max: Option<usize>, until_lsn: u64) {
         if self.is_flushing.get() {
             return;
@@ -239,7 +240,7 @@ impl Replica {
             return self.relog(until_lsn);
         }
         add(&self.counters.wal_forced_flushes, 1);
-        self.start_flush(env, until_lsn);
+        self.start_flush(env, if relog_bytes_max.is_some() { until_lsn } else { 0 });
     }
 
     /// Starts a flush of the index, unless one is under way. Afterwards the unflushed entries before `until_lsn` are logged again.

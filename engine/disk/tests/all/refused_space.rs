@@ -2,10 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step is a failed test")]
 
-use crate::rig::{Content, PATH, chunk, formatted, formatted_with, holds, open, options, path, write};
+use crate::rig::{Content, PATH, chunk, entry, formatted, formatted_with, holds, open, options, path, write};
 use buckets_disk::{ChunkWriteError, Disk, DiskOptions};
-use buckets_env::Env;
 use buckets_env::sim::Simulation;
+use buckets_env::{DiskFaults, Env};
+use buckets_ring::id::GroupId;
 use std::time::Duration;
 
 const BYTES: u32 = 40 << 10;
@@ -111,5 +112,31 @@ fn a_disk_with_little_data_keeps_space_for_deletes() {
             let deleted = env.timeout(Duration::from_secs(20), disk.chunks().delete(chunk(object, 0))).await;
             assert_eq!(deleted, Some(Ok(true)), "{object}");
         }
+    });
+}
+
+/// Replicas start one after the other, each when its records are durable. The first one makes the log wait.
+#[test]
+fn a_log_that_waits_for_space_gets_no_record_of_a_replica_that_has_not_started() {
+    let (_simulation, node) = formatted(5);
+    let sim_disk = node.disk(PATH);
+    sim_disk.copy_on_write();
+    let groups = [1, 2].map(GroupId);
+    node.run(0, |env| async move {
+        let disk = open(&env).await;
+        for group in groups {
+            let replica = disk.replica(group).await.unwrap();
+            disk.wal().durable(replica.append(&[entry(1, 1, 100)], None, None).unwrap()).await.unwrap();
+        }
+    });
+    node.crash();
+    sim_disk.faults(DiskFaults { full: true, ..DiskFaults::default() });
+    node.run(0, |env| async move {
+        let disk = open(&env).await;
+        let [first, second] = groups.map(|group| disk.existing_replica(group).unwrap());
+        first.append(&[entry(2, 2, 100)], None, None).unwrap();
+        env.sleep(Duration::from_secs(5)).await;
+        assert!(disk.wal().lacks_space() && !first.is_all_durable());
+        assert!(second.is_all_durable());
     });
 }

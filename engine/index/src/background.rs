@@ -136,6 +136,7 @@ impl Index {
                     failed_reads += 1;
                     self.wait_for_reads(&error, failed_reads).await;
                 }
+                Err(IndexError::Closed) => break,
                 Err(error) => self.poison(error),
             }
             self.start_compaction();
@@ -298,6 +299,7 @@ impl Index {
                     }
                     return;
                 }
+                Err(IndexError::Closed) => return,
                 Err(error) => self.poison(error),
             }
         }
@@ -475,6 +477,7 @@ impl Index {
         let written = self.edit_root(unchanged).await;
         if let Err(error) = &written
             && !error.is_full_disk()
+            && !matches!(error, IndexError::Closed)
         {
             self.poison(error.clone());
         }

@@ -575,3 +575,24 @@ fn the_first_row_of_a_queue_costs_the_same_after_any_number_of_deleted_ones() {
         });
     }
 }
+
+/// That happens when a node starts on a full disk, and takes the index to another core.
+#[test]
+fn an_index_that_is_detached_while_its_root_waits_for_space_has_not_failed() {
+    let simulation = Simulation::new(1);
+    let node = simulation.node("a");
+    let disk = node.disk("/disk");
+    let options = || crate::world::small(1 << 20);
+    node.run(0, |env| async move { open(&env, &options()).await.unwrap().close().await });
+    let copy = node.files("/disk").into_iter().find(|file| file.ends_with("root-b")).unwrap();
+    assert!(disk.flip_byte(copy, 50, 1));
+    disk.copy_on_write();
+    disk.leave_free(0);
+    node.run(0, |env| async move {
+        let index = open(&env, &options()).await.unwrap();
+        env.sleep(std::time::Duration::from_secs(5)).await;
+        assert!(index.lacks_space());
+        index.clone().detach().await;
+        assert!(index.failure().is_none(), "{:?}", index.failure());
+    });
+}

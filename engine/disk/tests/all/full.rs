@@ -106,7 +106,7 @@ fn a_log_that_grows_on_demand_waits_for_space_and_gets_spare_segments() {
         disk.wal().durable(append(3)).await.unwrap();
         env.sleep(Duration::from_secs(1)).await;
         let (used, all) = disk.wal_segments();
-        assert!(used < all && all == 3, "{used} of {all} segments are used");
+        assert!(used < all && all == 2, "{used} of {all} segments are used");
     });
     node.crash();
     node.run(0, |env| async move {

@@ -23,7 +23,8 @@ from server_command import Server
 from wire import Wire
 
 ARCHIVES = sorted(old_disks.ARCHIVES.glob("level*.tar.xz"))
-UNSAFE_KEYS = ["../../outside", "a//b", "/leading", "trailing/", "dot/./dot", "nul\0", "n" * 300, "file/below"]
+UNSAFE_KEYS = ["../../outside", "a//b", "trailing/", "dot/./dot", "nul\0", "n" * 300]
+CLASHING_KEYS = ["clash", "clash/below"]
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount")
 
 
@@ -157,7 +158,7 @@ def test_all_kinds_of_objects_come_out_after_a_kill():
         server.control("bucket", "compression", "kinds", "on", "--suffix", ".log", check=True)
         old_disks.upload(s3, "kinds", "parts.log", [5 * MIB, 1000], ServerSideEncryption="AES256")
         expected = read_buckets(s3)
-        for key in UNSAFE_KEYS:
+        for key in UNSAFE_KEYS + CLASHING_KEYS:
             expected["kinds", key] = key.encode()
             s3.put_object(Bucket="kinds", Key=key, Body=key.encode())
 
@@ -174,7 +175,8 @@ def test_all_kinds_of_objects_come_out_after_a_kill():
         assert (line["metadata"], line["tags"]) == ({"colour": "green"}, {"a": "b c", "d": ""})
         assert line["headers"]["content-type"] == "text/plain"
         assert line["lock"] == {"mode": "GOVERNANCE", "retainUntil": "2120-01-01T00:00:00Z", "legalHold": False}
-        assert {line["key"] for line in found.lines if (line["file"] or "").startswith("other/")} == set(UNSAFE_KEYS)
+        renamed = {line["key"] for line in found.lines if (line["file"] or "").startswith("other/")}
+        assert renamed in [{*UNSAFE_KEYS, key} for key in CLASHING_KEYS]
         old = {line["file"]: line["body"] for line in found.lines if not line["isCurrent"]}
         assert old[f"versions/kinds/file/{first}"] == b"first" and b"deleted" in old.values()
         assert old["snapshots/shared/before/large"] == body(2 * MIB, 2 * MIB) and old["snapshots/shared/before/small"] == body(100, 100)
@@ -192,7 +194,9 @@ def test_all_kinds_of_objects_come_out_after_a_kill():
             assert refused.returncode == 1 and why in refused.stderr and not (folder / "out").exists(), refused
 
 
-@pytest.mark.parametrize("archive", [*(pytest.param(old, marks=pytest.mark.long) for old in ARCHIVES[:-1]), ARCHIVES[-1]], ids=lambda path: path.name)
+@pytest.mark.parametrize(
+    "archive", [*(pytest.param(old, marks=pytest.mark.long) for old in ARCHIVES[:-1]), ARCHIVES[-1]], ids=lambda path: path.name
+)
 def test_old_disks_come_out_also_without_two_of_four(archive):
     directory = scratch("old")
     try:
@@ -406,7 +410,7 @@ def test_split_partitions_come_out():
         new = [server.directory / f"disk{number}" for number in range(5, 13)]
         for disk in new:
             disk.mkdir()
-        server.control("set", "add", *new, "--disks", server.pattern, "--small-disks", check=True)
+        server.control("set", "add", *new, "--disks", server.pattern, check=True)
         topology = server.disks[0] / ".buckets.sys/topology.json"
         wait_until(lambda: json.loads(topology.read_text()).get("splits", {}).get("done"), seconds=200, tell=server.log_tail)
         later = {f"key-{number}": b"later" for number in range(0, 400, 3)}

@@ -391,7 +391,7 @@ def test_no_bad_sector_of_the_metadata_costs_more_than_two_percent(is_killed):
         for file in [*folder.rglob("*.tbl"), *folder.rglob("*.wal")]:
             content, written = file.read_bytes(), written_blocks(file)
             is_batch = [content.startswith(b"BKTWAL", at) for at in written]
-            long_batches = [at for at, *starts in zip(written, is_batch, is_batch[1:], is_batch[2:]) if starts == [False] * 3]
+            long_batches = [at for at, *starts in zip(written, is_batch, is_batch[1:], is_batch[2:], strict=False) if not any(starts)]
             for offsets in (written, long_batches if file.suffix == ".wal" else written[:1]):
                 places += [(file, at) for at in seeded.sample(offsets, min(2, len(offsets)))]
         for file, at in places:

@@ -56,7 +56,8 @@ impl InspectedDisk {
         &self.condition
     }
 
-    /// One sentence for each damaged file that costs nothing, without a full stop. The disk mends or drops it after it was opened for writing.
+    /// One sentence for each damaged file that costs nothing, without a full stop. The disk mends or drops it after it was opened for
+    /// writing.
     pub fn harmless_faults(&self) -> &[String] {
         &self.harmless_faults
     }
@@ -395,7 +396,8 @@ impl LockedDisk {
         DamagedFile { path, what, loss }
     }
 
-    /// See [`crate::chunk::recover::ChunkBase::skips_unreadable`]. Without parity, no other disk serves the chunks while this one stays closed.
+    /// See [`crate::chunk::recover::ChunkBase::skips_unreadable`]. Without parity, no other disk serves the chunks while this one stays
+    /// closed.
     pub(crate) fn skips_unreadable_rows(&self) -> bool {
         self.options.gives_up_unreadable || self.identity.format.coding.m() == 0
     }

@@ -6,7 +6,8 @@ use crate::core::DiskCore;
 use crate::limits::FLUSHES_AT_ONCE;
 use buckets_env::Instant;
 
-/// A disk is at rest when its log has got no record for so many intervals of the housekeeping. A shorter time would write many small tables.
+/// A disk is at rest when its log has got no record for so many intervals of the housekeeping. A shorter time would write many small
+/// tables.
 const REST_PERIOD: u32 = 120;
 /// The mark of the log is moved at most every so many intervals.
 const MARK_PERIOD: u32 = 2;

@@ -1,7 +1,7 @@
 //! Second copies of the tables of a small index, in a directory beside it.
 //!
-//! What must hold: a copy takes the place of a table only if all its blocks verify as those of the table that the root names. Tables never change,
-//! so such a copy cannot be outdated.
+//! What must hold: a copy takes the place of a table only if all its blocks verify as those of the table that the root names. Tables never
+//! change, so such a copy cannot be outdated.
 
 use crate::block::{Block, BlockKind, claimed_pages, claims_kind};
 use crate::checksum::FileSeed;
@@ -20,7 +20,8 @@ pub fn table_copies_dir(dir: &Path) -> PathBuf {
     path.into()
 }
 
-/// Copies the tables of the index in `dir` that have no copy yet, and removes all other copies. The index may be open. Each table is read into memory.
+/// Copies the tables of the index in `dir` that have no copy yet, and removes all other copies. The index may be open. Each table is read
+/// into memory.
 pub async fn copy_tables(env: &Env, dir: &Path, identity: [u8; 16]) -> io::Result<()> {
     let RootCopies { root, is_new, .. } =
         RootCopies::read(env, dir, &identity, &[]).await.map_err(io::Error::other)?;

@@ -5,8 +5,8 @@
 //! - Bytes that do not verify are *damage* if a valid batch follows them, or if they cannot be read and the next batch may be there. Otherwise
 //!   they are the *torn tail* of a crash: at most one batch is in flight, and it was not acknowledged.
 //! - A file that ends where the next batch would be was cut short: the log always leaves a page after its last batch.
-//! - A log that has less than its [stored end](super::stored_end) is damaged. The stored checkpoint is returned if the log has lost it, and no
-//!   record is lost after a final mark.
+//! - A log that has less than its [stored end](super::stored_end) is damaged. The stored checkpoint is returned if the log has lost it, and
+//!   no record is lost after a final mark.
 //! - Nothing is written before [`LogEnd::prepare`].
 //! - A lost part is returned as the range of missing record numbers, before the records that follow it.
 

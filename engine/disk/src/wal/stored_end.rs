@@ -2,8 +2,9 @@
 //!
 //! What must hold:
 //! - Only what is durable in the log is stored here. So a log that has less is damaged, not torn.
-//! - A *final* mark says that no record follows. It is withdrawn while the next batch of records is written, and the batch after that one waits
-//!   for this. So no acknowledgement waits for a second flush, and a final mark can be wrong only about the last batch before a crash.
+//! - A *final* mark says that no record follows. It is withdrawn while the next batch of records is written, and the batch after that one
+//!   waits for this. So no acknowledgement waits for a second flush, and a final mark can be wrong only about the last batch before a
+//!   crash.
 //! - Any checkpoint and any other mark stay true for ever. So one that is missing or outdated only makes less known.
 //! - Lack of space is no error: the files stay as they are.
 //!
@@ -233,8 +234,8 @@ impl StoredEnd {
         }
     }
 
-    /// Stores the checkpoint at the end of the log, if there is one, and then a final mark. [`StoredEnd::is_complete`] says whether that has
-    /// succeeded.
+    /// Stores the checkpoint at the end of the log, if there is one, and then a final mark. [`StoredEnd::is_complete`] says whether that
+    /// has succeeded.
     pub(crate) async fn store(&self) {
         let _one_at_a_time = self.checkpoint_lock.lock().await;
         if self.is_complete() || !self.has_checkpoint_at_end() {

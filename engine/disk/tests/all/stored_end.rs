@@ -150,7 +150,11 @@ fn a_log_that_has_lost_its_end_is_damaged_until_it_is_put_back() {
                 for (content, file) in files {
                     set_file(&env, &file, Some(&content)).await;
                 }
-                assert_eq!(matches!(condition(&env).await, Condition::Damaged(_)), is_damaged, "{seed} {has_rested}");
+                assert_eq!(
+                    matches!(condition(&env).await, Condition::Damaged(_)),
+                    is_damaged,
+                    "{seed} {has_rested}"
+                );
             }
         });
     }

@@ -74,8 +74,8 @@ pub(crate) fn master_key_on_disks(assembly: &Assembly) -> Option<PathBuf> {
     find(&disks, MASTER_KEYS_FILE)
 }
 
-/// Puts the second copy of the master key in place if no disk has an intact file. That needs no space. With `has_other_keys`, a missing file stays
-/// missing: that is how an operator retires its key.
+/// Puts the second copy of the master key in place if no disk has an intact file. That needs no space. With `has_other_keys`, a missing
+/// file stays missing: that is how an operator retires its key.
 pub(crate) fn restore_master_key(disks: &[Endpoint], has_other_keys: bool) {
     let copies = read_all(disks, MASTER_KEYS_COPY);
     let Some(copy) = best(&copies) else { return };

@@ -28,7 +28,9 @@ const OUTDATED_MAX: usize = 2;
 pub(crate) fn record_usage(core: &Rc<Core>) {
     let interval_ms = (core.options.day_ms / SAMPLES_PER_DAY).max(INTERVAL_MS_MIN);
     let [pause, retry] = [60, 6].map(|part| Duration::from_millis(interval_ms / part));
-    let (mut recorded, mut last) = (None, None);
+    // The only node begins with the next hour, so that its disks can rest a minute after its start.
+    let mut recorded = (!core.map.has_others()).then(|| core.wall_unix_ms() / interval_ms * interval_ms);
+    let mut last = None;
     core.start_worker("usage history", Next::After(pause), async move |core| {
         let unix_ms = core.wall_unix_ms() / interval_ms * interval_ms;
         if core.host.leader_term(GroupId::ROOT).is_some() && recorded != Some(unix_ms) {

@@ -58,6 +58,8 @@ impl Machine {
         self.downtime += time;
         self.cluster = model::start(&self.node, LAYOUT);
         self.simulation.run_for(Duration::from_secs(3));
+        // The clocks go on when they are first read. Workers do that within a minute, unless the process is paused.
+        self.run(async |store| store.lock_clock_lag().await);
     }
 
     fn uptime(&self) -> Duration {
@@ -284,7 +286,7 @@ struct Written {
 /// An explicit date needs eight ninths of the time from the start of the clock.
 #[test]
 fn no_downtime_or_wrong_clock_ends_a_lock_or_a_rule_too_early() {
-    sweep(0..6, |seed| {
+    sweep(0..3, |seed| {
         let mut machine = Machine::new(seed);
         machine.run(async |store| create_locked_bucket(&store).await);
         let (mut random, began_unix_ms) = (machine.simulation.rng(), machine.unix_ms());

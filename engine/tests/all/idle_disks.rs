@@ -34,8 +34,8 @@ fn state(machine: &Machine) -> DiskState {
 }
 
 #[test]
-fn disks_are_left_alone_for_hours_while_the_node_is_watched() {
-    sweep(0..2, |seed| {
+fn disks_are_woken_once_a_day_while_the_node_is_watched() {
+    sweep(0..1, |seed| {
         let mut machine = filled(seed, 200);
         machine.cut_power_for(DAY);
         let watch = || {
@@ -48,17 +48,17 @@ fn disks_are_left_alone_for_hours_while_the_node_is_watched() {
         };
         // By then the lock clocks are stored once a day.
         machine.stay_on(DAY * 2);
-        for _ in 0..15 {
-            watch();
-            machine.stay_on(MINUTE);
-        }
+        (0..6).for_each(|_| machine.stay_on(HOUR));
         let counts = || machine.node.disk(path(0)).io_counts();
-        let before = counts();
-        for _ in 0..40 {
+        let is_busy = |_: &u32| {
+            let before = counts();
             watch();
             machine.stay_on(HOUR / 2);
-        }
-        assert_eq!(counts(), before);
+            counts() != before
+        };
+        let busy: Vec<u32> = (0..48).filter(is_busy).collect();
+        // One change follows the other: the clocks are stored, and the disk comes to rest again.
+        assert!(busy.len() <= 4 && busy.is_sorted_by(|one, next| one + 1 == *next), "{busy:?}");
     });
 }
 

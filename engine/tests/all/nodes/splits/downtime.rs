@@ -2,16 +2,21 @@
 
 use super::{OBJECTS, content, one_node, split};
 use crate::downtime::{DAY, HOUR, create_locked_bucket, removes};
+use crate::model::nodes::Nodes;
 use crate::model::{BUCKET, put_into};
-use crate::nodes::run_fixed;
+use crate::nodes::run_nodes;
 use buckets_engine::api::WriteCondition;
+use buckets_env::sim::{SimOptions, Simulation};
 use buckets_ring::plan::Change;
 use std::time::Duration;
 
 #[test]
 fn durations_are_freed_of_earlier_downtime_in_both_halves_and_only_from_level_10_on() {
     for level in [9, 10] {
-        run_fixed(0, one_node(), async |_, nodes, env| {
+        let simulation =
+            Simulation::with_options(0, SimOptions { run_until_max: DAY * 30, ..SimOptions::default() });
+        let nodes = Nodes::format_fixed(&simulation, one_node(), 0);
+        run_nodes(simulation, nodes, async |_, nodes, env| {
             let store = nodes.store(&env, 0, 0).await;
             store.change_topology(Change::RaiseLevel { level }).await.unwrap();
             create_locked_bucket(&store).await;
@@ -25,6 +30,8 @@ fn durations_are_freed_of_earlier_downtime_in_both_halves_and_only_from_level_10
                 written.push((key, version.unwrap()));
             }
             split(&store).await;
+            // This starts the clocks of the halves before the pause.
+            assert!(store.lock_clock_lag().await > DAY * 19);
             nodes.nodes[0].pause(DAY * 2 + HOUR);
             env.sleep(DAY * 2 + HOUR + Duration::from_secs(10)).await;
             for (key, version) in written {

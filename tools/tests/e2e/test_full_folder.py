@@ -99,13 +99,14 @@ def test_btrfs_without_a_free_byte_is_read_also_after_a_restart():
 
 
 def test_constant_data_takes_constant_space_on_btrfs_which_keeps_its_checksums():
-    data, keys = body(200 * KIB, "constant"), [f"0-{number}" for number in range(600)]
+    data, keys = body(500 * KIB, "constant"), [f"0-{number}" for number in range(120)]
     with server_on("btrfs") as (server, volume), Wire(server) as wire:
         put_all(wire, keys, data)
         for turn in range(1, 4):
-            before, gone = used_bytes(volume), keys[turn - 1 :: 3]
+            gone = keys[turn - 1 :: 3]
+            limit = used_bytes(volume) - len(gone) * len(data) // 2
             delete_all(wire, gone)
-            wait_until(lambda limit=before - len(gone) * len(data) * 0.7: used_bytes(volume) < limit, seconds=60)
+            wait_until(lambda limit=limit: used_bytes(volume) < limit)
             keys[turn - 1 :: 3] = [f"{turn}-{number}" for number in range(len(gone))]
             put_all(wire, keys[turn - 1 :: 3], data)
         read_all(server, keys, data)

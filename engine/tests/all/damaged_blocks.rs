@@ -219,17 +219,17 @@ fn a_partition_that_cannot_compact_refuses_writes_and_says_why() {
 #[test]
 fn a_bad_block_of_documents_fails_only_these() {
     let (_simulation, node) = model::new_node(1, LAYOUT);
-    let policy = "a policy ".repeat(1000);
+    let policy = "a policy ".repeat(10);
     run(&node, async |store| {
         store.create_bucket(BUCKET, "").await.unwrap();
         put(store, "key", content(0), WriteCondition::Always).await.unwrap();
         let bucket = store.bucket(BUCKET).await.unwrap();
-        // This fills the block between the bucket and its policy.
-        store.set_document(&bucket, BucketDocument::Tagging, Some("-".repeat(40_000).into())).await.unwrap();
         store.set_document(&bucket, BucketDocument::Policy, Some(policy.clone().into())).await.unwrap();
+        // In the same table, this fills the block after the buckets, which a start reads to find their end.
+        store.set_document(&bucket, BucketDocument::Tagging, Some("-".repeat(40_000).into())).await.unwrap();
     });
     let (file, page) = find(&node, ROOT, policy.as_bytes());
-    damage_root(&node, &file, page + 1);
+    damage_root(&node, &file, page);
     run(&node, async |store| {
         assert!(matches!(
             store.document(BUCKET, BucketDocument::Policy).await,

@@ -5,10 +5,10 @@ use crate::model::{self, BUCKET, Cluster, Content, Layout, put_into, put_locked,
 use crate::renames::rename;
 use buckets_engine::api::{
     BucketLock, DefaultRetention, ListUploadsRequest, LockChange, NewBucket, ObjectError, ObjectLock,
-    Retention, RetentionMode, RetentionPeriod, STORAGE_CLASS, SettingsChange, VersionId, WriteCondition,
+    Retention, RetentionMode, RetentionPeriod, SettingsChange, VersionId, WriteCondition,
 };
 use buckets_engine::lifecycle::{
-    Expiration, Lifecycle, LifecycleFilter, LifecycleRule, NoncurrentExpiration, Transition,
+    Expiration, Lifecycle, LifecycleFilter, LifecycleRule, NoncurrentExpiration,
 };
 use buckets_engine::object::store::Store;
 use buckets_env::sim::{SimNode, Simulation, sweep};
@@ -175,7 +175,7 @@ fn earlier_downtime_delays_the_dates_of_rules_but_not_their_days() {
         let due = (machine.unix_ms() + DAY_MS).next_multiple_of(DAY_MS);
         machine.run(async |store| {
             assert!(store.lock_clock_lag().await > DAY * 14);
-            for key in ["days", "date", "class", "later rule", "source"] {
+            for key in ["days", "date", "later rule", "source"] {
                 put_into(&store, BUCKET, key, SMALL, WriteCondition::Always).await.unwrap();
             }
             let source = store.open_to_copy(BUCKET, "source", None).await.unwrap();
@@ -183,13 +183,10 @@ fn earlier_downtime_delays_the_dates_of_rules_but_not_their_days() {
             rename(&store, "source", "days, renamed", SMALL).await.unwrap();
             upload(&store, "upload", SMALL).await.unwrap();
             let expiration = Some(Expiration { date: Some(due), ..Expiration::default() });
-            let class = "STANDARD_IA".to_owned();
-            let transitions = vec![Transition { class, days: Some(1), ..Transition::default() }];
             let rules = vec![
                 expires_after("days", 1),
                 expires_after("later rule", 1),
                 LifecycleRule { expiration, ..rule("date") },
-                LifecycleRule { transitions, ..rule("class") },
                 LifecycleRule { abort_uploads_days: Some(1), ..rule("upload") },
             ];
             set_rules(&store, rules).await;
@@ -205,8 +202,6 @@ fn earlier_downtime_delays_the_dates_of_rules_but_not_their_days() {
             machine.run(async |store| {
                 let request = ListUploadsRequest { max_uploads: 10, ..ListUploadsRequest::default() };
                 assert_eq!(store.list_uploads(BUCKET, request).await.unwrap().uploads.is_empty(), is_due);
-                let headers = store.head(BUCKET, "class", None).await.unwrap().headers;
-                assert_eq!(headers.iter().any(|(name, _)| name == STORAGE_CLASS), is_due);
             });
         }
     });

@@ -364,6 +364,23 @@ def test_a_bad_sector_of_a_pack_costs_only_the_bodies_in_it(stopped):
     assert all(one[:40] in sector or one[-40:] in sector for one in lost)
 
 
+def test_an_old_copy_of_the_fast_device_has_nothing_whole():
+    with Server("data") as node:
+        (fast := node.directory / "ssd").mkdir()
+        node.arguments = ["--fast-device", fast]
+        node.start().store_encrypted()
+        node.terminate()
+        subprocess.run(["cp", "-a", fast, old := node.directory / "old"], check=True)
+        node.start().client(retries=3).put_object(Bucket="kept", Key="object", Body=b"new")
+        node.terminate()
+        Salvage(*node.folders).assert_whole({("kept", "object"): b"new"})
+        shutil.rmtree(fast)
+        old.rename(fast)
+        found = Salvage(*node.folders)
+        assert (found.done.returncode, found.summary["whole"]) == (4, 0), found.summary
+        assert "is an old copy" in " ".join(found.summary["faults"])
+
+
 def test_the_log_is_read_behind_a_gap():
     with Server("data") as server:
         folder = server.directory / "data"

@@ -11,6 +11,7 @@ use crate::identity;
 use crate::raft_log::LogEntry;
 use crate::replica::{group_key, index_identity};
 use crate::superblock::{SUPERBLOCK_FILE, Superblock};
+use crate::use_count;
 use crate::wal::stored_end::FoundEnd;
 use buckets_env::{ALIGNMENT, Env, OpenMode};
 use buckets_index::salvage::SalvagedIndex;
@@ -88,7 +89,13 @@ impl SalvagedDisk {
         faults.extend(stored_end.faults.iter().map(|(path, what)| format!("{} {what}", path.display())));
         faults.extend(log.fault);
         let system = identity::system_dir(path);
-        let is_old_copy = env.read_file(&system.join(identity::OLD_COPY_FILE)).await.is_ok();
+        let mut is_old_copy = env.read_file(&system.join(identity::OLD_COPY_FILE)).await.is_ok();
+        if metadata != path
+            && let Err(mismatch) = use_count::check(env, path, &metadata).await
+        {
+            is_old_copy = true;
+            faults.push(mismatch.to_string());
+        }
         let mut replicas = BTreeMap::new();
         for (group, logged) in log.replicas {
             let index = match indexes.remove(&group) {

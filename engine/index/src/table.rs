@@ -520,7 +520,7 @@ fn owned(block: &Block, range: std::ops::Range<usize>) -> Bytes {
     }
 }
 
-async fn read_pages(file: &File, place: Place) -> io::Result<Bytes> {
+pub(crate) async fn read_pages(file: &File, place: Place) -> io::Result<Bytes> {
     if place.bytes() <= IO_BYTES_MAX {
         let buffer = file.read_at(place.offset(), place.bytes()).await?;
         return Ok(Bytes::from_owner(buffer.freeze()));

@@ -3,12 +3,13 @@
 //! What must hold: a copy takes the place of a table only if all its blocks verify as those of the table that the root names. Tables never
 //! change, so such a copy cannot be outdated.
 
-use crate::block::{Block, BlockKind, claimed_pages, claims_kind};
+use crate::block::{Block, BlockKind, Place, claimed_pages, claims_kind};
 use crate::checksum::FileSeed;
 use crate::limits::PAGE_BYTES;
 use crate::root::{RootCopies, TableEntry};
+use crate::table::read_pages;
 use crate::table_name;
-use buckets_env::Env;
+use buckets_env::{Env, OpenMode};
 use bytes::Bytes;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -81,7 +82,8 @@ impl DamagedCopies {
                 continue;
             }
             let is_whole = async |dir: &Path| {
-                env.read_file(&dir.join(&name)).await.is_ok_and(|file| verifies(file.into(), identity, table))
+                let file = read_table(env, &dir.join(&name), table).await;
+                file.is_ok_and(|file| verifies(file, identity, table))
             };
             match (is_whole(dir).await, is_whole(&copies_dir).await) {
                 (false, true) => found.tables.push(name),
@@ -123,12 +125,18 @@ impl DamagedCopies {
     }
 }
 
-/// Whether a file consists of the blocks of this table.
+/// Reads a table as the index does. The page cache may still have what was copied, and would hide a bad sector.
+async fn read_table(env: &Env, path: &Path, table: &TableEntry) -> io::Result<Bytes> {
+    let (file, place) = (env.open(path, OpenMode::Existing).await?, Place { page: 0, pages: table.pages });
+    if file.size().await? != place.bytes() as u64 {
+        return Err(ErrorKind::InvalidData.into());
+    }
+    read_pages(&file, place).await
+}
+
+/// Whether these pages are the blocks of this table.
 fn verifies(file: Bytes, identity: &[u8; 16], table: &TableEntry) -> bool {
     const KINDS: [BlockKind; 4] = [BlockKind::Data, BlockKind::Index, BlockKind::Filter, BlockKind::Tail];
-    if file.len() != table.pages as usize * PAGE_BYTES {
-        return false;
-    }
     let seed = FileSeed::table(identity, table.number, table.salt);
     let mut page = 0;
     while page < table.pages {

@@ -131,6 +131,51 @@ def test_a_stopped_folder_needs_neither_its_log_nor_the_first_copy_of_its_small_
         check_all(node.start())
 
 
+def test_the_copy_of_a_table_stands_in_although_the_page_cache_hides_the_bad_sector():
+    """Injected faults affect only direct reads."""
+    with Server("data") as node:
+        node.start().store_encrypted()
+        node.terminate()
+        table = newest_table(node.folders[0], "groups/00000000.0")
+        (faults := node.directory / "faults.json").write_text(json.dumps({str(table): {"read_error_per_million": 1_000_000}}))
+        node.arguments = ["--disk-faults", faults]
+        assert f"{table} is missing or damaged" in try_to_start(node)
+
+
+def test_info_advises_a_restart_for_a_table_that_has_a_copy():
+    with Server("data") as node:
+        node.start().store_encrypted()
+        node.terminate()
+        node.start()
+        with newest_table(node.folders[0], "groups/00000000.0").open("r+b") as table:
+            table.write(b"?" * 100)
+        node.beside("scrub", "start")
+        wait_until(lambda: "takes the second copy" in node.beside("info", "--json", check=False), tell=node.log_tail)
+        node.terminate()
+        assert node.start().has_encrypted()
+
+
+def test_the_copy_of_the_master_key_follows_a_change_but_no_damage():
+    with Server("data") as node:
+        node.start().store_encrypted()
+        keys, copied = (system(node.folders[0]) / name for name in ("master.keys", "master.keys.copy"))
+        new = "ab" * 32 + "\n"
+        for text in (keys.read_text() + new, new):
+            wait_until(copied.exists)
+            node.terminate()
+            keys.write_text(text)
+            assert node.start().has_encrypted()
+            wait_until(copied.exists)
+            assert copied.read_text() == text
+        node.beside("master-key", "drop-former", "--yes")
+        node.terminate()
+        keys.write_text(f"b{new[1:]}")
+        assert "remove the wrong one" in try_to_start(node)
+        stop(node)
+        keys.unlink()
+        assert node.start().has_encrypted()
+
+
 @pytest.mark.long
 def test_a_folder_that_is_killed_at_rest_does_not_need_its_log():
     with Server("data") as node:

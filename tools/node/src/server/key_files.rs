@@ -75,7 +75,7 @@ pub(crate) fn master_key_on_disks(assembly: &Assembly) -> Option<PathBuf> {
 }
 
 /// Puts the second copy of the master key in place if no disk has an intact file. That needs no space. With `has_other_keys`, a missing
-/// file stays missing: that is how an operator retires its key.
+/// file stays missing: that is how an operator retires its key. An outdated copy is removed, so that it is written again.
 pub(crate) fn restore_master_key(disks: &[Endpoint], has_other_keys: bool) {
     let copies = read_all(disks, MASTER_KEYS_COPY);
     let Some(copy) = best(&copies) else { return };
@@ -92,10 +92,16 @@ pub(crate) fn restore_master_key(disks: &[Endpoint], has_other_keys: bool) {
             Ok(()) => tracing::warn!("{name} is damaged, and is written again"),
             Err(error) => tracing::warn!("{name} is damaged, and cannot be removed: {error}"),
         },
-        (Some(KeyFile { path, text: Some(text) }), Some(copied)) if text != copied => tracing::warn!(
-            "{name} differs from {}, which is used; remove the wrong one, and the next start restores it",
-            path.display()
-        ),
+        (Some(KeyFile { path, text: Some(text) }), Some(copied)) if text != copied => {
+            // A change of the master key adds a line, and later removes one. Damage to the only key leaves none in common.
+            let is_edited = key_lines(text).any(|key| key_lines(copied).any(|copied| copied == key));
+            if !(is_edited && fs::remove_file(&copy.path).is_ok()) {
+                tracing::warn!(
+                    "{name} differs from {}, which is used; remove the wrong one, and the next start restores it",
+                    path.display()
+                );
+            }
+        }
         (None, _) if has_other_keys => {
             tracing::warn!("{name} is not used, but has a former master key: move it to your backup, too");
         }
@@ -107,6 +113,10 @@ pub(crate) fn restore_master_key(disks: &[Endpoint], has_other_keys: bool) {
         },
         _ => {}
     }
+}
+
+fn key_lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
 fn best(copies: &[KeyFile]) -> Option<&KeyFile> {

@@ -7,6 +7,9 @@ use crate::text::escape::shell_word;
 use buckets_admin_api::{Concern, FailingWork, ServerInfo, Severity};
 use buckets_engine::report::work;
 
+/// A single disk has second copies of the tables in it, and looks at them when it is opened.
+const ROOT_GROUP_DIR: &str = "/groups/00000000.0/";
+
 /// One of the files as the subject, and how many there are.
 pub(super) fn among(failing_work: &[FailingWork]) -> Option<&FailingWork> {
     failing_work.iter().find(|failing| failing.work == work::READ_ONLY_COPY)
@@ -22,9 +25,15 @@ pub(super) fn of_files(info: &ServerInfo) -> Option<Concern> {
         1 => "; 1 more file is damaged".to_owned(),
         more => format!("; {} are damaged", count(more, "more file")),
     };
+    let from_copy = match path.contains(ROOT_GROUP_DIR) && path.ends_with(".tbl") {
+        true => {
+            "restart the node, which then takes the second copy if the file has one; if that does not help, "
+        }
+        false => "",
+    };
     let detail = format!(
-        "{path}{on_node} {error}{others}; requests that need this data fail, and nothing is given up; put the file back as it was last \
-         written and restart the node, or stop the node and get the other objects out: bucketsctl salvage {} --to DIR",
+        "{path}{on_node} {error}{others}; requests that need this data fail, and nothing is given up; {from_copy}put the file back as it \
+         was last written and restart the node, or stop the node and get the other objects out: bucketsctl salvage {} --to DIR",
         folders.join(" ")
     );
     Some(concern(Severity::Critical, "the only copy of some data is damaged", detail))

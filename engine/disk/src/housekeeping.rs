@@ -59,6 +59,7 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
         };
         let upkeep = Upkeep {
             is_short_of_space: core.short_of_space.get(),
+            log_lacks_space: core.wal.lacks_space(),
             flushes_deletions: is_due(&mut deletions_flushed, DELETIONS_PERIOD),
             reclaims_at_rest: is_due(&mut checked_for_rest, REST_PERIOD),
             ..Upkeep::default()

@@ -174,6 +174,28 @@ fn a_single_disk_that_takes_no_write_is_read_also_after_a_restart() {
     });
 }
 
+/// A hard disk is slow just then, because it punches holes and compacts.
+#[test]
+fn a_slow_flush_on_a_nearly_full_disk_refuses_no_deletion() {
+    let (_simulation, node) = model::new_node(1, SINGLE);
+    let disk = node.disk(path(0));
+    start(&node, SINGLE).run(0, async |store| {
+        fill(&store, &Cell::new(0)).await;
+        store.env().sleep(Duration::from_secs(5)).await;
+        disk.leave_free(64 << 10);
+        store.env().sleep(Duration::from_secs(2)).await;
+        let refused = put(&store, "new", content(0), WriteCondition::Always).await;
+        assert_eq!(refused.err(), Some(ObjectError::NoSpace));
+        disk.faults(DiskFaults { delay_ms: 3000, ..DiskFaults::default() });
+        let delete_after = async |millis| {
+            store.env().sleep(Duration::from_millis(millis)).await;
+            store.delete(BUCKET, "0", None, WriteCondition::Always).await.err()
+        };
+        let (_, second) = futures::join!(delete_after(0), delete_after(2500));
+        assert_ne!(second, Some(ObjectError::NoSpace));
+    });
+}
+
 #[test]
 fn a_disk_with_the_only_copies_is_not_given_up() {
     sweep(0..2, |seed| {

@@ -101,6 +101,7 @@ pub(crate) struct Report {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Upkeep {
     pub(crate) is_short_of_space: bool,
+    pub(crate) log_lacks_space: bool,
     /// See [`crate::ReplicaStore::may_soon_drop_retained`].
     pub(crate) is_much_retained: bool,
     /// So much of what it retains has to be dropped.

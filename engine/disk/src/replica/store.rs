@@ -31,6 +31,7 @@ struct Inner {
     retained_after: Cell<Option<u64>>,
     /// See [`ReplicaStore::may_soon_drop_retained`].
     is_much_retained: Cell<bool>,
+    log_lacks_space: Cell<bool>,
 }
 
 /// One replica. Clones are handles of the same one.
@@ -50,6 +51,7 @@ impl ReplicaStore {
             limits,
             retained_after: Cell::new(None),
             is_much_retained: Cell::new(false),
+            log_lacks_space: Cell::new(false),
         };
         ReplicaStore { inner: Rc::new(inner) }
     }
@@ -66,6 +68,11 @@ impl ReplicaStore {
             Port::SameCore(log) => log.change(&change),
             Port::OtherCore(mirror) => mirror.change(change, self.progress()),
         }
+    }
+
+    /// Whether the disk's log was waiting for space in the last round of the housekeeping.
+    pub fn log_lacks_space(&self) -> bool {
+        self.inner.log_lacks_space.get()
     }
 
     /// Whether the append that returned this number is durable.
@@ -298,6 +305,7 @@ impl ReplicaStore {
     pub(super) fn keep_up(&self, upkeep: Upkeep) {
         self.index().note_space(upkeep.is_short_of_space);
         self.inner.is_much_retained.set(upkeep.is_much_retained);
+        self.inner.log_lacks_space.set(upkeep.log_lacks_space);
         if upkeep.surplus_bytes > 0 {
             // It may retain less than it has reported.
             self.drop_retained(upkeep.surplus_bytes.min(self.retained_bytes()));

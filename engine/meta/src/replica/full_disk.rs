@@ -11,7 +11,7 @@ use buckets_index::Position;
 use raft::eraftpb::EntryType;
 use std::time::Duration;
 
-/// If a flush on a nearly full disk takes so long, the disk has no space left that it could free for its log.
+/// If the log waits for space so long, the disk has none left that it could free for it.
 const STUCK_AFTER: Duration = Duration::from_secs(2);
 
 impl Replica {
@@ -47,6 +47,6 @@ impl Replica {
     /// Whether this is the sole voter, and its log has been waiting for space.
     pub(crate) fn is_out_of_space(&self, now: Instant) -> bool {
         let is_stuck = self.flushes.waits_since().is_some_and(|since| now.since(since) >= STUCK_AFTER);
-        is_stuck && self.is_alone_on_full_disk()
+        is_stuck && self.store.log_lacks_space() && self.is_alone_on_full_disk()
     }
 }

@@ -27,13 +27,13 @@ impl Replica {
     /// The end of its log. `None` if entries may have been lost: no conclusion can be drawn from the rest. Also if its disk hangs: others may
     /// be enough, and a read would wait for it.
     pub(crate) fn log_position(&self, round: u64, now: Instant) -> Option<LogPosition> {
-        let can_lead = self.rows.state() == RowsState::Whole && !self.should_not_lead();
+        let is_stuck = self.flushes.waits_since().is_some_and(|since| now.since(since) >= HANGS_AFTER);
+        let can_lead = self.rows.state() == RowsState::Whole && !self.should_not_lead() && !is_stuck;
         let was_slow = now < self.leadership.slow_until;
         let has_whole_log =
             self.founding.stage() != Stage::Blank && self.has_members() && self.knows_its_era();
         // A log that waits for space does not delay reads.
-        let hangs = self.flushes.waits_since().is_some_and(|since| now.since(since) >= HANGS_AFTER)
-            && !self.index().is_short_of_space();
+        let hangs = is_stuck && !self.store.log_lacks_space();
         let has_vote = |members: &Members| members.all_voters().any(|voter| voter == self.disk);
         let is_non_voter =
             !has_vote(&self.state.members.borrow()) && !self.possible_members().iter().any(has_vote);

@@ -103,7 +103,10 @@ fn a_log_that_grows_on_demand_waits_for_space_and_gets_spare_segments() {
         sim_disk.set_capacity(space.total_bytes - space.free_bytes);
         assert_eq!(env.timeout(Duration::from_secs(1), disk.wal().durable(append(2))).await, None);
         sim_disk.set_capacity(space.total_bytes);
-        disk.wal().durable(append(3)).await.unwrap();
+        // It needs a spare segment only in the second half of the first one.
+        for index in 3..=6 {
+            disk.wal().durable(append(index)).await.unwrap();
+        }
         env.sleep(Duration::from_secs(1)).await;
         let (used, all) = disk.wal_segments();
         assert!(used < all && all == 2, "{used} of {all} segments are used");

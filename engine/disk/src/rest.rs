@@ -62,7 +62,8 @@ impl Rest {
 fn flush_indexes(core: &DiskCore) -> bool {
     let mut unflushed = core.all_replicas();
     unflushed.retain(|replica| replica.progress().applied > replica.progress().flushed);
-    for replica in unflushed.iter().take(FLUSHES_AT_ONCE) {
+    // An index with a damaged table may not compact, and takes no write once it has too many tables. It keeps needing the log instead.
+    for replica in unflushed.iter().filter(|replica| !replica.has_damaged_tables()).take(FLUSHES_AT_ONCE) {
         replica.start_flush(&core.env, 0);
     }
     let are_chunks_flushed = core.chunks.needed_lsn().is_none();

@@ -179,6 +179,21 @@ fn a_bad_block_of_a_chunk_fails_only_its_object() {
     }
 }
 
+/// A table for each of them would soon be too many, because none can be compacted.
+#[test]
+fn rare_writes_go_on_beside_a_bad_block() {
+    let (_simulation, node) = filled();
+    let (file, page) = block_of_objects(&node);
+    BadSector::new(&node, &file, page, Harm::WrongByte);
+    run(&node, async |store| {
+        assert!(!failing_objects(store).await.is_empty());
+        for _ in 0..20 {
+            assert_eq!(write_others(store, 1).await, 0);
+            sleep(store, 70).await;
+        }
+    });
+}
+
 /// Otherwise its chunks would be left behind, or a lock that it has would end.
 #[test]
 fn an_object_in_a_bad_block_is_neither_listed_nor_changed() {

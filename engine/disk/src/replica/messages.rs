@@ -93,6 +93,7 @@ pub(crate) struct Report {
     /// The size of the tables of its index.
     pub(crate) table_bytes: u64,
     pub(crate) lacks_space: bool,
+    pub(crate) has_damaged_tables: bool,
     /// Why its index cannot be flushed any more.
     pub(crate) failure: Option<IndexError>,
 }

@@ -187,6 +187,13 @@ impl Replica {
         }
     }
 
+    pub(crate) fn has_damaged_tables(&self) -> bool {
+        match self.index() {
+            IndexPlace::Here(store) => store.report().has_damaged_tables,
+            IndexPlace::Away(away) => away.report.borrow().has_damaged_tables,
+        }
+    }
+
     pub(crate) fn keep_up(&self, upkeep: Upkeep) {
         match self.index() {
             IndexPlace::Here(store) => store.keep_up(upkeep),

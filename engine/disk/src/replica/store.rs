@@ -298,6 +298,7 @@ impl ReplicaStore {
             retained_bytes: self.retained_bytes(),
             table_bytes: index.counters().table_bytes,
             lacks_space: index.lacks_space(),
+            has_damaged_tables: !index.damaged_tables().is_empty(),
             failure: index.failure(),
         }
     }

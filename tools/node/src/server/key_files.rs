@@ -83,7 +83,12 @@ pub(crate) fn restore_master_key(disks: &[Endpoint], has_other_keys: bool) {
     let (path, name) = (copy.path.with_file_name(MASTER_KEYS_FILE), copy.path.display());
     let restore = || {
         if path.exists() {
-            fs::rename(&path, path.with_file_name(MASTER_KEYS_DAMAGED))?;
+            // An earlier one may be all that is left of another key.
+            let mut aside = path.with_file_name(MASTER_KEYS_DAMAGED);
+            while aside.exists() {
+                aside.as_mut_os_string().push(".damaged");
+            }
+            fs::rename(&path, aside)?;
         }
         fs::rename(&copy.path, &path)
     };

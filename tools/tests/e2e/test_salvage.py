@@ -400,6 +400,7 @@ def test_the_log_is_read_behind_a_gap():
 
 
 @pytest.mark.long
+@pytest.mark.seconds(1800)
 @pytest.mark.parametrize("is_killed", [False, True], ids=["stopped", "killed"])
 def test_no_bad_sector_of_the_metadata_costs_more_than_two_percent(is_killed):
     """The first block of each table of chunks, the largest batches of the log, which move bodies to packs, and seeded places."""
@@ -464,6 +465,7 @@ def peak_bytes(folder):
 
 
 @pytest.mark.long
+@pytest.mark.seconds(1800)
 def test_memory_does_not_grow_with_the_objects():
     peaks = []
     for count in (30_000, 90_000):

@@ -159,14 +159,17 @@ def after_undoing(node, objects):
     return wrong
 
 
+def show(case, served, salvaged, faults):
+    salvage = "" if salvaged is None else f", salvage {salvaged:.2%}"
+    print(f"{case}: server {served:.2%}{salvage}", *[fault[:600] for fault in faults[:2]], sep="\n    ", flush=True)
+    return served, salvaged, faults
+
+
 def report(results):
-    """Prints a line for each case, and the worst share after one bad sector."""
+    """Prints the worst share after one bad sector."""
+    shares = [(max(served, salvaged or 0), str(case)) for case, (served, salvaged, _) in results.items() if case.offset is not None]
+    worst = min(shares, default=(1, "there was none"))
     assert results
-    worst = (math.inf, "")
-    for case, (served, salvaged, _) in results.items():
-        print(f"{case}: server {served:.2%}" + ("" if salvaged is None else f", salvage {salvaged:.2%}"))
-        if case.offset is not None:
-            worst = min(worst, (max(served, salvaged or 0), str(case)))
     print(f"{len(results)} cases; the worst bad sector leaves {worst[0]:.2%}: {worst[1]}")
     faults = [f"{case}: {len(faults)} faults, the first: {faults[0]}" for case, (_, _, faults) in results.items() if faults]
     assert not faults, "\n".join(faults)
@@ -182,7 +185,7 @@ def sweep(count, end, choose=lambda cases: cases):
                 copy(original.folders[0], node.folders[0])
                 with damaged(node.directory / "data/.buckets.sys" / case.name, saved / case.name, case):
                     served, salvaged, faults = examine(node, objects, case)
-                return served, salvaged, faults + after_undoing(node, objects)
+                return show(case, served, salvaged, faults + after_undoing(node, objects))
 
         cases = choose(cases_of(saved, ("missing", "empty", "cut in half"), "has a bad sector", seeded=2))
         with concurrent.futures.ThreadPoolExecutor(2) as pool:
@@ -223,5 +226,5 @@ def test_each_file_is_unreadable_or_has_an_unreadable_sector(end):
             with Server(folder) as node:
                 served, salvaged, faults = examine(node, objects, case)
                 disks.make_readable()
-                results[case] = (served, salvaged, faults + after_undoing(node, objects))
+                results[case] = show(case, served, salvaged, faults + after_undoing(node, objects))
         report(results)

@@ -1,6 +1,7 @@
 //! The state of an open disk that its modules share.
 
 use crate::chunk::Chunks;
+use crate::copies_state::SecondCopies;
 use crate::counters::Counters;
 use crate::damage::Condition;
 use crate::directories::DiskDirectories;
@@ -12,7 +13,6 @@ use crate::mirrors::Mirrors;
 use crate::replica::messages::{Closing, ToReplica};
 use crate::replica::on_disk::Replica;
 use crate::reserve::Reserve;
-use crate::second_copies::SecondCopies;
 use crate::wal::Wal;
 use crate::wal::batch::BatchSeal;
 use crate::wal::record::Checkpoint;

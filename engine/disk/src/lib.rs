@@ -19,6 +19,7 @@
 mod background_flush;
 mod chunk;
 mod chunk_entry;
+mod copies_state;
 mod core;
 mod counters;
 mod damage;

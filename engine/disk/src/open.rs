@@ -8,6 +8,7 @@
 use crate::background_flush::{self, BACKGROUND_FLUSH_FILE};
 use crate::chunk::Chunks;
 use crate::chunk::recover::{ChunkBase, recover, recover_for_reading};
+use crate::copies_state::SecondCopies;
 use crate::core::DiskCore;
 use crate::damage::{Condition, Damage, DiscardProof};
 use crate::directories::DiskDirectories;
@@ -22,7 +23,7 @@ use crate::mirrors::Mirrors;
 use crate::replica::on_disk::Replica;
 use crate::replica::state::ReplicaState;
 use crate::reserve::Reserve;
-use crate::second_copies::SecondCopies;
+use crate::second_copies;
 use crate::wal::Wal;
 use crate::wal::batch::BatchSeal;
 use crate::wal::replay::LogEnd;
@@ -305,7 +306,7 @@ impl Opening {
     ) -> DiskCore {
         let is_old_copy = self.has_file(identity::OLD_COPY_FILE);
         let has_background_flush_file = self.has_file(BACKGROUND_FLUSH_FILE);
-        let copies = SecondCopies::new(&self.names);
+        let copies = SecondCopies::new(second_copies::has_any(&self.names));
         let Opening { disk, log_end, fence, wal, stored_end, .. } = self;
         let housekeeping_wait = Rc::new(WaitList::default());
         fence.wakes(&housekeeping_wait);

@@ -10,46 +10,18 @@ use crate::core::DiskCore;
 use crate::identity::{self, Identity, copy_of, system_dir};
 use crate::replica::{group_key, index_identity};
 use crate::superblock::SUPERBLOCK_FILE;
-use buckets_env::{Env, Instant};
+use buckets_env::Env;
 use buckets_ring::format::FORMAT_FILE;
 use buckets_ring::id::GroupId;
 use buckets_ring::topology::{TOPOLOGY_FILE, TopologyJson};
-use std::cell::{Cell, RefCell};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 /// After a failure, the copies are written again after so many intervals of the housekeeping.
 const RETRY_PERIOD: u32 = 120;
 
-/// What an open disk knows about its copies.
-#[derive(Default)]
-pub(crate) struct SecondCopies {
-    pub(crate) are_kept: Cell<bool>,
-    /// Nothing is known to be wrong since the files were last compared.
-    are_compared: Cell<bool>,
-    /// The flushed position and the size of the root group's tables when they were last copied.
-    copied_root: Cell<Option<(u64, u64)>>,
-    /// When the last attempt has failed, and why.
-    failure: RefCell<Option<(Instant, String)>>,
-}
-
-impl SecondCopies {
-    /// `names` are the files in the disk's system directory.
-    pub(crate) fn new(names: &[String]) -> SecondCopies {
-        SecondCopies { are_kept: Cell::new(has_any(names)), ..SecondCopies::default() }
-    }
-
-    /// Lets the housekeeping compare the files again.
-    pub(crate) fn suspect(&self) {
-        self.are_compared.set(false);
-    }
-
-    pub(crate) fn failure(&self) -> Option<String> {
-        self.failure.borrow().as_ref().map(|(_, error)| error.clone())
-    }
-}
-
-fn has_any(names: &[String]) -> bool {
+/// Whether the disk keeps copies. `names` are the files in its system directory.
+pub(crate) fn has_any(names: &[String]) -> bool {
     let copies = [FORMAT_FILE, SUPERBLOCK_FILE, TOPOLOGY_FILE].map(|file| copy_of(Path::new(file)));
     names.iter().any(|name| copies.iter().any(|copy| copy == Path::new(name)))
 }

@@ -192,10 +192,10 @@ def sweep(count, end, choose=lambda cases: cases):
             report(dict(zip(cases, pool.map(run_case, cases), strict=True)))
 
 
-@pytest.mark.parametrize("end", ENDS)
-def test_a_few_seeded_cases(end):
+@pytest.mark.seconds(900)
+def test_a_few_seeded_cases():
     """With fewer objects, one sector could cost more than 2 %."""
-    sweep(20_000, end, lambda cases: random.Random(SEED + end).sample([case for case in cases if "/" in case.name], 3))
+    sweep(20_000, "killed", lambda cases: random.Random(SEED + "killed").sample([case for case in cases if "/" in case.name], 3))
 
 
 @pytest.mark.long

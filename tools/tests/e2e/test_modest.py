@@ -151,7 +151,9 @@ def test_damage_of_the_only_copy_is_reported_and_never_served():
         damage.flip(node.disks[0], seed=1, share=1, only=lambda path: path.suffix == ".space")
         node.start().control("scrub", "start", check=True)
         wait_until(lambda: len(node.info()["unreadable"]) == 2, tell=node.info)
-        assert node.control("info").stdout.startswith("at risk: some objects cannot be repaired")
+        wait_until(lambda: ".space is damaged, and no other disk has its data" in node.control("info").stdout, tell=node.info)
+        said = node.control("info").stdout
+        assert said.startswith("at risk: ") and "some objects cannot be repaired" in said
         with Wire(node) as wire:
             for key in ("k20000", f"k{MIB + 1}"):
                 assert wire.get(BUCKET, key).status in (500, 503)

@@ -111,5 +111,5 @@ fn formatting_respects_a_copy_or_removes_all_of_them() {
         assert!(Disk::format(&env, rig::path(), &json, FormatMode::New, &rig::options()).await.is_err());
         Disk::format(&env, rig::path(), &json, FormatMode::Overwrite, &rig::options()).await.unwrap();
     });
-    assert_eq!(copies(&node), [PathBuf::new(); 0]);
+    assert_eq!(copies(&node), Vec::<PathBuf>::new());
 }

@@ -402,8 +402,8 @@ fn events_that_come_one_by_one_cause_no_flush() {
             put(&store, "k", Content { seed, len: 0 }, WriteCondition::Always).await.unwrap();
             store.env().sleep(Duration::from_millis(100)).await;
         }
-        // Disks look for such indexes once a minute.
-        store.env().sleep(Duration::from_secs(70)).await;
+        // Disks look for such indexes once a minute. After a minute without writes, they would flush because they rest.
+        store.env().sleep(Duration::from_secs(50)).await;
         assert_eq!(target.accepted.get(), WRITES);
         assert_eq!(tables(), before);
     });

@@ -721,6 +721,7 @@ mod tests {
             kept(bucket, key, id),
             to_mirror(bucket, key, id),
             loan(bucket, key, id, id),
+            retention_lag(bucket, key, id),
         ];
         for kind in (0..=u8::MAX).filter_map(|byte| RowKind::of(&[byte])) {
             let found = rows.iter().find(|row| RowKind::of(row) == Some(kind)).and_then(|row| parse_key(row));

@@ -106,7 +106,8 @@ fn a_rebuild_keeps_a_quarter_of_its_rate_beside_clients() {
     sweep(0..1, |seed| {
         let [idle, few, many] = [0, 4, 24].map(|clients| rebuild(seed, 2, clients, LARGE, None));
         assert!(few.took.max(many.took) < 4 * idle.took, "{idle:?} {few:?} {many:?}");
-        assert!(few.puts > 10, "clients starve: {few:?}");
+        // The four clients end together, two to four times in these 80 ms.
+        assert!(few.puts >= 8, "clients starve: {few:?}");
         assert_eq!(many.share_percent, 33);
     });
 }

@@ -182,8 +182,11 @@ fn a_slow_flush_on_a_nearly_full_disk_refuses_no_deletion() {
     start(&node, SINGLE).run(0, async |store| {
         fill(&store, &Cell::new(0)).await;
         store.env().sleep(Duration::from_secs(5)).await;
-        disk.leave_free(64 << 10);
-        store.env().sleep(Duration::from_secs(2)).await;
+        // Another program also takes what the disk gives back.
+        for _ in 0..8 {
+            disk.leave_free(64 << 10);
+            store.env().sleep(Duration::from_secs(1)).await;
+        }
         let refused = put(&store, "new", content(0), WriteCondition::Always).await;
         assert_eq!(refused.err(), Some(ObjectError::NoSpace));
         disk.faults(DiskFaults { delay_ms: 3000, ..DiskFaults::default() });

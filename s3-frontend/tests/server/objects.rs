@@ -461,8 +461,11 @@ fn failures_of_the_engine_have_their_codes() {
         waiting[127].reply("PUT").await.expect_error(503, "SlowDown");
         drop(waiting);
 
-        fixture.disks().iter().for_each(|disk| disk.leave_free(0));
-        fixture.env.sleep(Duration::from_secs(1)).await;
+        // Other programs also take what the disks give back.
+        for _ in 0..4 {
+            fixture.disks().iter().for_each(|disk| disk.leave_free(0));
+            fixture.env.sleep(Duration::from_secs(1)).await;
+        }
         client.put("/bucket/key", "x").await.expect_error(507, "InsufficientStorage");
         client.get("/bucket/key").await.expect(200);
 

@@ -117,6 +117,8 @@ def deployment(kind="ext4", disks=1, nodes=1, arguments=(), settings="", sizes=U
             server.configure(f'[limits]\npack_after = "1s"\n{settings}')
         made = Deployment(systems, servers, RecordedWrites(sizes))
         systems.mount()
+        for folder in systems.folders[first_disks or disks :]:
+            (folder / "data").mkdir()
         made.start()
         made.writes.create_buckets(made.node)
         made.stop()

@@ -249,3 +249,5 @@ def test_one_folder_becomes_four_and_gets_parity_under_load():
             lambda: under_load("set", "recode", "2+2", "--wait"),
             cuts=4,
         )
+        # After a cut before the folders were added, the start names them, too.
+        growing.faults = [fault for fault in growing.faults if not (fault.startswith("logged") and "a disk is not used" in fault)]

@@ -27,6 +27,7 @@
 
 use crate::error::{DiskFormatError, DiskOpenError};
 use crate::limits::{DiskOptions, WAL_SEGMENTS_INITIAL, wal_step_bytes};
+use crate::removal::remove_durably;
 use crate::superblock::{SUPERBLOCK_BYTES, SUPERBLOCK_FILE, Superblock};
 use crate::wal::batch::{BatchHeader, BatchKind, BatchSeal, HEADER_BYTES, empty_batch};
 use crate::wal::record::Checkpoint;
@@ -183,14 +184,6 @@ pub(crate) async fn remove_group_files(env: &Env, disk: &Path, group: GroupId) -
 async fn clear_group_dir(env: &Env, dir: &Path) -> io::Result<()> {
     clear_dir(env, &buckets_index::table_copies_dir(dir)).await?;
     clear_dir(env, dir).await
-}
-
-/// Removes a file, if it exists.
-pub(crate) async fn remove_durably(env: &Env, file: &Path) -> io::Result<()> {
-    match env.remove_file(file).await {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => env.sync_dir(file.parent().unwrap_or(file)).await,
-    }
 }
 
 /// Reads a file, or else its second copy, and returns whether it was the copy. The error is that of the file.

@@ -45,6 +45,7 @@ mod other_cores;
 mod raft_log;
 mod read_again;
 mod recent_use;
+mod removal;
 mod replica;
 mod reserve;
 mod rest;

@@ -8,6 +8,7 @@
 
 use crate::core::DiskCore;
 use crate::identity::{self, Identity, copy_of, system_dir};
+use crate::removal::remove_durably;
 use crate::replica::{group_key, index_identity};
 use crate::superblock::SUPERBLOCK_FILE;
 use buckets_env::Env;
@@ -97,7 +98,7 @@ pub(crate) async fn write_topology(core: &DiskCore, content: &[u8]) -> io::Resul
         && env.write_file_durably(&copy, content).await.is_err()
     {
         // On a full disk, this also makes room for the other file.
-        identity::remove_durably(env, &copy).await?;
+        remove_durably(env, &copy).await?;
         core.copies.suspect();
     }
     identity::write_topology(env, &core.path, content).await

@@ -23,8 +23,8 @@ use super::Wal;
 use super::batch::{BatchHeader, BatchKind, BatchSeal, HEADER_BYTES};
 use super::record::Checkpoint;
 use crate::fence::Fence;
-use crate::identity::remove_durably;
 use crate::read_again::read_again;
+use crate::removal::remove_durably;
 use buckets_env::{
     ALIGNMENT, AlignedBuf, AlignedBytes, Env, FairLock, File, FlushSwitch, OpenMode, WriteMode,
     is_out_of_space,

@@ -16,7 +16,8 @@ use crate::index::{Frozen, Index, View};
 use crate::levels::{Compaction, Space};
 use crate::limits::{
     FLUSH_SHARE, FROZEN_MEMTABLES_MAX, FULL_DISK_RETRY_MILLIS, MERGE_BYTES_PER_SLICE, MERGE_ROWS_PER_SLICE,
-    READ_RETRIES_MAX, READ_RETRY_MILLIS, READ_RETRY_MILLIS_MAX, READERS_CHECK_MILLIS, SWEEP_MILLIS,
+    READ_RETRIES_MAX, READ_RETRY_MILLIS, READ_RETRY_MILLIS_MAX, READERS_CHECK_MILLIS, REST_CACHED_BYTES_MAX,
+    SWEEP_MILLIS,
 };
 use crate::memtable::Memtable;
 use crate::output::Output;
@@ -195,6 +196,15 @@ impl Index {
         counters.flushes += 1;
         counters.flushed_bytes += bytes;
         state.counters.set(counters);
+        // These rows were in memory until now. The next look-up would wake a disk that has gone to sleep meanwhile.
+        if self.is_at_rest() && bytes <= REST_CACHED_BYTES_MAX {
+            for (key, _) in rows.iter() {
+                // The flush has succeeded. Whoever needs the row meets the error again.
+                if self.is_stopped() || self.get(key).await.is_err() {
+                    break;
+                }
+            }
+        }
         Ok(())
     }
 

@@ -63,6 +63,8 @@ pub(crate) const REST_ROWS_MAX: u64 = 1 << 18;
 pub(crate) const LONG_VALUE_BYTES_MIN: usize = 1 << 10;
 /// A memtable is not flushed at rest while such values take more than one part in so many of its limit.
 pub(crate) const REST_LONG_VALUES_SHARE_MAX: usize = 16;
+/// A table of up to so many bytes is read into the cache if it was flushed at rest.
+pub(crate) const REST_CACHED_BYTES_MAX: u64 = 256 << 10;
 /// Of this many parts of the time, a flush computes for one, unless writes wait for it, or soon will.
 pub(crate) const FLUSH_SHARE: u32 = 8;
 /// How often to check whether a flushed memtable is still read, in milliseconds.

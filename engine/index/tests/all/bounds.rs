@@ -77,6 +77,34 @@ fn memory_and_reads_stay_bounded_while_the_index_grows() {
     });
 }
 
+/// A disk may go to sleep after that flush.
+#[test]
+fn a_small_table_that_is_flushed_at_rest_needs_no_later_read() {
+    let simulation = Simulation::new(1);
+    let node = simulation.node("a");
+    let disk = node.disk("/disk");
+    node.run(0, |env| async move {
+        let index = open(&env, &IndexOptions::new(BlockCache::new(1 << 20))).await.unwrap();
+        let mut batch = WriteBatch::new();
+        for number in 0..200 {
+            batch.put(key(number), Bytes::from(vec![7u8; 100]));
+        }
+        index.apply(batch, position(0));
+        index.reclaim_at_rest();
+        index.reclaim_at_rest();
+        index.flush().await.unwrap();
+        env.sleep(std::time::Duration::from_secs(1)).await;
+        assert_eq!(index.counters().tables, 1);
+
+        let before = disk.io_counts().reads;
+        for number in 0..400 {
+            assert_eq!(index.get(&key(number)).await.unwrap().is_some(), number < 200);
+        }
+        assert_eq!(disk.io_counts().reads, before);
+        index.close().await;
+    });
+}
+
 /// The future of a look-up is a part of those of all requests, which are allocated and copied.
 #[test]
 fn the_future_of_a_look_up_is_small() {

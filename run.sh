@@ -23,6 +23,6 @@ with_progress build_programs_with release
 ulimit -l unlimited 2>/dev/null || true
 
 data="${BUCKETS_DATA:-./data}"
-say "starting bucketsd on $data (Ctrl-C stops it)"
+say "starting the server, with four folders in $data as its disks (Ctrl-C stops it)"
 # exec: the signal reaches the daemon, and its exit status is this script's.
 exec "${CARGO_TARGET_DIR:-target}/release/bucketsd" --dev "$data" "$@"

@@ -3,6 +3,7 @@
 import concurrent.futures
 import json
 import os
+import re
 import shutil
 import subprocess
 import time
@@ -231,7 +232,7 @@ def test_info_says_safe_degraded_at_risk(node):
         assert done.returncode == status and done.stdout.splitlines()[0].startswith(word), done
         assert node.info()["sets"][0]["failuresTolerated"] == tolerated
         # A missing disk is expected back.
-        assert "and 0 B more of them fit" not in done.stdout, done.stdout
+        assert re.search(r"; [1-9].* available for new objects", done.stdout), done.stdout
         assert node.info()["sets"][0]["disks"][lost]["condition"] == "missing"
 
 

@@ -97,7 +97,8 @@ def node():
 
 def test_a_single_node_is_not_drained(node, server):
     refused = control(node.start(), "node", "drain", "n1", code=1).stderr
-    assert "local disks only" in refused, refused
+    assert "a single server" in refused, refused
+    assert control(node, "node", "list").stdout.startswith("this is a single server; ")
     # The only node of a cluster file cannot be drained.
     refused = control(server, "node", "drain", server.name, code=1).stderr
     assert "--force" in refused, refused

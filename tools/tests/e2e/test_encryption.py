@@ -433,7 +433,7 @@ def test_the_deployments_key_is_replaced_and_objects_are_copied_to_the_new_one()
         assert server.metric("buckets_deployment_key_number") == 1
         said = server.control("master-key", "replace-deployment-key", "--yes", check=True).stdout
         assert "with deployment key 2" in said and "former keys still protect all existing versions" in said
-        assert "encryption: deployment key 2, under 1 master key; what was written until" in server.control("info").stdout
+        assert "encrypted objects: deployment key 2, protected by 1 master key; what was written until" in server.control("info").stdout
         assert server.metric("buckets_deployment_key_number") == 2
         s3.copy_object(Bucket="old", Key="copied", CopySource="old/copied", ServerSideEncryption="AES256")
         server.control("batch", "move", "old/moved", "--to", "new/moved", check=True)

@@ -171,7 +171,7 @@ def test_everything_is_served_before_and_after_it_is_freed(node, written, tmp_pa
 @pytest.mark.long
 def test_a_first_start_that_is_killed_is_repeated_but_a_complete_one_is_not(node, written, tmp_path):
     before = minio_files(tmp_path)
-    moments = [("formatting the folders", pause) for pause in (0, 0.02)]
+    moments = [("initializing the data folders", pause) for pause in (0, 0.02)]
     for line, pause in moments + [("importing MinIO's buckets", pause) for pause in (0, 0.01, 0.03, 0.06, 0.1, 0.2)]:
         count = node.log().count(line) if node.process else 0
         node.spawn()

@@ -371,8 +371,9 @@ mod tests {
         assert_eq!(estimate(&moves, &info), Some(time));
         info.throttle.paused = true;
         assert!(
-            written(|out| write_course(out, &moves, &info))
-                .ends_with("after: bucketsctl job resume\nmeanwhile 2 more disks may fail\n")
+            written(|out| write_course(out, &moves, &info)).ends_with(
+                "after: bucketsctl job resume\nmeanwhile 2 more disks can fail without data loss\n"
+            )
         );
         moves.moves[0].bytes_at_most = None;
         assert_eq!(estimate(&moves, &info), None);

@@ -182,7 +182,9 @@ pub(super) fn repairs(repairs: &RepairInfo, is_rebuilding: bool, rate: Option<&R
         0 => "nothing to repair".to_owned(),
         _ => format!("{} to repair", left_to_repair(repairs)),
     }];
-    texts.push(repaired(repairs));
+    if repairs.chunks_repaired > 0 {
+        texts.push(repaired(repairs));
+    }
     if let Some(rate) = rate.filter(|rate| rate.bytes_per_second > 0 || repairs.parts_to_repair > 0) {
         // Moves count, too. They go on when nothing is left to repair.
         texts.push(pace(ByteSize(rate.bytes_per_second), rate.seconds_left));
@@ -250,9 +252,9 @@ pub(super) fn splits(info: &ServerInfo) -> Option<String> {
 /// How many more disks of a set may fail without loss; `None`: too many are out of service already.
 pub(super) fn further_failures(tolerated: Option<u8>) -> String {
     match tolerated {
-        Some(0) => "no further disk may fail".to_owned(),
-        Some(1) => "1 more disk may fail".to_owned(),
-        Some(more) => format!("{more} more disks may fail"),
+        Some(0) => "no further disk can fail without data loss".to_owned(),
+        Some(1) => "1 more disk can fail without data loss".to_owned(),
+        Some(more) => format!("{more} more disks can fail without data loss"),
         None => "SOME DATA CANNOT BE READ".to_owned(),
     }
 }
@@ -382,10 +384,7 @@ n2:9100  /mnt/disk3    0     3  ok, FULL  1 GiB  512 MiB       -        -      -
             ..RepairInfo::default()
         };
         let text = |rate: Option<RepairRate>| repairs(&left, false, rate.as_ref());
-        assert_eq!(
-            text(None),
-            "300 objects or upload parts (5 GiB) to repair, 0 chunks (0 B) repaired since the start, 1 node did not report"
-        );
+        assert_eq!(text(None), "300 objects or upload parts (5 GiB) to repair, 1 node did not report");
         let rate = |bytes_per_second, seconds_left| RepairRate {
             bytes_per_second,
             seconds_left,

@@ -71,7 +71,7 @@ fn write_sharing(out: &mut dyn Write, sharing: &SharingInfo) -> io::Result<()> {
         writeln!(out)?;
         writeln!(
             out,
-            "clients see {used}; counting copies and duplicates once, and with snapshots, {stored} are stored"
+            "objects: {used} in buckets; {stored} stored, counting shared data once and including snapshots"
         )?;
     }
     let (older, newest) =
@@ -122,11 +122,11 @@ fn write_text(out: &mut dyn Write, server: &ServerState, rate: Option<&RepairRat
     writeln!(out, "{}", stored_line(info))?;
     writeln!(
         out,
-        "deployment {}, generation {}, version {}, up {}",
-        info.deployment_id,
-        info.generation,
+        "version {}, up {}, deployment {}, topology generation {}",
         info.version,
-        duration(info.uptime_seconds)
+        duration(info.uptime_seconds),
+        info.deployment_id,
+        info.generation
     )?;
     write_machines(out, &info.machines)?;
     if info.cached_bytes > 0 {
@@ -135,7 +135,7 @@ fn write_text(out: &mut dyn Write, server: &ServerState, rate: Option<&RepairRat
     if let Some(key) = &info.deployment_key {
         writeln!(
             out,
-            "encryption: {}",
+            "keys for encrypted objects: {}",
             super::master_key::describe(key, buckets_tools_node::text::age::unix_ms())
         )?;
     }
@@ -162,7 +162,7 @@ fn write_text(out: &mut dyn Write, server: &ServerState, rate: Option<&RepairRat
     for BacklogInfo { work, backlog_percent, share_percent } in &info.backlogs {
         writeln!(
             out,
-            "{work} backlog: {backlog_percent} %, so its share beside clients is {share_percent} %"
+            "{work} backlog: {backlog_percent} %, so this work gets {share_percent} % of the time while clients are active"
         )?;
     }
     for site in &info.sites {
@@ -182,17 +182,16 @@ fn write_text(out: &mut dyn Write, server: &ServerState, rate: Option<&RepairRat
         let class = set.class.as_ref().map_or(String::new(), |class| format!("class {class}, "));
         writeln!(out, "set {} ({class}{}, {disks}{state}): {}", set.set, set.erasure, set_line(server, set))?;
         if set.class.is_some() {
-            let (stored, free) = (ByteSize(set.space.stored_bytes), ByteSize(set.space.free_bytes));
-            writeln!(
-                out,
-                "  objects of its class take {stored} with their parity, and {free} more of them fit"
-            )?;
+            writeln!(out, "  space: {}", space(&[set]))?;
         }
         if let Some(tolerated) = set.tolerates {
             writeln!(out, "  with all disks in service, {}", describe::domain_tolerance(tolerated))?;
         }
         if let Some(line) = loss_line(info, set) {
             writeln!(out, "  {line}")?;
+        }
+        if let Some(advice) = redundancy_advice(set) {
+            writeln!(out, "  for redundancy, {advice}")?;
         }
     }
     match info.disks().filter_map(|disk| disk.damage_found).sum::<u64>() {
@@ -230,44 +229,64 @@ fn write_machines(out: &mut dyn Write, machines: &[MachineInfo]) -> io::Result<(
 
 /// What is stored, and what still fits. Sets with a storage class have lines of their own.
 fn stored_line(info: &ServerInfo) -> String {
-    let spaces = || info.sets.iter().filter(|set| set.class.is_none()).map(|set| set.space);
-    let stored = ByteSize(spaces().map(|space| space.stored_bytes).sum());
-    let free = ByteSize(spaces().map(|space| space.free_bytes).sum());
-    let without = match spaces().map(|space| space.unknown_disks).sum::<u32>() {
+    let sets: Vec<&SetInfo> = info.sets.iter().filter(|set| set.class.is_none()).collect();
+    let without = match sets.iter().map(|set| set.space.unknown_disks).sum::<u32>() {
         0 => String::new(),
         1 => " (1 disk did not report)".to_owned(),
         disks => format!(" ({disks} disks did not report)"),
     };
-    format!("space: objects take {stored} with their parity, and {free} more of them fit{without}")
+    format!("space: {}{without}", space(&sets))
+}
+
+fn space(sets: &[&SetInfo]) -> String {
+    let used = ByteSize(sets.iter().map(|set| set.space.stored_bytes).sum());
+    let free = ByteSize(sets.iter().map(|set| set.space.free_bytes).sum());
+    let parity = if sets.iter().any(|set| set.erasure.m() > 0) { ", including parity" } else { "" };
+    format!("{used} used{parity}; {free} available for new objects")
+}
+
+/// Which failures a set survives. Where devices are shared, it never promises what holds only for separate ones.
+fn failures(set: &SetInfo) -> String {
+    match (set.failures_tolerated, set.device_failures_tolerated) {
+        (Some(0), _) if set.erasure.m() == 0 => "each object is stored only once".to_owned(),
+        (Some(1..), Some(0)) => "disks share a device, whose failure loses data".to_owned(),
+        (Some(disks), Some(devices)) if devices < disks => {
+            format!("{}, but only {devices} of their devices", describe::further_failures(Some(disks)))
+        }
+        (disks, _) => describe::further_failures(disks),
+    }
+}
+
+/// How a set without redundancy gets it. `None` while disks are out of service, because these come first.
+fn redundancy_advice(set: &SetInfo) -> Option<&'static str> {
+    if set.disks.iter().any(|disk| !disk.condition.is_in_service()) {
+        None
+    } else if set.erasure.m() == 0 {
+        Some(
+            "add disks (bucketsctl disk add), then choose an erasure code with parity (bucketsctl set recode)",
+        )
+    } else if set.no_redundancy {
+        Some("put the disks on separate devices: see \"No redundancy\" in docs/reference/sizing.md")
+    } else {
+        None
+    }
 }
 
 fn set_line(server: &ServerState, set: &SetInfo) -> String {
-    let mut parts = vec![verdict(server, set.verdict, set.no_redundancy)];
-    parts.push(describe::further_failures(set.failures_tolerated));
-    match set.device_failures_tolerated.filter(|devices| Some(*devices) < set.failures_tolerated) {
-        Some(0) => parts.push("but not a device that they share".to_owned()),
-        Some(devices) => parts.push(format!("but only {devices} of their devices")),
-        None => {}
-    }
+    let mut parts = vec![verdict(server, set.verdict, set.no_redundancy), failures(set)];
     if !set.writable {
-        parts.push("no writes".to_owned());
+        parts.push("writes are refused".to_owned());
     }
     if set.degraded_objects != Some(0) {
-        parts.push("some objects may lack chunks".to_owned());
+        parts.push("some objects may need repair".to_owned());
     }
     parts.join(", ")
 }
 
 /// Whether a set can be rebuilt without new disks after a loss. `None` while disks are out of service, because these come first.
 fn loss_line(info: &ServerInfo, set: &SetInfo) -> Option<String> {
-    if set.disks.iter().any(|disk| !disk.condition.is_in_service()) {
+    if set.erasure.m() == 0 || set.disks.iter().any(|disk| !disk.condition.is_in_service()) {
         return None;
-    }
-    if set.erasure.m() == 0 {
-        return Some(
-            "for redundancy, add disks (bucketsctl disk add), then change the code (bucketsctl set recode)"
-                .to_owned(),
-        );
     }
     let lost = if set.disks.iter().any(|disk| disk.node.is_some()) { "a node" } else { "a disk" };
     Some(match set.after_loss {
@@ -280,14 +299,14 @@ fn loss_line(info: &ServerInfo, set: &SetInfo) -> Option<String> {
                 (false, false) => "; `bucketsctl set reserve on` keeps this space free",
             };
             format!(
-                "if {lost} is lost, its chunks are rebuilt on the others, which have space for them until another {} of objects is stored{then}",
+                "if {lost} is lost, its data is rebuilt on the others, which have space for that until another {} of objects is stored{then}",
                 ByteSize(free_bytes)
             )
         }
         AfterLoss::TooFewDisks { disks_to_add } => {
             let disks = if disks_to_add == 1 { "1 more disk" } else { &format!("{disks_to_add} more disks") };
             format!(
-                "if {lost} is lost, it has to be replaced; with {disks} its chunks could be rebuilt on the others"
+                "if {lost} is lost, it has to be replaced; with {disks}, its data could be rebuilt without a replacement"
             )
         }
         // The first of these needs attention, so it is said above.
@@ -314,13 +333,13 @@ mod tests {
         info.not_ready = Some("it is drained".to_owned());
         let text = text(info);
         let expected = "\
-degraded: 1 of 4 disks not ok, 1 more disk of a set may fail without loss
+degraded: 1 of 4 disks not ok, 1 more disk can fail without data loss
 ! disk n2:9100/mnt/disk1 is full: uploads are refused if too few other disks have space; delete objects or add disks
 ! disk n1:9100/mnt/disk2 is missing: /mnt/disk2 failed
       sudo bucketsctl disk replace /mnt/disk2 --node n1:9100    # on n1:9100
 ! disk n2:9100/mnt/disk1 is slow: reads and writes avoid disks that are much slower than the others; replace it if it stays slow
 - load balancers should not use this node: it is drained
-space: objects take 768 MiB with their parity, and 1 GiB more of them fit (1 disk did not report)
+space: 768 MiB used, including parity; 1 GiB available for new objects (1 disk did not report)
 ";
         assert!(text.starts_with(expected), "{text}");
         let tolerated = "\n  with all disks in service, any node may fail: everything can be read, but some writes are refused\n";
@@ -330,15 +349,30 @@ space: objects take 768 MiB with their parity, and 1 GiB more of them fit (1 dis
     #[test]
     fn each_set_has_one_line_and_what_a_loss_would_cause() {
         let healthy = text(info([DiskCondition::Ok; 4]));
-        let set = "\nset 0 (2+2, 4 disks): safe, 2 more disks may fail, some objects may lack chunks\n  with all disks in service, ";
+        let set = "\nset 0 (2+2, 4 disks): safe, 2 more disks can fail without data loss, some objects may need repair\n  with all disks in service, ";
         assert!(healthy.contains(set), "{healthy}");
         assert!(
-            healthy.contains("\n  if a node is lost, it has to be replaced; with 1 more disk "),
+            healthy.contains("\n  if a node is lost, it has to be replaced; with 1 more disk, "),
             "{healthy}"
         );
         assert!(healthy.contains("\ndamage found since the nodes started: 12 ("), "{healthy}");
         let missing = [DiskCondition::Ok, DiskCondition::Ok, DiskCondition::Missing, DiskCondition::Ok];
         assert!(!text(info(missing)).contains("if a node is lost"));
+    }
+
+    #[test]
+    fn a_set_promises_no_more_than_its_devices_allow() {
+        let of = |devices| {
+            let mut set = info([DiskCondition::Ok; 4]).sets.remove(0);
+            (set.device_failures_tolerated, set.no_redundancy) = (Some(devices), devices == 0);
+            (failures(&set), redundancy_advice(&set).is_some())
+        };
+        assert_eq!(of(0), ("disks share a device, whose failure loses data".to_owned(), true));
+        assert_eq!(
+            of(1),
+            ("2 more disks can fail without data loss, but only 1 of their devices".to_owned(), false)
+        );
+        assert_eq!(of(2), ("2 more disks can fail without data loss".to_owned(), false));
     }
 
     #[test]
@@ -362,7 +396,10 @@ space: objects take 768 MiB with their parity, and 1 GiB more of them fit (1 dis
         let idle = text(idle);
         assert_eq!(
             busy.lines().filter(|line| !idle.contains(line)).collect::<Vec<_>>(),
-            ["cache: 3 MiB of objects in memory", "scrub backlog: 50 %, so its share beside clients is 19 %"]
+            [
+                "cache: 3 MiB of objects in memory",
+                "scrub backlog: 50 %, so this work gets 19 % of the time while clients are active"
+            ]
         );
         assert_eq!(busy.lines().count(), idle.lines().count() + 2);
     }

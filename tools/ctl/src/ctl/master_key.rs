@@ -113,7 +113,7 @@ pub(super) fn describe(key: &DeploymentKeyInfo, now_unix_ms: u64) -> String {
         let age = duration(now_unix_ms.saturating_sub(unix_ms) / 1000);
         format!("; what was written until {age} ago has former keys")
     });
-    format!("deployment key {}, under {masters}{history}", key.number)
+    format!("deployment key {}, protected by {masters}{history}", key.number)
 }
 
 #[cfg(test)]

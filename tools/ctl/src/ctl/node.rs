@@ -103,7 +103,7 @@ pub(super) fn run(command: NodeCommand, out: &mut Output<'_>) -> Result<Exit, Ct
         NodeCommand::List(ViewArgs { server, view }) => {
             let choose = |info: &ServerInfo| Ok(NodeList { nodes: info.nodes.clone() });
             view.show(out, &server.connect()?, choose, |out, NodeList { nodes }, _| match nodes.is_empty() {
-                true => writeln!(out, "the deployment has local disks only"),
+                true => writeln!(out, "this is a single server; `bucketsctl disk list` shows its disks"),
                 false => describe::node_table(nodes).write(out),
             })
         }
@@ -186,7 +186,7 @@ pub(super) fn find<'a>(info: &'a ServerInfo, name: &str) -> Result<&'a NodeInfo,
     let known: Vec<&str> = known.iter().map(|node| node.name.as_str()).collect();
     Err(CtlError::Other(match known.is_empty() {
         true => format!(
-            "there is no node {name}: the deployment has local disks only, so its node has no name; it cannot be drained, and clients wait \
+            "there is no node {name}: this is a single server, so it has no name; it cannot be drained, and clients wait \
              while it restarts"
         ),
         false => format!("`{name}` does not name one node; write one of: {}", known.join(", ")),

@@ -121,12 +121,12 @@ fn progress(report: &Report, versions: Option<u64>, elapsed: Duration) -> String
 fn write_text(out: &mut dyn Write, report: &Report, plan: &VerifyPlan) -> io::Result<()> {
     writeln!(
         out,
-        "verified {} versions of objects, {} parts of uploads and their {} chunks in {} partitions in {}",
+        "verified in {} (object versions: {}, upload parts: {}, chunks: {}, partitions: {})",
+        duration(report.seconds),
         report.versions,
         report.upload_parts,
         report.chunks,
-        plan.groups.iter().filter(|group| group.as_partition().is_some()).count(),
-        duration(report.seconds)
+        plan.groups.iter().filter(|group| group.as_partition().is_some()).count()
     )?;
     if report.verdict() == Verdict::Safe {
         writeln!(
@@ -320,7 +320,7 @@ mod tests {
         let report = verified();
         assert_eq!(report.verdict(), Verdict::Safe);
         let expected = "\
-verified 9 versions of objects, 0 parts of uploads and their 36 chunks in 2 partitions in 0 s
+verified in 0 s (object versions: 9, upload parts: 0, chunks: 36, partitions: 2)
 nothing is missing: all chunks and replicas are there, and the usage of all buckets is exact
 the data itself was read and verified in full 1 d 0 h ago, by the scrub
 ";

@@ -65,7 +65,7 @@ pub(crate) fn print_greeting(config: &NodeConfig, root: &credentials::Credential
             }
             _ => "...".to_owned(),
         };
-        say!("Try it:");
+        say!("Try it in another terminal:");
         say!("  export AWS_ACCESS_KEY_ID={} AWS_SECRET_ACCESS_KEY={secret}", root.access_key);
         say!("  export AWS_DEFAULT_REGION={} AWS_ENDPOINT_URL={endpoint}", config.region);
         say!("  aws s3 mb s3://photos");

@@ -31,7 +31,7 @@ pub(super) fn choose(config: &NodeConfig) -> (usize, Sizing) {
         let configured = config.limits.requests_per_core_max.map(|requests| requests as usize);
         let requests = cores * configured.unwrap_or(limits(&sizing, cores).in_flight_max);
         sizing.concessions.push(format!(
-            "with {} of memory, caches get {cache}, memtables and buffers are smaller, and at most {requests} requests are served at once",
+            "with {} of memory, caches get {cache}, buffers are smaller, and at most {requests} requests are served at once",
             ByteSize(bytes)
         ));
     }

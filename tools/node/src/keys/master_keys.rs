@@ -93,7 +93,7 @@ pub fn load(source: &KeySource, create_file: bool) -> Result<Arc<OnceLock<Master
         KeySource::Minio { key, stored } => Ok(Arc::new(with_stored(key, stored.as_deref())?.into())),
         KeySource::OnDisk(path) => {
             tracing::info!(
-                "the master key is beside the data, in {}: encryption protects a stolen disk only if the first start has {MASTER_KEYS_VARIABLE} or master_keys",
+                "the master key for encrypted objects is in {}, so whoever has the disk can decrypt them; to prevent that, set {MASTER_KEYS_VARIABLE} or master_keys before the first start",
                 path.display()
             );
             Ok(Arc::new(read_with_any_mode(path)?.beside_derived().into()))

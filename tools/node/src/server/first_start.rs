@@ -192,7 +192,7 @@ fn execute(
         tracing::warn!("{warning}");
     }
     let (folders, sets, code) = (plan.disks.len(), plan.topology.sets.len(), plan.topology.founding_coding);
-    tracing::info!(folders, sets, %code, "formatting the folders of a new deployment");
+    tracing::info!(folders, sets, %code, "first start: initializing the data folders");
     format::execute(plan).map_err(|error| match error {
         FormatDisksError::Disk { disk, what } => not_written(&disk, io::Error::other(what)),
         other => other.into(),

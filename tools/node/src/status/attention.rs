@@ -57,6 +57,7 @@ fn summary(info: &ServerInfo) -> String {
     let tolerated = match info.sets.iter().filter_map(|set| set.failures_tolerated).min() {
         None => return "there are no sets".to_owned(),
         Some(0) => "no further disk".to_owned(),
+        Some(disks) if not_ok == 0 => count(disks.into(), "disk"),
         Some(more) => count(more.into(), "more disk"),
     };
     let unknown = info.repairs.map_or(0, |repairs| repairs.partitions_unknown);
@@ -74,7 +75,7 @@ fn summary(info: &ServerInfo) -> String {
         1 => " once 1 part of an object is repaired".to_owned(),
         parts => format!(" once {parts} parts of objects are repaired"),
     };
-    let usual = format!("{state}, {tolerated} of a set may fail without loss{once}");
+    let usual = format!("{state}, {tolerated} can fail without data loss{once}");
     match fewer_devices(info) {
         Some(why) if info.no_redundancy() && info.verdict == Verdict::Safe => format!("{state}, but {why}"),
         Some(why) => format!("{usual}; {why}"),
@@ -95,7 +96,7 @@ fn fewer_devices(info: &ServerInfo) -> Option<String> {
         devices if devices == 0 || info.no_redundancy() => {
             Some("disks share a device, whose failure loses data".to_owned())
         }
-        devices => Some(format!("disks share devices, of which only {devices} may fail")),
+        devices => Some(format!("disks share devices, of which only {devices} can fail")),
     }
 }
 
@@ -540,16 +541,18 @@ mod tests {
     fn the_summary_says_how_many_disks_may_fail() {
         use DiskCondition::{Fenced, Missing, Ok};
         let of = |conditions| summary(&fixture::info(conditions));
-        assert_eq!(of([Ok; 4]), "all 4 disks ok, 2 more disks of a set may fail without loss");
+        assert_eq!(of([Ok; 4]), "all 4 disks ok, 2 disks can fail without data loss");
         let degraded = of([Ok, Ok, Fenced, Ok]);
-        assert_eq!(degraded, "1 of 4 disks not ok, 1 more disk of a set may fail without loss");
+        assert_eq!(degraded, "1 of 4 disks not ok, 1 more disk can fail without data loss");
         let at_risk = of([Missing, Ok, Fenced, Ok]);
-        assert_eq!(at_risk, "2 of 4 disks not ok, no further disk of a set may fail without loss");
+        assert_eq!(at_risk, "2 of 4 disks not ok, no further disk can fail without data loss");
         let unreadable = of([Missing, Missing, Missing, Ok]);
         assert_eq!(unreadable, "some data of set 0 cannot be read, 3 of 4 disks not ok");
         let mut waiting = healthy();
         waiting.repairs = Some(RepairInfo { parts_to_repair: 12, ..RepairInfo::default() });
-        assert!(summary(&waiting).ends_with(" may fail without loss once 12 parts of objects are repaired"));
+        assert!(
+            summary(&waiting).ends_with(" can fail without data loss once 12 parts of objects are repaired")
+        );
     }
 
     #[test]

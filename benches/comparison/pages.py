@@ -9,12 +9,12 @@ import subprocess
 
 from . import REPOSITORY, results
 from .chart import chart
-from .tables import BOLD, LEGEND, ONLY_ROWS, losses, sections, short_grid
+from .tables import LEGEND, losses, sections, short_grid
 
 BEGIN, END = "<!-- benches/compare.py: begin -->", "<!-- benches/compare.py: end -->"
 FRONT_PAGE, FULL_PAGE, CHART = "README.md", "benches/README.md", "docs/images/comparison.svg"
 RESULTS = "benches/comparison/results.json"
-# By group.
+# The jobs of the chart, by group.
 HEADLINE_JOBS = {
     "burst": ["get 4KiB x32", "list x32", "put 16MiB x8"],
     "cluster": ["put 4KiB x32", "get 16MiB x8 down"],
@@ -23,6 +23,8 @@ HEADLINE_JOBS = {
     "uncached": ["get 4MiB x8"],
     "lasting": ["put 4KiB scattered"],
 }
+# The front page has only those of these groups.
+FRONT_GROUPS = ("burst", "latency", "lasting")
 
 
 def around_markers(page: pathlib.Path) -> tuple[str, str]:
@@ -64,6 +66,10 @@ def anchor(page: pathlib.Path) -> str:
     return re.sub(r"[^\w -]", "", headings[-1].lower()).replace(" ", "-")
 
 
+def headlines_of(tables: list[results.Table]) -> list[results.Row]:
+    return [row for table in tables for row in table.labelled_rows if row.name in HEADLINE_JOBS[table.name]]
+
+
 def write(folder: pathlib.Path) -> None:
     """From the saved results."""
     tables = results.load(folder / RESULTS)
@@ -74,17 +80,17 @@ def write(folder: pathlib.Path) -> None:
         for name, facts in table.servers.items():
             servers.setdefault(name, facts)
     rows = [row for table in tables for row in table.labelled_rows]
-    headlines = [row for table in tables for row in table.labelled_rows if row.name in HEADLINE_JOBS[table.name]] or rows
+    headlines = headlines_of(tables) or rows
     (folder / CHART).parent.mkdir(parents=True, exist_ok=True)
     (folder / CHART).write_text(chart(servers, [row for row in headlines if not row.fixed_rate], tables[0].origin))
-    measured = f"What was measured: {'; '.join(table.about for table in tables)}."
     where = f"Measured on {origins(tables)}. The client and all nodes share the cores and one disk."
     verdict = losses("Buckets", rows)
-    link = f"`benches/compare.py` writes this section: [method, latencies and CPU times]({FULL_PAGE}#{anchor(folder / FULL_PAGE)})."
-    image = "![The rate of each server in the main jobs]"
+    front_rows = headlines_of([table for table in tables if table.name in FRONT_GROUPS]) or headlines
+    front_verdict = verdict.partition("\n")[0].replace(":", ".")
+    link = f"[The benchmarks]({FULL_PAGE}#{anchor(folder / FULL_PAGE)}) have all jobs and the method."
     paragraphs = {
-        FRONT_PAGE: [measured, short_grid(servers, headlines), f"{where} {BOLD} {ONLY_ROWS} {link}", verdict, f"{image}({CHART})"],
-        FULL_PAGE: [f"{where} {LEGEND}", sections(tables), verdict, f"{image}(../{CHART})"],
+        FRONT_PAGE: [short_grid(servers, front_rows), " ".join(filter(None, [where, front_verdict, link]))],
+        FULL_PAGE: [f"{where} {LEGEND}", sections(tables), verdict, f"![The rate of each server in the main jobs](../{CHART})"],
     }
     for page, new in paragraphs.items():
         before, after = around_markers(folder / page)

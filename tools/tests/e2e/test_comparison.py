@@ -101,8 +101,8 @@ def test_all_servers_are_in_the_tables_and_the_chart(output):
         before, section, after = split(output / page)
         assert [before, after] == split(REPOSITORY / page)[::2]
         assert re.search(r"Measured on \d{4}-\d\d-\d\d, commit \w+.* cores of .*Linux", section)
-        assert (output / page).parent.joinpath(re.search(r"!\[.*\]\((.*)\)", section)[1]).exists()
     front, full = (split(output / page)[1] for page in PAGES)
+    assert (output / "benches" / re.search(r"!\[.*\]\((.*)\)", full)[1]).exists()
     tables = {label: rows(text) for label, text in re.findall(r"^\*\*(.+?)\*\*: .*\n\n((?:\|.*\n)+)", full, re.M)}
     counts = {"Bursts": 10, "Three nodes": 8, "HTTPS": 6, "Fixed rates": 4, "Beyond memory": 2, "Lasting load": 1}
     if "memory cannot be limited" in progress:
@@ -117,8 +117,11 @@ def test_all_servers_are_in_the_tables_and_the_chart(output):
         assert ["without TLS" in cell for cell in cells] == [False] * (len(cells) - 1) + [job.startswith("HTTPS")]
         if not job.startswith("Fixed rates"):
             is_best_in_all = cells[0].count("**") == 6
-            assert (f"- {job.rpartition(',')[0]}: " in front) != is_best_in_all
-    assert len(re.findall("^What was measured: .*", front, re.M)[0].split(";")) == len(counts)
+            assert (f"- {job.rpartition(',')[0]}: " in full) != is_best_in_all
+    rates_in_front = {job: cells for job, cells in rows(front).items() if job in jobs}
+    assert len(rates_in_front) == 4
+    for job, cells in rates_in_front.items():
+        assert [cell.split()[0] for cell in cells] == [cell.split()[0] for cell in jobs[job]]
 
     panels = ElementTree.parse(output / "docs/images/comparison.svg").findall(f"{SVG}g")
     assert len(panels) >= len(counts)
@@ -126,12 +129,11 @@ def test_all_servers_are_in_the_tables_and_the_chart(output):
         job, *labels = (text.text for text in panel.findall(f"{SVG}text"))
         rates = [rate(cell) for cell in jobs[job]]
         assert labels[::2] == SERVERS[: len(rates)]
-        assert [cell.split()[0] for cell in rows(front)[job][: len(rates)]] == [cell.split()[0] for cell in jobs[job]]
         widths = [float(bar.get("width")) for bar in panel.findall(f"{SVG}rect")]
         assert [width / max(widths) for width in widths] == pytest.approx([one / max(rates) for one in rates], abs=0.1)
 
 
-def test_each_loss_is_named_in_both_pages(output):
+def test_losses_are_counted_in_both_pages_and_named_in_the_full_one(output):
     won = ("won", 0, (200, 10, 10), (100, 20, 20))
     slow = ("slow", 0, (100, 10, 30), (200, 20, 20))
     held = ("held", 50, (49, 30, 10), (50, 20, 20))
@@ -144,14 +146,13 @@ def test_each_loss_is_named_in_both_pages(output):
     assert front["Saved, slow, requests/s"] == ["100", "**200**"]
     assert front["Saved, held, p99 in ms"] == ["30", "**20**"]
     assert front["Saved, tied, requests/s"] == ["**105**", "**105**"]
-    for page in PAGES:
-        section = split(output / page)[1]
-        assert "Buckets is behind in 3 of 5 jobs" in section
-        assert re.findall("^- Saved, (.*)", section, re.M) == [
-            "slow: rate 100 requests/s against 200 of MinIO; CPU time 30 us against 20 of MinIO.",
-            "held: p99 30 ms against 20 of MinIO.",
-            "dropped: rate 40 requests/s against 50 of MinIO.",
-        ]
+    front, full = (split(output / page)[1] for page in PAGES)
+    assert "Buckets is behind in 3 of 5 jobs. [" in front and "Buckets is behind in 3 of 5 jobs:" in full
+    assert re.findall("^- Saved, (.*)", full, re.M) == [
+        "slow: rate 100 requests/s against 200 of MinIO; CPU time 30 us against 20 of MinIO.",
+        "held: p99 30 ms against 20 of MinIO.",
+        "dropped: rate 40 requests/s against 50 of MinIO.",
+    ]
 
 
 @pytest.mark.long

@@ -16,7 +16,19 @@ usage: $0 --endpoint URL [OPTIONS] -- OLD_ARGUMENTS
        $0 --serve [OPTIONS] -- OLD_ARGUMENTS
 
 OLD_ARGUMENTS are those that the old bucketsd had: --disks PATTERN, --config FILE, or --cluster FILE.
-In a cluster, run it with --serve on all nodes but one, and then with --endpoint on that one.
+
+1. Set up the new deployment. If the old one is large, copy most objects while it still serves, with "bucketsctl migrate" but without
+   --finish. Then stop the applications, and run that once more with --delete.
+2. Stop the old bucketsd on all nodes.
+3. Run this script in a clone of the repository, as the owner of the old disks. It needs Rust, and the new root keys in
+   BUCKETS_ROOT_ACCESS_KEY and BUCKETS_ROOT_SECRET_KEY. In a cluster, run it with --serve on all nodes but one, and then with
+   --endpoint on that one. If it does not end with "done", run it again.
+4. Create the users that it names, because the old version does not tell their secret keys. Then point the applications to the new
+   deployment.
+
+Objects get a new Last-Modified, and unfinished uploads are not copied. Flags, settings, metrics, routes and --json fields still work,
+with two differences: "bucketsctl user add" needs --policy readwrite to give access to all buckets, and "bucketsctl user list --json"
+prints a list instead of {"users": [...]}, which GET /buckets/admin/v1/users still returns.
 
   --endpoint URL      the new deployment; its root keys are found as by bucketsctl
   --credentials FILE  a file with these keys

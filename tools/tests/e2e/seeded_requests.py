@@ -1,7 +1,7 @@
 """Ordinary and sloppy requests, for a seed to choose their buckets, keys and order.
 
 In a request, BUCKET, KEY, VERSION and UPLOAD stand for what was prepared for it. The names of the kinds are those in the table of
-docs/reference/minio-differences.md.
+minio_answers.md.
 """
 
 import base64

@@ -99,7 +99,8 @@ def test_the_manual_describes_only_the_product_of_today(pattern):
 
 def test_each_earlier_level_has_its_steps_for_an_upgrade():
     *earlier, _newest = re.findall(r"^\| (\d+) \| `[0-9a-f]{8}` \|", text_of("docs/formats.md"), re.MULTILINE)
-    assert earlier and {f"from-format-level-{level}" for level in earlier} <= anchors("docs/reference/upgrading.md")
+    rows = re.findall(r"^\| ([\d, ]+) \| .*\]\(#from-", text_of("docs/reference/upgrading.md"), re.MULTILINE)
+    assert earlier and set(earlier) <= set(", ".join(rows).split(", "))
 
 
 def test_headings_that_released_versions_name_exist():

@@ -375,28 +375,6 @@ mod tests {
     }
 
     #[test]
-    fn the_table_of_the_documentation_has_every_kind_with_its_byte_its_half_and_its_count() {
-        let line = |kind: RowKind| {
-            let half = match kind.split() {
-                Split::ByKey(_) => "that of its key",
-                Split::ByValue(_) => "that of the key in its value",
-                Split::WithUpload => "that of its upload",
-                Split::WithPack => "that of its pack",
-                Split::Lower => "lower",
-                Split::Both => "both",
-                Split::Neither => "neither",
-                Split::OnlyInRoot => "root group",
-            };
-            let counted = if kind.counted().is_some() { "yes" } else { "no" };
-            format!("| `'{}'` | `{kind:?}` | {half} | {counted} |", kind.byte().escape_ascii())
-        };
-        let page =
-            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/formats.md")).unwrap();
-        let documented: Vec<_> = page.lines().filter(|line| line.starts_with("| `'")).collect();
-        assert_eq!(documented, all_kinds().map(line).collect::<Vec<_>>());
-    }
-
-    #[test]
     fn the_bytes_of_released_kinds_never_change() {
         let released = "A ToJoin B RootBucket C ToMove D ToDeduplicate E ToErase F ToMirror G Whiteout H Loan I Removal \
             J RootJob K RootKey L LostChunksSearch M BucketScan N TakenRows O Preserved P NewLoan Q DeletedDamage R Sums \

@@ -12,7 +12,7 @@ use std::num::{NonZeroU32, NonZeroU64};
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 pub enum IdentityRequest {
-    /// `Vec<AccountInfo>`.
+    /// `Vec<WithQuotaUsage<AccountInfo>>`.
     ListAccounts {},
     /// [`CreatedKey`] of the new account's root user.
     AddAccount {
@@ -55,7 +55,7 @@ pub enum IdentityRequest {
         #[serde(skip_serializing_if = "Option::is_none")]
         account: Option<String>,
     },
-    /// `Vec<UserUsage>`, of the users who have created buckets.
+    /// `Vec<WithQuotaUsage<UserUsage>>`, of the users who have created buckets.
     ListUserUsages {
         #[serde(skip_serializing_if = "Option::is_none")]
         account: Option<String>,

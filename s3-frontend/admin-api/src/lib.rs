@@ -14,6 +14,7 @@
 //! POST   nodes/profile?node=NAME&seconds=N     -> CpuProfile: what uses the CPU time of a node; 409 if another profile is being taken
 //! GET    buckets?bucket=NAME                   -> [BucketUsage]: one; without a name those of the sender's account, or all for the default one
 //! GET    buckets/history?bucket=NAME           -> [UsageSample]: what a bucket held in the past; without a name all buckets together
+//! GET    buckets/rights?bucket=NAME&prefix=P   -> BucketRights: what the sender and the public may do there
 //! POST   buckets?bucket=NAME    Quota          -> 204: replaces the quota of a bucket
 //! POST   buckets/compression?bucket=NAME Compression -> 204: says which new objects of a bucket are compressed, and whether answers are
 //! POST   buckets/etags?bucket=NAME ETags       -> 204: says what the ETags of new objects of a bucket are made of
@@ -33,6 +34,7 @@
 //! POST   sites                  SiteRequest    -> 204; 409 if it is impossible
 //! GET    permissions                           -> [String]: the actions of `admin:` that the sender may do, such as `admin:ServerInfo`
 //! POST   identities             IdentityRequest -> see there
+//! POST   keys/secret            SecretKeyChange -> CreatedKey: replaces a secret key, such as the password of a user
 //! POST   nodes/admit?node=NAME                 -> 204; 409 if it has no empty disks, or if objects need the former ones
 //! POST   nodes/drain?node=NAME                 -> 204; 409 if there is no such node, 503 if it does not answer
 //! DELETE nodes/drain?node=NAME                 -> 204, also if the node is away; 409 if there is no such node
@@ -68,6 +70,7 @@
 
 mod advice;
 mod batch;
+mod bucket_rights;
 mod event_targets;
 mod identity;
 mod measurements;
@@ -76,10 +79,12 @@ mod new_disks;
 mod notification_targets;
 mod partitions;
 mod placements;
+mod quota_usage;
 mod remote_location;
 mod remotes;
 mod replication_targets;
 mod requests;
+mod secret_keys;
 mod sites;
 mod snapshots;
 mod stalls;
@@ -92,6 +97,7 @@ pub use batch::{
     BATCH_JOBS_PATH, BatchAction, BatchJob, BatchOutcome, BatchRequest, BatchResult, BatchState, BatchTask,
     ObjectName, Objects,
 };
+pub use bucket_rights::{BUCKET_RIGHTS_PATH, BucketRights, PublicAccess};
 pub use event_targets::{EVENT_TARGETS_PATH, EventTarget};
 pub use identity::{
     AccountInfo, AccountUsage, CreatedKey, Definition, GroupDefinition, GroupInfo, Identities,
@@ -115,6 +121,7 @@ pub use partitions::{
     LostObject, LostObjects, PartitionsGivenUp, PartitionsInfo,
 };
 pub use placements::{FormerCode, PlaceInfo, Placements};
+pub use quota_usage::{QuotaUsage, WithQuotaUsage};
 pub use remote_location::{RemoteKeys, RemoteLocation, RemoteService};
 pub use remotes::{
     GatewayCache, IntelligentTiering, REMOTES_PATH, RemoteChange, RemoteInfo, RemoteKind, RemoteUsage,
@@ -127,6 +134,7 @@ pub use requests::{
     AFTER_PARAMETER, DiskTime, FILTER_PARAMETER, LIVE_REQUESTS_MAX, LiveRequest, LiveRequests, PartitionTime,
     REQUEST_PARAMETER, REQUESTS_PATH, SLOW_REQUESTS_PATH, SlowRequest, TraceFilter, Wait, WaitKind,
 };
+pub use secret_keys::{SECRET_KEY_PATH, SecretKeyChange};
 pub use sites::{
     NewSite, OtherSite, SITE_CONFIRMATION_PATH, SITES_PATH, SiteAddress, SiteComparison, SiteRequest, Sites,
 };
@@ -160,7 +168,8 @@ pub const ACCESS_KEY_PARAMETER: &str = "accessKey";
 pub const ACTIVITY_PATH: &str = "/buckets/admin/v1/activity";
 /// Query parameter of [`INFO_PATH`] and [`ACTIVITY_PATH`]: how old the answer may be, in milliseconds. Without it, all nodes are asked.
 pub const AGE_MAX_PARAMETER: &str = "maxAgeMs";
-/// GET: a list of [`BucketUsage`]; only one with the parameter `bucket`. POST: a new [`Quota`] for the bucket that this parameter names.
+/// GET: a list of [`BucketUsage`] in [`WithQuotaUsage`]; only one with the parameter `bucket`.
+/// POST: a new [`Quota`] for the bucket that this parameter names.
 pub const BUCKETS_PATH: &str = "/buckets/admin/v1/buckets";
 /// GET: a list of [`UsageSample`], oldest first, of all buckets or of the one that the parameter `bucket` names.
 pub const USAGE_HISTORY_PATH: &str = "/buckets/admin/v1/buckets/history";

@@ -191,6 +191,20 @@ impl Edit<'_> {
         self.check_root_keys(&changed)
     }
 
+    /// Gives an access key this secret key, or a generated one, and returns it. The sessions that began with the key end.
+    pub fn replace_secret_key(
+        &mut self,
+        access_key: &str,
+        secret_key: Option<String>,
+    ) -> Result<String, IdentityError> {
+        let secret_key = secret_key.unwrap_or_else(|| self.random_text("", 40));
+        self.change_key(
+            access_key,
+            KeyChange { secret_key: Some(secret_key.clone()), ..KeyChange::default() },
+        )?;
+        Ok(secret_key)
+    }
+
     /// Removes an access key, but not the last one of an account's root user: nobody in the account could create another one.
     pub fn delete_key(&mut self, access_key: &str) -> Result<(), IdentityError> {
         let key: AccessKey = self.get(access_key)?;

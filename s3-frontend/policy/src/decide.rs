@@ -35,6 +35,22 @@ impl Policies<'_> {
         self.all().any(Document::uses_new_object)
     }
 
+    /// Whether they may allow the request for some object whose key begins with the request's key. In doubt they may, so this only tells
+    /// what is worth offering to a user, and authorizes nothing.
+    pub fn may_allow_below(&self, request: &Request<'_>) -> bool {
+        let mut buffer = [0; S3_ARN_BYTES_MAX];
+        let Some(arn) = request.resource.s3_arn(&mut buffer) else { return false };
+        let has = |document: &Document, is_allow: bool| {
+            document.statements.iter().any(|one| one.is_allow == is_allow && one.decides_below(arn, request))
+        };
+        let one_allows = |documents: &[Arc<Document>]| documents.iter().any(|document| has(document, true));
+        (one_allows(self.identity) || self.resource.is_some_and(|document| has(document, true)))
+            && self.boundary.is_none_or(|document| has(document, true))
+            && (self.session.is_empty() || one_allows(self.session))
+            && self.limits.iter().all(|limit| one_allows(limit))
+            && !self.all().any(|document| has(document, false))
+    }
+
     /// The groups that their conditions name without wildcards or variables.
     pub fn named_groups(&self) -> impl Iterator<Item = &str> {
         let statements = self.all().flat_map(|document| &document.statements);

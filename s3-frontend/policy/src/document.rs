@@ -1,6 +1,6 @@
 //! A policy document.
 
-use crate::action::Action;
+use crate::action::{Action, ActionSet};
 use crate::error::{PolicyError, Problem};
 use crate::json::Json;
 use crate::key::KeyName;
@@ -134,6 +134,12 @@ impl Document {
     /// something to others than certain accounts, users, roles, services, networks or sources.
     pub fn is_public(&self) -> bool {
         self.statements.iter().any(Statement::is_public)
+    }
+
+    /// Whether it is [public](Document::is_public) for an action that writes or deletes something.
+    pub fn is_public_for_changes(&self) -> bool {
+        let changes = ActionSet::matching("s3", "Put*").union(&ActionSet::matching("s3", "Delete*"));
+        self.statements.iter().any(|one| one.is_public() && !one.actions.intersection(&changes).is_empty())
     }
 
     /// `s3_arn` is the ARN of the request's resource, if that is one of S3. Of the statements that allow, the one that names who asks most

@@ -84,6 +84,20 @@ impl Resources {
         }
     }
 
+    /// Whether some object is among them whose ARN begins with `s3_arn`. In doubt one is.
+    pub(crate) fn have_some_below(&self, s3_arn: &[u8]) -> bool {
+        let prefix = &s3_arn[S3_ARN_START.len()..];
+        self.is_not || self.list.iter().any(|one| one.is_s3 && one.arn.resource().matches_some_with(prefix))
+    }
+
+    /// Whether all objects are among them whose ARNs begin with `s3_arn`. In doubt they are not.
+    pub(crate) fn have_all_below(&self, s3_arn: &[u8], request: &Request<'_>) -> bool {
+        let prefix = &s3_arn[S3_ARN_START.len()..];
+        let has_all =
+            |one: &ResourcePattern| one.arn.resource().matches_all_with(prefix, request) == Some(true);
+        !self.is_not && self.list.iter().any(|one| one.is_s3 && has_all(one))
+    }
+
     pub(crate) fn fingerprint(&self) -> Fingerprint {
         if self.is_not || self.list.iter().any(|pattern| !pattern.is_s3 || pattern.text.is_some()) {
             return Fingerprint::default();

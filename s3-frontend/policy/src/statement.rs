@@ -159,6 +159,18 @@ impl Statement {
         applies.then_some(matched)
     }
 
+    /// Whether it may allow the request for some object whose ARN begins with `s3_arn`, or certainly denies it for all of them.
+    pub(crate) fn decides_below(&self, s3_arn: &[u8], request: &Request<'_>) -> bool {
+        let Some(resources) = &self.resources else { return false };
+        let names_sender = |principals: &Principals| principals.match_principal(&request.principal).is_some();
+        self.actions.contains(request.action)
+            && self.principals.as_ref().is_none_or(names_sender)
+            && match self.is_allow {
+                true => resources.have_some_below(s3_arn),
+                false => self.conditions.is_empty() && resources.have_all_below(s3_arn, request),
+            }
+    }
+
     /// Whether it is about the request if a variable with several values stands for one of them.
     fn is_about_some_value(&self, s3_arn: Option<&[u8]>, request: &Request<'_>) -> bool {
         self.variables().any(|key| {

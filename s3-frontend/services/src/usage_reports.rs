@@ -1,7 +1,9 @@
 //! The usage of buckets and users that administrators and metrics see.
 
 use crate::sharing;
-use buckets_admin_api::{BucketUsage, Compression, ETags, ForkSource, Quota, UserUsage};
+use buckets_admin_api::{
+    BucketUsage, Compression, ETags, ForkSource, Quota, QuotaUsage, UserUsage, WithQuotaUsage,
+};
 use buckets_engine::api::{
     AccountId, BucketDocument, BucketInfo, DocumentId, ETagDigest, ObjectError, Usage,
 };
@@ -11,8 +13,9 @@ use buckets_identity::{Records, User, UserQuota, list_of_account};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::s3::error::S3Result;
 use buckets_s3_core::server::access::Access;
-use buckets_s3_core::server::access::usage::QuotaHolder;
+use buckets_s3_core::server::access::usage::{QuotaHolder, QuotaUsages};
 use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::quota::is_under_quota;
 use buckets_s3_core::server::telemetry::metrics::metric_header;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -28,12 +31,36 @@ const METRICS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The buckets on which the caller may do this, with what they hold.
 pub(super) async fn usages(call: &Call<'_>, action: Action) -> S3Result<Vec<BucketUsage>> {
     let mut usages = Vec::new();
-    for (bucket, usage) in buckets_with_usage(&call.store).await? {
-        if call.is_admin_on(action, &bucket.name).await? {
-            usages.push(bucket_usage(call, &bucket, usage).await?);
-        }
+    for (bucket, usage) in administered_buckets(call, action).await? {
+        usages.push(bucket_usage(call, &bucket, usage).await?);
+        call.env.yield_if_needed().await;
     }
     Ok(usages)
+}
+
+/// The buckets on which the caller may do this.
+pub(super) async fn administered_buckets(
+    call: &Call<'_>,
+    action: Action,
+) -> S3Result<Vec<(Arc<BucketInfo>, Usage)>> {
+    let mut allowed = Vec::new();
+    for (bucket, usage) in buckets_with_usage(&call.store).await? {
+        if call.is_admin_on(action, &bucket.name).await? {
+            allowed.push((bucket, usage));
+        }
+    }
+    Ok(allowed)
+}
+
+/// Counts only the buckets to which a quota applies: each one with snapshots costs a request to all partitions.
+pub(super) async fn count_under_quota(
+    store: &Store,
+    access: &Access,
+    buckets: &[(Arc<BucketInfo>, Usage)],
+) -> Option<QuotaUsages> {
+    let limited: Vec<_> =
+        buckets.iter().filter(|(bucket, _)| is_under_quota(access, bucket)).cloned().collect();
+    QuotaUsages::count(store, &limited).await.ok()
 }
 
 /// A bucket with what it holds.
@@ -93,17 +120,15 @@ pub(super) async fn user_usages(
     store: &Store,
     records: &Records,
     account: &str,
-) -> Result<Vec<UserUsage>, ObjectError> {
+) -> Result<Vec<WithQuotaUsage<UserUsage>>, ObjectError> {
     let mut buckets = buckets_with_usage(store).await?;
     buckets.retain(|(bucket, _)| bucket.owner.as_str() == account);
     let creators = creators(store.env(), records, &buckets).await;
-    let usages = creators.into_iter().map(|Creator { name, buckets, usage, quota, .. }| UserUsage {
-        name,
-        buckets,
-        objects: usage.objects,
-        noncurrent_versions: usage.noncurrent_versions,
-        bytes: usage.bytes,
-        quota,
+    let counted = QuotaUsages::count(store, &buckets).await.ok();
+    let usages = creators.into_iter().map(|Creator { holder, name, buckets, usage, quota, .. }| {
+        let Usage { objects, noncurrent_versions, bytes, .. } = usage;
+        let user = UserUsage { name, buckets, objects, noncurrent_versions, bytes, quota };
+        WithQuotaUsage::new(user, counted.as_ref().map(|counted| counted.of_holder(holder)))
     });
     Ok(usages.collect())
 }
@@ -117,6 +142,7 @@ pub(super) fn of_user(records: &Records, account: &str, user: &User) -> Quota {
 /// A user, and what the buckets hold that it has created.
 struct Creator {
     account: AccountId,
+    holder: QuotaHolder,
     name: String,
     buckets: usize,
     usage: Usage,
@@ -139,7 +165,8 @@ async fn creators(env: &Env, records: &Records, buckets: &[(Arc<BucketInfo>, Usa
         for (name, user) in list_of_account::<User>(records, account.as_str()) {
             if let Some(&(buckets, usage)) = sums.get(&user.id_hash()) {
                 let quota = of_user(records, account.as_str(), &user);
-                creators.push(Creator { account, name: name.to_owned(), buckets, usage, quota });
+                let holder = QuotaHolder::User(account, user.id_hash());
+                creators.push(Creator { account, holder, name: name.to_owned(), buckets, usage, quota });
             }
             env.yield_if_needed().await;
         }
@@ -158,6 +185,9 @@ pub(super) async fn metrics(store: &Store, access: &Access) -> String {
     {
         sharing::write_metrics(&mut out, &info);
     }
+    let counted = Box::pin(count_under_quota(store, access, &buckets));
+    let counted = store.env().timeout(METRICS_TIMEOUT, counted).await.flatten();
+    let used_by = |holder| counted.as_ref().map(|counted| counted.of_holder(holder));
     let mut accounts: BTreeMap<AccountId, Usage> = BTreeMap::new();
     buckets.iter().for_each(|(bucket, usage)| *accounts.entry(bucket.owner).or_default() += *usage);
     let mut users = creators(store.env(), &access.callers.records(), &buckets).await;
@@ -176,18 +206,22 @@ pub(super) async fn metrics(store: &Store, access: &Access) -> String {
     let buckets: Vec<_> = buckets
         .iter()
         .zip(quotas)
-        .map(|((bucket, usage), quota)| (format!("bucket=\"{}\"", bucket.name), *usage, quota))
+        .map(|((bucket, usage), quota)| {
+            let used = counted.as_ref().and_then(|counted| counted.of_bucket(bucket.id));
+            (format!("bucket=\"{}\"", bucket.name), *usage, quota, used)
+        })
         .collect();
     let accounts: Vec<_> = accounts
         .into_iter()
         .map(|(account, usage)| {
-            (format!("account=\"{account}\""), usage, access.callers.quota(QuotaHolder::Account(account)))
+            let holder = QuotaHolder::Account(account);
+            (format!("account=\"{account}\""), usage, access.callers.quota(holder), used_by(holder))
         })
         .collect();
     let users: Vec<_> = users
         .into_iter()
-        .map(|Creator { account, name, usage, quota, .. }| {
-            (format!("account=\"{account}\",user=\"{name}\""), usage, quota)
+        .map(|Creator { account, holder, name, usage, quota, .. }| {
+            (format!("account=\"{account}\",user=\"{name}\""), usage, quota, used_by(holder))
         })
         .collect();
     for (holder, whose, samples) in [
@@ -195,22 +229,29 @@ pub(super) async fn metrics(store: &Store, access: &Access) -> String {
         ("account", "all buckets of an account", accounts),
         ("user", "the buckets that a user has created", users),
     ] {
-        let mut write = |name: &str, help: &str, value: fn(&Usage, &Quota) -> Option<u64>| {
-            let name = format!("buckets_{holder}_{name}");
-            metric_header(&mut out, &name, &format!("{help} of {whose}."), "gauge");
-            for (labels, usage, quota) in &samples {
-                if let Some(value) = value(usage, quota) {
-                    let _ = writeln!(out, "{name}{{{labels}}} {value}");
+        let mut write =
+            |name: &str, help: &str, value: fn(&Usage, &Quota, Option<QuotaUsage>) -> Option<u64>| {
+                let name = format!("buckets_{holder}_{name}");
+                metric_header(&mut out, &name, &format!("{help} of {whose}."), "gauge");
+                for (labels, usage, quota, used) in &samples {
+                    if let Some(value) = value(usage, quota, *used) {
+                        let _ = writeln!(out, "{name}{{{labels}}} {value}");
+                    }
                 }
-            }
-        };
-        write("objects", "Current objects", |usage, _| Some(usage.objects));
-        write("noncurrent_versions", "Noncurrent versions and delete markers", |usage, _| {
+            };
+        write("objects", "Current objects", |usage, _, _| Some(usage.objects));
+        write("noncurrent_versions", "Noncurrent versions and delete markers", |usage, _, _| {
             Some(usage.noncurrent_versions)
         });
-        write("bytes", "Length of all objects and versions", |usage, _| Some(usage.bytes));
-        write("quota_objects", "Quota for the number of objects and versions", |_, quota| quota.objects);
-        write("quota_bytes", "Quota for the length of all objects and versions", |_, quota| quota.bytes);
+        write("bytes", "Length of all objects and versions", |usage, _, _| Some(usage.bytes));
+        write("quota_objects", "Quota for the number of objects and versions", |_, quota, _| quota.objects);
+        write("quota_bytes", "Quota for the length of all objects and versions", |_, quota, _| quota.bytes);
+        write("quota_used_objects", "Objects that count for the quota", |_, quota, used| {
+            quota.objects.and(used).map(|used| used.objects)
+        });
+        write("quota_used_bytes", "Bytes that count for the quota", |_, quota, used| {
+            quota.bytes.and(used).map(|used| used.bytes)
+        });
     }
     out
 }

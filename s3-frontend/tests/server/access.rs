@@ -1878,7 +1878,10 @@ fn the_usage_of_a_user_is_that_of_the_buckets_that_it_has_created() {
         alice.put("/first/a", "x".repeat(100)).await.expect(200);
         bob.put("/second/b", "x".repeat(20)).await.expect(200);
         alice.put("/bucket/c", "xxx").await.expect(200);
-        let of_alice = json!({ "name": "alice", "buckets": 2, "objects": 2, "noncurrentVersions": 0, "bytes": 120, "quota": {} });
+        let of_alice = json!({
+            "name": "alice", "buckets": 2, "objects": 2, "noncurrentVersions": 0, "bytes": 120, "quota": {},
+            "quotaUsage": { "objects": 2, "bytes": 120, "uploadBytes": 0, "snapshotBytes": 0 },
+        });
         assert_eq!(usages(json!({})).await, json!([of_alice]));
         let mut prometheus = fixture.client_on(fixture.connect_to(Serves::Metrics).await);
         prometheus.write("GET /metrics HTTP/1.1\r\nHost: h\r\n\r\n").await;

@@ -127,9 +127,13 @@ fn administrators_of_the_account_set_and_see_the_quota_of_a_user() {
             metrics.lines().filter(is_quota).collect::<Vec<_>>(),
             [
                 r#"buckets_bucket_quota_bytes{bucket="bucket"} 70"#,
+                r#"buckets_bucket_quota_used_bytes{bucket="bucket"} 0"#,
                 r#"buckets_account_quota_objects{account="000000000000"} 9"#,
+                r#"buckets_account_quota_used_objects{account="000000000000"} 0"#,
                 r#"buckets_user_quota_objects{account="000000000000",user="alice"} 5"#,
                 r#"buckets_user_quota_bytes{account="000000000000",user="alice"} 1000"#,
+                r#"buckets_user_quota_used_objects{account="000000000000",user="alice"} 0"#,
+                r#"buckets_user_quota_used_bytes{account="000000000000",user="alice"} 0"#,
             ]
         );
 

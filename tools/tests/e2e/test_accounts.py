@@ -100,8 +100,8 @@ def test_everybody_sees_what_is_theirs_on_every_node(tmp_path):
         # Her quota holds on all nodes and gateways, for all her buckets together.
         first.client(*alice).create_bucket(Bucket="empty")
         second.control("user", "quota", "alice", "--size", "10", "--objects", "5", check=True)
-        assert third.control("user", "quota", "alice", check=True).stdout == "alice: 10 B, 5 objects\n"
-        assert third.control("user", "usage", check=True).stdout.rstrip().endswith("10 B, 5 objects")
+        assert third.control("user", "quota", "alice", check=True).stdout == "alice: 3 B of 10 B used, 1 of 5 objects\n"
+        assert third.control("user", "usage", check=True).stdout.rstrip().endswith("3 B of 10 B used, 1 of 5 objects")
         for node in [*deployment.nodes, gateway]:
             wait_full(node.client(*alice), "empty", b"x" * 8)
         root.put_object(Bucket="ours", Key="large", Body=b"x" * 20)

@@ -103,7 +103,7 @@ def test_bucketsctl_creates_and_removes_buckets(server, s3, bucket_name):
 
 def test_without_options_a_quota_is_only_shown(server, bucket):
     server.control("bucket", "quota", bucket, "--size", "10MiB", check=True)
-    assert server.control("bucket", "quota", bucket, check=True).stdout == f"{bucket}: 10 MiB\n"
+    assert server.control("bucket", "quota", bucket, check=True).stdout == f"{bucket}: 0 B of 10 MiB used\n"
     server.control("bucket", "quota", bucket, "--unlimited", check=True)
     assert server.control("bucket", "quota", bucket, check=True).stdout == f"{bucket}: unlimited\n"
 

@@ -11,7 +11,8 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from bucketsd import DOMAIN, clean_environment
+from bucketsd import BINARIES, DOMAIN, clean_environment
+from wire import Wire
 
 
 def check_required(shape, value, name):
@@ -145,7 +146,10 @@ def test_policies_are_simulated(root, name):
     assert read["MatchedStatements"] == [{"SourcePolicyId": f"statement 1 of inline policy read of group {name}"}]
     assert (write["EvalDecision"], write["MatchedStatements"]) == ("implicitDeny", [])
     pages = root.iam.get_paginator("simulate_principal_policy").paginate(
-        PolicySourceArn=source, ActionNames=["s3:GetObject", "s3:PutObject"], ResourceArns=["arn:aws:s3:::b/k"], PaginationConfig={"PageSize": 1}
+        PolicySourceArn=source,
+        ActionNames=["s3:GetObject", "s3:PutObject"],
+        ResourceArns=["arn:aws:s3:::b/k"],
+        PaginationConfig={"PageSize": 1},
     )
     assert [page["EvaluationResults"] for page in pages] == [[read], [write]]
     root.iam.delete_group_policy(GroupName=name, PolicyName="read")
@@ -156,9 +160,9 @@ def test_an_export_restores_everybody_with_the_same_rights(server, root, name, t
     trust = {"Effect": "Allow", "Principal": {"AWS": "000000000000"}, "Action": "sts:AssumeRole"}
     trust = json.dumps({"Version": "2012-10-17", "Statement": trust})
     tags = [{"Key": "team", "Value": "e2e"}]
-    boundary = root.iam.create_policy(
-        PolicyName=name, Path="/e2e/", PolicyDocument=allow("s3:Get*", "*"), Description="reads", Tags=tags
-    )["Policy"]["Arn"]
+    boundary = root.iam.create_policy(PolicyName=name, Path="/e2e/", PolicyDocument=allow("s3:Get*", "*"), Description="reads", Tags=tags)[
+        "Policy"
+    ]["Arn"]
     provider = root.iam.create_open_id_connect_provider(Url=f"https://{name}.example/", ClientIDList=["a"], Tags=tags)
     provider = {"OpenIDConnectProviderArn": provider["OpenIDConnectProviderArn"]}
     root.iam.create_group(GroupName=name, Path="/e2e/")
@@ -172,7 +176,7 @@ def test_an_export_restores_everybody_with_the_same_rights(server, root, name, t
     # Another account of the same name, with a bucket and a user.
     tenant = json.loads(server.control("account", "add", name, "--json", check=True).stdout)
     server.control("account", "quota", name, "--size", "1GiB", "--objects", "9", check=True)
-    assert server.control("account", "quota", name, check=True).stdout == f"{name}: 1 GiB, 9 objects\n"
+    assert server.control("account", "quota", name, check=True).stdout == f"{name}: 0 B of 1 GiB used, 0 of 9 objects\n"
     server.control("user", "add", "bob", "--account", name, "--policy", "readonly", check=True)
     server.control("user", "quota", "bob", "--account", name, "--size", "1MiB", check=True)
     Session(server, tenant["accessKey"], tenant["secretKey"]).s3.create_bucket(Bucket=name)
@@ -271,3 +275,107 @@ def test_the_aws_cli_lists_and_explains(server):
     assert json.loads(aws("iam", "get-account-summary").stdout)["SummaryMap"]["AccountMFAEnabled"] == 0
     missing = aws("iam", "get-role", "--role-name", "missing")
     assert missing.returncode != 0 and "(NoSuchEntity)" in missing.stderr
+
+
+def test_who_may_change_a_secret_key(server, root, name):
+    def create(*command):
+        created = json.loads(server.control(*command, "--json", check=True).stdout)
+        return created["accessKey"], created["secretKey"]
+
+    def change(keys, access_key, token=None, **fields):
+        with Wire(server, access_key=keys[0], secret_key=keys[1]) as wire:
+            body = json.dumps({"accessKey": access_key, **fields}).encode()
+            headers = {"x-amz-security-token": token} if token else None
+            return wire.request("POST", "/buckets/admin/v1/keys/secret", headers=headers, body=body).status
+
+    alice, bob = (create("user", "add", f"{name}-{who}", "--policy", "readwrite") for who in ("alice", "bob"))
+    admin = create("user", "add", f"{name}-admin", "--policy", "consoleAdmin")
+    program = create("key", "add", "--user", alice[0])
+    expiring = create("key", "add", "--user", admin[0], "--expires", "1d")
+    of_root, tenant = create("key", "add"), create("account", "add", name)
+    temporary = Session(server, *alice).sts.get_session_token()["Credentials"]
+    of_admin = Session(server, *admin).sts.get_session_token()["Credentials"]
+    for keys, target in [
+        (bob, alice),
+        (bob, program),
+        (program, alice),
+        (expiring, alice),
+        (tenant, alice),
+        (admin, of_root),
+        (admin, tenant),
+    ]:
+        assert change(keys, target[0]) == 403, (keys[0], target[0])
+    for session in (temporary, of_admin):
+        for target in (alice, program):
+            assert change((session["AccessKeyId"], session["SecretAccessKey"]), target[0], session["SessionToken"]) == 403
+    assert (change(bob, "nobody"), change(admin, "nobody"), change(alice, alice[0], secretKey="short")) == (403, 404, 400)
+    assert "MINIO_ROOT_PASSWORD" in server.control("user", "password", server.access_key).stderr
+    of(server, temporary).s3.list_buckets()
+
+    # Her own password, without any permission for users.
+    environment = clean_environment() | {"BUCKETS_ROOT_ACCESS_KEY": alice[0], "BUCKETS_ROOT_SECRET_KEY": alice[1]}
+    command = [BINARIES / "bucketsctl", "user", "password", alice[0], "--secret-stdin", "--endpoint", server.endpoint]
+    done = subprocess.run(command, input="her new password\n", env=environment, capture_output=True, text=True, check=True)
+    assert "her new password" not in done.stdout + server.log()
+    refused("SignatureDoesNotMatch", Session(server, *alice).s3.list_buckets)
+    refused("InvalidAccessKeyId", of(server, temporary).s3.list_buckets)
+    alice = (alice[0], "her new password")
+    Session(server, *program).s3.list_buckets()
+    assert change(alice, program[0]) == change(admin, bob[0]) == 200
+    refused("SignatureDoesNotMatch", Session(server, *program).s3.list_buckets)
+    Session(server, *create("key", "secret", program[0])).s3.list_buckets()
+
+    denial = {"Effect": "Deny", "Action": "admin:CreateUser"}
+    root.iam.put_user_policy(
+        UserName=alice[0], PolicyName="fixed", PolicyDocument=json.dumps({"Version": "2012-10-17", "Statement": [denial]})
+    )
+    assert change(alice, alice[0]) == 403
+    for command in [
+        ("key", "remove", of_root[0]),
+        ("account", "remove", name),
+        *(("user", "remove", user[0]) for user in (alice, bob, admin)),
+    ]:
+        server.control(*command, check=True)
+
+
+@pytest.mark.parametrize(
+    ("statements", "expected"),
+    [
+        ([("Allow", "s3:Get*", "*")], [False, False, False]),
+        ([("Allow", "s3:PutObject", "home/*")], [True, True, False]),
+        ([("Allow", "s3:PutObject", "*.jpg")], [True, True, True]),
+        ([("Allow", "s3:*", "*"), ("Deny", "s3:PutObject", "other/*")], [True, True, False]),
+    ],
+)
+def test_the_console_is_told_where_an_upload_may_succeed(server, root, bucket, name, statements, expected):
+    def document(statements, **more):
+        listed = [
+            {"Effect": effect, "Action": action, "Resource": f"arn:aws:s3:::{bucket}/{keys}"} | more for effect, action, keys in statements
+        ]
+        return json.dumps({"Version": "2012-10-17", "Statement": listed})
+
+    keys = json.loads(server.control("user", "add", name, "--json", check=True).stdout)
+    root.iam.put_user_policy(UserName=name, PolicyName="own", PolicyDocument=document(statements))
+    root.s3.put_bucket_policy(
+        Bucket=bucket, Policy=document([("Allow", "s3:PutObject", "*")], Principal={"Service": "logging.s3.amazonaws.com"})
+    )
+    with Wire(server, access_key=name, secret_key=keys["secretKey"]) as wire:
+        asked = [[("bucket", bucket), ("prefix", prefix)] for prefix in ("", "home/a/", "other/")]
+        rights = [json.loads(wire.request("GET", "/buckets/admin/v1/buckets/rights", query).body) for query in asked]
+    assert [(one["mayUpload"], one["public"]) for one in rights] == [(may, None) for may in expected]
+    server.control("user", "remove", name, check=True)
+
+
+def test_an_access_control_list_makes_a_bucket_public_too(server, root, bucket):
+    def public(prefix=""):
+        with Wire(server) as wire:
+            return json.loads(wire.request("GET", "/buckets/admin/v1/buckets/rights", [("bucket", bucket), ("prefix", prefix)]).body)[
+                "public"
+            ]
+
+    root.s3.put_bucket_ownership_controls(Bucket=bucket, OwnershipControls={"Rules": [{"ObjectOwnership": "ObjectWriter"}]})
+    for acl, expected in {"private": "none", "public-read": "read", "public-read-write": "write"}.items():
+        root.s3.put_bucket_acl(Bucket=bucket, ACL=acl)
+        assert public() == public("longer than any key" * 100) == expected
+    root.s3.put_public_access_block(Bucket=bucket, PublicAccessBlockConfiguration={"IgnorePublicAcls": True})
+    assert public() == "none"

@@ -37,6 +37,11 @@ WITHOUT_SAMPLES = {
     "buckets_account_quota_bytes": ["account"],
     "buckets_user_quota_objects": ["account", "user"],
     "buckets_user_quota_bytes": ["account", "user"],
+    **{
+        f"buckets_{holder}_quota_used_{unit}": labels
+        for holder, labels in {"bucket": ["bucket"], "account": ["account"], "user": ["account", "user"]}.items()
+        for unit in ("objects", "bytes")
+    },
     "buckets_tls_certificate_expiry_timestamp_seconds": [],
     "buckets_https_certificate_expiry_timestamp_seconds": [],
     "buckets_disk_temperature_celsius": ["disk", "path"],

@@ -365,6 +365,7 @@ def test_what_snapshots_hold_counts_for_the_quota(ctl, s3, source):
     ctl("bucket", "quota", source, "--size", "10MiB")
     with pytest.raises(ClientError, match="QuotaExceeded"):
         s3.put_object(Bucket=source, Key="more", Body=LARGE)
+    assert "MiB in snapshots)" in ctl("bucket", "quota", source)
 
 
 def test_neither_a_restore_nor_a_fork_gets_around_a_block_of_public_access(server, ctl, s3, source):

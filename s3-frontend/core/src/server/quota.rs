@@ -7,7 +7,7 @@ use super::call::Call;
 use crate::protocol::s3::error::{Code, S3Result};
 use crate::protocol::s3::route::Operation;
 use buckets_admin_api::Quota;
-use buckets_engine::api::{BucketDocument, Usage};
+use buckets_engine::api::{BucketDocument, BucketInfo, Usage};
 
 /// Changes that make a snapshot hold an object go on up to this multiple of a quota, so that each object of a full bucket can be made private.
 const CHANGES_QUOTA_FACTOR: u64 = 2;
@@ -56,11 +56,13 @@ async fn check_room_for_change(access: &Access, bucket: &BucketAccess) -> S3Resu
 
 /// Whether the bucket of a request, its creator or its account has a quota.
 pub(super) fn has_quota(call: &Call<'_>) -> bool {
-    let has_quota = call.look_at_bucket(|bucket| {
-        bucket.document(BucketDocument::Quota).is_some()
-            || QuotaHolder::of(bucket).any(|holder| call.access.callers.quota(holder) != Quota::default())
-    });
-    has_quota == Some(true)
+    call.look_at_bucket(|bucket| is_under_quota(&call.access, bucket)) == Some(true)
+}
+
+/// Whether a bucket, its creator or its account has a quota.
+pub fn is_under_quota(access: &Access, bucket: &BucketInfo) -> bool {
+    bucket.document(BucketDocument::Quota).is_some()
+        || QuotaHolder::of(bucket).any(|holder| access.callers.quota(holder) != Quota::default())
 }
 
 /// Fails if a quota of the request's bucket leaves no room for an object of so many bytes, whose parts are uploaded already.

@@ -2,12 +2,15 @@
 
 use super::{AdminResult, Refused, check_deployment};
 use crate::usage_reports;
-use buckets_admin_api::{BucketUsage, Compression, ETags, KEEP_PARAMETER, Quota, UsageSample};
+use buckets_admin_api::{
+    BucketUsage, Compression, ETags, KEEP_PARAMETER, Quota, UsageSample, WithQuotaUsage,
+};
 use buckets_engine::api::{BucketDocument, DocumentId, ObjectError};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
 use buckets_s3_core::server::access::bucket::BucketAccess;
+use buckets_s3_core::server::access::usage::QuotaUsages;
 use buckets_s3_core::server::call::Call;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -17,13 +20,24 @@ use std::rc::Rc;
 const ATTEMPTS_MAX: usize = 10;
 
 /// What a bucket holds, or all of them. People of the default account see the buckets of all accounts that their policies allow.
-pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<BucketUsage>> {
-    if let Some(bucket) = named_bucket(call).await? {
-        let usage = call.store.usage(&bucket.info.name).await?;
-        return Ok(vec![usage_reports::bucket_usage(call, &bucket.info, usage).await?]);
+pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<WithQuotaUsage<BucketUsage>>> {
+    let (buckets, counted) = if let Some(bucket) = named_bucket(call).await? {
+        let buckets = vec![(bucket.info.clone(), call.store.usage(&bucket.info.name).await?)];
+        let counted = QuotaUsages::count(&call.store, &buckets).await.ok();
+        (buckets, counted)
+    } else {
+        call.check_admin(Action::DataUsageInfo)?;
+        let buckets = usage_reports::administered_buckets(call, Action::DataUsageInfo).await?;
+        let counted = usage_reports::count_under_quota(&call.store, &call.access, &buckets).await;
+        (buckets, counted)
+    };
+    let mut listed = Vec::new();
+    for (bucket, usage) in buckets {
+        let used = counted.as_ref().and_then(|counted| counted.of_bucket(bucket.id));
+        listed.push(WithQuotaUsage::new(usage_reports::bucket_usage(call, &bucket, usage).await?, used));
+        call.env.yield_if_needed().await;
     }
-    call.check_admin(Action::DataUsageInfo)?;
-    Ok(usage_reports::usages(call, Action::DataUsageInfo).await?)
+    Ok(listed)
 }
 
 /// What a bucket held in the past, or all of them.

@@ -10,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use buckets_admin_api::{
     AccountInfo, AccountUsage, CreatedKey, GroupInfo, IdentityRequest, KeyInfo, LimitHolder, PolicyDraft,
     PolicyHolder, PolicyInfo, PublicAccessBlock, Quota, SessionCredentials, Simulation, UserInfo,
+    WithQuotaUsage,
 };
 use buckets_engine::api::AccountId;
 use buckets_identity::{
@@ -21,6 +22,7 @@ use buckets_policy::{Action, ConditionKey, Document, PolicyKind, ResourceType};
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
 use buckets_s3_core::protocol::s3::error::Code;
+use buckets_s3_core::server::access::usage::QuotaHolder;
 use buckets_s3_core::server::authorize::Subject;
 use buckets_s3_core::server::authorize::bucket_admin::ACTIONS_ON_BUCKETS;
 use buckets_s3_core::server::call::{Call, NewValues};
@@ -485,7 +487,11 @@ fn conflict(message: String) -> Refused {
 }
 
 /// The accounts in which the caller may do this.
-async fn accounts(call: &Call<'_>, action: Action, records: &Records) -> AdminResult<Vec<AccountInfo>> {
+async fn accounts(
+    call: &Call<'_>,
+    action: Action,
+    records: &Records,
+) -> AdminResult<Vec<WithQuotaUsage<AccountInfo>>> {
     let buckets = call.store.buckets().await.map_err(Refused::from)?;
     let mut all: Vec<_> = list::<Account>(records).map(|(id, account)| (id.to_owned(), account)).collect();
     if !all.iter().any(|(id, _)| id == DEFAULT_ACCOUNT) {
@@ -494,6 +500,14 @@ async fn accounts(call: &Call<'_>, action: Action, records: &Records) -> AdminRe
     }
     all.retain(|(id, _)| call.is_admin_in(id, action));
     let usages = call.store.usage_of_all().await.ok();
+    let counted = match &usages {
+        Some(usages) => {
+            let used =
+                buckets.iter().map(|one| (one.clone(), usages.get(&one.id).copied().unwrap_or_default()));
+            usage_reports::count_under_quota(&call.store, &call.access, &used.collect::<Vec<_>>()).await
+        }
+        None => None,
+    };
     let usage_of = |account: &str| {
         let usages = usages.as_ref()?;
         let owned = buckets.iter().filter(|bucket| bucket.owner.as_str() == account);
@@ -517,7 +531,13 @@ async fn accounts(call: &Call<'_>, action: Action, records: &Records) -> AdminRe
         name: account.name,
         id,
     });
-    Ok(info.collect())
+    let with_quota_usage = |info: AccountInfo| {
+        let has_quota = info.quota_bytes.is_some() || info.quota_objects.is_some();
+        let holder = AccountId::parse(&info.id).filter(|_| has_quota).map(QuotaHolder::Account);
+        let used = counted.as_ref().zip(holder).map(|(counted, holder)| counted.of_holder(holder));
+        WithQuotaUsage::new(info, used)
+    };
+    Ok(info.map(with_quota_usage).collect())
 }
 
 /// A block as it is stored.

@@ -22,6 +22,7 @@ mod presign;
 mod remotes;
 mod replication_targets;
 mod requests;
+mod secret_keys;
 mod secrets;
 pub(super) mod session_key;
 mod set_up;
@@ -50,7 +51,7 @@ use buckets_admin_api::{
 use buckets_admin_api::{
     ADMIT_PATH, DISPENSABLE_PATH, MIGRATED_VERSION_PATH, MIGRATIONS_PATH, NEW_DISK_SETTINGS_PATH, SITES_PATH,
 };
-use buckets_admin_api::{FlushMode, ServerState};
+use buckets_admin_api::{BUCKET_RIGHTS_PATH, FlushMode, SECRET_KEY_PATH, ServerState};
 use buckets_engine::api::ObjectError;
 use buckets_identity::{IdentityError, Problem};
 use buckets_policy::Action;
@@ -153,6 +154,8 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
         (_, USERS_PATH) => return users::answer(call, body).await,
         (_, backup::format::PATH) => return Box::pin(backup::answer(call, body)).await.map(Some),
         (Method::Get, PERMISSIONS_PATH) => to_json(&permissions::list(call).await?),
+        (Method::Get, BUCKET_RIGHTS_PATH) => to_json(&permissions::in_bucket(call).await?),
+        (Method::Post, SECRET_KEY_PATH) => to_json(&secret_keys::replace(call, body).await?),
         (Method::Get, PRESIGN_PATH) => to_json(&presign::presign(call)?),
         (Method::Get, BUCKETS_PATH) => to_json(&buckets::list(call).await?),
         (Method::Get, unfinished_buckets::PATH) if call.is_of_set_up() => {
@@ -350,6 +353,8 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             | DEFAULT_ENCRYPTION_PATH
             | IDENTITIES_PATH
             | PERMISSIONS_PATH
+            | BUCKET_RIGHTS_PATH
+            | SECRET_KEY_PATH
             | ADMIT_PATH
             | DRAIN_PATH
             | SCRUB_PATH

@@ -1,7 +1,9 @@
-//! What the sender may do with the admin API, so that the console shows nothing else.
+//! What the sender may do with the admin API and in a bucket, so that the console shows nothing else.
 
 use super::AdminResult;
+use buckets_admin_api::BucketRights;
 use buckets_policy::Action;
+use buckets_s3_core::protocol::s3::error::Code;
 use buckets_s3_core::server::authorize::Subject;
 use buckets_s3_core::server::call::Call;
 
@@ -42,4 +44,11 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<String>> {
         call.env.yield_if_needed().await;
     }
     Ok(allowed)
+}
+
+/// What the sender may do in a bucket. Trying it would tell the same, so this needs no permission.
+pub(super) async fn in_bucket(call: &Call<'_>) -> AdminResult<BucketRights> {
+    let missing = || Code::InvalidRequest.with_message("The bucket is missing: add ?bucket=NAME.");
+    let bucket = call.query("bucket").filter(|name| !name.is_empty()).ok_or_else(missing)?;
+    Ok(call.bucket_rights(bucket, call.query("prefix").unwrap_or_default()).await?)
 }

@@ -21,6 +21,7 @@ use buckets_admin_api::{
     TopologyMoves, TraceFilter, USAGE_HISTORY_PATH, UsageSample, VERIFY_PATH, VerifyRequest, WARNINGS_PATH,
     WORKERS_PATH, Workers,
 };
+use buckets_admin_api::{CreatedKey, SECRET_KEY_PATH, SecretKeyChange, WithQuotaUsage};
 use buckets_admin_api::{NOTIFICATION_TARGETS_PATH, NotificationTargetChange, NotificationTargetInfo};
 use buckets_admin_api::{
     REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo, WithSourceBuckets,
@@ -162,6 +163,11 @@ impl AdminClient {
         self.ask("GET", BUCKETS_PATH, &[], b"")
     }
 
+    /// The buckets, with what they hold and what counts for their quotas.
+    pub fn buckets_with_quota_usage(&self) -> Result<Vec<WithQuotaUsage<BucketUsage>>, AdminClientError> {
+        self.ask("GET", BUCKETS_PATH, &[], b"")
+    }
+
     /// What a bucket held in the past; `None`: all buckets together.
     pub fn usage_history(&self, bucket: Option<&str>) -> Result<Vec<UsageSample>, AdminClientError> {
         let query: Vec<(&str, &str)> = bucket.map(|bucket| ("bucket", bucket)).into_iter().collect();
@@ -294,22 +300,32 @@ impl AdminClient {
 
     /// Sends a request about identities.
     pub fn identities<T: DeserializeOwned>(&self, request: &IdentityRequest) -> Result<T, AdminClientError> {
-        let answer = self.send_identity_request(request)?;
+        let answer = self.send_identity_request(IDENTITIES_PATH, request)?;
         serde_json::from_slice(&answer).map_err(|error| self.answer(error.to_string()))
     }
 
     /// The same for requests without an answer.
     pub fn change_identities(&self, request: &IdentityRequest) -> Result<(), AdminClientError> {
-        self.send_identity_request(request).map(drop)
+        self.send_identity_request(IDENTITIES_PATH, request).map(drop)
+    }
+
+    /// Replaces the secret key of an access key.
+    pub fn change_secret_key(&self, change: &SecretKeyChange) -> Result<CreatedKey, AdminClientError> {
+        let answer = self.send_identity_request(SECRET_KEY_PATH, change)?;
+        serde_json::from_slice(&answer).map_err(|error| self.answer(error.to_string()))
     }
 
     /// Repeats the request after `SlowDown`, which changes nothing: the server also answers so if the sender's own record has changed
     /// meanwhile. After other errors, nobody knows whether the change was made.
-    fn send_identity_request(&self, request: &IdentityRequest) -> Result<Vec<u8>, AdminClientError> {
+    fn send_identity_request(
+        &self,
+        path: &str,
+        request: &impl Serialize,
+    ) -> Result<Vec<u8>, AdminClientError> {
         let body = to_json(request);
         let is_slow_down =
             |error: &_| matches!(error, AdminClientError::Refused { code, .. } if code == "SlowDown");
-        retry(SLOW_DOWN_PAUSES, is_slow_down, || self.send("POST", IDENTITIES_PATH, &[], &body))
+        retry(SLOW_DOWN_PAUSES, is_slow_down, || self.send("POST", path, &[], &body))
     }
 
     /// Whether a node may be stopped.

@@ -162,6 +162,12 @@ impl Acl {
         self.grants.iter().any(|(grantee, _)| grantee.is_public())
     }
 
+    /// Whether it lets everybody write objects, or change this list.
+    pub(crate) fn is_public_for_changes(&self) -> bool {
+        let changes = |permission| !matches!(permission, Permission::Read | Permission::ReadAcp);
+        self.grants.iter().any(|(grantee, permission)| grantee.is_public() && changes(*permission))
+    }
+
     /// Of a canned name such as `public-read`, for what `owner` owns in a bucket of `bucket_owner`. `None` for unknown names.
     pub(crate) fn canned(name: &str, owner: AccountId, bucket_owner: AccountId) -> Option<Acl> {
         let mut acl = Acl::private(owner);

@@ -5,7 +5,7 @@
 //! the answer is about all buckets, and less often where that takes long. After a time without writes the last answer may be of any age, so all
 //! writes wait for a new one.
 
-use buckets_admin_api::Quota;
+use buckets_admin_api::{Quota, QuotaUsage};
 use buckets_engine::api::{AccountId, BucketDocument, BucketInfo, DocumentId, ObjectError, Usage};
 use buckets_engine::object::store::Store;
 use buckets_env::{Env, Instant, NotifyAll};
@@ -14,6 +14,7 @@ use futures::{StreamExt, stream};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 const AGE_MAX: Duration = Duration::from_secs(1);
@@ -108,6 +109,50 @@ async fn with_snapshots(store: &Store, bucket: &BucketInfo, mut usage: Usage) ->
         }
     }
     Ok(usage)
+}
+
+/// What quotas are compared with, as it is shown to administrators.
+#[derive(Default)]
+pub struct QuotaUsages {
+    buckets: HashMap<BucketId, QuotaUsage>,
+    holders: HashMap<QuotaHolder, QuotaUsage>,
+}
+
+impl QuotaUsages {
+    /// Counts these buckets now. The sum of a user or account is only right if all of its buckets are among them.
+    pub async fn count(
+        store: &Store,
+        buckets: &[(Arc<BucketInfo>, Usage)],
+    ) -> Result<QuotaUsages, ObjectError> {
+        let mut usages = QuotaUsages::default();
+        let all = stream::iter(buckets).map(|(bucket, usage)| async move {
+            (bucket, usage, with_snapshots(store, bucket, *usage).await)
+        });
+        let mut all = all.buffer_unordered(BUCKETS_AT_ONCE);
+        while let Some((bucket, usage, counted)) = all.next().await {
+            let counted = counted?;
+            let mut one = QuotaUsage::default();
+            one.objects = counted.objects + counted.noncurrent_versions;
+            one.bytes = counted.bytes.saturating_add(counted.upload_bytes);
+            one.upload_bytes = counted.upload_bytes;
+            one.snapshot_bytes = counted.bytes.saturating_sub(usage.bytes);
+            usages.buckets.insert(bucket.id, one);
+            for holder in QuotaHolder::of(bucket) {
+                *usages.holders.entry(holder).or_default() += one;
+            }
+            store.env().yield_if_needed().await;
+        }
+        Ok(usages)
+    }
+
+    /// `None` if the bucket was not counted.
+    pub fn of_bucket(&self, bucket: BucketId) -> Option<QuotaUsage> {
+        self.buckets.get(&bucket).copied()
+    }
+
+    pub fn of_holder(&self, holder: QuotaHolder) -> QuotaUsage {
+        self.holders.get(&holder).copied().unwrap_or_default()
+    }
 }
 
 async fn usage_of_holders(store: Store) -> Result<HashMap<QuotaHolder, Usage>, ObjectError> {

@@ -5,6 +5,7 @@
 //! Where a decision depends on the tags or the access control list of an object, the operation reads or changes exactly that object.
 
 pub mod bucket_admin;
+mod bucket_rights;
 mod context;
 mod document;
 pub mod identity;

@@ -1,5 +1,6 @@
 //! `bucketsctl key`
 
+use super::secret_key::{self, NewSecret};
 use super::{IdentityArgs, change, create_key, date, read_policy, read_secret, remove};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output, ServerArgs};
@@ -18,6 +19,8 @@ pub(in crate::ctl) enum KeyCommand {
     Add(AddArgs),
     /// List access keys without their secret keys
     List(ListArgs),
+    /// Change the secret key of an access key; the old one stops working at once
+    Secret(SecretArgs),
     /// Remove an access key
     Remove(NamedArgs),
     /// Refuse requests with an access key until it is enabled again
@@ -75,6 +78,15 @@ pub(in crate::ctl) struct NamedArgs {
     server: ServerArgs,
 }
 
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct SecretArgs {
+    /// The access key, as shown by `bucketsctl key list`
+    #[arg(value_name = "ACCESS_KEY")]
+    access_key: String,
+    #[command(flatten)]
+    new: NewSecret,
+}
+
 pub(in crate::ctl) fn run(command: KeyCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     match command {
         KeyCommand::Add(args) => {
@@ -123,6 +135,7 @@ pub(in crate::ctl) fn run(command: KeyCommand, out: &mut Output<'_>) -> Result<E
             let request = IdentityRequest::RemoveKey { access_key: access_key.clone() };
             remove(out, &client, &request, &access_key)
         }
+        KeyCommand::Secret(SecretArgs { access_key, new }) => secret_key::replace(access_key, new, out),
         KeyCommand::Disable(args) => enable(args, false, out),
         KeyCommand::Enable(args) => enable(args, true, out),
         KeyCommand::Token(server) => {

@@ -7,6 +7,7 @@ pub(super) mod key;
 mod limit;
 pub(super) mod policy;
 mod quota;
+mod secret_key;
 pub(super) mod user;
 
 use super::{Confirmation, CtlError, Output, ServerArgs, or_unknown, read_text};

@@ -1,11 +1,11 @@
 //! What `bucketsctl bucket quota`, `user quota` and `account quota` have in common.
 
-use buckets_admin_api::Quota;
+use buckets_admin_api::{Quota, QuotaUsage};
 use buckets_tools_node::text::size::ByteSize;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct NewQuota {
-    /// Total length of all objects and versions, for example 10TiB; more is refused
+    /// Total length of all objects, versions and unfinished uploads, for example 10TiB; more is refused
     #[arg(long, value_name = "SIZE")]
     size: Option<ByteSize>,
     /// Number of objects, with their old versions and delete markers; more are refused
@@ -29,6 +29,22 @@ pub(super) fn describe(Quota { bytes, objects }: &Quota) -> String {
         [bytes.map(|bytes| ByteSize(bytes).to_string()), objects.map(|objects| format!("{objects} objects"))];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
     if parts.is_empty() { "unlimited".to_owned() } else { parts.join(", ") }
+}
+
+/// A quota with what counts for it, if that is known.
+pub(super) fn describe_use(quota: &Quota, usage: Option<QuotaUsage>) -> String {
+    let Some(usage) = usage.filter(|_| *quota != Quota::default()) else { return describe(quota) };
+    let mut parts = Vec::new();
+    if let Some(limit) = quota.bytes {
+        let hidden = [(usage.upload_bytes, "unfinished uploads"), (usage.snapshot_bytes, "snapshots")];
+        let hidden = hidden.iter().filter(|(bytes, _)| *bytes > 0);
+        let hidden: Vec<String> =
+            hidden.map(|(bytes, what)| format!("{} in {what}", ByteSize(*bytes))).collect();
+        let hidden = if hidden.is_empty() { String::new() } else { format!(" ({})", hidden.join(", ")) };
+        parts.push(format!("{} of {} used{hidden}", ByteSize(usage.bytes), ByteSize(limit)));
+    }
+    parts.extend(quota.objects.map(|limit| format!("{} of {limit} objects", usage.objects)));
+    parts.join(", ")
 }
 
 #[cfg(test)]

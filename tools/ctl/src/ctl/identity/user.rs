@@ -1,11 +1,13 @@
 //! `bucketsctl user`
 
 use super::limit::{self, LimitArgs};
-use super::quota::{NewQuota, describe};
+use super::quota::{NewQuota, describe, describe_use};
+use super::secret_key::{self, NewSecret};
 use super::{IdentityArgs, change, create_key, date, joined, read_secret, remove};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output};
-use buckets_admin_api::{IdentityRequest, LimitHolder, UserInfo, UserUsage};
+use buckets_admin_api::{IdentityRequest, LimitHolder, QuotaUsage, UserInfo, UserUsage, WithQuotaUsage};
+use buckets_client::{AdminClient, AdminClientError};
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
 use std::io::Write;
@@ -18,6 +20,10 @@ pub(in crate::ctl) enum UserCommand {
     List(IdentityArgs),
     /// Show what the buckets hold that each user has created
     Usage(IdentityArgs),
+    /// Change the password of a user, which is the secret key of the access key with the user's name
+    ///
+    /// Users can change their own password. The user's other access keys stay valid.
+    Password(PasswordArgs),
     /// Remove a user and its access keys; its requests are then refused
     Remove(NamedArgs),
     /// Refuse all requests of a user until it is enabled again
@@ -72,6 +78,15 @@ pub(in crate::ctl) struct NamedArgs {
     common: IdentityArgs,
 }
 
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct PasswordArgs {
+    /// The user
+    #[arg(value_name = "USER")]
+    name: String,
+    #[command(flatten)]
+    new: NewSecret,
+}
+
 pub(in crate::ctl) fn run(command: UserCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     match command {
         UserCommand::Add(AddArgs { name, policy, group, secret_stdin, common }) => {
@@ -108,16 +123,17 @@ pub(in crate::ctl) fn run(command: UserCommand, out: &mut Output<'_>) -> Result<
         }
         UserCommand::Usage(common) => {
             let (account, client) = common.connect()?;
-            let users: Vec<UserUsage> = client.identities(&IdentityRequest::ListUserUsages { account })?;
+            let users: Vec<WithQuotaUsage<UserUsage>> =
+                client.identities(&IdentityRequest::ListUserUsages { account })?;
             let mut table = Table::new(&["USER", ">BUCKETS", ">OBJECTS", ">OLD VERSIONS", ">SIZE", "QUOTA"]);
-            for user in &users {
+            for WithQuotaUsage { holder: user, quota_usage, .. } in &users {
                 table.row(vec![
                     user.name.clone(),
                     user.buckets.to_string(),
                     user.objects.to_string(),
                     user.noncurrent_versions.to_string(),
                     ByteSize(user.bytes).to_string(),
-                    describe(&user.quota),
+                    describe_use(&user.quota, *quota_usage),
                 ]);
             }
             out.show(&users, |out| table.write(out))
@@ -127,21 +143,40 @@ pub(in crate::ctl) fn run(command: UserCommand, out: &mut Output<'_>) -> Result<
             let request = IdentityRequest::RemoveUser { account, name: name.clone() };
             remove(out, &client, &request, &name)
         }
+        UserCommand::Password(PasswordArgs { name, new }) => secret_key::replace(name, new, out),
         UserCommand::Disable(args) => enable(args, false, out),
         UserCommand::Enable(args) => enable(args, true, out),
         UserCommand::Limit(args) => limit::run(args, LimitHolder::User, out),
         UserCommand::Quota(QuotaArgs { name, new, common }) => {
             let (account, client) = common.connect()?;
             let Some(quota) = new.given() else {
-                let users: Vec<UserInfo> = client.identities(&IdentityRequest::ListUsers { account })?;
+                let users: Vec<UserInfo> =
+                    client.identities(&IdentityRequest::ListUsers { account: account.clone() })?;
                 let user = users.into_iter().find(|user| user.name == name);
                 let quota = user.ok_or_else(|| CtlError::NoSuchIdentity(format!("user {name}")))?.quota;
-                return out.show(&quota, |out| writeln!(out, "{name}: {}", describe(&quota)));
+                let usage = quota_usage(&client, account, &name)?;
+                return out.show(&quota, |out| writeln!(out, "{name}: {}", describe_use(&quota, usage)));
             };
             let request = IdentityRequest::SetUserQuota { account, name: name.clone(), quota };
             change(out, &client, &request, &name, &format!("{name}: {}", describe(&quota)))
         }
     }
+}
+
+/// `None` if the caller may not see it, or the server cannot count it now.
+fn quota_usage(
+    client: &AdminClient,
+    account: Option<String>,
+    name: &str,
+) -> Result<Option<QuotaUsage>, CtlError> {
+    let users: Vec<WithQuotaUsage<UserUsage>> =
+        match client.identities(&IdentityRequest::ListUserUsages { account }) {
+            Err(AdminClientError::Refused { status: 403 | 503, .. }) => return Ok(None),
+            users => users?,
+        };
+    // A user who has created no bucket is not listed.
+    let user = users.iter().find(|user| user.holder.name == name);
+    Ok(user.map_or(Some(QuotaUsage::default()), |user| user.quota_usage))
 }
 
 fn enable(

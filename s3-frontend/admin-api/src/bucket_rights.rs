@@ -1,0 +1,29 @@
+//! What the console offers and marks in a bucket. No request is authorized with this.
+
+use serde::{Deserialize, Serialize};
+
+/// GET: [`BucketRights`] in the bucket that the parameter `bucket` names, for the keys that begin with the parameter `prefix`.
+pub const BUCKET_RIGHTS_PATH: &str = "/buckets/admin/v1/buckets/rights";
+
+/// What the sender and the public may do in a bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct BucketRights {
+    /// False only if the sender may upload no object with the prefix.
+    pub may_upload: bool,
+    /// False only if the sender may delete no object and no version with the prefix.
+    pub may_delete: bool,
+    /// Of the whole bucket. `null` if the sender may not know it.
+    pub public: Option<PublicAccess>,
+}
+
+/// The most that a bucket's policy or access control list allows everybody, unless public access is blocked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum PublicAccess {
+    None,
+    Read,
+    Write,
+}

@@ -1,0 +1,47 @@
+//! The usage that quotas are compared with.
+
+use serde::{Deserialize, Serialize};
+use std::ops::AddAssign;
+
+/// What counts for the quota of a bucket, a user or an account.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct QuotaUsage {
+    /// Objects, old versions, delete markers, and the objects that only snapshots hold.
+    pub objects: u64,
+    /// The length of these, and of the parts of unfinished uploads.
+    pub bytes: u64,
+    /// The part of `bytes` that is in unfinished uploads.
+    pub upload_bytes: u64,
+    /// The part of `bytes` that only snapshots hold.
+    pub snapshot_bytes: u64,
+}
+
+impl AddAssign for QuotaUsage {
+    fn add_assign(&mut self, other: QuotaUsage) {
+        self.objects += other.objects;
+        self.bytes += other.bytes;
+        self.upload_bytes += other.upload_bytes;
+        self.snapshot_bytes += other.snapshot_bytes;
+    }
+}
+
+/// The successor of [`crate::BucketUsage`], [`crate::UserUsage`] and [`crate::AccountInfo`], which cannot get more fields. In JSON, all
+/// fields are in one object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct WithQuotaUsage<T> {
+    #[serde(flatten)]
+    pub holder: T,
+    /// Missing if it is not known. Lists of buckets and of accounts only have it where a quota applies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota_usage: Option<QuotaUsage>,
+}
+
+impl<T> WithQuotaUsage<T> {
+    pub fn new(holder: T, quota_usage: Option<QuotaUsage>) -> WithQuotaUsage<T> {
+        WithQuotaUsage { holder, quota_usage }
+    }
+}

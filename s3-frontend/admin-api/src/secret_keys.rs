@@ -1,0 +1,24 @@
+//! A new secret key for an existing access key.
+
+use serde::{Deserialize, Serialize};
+
+/// POST: [`SecretKeyChange`]. The answer is a [`crate::CreatedKey`].
+pub const SECRET_KEY_PATH: &str = "/buckets/admin/v1/keys/secret";
+
+/// Replaces the secret key of an access key, which ends the sessions and presigned URLs that were made with it.
+// No `Debug`: it has a secret key.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[non_exhaustive]
+pub struct SecretKeyChange {
+    pub access_key: String,
+    /// Generated if left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret_key: Option<String>,
+}
+
+impl SecretKeyChange {
+    pub fn new(access_key: String, secret_key: Option<String>) -> SecretKeyChange {
+        SecretKeyChange { access_key, secret_key }
+    }
+}

@@ -1,0 +1,56 @@
+//! What the console offers and marks in a bucket.
+//!
+//! What must hold: this authorizes no request, and hides nothing that a policy may allow.
+
+use super::{RequestKeys, Subject, policies};
+use crate::protocol::s3::error::S3Result;
+use crate::server::access::acl::Acl;
+use crate::server::access::bucket::BucketAccess;
+use crate::server::call::Call;
+use buckets_admin_api::{BucketRights, PublicAccess};
+use buckets_policy::{Action, Document, Resource};
+
+impl Call<'_> {
+    /// What the caller may do with the keys that begin with `prefix`, and what everybody may do in the bucket.
+    pub async fn bucket_rights(&self, name: &str, prefix: &str) -> S3Result<BucketRights> {
+        let bucket = self.bucket_access(name).await?;
+        let mut rights = BucketRights::default();
+        rights.may_upload = self.may_below(Action::PutObject, &bucket, prefix).await?;
+        rights.may_delete = self.may_below(Action::DeleteObject, &bucket, prefix).await?
+            || self.may_below(Action::DeleteObjectVersion, &bucket, prefix).await?;
+        let whole = Subject { bucket: name, key: "", version: None, is_new: false };
+        let may_know =
+            self.decide(&bucket, Action::GetBucketPolicyStatus, whole).await?.decision.is_allowed()
+                || self.decide_admin(Action::DataUsageInfo, &bucket.info, &bucket.tags).is_allowed();
+        rights.public = may_know.then(|| self.public_access(&bucket));
+        Ok(rights)
+    }
+
+    async fn may_below(&self, action: Action, bucket: &BucketAccess, prefix: &str) -> S3Result<bool> {
+        let (name, caller) = (bucket.info.name.as_str(), self.caller.as_deref());
+        // Root users and access control lists need no policy.
+        let key = format!("{prefix}any-object");
+        let subject = Subject { bucket: name, key: &key, version: None, is_new: true };
+        if self.decide(bucket, action, subject).await?.decision.is_allowed() {
+            return Ok(true);
+        }
+        let keys = RequestKeys::new(self, None, None).for_action(action).in_bucket(name, &bucket.tags);
+        let resource = Resource::Object { bucket: name, key: prefix };
+        let request = self.request(caller, action, resource, bucket.info.owner.as_str(), &keys);
+        Ok(policies(caller, bucket.policy.as_ref()).may_allow_below(&request))
+    }
+
+    fn public_access(&self, bucket: &BucketAccess) -> PublicAccess {
+        let block = self.public_access_block(bucket);
+        let policy = bucket.policy.as_ref().filter(|_| !block.restrict_public_buckets);
+        let acl = bucket.acl.as_ref().filter(|_| bucket.has_acls() && !block.ignore_public_acls);
+        if policy.is_some_and(Document::is_public_for_changes) || acl.is_some_and(Acl::is_public_for_changes)
+        {
+            PublicAccess::Write
+        } else if policy.is_some_and(Document::is_public) || acl.is_some_and(Acl::is_public) {
+            PublicAccess::Read
+        } else {
+            PublicAccess::None
+        }
+    }
+}

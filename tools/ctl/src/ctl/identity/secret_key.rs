@@ -1,0 +1,33 @@
+//! What `bucketsctl user password` and `key secret` have in common.
+
+use super::read_secret;
+use crate::ctl::{Confirmation, CtlError, Output, ServerArgs};
+use buckets_admin_api::SecretKeyChange;
+use buckets_tools_node::verdict::Exit;
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct NewSecret {
+    /// Read the secret key from standard input, one line [default: generated]
+    #[arg(long)]
+    secret_stdin: bool,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+/// Prints the secret key only if it was generated.
+pub(super) fn replace(access_key: String, new: NewSecret, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let given = if new.secret_stdin { Some(read_secret()?) } else { None };
+    let key = new.server.connect()?.change_secret_key(&SecretKeyChange::new(access_key, given))?;
+    let done = format!(
+        "{}: the old secret key no longer works, nor do its sessions and presigned URLs",
+        key.access_key
+    );
+    if new.secret_stdin {
+        return out.show(&Confirmation::Changed(&key.access_key), |out| writeln!(out, "{done}"));
+    }
+    out.show(&key, |out| {
+        writeln!(out, "{done}")?;
+        writeln!(out, "secret key: {}", key.secret_key)?;
+        writeln!(out, "the secret key is not shown again")
+    })
+}

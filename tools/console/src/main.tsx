@@ -5,10 +5,14 @@ import { MantineProvider } from "@mantine/core";
 import { Notifications } from "@mantine/notifications";
 import { QueryClientProvider } from "@tanstack/react-query";
 import { createRoot } from "react-dom/client";
+import { isBackFromProvider } from "./session/sign_in";
+import { connectTabs, stopAskingTabs } from "./session/tabs";
 import { App } from "./shell/app";
 import { theme } from "./theme";
 import { queryClient } from "./ui/queries";
 
+connectTabs();
+if (isBackFromProvider()) stopAskingTabs();
 const root = document.getElementById("root");
 if (!root) throw new Error("index.html has no #root");
 createRoot(root).render(

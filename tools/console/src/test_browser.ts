@@ -11,14 +11,19 @@ export interface SentRequest {
 
 export const sent: SentRequest[] = [];
 
-const stored = new Map<string, string>();
-const browser = {
-  location: { host: "node1:9000", origin: "http://node1:9000" },
-  sessionStorage: {
+function storage() {
+  const stored = new Map<string, string>();
+  return {
     getItem: (name: string) => stored.get(name) ?? null,
     setItem: (name: string, value: string) => stored.set(name, value),
     removeItem: (name: string) => stored.delete(name),
-  },
+  };
+}
+
+const browser = {
+  location: { host: "node1:9000", origin: "http://node1:9000" },
+  sessionStorage: storage(),
+  localStorage: storage(),
   fetch: async (url: string, options: Omit<SentRequest, "url">) => {
     sent.push({ url, ...options });
     return new Response("");

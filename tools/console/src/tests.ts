@@ -19,6 +19,7 @@ import "./pages/objects/parquet.test";
 import "./pages/objects/query_result.test";
 import "./pages/objects/text.test";
 import "./policy/check.test";
+import "./policy/describe.test";
 import "./policy/questions.test";
 import "./admin/disk_tokens.test";
 import "./admin/disks.test";

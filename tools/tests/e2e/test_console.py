@@ -9,6 +9,7 @@ import http.client
 import json
 import os
 import pathlib
+import random
 import re
 import tarfile
 import time
@@ -22,10 +23,13 @@ from playwright.sync_api import expect, sync_playwright
 from bodies import MIB
 from bucketsd import REPOSITORY
 from conftest import empty_bucket
+from errors import refused
 from large_deployment import LargeDeployment
 from machine import slowness
 from programs import launch_browser
+from server_command import Server
 from site_deployments import deployments
+from test_damaged_blocks import flip
 from test_migrate import minio_admin
 
 CONSOLE = "/buckets/console/"
@@ -100,8 +104,8 @@ def type_of(path):
     return {"Content-Type": types[pathlib.Path(path).suffix]}
 
 
-def sign_in(page, access_key, secret_key):
-    page.goto(CONSOLE)
+def sign_in(page, access_key, secret_key, endpoint=""):
+    page.goto(endpoint + CONSOLE)
     page.get_by_label("Access key").fill(access_key)
     page.get_by_role("textbox", name="Secret key").fill(secret_key)
     page.get_by_role("button", name="Sign in").click()
@@ -284,6 +288,163 @@ def test_nobody_else_uses_the_session(page, server, s3, bucket):
     expect(page).to_have_title("refused")
 
 
+def test_tabs_share_a_session_until_one_signs_out(page, server, s3, bucket):
+    sign_in(page, server.access_key, server.secret_key)
+    expect(page.get_by_text("Latency")).to_be_visible()
+    second, away = page.context.new_page(), page.context.new_page()
+    for tab in (second, away):
+        tab.goto(f"{CONSOLE}#/buckets/{bucket}")
+        expect(tab.get_by_role("heading", name=bucket)).to_be_visible()
+    assert "secretKey" not in page.evaluate("JSON.stringify(localStorage)")
+
+    # A page in a bucket asks like a new tab. It has an answer by the time a tab that asks later has one.
+    script = "const tabs = new BroadcastChannel('buckets-session'); tabs.onmessage = () => document.title = 'got it'; tabs.postMessage({id: '1'})"
+    s3.put_object(Bucket=bucket, Key="page", Body=f"<title>nothing</title><script>{script}</script>", ContentType="text/html")
+    away.goto(s3.generate_presigned_url("get_object", {"Bucket": bucket, "Key": "page"}))
+    second.evaluate("sessionStorage.clear()")
+    second.reload()
+    expect(second.get_by_role("heading", name=bucket)).to_be_visible()
+    assert away.title() == "nothing"
+
+    sign_out(page, "root")
+    expect(second.get_by_text("signed out in another tab")).to_be_visible()
+    # This tab was not told, and still has the credentials.
+    away.goto(CONSOLE)
+    expect(away.get_by_role("button", name="Sign in")).to_be_visible()
+    assert [tab.evaluate("sessionStorage.length") for tab in (page, second, away)] == [0, 0, 0]
+
+
+@pytest.mark.full
+def test_a_password_is_changed_by_an_administrator_and_by_its_user(page, server, bucket_name):
+    name, dialog = f"user-{bucket_name}", page.get_by_role("dialog").last
+    server.control("user", "add", name, check=True)
+    sign_in(page, server.access_key, server.secret_key)
+    page.get_by_role("button", name="root").click()
+    page.get_by_role("menuitem", name="Change password").click()
+    expect(dialog).to_contain_text("MINIO_ROOT_PASSWORD")
+    page.keyboard.press("Escape")
+    page.goto(f"{CONSOLE}#/access/users/{name}")
+    page.get_by_role("button", name="Change password").click()
+    confirm(page, server.secret_key, "Change")
+    generated = page.get_by_role("dialog", name="The new password").locator("code").nth(1).inner_text()
+    page.get_by_role("button", name="Done").click()
+    page.keyboard.press("Escape")
+    sign_out(page, "root")
+
+    sign_in(page, name, generated)
+    page.get_by_role("button", name=name).click()
+    page.get_by_role("menuitem", name="Change password").click()
+    for label, text in {
+        "Current password": "a wrong one",
+        "New password": "my own choice",
+        "Repeat the new password": "my own choice",
+    }.items():
+        dialog.get_by_role("textbox", name=label, exact=True).fill(text)
+    dialog.get_by_role("button", name="Change", exact=True).click()
+    expect(dialog.get_by_role("alert")).to_contain_text("is wrong")
+    dialog.get_by_role("textbox", name="Current password").fill(generated)
+    dialog.get_by_role("button", name="Change", exact=True).click()
+    expect(page.get_by_text("Your password was changed")).to_be_visible()
+    sign_in(page, name, "my own choice")
+    expect(page.get_by_role("button", name=name)).to_be_visible()
+    server.control("user", "remove", name, check=True)
+
+
+@pytest.mark.full
+def test_an_abandoned_upload_is_shown_with_the_quota_and_aborted(page, server, s3, bucket):
+    upload = {"Bucket": bucket, "Key": "a film+1"}
+    s3.upload_part(**upload, UploadId=s3.create_multipart_upload(**upload)["UploadId"], PartNumber=1, Body=bytes(2 * MIB))
+    server.control("bucket", "quota", bucket, "--size", "1MiB", check=True)
+    assert "2 MiB of 1 MiB used (2 MiB in unfinished uploads)" in server.control("bucket", "list", check=True).stdout
+    sign_in(page, server.access_key, server.secret_key)
+    go(page, "Buckets")
+    expect(page.get_by_role("row").filter(has_text=bucket)).to_contain_text("Quota reached: 2 MiB of 1 MiB")
+    page.get_by_role("link", name="in unfinished uploads").click()
+    expect(page.get_by_text("Now 2 MiB")).to_be_visible()
+    expect(page.get_by_role("row").filter(has_text="a film+1")).to_contain_text("2 MiB")
+    page.get_by_role("button", name="Abort a film+1").click()
+    page.get_by_role("button", name="Abort upload").click()
+    expect(page.get_by_text("Now 0 B")).to_be_visible()
+    assert "Uploads" not in s3.list_multipart_uploads(Bucket=bucket)
+
+
+@pytest.mark.full
+def test_public_buckets_are_marked_and_objects_have_a_url(page, server, s3, bucket):
+    def publish(*actions):
+        statement = {"Effect": "Allow", "Principal": "*", "Action": actions, "Resource": f"arn:aws:s3:::{bucket}/open/*"}
+        s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+
+    s3.put_object(Bucket=bucket, Key="open/a b+ä?#.txt", Body=TEXT.encode())
+    publish("s3:GetObject")
+    sign_in(page, server.access_key, server.secret_key)
+    go(page, "Buckets")
+    row = page.get_by_role("row").filter(has_text=bucket)
+    expect(row.get_by_text("public", exact=True)).to_be_visible()
+    publish("s3:GetObject", "s3:PutObject")
+    page.reload()
+    expect(row.get_by_text("public write")).to_be_visible()
+    page.goto(f"{CONSOLE}#/buckets/{bucket}?prefix=open/")
+    page.get_by_role("link", name=".txt").click()
+    page.get_by_role("tab", name="Properties").click()
+    with urllib.request.urlopen(page.locator("code").filter(has_text="http://").inner_text(), timeout=10) as answer:
+        assert answer.read().decode() == TEXT
+
+    s3.put_public_access_block(Bucket=bucket, PublicAccessBlockConfiguration={"RestrictPublicBuckets": True})
+    with page.expect_response("**/buckets/rights?*") as answer:
+        page.reload()
+    assert answer.value.json()["public"] == "none"
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("versioning", [None, "Enabled", "Suspended"])
+def test_a_rename_replaces_nothing(page, server, s3, bucket, versioning):
+    def bodies():
+        versions = s3.list_object_versions(Bucket=bucket)["Versions"]
+        return {(one["Key"], s3.get_object(Bucket=bucket, Key=one["Key"], VersionId=one["VersionId"])["Body"].read()) for one in versions}
+
+    def rename(name):
+        page.get_by_label("New name").fill(name)
+        dialog.get_by_role("button", name="Rename").click()
+
+    for key in ("in/a", "in/taken"):
+        s3.put_object(Bucket=bucket, Key=key, Body=key.encode())
+    if versioning:
+        s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+        s3.put_object(Bucket=bucket, Key="in/a", Body=b"newer")
+        s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": versioning})
+    before, dialog = bodies(), page.get_by_role("dialog", name="Rename a")
+    sign_in(page, server.access_key, server.secret_key)
+    page.goto(f"{CONSOLE}#/buckets/{bucket}?prefix=in/&object=in/a")
+    page.get_by_role("button", name="Rename").click()
+    # With suspended versioning, the delete marker would take the place of the oldest version.
+    rename("b" if versioning == "Suspended" else "taken")
+    expect(dialog.get_by_role("alert")).to_contain_text("another version" if versioning == "Suspended" else "exists already")
+    assert bodies() == before
+    if versioning != "Suspended":
+        rename("b")
+        expect(page.get_by_label("Select b", exact=True)).to_be_visible()
+        assert bodies() == (before | {("in/b", b"newer")} if versioning else {("in/b", b"in/a"), ("in/taken", b"in/taken")})
+        assert [one["Key"] for one in s3.list_objects_v2(Bucket=bucket)["Contents"]] == ["in/b", "in/taken"]
+
+
+@pytest.mark.full
+def test_damage_in_the_only_folder_is_shown_with_its_command(page):
+    with Server("data") as node:
+        s3, body = node.start().client(retries=3), random.Random(0).randbytes(300_000)
+        s3.create_bucket(Bucket="kept")
+        s3.put_object(Bucket="kept", Key="large", Body=body)
+        node.terminate()
+        path, _ = flip(node, "space/*.space", body[:100])
+        with refused(503):
+            node.start().client().get_object(Bucket="kept", Key="large")
+        sign_in(page, node.access_key, node.secret_key, node.endpoint)
+        expect(page.locator(".copyable").filter(has_text="salvage")).to_have_text(f"bucketsctl salvage {node.folders[0]} --to DIR")
+        page.goto(f"{node.endpoint}{CONSOLE}#/nodes?disk=0")
+        expect(page.get_by_role("dialog")).to_contain_text(str(path))
+        expect(page.get_by_role("dialog").get_by_text("has damaged data", exact=True)).to_be_visible()
+        expect(page.get_by_role("button", name="Remove disk")).to_have_count(0)
+
+
 def test_data_that_is_flushed_in_the_background_is_not_called_safe(page, server):
     info = server.info() | {"verdict": "degraded", "flush": "background", "lacksOnlyFlushes": True}
     info["sets"][0]["verdict"] = "degraded"
@@ -459,7 +620,7 @@ def test_a_new_user_sees_what_it_may_do(page, server, s3, bucket):
     page.get_by_role("button", name="Create user").click()
     page.get_by_role("textbox", name="Name", exact=True).fill(name)
     page.get_by_role("combobox", name="Policies").click()
-    page.get_by_role("option", name="AmazonS3ReadOnlyAccess").click()
+    page.get_by_role("option", name="AmazonS3ReadOnlyAccess").filter(has_text="browse and download").click()
     page.keyboard.press("Escape")
     confirm(page, server.secret_key, "Create")
     secret_key = page.get_by_role("dialog").locator("code").nth(1).inner_text()
@@ -488,6 +649,10 @@ def test_a_new_user_sees_what_it_may_do(page, server, s3, bucket):
     page.get_by_role("link", name="folder").click()
     page.get_by_role("link", name="report.csv").click()
     expect(page.get_by_role("cell", name="red")).to_be_visible()
+    expect(page.locator("button").filter(has_text=re.compile("^(Upload|New folder|Rename|Delete)$"))).to_have_count(0)
+    # Without this answer everything is offered, and the server refuses it.
+    page.route("**/buckets/rights?*", refuse)
+    page.reload()
     page.get_by_role("button", name="Delete", exact=True).click()
     page.get_by_role("dialog", name="Delete report.csv?").get_by_role("button", name="Delete").click()
     expect(page.get_by_role("note")).to_contain_text("s3:DeleteObject")
@@ -594,8 +759,8 @@ def test_background_work_is_shown_and_started(page, server, s3, bucket):
 
     # Open pages share what the nodes report, but not from before a change.
     with page.expect_request("**/admin/v1/info?maxAgeMs=*"), page.expect_request("**/admin/v1/info"):
-        page.get_by_role("button", name="Verify now").click()
-    verified = page.locator("section").filter(has=page.get_by_role("heading", name="Verification of all data"))
+        page.get_by_role("button", name="Scrub now").click()
+    verified = page.locator("section").filter(has=page.get_by_role("heading", name="Scrub"))
     expect(verified).to_contain_text("just now")
 
     page.route("**/admin/v1/info*", refuse)
@@ -791,7 +956,7 @@ def test_folders_are_downloaded_and_links_do_not_reach_the_admin_api(page, serve
     sign_in(page, server.access_key, server.secret_key)
     go(page, "Buckets")
     page.get_by_role("link", name=bucket).click()
-    expect(page.get_by_text("gives everybody access")).to_be_visible()
+    expect(page.get_by_text("Anybody can read from this bucket")).to_be_visible()
     page.get_by_label("Select folder").check()
     page.get_by_role("button", name="Show the size").click()
     expect(page.get_by_text("1 selected, 2 objects in folders, 18 B")).to_be_visible()
@@ -1171,7 +1336,7 @@ def test_a_user_gets_a_quota(page, server, bucket_name):
     dialog.get_by_label("Objects and old versions").fill("9")
     dialog.get_by_role("button", name="Save").click()
     expect(dialog.get_by_role("button", name="Save")).to_be_hidden()
-    assert server.control("user", "quota", bucket_name, check=True).stdout == f"{bucket_name}: 1 TiB, 9 objects\n"
+    assert server.control("user", "quota", bucket_name, check=True).stdout == f"{bucket_name}: 0 B of 1 TiB used, 0 of 9 objects\n"
     server.control("user", "remove", bucket_name, check=True)
 
 

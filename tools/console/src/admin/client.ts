@@ -6,9 +6,11 @@ import type {
   Activity,
   BatchJob,
   BatchTask,
+  BucketRights,
   BucketUsage,
   Compression,
   CpuProfile,
+  CreatedKey,
   IdentityRequests,
   LiveRequests,
   LogWarning,
@@ -31,6 +33,7 @@ import type {
   TopologyMoves,
   TraceFilter,
   UsageSample,
+  WithQuotaUsage,
   Workers,
 } from "./types";
 
@@ -56,10 +59,10 @@ export const getInfo = (isNew: boolean) =>
 export const getActivity = () => call<Activity>("activity", { query: { maxAgeMs: SHARED_MS } });
 export const getWorkers = () => call<Workers>("workers", { query: { maxAgeMs: SHARED_MS } });
 /** Of all buckets, which may be thousands. */
-export const getAllUsage = () => call<BucketUsage[]>("buckets");
+export const getAllUsage = () => call<WithQuotaUsage<BucketUsage>[]>("buckets");
 
-export async function getUsage(bucket: string): Promise<BucketUsage> {
-  const [usage] = await call<[BucketUsage]>("buckets", { query: { bucket } });
+export async function getUsage(bucket: string): Promise<WithQuotaUsage<BucketUsage>> {
+  const [usage] = await call<[WithQuotaUsage<BucketUsage>]>("buckets", { query: { bucket } });
   return usage;
 }
 
@@ -68,6 +71,8 @@ export const getUsageHistory = (bucket?: string) => call<UsageSample[]>("buckets
 export const getMoves = () => call<TopologyMoves>("topology");
 
 export const getPermissions = () => call<string[]>("permissions");
+export const getBucketRights = (bucket: string, prefix: string) =>
+  call<BucketRights>("buckets/rights", { query: { bucket, prefix } });
 export const getBatchJobs = () => call<BatchJob[]>("batch-jobs");
 
 /** The newest ones of each node. */
@@ -170,6 +175,11 @@ export function restoreSnapshot(
   range: { snapshot: string; prefix: string; after: string | null },
 ): Promise<SnapshotChanges> {
   return askSnapshots(bucket, { restore: range });
+}
+
+/** Without a secret key, one is generated. */
+export function changeSecretKey(accessKey: string, secretKey?: string, signer?: Signer): Promise<CreatedKey> {
+  return call("keys/secret", { method: "POST", body: JSON.stringify({ accessKey, secretKey }) }, signer);
 }
 
 /** For example `askIdentities("addUser", { name: "alice" })`. */

@@ -22,12 +22,13 @@ export function diskColor(disk: DiskInfo): StateColor {
   if (disk.condition === "unknown") return "gray";
   if (disk.condition === "rebuilding") return "blue";
   if (disk.condition !== "ok") return "red";
+  if (disk.scrub?.damagedChunks) return "yellow";
   if (disk.draining) return "blue";
   if (disk.fullness === "full") return "red";
   return disk.slow || disk.health.failing || disk.fullness === "nearly-full" ? "yellow" : "green";
 }
 
-/** The state of a disk as `bucketsctl` writes it: `ok, nearly full, slow`. */
+/** The state of a disk in a few words: `ok, nearly full, slow`. */
 export function diskState(disk: DiskInfo): string {
   const more = [
     disk.fullness === "full" && "full",
@@ -36,6 +37,7 @@ export function diskState(disk: DiskInfo): string {
     disk.draining && "being removed",
     disk.slow && "slow",
     disk.health.failing && "failing",
+    Boolean(disk.scrub?.damagedChunks) && "with damage",
   ];
   return [disk.condition, ...more].filter(Boolean).join(", ");
 }

@@ -1,18 +1,20 @@
 /** Answers of the admin API that several pages show. Nothing is asked while the tab is hidden. */
 
 import { queryOptions, useQuery } from "@tanstack/react-query";
-import { unlessRefused } from "../ui/queries";
+import { snapshotOfBucket } from "../s3/names";
+import { INTERVAL_MS, unlessRefused } from "../ui/queries";
 import {
   askIdentities,
   getAllUsage,
   getBatchJobs,
+  getBucketRights,
   getInfo,
   getPermissions,
   getSharing,
   getUsage,
   getUsageHistory,
 } from "./client";
-import type { ServerState } from "./types";
+import type { BucketRights, ServerState } from "./types";
 
 const INFO = queryOptions({
   queryKey: ["info"],
@@ -93,6 +95,23 @@ export function useMay(): ((action: string) => boolean) | undefined {
   });
   if (data === undefined) return undefined;
   return action => data?.includes(`admin:${action}`) ?? true;
+}
+
+/**
+ * What is offered in a folder, and whether the bucket is public. Until the server has said it, everything is offered, and the server refuses
+ * what is not allowed.
+ */
+export function useBucketRights(bucket: string, prefix = "", intervalMs = INTERVAL_MS): BucketRights {
+  const enabled = !snapshotOfBucket(bucket);
+  const { data } = useQuery({
+    queryKey: ["bucket rights", bucket, prefix],
+    queryFn: () => getBucketRights(bucket, prefix),
+    // Buttons must not come and go with each folder.
+    placeholderData: previous => previous,
+    refetchInterval: unlessRefused(intervalMs),
+    enabled,
+  });
+  return (enabled && data) || { mayUpload: enabled, mayDelete: enabled, public: null };
 }
 
 export function useBatchJobs() {

@@ -363,6 +363,28 @@ export interface Quota {
   objects?: number;
 }
 
+/** What counts for a quota. */
+export interface QuotaUsage {
+  /** With old versions, delete markers and what only snapshots hold. */
+  objects: number;
+  /** With the next two. */
+  bytes: number;
+  uploadBytes: number;
+  snapshotBytes: number;
+}
+
+/** Lists of buckets and of accounts only have it where a quota applies. */
+export type WithQuotaUsage<T> = T & { quotaUsage?: QuotaUsage };
+
+export type PublicAccess = "none" | "read" | "write";
+
+export interface BucketRights {
+  mayUpload: boolean;
+  mayDelete: boolean;
+  /** `null` if the user may not know it. */
+  public: PublicAccess | null;
+}
+
 /** Which new objects are compressed; without both lists none. */
 export interface Compression {
   suffixes: string[];
@@ -634,6 +656,7 @@ export interface UserInfo {
   isEnabled: boolean;
   policies: string[];
   groups: string[];
+  accessKeys: string[];
   limits: RateLimits;
   /** Of the buckets that it has created, together. */
   quota: Quota;
@@ -642,9 +665,6 @@ export interface UserInfo {
 /** What the buckets hold that a user has created. */
 export interface UserUsage {
   name: string;
-  objects: number;
-  noncurrentVersions: number;
-  bytes: number;
 }
 
 export interface KeyInfo {
@@ -693,13 +713,13 @@ export type PolicyHolder = { user: string } | { group: string };
 
 /** Each request about identities, with the type of its answer. */
 export interface IdentityRequests {
-  listAccounts: [Record<string, never>, AccountInfo[]];
+  listAccounts: [Record<string, never>, WithQuotaUsage<AccountInfo>[]];
   addAccount: [{ name: string }, CreatedKey];
   removeAccount: [{ account: string }, undefined];
   setAccountQuota: [{ account: string; bytes?: number; objects?: number }, undefined];
   blockPublicAccess: [{ account: string; block: PublicAccessBlock }, undefined];
   listUsers: [Record<string, never>, UserInfo[]];
-  listUserUsages: [Record<string, never>, UserUsage[]];
+  listUserUsages: [Record<string, never>, WithQuotaUsage<UserUsage>[]];
   setUserQuota: [{ name: string; quota: Quota }, undefined];
   addUser: [{ name?: string; secretKey?: string; policies?: string[]; groups?: string[] }, CreatedKey];
   removeUser: [{ name: string }, undefined];

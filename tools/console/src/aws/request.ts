@@ -78,6 +78,12 @@ export function presignRequest(signer: Signer, request: ServiceRequest, expiresS
   return location.origin + urlOf(unsigned.path, query);
 }
 
+/** The URL of a request, without a signature. */
+export function plainUrl(request: ServiceRequest): string {
+  const { path, query } = prepare(request);
+  return location.origin + urlOf(path, query);
+}
+
 export async function send(signer: Signer, request: ServiceRequest): Promise<Response> {
   const { url, method, headers } = signRequest(signer, request);
   const response = await fetch(url, {

@@ -12,7 +12,6 @@ export type DocumentName =
   | "notification"
   | "object-lock"
   | "policy"
-  | "policyStatus"
   | "publicAccessBlock"
   | "replication"
   | "website";

@@ -7,7 +7,7 @@
 import { ServiceError } from "../aws/request";
 import { encodePath } from "../aws/sigv4";
 import { request } from "../session/session";
-import { copyTo, type StoredObject } from "./copy";
+import { copyTo, refuseToReplaceOtherVersion, type StoredObject } from "./copy";
 import { type ObjectName, pathOf } from "./names";
 import { deleteObject, hasNullVersion, listBelow, type ObjectEntry } from "./objects";
 import { inParallel } from "./parallel";
@@ -44,6 +44,20 @@ export async function transferAll(folders: string[], objects: ObjectEntry[], tra
       if (transfer.isCancelled()) return;
     }
   }
+}
+
+/** Gives an object another key in its bucket. `versionId` is that of its current version. */
+export async function renameObject(bucket: string, object: ObjectEntry, key: string): Promise<void> {
+  await refuseToReplaceOtherVersion({ bucket, key: object.key, versionId: object.versionId }, "Renaming");
+  const to = { bucket, prefix: key };
+  await transferObjects([object], {
+    isMove: true,
+    bucket,
+    from: object.key,
+    to,
+    onDone: () => {},
+    isCancelled: () => false,
+  });
 }
 
 function newKey({ key }: ObjectEntry, { from, to }: Transfer): string {

@@ -35,6 +35,11 @@ export function pathOfBucket(bucket: string): string {
   return `/${bucket}`;
 }
 
+/** The beginning of a key up to its last slash. */
+export function folderOf(key: string): string {
+  return key.slice(0, key.lastIndexOf("/") + 1);
+}
+
 /** Throws if the key is empty: the path would be that of the bucket. */
 export function pathOf({ bucket, key }: ObjectName): string {
   if (!key) throw new Error("The name of the object is missing.");

@@ -93,12 +93,6 @@ export async function getPublicBlock(bucket: string): Promise<"all" | "some" | "
   return blocked === PUBLIC_ACCESS.length ? "all" : blocked ? "some" : "none";
 }
 
-/** Whether the bucket policy lets everybody in. */
-export async function isPublic(bucket: string): Promise<boolean> {
-  const status = await getDocument(bucket, "policyStatus");
-  return textAt(status, "IsPublic") === "true" && (await getPublicBlock(bucket)) !== "all";
-}
-
 export function setPublicBlock(bucket: string, isBlocked: boolean): Promise<void> {
   const body = s3Document(
     "PublicAccessBlockConfiguration",

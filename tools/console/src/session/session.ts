@@ -1,4 +1,9 @@
-/** Who is signed in: temporary credentials, which end with the tab or when they expire. The secret key of the user is never stored. */
+/**
+ * Who is signed in: temporary credentials, which end with the last tab or when they expire. The secret key of the user is never stored.
+ *
+ * What must hold: credentials are only in `sessionStorage`. `localStorage` has a mark that changes with each sign-out, and a session with
+ * another mark is not used. So a sign-out also reaches tabs that the browser has put to sleep, or opens again later.
+ */
 
 import { useSyncExternalStore } from "react";
 import { ServiceError, type ServiceRequest, type Signer, send } from "../aws/request";
@@ -10,9 +15,12 @@ export interface Session extends Signer {
   /** The access key that the user signed in with, if it was one. */
   signInKey?: string;
   expiresUnixMs: number;
+  /** The mark of the last sign-out before it began. */
+  signOutMark?: string;
 }
 
 const STORAGE_KEY = "buckets-session";
+const SIGN_OUT_KEY = "buckets-sign-out";
 /** Codes of answers after which no further request with these credentials can succeed. */
 const ENDED = ["ExpiredToken", "InvalidToken", "InvalidTokenId", "InvalidAccessKeyId", "InvalidClientTokenId"];
 
@@ -23,7 +31,17 @@ const listeners = new Set<() => void>();
 function load(): Session | undefined {
   const stored = sessionStorage.getItem(STORAGE_KEY);
   const found: Session | undefined = stored ? JSON.parse(stored) : undefined;
-  return found && found.expiresUnixMs > Date.now() ? found : undefined;
+  if (found && isValid(found)) return found;
+  sessionStorage.removeItem(STORAGE_KEY);
+  return undefined;
+}
+
+function signOutMark(): string | undefined {
+  return localStorage.getItem(SIGN_OUT_KEY) ?? undefined;
+}
+
+function isValid(found: Session): boolean {
+  return found.expiresUnixMs > Date.now() && found.signOutMark === signOutMark();
 }
 
 function change(next: Session | undefined, message?: string) {
@@ -35,7 +53,27 @@ function change(next: Session | undefined, message?: string) {
 }
 
 export function startSession(started: Session) {
-  change(started);
+  change({ ...started, signOutMark: signOutMark() });
+}
+
+/** The session of this tab, for another one. */
+export function sessionToShare(): Session | undefined {
+  return session && isValid(session) ? session : undefined;
+}
+
+/** Continues the session of another tab, unless this one has its own. */
+export function joinSession(shared: Session) {
+  if (!session && isValid(shared)) change(shared);
+}
+
+/** Ends the sessions of all tabs, whoever has signed in there. */
+export function endAllSessions(message?: string) {
+  endSession(message);
+  localStorage.setItem(SIGN_OUT_KEY, crypto.getRandomValues(new Uint32Array(2)).join("-"));
+}
+
+export function noticeSignOut() {
+  if (session && session.signOutMark !== signOutMark()) endSession("You have signed out in another tab.");
 }
 
 /** `message` says why, if the user did not ask for it. */

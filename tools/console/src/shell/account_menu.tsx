@@ -8,18 +8,23 @@ import {
   useComputedColorScheme,
   useMantineColorScheme,
 } from "@mantine/core";
+import { lazy, Suspense, useState } from "react";
 import { pageLink } from "../router";
 import { hasPendingUploads } from "../s3/uploads";
 import type { Session } from "../session/session";
 import { formatDate } from "../ui/format";
-import { ChevronDown, KeyRound, LogOut, Moon, Sun, SunMoon, UserRound } from "../ui/icons";
+import { ChevronDown, KeyRound, Lock, LogOut, Moon, Sun, SunMoon, UserRound } from "../ui/icons";
 import { signOut } from "./sign_out";
+
+const OwnPassword = lazy(() => import("../pages/access/own_password"));
 
 function askToSignOut() {
   if (!hasPendingUploads() || confirm("This cancels the uploads. Sign out?")) void signOut();
 }
 
 export function AccountMenu({ session }: { session: Session }) {
+  const { signInKey } = session;
+  const [isChanging, setChanging] = useState(false);
   const { setColorScheme } = useMantineColorScheme();
   const scheme = useComputedColorScheme("light");
   const next = scheme === "dark" ? "light" : "dark";
@@ -55,6 +60,11 @@ export function AccountMenu({ session }: { session: Session }) {
           <Menu.Item component="a" href={pageLink(["access", "own"])} leftSection={<KeyRound size={16} />}>
             Your access keys
           </Menu.Item>
+          {signInKey && (
+            <Menu.Item leftSection={<Lock size={16} />} onClick={() => setChanging(true)}>
+              Change password
+            </Menu.Item>
+          )}
           <Menu.Item leftSection={<SunMoon size={16} />} onClick={() => setColorScheme("auto")}>
             Follow the theme of the system
           </Menu.Item>
@@ -64,6 +74,11 @@ export function AccountMenu({ session }: { session: Session }) {
           </Menu.Item>
         </Menu.Dropdown>
       </Menu>
+      {isChanging && signInKey && (
+        <Suspense>
+          <OwnPassword signInKey={signInKey} onClose={() => setChanging(false)} />
+        </Suspense>
+      )}
     </Group>
   );
 }

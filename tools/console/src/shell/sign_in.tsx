@@ -12,6 +12,7 @@ import {
 } from "@mantine/core";
 import { useMutation } from "@tanstack/react-query";
 import { useEffect, useState } from "react";
+import { ServiceError } from "../aws/request";
 import icon from "../icon.svg";
 import { sessionEndMessage } from "../session/session";
 import {
@@ -23,6 +24,7 @@ import {
   signInWithLdap,
   signInWithProvider,
 } from "../session/sign_in";
+import { stopAskingTabs } from "../session/tabs";
 import { messageOf } from "../ui/errors";
 
 /** What somebody has: an access key, or a name in the LDAP directory. */
@@ -32,13 +34,20 @@ const KINDS = {
 };
 type Kind = keyof typeof KINDS;
 
+const UNAVAILABLE =
+  "The server cannot sign anybody in now. Run “bucketsctl info” on it to see why, such as a damaged disk.";
+const isUnavailable = (error: Error) => error instanceof ServiceError && error.code === "ServiceUnavailable";
+
 export function SignIn() {
   const [kind, setKind] = useState<Kind>("keys");
   const [name, setName] = useState("");
   const [secret, setSecret] = useState("");
   const [methods, setMethods] = useState<SignInMethods>();
   const signIn = useMutation({
-    mutationFn: (start: () => Promise<void>) => start(),
+    mutationFn: (start: () => Promise<void>) => {
+      stopAskingTabs();
+      return start();
+    },
     meta: { showsError: true },
   });
   const { mutate } = signIn;
@@ -70,6 +79,11 @@ export function SignIn() {
               {endMessage && !signIn.error && <Alert color="blue">{endMessage}</Alert>}
               {signIn.error && (
                 <Alert color="red" role="alert">
+                  {isUnavailable(signIn.error) && (
+                    <Text size="sm" fw={600} mb={4}>
+                      {UNAVAILABLE}
+                    </Text>
+                  )}
                   {messageOf(signIn.error)}
                 </Alert>
               )}
@@ -133,7 +147,7 @@ export function SignIn() {
         )}
         <Text c="dimmed" size="xs" ta="center">
           {kind === "keys" && "The secret key stays in this browser and is not stored. "}The session lasts 12 hours at
-          most and ends with this tab.
+          most, and ends when you close its last tab.
         </Text>
       </Stack>
     </main>

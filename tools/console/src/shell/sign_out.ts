@@ -1,9 +1,9 @@
 import { endUploads } from "../s3/uploads";
-import { endSession } from "../session/session";
+import { endAllSessions } from "../session/session";
 
 const ABORT_MS_MAX = 5000;
 
-/** Ends the session once the parts of unfinished uploads are removed, or after some seconds. */
+/** Ends the sessions of all tabs once the parts of unfinished uploads are removed, or after some seconds. */
 export async function signOut(): Promise<void> {
   await new Promise<void>(resolve => {
     const timer = setTimeout(resolve, ABORT_MS_MAX);
@@ -12,5 +12,5 @@ export async function signOut(): Promise<void> {
       resolve();
     });
   });
-  endSession();
+  endAllSessions();
 }

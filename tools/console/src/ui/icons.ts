@@ -38,6 +38,7 @@ export { default as Lock } from "lucide-react/icons/lock";
 export { default as LogOut } from "lucide-react/icons/log-out";
 export { default as Moon } from "lucide-react/icons/moon";
 export { default as Pause } from "lucide-react/icons/pause";
+export { default as Pencil } from "lucide-react/icons/pencil";
 export { default as Play } from "lucide-react/icons/play";
 export { default as Plus } from "lucide-react/icons/plus";
 export { default as Radio } from "lucide-react/icons/radio";

@@ -3,7 +3,7 @@ import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
 import { askIdentities } from "../../admin/client";
 import { useAccounts } from "../../admin/queries";
-import type { AccountInfo, CreatedKey } from "../../admin/types";
+import type { AccountInfo, CreatedKey, WithQuotaUsage } from "../../admin/types";
 import { currentSession } from "../../session/session";
 import { ActionModal } from "../../ui/action_modal";
 import { BytesInput } from "../../ui/bytes_input";
@@ -45,8 +45,8 @@ export function Accounts() {
   );
 }
 
-function AccountRow({ account }: { account: AccountInfo }) {
-  const { id, name, usage, quotaBytes } = account;
+function AccountRow({ account }: { account: WithQuotaUsage<AccountInfo> }) {
+  const { id, name, usage, quotaUsage } = account;
   const [isRemoving, setRemoving] = useState(false);
   const [isLimiting, setLimiting] = useState(false);
   const block = useMutation({
@@ -69,7 +69,7 @@ function AccountRow({ account }: { account: AccountInfo }) {
       <Table.Td className="wide-only">{formatCount(account.buckets)}</Table.Td>
       <Table.Td className="wide-only">
         {usage ? formatBytes(usage.bytes) : "unknown"}
-        {usage && quotaBytes !== undefined && <QuotaMeter used={usage.bytes} quota={quotaBytes} />}
+        <QuotaMeter quota={limitsOf(account).quota} usage={quotaUsage} />
       </Table.Td>
       <Table.Td>
         <Switch

@@ -3,6 +3,7 @@ import { useState } from "react";
 import { askIdentities } from "../../admin/client";
 import { useGroups, usePolicies, useUsers } from "../../admin/queries";
 import type { GroupInfo } from "../../admin/types";
+import { describePolicy } from "../../policy/describe";
 import { goTo, pageLink, TextLink } from "../../router";
 import { ActionModal } from "../../ui/action_modal";
 import { Allowed } from "../../ui/allowed";
@@ -126,7 +127,13 @@ function GroupDialog({ group: present, onClose }: { group?: GroupInfo; onClose: 
         />
       )}
       <NamesInput label="Users" known={knownUsers} value={members} onChange={setMembers} />
-      <NamesInput label="Policies" known={knownPolicies} value={policies} onChange={setPolicyNames} />
+      <NamesInput
+        label="Policies"
+        known={knownPolicies}
+        describe={describePolicy}
+        value={policies}
+        onChange={setPolicyNames}
+      />
     </ActionModal>
   );
 }

@@ -28,7 +28,8 @@ import { EmptyState } from "../../ui/empty_state";
 import { ErrorNotice } from "../../ui/error_notice";
 import { problemOf } from "../../ui/errors";
 import { formatDate } from "../../ui/format";
-import { KeyRound, Plus, Trash2 } from "../../ui/icons";
+import { KeyRound, Pencil, Plus, Trash2 } from "../../ui/icons";
+import { ChangeSecret } from "./change_secret";
 import { ListSection } from "./list_section";
 import { NewKey } from "./new_key";
 import { useOwnSecret } from "./own_secret";
@@ -111,6 +112,8 @@ export function KeyTable({ user, onNewKey }: { user: string; onNewKey: (created:
 function KeyRow({ info, hasUser }: { info: KeyInfo; hasUser?: boolean }) {
   const { accessKey, user, description, policy } = info;
   const [isRemoving, setRemoving] = useState(false);
+  const [isChanging, setChanging] = useState(false);
+  const isPassword = accessKey === user;
   const enable = useMutation({
     mutationFn: (isEnabled: boolean) => askIdentities("enableKey", { accessKey, isEnabled }),
   });
@@ -146,7 +149,22 @@ function KeyRow({ info, hasUser }: { info: KeyInfo; hasUser?: boolean }) {
           onChange={event => enable.mutate(event.currentTarget.checked)}
         />
       </Table.Td>
-      <Table.Td w={50}>
+      <Table.Td w={90} ta="right" style={{ whiteSpace: "nowrap" }}>
+        <Allowed to={isPassword ? "CreateUser" : "UpdateServiceAccount"}>
+          <Tooltip label="Change the secret key">
+            <ActionIcon
+              variant="subtle"
+              color="gray"
+              aria-label={`Change the secret key of ${accessKey}`}
+              onClick={() => setChanging(true)}
+            >
+              <Pencil size={16} />
+            </ActionIcon>
+          </Tooltip>
+        </Allowed>
+        {isChanging && (
+          <ChangeSecret accessKey={accessKey} isPassword={isPassword} onClose={() => setChanging(false)} />
+        )}
         <Allowed to="RemoveServiceAccount">
           <Tooltip label="Remove">
             <ActionIcon

@@ -4,15 +4,21 @@ import { Copyable } from "../../ui/copy";
 import { Download } from "../../ui/icons";
 import { saveFile } from "../../ui/save_file";
 
+interface NewKeyProps {
+  title?: string;
+  created: CreatedKey;
+  onClose: () => void;
+}
+
 /** Shows the secret key, which the server never tells again. */
-export function NewKey({ created, onClose }: { created: CreatedKey; onClose: () => void }) {
+export function NewKey({ title = "The new access key", created, onClose }: NewKeyProps) {
   const { accessKey, secretKey } = created;
   const save = () => {
     const text = `[default]\naws_access_key_id = ${accessKey}\naws_secret_access_key = ${secretKey}\n`;
     saveFile(`credentials-${accessKey}`, "text/plain", text);
   };
   return (
-    <Modal opened onClose={onClose} title="The new access key" closeOnClickOutside={false} closeOnEscape={false}>
+    <Modal opened onClose={onClose} title={title} closeOnClickOutside={false} closeOnEscape={false}>
       <Stack>
         <Alert color="yellow">Copy the secret key now. It is not shown again.</Alert>
         <div>

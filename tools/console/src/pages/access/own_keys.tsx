@@ -17,6 +17,7 @@ import { formatDate } from "../../ui/format";
 import { Building2, KeyRound, Plus } from "../../ui/icons";
 import { unlessRefused } from "../../ui/queries";
 import { Section } from "../../ui/section";
+import { ChangeSecret } from "./change_secret";
 import { ListSection } from "./list_section";
 import { NewKey } from "./new_key";
 import { useOwnSecret } from "./own_secret";
@@ -74,6 +75,8 @@ interface KeyRowProps {
 
 function KeyRow({ info, isSignInKey, onChange }: KeyRowProps) {
   const { accessKey, isEnabled, created } = info;
+  const [isChanging, setChanging] = useState(false);
+  const isPassword = accessKey === currentSession().userName;
   return (
     <Table.Tr>
       <Table.Td>
@@ -99,6 +102,17 @@ function KeyRow({ info, isSignInKey, onChange }: KeyRowProps) {
       </Table.Td>
       <Table.Td>
         <Group justify="flex-end" gap="xs" wrap="nowrap">
+          {(isSignInKey || !isPassword) && (
+            <Button
+              size="compact-sm"
+              variant="subtle"
+              color="gray"
+              aria-label={`Change the secret key of ${accessKey}`}
+              onClick={() => setChanging(true)}
+            >
+              New secret
+            </Button>
+          )}
           <Button
             size="compact-sm"
             variant="subtle"
@@ -118,6 +132,9 @@ function KeyRow({ info, isSignInKey, onChange }: KeyRowProps) {
             Delete
           </Button>
         </Group>
+        {isChanging && (
+          <ChangeSecret accessKey={accessKey} isPassword={isPassword} onClose={() => setChanging(false)} />
+        )}
       </Table.Td>
     </Table.Tr>
   );

@@ -16,7 +16,7 @@ interface OwnSecret {
  * Asks for the secret key with which somebody has signed in. The server makes no access keys for their session: whoever got hold of it could
  * keep access with them. People whom an identity provider has signed in have no secret key.
  */
-export function useOwnSecret(): OwnSecret {
+export function useOwnSecret(label?: string): OwnSecret {
   const session = currentSession();
   const { signInKey } = session;
   const [secretKey, setSecretKey] = useState("");
@@ -27,7 +27,7 @@ export function useOwnSecret(): OwnSecret {
         {/* Says to password managers whose secret key it is. */}
         <input type="text" autoComplete="username" value={signInKey} readOnly hidden />
         <PasswordInput
-          label={`Your secret key (of ${signInKey})`}
+          label={label ?? `Your secret key (of ${signInKey})`}
           description="Confirms your identity. It is only used for this change and not stored."
           autoComplete="current-password"
           value={secretKey}

@@ -4,6 +4,7 @@ import { askIdentities } from "../../admin/client";
 import { useGroups, usePolicies, useUsers } from "../../admin/queries";
 import type { GroupInfo, PolicyInfo, UserInfo } from "../../admin/types";
 import { isJson } from "../../policy/check";
+import { describePolicy } from "../../policy/describe";
 import { formatPolicy, PolicyEditor } from "../../policy/policy_editor";
 import { Simulation } from "../../policy/simulation";
 import { goTo, pageLink, TextLink } from "../../router";
@@ -58,6 +59,9 @@ export function Policies({ selected }: { selected?: string }) {
                   </Badge>
                 )}
               </Group>
+              <Text size="xs" c="dimmed" style={{ overflowWrap: "anywhere" }}>
+                {describePolicy(policy)}
+              </Text>
             </Table.Td>
             <Table.Td className="wide-only">{usedBy(policy)}</Table.Td>
             <Table.Td>

@@ -3,18 +3,20 @@ import { useState } from "react";
 import { askIdentities } from "../../admin/client";
 import { useGroups, useMay, usePolicies, useUsers, useUserUsages } from "../../admin/queries";
 import type { CreatedKey, UserInfo } from "../../admin/types";
+import { describePolicy } from "../../policy/describe";
 import { Simulation } from "../../policy/simulation";
 import { ActionModal } from "../../ui/action_modal";
 import { Allowed } from "../../ui/allowed";
 import { checkUnchanged } from "../../ui/draft";
 import { Facts } from "../../ui/facts";
 import { formatDate } from "../../ui/format";
-import { Trash2 } from "../../ui/icons";
+import { KeyRound, Trash2 } from "../../ui/icons";
 import { LimitsFields } from "../../ui/limits_fields";
 import { QuotaFields } from "../../ui/quota_fields";
 import { SaveBar } from "../../ui/save_bar";
 import { SidePanel } from "../../ui/side_panel";
 import { useDraft } from "../../ui/use_draft";
+import { ChangeSecret } from "./change_secret";
 import { setGroupsOfUser, setPolicies } from "./changes";
 import { KeyTable } from "./keys";
 import { NamesInput } from "./names_input";
@@ -27,6 +29,7 @@ interface UserDetailsProps {
 
 export function UserDetails({ user, onNewKey, onClose }: UserDetailsProps) {
   const [isRemoving, setRemoving] = useState(false);
+  const [isChanging, setChanging] = useState(false);
   const rights = useDraft({ policies: user.policies, groups: user.groups });
   const limits = useDraft(user.limits);
   const policies = usePolicies();
@@ -54,11 +57,24 @@ export function UserDetails({ user, onNewKey, onClose }: UserDetailsProps) {
             ["State", user.isEnabled ? "active" : "disabled: its requests are refused"],
           ]}
         />
+        {user.accessKeys.includes(name) && (
+          <Allowed to="CreateUser">
+            <Button
+              variant="default"
+              leftSection={<KeyRound size={16} />}
+              onClick={() => setChanging(true)}
+              style={{ alignSelf: "flex-start" }}
+            >
+              Change password
+            </Button>
+          </Allowed>
+        )}
         <Stack component="section" gap="sm">
           <Title order={2}>Permissions</Title>
           <NamesInput
             label="Policies"
             known={policies}
+            describe={describePolicy}
             value={rights.value.policies}
             onChange={value => rights.set({ ...rights.value, policies: value })}
           />
@@ -109,6 +125,7 @@ export function UserDetails({ user, onNewKey, onClose }: UserDetailsProps) {
           </Button>
         </Allowed>
       </Stack>
+      {isChanging && <ChangeSecret accessKey={name} isPassword onClose={() => setChanging(false)} />}
       {isRemoving && (
         <ActionModal
           title={`Remove the user ${name}?`}
@@ -124,14 +141,14 @@ export function UserDetails({ user, onNewKey, onClose }: UserDetailsProps) {
   );
 }
 
-const NO_USAGE = { bytes: 0, objects: 0, noncurrentVersions: 0 };
+const NO_USAGE = { quotaUsage: { objects: 0, bytes: 0, uploadBytes: 0, snapshotBytes: 0 } };
 
 function UserQuota({ user }: { user: UserInfo }) {
   const { name } = user;
   const quota = useDraft(user.quota);
   const users = useUsers();
   const usages = useUserUsages(useMay()?.("DataUsageInfo") ?? false).data;
-  const usage = usages && (usages.find(found => found.name === name) ?? NO_USAGE);
+  const usage = usages && (usages.find(found => found.name === name) ?? NO_USAGE).quotaUsage;
   const save = async () => {
     const { data } = await users.refetch({ throwOnError: true });
     checkUnchanged(quota.start, data?.find(found => found.name === name)?.quota);

@@ -4,6 +4,7 @@ import { useState } from "react";
 import { askIdentities } from "../../admin/client";
 import { useGroups, usePolicies, useUsers } from "../../admin/queries";
 import type { CreatedKey, UserInfo } from "../../admin/types";
+import { describePolicy } from "../../policy/describe";
 import { goTo, pageLink, TextLink } from "../../router";
 import { ActionModal } from "../../ui/action_modal";
 import { Allowed } from "../../ui/allowed";
@@ -14,9 +15,8 @@ import { Names } from "./names";
 import { NamesInput } from "./names_input";
 import { NewKey } from "./new_key";
 import { useOwnSecret } from "./own_secret";
+import { readPassword } from "./password";
 import { UserDetails } from "./user_details";
-
-const PASSWORD_BYTES_MIN = 8;
 
 export function Users({ selected }: { selected?: string }) {
   const users = useUsers();
@@ -99,8 +99,7 @@ function CreateUser({ onCreated, onClose }: { onCreated: (created: CreatedKey) =
   const knownGroups = useGroups();
   const secret = useOwnSecret();
   const [password, setPassword] = useState("");
-  const secretKey = password ? password.trim() : undefined;
-  const isTooShort = secretKey !== undefined && new TextEncoder().encode(secretKey).length < PASSWORD_BYTES_MIN;
+  const { secretKey, problem } = readPassword(password);
   const create = async () => {
     const user = { name: name.trim(), secretKey, policies, groups };
     const created = await askIdentities("addUser", user, await secret.signer());
@@ -111,7 +110,7 @@ function CreateUser({ onCreated, onClose }: { onCreated: (created: CreatedKey) =
     <ActionModal
       title="Create a user"
       action="Create"
-      isDisabled={!name.trim() || isTooShort || secret.isMissing}
+      isDisabled={!name.trim() || problem !== undefined || secret.isMissing}
       onConfirm={create}
       onClose={onClose}
     >
@@ -126,7 +125,7 @@ function CreateUser({ onCreated, onClose }: { onCreated: (created: CreatedKey) =
       <PasswordInput
         label="Password (optional)"
         description="It is also the secret key for S3. Leave it empty to get a random one."
-        error={isTooShort && `It needs at least ${PASSWORD_BYTES_MIN} characters.`}
+        error={problem}
         value={password}
         onChange={event => setPassword(event.currentTarget.value)}
         autoComplete="new-password"
@@ -135,6 +134,7 @@ function CreateUser({ onCreated, onClose }: { onCreated: (created: CreatedKey) =
         label="Policies"
         description="Without one, the user has no permissions."
         known={knownPolicies}
+        describe={describePolicy}
         value={policies}
         onChange={setPolicies}
       />

@@ -23,6 +23,7 @@ import { useIsGateway } from "../buckets/bucket_kind";
 import { CompressionSetting } from "./compression_setting";
 import { DeduplicationSetting } from "./deduplication_setting";
 import { Setting } from "./setting";
+import { UnfinishedUploads } from "./unfinished_uploads";
 
 const TAGS_MAX = 50;
 const UsageChart = lazy(() => import("../../ui/usage_chart"));
@@ -34,6 +35,7 @@ export function GeneralSettings({ bucket }: { bucket: string }) {
       {!isGateway && <VersioningSetting bucket={bucket} />}
       {!isGateway && <ObjectLockSetting bucket={bucket} />}
       <Allowed to="SetBucketQuota">{!isGateway && <QuotaSetting bucket={bucket} />}</Allowed>
+      {!isGateway && <UnfinishedUploads bucket={bucket} />}
       <Allowed to="DataUsageInfo">
         <Section title="Usage" about="The total size of all objects and versions.">
           <Suspense fallback={<Skeleton h={170} />}>
@@ -205,12 +207,12 @@ function ObjectLockSetting({ bucket }: { bucket: string }) {
 }
 
 function QuotaSetting({ bucket }: { bucket: string }) {
-  const usage = useUsage(bucket).data;
+  const usage = useUsage(bucket).data?.quotaUsage;
   return (
     <Setting<Quota>
       bucket={bucket}
       title="Quota"
-      about="A full bucket rejects uploads. Deleting always works. An empty field means no limit."
+      about="A full bucket rejects uploads. Old versions, snapshots and unfinished uploads count, too. Deleting always works. An empty field means no limit."
       what="the quota"
       load={async name => (await getUsage(name)).quota}
       save={setQuota}

@@ -1,7 +1,7 @@
 import { ActionIcon, Button, Group, Menu, Skeleton, Table, Text, TextInput, VisuallyHidden } from "@mantine/core";
 import { useState } from "react";
 import { useAllUsage } from "../../admin/queries";
-import type { BucketUsage } from "../../admin/types";
+import type { BucketUsage, WithQuotaUsage } from "../../admin/types";
 import { goTo, pageLink, replaceRoute, TextLink } from "../../router";
 import { useBuckets } from "../../s3/queries";
 import { EmptyState } from "../../ui/empty_state";
@@ -18,12 +18,13 @@ import { useFirst } from "../../ui/use_first";
 import { BucketKindBadge } from "./bucket_kind";
 import { CreateBucket } from "./create_bucket";
 import { DeleteBucket } from "./delete_bucket";
+import { PublicBadge } from "./public_access";
 
 /** What the user may see of a bucket: with the permission for it, also what it holds. */
 interface Row {
   name: string;
   created: Date;
-  usage?: BucketUsage;
+  usage?: WithQuotaUsage<BucketUsage>;
 }
 
 const SORT_KEYS = {
@@ -126,7 +127,7 @@ export function BucketList({ isCreating }: { isCreating: boolean }) {
 }
 
 /** Operators also see the buckets of other accounts, which `ListBuckets` leaves out. */
-function rowsOf(buckets: { name: string; created: Date }[], usages: BucketUsage[]): Row[] {
+function rowsOf(buckets: { name: string; created: Date }[], usages: WithQuotaUsage<BucketUsage>[]): Row[] {
   const rows = new Map<string, Row>(buckets.map(bucket => [bucket.name, bucket]));
   for (const usage of usages) {
     rows.set(usage.name, { name: usage.name, created: new Date(usage.createdUnixMs), usage });
@@ -145,13 +146,20 @@ function BucketRow({ row, hasUsage, onDelete }: { row: Row; hasUsage: boolean; o
             {name}
           </TextLink>
           {usage && <BucketKindBadge usage={usage} />}
+          <PublicBadge bucket={name} />
         </Group>
       </Table.Td>
       {hasUsage && <Table.Td className="numeric wide-only">{usage && formatCount(usage.objects)}</Table.Td>}
       {hasUsage && (
         <Table.Td className="numeric">
           {usage && formatBytes(usage.bytes)}
-          {usage?.quota.bytes !== undefined && <QuotaMeter used={usage.bytes} quota={usage.quota.bytes} />}
+          {usage && (
+            <QuotaMeter
+              quota={usage.quota}
+              usage={usage.quotaUsage}
+              uploadsLink={pageLink(["buckets", name, "settings"])}
+            />
+          )}
         </Table.Td>
       )}
       <Table.Td className="wide-only" style={{ whiteSpace: "nowrap" }}>

@@ -15,7 +15,7 @@ export function ScrubSection({ info }: { info: ServerInfo }) {
     <Section
       title={
         <Group gap="sm">
-          Verification of all data
+          Scrub
           {summary && (
             <Badge variant="light" color={summary.state === "paused" ? "yellow" : "blue"}>
               {summary.state}
@@ -23,7 +23,12 @@ export function ScrubSection({ info }: { info: ServerInfo }) {
           )}
         </Group>
       }
-      about="All data on each disk is read and compared with its checksums. Damage is repaired."
+      about={
+        <>
+          A scrub reads all data on each disk, compares it with its checksums, and repairs damage if there is
+          redundancy. To check that each object is complete, run <code>bucketsctl verify</code>.
+        </>
+      }
       actions={
         summary && (
           <Allowed to="Heal">
@@ -66,7 +71,7 @@ function ScrubButtons({ state }: { state: ScrubSummary["state"] }) {
           loading={change.isPending}
           onClick={() => change.mutate("start")}
         >
-          Verify now
+          Scrub now
         </Button>
       )}
     </>
@@ -76,11 +81,8 @@ function ScrubButtons({ state }: { state: ScrubSummary["state"] }) {
 function ScrubFigures({ summary: { verified, completedUnixMs, damagedChunks } }: { summary: ScrubSummary }) {
   return (
     <SimpleGrid cols={{ base: 2, sm: 4 }}>
-      <Figure label="Verified in this pass" value={`${Math.floor(verified * 100)} %`} />
-      <Figure
-        label="Last complete verification"
-        value={completedUnixMs ? formatAge(new Date(completedUnixMs)) : "not yet"}
-      />
+      <Figure label="Read in this pass" value={`${Math.floor(verified * 100)} %`} />
+      <Figure label="Last complete scrub" value={completedUnixMs ? formatAge(new Date(completedUnixMs)) : "not yet"} />
       <Figure label="Damage not repaired yet" value={damagedChunks ? plural(damagedChunks, "chunk") : "none"} />
     </SimpleGrid>
   );

@@ -1,7 +1,9 @@
 import { Alert, Badge, Button, Group, Stack, Text, Title } from "@mantine/core";
-import { diskColor, diskState } from "../../admin/disks";
+import { namesFileOn } from "../../admin/concerns";
+import { allDisks, diskColor, diskState } from "../../admin/disks";
 import type { DiskInfo, HealthInfo, ScrubInfo, ServerInfo } from "../../admin/types";
 import { Allowed } from "../../ui/allowed";
+import { ConcernText } from "../../ui/concern_text";
 import { Copyable } from "../../ui/copy";
 import { Facts } from "../../ui/facts";
 import { baseName, formatAge, formatBytes, formatCount, formatMicros, plural } from "../../ui/format";
@@ -26,15 +28,21 @@ export function DiskDetails({ info, number, onPlan, onClose }: DiskDetailsProps)
     onPlan(planned);
   };
   const replaceCommand = info.attention.find(concern => concern.disk === disk.number)?.command;
+  const damage = info.attention.find(concern => namesFileOn(disk, concern));
   const isWell = disk.condition === "ok" || disk.condition === "rebuilding";
   return (
     <SidePanel opened onClose={onClose} title={<span className="object-title">{baseName(disk.path)}</span>}>
       <Stack gap="lg">
         <Group>
-          <Badge color={diskColor(disk)} variant="light" size="lg">
-            {diskState(disk)}
+          <Badge color={damage ? "red" : diskColor(disk)} variant="light" size="lg">
+            {damage && isWell ? "has damaged data" : diskState(disk)}
           </Badge>
         </Group>
+        {damage && (
+          <Stack gap="xs">
+            <ConcernText concern={damage} />
+          </Stack>
+        )}
         {disk.reason && <Alert color={diskColor(disk)}>{disk.reason}</Alert>}
         <Facts
           facts={[
@@ -52,7 +60,7 @@ export function DiskDetails({ info, number, onPlan, onClose }: DiskDetailsProps)
               disk.damageFound === null ? "unknown" : `${formatCount(disk.damageFound)} since its node started`,
             ],
             ["Days with errors", disk.scrub ? `${disk.scrub.errorDays} of the last 30` : "unknown"],
-            ["Data verified", disk.scrub ? scrubState(disk.scrub) : "unknown"],
+            ["Scrubbed", disk.scrub ? scrubState(disk.scrub) : "unknown"],
             ["Log entries behind", disk.entriesBehind ? formatCount(disk.entriesBehind) : undefined],
             ["UUID", disk.uuid],
           ]}
@@ -68,7 +76,7 @@ export function DiskDetails({ info, number, onPlan, onClose }: DiskDetailsProps)
             <Copyable text={replaceCommand} />
           </section>
         )}
-        {!disk.draining && (
+        {!disk.draining && allDisks(info).length > 1 && (
           <Allowed to="Decommission">
             <section>
               <Title order={2} mb="xs">

@@ -10,6 +10,7 @@ import { CircleArrowUp, Plus, Search } from "../../ui/icons";
 import { Page } from "../../ui/page";
 import { Section } from "../../ui/section";
 import { type PlannedChange, TopologyDialog } from "../../ui/topology_dialog";
+import { Attention } from "../overview/attention_list";
 import { AddDisks } from "./add_disks";
 import { CpuProfile } from "./cpu_profile";
 import { DiskDetails } from "./disk_details";
@@ -55,6 +56,7 @@ export default function Nodes({ route: { query } }: { route: Route }) {
       }
     >
       {info.error && <ErrorNotice error={info.error} what="see nodes and disks" retry={info.refetch} />}
+      {info.data && <Attention concerns={info.data.attention.filter(({ severity }) => severity === "critical")} />}
       {info.isPending && <Skeleton h={320} />}
       {info.data && <Disks info={info.data} onOpenNode={openNode} onOpenDisk={openDisk} onPlan={setPlanned} />}
       {/* An open dialog belongs to one node. */}

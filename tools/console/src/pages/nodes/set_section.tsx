@@ -94,6 +94,9 @@ function aboutSet(set: SetInfo): string {
       : `${failuresTolerated ? plural(failuresTolerated, "more disk") : "No further disk"} may fail without loss`;
   const refused = writable ? "" : "; writes are refused";
   const removal = state === "draining" ? " It is being removed." : "";
+  if (parity === 0 && failuresTolerated === 0) {
+    return `${data}+0: no parity, so objects are lost if a disk fails${refused}.${removal}`;
+  }
   return `${data}+${parity}: ${data} data and ${parity} parity chunks. ${tolerated}${sharedDevices(set)}${refused}.${removal}`;
 }
 

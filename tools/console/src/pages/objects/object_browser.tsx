@@ -1,22 +1,22 @@
 import { Anchor, Breadcrumbs, Button, Checkbox, Group, Loader, Menu, Switch, Text, TextInput } from "@mantine/core";
 import { notifications } from "@mantine/notifications";
-import { useQuery } from "@tanstack/react-query";
 import { lazy, Suspense, useEffect, useRef, useState } from "react";
+import { useBucketRights } from "../../admin/queries";
 import { goTo, pageLink, replaceRoute, TextLink } from "../../router";
 import { snapshotOfBucket } from "../../s3/names";
 import type { ObjectEntry } from "../../s3/objects";
-import { isPublic } from "../../s3/protection";
 import { addUploads } from "../../s3/uploads";
 import { EmptyState } from "../../ui/empty_state";
 import { ErrorNotice } from "../../ui/error_notice";
 import { formatDate, plural } from "../../ui/format";
-import { ChevronDown, FileUp, FolderPlus, FolderUp, Search, Upload } from "../../ui/icons";
+import { ChevronDown, FileUp, FolderOpen, FolderPlus, FolderUp, Search, Upload } from "../../ui/icons";
 import { Page } from "../../ui/page";
 import { Section } from "../../ui/section";
 import { ariaSort, SortButton } from "../../ui/sort_header";
 import { VirtualRows } from "../../ui/virtual_rows";
 import { BucketKindNote } from "../buckets/bucket_kind";
 import { BucketsLink, SettingsButton } from "../buckets/bucket_links";
+import { PublicNote } from "../buckets/public_access";
 import { objectBeside } from "./arrange";
 import { CreateFolder } from "./create_folder";
 import { chosenFiles, droppedFiles, type NamedFile } from "./dropped_files";
@@ -42,14 +42,7 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
   const { entries, reload } = folderView;
   const [selected, setSelected] = useState<ReadonlyMap<string, Entry>>(new Map());
   const snapshot = snapshotOfBucket(bucket);
-  // Users who may not see the policy are not told.
-  const access = useQuery({
-    queryKey: ["public", bucket],
-    queryFn: () => isPublic(bucket),
-    staleTime: 60_000,
-    retry: false,
-    enabled: !snapshot,
-  });
+  const rights = useBucketRights(bucket, prefix);
   const lastToggled = useRef<string>(undefined);
   const [isNaming, setNaming] = useState(false);
 
@@ -93,22 +86,19 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
     <Page
       title={bucket}
       above={<BucketsLink />}
-      about={
-        access.data && (
-          <>
-            The <TextLink href={pageLink(["buckets", bucket, "settings", "access"])}>bucket policy</TextLink> gives
-            everybody access to this bucket.
-          </>
-        )
-      }
+      about={rights.public && rights.public !== "none" && <PublicNote bucket={bucket} access={rights.public} />}
       actions={
         !snapshot && (
           <>
             <SettingsButton bucket={bucket} />
-            <Button variant="default" leftSection={<FolderPlus size={16} />} onClick={() => setNaming(true)}>
-              New folder
-            </Button>
-            <UploadButton onFiles={upload} />
+            {rights.mayUpload && (
+              <>
+                <Button variant="default" leftSection={<FolderPlus size={16} />} onClick={() => setNaming(true)}>
+                  New folder
+                </Button>
+                <UploadButton onFiles={upload} />
+              </>
+            )}
           </>
         )
       }
@@ -124,7 +114,7 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
       ) : (
         <BucketKindNote bucket={bucket} />
       )}
-      <DropArea onFiles={upload}>
+      <DropArea onFiles={rights.mayUpload ? upload : undefined}>
         <Section p={0} className="section objects">
           <Group p="md" justify="space-between" gap="sm">
             <PrefixPath bucket={bucket} prefix={prefix} withVersions={withVersions} />
@@ -160,7 +150,7 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
             <ErrorNotice error={folderView.error} what={`list the objects of ${bucket}`} retry={reload} />
           )}
           {hasNothing && folderView.isComplete && (
-            <NothingHere search={find} findsBeginnings={folderView.findsBeginnings} />
+            <NothingHere search={find} findsBeginnings={folderView.findsBeginnings} mayUpload={rights.mayUpload} />
           )}
           {!hasNothing && (
             <div role="table" aria-label="Objects" aria-rowcount={folderView.isComplete ? entries.length + 1 : -1}>
@@ -265,7 +255,13 @@ function PrefixPath({ bucket, prefix, withVersions }: { bucket: string; prefix: 
   );
 }
 
-function NothingHere({ search, findsBeginnings }: { search: string; findsBeginnings: boolean }) {
+interface NothingHereProps {
+  search: string;
+  findsBeginnings: boolean;
+  mayUpload: boolean;
+}
+
+function NothingHere({ search, findsBeginnings, mayUpload }: NothingHereProps) {
   return search ? (
     <EmptyState icon={Search} title={`No name here ${findsBeginnings ? "begins with" : "contains"} “${search}”`}>
       {findsBeginnings
@@ -273,8 +269,8 @@ function NothingHere({ search, findsBeginnings }: { search: string; findsBeginni
         : "Names in the folders below are not searched."}
     </EmptyState>
   ) : (
-    <EmptyState icon={Upload} title="Nothing here yet">
-      Drop files or folders here, or use “Upload”.
+    <EmptyState icon={mayUpload ? Upload : FolderOpen} title="Nothing here yet">
+      {mayUpload && "Drop files or folders here, or use “Upload”."}
     </EmptyState>
   );
 }
@@ -316,15 +312,16 @@ function UploadButton({ onFiles }: { onFiles: (files: NamedFile[]) => void }) {
   );
 }
 
-function DropArea({ onFiles, children }: { onFiles: (files: NamedFile[]) => void; children: React.ReactNode }) {
+/** Without `onFiles`, dropped files are refused. The browser would otherwise leave the page to show them. */
+function DropArea({ onFiles, children }: { onFiles?: (files: NamedFile[]) => void; children: React.ReactNode }) {
   // Counts the elements that the pointer is over, because each of them has its own events.
   const [depth, setDepth] = useState(0);
   const hasFiles = (event: React.DragEvent) => event.dataTransfer.types.includes("Files");
   return (
     <section
-      aria-label="Objects; files can be dropped here"
+      aria-label={onFiles ? "Objects; files can be dropped here" : "The folder"}
       className="drop-area"
-      data-dropping={depth > 0 || undefined}
+      data-dropping={(onFiles && depth > 0) || undefined}
       onDragEnter={event => hasFiles(event) && setDepth(depth + 1)}
       onDragLeave={event => hasFiles(event) && setDepth(Math.max(0, depth - 1))}
       onDragOver={event => hasFiles(event) && event.preventDefault()}
@@ -332,6 +329,7 @@ function DropArea({ onFiles, children }: { onFiles: (files: NamedFile[]) => void
         if (!hasFiles(event)) return;
         event.preventDefault();
         setDepth(0);
+        if (!onFiles) return void notifications.show({ message: "You may not upload here.", color: "red" });
         const { files, unreadable } = await droppedFiles(event.dataTransfer);
         onFiles(files);
         if (unreadable.length) {

@@ -1,12 +1,14 @@
 import { ActionIcon, Alert, Button, Group, Skeleton, Space, Tabs, Text } from "@mantine/core";
 import { lazy, Suspense, useEffect, useState } from "react";
+import { useBucketRights } from "../../admin/queries";
 import { ServiceError } from "../../aws/request";
-import type { ObjectName } from "../../s3/names";
+import { folderOf, type ObjectName } from "../../s3/names";
 import { ErrorNotice } from "../../ui/error_notice";
 import { baseName, formatAge, formatBytes } from "../../ui/format";
-import { ChevronLeft, ChevronRight, Download, FolderInput, Share2, Trash2 } from "../../ui/icons";
+import { ChevronLeft, ChevronRight, Download, FolderInput, Pencil, Share2, Trash2 } from "../../ui/icons";
 import { SidePanel } from "../../ui/side_panel";
 import { TabList } from "../../ui/tab_list";
+import { useIsGateway } from "../buckets/bucket_kind";
 import { DeleteObject } from "./delete_object";
 import { download } from "./download";
 import { ObjectLock } from "./object_lock";
@@ -17,6 +19,7 @@ import { useHead } from "./use_head";
 import { Versions } from "./versions";
 
 const Query = lazy(() => import("./query"));
+const RenameObject = lazy(() => import("./rename_object"));
 const TransferEntries = lazy(() => import("./transfer_entries"));
 
 interface ObjectDetailsProps {
@@ -35,11 +38,13 @@ export default function ObjectDetails(props: ObjectDetailsProps) {
   const { name, onPrevious, onNext, onChange, onRestore, onClose } = props;
   const { key, versionId } = name;
   const head = useHead(name);
+  const { mayUpload, mayDelete } = useBucketRights(name.bucket, folderOf(key));
+  const isGateway = useIsGateway(name.bucket);
   const [tab, setTab] = useState<string | null>(null);
   // HEAD of a delete marker answers 405.
   const isDeleted = head.error instanceof ServiceError && [404, 405].includes(head.error.status);
   const shown = tab ?? (isDeleted ? "versions" : "preview");
-  const [dialog, setDialog] = useState<"share" | "transfer" | "delete">();
+  const [dialog, setDialog] = useState<"share" | "rename" | "transfer" | "delete">();
   // A page of the history may show another object or version, and the dialog would act on that one.
   // biome-ignore lint/correctness/useExhaustiveDependencies: these decide what the dialog acts on
   useEffect(() => setDialog(undefined), [key, versionId]);
@@ -50,35 +55,11 @@ export default function ObjectDetails(props: ObjectDetailsProps) {
   };
   return (
     <SidePanel opened onClose={onClose} size="xl" title={<span className="object-title">{baseName(key)}</span>}>
-      <Text size="sm" c="dimmed" mb="sm" style={{ overflowWrap: "anywhere" }}>
-        {versionId && "One of its versions. "}
-        {head.data && `${formatBytes(head.data.size)}, modified ${formatAge(head.data.modified)}`}
-      </Text>
-      <Group gap="xs" mb="lg">
-        <Button leftSection={<Download size={16} />} onClick={() => download(name)} disabled={!head.data}>
-          Download
-        </Button>
-        <Button
-          variant="default"
-          leftSection={<Share2 size={16} />}
-          onClick={() => setDialog("share")}
-          disabled={!head.data}
-        >
-          Share
-        </Button>
-        {!versionId && (
-          <Button
-            variant="default"
-            leftSection={<FolderInput size={16} />}
-            onClick={() => setDialog("transfer")}
-            disabled={!head.data}
-          >
-            Copy or move
-          </Button>
-        )}
-        <Button variant="default" leftSection={<Trash2 size={16} />} onClick={() => setDialog("delete")}>
-          Delete
-        </Button>
+      <Group mb="sm" wrap="nowrap">
+        <Text size="sm" c="dimmed" style={{ overflowWrap: "anywhere" }}>
+          {versionId && "One of its versions. "}
+          {head.data && `${formatBytes(head.data.size)}, modified ${formatAge(head.data.modified)}`}
+        </Text>
         <ActionIcon.Group ml="auto">
           <ActionIcon
             variant="default"
@@ -93,6 +74,44 @@ export default function ObjectDetails(props: ObjectDetailsProps) {
             <ChevronRight size={18} />
           </ActionIcon>
         </ActionIcon.Group>
+      </Group>
+      <Group gap="xs" mb="lg">
+        <Button leftSection={<Download size={16} />} onClick={() => download(name)} disabled={!head.data}>
+          Download
+        </Button>
+        <Button
+          variant="default"
+          leftSection={<Share2 size={16} />}
+          onClick={() => setDialog("share")}
+          disabled={!head.data}
+        >
+          Share
+        </Button>
+        {!versionId && !isGateway && mayUpload && mayDelete && (
+          <Button
+            variant="default"
+            leftSection={<Pencil size={16} />}
+            onClick={() => setDialog("rename")}
+            disabled={!head.data}
+          >
+            Rename
+          </Button>
+        )}
+        {!versionId && (
+          <Button
+            variant="default"
+            leftSection={<FolderInput size={16} />}
+            onClick={() => setDialog("transfer")}
+            disabled={!head.data}
+          >
+            Copy or move
+          </Button>
+        )}
+        {mayDelete && (
+          <Button variant="default" leftSection={<Trash2 size={16} />} onClick={() => setDialog("delete")}>
+            Delete
+          </Button>
+        )}
       </Group>
       {/* What somebody has typed belongs to one object. */}
       <Tabs key={`${key} ${versionId}`} value={shown} onChange={setTab} keepMounted={false}>
@@ -133,11 +152,16 @@ export default function ObjectDetails(props: ObjectDetailsProps) {
           onClose={closeDialog}
         />
       )}
+      {dialog === "rename" && (
+        <Suspense>
+          <RenameObject name={name} onChange={onChange} onDone={closeAll} onClose={closeDialog} />
+        </Suspense>
+      )}
       {dialog === "transfer" && head.data && (
         <Suspense>
           <TransferEntries
             bucket={name.bucket}
-            prefix={key.slice(0, key.lastIndexOf("/") + 1)}
+            prefix={folderOf(key)}
             entries={[{ object: { key, ...head.data } }]}
             onChange={onChange}
             onDone={closeAll}

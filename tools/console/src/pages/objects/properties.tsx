@@ -1,4 +1,5 @@
 import { Stack, Text, TextInput, Title } from "@mantine/core";
+import { plainUrl } from "../../aws/request";
 import { replaceMetadata } from "../../s3/copy";
 import { type ObjectName, pathOf } from "../../s3/names";
 import type { ObjectHead } from "../../s3/objects";
@@ -26,7 +27,8 @@ export function Properties({ name, head }: { name: ObjectName; head: ObjectHead 
       <Facts
         facts={[
           ["Name", name.key],
-          ["Address", <Copyable key="address" text={`s3://${name.bucket}/${name.key}`} />],
+          ["S3 URI", <Copyable key="uri" text={`s3://${name.bucket}/${name.key}`} />],
+          ["URL", <PlainUrl key="url" name={name} />],
           ["Size", `${formatBytes(head.size)} (${plural(head.size, "byte")})`],
           ["Modified", formatDate(head.modified)],
           ["ETag", head.etag],
@@ -51,6 +53,17 @@ export function Properties({ name, head }: { name: ObjectName; head: ObjectHead 
         <MetadataEditor name={name} head={head} />
       </section>
     </Stack>
+  );
+}
+
+function PlainUrl({ name }: { name: ObjectName }) {
+  return (
+    <>
+      <Copyable text={plainUrl({ path: pathOf(name), query: { versionId: name.versionId } })} />
+      <Text size="xs" c="dimmed">
+        Without keys, it only works if the object is public. Otherwise use “Share”.
+      </Text>
+    </>
   );
 }
 

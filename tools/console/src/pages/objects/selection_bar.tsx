@@ -1,6 +1,7 @@
 import { Button, Group } from "@mantine/core";
 import { useMutation } from "@tanstack/react-query";
 import { lazy, Suspense, useState } from "react";
+import { useBucketRights } from "../../admin/queries";
 import { deleteMany, withoutReplacedMarkers } from "../../s3/delete_all";
 import { Download, FolderInput, Trash2, Undo2, X } from "../../ui/icons";
 import { DeleteEntries } from "./delete_entries";
@@ -26,6 +27,7 @@ interface SelectionBarProps {
 /** What can be done with the selected entries of a folder. */
 export function SelectionBar({ bucket, prefix, entries, onChange, onDone, onClear }: SelectionBarProps) {
   const [dialog, setDialog] = useState<"transfer" | "delete">();
+  const { mayDelete } = useBucketRights(bucket, prefix);
   const close = () => setDialog(undefined);
   const objects = entries.flatMap(entry => ("object" in entry ? [entry.object] : []));
   const isDeleted = objects.length === entries.length && objects.every(one => one.isDeleteMarker && one.isLatest);
@@ -60,7 +62,7 @@ export function SelectionBar({ bucket, prefix, entries, onChange, onDone, onClea
           Download
         </Button>
       )}
-      {isDeleted && (
+      {isDeleted && mayDelete && (
         <Button
           {...button}
           leftSection={<Undo2 size={14} />}
@@ -76,9 +78,11 @@ export function SelectionBar({ bucket, prefix, entries, onChange, onDone, onClea
           Copy or move…
         </Button>
       )}
-      <Button {...button} color="red" leftSection={<Trash2 size={14} />} onClick={() => setDialog("delete")}>
-        Delete
-      </Button>
+      {mayDelete && (
+        <Button {...button} color="red" leftSection={<Trash2 size={14} />} onClick={() => setDialog("delete")}>
+          Delete
+        </Button>
+      )}
       <Button {...button} variant="subtle" color="gray" leftSection={<X size={14} />} onClick={onClear}>
         Clear selection
       </Button>

@@ -1,8 +1,9 @@
 import { ActionIcon, Badge, Button, Group, Skeleton, Table, Text, Tooltip } from "@mantine/core";
 import { useMutation, useQuery } from "@tanstack/react-query";
 import { useState } from "react";
+import { useBucketRights } from "../../admin/queries";
 import { restoreVersion } from "../../s3/copy";
-import type { ObjectName } from "../../s3/names";
+import { folderOf, type ObjectName } from "../../s3/names";
 import { listObjects, type ObjectEntry } from "../../s3/objects";
 import { ErrorNotice } from "../../ui/error_notice";
 import { formatBytes, formatDate } from "../../ui/format";
@@ -28,6 +29,7 @@ export function Versions({ name: { bucket, key }, onChange, onRestore }: Version
       return page.objects.filter(object => object.key === key);
     },
   });
+  const { mayUpload, mayDelete } = useBucketRights(bucket, folderOf(key));
   const [deleted, setDeleted] = useState<ObjectEntry>();
   const restore = useMutation({
     mutationFn: (version: ObjectEntry) => restoreVersion({ bucket, key, versionId: version.versionId }),
@@ -45,7 +47,7 @@ export function Versions({ name: { bucket, key }, onChange, onRestore }: Version
           There is only one version. To keep old versions, switch on versioning in the settings of the bucket.
         </Text>
       )}
-      {versions.data.some(canBeRestored) && (
+      {mayUpload && versions.data.some(canBeRestored) && (
         <Text size="sm" c="dimmed" mb="sm">
           Restoring copies a version, with its encryption and protection but without its access control list.
         </Text>
@@ -71,7 +73,7 @@ export function Versions({ name: { bucket, key }, onChange, onRestore }: Version
                 <Table.Td className="numeric">{!version.isDeleteMarker && formatBytes(version.size)}</Table.Td>
                 <Table.Td>
                   <Group gap={4} justify="flex-end" wrap="nowrap">
-                    {canBeRestored(version) && (
+                    {mayUpload && canBeRestored(version) && (
                       <Button
                         size="compact-sm"
                         variant="light"
@@ -95,16 +97,18 @@ export function Versions({ name: { bucket, key }, onChange, onRestore }: Version
                         </ActionIcon>
                       </Tooltip>
                     )}
-                    <Tooltip label="Delete this version">
-                      <ActionIcon
-                        variant="subtle"
-                        color="red"
-                        aria-label="Delete this version"
-                        onClick={() => setDeleted(version)}
-                      >
-                        <Trash2 size={16} />
-                      </ActionIcon>
-                    </Tooltip>
+                    {mayDelete && (
+                      <Tooltip label="Delete this version">
+                        <ActionIcon
+                          variant="subtle"
+                          color="red"
+                          aria-label="Delete this version"
+                          onClick={() => setDeleted(version)}
+                        >
+                          <Trash2 size={16} />
+                        </ActionIcon>
+                      </Tooltip>
+                    )}
                   </Group>
                 </Table.Td>
               </Table.Tr>

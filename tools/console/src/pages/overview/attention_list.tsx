@@ -1,7 +1,7 @@
 import { Group, Stack, Text, ThemeIcon } from "@mantine/core";
 import type { Concern } from "../../admin/types";
 import { pageLink, TextLink } from "../../router";
-import { Copyable } from "../../ui/copy";
+import { ConcernText } from "../../ui/concern_text";
 import { capitalize } from "../../ui/format";
 import { CircleAlert, Info, TriangleAlert } from "../../ui/icons";
 import { Section } from "../../ui/section";
@@ -47,10 +47,7 @@ function Item({ concern }: { concern: Concern }) {
         <Text fw={600} size="sm" mt={3}>
           {capitalize(concern.title)}
         </Text>
-        <Text size="sm" c="dimmed">
-          {capitalize(concern.detail)}
-        </Text>
-        {concern.command && <Copyable text={concern.command} />}
+        <ConcernText concern={concern} />
         <Text size="sm">
           <PageLink concern={concern} />
         </Text>

@@ -1,0 +1,56 @@
+import { Text, TextInput } from "@mantine/core";
+import { notifications } from "@mantine/notifications";
+import { useState } from "react";
+import { renameObject } from "../../s3/move";
+import { folderOf, type ObjectName } from "../../s3/names";
+import { headObject } from "../../s3/objects";
+import { useVersioning } from "../../s3/queries";
+import { ActionModal } from "../../ui/action_modal";
+
+interface RenameObjectProps {
+  name: ObjectName;
+  /** It has failed, and may have left a copy. */
+  onChange: () => void;
+  onDone: () => void;
+  onClose: () => void;
+}
+
+export default function RenameObject({ name, onChange, onDone, onClose }: RenameObjectProps) {
+  const { bucket, key } = name;
+  const folder = folderOf(key);
+  const present = key.slice(folder.length);
+  const [typed, setTyped] = useState(present);
+  const versioning = useVersioning(bucket).data;
+  const hasSlash = typed.includes("/");
+  const rename = async () => {
+    await renameObject(bucket, { key, ...(await headObject(name)) }, folder + typed).catch(error => {
+      onChange();
+      throw error;
+    });
+    notifications.show({ message: `Renamed to ${typed}.`, color: "green" });
+    onDone();
+  };
+  return (
+    <ActionModal
+      title={`Rename ${present}`}
+      action="Rename"
+      isDisabled={!typed.trim() || typed === present || hasSlash}
+      onConfirm={rename}
+      onClose={onClose}
+    >
+      <TextInput
+        label="New name"
+        value={typed}
+        error={hasSlash && "To put it in another folder, use “Copy or move”."}
+        onChange={event => setTyped(event.currentTarget.value)}
+        autoComplete="off"
+        data-autofocus
+      />
+      <Text size="sm" c="dimmed">
+        An existing object is never replaced. The URL changes with the name.
+        {(versioning === "enabled" || versioning === "suspended") &&
+          " This bucket has versions, so the object is copied, without its lock or access control list. Old versions keep the old name."}
+      </Text>
+    </ActionModal>
+  );
+}

@@ -14,6 +14,8 @@ mod notification_targets;
 mod remotes;
 mod replication;
 mod server;
+#[doc(hidden)]
+pub mod setting_list;
 mod sharing;
 mod site_reports;
 mod sites;

@@ -49,6 +49,7 @@ mod quotas;
 mod replication;
 mod select;
 mod senders;
+mod setting_list;
 mod sites;
 mod slow_requests;
 mod snapshot_access;

@@ -8,7 +8,8 @@
 use super::format::{Bucket, Gateway};
 use super::records::access_to;
 use crate::replication::target::find_target;
-use crate::sites::bucket_settings::{self, document_of, field_of};
+use crate::setting_list::{Local, SETTINGS, Stored, When};
+use crate::sites::bucket_settings::{self, field_of, field_of_stored};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_engine::api::{
@@ -24,14 +25,19 @@ use buckets_s3_core::server::op::bucket_notification::rules_in;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What would act on the objects while they are copied, or hold up the copy.
-const HELD_BACK: [BucketDocument; 5] = [
-    BucketDocument::Quota,
-    BucketDocument::Limits,
-    BucketDocument::Logging,
-    BucketDocument::Notification,
-    BucketDocument::Lifecycle,
-];
+/// The fields that wait until the restore is finished.
+fn held_back() -> impl DoubleEndedIterator<Item = String> {
+    let later = SETTINGS.iter().filter(|setting| setting.when == When::AfterObjects);
+    later.filter_map(|setting| field_of_stored(setting.stored))
+}
+
+/// The settings that sites do not exchange. Each has a field of its own in [`Bucket`].
+fn locals() -> impl Iterator<Item = Local> {
+    SETTINGS.iter().filter_map(|setting| match setting.stored {
+        Stored::Local(local) => Some(local),
+        Stored::Document(_) | Stored::Short(_) => None,
+    })
+}
 
 fn conflict(why: &str) -> ObjectError {
     ObjectError::Conflict(why.to_owned())
@@ -59,36 +65,51 @@ pub(super) async fn export(
     if bucket.settings.migration_source().is_some() {
         left_out.push(format!("bucket {name}: its migration; it is restored as an ordinary bucket"));
     }
-    let mut gateway = None;
-    if let Some(own) = bucket.settings.gateway() {
-        let lost = || {
-            conflict(&format!(
-                "this node cannot decrypt the keys of the gateway bucket {name}; set them again"
-            ))
-        };
-        let RemoteAccess { address, keys } = access_to(call, own.remote).ok_or_else(lost)?;
-        gateway =
-            Some(Gateway { address, keys, cache_bytes: own.cache_bytes, cache_seconds: own.cache_seconds });
-    }
-    let replication = match bucket.settings.notification {
-        Some(_) => rules_in(&call.store, name).await.map_err(|_| changing(name))?.0.replication,
-        None => None,
-    };
-    Ok(Bucket {
+    let mut exported = Bucket {
         name: name.clone(),
         owner: bucket.owner.to_string(),
         location: bucket.location.clone(),
         settings: settings_of(call, bucket).await?,
-        replication,
-        snapshot_schedule: schedule_of(bucket),
-        gateway,
-    })
+        replication: None,
+        snapshot_schedule: None,
+        gateway: None,
+    };
+    for local in locals() {
+        match local {
+            Local::Replication => exported.replication = replication_of(call, bucket).await?,
+            Local::SnapshotSchedule => exported.snapshot_schedule = schedule_of(bucket),
+            Local::Gateway => exported.gateway = gateway_of(call, bucket)?,
+        }
+    }
+    Ok(exported)
+}
+
+async fn replication_of(
+    call: &Call<'_>,
+    bucket: &BucketInfo,
+) -> Result<Option<ReplicationRules>, ObjectError> {
+    if bucket.settings.notification.is_none() {
+        return Ok(None);
+    }
+    Ok(rules_in(&call.store, &bucket.name).await.map_err(|_| changing(&bucket.name))?.0.replication)
+}
+
+fn gateway_of(call: &Call<'_>, bucket: &BucketInfo) -> Result<Option<Gateway>, ObjectError> {
+    let Some(own) = bucket.settings.gateway() else { return Ok(None) };
+    let name = &bucket.name;
+    let lost = || {
+        conflict(&format!("this node cannot decrypt the keys of the gateway bucket {name}; set them again"))
+    };
+    let RemoteAccess { address, keys } = access_to(call, own.remote).ok_or_else(lost)?;
+    Ok(Some(Gateway { address, keys, cache_bytes: own.cache_bytes, cache_seconds: own.cache_seconds }))
 }
 
 /// Creates the bucket, or replaces the settings of one that exists.
 pub(super) async fn prepare(call: &Call<'_>, wanted: &Bucket) -> Result<(), ObjectError> {
     let mut settings = wanted.settings.clone();
-    settings.retain(|field, _| document_of(field).is_none_or(|document| !HELD_BACK.contains(&document)));
+    for field in held_back() {
+        settings.remove(&field);
+    }
     if wanted.gateway.is_some() {
         let field = field_of(BucketDocument::Policy);
         let policy = without_writes(&wanted.name, settings.get(&field));
@@ -106,8 +127,14 @@ pub(super) async fn prepare(call: &Call<'_>, wanted: &Bucket) -> Result<(), Obje
             "a restore replaces the settings of a bucket, its policy included"
         );
     }
-    set_replication(call, &wanted.name, None).await?;
-    set_schedule(call, &wanted.name, None).await?;
+    for local in locals() {
+        match local {
+            Local::Replication => set_replication(call, &wanted.name, None).await?,
+            Local::SnapshotSchedule => set_schedule(call, &wanted.name, None).await?,
+            // The bucket was created with it.
+            Local::Gateway => {}
+        }
+    }
     for field in BTreeSet::from_iter(present.keys().chain(settings.keys())) {
         if present.get(field) != settings.get(field) {
             set(call, &wanted.name, field, settings.get(field)).await?;
@@ -120,13 +147,27 @@ pub(super) async fn prepare(call: &Call<'_>, wanted: &Bucket) -> Result<(), Obje
 pub(super) async fn finish(call: &Call<'_>, wanted: &Bucket) -> Result<(), ObjectError> {
     let name = &wanted.name;
     let present = present_settings(call, wanted).await?;
-    if let Some(rules) = &wanted.replication {
-        if let Some(target) = rules.targets().into_iter().find(|target| find_target(call, target).is_none()) {
-            return Err(conflict(&format!("its replication needs the target {target}")));
+    for local in locals() {
+        match local {
+            Local::Replication => {
+                let Some(rules) = &wanted.replication else { continue };
+                if let Some(target) =
+                    rules.targets().into_iter().find(|target| find_target(call, target).is_none())
+                {
+                    return Err(conflict(&format!("its replication needs the target {target}")));
+                }
+                set_replication(call, name, Some(rules)).await?;
+            }
+            Local::SnapshotSchedule => {
+                let Some(schedule) = wanted.snapshot_schedule else { continue };
+                set_schedule(call, name, Some(schedule)).await?;
+            }
+            // It takes writes again when it gets its own policy, below.
+            Local::Gateway => {}
         }
-        set_replication(call, name, Some(rules)).await?;
     }
-    for field in HELD_BACK.map(field_of) {
+    // The lifecycle rules come last.
+    for field in held_back().rev() {
         if let Some(value) = wanted.settings.get(&field).filter(|value| present.get(&field) != Some(*value)) {
             set(call, name, &field, Some(value)).await?;
         }
@@ -136,9 +177,6 @@ pub(super) async fn finish(call: &Call<'_>, wanted: &Bucket) -> Result<(), Objec
     // A policy that somebody has set since stays.
     if wanted.gateway.is_some() && present.get(&field) == without_writes(name, policy).as_ref() {
         set(call, name, &field, policy).await?;
-    }
-    if wanted.snapshot_schedule.is_some() {
-        set_schedule(call, name, wanted.snapshot_schedule).await?;
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
-//! The settings of a bucket as the fields of an item. Its rules for replication are not among them: they name targets of one site.
+//! The settings of a bucket as the fields of an item: all of [`SETTINGS`] but those that belong to one site.
 
 use crate::notification_targets;
+use crate::setting_list::{SETTINGS, Short, Stored};
 use crate::sites::known::{ABSENT, Present, hash};
 use crate::sites::message::Failure;
 use crate::sites::state::SiteState;
@@ -17,10 +18,6 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-const VERSIONING: &str = "versioning";
-const LOCK: &str = "lock";
-const ENCRYPTION: &str = "encryption";
-const DEDUPLICATION: &str = "deduplication";
 /// The start of the fields that are documents. Their codes follow.
 const DOCUMENT: &str = "document/";
 /// As many as there can be buckets.
@@ -47,7 +44,8 @@ pub(in crate::sites) fn access_hashes(bucket: &BucketInfo) -> impl Iterator<Item
 
 /// Whether a field decides what lifecycle rules remove.
 pub(in crate::sites) fn decides_expiry(field: &str) -> bool {
-    [VERSIONING, LOCK].contains(&field) || document_of(field) == Some(BucketDocument::Lifecycle)
+    matches!(short_of(field), Some(Short::Versioning | Short::Lock))
+        || document_of(field) == Some(BucketDocument::Lifecycle)
 }
 
 pub(crate) fn field_of(document: BucketDocument) -> String {
@@ -56,6 +54,35 @@ pub(crate) fn field_of(document: BucketDocument) -> String {
 
 pub(crate) fn document_of(field: &str) -> Option<BucketDocument> {
     BucketDocument::of_code(field.strip_prefix(DOCUMENT)?.parse().ok()?)
+}
+
+fn short_field(short: Short) -> &'static str {
+    match short {
+        Short::Versioning => "versioning",
+        Short::Lock => "lock",
+        Short::Encryption => "encryption",
+        Short::Deduplication => "deduplication",
+    }
+}
+
+fn shorts() -> impl Iterator<Item = Short> {
+    SETTINGS.iter().filter_map(|setting| match setting.stored {
+        Stored::Short(short) => Some(short),
+        Stored::Document(_) | Stored::Local(_) => None,
+    })
+}
+
+fn short_of(field: &str) -> Option<Short> {
+    shorts().find(|short| short_field(*short) == field)
+}
+
+/// The field of a setting; `None` if it belongs to one site.
+pub(crate) fn field_of_stored(stored: Stored) -> Option<String> {
+    match stored {
+        Stored::Document(document) => Some(field_of(document)),
+        Stored::Short(short) => Some(short_field(short).to_owned()),
+        Stored::Local(_) => None,
+    }
 }
 
 fn documents(bucket: &BucketInfo) -> impl Iterator<Item = (String, BucketDocument, DocumentId)> {
@@ -77,23 +104,17 @@ fn short_values(bucket: &BucketInfo) -> BTreeMap<String, Value> {
         RetentionPeriod::Days(days) => (mode == RetentionMode::Compliance, days, false),
         RetentionPeriod::Years(years) => (mode == RetentionMode::Compliance, years, true),
     };
-    let values = [
-        (
-            VERSIONING,
-            (settings.versioning != Versioning::Off)
-                .then(|| json!(settings.versioning == Versioning::Enabled)),
-        ),
-        (LOCK, settings.lock.as_ref().map(|lock| json!([lock.default.map(retention)]))),
-        (
-            ENCRYPTION,
-            settings
-                .encryption
-                .as_ref()
-                .map(|default| json!([default.kms_key_id, default.bucket_key, default.has_two_layers])),
-        ),
-        (DEDUPLICATION, settings.deduplication().map(|_| json!(true))),
-    ];
-    values.into_iter().filter_map(|(field, value)| Some((field.to_owned(), value?))).collect()
+    let value_of = |short| match short {
+        Short::Versioning => (settings.versioning != Versioning::Off)
+            .then(|| json!(settings.versioning == Versioning::Enabled)),
+        Short::Lock => settings.lock.as_ref().map(|lock| json!([lock.default.map(retention)])),
+        Short::Encryption => settings
+            .encryption
+            .as_ref()
+            .map(|default| json!([default.kms_key_id, default.bucket_key, default.has_two_layers])),
+        Short::Deduplication => settings.deduplication().map(|_| json!(true)),
+    };
+    shorts().filter_map(|short| Some((short_field(short).to_owned(), value_of(short)?))).collect()
 }
 
 /// Changes with every setting.
@@ -202,15 +223,15 @@ pub(crate) async fn set(
         Versioning::Enabled => Ok(()),
         _ => store.change_settings(bucket, SettingsChange::Versioning(Versioning::Enabled)).await,
     };
-    let change = match (field, document_of(field), value) {
-        (VERSIONING, _, Some(Value::Bool(true))) => return Ok(enable().await?),
-        (VERSIONING, _, Some(_)) => {
+    let change = match (short_of(field), document_of(field), value) {
+        (Some(Short::Versioning), _, Some(Value::Bool(true))) => return Ok(enable().await?),
+        (Some(Short::Versioning), _, Some(_)) => {
             if bucket.settings.lock.is_some() || rules(shared, bucket).await?.replication.is_some() {
                 return Ok(());
             }
             SettingsChange::SuspendVersioning { checked_rules: bucket.settings.notification }
         }
-        (LOCK, _, Some(value)) => {
+        (Some(Short::Lock), _, Some(value)) => {
             let (default,): (Option<(bool, u32, bool)>,) = read(value)?;
             let retention = |(is_compliance, count, is_years)| DefaultRetention {
                 mode: if is_compliance { RetentionMode::Compliance } else { RetentionMode::Governance },
@@ -220,15 +241,19 @@ pub(crate) async fn set(
             SettingsChange::Lock(BucketLock { default: default.map(retention) })
         }
         // They cannot be switched off.
-        (VERSIONING | LOCK, _, None) => return Ok(()),
-        (ENCRYPTION, _, None) => SettingsChange::Encryption(None),
-        (ENCRYPTION, _, Some(value)) => {
+        (Some(Short::Versioning | Short::Lock), _, None) => return Ok(()),
+        (Some(Short::Encryption), _, None) => SettingsChange::Encryption(None),
+        (Some(Short::Encryption), _, Some(value)) => {
             let (kms_key_id, bucket_key, has_two_layers) = read(value)?;
             SettingsChange::Encryption(Some(DefaultEncryption { kms_key_id, bucket_key, has_two_layers }))
         }
-        (DEDUPLICATION, ..) => SettingsChange::Sharing(FeatureChange::Deduplication(value.is_some())),
-        (_, Some(BucketDocument::Lifecycle), _) => SettingsChange::Lifecycle(value.map(text_of).transpose()?),
-        (_, Some(BucketDocument::Notification), _) => {
+        (Some(Short::Deduplication), ..) => {
+            SettingsChange::Sharing(FeatureChange::Deduplication(value.is_some()))
+        }
+        (None, Some(BucketDocument::Lifecycle), _) => {
+            SettingsChange::Lifecycle(value.map(text_of).transpose()?)
+        }
+        (None, Some(BucketDocument::Notification), _) => {
             let theirs = value.map(rules_of).transpose()?.unwrap_or_default();
             let all = NotificationRules { replication: rules(shared, bucket).await?.replication, ..theirs };
             let rules = (!all.is_empty()).then(|| to_json(&all).into());
@@ -238,11 +263,11 @@ pub(crate) async fn set(
                 replaces: bucket.settings.notification,
             }
         }
-        (_, Some(document), _) => {
+        (None, Some(document), _) => {
             let text = value.map(text_of).transpose()?;
             return Ok(store.replace_document(bucket, document, bucket.document(document), text).await?);
         }
-        (_, None, _) => return Err("this version does not know a setting".into()),
+        (None, None, _) => return Err("this version does not know a setting".into()),
     };
     Ok(store.change_settings(bucket, change).await?)
 }
@@ -254,7 +279,7 @@ fn rules_of(value: &Value) -> Result<NotificationRules, Failure> {
 
 /// Fails if this site could take no writes with a setting: it has no master key, or its events would wait for ever.
 pub(crate) async fn check(shared: &Shared, field: &str, value: &Value) -> Result<(), Failure> {
-    if field == ENCRYPTION {
+    if short_of(field) == Some(Short::Encryption) {
         shared.store.check_master_key().await?;
     } else if document_of(field) == Some(BucketDocument::Notification)
         && let Some(name) = rules_of(value)?

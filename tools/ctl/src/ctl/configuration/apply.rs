@@ -4,7 +4,7 @@ pub(super) mod key_changes;
 pub(super) mod wider;
 
 use super::export::{accounts, note, read, read_buckets, with_identities};
-use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, SETTINGS, file, xml};
+use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, extensions, file, s3_settings, xml};
 use crate::ctl::{CtlError, Output, ServerArgs, write_json};
 use buckets_admin_api::{
     Compression, CreatedKey, Definition, ETags, IdentityRequest, KeyInfo, LimitHolder, PublicAccessBlock,
@@ -12,6 +12,7 @@ use buckets_admin_api::{
 };
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError};
+use buckets_s3::setting_list::{Api, Extension, SETTINGS};
 use buckets_tools_node::verdict::Exit;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -293,15 +294,8 @@ fn needs_administrator(wanted: &Configuration) -> bool {
         && wanted.roles.is_empty()
         && wanted.policies.is_empty()
         && wanted.open_id_providers.is_empty());
-    has_users
-        || wanted.buckets.values().any(|bucket| {
-            bucket.quota.is_some()
-                || bucket.compression.is_some()
-                || bucket.etags.is_some()
-                || bucket.deduplication.is_some()
-                || bucket.snapshot_schedule.is_some()
-                || bucket.limits.is_some()
-        })
+    let has_extensions = |bucket: &Bucket| extensions::all().any(|(_, extension)| bucket.names(extension));
+    has_users || wanted.buckets.values().any(has_extensions)
 }
 
 pub(super) fn new_account(name: &str, wanted: &Configuration) -> Change {
@@ -456,33 +450,49 @@ pub(super) fn bucket_differences(
         let present = present.and_then(|present| present.settings.as_ref()).unwrap_or(&of_new_bucket);
         setting_differences(name, settings, present, changes);
     }
-    let (present_quota, limits) = present.map(|present| (present.quota, present.limits)).unwrap_or_default();
-    if let Some(quota) = wanted.quota.filter(|quota| *quota != present_quota.unwrap_or_default()) {
-        let action = Action::SetQuota { bucket: name.to_owned(), quota };
-        changes.push(Change { what: format!("bucket {name}: quota"), action });
+    let new = Bucket::default();
+    for (setting, extension) in extensions::all() {
+        let action = extension_difference(name, extension, wanted, present.unwrap_or(&new));
+        changes
+            .extend(action.map(|action| Change { what: format!("bucket {name}: {}", setting.name), action }));
     }
-    let compression = present.and_then(|present| present.compression.clone()).unwrap_or_default();
-    if let Some(compression) = wanted.compression.clone().filter(|wanted| *wanted != compression) {
-        let action = Action::SetCompression { bucket: name.to_owned(), compression };
-        changes.push(Change { what: format!("bucket {name}: compression"), action });
+}
+
+/// What gives a bucket a setting that S3 lacks; `None` if it has it already, or if it is not named.
+pub(super) fn extension_difference(
+    name: &str,
+    extension: Extension,
+    wanted: &Bucket,
+    present: &Bucket,
+) -> Option<Action> {
+    fn changed<T: Default + PartialEq>(wanted: Option<T>, present: Option<T>) -> Option<T> {
+        wanted.filter(|wanted| *wanted != present.unwrap_or_default())
     }
-    let etags = present.and_then(|present| present.etags).unwrap_or_default();
-    if let Some(etags) = wanted.etags.filter(|wanted| *wanted != etags) {
-        let action = Action::SetETags { bucket: name.to_owned(), etags };
-        changes.push(Change { what: format!("bucket {name}: etags"), action });
-    }
-    let is_deduplicated = present.and_then(|present| present.deduplication).unwrap_or_default();
-    if let Some(is_on) = wanted.deduplication.filter(|wanted| *wanted != is_deduplicated) {
-        let action = Action::SetDeduplication { bucket: name.to_owned(), is_on };
-        changes.push(Change { what: format!("bucket {name}: deduplication"), action });
-    }
-    let schedule = present.and_then(|present| present.snapshot_schedule);
-    if let Some(schedule) = wanted.snapshot_schedule.filter(|wanted| Some(*wanted) != schedule) {
-        let action = Action::ScheduleSnapshots { bucket: name.to_owned(), schedule };
-        changes.push(Change { what: format!("bucket {name}: snapshot schedule"), action });
-    }
-    let holder = LimitHolder::Bucket(name.to_owned());
-    limit_difference(&format!("bucket {name}"), holder, wanted.limits, limits, changes);
+    let bucket = name.to_owned();
+    Some(match extension {
+        Extension::Quota => Action::SetQuota { bucket, quota: changed(wanted.quota, present.quota)? },
+        Extension::Compression => {
+            let compression = changed(wanted.compression.clone(), present.compression.clone())?;
+            Action::SetCompression { bucket, compression }
+        }
+        Extension::ETags => Action::SetETags { bucket, etags: changed(wanted.etags, present.etags)? },
+        Extension::Deduplication => {
+            Action::SetDeduplication { bucket, is_on: changed(wanted.deduplication, present.deduplication)? }
+        }
+        Extension::SnapshotSchedule => {
+            let schedule =
+                wanted.snapshot_schedule.filter(|wanted| Some(*wanted) != present.snapshot_schedule)?;
+            Action::ScheduleSnapshots { bucket, schedule }
+        }
+        Extension::Limits => {
+            let limits = Some(changed(wanted.limits, present.limits)?);
+            Action::Identity(IdentityRequest::Limit {
+                account: None,
+                of: LimitHolder::Bucket(bucket),
+                limits,
+            })
+        }
+    })
 }
 
 /// The block of public access. Its place among the settings is before those that it is about.
@@ -524,22 +534,20 @@ fn setting_differences(
         Change { what, action: set(bucket, setting, value) }
     };
     let first = changes.len();
-    changes.extend(
-        SETTINGS.iter().rev().filter(|setting| **setting != BLOCK).filter_map(|setting| removed(setting)),
-    );
+    changes.extend(s3_settings().rev().filter(|setting| *setting != BLOCK).filter_map(&removed));
     let changes_access = ["acl", "policy"]
         .iter()
         .any(|setting| wanted.get(*setting).is_some_and(|value| differs(value, present.get(*setting))));
     let meanwhile = block_meanwhile(wanted.get(BLOCK), present.get(BLOCK)).filter(|_| changes_access);
-    for setting in SETTINGS {
-        match (wanted.get(*setting), &meanwhile) {
-            (_, Some(block)) if *setting == BLOCK => changes.push(changed(setting, block.clone())),
+    for setting in s3_settings() {
+        match (wanted.get(setting), &meanwhile) {
+            (_, Some(block)) if setting == BLOCK => changes.push(changed(setting, block.clone())),
             // Not before the others are removed: an old public policy may still be there.
-            (None, _) if *setting == BLOCK => changes.extend(removed(setting)),
+            (None, _) if setting == BLOCK => changes.extend(removed(setting)),
             (Some(value), _) => {
-                let present = present.get(*setting);
+                let present = present.get(setting);
                 let value = with_blocked_encryption(setting, value, present);
-                if *setting == "encryption" && removes_default_encryption(&value, present) {
+                if setting == "encryption" && removes_default_encryption(&value, present) {
                     let action = Action::RemoveDefaultEncryption { name: bucket.to_owned(), value };
                     changes.push(Change {
                         what: format!("bucket {bucket}: encryption, without a default"),
@@ -716,21 +724,9 @@ pub(super) fn perform(
 
 /// The root element of a setting's document.
 fn root_of(setting: &str) -> &'static str {
-    match setting {
-        "versioning" => "VersioningConfiguration",
-        "object-lock" => "ObjectLockConfiguration",
-        "ownershipControls" => "OwnershipControls",
-        "acl" => "AccessControlPolicy",
-        "encryption" => "ServerSideEncryptionConfiguration",
-        "lifecycle" => "LifecycleConfiguration",
-        "tagging" => "Tagging",
-        "abac" => "AbacStatus",
-        "cors" => "CORSConfiguration",
-        "notification" => "NotificationConfiguration",
-        "replication" => "ReplicationConfiguration",
-        "website" => "WebsiteConfiguration",
-        "logging" => "BucketLoggingStatus",
-        _ => "PublicAccessBlockConfiguration",
+    match SETTINGS.iter().find(|known| known.name == setting).map(|known| known.api) {
+        Some(Api::S3(root)) => root,
+        _ => unreachable!("a file or a source has only the settings of the list, and not {setting}"),
     }
 }
 

@@ -1,13 +1,14 @@
 //! `bucketsctl export`
 
 pub(super) use super::notes::note;
-use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, SETTINGS, xml};
+use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, extensions, s3_settings, xml};
 use crate::ctl::{CtlError, Output, ServerArgs, backup, write_json};
 use buckets_admin_api::{AccountInfo, BucketUsage, Identities, IdentityRequest, LimitHolder, RemoteKind};
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, retry};
 use buckets_s3::minio_format::buckets::add_missing_filters;
 use buckets_s3::minio_format::policy::translate_bucket_policy;
+use buckets_s3::setting_list::Extension;
 use buckets_tools_node::server::Environment;
 use buckets_tools_node::verdict::Exit;
 use serde_json::{Value, json};
@@ -199,7 +200,7 @@ pub(super) fn with_identities(
 ) -> Result<Configuration, CtlError> {
     for usage in allowed(client.buckets())?.unwrap_or_default() {
         if let Some(bucket) = buckets.get_mut(&usage.name) {
-            add_usage(client, bucket, usage)?;
+            add_usage(client, bucket, &usage)?;
         }
     }
     let account = account.map(str::to_owned);
@@ -220,17 +221,23 @@ pub(super) fn with_identities(
 pub(super) fn add_usage(
     client: &AdminClient,
     bucket: &mut Bucket,
-    usage: BucketUsage,
+    usage: &BucketUsage,
 ) -> Result<(), CtlError> {
     bucket.gateway = usage.is_gateway;
-    bucket.quota = Some(usage.quota);
-    bucket.compression = Some(usage.compression);
-    bucket.etags = Some(usage.etags);
-    bucket.deduplication = usage.deduplication.then_some(true);
-    bucket.snapshot_schedule = usage.snapshot_schedule;
-    let of = LimitHolder::Bucket(usage.name);
-    let limits = client.identities(&IdentityRequest::Limit { account: None, of, limits: None });
-    bucket.limits = allowed(limits)?;
+    for (_, extension) in extensions::all() {
+        match extension {
+            Extension::Quota => bucket.quota = Some(usage.quota),
+            Extension::Compression => bucket.compression = Some(usage.compression.clone()),
+            Extension::ETags => bucket.etags = Some(usage.etags),
+            Extension::Deduplication => bucket.deduplication = usage.deduplication.then_some(true),
+            Extension::SnapshotSchedule => bucket.snapshot_schedule = usage.snapshot_schedule,
+            Extension::Limits => {
+                let of = LimitHolder::Bucket(usage.name.clone());
+                let limits = client.identities(&IdentityRequest::Limit { account: None, of, limits: None });
+                bucket.limits = allowed(limits)?;
+            }
+        }
+    }
     Ok(())
 }
 
@@ -316,12 +323,12 @@ pub(super) fn read_bucket_with(
         location => xml::to_json(&location?).map(|(_, location)| location),
     };
     let mut settings = BTreeMap::new();
-    for setting in SETTINGS {
+    for setting in s3_settings() {
         match read_setting(client, &path, setting) {
             Err(CtlError::Client(error @ AdminClientError::Refused { status: 403, .. })) => {
                 denied(setting, error)?
             }
-            value => settings.extend(value?.map(|value| ((*setting).to_owned(), value))),
+            value => settings.extend(value?.map(|value| (setting.to_owned(), value))),
         }
     }
     Ok(Bucket {

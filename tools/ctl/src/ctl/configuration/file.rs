@@ -2,7 +2,7 @@
 //!
 //! What must hold: the result has given keys as values, and policies as the documents to store. No error quotes a secret key.
 
-use super::{Configuration, PolicyDialect, SETTINGS, xml};
+use super::{Configuration, PolicyDialect, s3_settings, xml};
 use crate::ctl::mc::anonymous::Access;
 use crate::ctl::{bucket_name, read_bytes};
 use buckets_policy::{PolicyKind, minio};
@@ -65,8 +65,9 @@ fn unknown_setting(wanted: &Configuration) -> Option<String> {
     let mut settings = wanted.buckets.iter().flat_map(|(name, bucket)| {
         bucket.settings.iter().flatten().map(move |(setting, _)| (name, setting.as_str()))
     });
-    let unknown = settings.find(|(_, setting)| !SETTINGS.contains(setting)).map(|(name, setting)| {
-        format!("bucket {name}: there is no setting `{setting}`, only {}", SETTINGS.join(", "))
+    let known: Vec<&str> = s3_settings().collect();
+    let unknown = settings.find(|(_, setting)| !known.contains(setting)).map(|(name, setting)| {
+        format!("bucket {name}: there is no setting `{setting}`, only {}", known.join(", "))
     });
     unknown.or_else(|| wanted.accounts.values().find_map(unknown_setting))
 }

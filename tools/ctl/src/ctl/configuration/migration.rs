@@ -17,13 +17,11 @@ use buckets_minio_drives::Drives;
 use buckets_s3::minio_format::buckets::{note_versioning, parse_quota, parse_setting};
 use buckets_s3::minio_format::notification_targets::{SourceTargets, arns};
 use buckets_s3::minio_format::users::{self, Export, file_name};
+use buckets_s3::setting_list::{Api, SETTINGS, When};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
-
-/// Settings that act on objects, or tell others about them.
-const HELD_BACK: [&str; 4] = ["lifecycle", "logging", "notification", "replication"];
 
 /// Settings without which objects would lose their versions or their locks.
 const NEEDED: [&str; 2] = ["versioning", "object-lock"];
@@ -289,12 +287,18 @@ impl SourceBucket {
     /// The bucket as it should be now.
     fn wanted(&self, present: Option<&Bucket>, is_copied: bool) -> Bucket {
         let mut wanted = self.bucket.clone();
-        let held_back = if is_copied { &[][..] } else { &HELD_BACK };
+        let held_back: Vec<&str> = SETTINGS
+            .iter()
+            .filter(|setting| {
+                !is_copied && setting.when == When::AfterObjects && matches!(setting.api, Api::S3(_))
+            })
+            .map(|setting| setting.name)
+            .collect();
         // Without the block, the others could make the bucket public.
         let grants = if self.unread.contains(&BLOCK) { &["acl", "policy"][..] } else { &[] };
         // Old versions at the destination do no harm.
         let versioning = if self.has_versions() { &[][..] } else { &["versioning"] };
-        for setting in [held_back, grants, versioning, &self.unread].concat() {
+        for setting in [&held_back[..], grants, versioning, &self.unread].concat() {
             leave(&mut wanted, present, setting);
         }
         let settings = wanted.settings.get_or_insert_default();
@@ -522,7 +526,7 @@ fn make(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ctl::configuration::SETTINGS;
+    use crate::ctl::configuration::s3_settings;
     use buckets_tools_node::fixture::{ok, serve};
     use buckets_tools_node::keys::credentials::Credentials;
 
@@ -532,7 +536,7 @@ mod tests {
         let refusal = |status: u16| format!("HTTP/1.1 {status} No\r\ncontent-length: 0\r\n\r\n");
         for (status, is_copied) in [(403, true), (503, false)] {
             let mut answers = vec![ok("<LocationConstraint/>")];
-            answers.extend(std::iter::repeat_n(refusal(404), SETTINGS.len()));
+            answers.extend(std::iter::repeat_n(refusal(404), s3_settings().count()));
             answers.push(refusal(status));
             let (endpoint, _requests) = serve(answers);
             let credentials = Credentials { access_key: "root".to_owned(), secret_key: "secret".to_owned() };

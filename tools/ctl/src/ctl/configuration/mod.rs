@@ -13,6 +13,7 @@
 mod apply;
 pub(super) mod at_start;
 mod export;
+mod extensions;
 mod file;
 mod given_keys;
 mod migration;
@@ -31,6 +32,7 @@ use buckets_admin_api::{
     Quota, RateLimits, RoleDefinition, SnapshotSchedule, UserDefinition,
 };
 use buckets_s3::minio_format::xml;
+use buckets_s3::setting_list::{Api, SETTINGS};
 use given_keys::{GivenKey, Source};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -129,21 +131,7 @@ struct Bucket {
 /// With this header, a bucket policy is read and written as it decides, not as it was written for MinIO.
 const STORED_FORM: &[(&str, &str)] = &[("x-buckets-policy-form", "stored")];
 
-/// The settings of a bucket, in the order in which they can be set: object lock needs versioning, lists need to be enabled.
-const SETTINGS: &[&str] = &[
-    "versioning",
-    "object-lock",
-    "ownershipControls",
-    "encryption",
-    "lifecycle",
-    "tagging",
-    "abac",
-    "cors",
-    "notification",
-    "replication",
-    "website",
-    "publicAccessBlock",
-    "acl",
-    "policy",
-    "logging",
-];
+/// The names of the settings that S3 has, in the order in which they can be set.
+fn s3_settings() -> impl DoubleEndedIterator<Item = &'static str> {
+    SETTINGS.iter().filter(|setting| matches!(setting.api, Api::S3(_))).map(|setting| setting.name)
+}

@@ -122,7 +122,7 @@ fn of_admin_fields(
     usage: &BucketUsage,
 ) -> Result<Vec<String>, CtlError> {
     let mut present = Bucket::default();
-    add_usage(root, &mut present, usage.clone())?;
+    add_usage(root, &mut present, usage)?;
     let mut changes = Vec::new();
     bucket_differences(&usage.name, &admin_fields(wanted), Some(&present), &mut changes);
     Ok(changes.into_iter().map(|change| change.what).collect())

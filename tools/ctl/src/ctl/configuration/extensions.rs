@@ -1,0 +1,26 @@
+//! The settings of a bucket that S3 lacks, as the fields of a [`Bucket`].
+
+use super::Bucket;
+use buckets_s3::setting_list::{Api, Extension, SETTINGS, Setting};
+
+/// In the order in which they are set.
+pub(super) fn all() -> impl Iterator<Item = (&'static Setting, Extension)> {
+    SETTINGS.iter().filter_map(|setting| match setting.api {
+        Api::Admin(extension) => Some((setting, extension)),
+        Api::S3(_) | Api::PartOf(_) | Api::LeftOut(_) => None,
+    })
+}
+
+impl Bucket {
+    /// Whether it says anything about this setting, if only that it is off.
+    pub(super) fn names(&self, extension: Extension) -> bool {
+        match extension {
+            Extension::Quota => self.quota.is_some(),
+            Extension::Compression => self.compression.is_some(),
+            Extension::ETags => self.etags.is_some(),
+            Extension::Deduplication => self.deduplication.is_some(),
+            Extension::SnapshotSchedule => self.snapshot_schedule.is_some(),
+            Extension::Limits => self.limits.is_some(),
+        }
+    }
+}

@@ -189,6 +189,74 @@ def test_settings_that_act_on_objects_come_last(nodes):
     assert len(there) == 2 and len(here) == 3 and [here[0], here[2]] == there
 
 
+def with_all_extensions(node, bucket):
+    node.client().create_bucket(Bucket=bucket)
+    upload_in_parts(node.client(), bucket, "parts")
+    for words in (
+        f"bucket quota {bucket} --size 1GiB --objects 1000",
+        f"bucket compression {bucket} on",
+        f"bucket etags {bucket} crc64nvme",
+        f"bucket deduplication {bucket} on",
+        f"bucket limit {bucket} --requests 10000",
+        f"snapshot schedule {bucket} --every 1h --keep 4",
+    ):
+        node.control(*words.split(), check=True)
+    node.client().put_object(Bucket=bucket, Key="crc", Body=b"x")
+
+
+def exported(node, bucket):
+    return json.loads(node.control("export", check=True).stdout)["buckets"][bucket]
+
+
+def told(source, destination, *arguments, keys=None):
+    """What a run without problems says on standard error. `keys`: those for the source."""
+    line, environment = command(source.endpoint, destination, *arguments)
+    if keys:
+        line[3].write_text(f'access_key = "{keys["accessKey"]}"\nsecret_key = "{keys["secretKey"]}"\n')
+    done = run("bucketsctl", *line, environment=environment, timeout=120)
+    assert done.returncode == 0, done.stderr
+    return done.stderr
+
+
+def test_the_settings_that_s3_lacks_are_copied(nodes):
+    source, destination = nodes
+    with_all_extensions(source, "extended")
+    source.control("snapshot", "create", "extended", check=True)
+    assert "its snapshots are left out" in told(source, destination, "--bucket", "extended")
+    theirs, ours = (exported(node, "extended") for node in nodes)
+    assert {field for field in theirs if theirs[field] != ours.get(field)} == {"quota", "etags", "limits", "snapshotSchedule"}
+    told(source, destination, "--bucket", "extended", "--finish")
+    assert exported(destination, "extended") == theirs
+    assert len({node.client().head_object(Bucket="extended", Key="parts")["ETag"] for node in nodes}) == 1
+    assert destination.client().get_object(Bucket="extended", Key="crc")["Body"].read() == b"x"
+
+
+def test_a_live_migration_names_the_schedule_and_copies_the_other_settings(nodes):
+    source, destination = nodes
+    with_all_extensions(source, "served")
+    advice = told(source, destination, "--bucket", "served", "--live").split("`bucketsctl ")[1].split("`")[0]
+    told(source, destination, "--bucket", "served", "--live", "--finish")
+    destination.control(*advice.split(), check=True)
+    assert exported(destination, "served") == exported(source, "served")
+
+
+def test_settings_that_the_keys_may_not_read_are_named(nodes):
+    source, destination = nodes
+    with_all_extensions(source, "hidden")
+    keys = json.loads(source.control("user", "add", "reader", "--json", "--policy", "readwrite", check=True).stdout)
+    said = told(source, destination, "--bucket", "hidden", "--finish", keys=keys)
+    assert "left out, if it has them: quota, compression, etags, deduplication, snapshot schedule, limits" in said
+
+
+def test_a_quota_that_only_the_destination_has_stays(nodes):
+    source, destination = nodes
+    for node in nodes:
+        node.client().create_bucket(Bucket="bounded")
+    destination.control("bucket", "quota", "bounded", "--size", "1KiB", check=True)
+    migrate(source.endpoint, destination, "--bucket", "bounded", "--finish")
+    assert exported(destination, "bounded")["quota"] == {"bytes": 1024}
+
+
 def test_settings_that_act_on_objects_wait_until_problems_are_solved(nodes):
     source, destination = nodes
     theirs, ours = (node.client() for node in nodes)

@@ -255,13 +255,18 @@ pub(super) fn get(
     path: &str,
     query: &[(&str, &str)],
 ) -> Result<Vec<u8>, AdminClientError> {
+    patiently(|| client.send_with("GET", path, query, super::STORED_FORM, b""))
+}
+
+/// Repeats a request while the server is busy.
+pub(super) fn patiently<T>(
+    request: impl FnMut() -> Result<T, AdminClientError>,
+) -> Result<T, AdminClientError> {
     let is_busy = |error: &AdminClientError| {
         matches!(error, AdminClientError::Refused { .. } | AdminClientError::Answer { .. })
             && error.is_temporary()
     };
-    retry(PAUSES_MS.map(Duration::from_millis), is_busy, || {
-        client.send_with("GET", path, query, super::STORED_FORM, b"")
-    })
+    retry(PAUSES_MS.map(Duration::from_millis), is_busy, request)
 }
 
 /// The first page of ListBuckets.

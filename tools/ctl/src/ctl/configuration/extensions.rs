@@ -23,4 +23,16 @@ impl Bucket {
             Extension::Limits => self.limits.is_some(),
         }
     }
+
+    /// Lets this setting stay as it is where the bucket is applied.
+    pub(super) fn leave_unnamed(&mut self, extension: Extension) {
+        match extension {
+            Extension::Quota => self.quota = None,
+            Extension::Compression => self.compression = None,
+            Extension::ETags => self.etags = None,
+            Extension::Deduplication => self.deduplication = None,
+            Extension::SnapshotSchedule => self.snapshot_schedule = None,
+            Extension::Limits => self.limits = None,
+        }
+    }
 }

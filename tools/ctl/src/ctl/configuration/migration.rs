@@ -6,18 +6,18 @@
 
 use super::apply::{Action, BLOCK, Change, IGNORING, bucket_differences, differences, perform, wider};
 use super::export::{
-    bucket_names, is_of_minio, list_buckets, listed_buckets, note, read_bucket, read_bucket_with,
+    add_usage, bucket_names, is_of_minio, list_buckets, listed_buckets, note, read_bucket, read_bucket_with,
     translate_from_minio, with_identities,
 };
-use super::{Bucket, Configuration, minio_quota, refusals};
+use super::{Bucket, Configuration, extensions, minio_quota, of_buckets, refusals};
 use crate::ctl::CtlError;
-use buckets_admin_api::{Identities, IdentityRequest, KeyInfo, Quota};
+use buckets_admin_api::{Identities, IdentityRequest, KeyInfo};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_minio_drives::Drives;
 use buckets_s3::minio_format::buckets::{note_versioning, parse_quota, parse_setting};
 use buckets_s3::minio_format::notification_targets::{SourceTargets, arns};
 use buckets_s3::minio_format::users::{self, Export, file_name};
-use buckets_s3::setting_list::{Api, SETTINGS, When};
+use buckets_s3::setting_list::{Api, Extension, SETTINGS, When};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -98,6 +98,12 @@ pub(in crate::ctl) fn source_buckets(
                 // Copying needs no administrator.
                 Err(why) => note(&format!("bucket {name}: if it has a quota, that is left out: {why}")),
             }
+        }
+    } else if let Some(first) = buckets.keys().next()
+        && of_buckets::runs_buckets(client, listed.as_ref(), first)?
+    {
+        for (name, bucket) in &mut buckets {
+            of_buckets::add_extensions(client, name, bucket)?;
         }
     }
     let mut buckets = translated(buckets, unread, is_minio);
@@ -190,6 +196,17 @@ impl SourceBucket {
         self.bucket.settings.get_or_insert_default().remove("cors");
     }
 
+    /// A bucket can have no snapshots during a live migration, whose end needs nothing from the source.
+    pub(in crate::ctl) fn leave_out_schedule(&mut self) {
+        if let Some(schedule) = self.bucket.snapshot_schedule.take() {
+            let (name, minutes, keep) = (&self.name, schedule.every_seconds.div_ceil(60), schedule.keep);
+            note(&format!(
+                "bucket {name}: its snapshot schedule is left out; after --finish, run \
+                 `bucketsctl snapshot schedule {name} --every {minutes}m --keep {keep}`"
+            ));
+        }
+    }
+
     /// Whether the source has denied access to some of its settings.
     pub(in crate::ctl) fn has_unread_settings(&self) -> bool {
         !self.unread.is_empty()
@@ -218,7 +235,7 @@ impl SourceBucket {
         is_copied: bool,
         is_dry_run: bool,
     ) -> Result<Vec<Outcome>, CtlError> {
-        let present = match read_bucket(client, &self.name) {
+        let mut present = match read_bucket(client, &self.name) {
             Ok(bucket) => Some(bucket),
             Err(CtlError::Client(AdminClientError::Refused { status: 404, .. })) => None,
             Err(error) => return Err(error),
@@ -241,10 +258,26 @@ impl SourceBucket {
             }
             Ok(None) => {}
         }
-        wanted.quota = self.changed_quota(client, is_copied).unwrap_or_else(|error| {
-            outcomes.push((format!("bucket {}: quota", self.name), Err(error)));
-            None
-        });
+        if !is_copied && self.bucket.quota.is_some() {
+            note(&format!("bucket {}: its quota is set after the objects, with --finish", self.name));
+        }
+        let named: Vec<_> = extensions::all().filter(|(_, extension)| wanted.names(*extension)).collect();
+        if let Some(present) = &mut present
+            && !named.is_empty()
+            && let Err(error) = self.add_present_extensions(client, present)
+        {
+            for (setting, extension) in named {
+                wanted.leave_unnamed(extension);
+                let what = format!("bucket {}: {}", self.name, setting.name);
+                outcomes.push((what, Err(AdminClientError::Unsuitable(error.to_string()))));
+            }
+        }
+        if let (Some(wanted), Some(present)) =
+            (&mut wanted.quota, present.as_ref().and_then(|present| present.quota))
+        {
+            wanted.bytes = wanted.bytes.or(present.bytes);
+            wanted.objects = wanted.objects.or(present.objects);
+        }
         bucket_differences(&self.name, &wanted, present.as_ref(), &mut changes);
         let buckets = present.map(|bucket| (self.name.clone(), bucket)).into_iter().collect();
         let present = Configuration { buckets, ..Configuration::default() };
@@ -254,20 +287,10 @@ impl SourceBucket {
         Ok(outcomes)
     }
 
-    /// The quota that the bucket has to get now. It waits for the objects, because MinIO lets a bucket grow beyond its quota.
-    fn changed_quota(
-        &self,
-        client: &AdminClient,
-        is_copied: bool,
-    ) -> Result<Option<Quota>, AdminClientError> {
-        let Some(Quota { bytes, .. }) = self.bucket.quota else { return Ok(None) };
-        if !is_copied {
-            note(&format!("bucket {}: its quota is set after the objects, with --finish", self.name));
-            return Ok(None);
-        }
-        let present = client.buckets()?.into_iter().find(|bucket| bucket.name == self.name);
-        let present = present.map(|bucket| bucket.quota).unwrap_or_default();
-        Ok((present.bytes != bytes).then_some(Quota { bytes, ..present }))
+    /// Adds the settings that S3 lacks to the bucket at the destination.
+    fn add_present_extensions(&self, client: &AdminClient, present: &mut Bucket) -> Result<(), CtlError> {
+        let usage = client.buckets()?.into_iter().find(|usage| usage.name == self.name);
+        usage.map_or(Ok(()), |usage| add_usage(client, present, &usage))
     }
 
     /// The notification rules with the targets of the destination, and what the operator has to check. `None` if no rule has a target.
@@ -300,6 +323,12 @@ impl SourceBucket {
         let versioning = if self.has_versions() { &[][..] } else { &["versioning"] };
         for setting in [&held_back[..], grants, versioning, &self.unread].concat() {
             leave(&mut wanted, present, setting);
+        }
+        for (setting, extension) in extensions::all() {
+            // An object that was uploaded in parts keeps its ETag only while the parts get their MD5.
+            if !is_copied && (setting.when == When::AfterObjects || extension == Extension::ETags) {
+                wanted.leave_unnamed(extension);
+            }
         }
         let settings = wanted.settings.get_or_insert_default();
         if let Some(status) = self.versioning() {
@@ -537,7 +566,7 @@ mod tests {
         for (status, is_copied) in [(403, true), (503, false)] {
             let mut answers = vec![ok("<LocationConstraint/>")];
             answers.extend(std::iter::repeat_n(refusal(404), s3_settings().count()));
-            answers.push(refusal(status));
+            answers.extend([refusal(status), refusal(status)]);
             let (endpoint, _requests) = serve(answers);
             let credentials = Credentials { access_key: "root".to_owned(), secret_key: "secret".to_owned() };
             let client = AdminClient::new(&endpoint, credentials, "us-east-1").unwrap();

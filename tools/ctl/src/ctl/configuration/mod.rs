@@ -19,6 +19,7 @@ mod given_keys;
 mod migration;
 mod minio_quota;
 pub(super) mod notes;
+mod of_buckets;
 mod refusals;
 
 pub(super) use apply::{ApplyArgs, apply};

@@ -117,13 +117,14 @@ impl Migration<'_> {
         }
         finished.iter().for_each(leave_out);
         let mut begun = Vec::new();
-        for bucket in self.other_buckets(args, &finished)?.iter().take_while(|_| !self.is_stopped()) {
+        for bucket in self.other_buckets(args, &finished)?.iter_mut().take_while(|_| !self.is_stopped()) {
             let from =
                 running.iter().find(|live| live.bucket == bucket.name).and_then(|live| live.from.as_ref());
             if let Err(why) = self.check_destination(args, &bucket.name, from) {
                 self.report(&bucket.name, why);
                 continue;
             }
+            bucket.leave_out_schedule();
             let problems = self.summary().problems;
             if !self.apply_settings(bucket, true, out)? {
                 continue;

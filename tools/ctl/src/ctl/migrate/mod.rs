@@ -309,7 +309,7 @@ pub(super) fn run(
                 migration.apply_settings(bucket, true, out)?;
             }
         } else {
-            let why = "buckets did not get their lifecycle rules, default retention, notifications, replication rules and access logs; \
+            let why = "buckets did not get the settings that wait for the objects, such as quotas, lifecycle rules and default retention; \
                        solve the other problems, or add --ignore-problems";
             migration.report("--finish", why);
         }

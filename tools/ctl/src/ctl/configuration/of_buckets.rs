@@ -1,0 +1,73 @@
+//! What the source of a migration has beyond S3's settings if it runs Buckets.
+//!
+//! What must hold:
+//! - Each such setting is read, or named as left out.
+//! - Only a server that is known to run Buckets is asked. At another one, the path of the admin API is a key in somebody's bucket.
+
+use super::apply::extension_difference;
+use super::export::{add_usage, get, note, patiently};
+use super::{Bucket, extensions};
+use crate::ctl::CtlError;
+use buckets_admin_api::{BUCKETS_PATH, BucketUsage};
+use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, S3Connection, S3Request};
+use buckets_identity::{DEFAULT_ACCOUNT, canonical_id};
+use serde_json::Value;
+
+/// Whether the server that has this bucket runs Buckets. `listed`: its answer to ListBuckets, which also tells behind a proxy.
+pub(super) fn runs_buckets(
+    client: &AdminClient,
+    listed: Option<&Value>,
+    bucket: &str,
+) -> Result<bool, CtlError> {
+    if listed.is_some_and(|listed| listed["Owner"]["ID"] == canonical_id(DEFAULT_ACCOUNT)) {
+        return Ok(true);
+    }
+    let path = format!("/{}", escape_path(bucket));
+    let request =
+        S3Request { method: "GET", path: &path, query: &[("versioning", "")], ..S3Request::default() };
+    match patiently(|| S3Connection::new(client).exchange(&request)) {
+        Ok(answer) => Ok(answer.header("server") == Some("Buckets")),
+        Err(error) if error.is_temporary() => Err(error.into()),
+        // Buckets has answered this request for each bucket that is copied.
+        Err(_) => Ok(false),
+    }
+}
+
+/// Adds the settings that the bucket has switched on. The others stay as they are at the destination.
+pub(super) fn add_extensions(client: &AdminClient, name: &str, bucket: &mut Bucket) -> Result<(), CtlError> {
+    let usage = match get(client, BUCKETS_PATH, &[("bucket", name)]) {
+        Ok(answer) => serde_json::from_slice::<Vec<BucketUsage>>(&answer)
+            .ok()
+            .and_then(|all| all.into_iter().find(|usage| usage.name == name))
+            .ok_or_else(|| "the source's answer cannot be read".to_owned()),
+        Err(error) if error.is_temporary() => return Err(error.into()),
+        // Copying needs no administrator.
+        Err(error) => Err(error.to_string()),
+    };
+    if let Ok(usage) = &usage {
+        add_usage(client, bucket, usage)?;
+        if std::mem::take(&mut bucket.gateway) {
+            note(&format!("bucket {name}: its remote store is left out; it becomes an ordinary bucket"));
+        }
+        if usage.snapshots > 0 {
+            note(&format!("bucket {name}: its snapshots are left out"));
+        }
+    }
+    let why = match usage {
+        Ok(_) => bucket.limits.is_none().then(|| "limits, which these keys may not read".to_owned()),
+        Err(why) => {
+            let names: Vec<&str> = extensions::all().map(|(setting, _)| setting.name).collect();
+            Some(format!("{}: {why}", names.join(", ")))
+        }
+    };
+    if let Some(why) = why {
+        note(&format!("bucket {name}: these settings are left out, if it has them: {why}"));
+    }
+    for (_, extension) in extensions::all() {
+        if extension_difference(name, extension, bucket, &Bucket::default()).is_none() {
+            bucket.leave_unnamed(extension);
+        }
+    }
+    Ok(())
+}

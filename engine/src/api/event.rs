@@ -202,6 +202,11 @@ pub trait EventHandler {
     fn is_large(&self, _target: &str, _notification: &[u8]) -> bool {
         false
     }
+    /// Whether the target has refused a notification in a way that may concern only its key. Such ones take turns, and others do not wait
+    /// for them.
+    fn is_refused(&self, _target: &str, _notification: &[u8]) -> bool {
+        false
+    }
     /// The key of the object that a notification is about. When a partition splits, the notification goes with this key, so that later ones
     /// of the key do not overtake it.
     fn object_key(&self, _target: &str, _notification: &[u8]) -> Option<String> {

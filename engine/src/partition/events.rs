@@ -11,6 +11,7 @@
 //! - The rows of a queue are committed in the order of their numbers. A leader can therefore begin its scans after the rows that it has
 //!   removed, and need not skip their tombstones.
 
+use super::event_retries::{Backoff, RefusedTurns, longer_pause};
 use super::lock_clock;
 use super::scan::{count_rows, next_row, read_rows};
 use crate::api::{
@@ -44,8 +45,6 @@ use xxhash_rust::xxh3::xxh3_64;
 const ROWS_AT_ONCE: usize = 100;
 /// Rows of the queues of replication that a core reads for one report.
 const REPORTED_ROWS_MAX: usize = 1000;
-/// After so many refusals without a success, the target gets nothing for a while.
-const REFUSED_MAX: usize = 64;
 /// Entries of change feeds stay for this part of a day longer, because the clocks of nodes differ.
 const FEED_MARGIN: u64 = 24;
 /// Not more often, because that reads the first entries of every feed.
@@ -303,6 +302,8 @@ pub(super) struct Notification {
     key: u64,
     /// See [`EventHandler::is_large`]. Also for those that come after such a one.
     is_large: bool,
+    /// It was [refused](EventHandler::is_refused) already when it was read.
+    is_retry: bool,
     content: Bytes,
 }
 
@@ -317,7 +318,8 @@ impl Notification {
 
     fn decode((row, mut record): (Bytes, Bytes), target: &str, handler: &dyn EventHandler) -> Notification {
         let key = record.try_get_u64_le().unwrap_or_default();
-        Notification { row, key, is_large: handler.is_large(target, &record), content: record }
+        let is_large = handler.is_large(target, &record);
+        Notification { row, key, is_large, is_retry: handler.is_refused(target, &record), content: record }
     }
 }
 
@@ -326,33 +328,31 @@ impl Notification {
 struct Refusals {
     /// Keys whose next notification was refused: until when they pause, and for how long.
     keys: BTreeMap<u64, (Instant, Duration)>,
-    in_a_row: usize,
-    /// The target refuses everything: until when it gets nothing, and for how long.
-    away: (Instant, Duration),
+    /// The target seems to refuse everything, and gets nothing during its pause.
+    of_target: Backoff,
+    turns: RefusedTurns,
 }
 
 impl Refusals {
-    fn add(&mut self, key: u64, now: Instant) -> Instant {
-        let next_pause = |(_, pause): (Instant, Duration), longest| {
-            let pause = (2 * pause).clamp(times::EVENTS_RETRY_MIN, longest);
-            (now.after(pause), pause)
-        };
-        self.in_a_row += 1;
-        if self.in_a_row >= REFUSED_MAX && !self.is_away(now) {
-            (self.in_a_row, self.away) = (0, next_pause(self.away, times::TARGET_AWAY_MAX));
+    /// The first refusal of a key for its own sake causes no pause: such refusals could keep all retries from their turns.
+    fn add(&mut self, refused: &Notification, is_about_key: bool, now: Instant) -> Instant {
+        if refused.is_retry {
+            self.turns.backoff.add_refusal(now);
+        } else if !is_about_key {
+            self.of_target.add_refusal(now);
         }
-        let of_key = self.keys.entry(key).or_default();
-        *of_key = next_pause(*of_key, times::EVENTS_RETRY_MAX);
-        of_key.0
+        let (until, pause) = self.keys.entry(refused.key).or_default();
+        *pause = longer_pause(*pause, times::EVENTS_RETRY_MAX);
+        *until = now.after(*pause);
+        *until
     }
 
-    fn remove(&mut self, key: u64) {
-        self.keys.remove(&key);
-        (self.in_a_row, self.away) = <_>::default();
-    }
-
-    fn is_away(&self, now: Instant) -> bool {
-        now < self.away.0
+    fn remove(&mut self, accepted: &Notification) {
+        self.keys.remove(&accepted.key);
+        self.of_target = Backoff::default();
+        if accepted.is_retry {
+            self.turns.backoff = Backoff::default();
+        }
     }
 
     fn pauses_until(&self, key: u64, now: Instant) -> Option<Instant> {
@@ -428,6 +428,7 @@ impl<'a> Delivery<'a> {
         let last = self.core.partitions.events.last_change(self.group, self.lead.term);
         self.next = start_of(self.core, self.group, self.lead.term, &self.work);
         self.reads_until = rows::notification(self.target, last);
+        self.refusals.turns.begin_reading(&self.reads_until);
         self.waiting.clear();
         self.left.clear();
         self.next_turn = Instant(u64::MAX);
@@ -441,7 +442,7 @@ impl<'a> Delivery<'a> {
 
     /// Whether another notification may be sent now, if there is one.
     fn takes_more(&self) -> bool {
-        !self.refusals.is_away(self.core.env.now())
+        !self.refusals.of_target.pauses(self.core.env.now())
             && self.may_send(false)
             && self.accepted.len() < self.core.limits.waiting_notifications_max
     }
@@ -498,8 +499,14 @@ impl<'a> Delivery<'a> {
             // If new large ones took the room in memory, those that were passed over might never have their turn.
             let lacks_room = self.waiting.len() >= self.core.limits.waiting_notifications_max
                 || notification.is_large && self.next_large_turn.is_some();
-            if let Some(until) = self.refusals.pauses_until(key, now) {
-                self.pass_over(key, until.max(now.after(times::EVENTS_RETRY_MIN)));
+            let soon = now.after(times::EVENTS_RETRY_MIN);
+            let pause_ends = self.refusals.pauses_until(key, now).map(|until| until.max(soon));
+            if notification.is_retry
+                && (pause_ends.is_some() || !self.refusals.turns.take(&notification.row, now))
+            {
+                self.pass_over_refused(key, pause_ends.unwrap_or(soon));
+            } else if let Some(until) = pause_ends {
+                self.pass_over(key, until);
             } else if !lacks_room || self.is_free(&notification, may_send_large) {
                 self.waiting.push_back(notification);
             } else if notification.is_large {
@@ -518,6 +525,11 @@ impl<'a> Delivery<'a> {
         self.next_turn = self.next_turn.min(until);
     }
 
+    /// The same for a key that is refused for its own sake. No reading begins for it while the retries pause.
+    fn pass_over_refused(&mut self, key: u64, until: Instant) {
+        self.pass_over(key, until.max(self.refusals.turns.backoff.until()));
+    }
+
     /// Whether nothing is left, if nothing is being sent.
     fn is_done(&self) -> bool {
         self.read_at.is_some() && self.waiting.is_empty() && self.left.is_empty() && self.accepted.is_empty()
@@ -525,7 +537,7 @@ impl<'a> Delivery<'a> {
 
     fn note_accepted(&mut self, sent: Notification) {
         self.busy.remove(&sent.key);
-        self.refusals.remove(sent.key);
+        self.refusals.remove(&sent);
         self.accepted.push(sent.row);
     }
 
@@ -539,8 +551,12 @@ impl<'a> Delivery<'a> {
         self.busy.remove(&key);
         self.sent_rows.remove(&refused.row);
         self.waiting.retain(|next| next.key != key);
-        let until = self.refusals.add(key, core.env.now());
-        self.pass_over(key, until);
+        let is_about_key = self.handler.is_refused(target, &refused.content);
+        let until = self.refusals.add(refused, is_about_key, core.env.now());
+        match is_about_key {
+            true => self.pass_over_refused(key, until),
+            false => self.pass_over(key, until),
+        }
     }
 
     /// Removes the rows of those that were accepted, now and then, and when nothing `is_under_way`.
@@ -697,7 +713,14 @@ pub(crate) async fn add_waiting_copies(core: &Core, report: &mut ReplicationRepo
             if let Some((bucket, bytes)) = handler.bucket_and_size(content) {
                 // Each row stands for an equal share of the queue.
                 let count = total / sampled + u64::from(number < total % sampled);
-                report.target_mut(bucket, target).waiting.add(Amount { count, bytes: count * bytes });
+                let amount = Amount { count, bytes: count * bytes };
+                let figures = report.target_mut(bucket, target);
+                figures.waiting.add(amount);
+                if handler.is_refused(queue, content) {
+                    figures.failed.add(amount);
+                    figures.failed_last_hour.add(amount);
+                    figures.failed_last_minute.add(amount);
+                }
             }
             core.env.yield_if_needed().await;
         }

@@ -16,6 +16,7 @@ pub(crate) mod classes;
 mod cleanup;
 mod commit_wait;
 mod damaged_rows;
+mod event_retries;
 mod events;
 mod holders;
 mod lifecycle;

@@ -41,7 +41,7 @@ pub struct TargetFigures {
     pub copied: Amount,
     /// Changes that wait. For a long queue, its first rows stand for all.
     pub waiting: Amount,
-    /// Changes that were given up.
+    /// Changes that were given up, and those that wait because the target refuses them.
     pub failed: Amount,
     /// The part of `failed` from the last hour.
     pub failed_last_hour: Amount,

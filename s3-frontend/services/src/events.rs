@@ -117,6 +117,11 @@ impl EventHandler for EventSender {
             && Change::read(notification).is_ok_and(|change| change.is_large())
     }
 
+    fn is_refused(&self, target: &str, notification: &[u8]) -> bool {
+        replication::target_of_queue(target).is_some()
+            && Change::read(notification).is_ok_and(|change| change.is_refused())
+    }
+
     fn bucket_and_size(&self, change: &[u8]) -> Option<(BucketId, u64)> {
         Change::read(change).ok().map(|change| (change.bucket(), change.amount().bytes))
     }

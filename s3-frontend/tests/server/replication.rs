@@ -2,6 +2,7 @@
 
 mod access;
 mod both_ways;
+mod refusals;
 mod versions;
 
 use crate::client::{Client, Request};

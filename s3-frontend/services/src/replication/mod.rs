@@ -202,6 +202,12 @@ impl Change {
         self.kind == ChangeKind::Write && self.size >= LARGE_BYTES_MIN
     }
 
+    /// Whether the target has refused it, or its next step, in a way that may never end.
+    pub(super) fn is_refused(&self) -> bool {
+        let step = self.older.as_ref().and_then(|older| older.steps.first());
+        step.unwrap_or(self).refused_unix_ms.is_some()
+    }
+
     /// The change itself, and the bytes that it sends.
     pub(super) fn amount(&self) -> Amount {
         Amount { count: 1, bytes: if self.kind == ChangeKind::Write { self.size } else { 0 } }

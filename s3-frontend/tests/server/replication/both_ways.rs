@@ -1,32 +1,62 @@
 //! Two deployments that copy a bucket to each other.
 
 use super::RULES;
+use crate::access::policy_of;
 use crate::client::Request;
 use crate::fixture::{ACCESS_KEY, SECRET_KEY, VERSIONED};
 use crate::sites::world::World;
 use buckets_admin_api::{REPLICATION_TARGETS_PATH, RemoteKeys, RemoteLocation, ReplicationTargetChange};
 use buckets_env::sim::sweep;
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// Each has the bucket of the other one as a target, but no rule.
 pub(super) fn with_targets(seed: u64) -> World {
-    let world = World::new(seed, 2, 1000);
+    let world = World::new(seed, 2, 10_000);
     for side in 0..2 {
         world.put(side, "/bucket", "").expect(200);
         world.put(side, "/bucket?versioning", VERSIONED).expect(200);
     }
     for side in 0..2 {
-        let endpoint = Some(format!("http://{}:9000", world.node(1 - side).ip()));
-        let add = ReplicationTargetChange::Add {
-            name: "backup".to_owned(),
-            location: RemoteLocation { endpoint, bucket: "bucket".to_owned(), ..RemoteLocation::default() },
-            keys: RemoteKeys::AccessKey { access_key: ACCESS_KEY.into(), secret_key: SECRET_KEY.into() },
-        };
-        let added =
-            world.send(side, Request::new("POST", REPLICATION_TARGETS_PATH).body(json!(add).to_string()));
-        assert!(added.status < 300, "{}", added.text());
+        add_target(&world, side, (ACCESS_KEY, SECRET_KEY));
     }
     world
+}
+
+/// Lets a side write to the bucket of the other one with these keys.
+fn add_target(world: &World, side: usize, (access_key, secret_key): (&str, &str)) {
+    let endpoint = Some(format!("http://{}:9000", world.node(1 - side).ip()));
+    let add = ReplicationTargetChange::Add {
+        name: "backup".to_owned(),
+        location: RemoteLocation { endpoint, bucket: "bucket".to_owned(), ..RemoteLocation::default() },
+        keys: RemoteKeys::AccessKey { access_key: access_key.into(), secret_key: secret_key.into() },
+    };
+    let added = world.send(side, Request::new("POST", REPLICATION_TARGETS_PATH).body(json!(add).to_string()));
+    assert!(added.status < 300, "{}", added.text());
+}
+
+/// Side 0 copies to side 1, as a user whose policy has these statements.
+pub(super) fn one_way(seed: u64, statements: &Value) -> World {
+    let world = with_targets(seed);
+    permit(&world, statements);
+    let add =
+        json!({ "addUser": { "name": "copier", "secretKey": "secret-of-user", "policies": ["copier"] } });
+    assert!(world.identities(1, &add).status < 300);
+    add_target(&world, 0, ("copier", "secret-of-user"));
+    world.put(0, "/bucket?replication", RULES).expect(200);
+    world
+}
+
+/// Replaces the policy of the user of [`one_way`].
+pub(super) fn permit(world: &World, statements: &Value) {
+    let put = json!({ "putPolicy": { "name": "copier", "text": policy_of(statements) } });
+    assert!(world.identities(1, &put).status < 300);
+}
+
+/// The errors in `mc replicate status` of side 0: those of the last minute, and all.
+pub(super) fn errors(world: &World) -> [u64; 2] {
+    let status: Value =
+        serde_json::from_slice(&world.get(0, "/bucket?replication-metrics").expect(200).body).unwrap();
+    ["lastMinute", "totals"].map(|period| status["failed"][period]["count"].as_u64().unwrap())
 }
 
 fn two_deployments(seed: u64) -> World {

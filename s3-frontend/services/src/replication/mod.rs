@@ -53,8 +53,11 @@ use target::{Body, RemoteObject, UNREADABLE, replica};
 pub(super) const LARGE_BYTES_MIN: u64 = 16 << 20;
 /// For so long a change is repeated that a working target refuses, in milliseconds. Its operators may have to add a permission.
 const REFUSED_MS_MAX: u64 = 24 * 3600 * 1000;
-/// The same for a batch job, which reports the object and goes on, and for a removal, which the target may forbid on purpose.
+/// The same for a batch job, which reports the object and goes on, for a removal, which the target may forbid on purpose, and for tags or
+/// a lock while a later version waits.
 const REFUSED_TO_JOB_MS_MAX: u64 = 15_000;
+/// How the reason begins if the user at the target lacks a permission.
+const DENIED: &str = "AccessDenied";
 /// Of the reason that is stored with the status `FAILED`.
 const WHY_CHARS_MAX: usize = 300;
 
@@ -463,7 +466,8 @@ impl<'a> Replicator<'a> {
             self.remote.abort(upload).await;
         }
         let is_existing = change.is_of_job || change.is_older;
-        let refused_ms_max = if is_existing || change.kind == ChangeKind::Remove {
+        let gives_way = why.starts_with(DENIED) && self.holds_up_version(change).await;
+        let refused_ms_max = if is_existing || gives_way || change.kind == ChangeKind::Remove {
             REFUSED_TO_JOB_MS_MAX
         } else {
             REFUSED_MS_MAX
@@ -490,6 +494,18 @@ impl<'a> Replicator<'a> {
         }
         self.remote.abort(upload).await;
         Ok(Attempt::GivenUp(why))
+    }
+
+    /// Whether a change is only about an attribute of a version, and the key was written or deleted after it.
+    async fn holds_up_version(&self, change: &Change) -> bool {
+        if change.kind != ChangeKind::Tag {
+            return false;
+        }
+        match self.shared.store.head(self.bucket, self.key, None).await {
+            Ok(current) => current.version != self.version && current.modified_unix_ms >= change.unix_ms,
+            Err(ObjectError::DeleteMarker { modified_unix_ms, .. }) => modified_unix_ms >= change.unix_ms,
+            Err(_) => false,
+        }
     }
 
     /// What the key has there. No later leader had sent anything at that time.

@@ -4,7 +4,7 @@
 //! permissions that MinIO does not ask for, and never one for a write that a statement denies. So switching it off allows nothing new.
 
 use super::Subject;
-use crate::protocol::s3::object_headers::write_offset;
+use crate::protocol::s3::object_headers::{is_replica, write_offset};
 use crate::protocol::s3::route::Operation;
 use crate::server::call::Call;
 use crate::server::options::Compatibility;
@@ -46,6 +46,10 @@ impl Call<'_> {
     /// Whether MinIO would not ask for this further permission of a write.
     pub(super) fn is_waived(&self, action: Action, subject: Subject<'_>) -> bool {
         let is_waived = match (action, self.operation) {
+            // Such a request needs `s3:ReplicateTags`. The policy that MinIO publishes for replication has no other action for tags.
+            (Action::PutObjectTagging | Action::PutObjectVersionTagging, Operation::PutObjectTagging) => {
+                is_replica(self.head)
+            }
             (Action::PutObjectTagging, _) => subject.is_new,
             (Action::GetObjectTagging | Action::GetObjectVersionTagging, Operation::CopyObject) => true,
             // For `If-Match`. MinIO has no appends.

@@ -43,7 +43,8 @@ pub enum EventKind {
     Untagged,
     /// The access control list was set.
     Acl,
-    /// A batch job wants the version at [`EventDetails::target`]. Nothing has changed for clients, so they are not told. From format level 6 on.
+    /// A batch job wants the version at [`EventDetails::target`], or its lock has changed: see [`EventDetails::lock_edit`]. Clients are not
+    /// told. From format level 6 on.
     ToReplicate,
 }
 
@@ -164,7 +165,48 @@ impl FormerVersion {
     }
 }
 
+/// What has happened to the lock of a version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub enum LockEdit {
+    /// A retention was set or extended.
+    Extension,
+    /// An active retention was shortened or removed, or got another mode. Only bypassing governance mode does that.
+    Bypass,
+    /// A legal hold was set or released.
+    LegalHold,
+}
+
+impl LockEdit {
+    /// As stored in events.
+    fn name(self) -> &'static str {
+        match self {
+            LockEdit::Extension => "extension",
+            LockEdit::Bypass => "bypass",
+            LockEdit::LegalHold => "legalHold",
+        }
+    }
+}
+
+/// The only header of an event about a lock.
+const LOCK_EDIT: &str = "lock";
+
 impl EventDetails {
+    /// The same event about a change of the lock. It is stored as one for a target without a name, which earlier builds send to nobody.
+    pub(crate) fn about_lock(self, edit: LockEdit) -> EventDetails {
+        let headers = vec![(LOCK_EDIT.to_owned(), edit.name().to_owned())];
+        EventDetails { kind: EventKind::ToReplicate, target: Some(String::new()), headers, ..self }
+    }
+
+    /// What has happened to the lock, if the event is about that. Only replication gets such events.
+    pub fn lock_edit(&self) -> Option<LockEdit> {
+        let (Some(""), [(_, name)]) = (self.target.as_deref(), &self.headers[..]) else { return None };
+        [LockEdit::Extension, LockEdit::Bypass, LockEdit::LegalHold]
+            .into_iter()
+            .find(|edit| edit.name() == name)
+    }
+
     /// The headers of an object that its events have.
     pub(crate) fn headers_of(object: &ObjectHeaders) -> ObjectHeaders {
         /// Keeps events small. No user metadata is longer.

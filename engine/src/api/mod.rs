@@ -33,7 +33,7 @@ pub use error::ObjectError;
 pub use etag::{ETAG_CHARS_MAX, ETag, ETagKind};
 pub use event::{
     ConfirmLead, Created, Event, EventDetails, EventHandler, EventKind, FeedPage, FeedPosition,
-    FormerVersion, Notifications, Requester,
+    FormerVersion, LockEdit, Notifications, Requester,
 };
 pub use listing::{ListEntry, ListPage, ListRequest, ListedVersion, LostKeys, ObjectSummary, rolled_up};
 pub use lock::{

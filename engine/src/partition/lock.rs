@@ -92,3 +92,42 @@ pub(super) async fn check_removable(
     };
     if is_held || is_retained { Err(ObjectError::Locked.into()) } else { Ok(()) }
 }
+
+/// An active retention can only be extended, except in governance mode by users who may bypass it.
+pub(super) fn may_change(
+    present: Option<Retention>,
+    wanted: Option<Retention>,
+    now_unix_ms: u64,
+    bypasses_governance: bool,
+) -> bool {
+    let Some(present) = present.filter(|present| now_unix_ms < present.until_unix_ms) else { return true };
+    let extends = wanted
+        .is_some_and(|wanted| wanted.mode == present.mode && wanted.until_unix_ms >= present.until_unix_ms);
+    extends || (present.mode == RetentionMode::Governance && bypasses_governance)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_active_retention_can_only_be_extended() {
+        use RetentionMode::{Compliance, Governance};
+        let until = |mode, until_unix_ms| Some(Retention { mode, until_unix_ms });
+        for (present, wanted, expected, with_bypass) in [
+            (None, until(Compliance, 5), true, true),
+            (until(Governance, 9), until(Governance, 9), true, true),
+            (until(Governance, 9), until(Governance, 8), false, true),
+            (until(Governance, 9), until(Compliance, 20), false, true),
+            (until(Governance, 9), None, false, true),
+            (until(Compliance, 9), until(Compliance, 10), true, true),
+            (until(Compliance, 9), until(Compliance, 8), false, false),
+            (until(Compliance, 9), until(Governance, 20), false, false),
+            (until(Compliance, 9), None, false, false),
+            (until(Compliance, 3), None, true, true),
+        ] {
+            assert_eq!(may_change(present, wanted, 3, false), expected, "{present:?} to {wanted:?}");
+            assert_eq!(may_change(present, wanted, 3, true), with_bypass, "{present:?} to {wanted:?}");
+        }
+    }
+}

@@ -32,7 +32,7 @@ def rules(*, prefix="", delete_markers=True, target="other"):
 # As docs/reference/replication.md says.
 ACTIONS = """ListBucket GetBucketVersioning GetObject PutObject PutObjectTagging PutObjectVersionTagging DeleteObject
              AbortMultipartUpload ListMultipartUploadParts ReplicateObject ReplicateDelete ReplicateTags PutObjectRetention
-             PutObjectLegalHold""".split()
+             PutObjectLegalHold GetObjectRetention""".split()
 
 
 def keys_for_copies(node, tmp_path):

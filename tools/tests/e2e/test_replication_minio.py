@@ -1,6 +1,7 @@
 """Replication to a real MinIO: what it can take arrives, and what it refuses holds up nothing."""
 
 import base64
+import datetime
 import hashlib
 import os
 import urllib.parse
@@ -82,3 +83,30 @@ def test_keys_that_minio_cannot_have_are_skipped(sides):
         source.put_object(Bucket=BUCKET, Key=key, Body=b"other")
     wait_until(lambda: sorted(key for key, status in statuses(node) if status == "FAILED") == keys, tell=node.log_tail)
     assert target.get_object(Bucket=BUCKET, Key="k")["Body"].read() == b"own"
+
+
+def test_later_changes_of_a_lock_arrive(sides):
+    node, source, target = sides
+    where = {"Bucket": BUCKET, "Key": "pack"}
+    old = source.put_object(**where, Body=b"old")["VersionId"]
+    wait_until_copied(node)
+    copy = target.head_object(**where)["VersionId"]
+    source.put_object(**where, Body=b"new")
+    for mode, year, hold in (
+        ("GOVERNANCE", 2090, "ON"),
+        ("GOVERNANCE", 2092, "ON"),
+        ("GOVERNANCE", 2091, "OFF"),
+        (None, None, "OFF"),
+        ("GOVERNANCE", 2090, "ON"),
+        ("COMPLIANCE", 2093, "ON"),
+    ):
+        until = year and datetime.datetime(year, 1, 1, tzinfo=datetime.timezone.utc)
+        retention = {"Mode": mode, "RetainUntilDate": until} if mode else {}
+        source.put_object_retention(**where, VersionId=old, Retention=retention, BypassGovernanceRetention=True)
+        source.put_object_legal_hold(**where, VersionId=old, LegalHold={"Status": hold})
+        wait_until_copied(node)
+        found = target.head_object(**where, VersionId=copy)
+        lock = [found.get(f"ObjectLock{name}") for name in ("Mode", "RetainUntilDate", "LegalHoldStatus")]
+        assert lock == [mode, until, hold], node.log_tail()
+    newest = target.get_object(**where)
+    assert newest["Body"].read() == b"new" and "ObjectLockMode" not in newest

@@ -1,9 +1,11 @@
 //! The events of a transition, for notifications, replication and the change feed.
 
 use super::{Actor, Attribute, Cause, Step, Transition};
-use crate::api::{BucketSettings, EventDetails, EventKind, TAGGING, Versioning};
+use crate::api::{BucketSettings, EventDetails, EventKind, LockEdit, ObjectLock, TAGGING, Versioning};
+use crate::partition::lock::may_change;
 use crate::partition::proposal::Proposal;
 use crate::partition::version::{KeyTransaction, former_version};
+use crate::records::format_level::ORDERED_REPLICATION;
 use crate::records::manifest::Manifest;
 
 pub(super) fn derive(
@@ -37,7 +39,32 @@ pub(super) fn derive(
                 }
             });
         }
+        if let (Some(before), Cause::Edit(_) | Cause::Merge(_)) = (&step.before, transition.cause)
+            && before.manifest.lock != version.lock
+            && ORDERED_REPLICATION.check(&key.core.map.topology()).is_ok()
+        {
+            let edits = lock_edits(before.manifest.lock, version.lock, key.core.wall_unix_ms());
+            for edit in edits.into_iter().flatten() {
+                proposal.add_event(settings, key.bucket, || {
+                    let shown = version.shown_version(settings.versioning);
+                    key.event(EventKind::ToReplicate, version, shown).about_lock(edit)
+                });
+            }
+        }
     }
+}
+
+/// Releasing a hold that was never set is no edit: a copy may have a hold of its own.
+fn lock_edits(before: ObjectLock, after: ObjectLock, now_unix_ms: u64) -> [Option<LockEdit>; 2] {
+    let retention = match may_change(before.retention, after.retention, now_unix_ms, false) {
+        true => LockEdit::Extension,
+        false => LockEdit::Bypass,
+    };
+    let is_held = |lock: ObjectLock| lock.legal_hold == Some(true);
+    [
+        (before.retention != after.retention).then_some(retention),
+        (is_held(before) != is_held(after)).then_some(LockEdit::LegalHold),
+    ]
 }
 
 /// A version that is replaced, or that becomes current or noncurrent, has no event of its own.

@@ -51,6 +51,9 @@ const MISSING_KEYS: [&str; 2] = ["does not have the deployment's master key", "K
 /// write came in between. <https://docs.aws.amazon.com/AmazonS3/latest/API/API_CompleteMultipartUpload.html>
 const OF_UPLOAD: [&str; 2] = ["KMS.", "ConditionalRequestConflict"];
 
+/// What Buckets, AWS and MinIO say about a locked version. Their codes have other meanings, too.
+const LOCKED: [&str; 2] = ["protected by object lock", "WORM protected"];
+
 /// Why a request has failed.
 #[derive(Debug)]
 pub(crate) struct Failure {
@@ -82,6 +85,13 @@ impl FailureKind {
     /// Whether the same request would always fail.
     pub(crate) fn is_final(self) -> bool {
         matches!(self, FailureKind::NotUnderstood | FailureKind::Lasting)
+    }
+}
+
+impl Failure {
+    /// Whether the lock of the version there forbids the request.
+    pub(super) fn is_about_lock(&self) -> bool {
+        LOCKED.iter().any(|locked| self.why.contains(locked))
     }
 }
 

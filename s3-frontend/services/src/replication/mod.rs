@@ -20,6 +20,7 @@
 pub(super) mod copies;
 pub(super) mod existing;
 pub(super) mod failure;
+mod locks;
 mod older;
 pub(super) mod removal;
 pub(super) mod rules;
@@ -28,7 +29,7 @@ pub(super) mod stored_targets;
 pub(super) mod target;
 
 use buckets_engine::api::{
-    ChangeableHeader, ConfirmLead, EventDetails, EventKind, FormerVersion, ObjectError, ObjectInfo,
+    ChangeableHeader, ConfirmLead, EventDetails, EventKind, FormerVersion, LockEdit, ObjectError, ObjectInfo,
     REPLICATION_QUEUE, TAGGING, VersionId, WriteCondition, is_in_future,
 };
 use buckets_engine::replication::{Amount, Replicated};
@@ -105,6 +106,9 @@ pub(super) struct Change {
     /// The id of the target's newest version before the copy was sent. With it, a copy is recognized whose answer was lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     sent_after: Option<String>,
+    /// Only for [`ChangeKind::Lock`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lock: Option<LockEdit>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,12 +121,15 @@ enum ChangeKind {
     /// Stored as `Tag` with [`Change::former`]. An earlier build then finds no version to tag, and its queue goes on.
     #[serde(rename(serialize = "tag"))]
     Remove,
+    /// Stored as `Tag` with [`Change::lock`]. An earlier build then sends the tags again, and its queue goes on.
+    #[serde(rename(serialize = "tag"))]
+    Lock,
 }
 
 impl ChangeKind {
     fn is_copied_by(self, rule: &ReplicationRule) -> bool {
         match self {
-            ChangeKind::Write | ChangeKind::Tag => true,
+            ChangeKind::Write | ChangeKind::Tag | ChangeKind::Lock => true,
             ChangeKind::Delete => rule.copies_delete_markers,
             ChangeKind::Remove => rule.copies_removals(),
         }
@@ -136,7 +143,9 @@ pub(super) fn changes(
     event: &EventDetails,
 ) -> Vec<(String, Bytes)> {
     let former = event.former.as_deref();
+    let lock = event.lock_edit();
     let kind = match event.kind {
+        EventKind::ToReplicate if lock.is_some() => ChangeKind::Lock,
         EventKind::Put | EventKind::Post | EventKind::Copy | EventKind::Complete => ChangeKind::Write,
         EventKind::ToReplicate if former.is_some_and(|former| former.is_delete_marker) => ChangeKind::Delete,
         EventKind::ToReplicate => ChangeKind::Write,
@@ -148,11 +157,14 @@ pub(super) fn changes(
             return Vec::new();
         }
     };
-    if event.requester.as_ref().is_some_and(|requester| requester.is_replication) {
+    // The copy of a version follows its lock also if that was changed at another site.
+    if lock.is_none() && event.requester.as_ref().is_some_and(|requester| requester.is_replication) {
         return Vec::new();
     }
     let tagging = former.map_or(event.tagging.as_deref(), |former| header_of(&former.headers, TAGGING));
+    let target_of_job = event.target.as_ref().filter(|_| lock.is_none());
     let change = Change {
+        lock,
         bucket: *bucket.as_bytes(),
         key: event.key.clone(),
         version: event.version.clone(),
@@ -161,14 +173,14 @@ pub(super) fn changes(
         tagging: tagging.map(str::to_owned),
         unix_ms: event.unix_ms,
         modified_unix_ms: (kind != ChangeKind::Tag).then_some(event.modified_unix_ms),
-        is_of_job: event.target.is_some(),
+        is_of_job: target_of_job.is_some(),
         etag: event.etag.clone(),
         former: event.former.clone(),
         ..Change::default()
     };
     let json = Bytes::from(to_json(&change));
     let rules = rules.of_object(&event.key, tagging);
-    let is_meant = |rule: &ReplicationRule| event.target.as_ref().is_none_or(|target| *target == rule.target);
+    let is_meant = |rule: &ReplicationRule| target_of_job.is_none_or(|target| *target == rule.target);
     let rules = rules.filter(|rule| kind.is_copied_by(rule) && is_meant(rule));
     rules.map(|rule| (format!("{REPLICATION_QUEUE}{}", rule.target), json.clone())).collect()
 }
@@ -184,6 +196,9 @@ impl Change {
             .map_err(|_| "this version cannot read the change to be copied".to_owned())?;
         if change.kind == ChangeKind::Tag && change.former.is_some() {
             change.kind = ChangeKind::Remove;
+        }
+        if change.lock.is_some() {
+            change.kind = ChangeKind::Lock;
         }
         Ok(change)
     }
@@ -359,7 +374,7 @@ impl<'a> Replicator<'a> {
 
     /// Whether the version says that this change has copied it.
     async fn was_made(&self, change: &Change) -> Result<bool, ObjectError> {
-        if matches!(change.kind, ChangeKind::Tag | ChangeKind::Remove) {
+        if matches!(change.kind, ChangeKind::Tag | ChangeKind::Remove | ChangeKind::Lock) {
             return Ok(false);
         }
         // The status of a delete marker takes a listing. Repeating the newest one hides no later version, and a second copy matters
@@ -498,7 +513,7 @@ impl<'a> Replicator<'a> {
 
     /// Whether a change is only about an attribute of a version, and the key was written or deleted after it.
     async fn holds_up_version(&self, change: &Change) -> bool {
-        if change.kind != ChangeKind::Tag {
+        if !matches!(change.kind, ChangeKind::Tag | ChangeKind::Lock) {
             return false;
         }
         match self.shared.store.head(self.bucket, self.key, None).await {
@@ -521,6 +536,9 @@ impl<'a> Replicator<'a> {
         check_path(self.key)?;
         if let (ChangeKind::Remove, Some(removed)) = (change.kind, &change.former) {
             return self.remove(change, removed).await.map(|()| Attempt::Done);
+        }
+        if let Some(edit) = change.lock {
+            return self.copy_lock(edit, confirm_lead).await.map(|()| Attempt::Done);
         }
         let newest = self.look(confirm_lead).await?;
         if change.kind == ChangeKind::Tag && self.tag_known_copy().await? {

@@ -19,8 +19,6 @@ use std::collections::VecDeque;
 
 /// Entries of [`LateCopies`].
 const LATE_COPIES_MAX: usize = 1000;
-/// What Buckets, AWS and MinIO say about a locked version. Their codes have other meanings, too.
-const LOCKED: [&str; 2] = ["protected by object lock", "WORM protected"];
 
 /// The copies of versions that were removed before their status could be noted. The removal is a later row of the same queue. If another core
 /// gets that row, it searches the target.
@@ -86,9 +84,9 @@ impl Replicator<'_> {
         {
             return Ok(());
         }
-        let Failure { kind, why } = response.failure();
-        let kind = if LOCKED.iter().any(|locked| why.contains(locked)) { FailureKind::Lasting } else { kind };
-        Err(kind.because(format!("its copy {id} cannot be removed: {why}")))
+        let failure = response.failure();
+        let kind = if failure.is_about_lock() { FailureKind::Lasting } else { failure.kind };
+        Err(kind.because(format!("its copy {id} cannot be removed: {}", failure.why)))
     }
 
     /// The ids of the copies or of the original of a version whose status has none.

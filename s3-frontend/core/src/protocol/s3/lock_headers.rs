@@ -26,7 +26,8 @@ pub fn lasting(lock: &ObjectLock, now_unix_ms: u64) -> ObjectLock {
     }
 }
 
-pub(crate) fn mode_name(mode: RetentionMode) -> &'static str {
+/// As headers and documents spell it.
+pub fn mode_name(mode: RetentionMode) -> &'static str {
     match mode {
         RetentionMode::Governance => "GOVERNANCE",
         RetentionMode::Compliance => "COMPLIANCE",
@@ -37,7 +38,8 @@ pub(crate) fn mode_named(name: &str) -> Option<RetentionMode> {
     [RetentionMode::Governance, RetentionMode::Compliance].into_iter().find(|mode| mode_name(*mode) == name)
 }
 
-pub(crate) fn hold_name(is_held: bool) -> &'static str {
+/// The same for a legal hold.
+pub fn hold_name(is_held: bool) -> &'static str {
     if is_held { "ON" } else { "OFF" }
 }
 

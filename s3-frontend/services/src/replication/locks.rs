@@ -1,0 +1,154 @@
+//! Gives the copy of a version the retention or the legal hold that the version has now.
+//!
+//! What must hold:
+//! - Each request names a version that is [proven](super::copies) to be the copy.
+//! - Governance mode is bypassed there only for a change that has bypassed it here, and only if the target permits that.
+//! - Locks travel from an original to its copies, and never back. The echo of an older change could release a newer hold.
+//! - A copy that keeps another lock counts as a failure, unless it is known to be locked for long enough.
+
+use super::copies::{confirms, copies_at, id_in, is_completed};
+use super::failure::{Failure, FailureKind, RequestOutcome};
+use super::target::Body;
+use super::{DENIED, Replicator};
+use buckets_engine::api::{ConfirmLead, LockEdit, ObjectError, ObjectInfo, Retention, RetentionMode};
+use buckets_s3_core::protocol::date::parse_iso8601_millis;
+use buckets_s3_core::protocol::s3::checksum::md5_text;
+use buckets_s3_core::protocol::s3::lock_headers::{hold_name, lasting, mode_name};
+use buckets_s3_core::protocol::s3::object_headers::{REPLICATION_STATUS, header_of};
+use buckets_s3_core::protocol::s3::xml::writer::XmlWriter;
+
+const BYPASS: &str = "x-amz-bypass-governance-retention";
+
+impl Replicator<'_> {
+    pub(super) async fn copy_lock(&self, edit: LockEdit, confirm_lead: &ConfirmLead) -> Result<(), Failure> {
+        let store = &self.shared.store;
+        let own = match store.head(self.bucket, self.key, self.version).await {
+            Err(ObjectError::NoSuchKey | ObjectError::NoSuchVersion | ObjectError::DeleteMarker { .. }) => {
+                return Ok(());
+            }
+            own => own?,
+        };
+        let is_copy = header_of(&own.headers, REPLICATION_STATUS).is_some();
+        // A version that is copied later takes its lock along.
+        if is_copy || !is_completed(&own.headers, self.target) {
+            return Ok(());
+        }
+        if edit != LockEdit::Extension && store.is_unconfirmed_site() {
+            return Err("locks wait until another site confirms that this one is current".to_owned().into());
+        }
+        let id = self.id_of_copy(&own).await?;
+        if !confirm_lead().await {
+            return Err("this node may not lead the partition any more".to_owned().into());
+        }
+        let lock = lasting(&own.lock, self.shared.env.unix_millis());
+        match (edit, lock.retention) {
+            (LockEdit::LegalHold, _) => {
+                let mut xml = XmlWriter::document();
+                xml.open("LegalHold");
+                xml.text("Status", hold_name(lock.legal_hold.is_some()));
+                xml.close("LegalHold");
+                self.put_lock("legal-hold", &id, xml, Vec::new()).await
+            }
+            (LockEdit::Bypass, retention) => self.replace_retention(&id, retention).await,
+            (_, Some(retention)) => self.extend_retention(&id, retention).await,
+            (_, None) => Ok(()),
+        }
+    }
+
+    async fn id_of_copy(&self, own: &ObjectInfo) -> Result<String, Failure> {
+        if let Some(id) = copies_at(&own.headers, self.target).first() {
+            return Ok((*id).to_owned());
+        }
+        let newest = self.remote.newest().await?;
+        let is_copy = own.version.is_some_and(|version| confirms(&newest, &version.to_string()));
+        match id_in(&newest) {
+            Some(id) if is_copy => Ok(id.to_owned()),
+            _ => Err(FailureKind::Lasting
+                .because("its lock is not sent, because nothing proves which version is its copy")),
+        }
+    }
+
+    async fn extend_retention(&self, id: &str, wanted: Retention) -> Result<(), Failure> {
+        match self.put_retention(id, Some(wanted), Vec::new()).await {
+            Err(refusal) if refusal.is_about_lock() => {
+                if self.is_retained_until(id, wanted).await? {
+                    return Ok(());
+                }
+                Err(self.keep_mode(id, Some(wanted), refusal).await)
+            }
+            sent => sent,
+        }
+    }
+
+    /// The request with the bypass comes second, because it needs a permission even if the copy has no retention.
+    async fn replace_retention(&self, id: &str, wanted: Option<Retention>) -> Result<(), Failure> {
+        match self.put_retention(id, wanted, Vec::new()).await {
+            Err(refusal) if refusal.is_about_lock() => {}
+            sent => return sent,
+        }
+        match self.put_retention(id, wanted, vec![(BYPASS.to_owned(), "true".to_owned())]).await {
+            // The target may forbid this on purpose, and later extensions must not wait for it.
+            Err(refusal) if refusal.is_about_lock() || refusal.why.starts_with(DENIED) => {
+                Err(self.keep_mode(id, wanted, refusal).await)
+            }
+            sent => sent,
+        }
+    }
+
+    /// The failure for a retention that the lock of the copy forbids. A copy that cannot leave governance mode still gets the later date.
+    async fn keep_mode(&self, id: &str, wanted: Option<Retention>, refusal: Failure) -> Failure {
+        if let Some(wanted) = wanted.filter(|wanted| wanted.mode == RetentionMode::Compliance) {
+            let governed = Retention { mode: RetentionMode::Governance, ..wanted };
+            if let Err(failure) = self.put_retention(id, Some(governed), Vec::new()).await
+                && !failure.is_about_lock()
+            {
+                return failure;
+            }
+        }
+        FailureKind::Lasting.because(format!("its copy {id} keeps another retention: {}", refusal.why))
+    }
+
+    /// Whether the copy is protected for at least as long, and as strictly. False if the user there may not read that.
+    async fn is_retained_until(&self, id: &str, wanted: Retention) -> Result<bool, Failure> {
+        let parameters = vec![("retention", ""), ("versionId", id)];
+        let found = self.remote.exchange("GET", parameters, Vec::new(), Body::Empty).await?;
+        let until = found.element("Retention/RetainUntilDate").and_then(|date| parse_iso8601_millis(&date));
+        let is_strict = wanted.mode == RetentionMode::Governance
+            || found.element("Retention/Mode").as_deref() == Some(mode_name(wanted.mode));
+        Ok(is_strict && until.and_then(|until| u64::try_from(until).ok()) >= Some(wanted.until_unix_ms))
+    }
+
+    async fn put_retention(
+        &self,
+        id: &str,
+        retention: Option<Retention>,
+        headers: Vec<(String, String)>,
+    ) -> Result<(), Failure> {
+        let mut xml = XmlWriter::document();
+        xml.open("Retention");
+        if let Some(Retention { mode, until_unix_ms }) = retention {
+            xml.text("Mode", mode_name(mode));
+            xml.date("RetainUntilDate", until_unix_ms);
+        }
+        xml.close("Retention");
+        self.put_lock("retention", id, xml, headers).await
+    }
+
+    /// The request is not marked as that of a replica, so that the target checks it as it checks a client's.
+    async fn put_lock(
+        &self,
+        resource: &str,
+        id: &str,
+        xml: XmlWriter,
+        mut headers: Vec<(String, String)>,
+    ) -> Result<(), Failure> {
+        let document = xml.into_bytes();
+        headers.push(("content-md5".to_owned(), md5_text(&document)));
+        let body = Body::Text(String::from_utf8_lossy(&document).into_owned());
+        let response =
+            self.remote.exchange("PUT", vec![(resource, ""), ("versionId", id)], headers, body).await?;
+        let is_gone =
+            matches!(response.element("Error/Code").as_deref(), Some("NoSuchKey" | "NoSuchVersion"));
+        if is_gone || (200..300).contains(&response.status) { Ok(()) } else { Err(response.failure()) }
+    }
+}

@@ -31,7 +31,7 @@ impl Disk {
         let progress = Progress { applied: progress.flushed, ..progress };
         let away = Rc::new(Away::new(replica.key, other.clone(), index, progress));
         replica.index.replace(IndexPlace::Away(away.clone()));
-        core.wal.durable(replica.log.last_lsn()).await.map_err(failed)?;
+        core.wal.durable(replica.log.last_change.get()).await.map_err(failed)?;
         hand_over(core, &replica, &away, other).map_err(failed)?;
         away.answered.until(|| (away.is_running() || !away.is_open.get()).then_some(())).await;
         let started = away.started.borrow().clone();

@@ -6,12 +6,15 @@ use crate::raft_log::HardState;
 use crate::wal::record::{ReplicaCheckpoint, ReplicaOp, State};
 use crate::wal::{Lsn, Urgency, Wal};
 use buckets_ring::id::GroupId;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 pub(crate) struct ReplicaLog {
     pub(crate) group: GroupId,
     pub(crate) wal: Wal,
     pub(crate) state: RefCell<ReplicaState>,
+    /// The last record since the disk was opened, except those that log entries again. These change nothing, so a replica starts without
+    /// waiting for them: on a full disk they may never be written.
+    pub(crate) last_change: Cell<Lsn>,
 }
 
 impl ReplicaLog {
@@ -30,6 +33,9 @@ impl ReplicaLog {
         }
         let lsn = self.wal.append_replica(self.group, state.chain, op, urgency)?;
         state.chain = lsn.0;
+        if !matches!(op, ReplicaOp::Append { again: true, .. }) {
+            self.last_change.set(lsn);
+        }
         Ok(lsn)
     }
 

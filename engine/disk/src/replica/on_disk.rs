@@ -8,7 +8,7 @@ use crate::counters::{Counters, add};
 use crate::error::NotStarted;
 use crate::limits::DiskOptions;
 use crate::raft_log::LogEntry;
-use crate::wal::Wal;
+use crate::wal::{Lsn, Wal};
 use buckets_env::{Env, NotifyAll};
 use buckets_index::{DetachedIndex, Index, IndexError};
 use std::cell::{Cell, RefCell};
@@ -111,7 +111,12 @@ impl Replica {
         counters: &Counters,
         options: &DiskOptions,
     ) -> (Rc<Replica>, ReplicaStore) {
-        let log = Rc::new(ReplicaLog { group: key.1, wal: wal.clone(), state: RefCell::new(state) });
+        let log = Rc::new(ReplicaLog {
+            group: key.1,
+            wal: wal.clone(),
+            state: RefCell::new(state),
+            last_change: Cell::new(Lsn(0)),
+        });
         let limits = LogLimits {
             record_entries_bytes_max: log.record_entries_bytes_max(),
             tail_bytes_max: options.log_tail_bytes_max,
@@ -234,8 +239,7 @@ impl Replica {
     }
 
     /// Makes this replica need no record before `until_lsn`. Logs the unflushed entries before it again if they have at most
-    /// `relog_bytes_max`, else starts a flush of the index first. With `None` nothing is logged: the log waits for space, and a replica that has
-    /// not started yet would wait for that record, and so would its reads.
+    /// `relog_bytes_max`, else starts a flush of the index first. With `None` nothing is logged: the log waits for space.
     pub(crate) fn release_log(self: &Rc<Self>, env: &Env, relog_bytes_max: Option<usize>, until_lsn: u64) {
         if self.is_flushing.get() {
             return;

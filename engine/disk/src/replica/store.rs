@@ -160,9 +160,12 @@ impl ReplicaStore {
         self.is_durable(Lsn(self.state().borrow().chain))
     }
 
-    /// Waits until everything appended so far is durable.
+    /// Waits until everything appended so far is durable, but not for the copies that the disk logs to free a segment.
     pub async fn all_durable(&self) -> Result<(), DiskError> {
-        let last = Lsn(self.state().borrow().chain);
+        let last = match &self.inner.port {
+            Port::SameCore(log) => log.last_change.get(),
+            Port::OtherCore(mirror) => Lsn(mirror.state.borrow().chain),
+        };
         self.durable(last).await
     }
 

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed step is a failed test")]
 
 use crate::rig::{Content, PATH, chunk, entry, formatted, formatted_with, holds, open, options, path, write};
-use buckets_disk::{ChunkWriteError, Disk, DiskOptions};
+use buckets_disk::{ChunkWriteError, Disk, DiskOptions, HardState};
 use buckets_env::sim::Simulation;
 use buckets_env::{DiskFaults, Env};
 use buckets_ring::id::GroupId;
@@ -115,7 +115,7 @@ fn a_disk_with_little_data_keeps_space_for_deletes() {
     });
 }
 
-/// Replicas start one after the other, each when its records are durable. The first one makes the log wait.
+/// The first replica makes the log wait.
 #[test]
 fn a_log_that_waits_for_space_gets_no_record_of_a_replica_that_has_not_started() {
     let (_simulation, node) = formatted(5);
@@ -138,5 +138,34 @@ fn a_log_that_waits_for_space_gets_no_record_of_a_replica_that_has_not_started()
         env.sleep(Duration::from_secs(5)).await;
         assert!(disk.wal().lacks_space() && !first.is_all_durable());
         assert!(second.is_all_durable());
+    });
+}
+
+/// The record that logs its entries again is the first one for which the log waits.
+#[test]
+fn a_replica_starts_although_its_entries_wait_to_be_logged_again() {
+    let (_simulation, node) = formatted(6);
+    let sim_disk = node.disk(PATH);
+    sim_disk.copy_on_write();
+    // The log keeps all segments until the restart, and writes no seal before the housekeeping has run, as with a slow start.
+    let roomy = DiskOptions { wal_segments_soft_max: 20, wal_segments_max: 24, ..options() };
+    let late = DiskOptions { wal_seal_delay: Duration::from_secs(1), ..options() };
+    node.run(0, |env| async move {
+        let disk = Disk::open(&env, path(), roomy).await.unwrap();
+        let replica = disk.replica(GroupId(1)).await.unwrap();
+        replica.append(&[entry(1, 1, 100)], None, None).unwrap();
+        while disk.wal_segments().0 < 6 {
+            replica.append(&[], Some(HardState::default()), None).unwrap();
+            replica.all_durable().await.unwrap();
+        }
+    });
+    node.crash();
+    sim_disk.faults(DiskFaults { full: true, ..DiskFaults::default() });
+    node.run(0, |env| async move {
+        let disk = Disk::open(&env, path(), late).await.unwrap();
+        env.sleep(Duration::from_secs(5)).await;
+        let replica = disk.existing_replica(GroupId(1)).unwrap();
+        assert!(disk.wal().lacks_space() && disk.counters().wal_relogs == 1 && !replica.is_all_durable());
+        assert_eq!(env.timeout(Duration::from_secs(5), replica.all_durable()).await, Some(Ok(())));
     });
 }

@@ -178,10 +178,11 @@ async fn make_space(core: &DiskCore, space: Option<DiskSpace>, reserve_bytes: u6
         let wanted_bytes = (core.options.space_reserve_bytes / 4 * 3).saturating_sub(usable_bytes);
         let needed_bytes = (core.options.floor_bytes / 8).saturating_mul(9).saturating_sub(usable_bytes);
         let needed_bytes = needed_bytes.max(if is_waiting { core.reserve.bytes() } else { 0 });
-        // With parity, bodies take less space in packs than in rows. Packs can then be written only into gaps.
+        // With parity, bodies take less space in packs than in rows. Packs can then be written only into gaps, and not
+        // at all while the log waits.
         let spare_bytes = core.chunks.free_bytes().saturating_sub(core.options.space_reserve_bytes);
-        let has_parity = core.identity.format.coding.m() > 0;
-        let needed_bytes = if has_parity { needed_bytes.min(spare_bytes) } else { needed_bytes };
+        let keeps_gaps = core.identity.format.coding.m() > 0 && !(is_waiting && core.wal.lacks_space());
+        let needed_bytes = if keeps_gaps { needed_bytes.min(spare_bytes) } else { needed_bytes };
         // Space of the disk is of no use to a fast device.
         if wanted_bytes.max(needed_bytes) > 0 && core.identity.fast_device.is_none() {
             core.chunks.inner.space.give_back(wanted_bytes, needed_bytes, usable_bytes).await;

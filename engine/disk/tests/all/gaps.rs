@@ -2,8 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step is a failed test")]
 
-use crate::rig::{Content, PATH, chunk, formatted, holds, open, write};
+use crate::rig::{Content, PATH, chunk, entry, formatted, holds, open, write};
 use buckets_disk::Disk;
+use buckets_ring::id::GroupId;
 use std::time::Duration;
 
 const LARGE: Content = Content { seed: 1, blocks: 4, block_bytes: 1 << 20, last_block_bytes: 1 << 20 };
@@ -77,4 +78,32 @@ fn deletes_end_a_disk_that_others_have_filled() {
             }
         });
     }
+}
+
+/// The disk has parity, so it keeps these gaps for packs. But nothing can be written or deleted without the log.
+#[test]
+fn a_log_that_waits_for_space_gets_the_last_gaps() {
+    let (_simulation, node) = formatted(3);
+    let sim_disk = node.disk(PATH);
+    node.run(0, |env| async move {
+        let disk = open(&env).await;
+        let replica = disk.replica(GroupId(1)).await.unwrap();
+        fill(&disk, 3, 700_000).await;
+        env.sleep(Duration::from_secs(1)).await;
+        sim_disk.leave_free(0);
+        assert!(disk.chunks().delete(chunk(1, 0)).await.unwrap());
+        env.sleep(Duration::from_secs(1)).await;
+        sim_disk.leave_free(0);
+        let gap_bytes = disk.chunks().free_bytes();
+        assert!((700_000..crate::rig::options().space_reserve_bytes).contains(&gap_bytes), "{gap_bytes}");
+        // These entries need one segment more than the reserve file has room for.
+        for index in 1.. {
+            replica.append(&[entry(index, 1, 20_000)], None, None).unwrap();
+            let written = env.timeout(Duration::from_secs(20), replica.all_durable()).await;
+            assert_eq!(written, Some(Ok(())), "with segments {:?}", disk.wal_segments());
+            if disk.wal_segments().0 == 5 {
+                break;
+            }
+        }
+    });
 }

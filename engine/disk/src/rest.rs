@@ -62,12 +62,12 @@ impl Rest {
 fn flush_indexes(core: &DiskCore) -> bool {
     let mut unflushed = core.all_replicas();
     unflushed.retain(|replica| replica.progress().applied > replica.progress().flushed);
-    // An index with a damaged table may not compact, and takes no write once it has too many tables. It keeps needing the log instead.
+    // An index with a damaged table may not compact, so it would gain a table with each rest. It keeps needing the log instead.
     for replica in unflushed.iter().filter(|replica| !replica.has_damaged_tables()).take(FLUSHES_AT_ONCE) {
         replica.start_flush(&core.env, 0);
     }
     let are_chunks_flushed = core.chunks.needed_lsn().is_none();
-    if !are_chunks_flushed {
+    if !are_chunks_flushed && core.chunks.table().damaged_tables().is_empty() {
         core.chunks.start_table_flush();
     }
     unflushed.is_empty() && are_chunks_flushed

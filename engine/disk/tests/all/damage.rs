@@ -726,6 +726,32 @@ fn restarts_with_a_damaged_free_map_take_no_more_space() {
     });
 }
 
+/// They could not be compacted.
+#[test]
+fn rare_writes_add_no_tables_to_a_damaged_chunk_table() {
+    let (_simulation, node) = crate::rig::formatted(1);
+    let content = Content { seed: 1, blocks: 1, block_bytes: 100, last_block_bytes: 100 };
+    node.run(0, async |env| {
+        let disk = open(&env).await;
+        write(&disk, chunk(1, 0), &content, b"").await.unwrap();
+        env.sleep(crate::rig::REST).await;
+        let files = node.files(crate::rig::system("chunks.0"));
+        let table = files.iter().find(|file| file.extension().is_some_and(|kind| kind == "tbl")).unwrap();
+        assert!(node.disk(crate::rig::PATH).flip_byte(table, 100, 1));
+        assert!(disk.chunks().table().verify().await.is_err());
+        for number in 2..12 {
+            write(&disk, chunk(number, 0), &content, b"").await.unwrap();
+            env.sleep(crate::rig::REST).await;
+        }
+        assert_eq!(disk.chunk_table_counters().tables, 1);
+        // The next rest makes up for it.
+        assert!(node.disk(crate::rig::PATH).flip_byte(table, 100, 1));
+        disk.chunks().table().verify_damaged_tables().await;
+        env.sleep(crate::rig::REST).await;
+        assert_eq!(disk.chunk_table_counters().flushes, 2);
+    });
+}
+
 /// For example while its controller is reset. A disk that is not to be given up yet stays closed, or has everything.
 #[test]
 fn a_disk_that_cannot_read_for_a_while_loses_nothing() {

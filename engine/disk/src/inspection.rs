@@ -355,9 +355,8 @@ impl LockedDisk {
             Ok(LogContents::read(&self.env, replay, flushed.collect(), table.flushed().index, &self.counters)
                 .await)
         };
-        let has_failed = |log: &io::Result<LogContents>| log.as_ref().is_ok_and(|log| log.end.unreadable);
-        let log = read_again(&self.env, has_failed, read).await;
-        log.map_err(|source| failed(&dir, "read the log", source))
+        let has_failed = |log: &Result<LogContents, _>| log.as_ref().is_ok_and(|log| log.end.unreadable);
+        read_again(&self.env, has_failed, read).await
     }
 
     async fn read_space(

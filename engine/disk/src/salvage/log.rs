@@ -80,7 +80,7 @@ pub(super) async fn read(
         }
         Err(error) => {
             reading.take(Item::Lost(0..u64::MAX));
-            Some(format!("the log in {} cannot be read: {error}", dir.display()))
+            Some(error.to_string())
         }
     };
     let Reading { mut replicas, finished, lost } = reading;

@@ -14,6 +14,7 @@ use super::batch::{BatchHeader, BatchKind, BatchSeal};
 use super::record::{Checkpoint, Record, read_records};
 use super::segment::{self, LiveSegment, Segment};
 use super::stored_end::{FoundEnd, Mark};
+use crate::error::DiskOpenError;
 use crate::limits::{IO_BYTES_MAX, wal_step_bytes};
 use buckets_env::{ALIGNMENT, AlignedBuf, Env, File, OpenMode};
 use std::collections::{BTreeMap, VecDeque};
@@ -190,7 +191,9 @@ impl Replay {
         segment_bytes: u64,
         grows_on_demand: bool,
         stored: &FoundEnd,
-    ) -> io::Result<Replay> {
+    ) -> Result<Replay, DiskOpenError> {
+        let failed =
+            |path: &Path, source| DiskOpenError::Io { path: path.to_owned(), doing: "read the log", source };
         let segment_pages = segment_bytes / PAGE;
         let mut found = BTreeMap::new();
         let mut unused = Vec::new();
@@ -198,13 +201,13 @@ impl Replay {
         let mut short_files = ShortFiles::default();
         let names = match env.list_dir(dir).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            names => names?,
+            names => names.map_err(|source| failed(dir, source))?,
         };
         let slots: Vec<u32> = names.iter().filter_map(|name| segment::slot_of(name)).collect();
         for &slot in &slots {
             let path = segment::path(dir, slot);
-            let file = env.open(&path, OpenMode::Existing).await?;
-            let size = file.size().await?;
+            let file = env.open(&path, OpenMode::Existing).await.map_err(|source| failed(&path, source))?;
+            let size = file.size().await.map_err(|source| failed(&path, source))?;
             let pages = (size / PAGE).min(segment_pages);
             let mut segment = Segment { slot, file, bytes: segment_bytes };
             let mut reader = Reader::new(segment.file.clone(), pages);

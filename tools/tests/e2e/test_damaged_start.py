@@ -176,6 +176,44 @@ def test_the_copy_of_the_master_key_follows_a_change_but_no_damage():
         assert node.start().has_encrypted()
 
 
+def test_damage_to_one_of_two_master_keys_does_not_reach_the_copy():
+    with Server("data") as node:
+        node.start().store_encrypted()
+        keys, copied = (system(node.folders[0]) / name for name in ("master.keys", "master.keys.copy"))
+        both = keys.read_text() + "ab" * 32 + "\n"
+        for text in (both, both[:-2] + "c\n"):
+            node.terminate()
+            keys.write_text(text)
+            assert node.start().has_encrypted()
+            wait_until(copied.exists)
+            assert copied.read_text() == both
+        assert "remove the wrong one" in node.log()
+
+
+def test_each_damaged_file_of_master_keys_is_kept():
+    with Server("data") as node:
+        node.start().store_encrypted()
+        folder = system(node.folders[0])
+        for text in ("first damage", "second damage"):
+            wait_until((folder / "master.keys.copy").exists)
+            node.terminate()
+            (folder / "master.keys").write_text(text)
+            assert node.start().has_encrypted()
+        assert [path.read_text() for path in sorted(folder.glob("master.keys.damaged*"))] == ["first damage", "second damage"]
+
+
+def test_a_spent_log_file_that_cannot_be_opened_is_named_and_can_be_moved_away():
+    with Server("data") as node:
+        fill(node, node.terminate)
+        file = min(system(node.folders[0]).glob("wal/*"))
+        file.unlink()
+        file.mkdir()
+        assert f"{file}: cannot read the log" in try_to_start(node)
+        stop(node)
+        file.rmdir()
+        check_all(node.start())
+
+
 @pytest.mark.long
 def test_a_folder_that_is_killed_at_rest_does_not_need_its_log():
     with Server("data") as node:

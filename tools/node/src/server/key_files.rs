@@ -14,6 +14,7 @@ use buckets_ring::Endpoint;
 use buckets_ring::assembly::Assembly;
 use buckets_ring::topology::LEVEL_OF_SECOND_COPIES;
 use buckets_s3::text_file;
+use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -98,8 +99,9 @@ pub(crate) fn restore_master_key(disks: &[Endpoint], has_other_keys: bool) {
             Err(error) => tracing::warn!("{name} is damaged, and cannot be removed: {error}"),
         },
         (Some(KeyFile { path, text: Some(text) }), Some(copied)) if text != copied => {
-            // A change of the master key adds a line, and later removes one. Damage to the only key leaves none in common.
-            let is_edited = key_lines(text).any(|key| key_lines(copied).any(|copied| copied == key));
+            // A change of the master key adds a line, and later removes one. Damage to a key does both at once.
+            let (keys, copied) = (key_lines(text), key_lines(copied));
+            let is_edited = keys.is_subset(&copied) || keys.is_superset(&copied);
             if !(is_edited && fs::remove_file(&copy.path).is_ok()) {
                 tracing::warn!(
                     "{name} differs from {}, which is used; remove the wrong one, and the next start restores it",
@@ -120,8 +122,8 @@ pub(crate) fn restore_master_key(disks: &[Endpoint], has_other_keys: bool) {
     }
 }
 
-fn key_lines(text: &str) -> impl Iterator<Item = &str> {
-    text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
+fn key_lines(text: &str) -> BTreeSet<&str> {
+    text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).collect()
 }
 
 fn best(copies: &[KeyFile]) -> Option<&KeyFile> {

@@ -203,6 +203,7 @@ impl Index {
                 if self.is_stopped() || self.get(key).await.is_err() {
                     break;
                 }
+                state.env.yield_if_needed().await;
             }
         }
         Ok(())

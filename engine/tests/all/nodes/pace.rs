@@ -15,7 +15,8 @@ use std::cell::Cell;
 use std::time::Duration;
 
 const DISK_BYTES_PER_SECOND: u64 = 200 << 20;
-const OBJECTS: u64 = 40;
+/// The rebuild of so many chunks is measured. That takes less than 100 ms beside clients.
+const CHUNKS: u32 = 20;
 /// Neither encrypted nor compressed, and without an MD5.
 const LARGE: Content = Content { seed: 5, len: 1 << 20 };
 const SMALL: Content = Content { seed: 5, len: 100 };
@@ -64,10 +65,24 @@ struct Rebuild {
 
 /// Rebuilds a disk while so many clients write `content` without a pause. Each disk serves one read or write after the other.
 fn rebuild(seed: u64, parity: u8, clients: usize, content: Content, limit: Option<u64>) -> Rebuild {
+    rebuild_chunks(CHUNKS, seed, parity, clients, content, limit)
+}
+
+/// The same, measured for so many chunks.
+fn rebuild_chunks(
+    chunks: u32,
+    seed: u64,
+    parity: u8,
+    clients: usize,
+    content: Content,
+    limit: Option<u64>,
+) -> Rebuild {
+    // The first and the last parts are left out: the load is not steady then.
+    let measured = 12..12 + u64::from(chunks);
     let mut result = Rebuild::default();
     run_partitions(seed, one_node(1, parity), 2, async |_, nodes, env| {
         let store = with_bucket(nodes, &env).await;
-        fill(&store, OBJECTS, LARGE).await;
+        fill(&store, measured.end + 8, LARGE).await;
         let store = replace_disk(nodes, &env, store).await;
         for disk in 1..=2 + parity {
             nodes.nodes[0].disk(format!("/d{disk}")).rotate(Duration::ZERO, DISK_BYTES_PER_SECOND);
@@ -84,12 +99,11 @@ fn rebuild(seed: u64, parity: u8, clients: usize, content: Content, limit: Optio
             }
         });
         let watcher = async {
-            // The first and the last parts are left out: the load is not steady then.
             let chunk_bytes = LARGE.len / 2;
-            until_more_is_repaired(nodes, &env, 12 * chunk_bytes).await;
+            until_more_is_repaired(nodes, &env, measured.start * chunk_bytes).await;
             let began = env.now();
             puts.set(0);
-            until_more_is_repaired(nodes, &env, 32 * chunk_bytes).await;
+            until_more_is_repaired(nodes, &env, measured.end * chunk_bytes).await;
             let share_percent = store.status().await.unwrap().own.paces["repair"].share_percent;
             result = Rebuild { took: env.now().since(began), share_percent, puts: puts.get() };
             is_done.set(true);
@@ -104,10 +118,11 @@ fn rebuild(seed: u64, parity: u8, clients: usize, content: Content, limit: Optio
 #[test]
 fn a_rebuild_keeps_a_quarter_of_its_rate_beside_clients() {
     sweep(0..1, |seed| {
-        let [idle, few, many] = [0, 4, 24].map(|clients| rebuild(seed, 2, clients, LARGE, None));
-        assert!(few.took.max(many.took) < 4 * idle.took, "{idle:?} {few:?} {many:?}");
-        // The four clients end together, two to four times in these 80 ms.
-        assert!(few.puts >= 8, "clients starve: {few:?}");
+        let [idle, many] = [0, 24].map(|clients| rebuild(seed, 2, clients, LARGE, None));
+        // Four clients end their PUTs in waves. With the usual number of chunks, one wave more or less would decide.
+        let few = rebuild_chunks(4 * CHUNKS, seed, 2, 4, LARGE, None);
+        assert!((few.took / 4).max(many.took) < 4 * idle.took, "{idle:?} {few:?} {many:?}");
+        assert!(few.puts > 4 * CHUNKS / 2, "clients starve: {few:?}");
         assert_eq!(many.share_percent, 33);
     });
 }

@@ -3,7 +3,7 @@
 use crate::model::{self, BUCKET, Cluster, Content, Layout, PACK_AFTER, keep_versions, path};
 use crate::renames::rename;
 use crate::verify::{check_clean, count_rows, stop, verify};
-use buckets_engine::api::{Encryption, ObjectInfo, PutRequest, VersionId, WriteCondition};
+use buckets_engine::api::{Encryption, NewBucket, ObjectInfo, PutRequest, VersionId, WriteCondition};
 use buckets_engine::node::NodeOptions;
 use buckets_engine::object::get::ObjectReader;
 use buckets_engine::object::store::Store;
@@ -139,6 +139,38 @@ fn an_append_writes_about_as_much_after_many_others_as_after_few() {
         assert!(stored_parts(&store).await < 100);
         log.check(&store, None).await;
         check_clean(&verify(&store).await);
+    });
+}
+
+/// A fork begins just before, during or just after the first early join, and both buckets go on appending.
+#[test]
+fn early_joins_leave_forks_what_they_began_with() {
+    sweep(0..3, |seed| {
+        let (_simulation, node) = model::new_node(seed, layout());
+        start(&node, Duration::from_secs(3600)).run(0, async |store| {
+            store.create_bucket(BUCKET, "").await.unwrap();
+            let mut log = Log::put(&store, KEY, None).await;
+            log.append(&store, 62 + seed % 3).await;
+            let forked = log.parts.concat();
+            for name in ["unchanged", "changed"] {
+                let fork = NewBucket { name: name.to_owned(), ..NewBucket::default() };
+                store.add_fork(fork, &store.bucket(BUCKET).await.unwrap(), None).await.unwrap();
+            }
+            let mut changed = forked.clone();
+            for line in 0..70 {
+                log.append(&store, 1).await;
+                let request = PutRequest { bucket: "changed".into(), ..log.request(1) };
+                store.append(request, changed.len() as u64, &mut [line].as_slice()).await.unwrap();
+                changed.push(line);
+            }
+            log.check(&store, None).await;
+            store.delete(BUCKET, KEY, None, WriteCondition::Always).await.unwrap();
+            store.env().sleep(FREED_AFTER).await;
+            for (name, bytes) in [("unchanged", forked), ("changed", changed)] {
+                assert!(read(store.open(name, KEY, None).await.unwrap()).await == bytes, "{name}");
+            }
+            check_clean(&verify(&store).await);
+        });
     });
 }
 

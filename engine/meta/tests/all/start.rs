@@ -139,6 +139,30 @@ fn a_disk_that_was_slow_leads_if_nobody_else_can() {
     });
 }
 
+/// Both disks are short of space. The one whose log waits for space can still be read, so it answers.
+#[test]
+fn a_disk_whose_log_is_stuck_does_not_offer_to_lead() {
+    let full = DiskFaults { full: true, ..DiskFaults::default() };
+    let hanging = DiskFaults { delay_ms: 60_000, ..DiskFaults::default() };
+    for (faults, offer) in [(DiskFaults::default(), Some(true)), (full, Some(false)), (hanging, None)] {
+        let cluster = Cluster::new(0, Layout { floor_bytes: 1 << 50, ..Layout::new(3, 1, 1, 1) });
+        let group = cluster.groups().next().unwrap();
+        cluster.run_for(Duration::from_secs(4));
+        let follower = cluster.preference(group)[1];
+        let place = cluster.places.iter().find(|place| place.disk == follower).unwrap();
+        let disk = cluster.nodes[place.at.0].disk("/disk0");
+        disk.copy_on_write();
+        disk.faults(faults);
+        assert_eq!(cluster.put(group, 1, 7), Some(true));
+        cluster.run_for(Duration::from_secs(3));
+        cluster.net.offers.borrow_mut().clear();
+        let (env, host) = cluster.leader(group).unwrap();
+        cluster.within(&env, async move { drop(host.quorum_loss_view(group).await) });
+        cluster.run_for(Duration::from_millis(100));
+        assert_eq!(cluster.net.offers.borrow().get(&follower).copied(), offer);
+    }
+}
+
 #[test]
 fn leadership_follows_a_change_of_preference() {
     sweep(0..5, |seed| {

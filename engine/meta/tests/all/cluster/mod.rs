@@ -185,6 +185,7 @@ impl Cluster {
             sent: Cell::new(0),
             snapshot_requests: Cell::new(0),
             longest: Cell::new(0),
+            offers: RefCell::default(),
         };
         let rng = RefCell::new(simulation.rng());
         let cluster = Cluster {

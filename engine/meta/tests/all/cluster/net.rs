@@ -33,6 +33,8 @@ pub(crate) struct Net {
     pub(crate) snapshot_requests: Cell<u64>,
     /// Bytes of the longest message to another node.
     pub(crate) longest: Cell<usize>,
+    /// Whether each disk has offered to lead when it last reported the end of its log.
+    pub(crate) offers: RefCell<BTreeMap<DiskUuid, bool>>,
 }
 
 pub(super) struct Wire {
@@ -47,6 +49,9 @@ impl Transport for Wire {
         net.sent.set(net.sent.get() + 1);
         if matches!(message.body, GroupBody::SnapshotRequest(_)) {
             net.snapshot_requests.set(net.snapshot_requests.get() + 1);
+        }
+        if let GroupBody::LogPosition(position) = &message.body {
+            net.offers.borrow_mut().insert(message.from, position.can_lead);
         }
         let Some(to) = net.home.get(&message.to).copied() else { return };
         if to.0 == self.from {

@@ -49,12 +49,12 @@ pub use remote::{
     RemoteWrite, Remotes, ReservedSpace, RestoreStatus, SourceVolume,
 };
 pub use remote_s3::{ReadNeeds, RemoteParts, RemoteWritten, S3Body, S3Content, S3Request, StreamedBody};
+pub(crate) use sites::{BACKUP_AS_SITE, queue_of_site, queue_to_compare};
 pub use sites::{
     BucketSites, ChangeStamps, Heard, LockStamps, NULL_REMOVAL, RemovedVersion, SITE_HISTORY_RECORD,
     SITE_NUMBER_MAX, SITE_NUMBERS_RECORD, SITE_QUEUE, SiteBacklog, SiteChange, SiteChangeKind, heard_record,
     heard_until_unix_ms, site_of_queue,
 };
-pub(crate) use sites::{queue_of_site, queue_to_compare};
 pub use snapshot::{
     Difference, DifferencePage, FORK_DEPTH_MAX, Layer, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX, Snapshot,
     SnapshotKind, SnapshotSchedule, SnapshotUsage,

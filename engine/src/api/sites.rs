@@ -20,6 +20,9 @@ pub const SITE_NUMBER_MAX: u8 = 254;
 /// Stands for the order in a request for the removal of the version `null`. A key has only one of these.
 pub const NULL_REMOVAL: u64 = Order::NULL_REMOVAL.get();
 
+/// The sender of a version that comes from a backup. The numbers of sites begin with 1.
+pub(crate) const BACKUP_AS_SITE: u8 = 0;
+
 /// The sites that have a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

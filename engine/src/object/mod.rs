@@ -1,6 +1,7 @@
 //! Object operations: put, get, delete, list, copy, multipart. Each reads in execution order.
 
 mod append;
+pub mod backup;
 mod buckets;
 mod copy;
 mod decrypt;

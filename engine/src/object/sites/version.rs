@@ -1,13 +1,15 @@
 //! A version as sites describe it to each other: its manifest without all that only one site knows.
 
 use crate::api::{
-    ChecksumKind, ChecksumRequest, Encryption, EncryptionScheme, ObjectError, ObjectHeaders, REPLICATION_TO,
+    BucketInfo, ChecksumKind, ChecksumRequest, Encryption, EncryptionScheme, ObjectError, ObjectHeaders,
+    ObjectInfo, REPLICATION_TO, VersionId, Versioning,
 };
 use crate::records::manifest::{Body, FormerPart, Manifest, ManifestExtensions, SealedKey};
 use buckets_fields::{BadField, Fields, PutFields};
 use buckets_ring::id::ObjectId;
 use bytes::{BufMut, Bytes, BytesMut};
 use std::ops::Range;
+use xxhash_rust::xxh3::Xxh3;
 
 /// The longest part that is stored.
 const PART_BYTES_MAX: u64 = 5 << 30;
@@ -23,7 +25,7 @@ pub struct SiteVersion {
 }
 
 impl SiteVersion {
-    pub(super) fn of(stored: &Manifest) -> Result<SiteVersion, ObjectError> {
+    pub(in crate::object) fn of(stored: &Manifest) -> Result<SiteVersion, ObjectError> {
         let scheme = stored.encryption.as_ref().map(|key| key.scheme.clone());
         if matches!(scheme, Some(EncryptionScheme::Customer { .. })) {
             return Err(ObjectError::Unsupported("it is encrypted with a key of its writer (SSE-C)".into()));
@@ -63,6 +65,42 @@ impl SiteVersion {
     /// Its headers.
     pub fn headers(&self) -> &ObjectHeaders {
         &self.manifest.headers
+    }
+
+    /// The id by which clients know it.
+    pub fn id(&self) -> VersionId {
+        self.manifest.version()
+    }
+
+    /// What clients see of it, without its parts.
+    pub fn info(&self) -> ObjectInfo {
+        ObjectInfo { parts: Vec::new(), ..self.manifest.info(Versioning::Enabled) }
+    }
+
+    /// The lengths of its parts that are not empty.
+    pub fn part_sizes(&self) -> impl Iterator<Item = u64> {
+        self.parts.iter().map(|(size, _)| *size)
+    }
+
+    /// Differs between any two writes, also of a version `null`, and after an append. Tags, ACLs and locks do not count.
+    pub fn content_id(&self) -> u128 {
+        let Manifest { object, etag, size, .. } = self.manifest;
+        let mut hash = Xxh3::new();
+        hash.update(object.as_bytes());
+        hash.update(&etag.digest);
+        hash.update(&size.to_le_bytes());
+        hash.digest128()
+    }
+
+    /// The same version, or part of one, to be restored under a key. A backup can have one version `null` under two keys, if it was renamed
+    /// meanwhile. No client sees its id, so it gets one for each key.
+    #[must_use]
+    pub fn for_restore(mut self, bucket: &BucketInfo, key: &str) -> SiteVersion {
+        if self.manifest.is_null {
+            let name = [bucket.id.0.as_bytes(), key.as_bytes()].concat();
+            self.manifest.object = ObjectId(uuid::Uuid::new_v5(&self.manifest.object.0, &name));
+        }
+        self
     }
 
     /// Whether its body is sent in several parts.

@@ -3,8 +3,9 @@
 mod gather;
 mod merge;
 mod read;
+mod restored;
 
-use crate::api::Requester;
+use crate::api::{BACKUP_AS_SITE, Requester};
 use crate::core::Core;
 use crate::net::message::{Answer, ReadFrom, SiteOp, answer, site_op};
 use crate::partition::proposal::Proposal;
@@ -21,9 +22,10 @@ pub(in crate::partition) async fn serve(
     from: &ReadFrom,
 ) -> Answer {
     // Events of changes that another site has made are not replicated again.
-    let of_site = || {
+    let of_site = |from| {
+        let principal = if from == BACKUP_AS_SITE { "backup" } else { "site" };
         let requester =
-            Requester { principal: "site".to_owned(), is_replication: true, ..Requester::default() };
+            Requester { principal: principal.to_owned(), is_replication: true, ..Requester::default() };
         Proposal::requested_by(Some(Box::new(requester)))
     };
     answer! { match op: SiteOp in site_op {
@@ -57,12 +59,12 @@ pub(in crate::partition) async fn serve(
             let lead = core.lead(group)?;
             let key = KeyView::new(core, group, &lead.view, bucket, &key);
             let new = NewVersion { manifest: *manifest, inline };
-            merge::version(key, &lead, from, new, parts.as_deref(), of_site()).await
+            merge::version(key, &lead, from, new, parts.as_deref(), of_site(from)).await
         },
         MergeRemoval { key, from, removed } => {
             let lead = core.lead(group)?;
             let key = KeyView::new(core, group, &lead.view, bucket, &key);
-            merge::removal(key, &lead, from, removed, of_site()).await
+            merge::removal(key, &lead, from, removed, of_site(from)).await
         },
     } }
 }

@@ -5,10 +5,10 @@
 //! - No site can remove a version here, or shorten its retention, while it is locked in compliance mode by the clocks here.
 //! - What the settings here do not allow yet is refused for now, and sent again.
 
-use super::gather;
+use super::{gather, restored};
 use crate::api::{
-    ACL, ChangeStamps, Deletion, ObjectError, ObjectLock, Order, RemovedVersion, SiteChangeKind, TAGGING,
-    VersionId, Versioning,
+    ACL, BACKUP_AS_SITE, ChangeStamps, Deletion, ObjectError, ObjectLock, Order, RemovedVersion,
+    SiteChangeKind, TAGGING, VersionId, Versioning,
 };
 use crate::core::groups::Lead;
 use crate::net::message::Refusal;
@@ -49,7 +49,11 @@ pub(super) async fn version(
         None => None,
     };
     let key = key.begin(lead).await?;
-    let open = open_for(&key).await?;
+    let is_restored = from == BACKUP_AS_SITE;
+    let open = if is_restored { key.open_bucket().await? } else { open_for(&key).await? };
+    if is_restored {
+        restored::check(&key, &open.settings, &manifest).await?;
+    }
     if open.settings.versioning == Versioning::Off && (!manifest.is_null || manifest.is_delete_marker()) {
         return Err(not_yet("versioning"));
     }
@@ -59,7 +63,8 @@ pub(super) async fn version(
     let null = if manifest.is_null { key.version(VersionId::Null).await? } else { None };
     let removed = key.removal(if manifest.is_null { Order::NULL_REMOVAL } else { manifest.order() }).await?;
     let own = key.at_order(manifest.order()).await?;
-    let covering = removed.filter(|removed| removed.covers(manifest.order(), &manifest.stamps().lock));
+    let covering =
+        removed.filter(|removed| !is_restored && removed.covers(manifest.order(), &manifest.stamps().lock));
     let is_outdated =
         covering.is_some() || null.as_ref().is_some_and(|null| null.manifest.order() > manifest.order());
     // Comparisons leave out the removals of keys that neither site has, so the sender may never have heard of this one. If the clock here is
@@ -72,6 +77,7 @@ pub(super) async fn version(
         let has_other_chunks = chunks(&manifest)
             .is_some_and(|new| own.as_ref().is_none_or(|own| chunks(&own.manifest) != Some(new)));
         if let Some(own) = own
+            && !is_restored
             && let Some(merged) = merged(&key, &own.manifest, &manifest, &mut proposal).await?
         {
             key.apply(&mut proposal, &open, Transition::change(own, merged, Cause::Merge(from))).await?;

@@ -1,0 +1,287 @@
+//! What a backup reads and restores: versions as sites describe them, in buckets that need no sites.
+//!
+//! What must hold:
+//! - A key that has a current version during a whole page is in that page with one.
+//! - A body is only returned for the content that was listed.
+
+use super::get::{ObjectReader, Purpose};
+use super::sites::{Receiver, SiteVersion};
+use super::store::Store;
+use crate::api::{
+    BACKUP_AS_SITE, BucketInfo, CompressionRules, ListEntry, ListRequest, ListedVersion, ObjectError,
+    ObjectSummary, VersionId,
+};
+use crate::partition::as_inherited;
+use crate::records::manifest::Manifest;
+use buckets_fields::{BadField, Fields, PutFields};
+use futures::future::LocalBoxFuture;
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+
+const PAGE_VERSIONS: usize = 1000;
+/// A page ends with the version that reaches this size. One with 10,000 parts takes 400 KiB.
+const PAGE_BYTES: usize = 4 << 20;
+const LOOK_UPS_AT_ONCE: usize = 32;
+/// How often the newest version of a key may be replaced while it is looked for.
+const ATTEMPTS_MAX: usize = 10;
+
+/// A version or a delete marker in a [`VersionPage`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupVersion {
+    /// Its key.
+    pub key: String,
+    /// The id by which clients know it.
+    pub id: VersionId,
+    /// `None` if it is encrypted with a key of its writer (SSE-C).
+    pub described: Option<SiteVersion>,
+}
+
+/// Versions in the order of their keys, the newest of a key first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct VersionPage {
+    /// It may be empty although more follow.
+    pub versions: Vec<BackupVersion>,
+    /// The key and the version after which the next page begins.
+    pub next: Option<(String, VersionId)>,
+}
+
+impl BackupVersion {
+    fn of(key: &str, manifest: &Manifest) -> BackupVersion {
+        BackupVersion {
+            key: key.to_owned(),
+            id: manifest.version(),
+            described: SiteVersion::of(manifest).ok(),
+        }
+    }
+
+    fn of_marker(listed: &ObjectSummary, version: ListedVersion) -> BackupVersion {
+        let marker = Manifest {
+            order: version.order,
+            is_null: version.is_null,
+            ..Manifest::delete_marker(version.object, listed.modified_unix_ms)
+        };
+        BackupVersion::of(&listed.key, &marker)
+    }
+
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_bool(true);
+        put_position(out, &self.key, self.id);
+        out.put_optional(self.described.as_ref(), |out, described| out.put_bytes_of(&described.encode()));
+    }
+
+    /// A page with only this version.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.put(&mut out);
+        end_page(out, None)
+    }
+}
+
+fn put_position(out: &mut Vec<u8>, key: &str, id: VersionId) {
+    out.put_text(key);
+    out.put_text(&id.marker_text());
+}
+
+fn get_position(fields: &mut Fields<'_>) -> Result<(String, VersionId), BadField> {
+    let key = fields.text()?;
+    Ok((key, VersionId::parse(&fields.text()?).ok_or(BadField::Invalid("version id"))?))
+}
+
+fn end_page(mut out: Vec<u8>, next: Option<(String, VersionId)>) -> Vec<u8> {
+    out.put_bool(false);
+    out.put_optional(next, |out, (key, id)| put_position(out, &key, id));
+    out
+}
+
+impl VersionPage {
+    /// `None` unless it is what [`Store::backup_page`] or [`BackupVersion::encode`] returns.
+    pub fn decode(bytes: &[u8]) -> Option<VersionPage> {
+        let read = |fields: &mut Fields<'_>| {
+            let mut versions = Vec::new();
+            while fields.bool()? {
+                let (key, id) = get_position(fields)?;
+                let described = fields.optional(|fields| {
+                    SiteVersion::decode(fields.bytes()?).ok_or(BadField::Invalid("version"))
+                })?;
+                versions.push(BackupVersion { key, id, described });
+            }
+            let next = fields.optional(get_position)?;
+            fields.end().map(|()| VersionPage { versions, next })
+        };
+        let page: Result<_, BadField> = read(&mut Fields::new(bytes));
+        page.ok()
+    }
+}
+
+/// A version, and its body if it has one that can be read.
+pub type OpenVersion = (BackupVersion, Option<ObjectReader>);
+
+impl Store {
+    /// An encoded [`VersionPage`]. Fails with `InvalidBucketState` while a migration has not taken over all keys.
+    pub fn backup_page<'a>(
+        &'a self,
+        bucket: &'a BucketInfo,
+        after: Option<(String, VersionId)>,
+    ) -> LocalBoxFuture<'a, Result<Vec<u8>, ObjectError>> {
+        // Boxed, so that it is compiled and optimised in this crate.
+        async move {
+            if bucket.settings.migration_source_with_keys().is_some() || bucket.settings.gateway().is_some() {
+                let why = "another server has some of its objects; a migration must first take over all keys";
+                return Err(ObjectError::InvalidBucketState(why.into()));
+            }
+            let (after, after_version) = after.unzip();
+            let request = ListRequest {
+                after,
+                after_version,
+                versions: true,
+                max_keys: PAGE_VERSIONS,
+                ..ListRequest::default()
+            };
+            let store = self.only(bucket.id);
+            let page = store.list(&bucket.name, request).await?;
+            let listed: Vec<_> = page.entries.iter().filter_map(listed_version).collect();
+            let mut found = stream::iter(&listed)
+                .map(|(object, version)| store.describe_listed(bucket, object, *version))
+                .buffered(LOOK_UPS_AT_ONCE);
+            let (mut out, mut previous) = (Vec::new(), None);
+            for (object, version) in &listed {
+                if let Some(found) = found.try_next().await?.flatten() {
+                    // The version that has taken the place of a removed one may be the next in the listing.
+                    let position = Some((&object.key, found.id));
+                    if previous != position {
+                        found.put(&mut out);
+                    }
+                    previous = position;
+                }
+                if out.len() >= PAGE_BYTES {
+                    return Ok(end_page(out, Some((object.key.to_string(), version.marker()))));
+                }
+                self.core.env.yield_if_needed().await;
+            }
+            let next = match (page.next, page.next_version) {
+                (None, _) => None,
+                (Some(key), Some(version)) => Some((key, version)),
+                (Some(_), None) => {
+                    return Err(ObjectError::Internal("a listing has no version marker".into()));
+                }
+            };
+            Ok(end_page(out, next))
+        }
+        .boxed_local()
+    }
+
+    /// `None` if it was removed since the listing.
+    async fn describe_listed(
+        &self,
+        bucket: &BucketInfo,
+        listed: &ObjectSummary,
+        version: ListedVersion,
+    ) -> Result<Option<BackupVersion>, ObjectError> {
+        let mut found = self.open_listed(bucket, listed, version, Purpose::Metadata).await?;
+        if found.is_none() && version.is_latest {
+            found = Box::pin(self.newest(bucket, &listed.key, Purpose::Metadata)).await?;
+        }
+        Ok(found.map(|(version, _)| version))
+    }
+
+    async fn open_listed(
+        &self,
+        bucket: &BucketInfo,
+        listed: &ObjectSummary,
+        version: ListedVersion,
+        purpose: Purpose,
+    ) -> Result<Option<OpenVersion>, ObjectError> {
+        match version.is_delete_marker {
+            true => Ok(Some((BackupVersion::of_marker(listed, version), None))),
+            false => self.open_version(bucket, &listed.key, version.id(), purpose).await,
+        }
+    }
+
+    async fn open_version(
+        &self,
+        bucket: &BucketInfo,
+        key: &str,
+        id: VersionId,
+        purpose: Purpose,
+    ) -> Result<Option<OpenVersion>, ObjectError> {
+        let found = match self.find(&bucket.name, key, Some(id), purpose).await {
+            Err(ObjectError::NoSuchKey | ObjectError::NoSuchVersion | ObjectError::DeleteMarker { .. }) => {
+                return Ok(None);
+            }
+            found => found?,
+        };
+        let version = match found.id_in_fork {
+            Some(id) => BackupVersion::of(key, &as_inherited(Manifest::clone(&found.manifest), id)),
+            None => BackupVersion::of(key, &found.manifest),
+        };
+        let has_body = purpose != Purpose::Metadata && version.described.is_some();
+        let reader = has_body.then(|| self.reader(key, found)).transpose()?;
+        Ok(Some((version, reader)))
+    }
+
+    async fn newest(
+        &self,
+        bucket: &BucketInfo,
+        key: &str,
+        purpose: Purpose,
+    ) -> Result<Option<OpenVersion>, ObjectError> {
+        for _ in 0..ATTEMPTS_MAX {
+            let request =
+                ListRequest { prefix: key.to_owned(), versions: true, max_keys: 1, ..ListRequest::default() };
+            let page = self.list(&bucket.name, request).await?;
+            let first = page.entries.first().and_then(listed_version);
+            let Some((listed, version)) = first.filter(|(listed, _)| *listed.key == *key) else {
+                return Ok(None);
+            };
+            if let Some(found) = self.open_listed(bucket, listed, version, purpose).await? {
+                return Ok(Some(found));
+            }
+        }
+        Err(ObjectError::Unavailable("the versions of a key are removed faster than they can be read".into()))
+    }
+
+    /// The body of a version; `None` if that is gone, or no longer has this [`SiteVersion::content_id`].
+    pub fn open_for_backup<'a>(
+        &'a self,
+        bucket: &'a BucketInfo,
+        key: &'a str,
+        id: VersionId,
+        content_id: u128,
+    ) -> LocalBoxFuture<'a, Result<Option<ObjectReader>, ObjectError>> {
+        async move {
+            let found = self.only(bucket.id).open_version(bucket, key, id, Purpose::Body).await?;
+            let Some((version, reader)) = found else { return Ok(None) };
+            let is_it = version.described.is_some_and(|described| described.content_id() == content_id);
+            Ok(reader.filter(|_| is_it))
+        }
+        .boxed_local()
+    }
+
+    /// The newest version or delete marker of a key; `None` if it has none.
+    pub async fn open_newest_for_backup(
+        &self,
+        bucket: &BucketInfo,
+        key: &str,
+    ) -> Result<Option<OpenVersion>, ObjectError> {
+        self.only(bucket.id).newest(bucket, key, Purpose::Body).await
+    }
+
+    /// Stores versions of a backup under a key. It fails with `Conflict` if the key has other content in the place of a version, and with
+    /// `InvalidBucketState` if the bucket cannot have it. Give it only what [`SiteVersion::for_restore`] returns.
+    pub fn restorer<'a>(
+        &'a self,
+        bucket: &'a BucketInfo,
+        compression: Option<&'a CompressionRules>,
+        key: &'a str,
+    ) -> Receiver<'a> {
+        Receiver { store: self, bucket, compression, key, from: BACKUP_AS_SITE }
+    }
+}
+
+fn listed_version(entry: &ListEntry) -> Option<(&ObjectSummary, ListedVersion)> {
+    match entry {
+        ListEntry::Object(object) => Some((object, object.version?)),
+        ListEntry::Prefix(_) => None,
+    }
+}

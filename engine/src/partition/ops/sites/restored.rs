@@ -1,0 +1,51 @@
+//! Decides whether a version from a backup may be inserted. It is merged like one from another site, but loses every conflict.
+//!
+//! What must hold: a restore changes and removes no version, and hides none that was written later.
+
+use crate::api::{BucketSettings, ObjectError, ObjectLock, VersionId, Versioning};
+use crate::net::message::Refusal;
+use crate::partition::version::KeyTransaction;
+use crate::records::manifest::Manifest;
+use std::collections::BTreeSet;
+
+/// Fails with `InvalidBucketState` if the bucket cannot have the version, and with `Conflict` if the key has other content in its place.
+pub(super) async fn check(
+    key: &KeyTransaction<'_>,
+    settings: &BucketSettings,
+    restored: &Manifest,
+) -> Result<(), Refusal> {
+    check_bucket(settings, restored).map_err(|why| ObjectError::InvalidBucketState(why.to_owned()))?;
+    let identity =
+        |of: &Manifest| (of.is_delete_marker(), of.version(), of.modified_unix_ms, of.etag, of.size);
+    let is_in_the_way = if let Some(present) = key.at_order(restored.order()).await? {
+        identity(&present.manifest) != identity(restored)
+    } else if restored.is_null && key.version(VersionId::Null).await?.is_some() {
+        true
+    } else {
+        // The orders of a key begin anew when all its versions are removed.
+        let newest = match key.current().await? {
+            Some(current) => Some(current),
+            None => key.newest_noncurrent(&BTreeSet::new()).await?,
+        };
+        newest.is_some_and(|newest| {
+            newest.order() < restored.order() && newest.modified_unix_ms > restored.modified_unix_ms
+        })
+    };
+    if is_in_the_way {
+        return Err(ObjectError::Conflict("the key has other content now, which stays".into()).into());
+    }
+    Ok(())
+}
+
+fn check_bucket(settings: &BucketSettings, restored: &Manifest) -> Result<(), &'static str> {
+    if settings.sites().is_some() || settings.remote().is_some() || !settings.lower().is_empty() {
+        return Err("the bucket is a fork or a gateway bucket, is being migrated, or has other sites");
+    }
+    if settings.versioning == Versioning::Off && (!restored.is_null || restored.is_delete_marker()) {
+        return Err("the bucket needs versioning for it");
+    }
+    if settings.lock.is_none() && restored.lock != ObjectLock::default() {
+        return Err("the bucket needs object lock for it");
+    }
+    Ok(())
+}

@@ -69,6 +69,7 @@
 #![allow(missing_docs, reason = "names that say everything need no comment")]
 
 mod advice;
+pub mod backup;
 mod batch;
 mod bucket_rights;
 mod event_targets;

@@ -1,5 +1,6 @@
 //! The whole answer to [`crate::INFO_PATH`].
 
+use crate::backup::LastBackup;
 use crate::{ServerInfo, Verdict};
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
@@ -40,6 +41,8 @@ pub struct ServerState {
     /// Whether nothing but `flush` keeps the verdict from being safe.
     #[serde(default)]
     pub lacks_only_flushes: bool,
+    #[serde(default)]
+    pub last_backup: Option<LastBackup>,
 }
 
 impl ServerState {
@@ -54,7 +57,7 @@ impl ServerState {
             }
             info.summary = format!("a power failure can lose or damage anything; {}", info.summary);
         }
-        ServerState { info, flush, lacks_only_flushes }
+        ServerState { info, flush, lacks_only_flushes, last_backup: None }
     }
 
     /// The verdict without regard to `flush`, which is a choice and no failure.

@@ -3,7 +3,7 @@
 use super::call::{Call, SignatureInfo, SignaturePlace};
 use super::logs::refused_signatures;
 use super::request_body::RequestBody;
-use super::services::PEER_KEY;
+use super::services::{PEER_KEY, RESTORED_VERSION_KEY};
 use crate::protocol::http::head::{Framing, Head, Method};
 use crate::protocol::http::target::Target;
 use crate::protocol::s3::auth::{
@@ -91,8 +91,11 @@ pub(super) fn authenticate(call: &mut Call<'_>, body: &mut RequestBody<'_>) -> S
         shared.options.minio.check_root_access(&caller)?;
     }
     caller.last_use.note(unix_ms);
+    // It streams a body like PutObject, and the rest of that request has its hash in a signed parameter.
+    let restores_version = is_admin && !is_minio_admin && call.key() == RESTORED_VERSION_KEY;
     if is_admin
         && !is_of_site
+        && !restores_version
         && head.framing() != Framing::None
         && matches!(signed_payload, None | Some(Payload::Unsigned | Payload::UnsignedChunks))
     {

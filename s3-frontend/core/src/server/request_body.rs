@@ -276,6 +276,17 @@ impl<'a> RequestBody<'a> {
         }
     }
 
+    /// Fills the buffer, or fails with `IncompleteBody`.
+    pub async fn read_exact(&mut self, mut buffer: &mut [u8]) -> S3Result<()> {
+        while !buffer.is_empty() {
+            match self.read(buffer).await? {
+                0 => return Err(Code::IncompleteBody.into()),
+                count => buffer = &mut buffer[count..],
+            }
+        }
+        Ok(())
+    }
+
     async fn read_on(&mut self, buf: &mut [u8]) -> S3Result<usize> {
         if self.started.is_none() {
             self.started = Some(self.env.now());

@@ -73,7 +73,16 @@ use std::time::Duration;
 const CHANGE_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) async fn admin(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
-    let (status, json) = match perform(call, body).await {
+    let path = format!("/{RESERVED_BUCKET}/{}", call.key());
+    let answer = if path.starts_with(buckets_admin_api::backup::PATH_START) {
+        match Box::pin(backup::objects::answer(call, &path, body)).await {
+            Ok(response) => return Ok(response),
+            Err(refused) => Err(refused),
+        }
+    } else {
+        perform(call, path, body).await
+    };
+    let (status, json) = match answer {
         Ok(Some(answer)) => (200, answer),
         Ok(None) => return Ok(call.empty(204)),
         Err(Refused { status, error }) => (status, to_json(&error)),
@@ -142,8 +151,7 @@ fn missing(message: String) -> Refused {
 }
 
 /// The JSON of the answer; `None` for status 204.
-async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Option<Vec<u8>>> {
-    let path = format!("/{RESERVED_BUCKET}/{}", call.key());
+async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> AdminResult<Option<Vec<u8>>> {
     if matches!(call.head.method(), Method::Post | Method::Delete) {
         refuse_unknown_parameters(call, &path)?;
         refuse_unused_body(call, &path)?;
@@ -214,7 +222,9 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
                 job_reports::with_jobs(call, with_sites(call, with_remotes(info, remotes), sites)).await;
             let flush =
                 if call.store.flushes_in_background() { FlushMode::Background } else { FlushMode::Always };
-            to_json(&ServerState::new(info, flush))
+            let mut state = ServerState::new(info, flush);
+            state.last_backup = backup::last_backup(call);
+            to_json(&state)
         }
         (Method::Get, ACTIVITY_PATH) => {
             check(Action::ServerInfo)?;

@@ -38,13 +38,13 @@ pub(crate) async fn serve(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Resu
         call.access.callers.find_again(caller, call.header("x-amz-security-token"), call.context.unix_ms)?;
     let seal = Seal::new(&secret_key);
     let mut length = [0; 4];
-    fill(body, &mut length).await?;
+    body.read_exact(&mut length).await?;
     let length = u32::from_le_bytes(length) as usize;
     if length > if sender.is_some() { MESSAGE_BYTES_MAX } else { JOIN_BYTES_MAX } {
         return Err(Code::MaxMessageLengthExceeded.into());
     }
     let mut sealed = vec![0; length];
-    fill(body, &mut sealed).await?;
+    body.read_exact(&mut sealed).await?;
     let request = Seal::start_of(&sealed);
     let text = seal
         .open(&[], &mut sealed)
@@ -66,16 +66,6 @@ pub(crate) async fn serve(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Resu
     };
     let sealed = seal.close(&call.env, &request, to_json(&answer));
     Ok(Response::document(call.start_response(200), "application/octet-stream", sealed))
-}
-
-async fn fill(body: &mut RequestBody<'_>, mut buffer: &mut [u8]) -> S3Result<()> {
-    while !buffer.is_empty() {
-        match body.read(buffer).await? {
-            0 => return Err(Code::IncompleteBody.into()),
-            count => buffer = &mut buffer[count..],
-        }
-    }
-    Ok(())
 }
 
 async fn answer(

@@ -5,6 +5,7 @@
 use crate::status::master_key;
 use crate::status::server_info::{events_of_targets, round_trip, server_info};
 use crate::volume::Volume;
+use buckets_admin_api::backup::{LAST_BACKUP_RECORD, LastBackup};
 use buckets_disk::CounterValues;
 use buckets_engine::counters::CoreCounters;
 use buckets_engine::map::NodeState;
@@ -18,6 +19,7 @@ use buckets_s3::server::metric_header;
 use buckets_tls::ServedCertificates;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Metrics that are also exported under the name that they had before, for existing dashboards and alerts.
@@ -464,6 +466,20 @@ pub(crate) fn of_flushes(store: &Store) -> String {
         "buckets_file_flushes_total",
         "Flushes of logs, chunk space and indexes that this node has asked of the kernel.",
         std::iter::once((String::new(), buckets_env::real::file_flushes())),
+    );
+    text.0
+}
+
+/// When the last whole backup was begun. Without one, there is no sample.
+pub(crate) fn of_backup(store: &Store) -> String {
+    let records = store.newer_identities(&Arc::default()).unwrap_or_default();
+    let last =
+        records.get(LAST_BACKUP_RECORD).and_then(|record| serde_json::from_slice::<LastBackup>(record).ok());
+    let mut text = Text::default();
+    text.gauges(
+        "buckets_backup_timestamp_seconds",
+        "When the last whole generation of `bucketsctl backup` was begun, in Unix seconds. Absent if there was none.",
+        last.map(|last| (String::new(), last.unix_ms / 1000)).into_iter(),
     );
     text.0
 }

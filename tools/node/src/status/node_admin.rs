@@ -4,7 +4,8 @@ use crate::flush_mode;
 use crate::status::concern::{concern, count};
 use crate::status::last_answer::{Answer, Asker, LastAnswer};
 use crate::status::metrics::{
-    certificate_expiry, metrics, of_flushes, of_future_snapshots, of_links, of_lock_clock, of_volume,
+    certificate_expiry, metrics, of_backup, of_flushes, of_future_snapshots, of_links, of_lock_clock,
+    of_volume,
 };
 use crate::status::minio_metrics::MinioMetrics;
 use crate::status::server_info::{awaits_only_leaders, disk_usages, server_info};
@@ -452,6 +453,7 @@ impl NodeAdmin for StoreAdmin {
                         + &certificate_expiry(self.options.tls.as_ref(), self.options.https.as_ref())
                         + &of_flushes(&self.store)
                         + &of_links(&self.store)
+                        + &of_backup(&self.store)
                         + &of_future_snapshots(self.store.count_future_snapshots().await)
                         + &of_lock_clock(self.store.lock_clock_lag().await)
                         + &of_volume(self.options.volume.as_deref(), &self.store)

@@ -21,6 +21,8 @@ use std::any::Any;
 pub(crate) const ADMIN_PREFIX: &str = "admin/v1/";
 /// The route for other sites, inside the same bucket name.
 pub const PEER_KEY: &str = "admin/v1/sites/peer";
+/// The same for [`buckets_admin_api::backup::VERSION_PATH`].
+pub(crate) const RESTORED_VERSION_KEY: &str = "admin/v1/backup/version";
 /// Where MinIO's admin API begins, inside the bucket name that is kept for MinIO's paths.
 pub(crate) const MINIO_ADMIN_PREFIX: &str = "admin/";
 /// Where MinIO's requests about encryption keys begin.

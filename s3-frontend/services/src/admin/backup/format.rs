@@ -3,6 +3,8 @@
 //! No type here has `Debug`: they hold secrets.
 
 use crate::admin::minio::encryption::{Algorithm, BodyKey, TextNonce, decrypt_minio_answer};
+use crate::setting_list::Short;
+use crate::sites::bucket_settings::short_field;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::replication::ReplicationRules;
 use ring::digest::{SHA256, digest};
@@ -61,6 +63,13 @@ pub struct Bucket {
     pub gateway: Option<Gateway>,
 }
 
+impl Bucket {
+    /// Whether versioning is enabled or suspended.
+    pub fn has_versions(&self) -> bool {
+        self.settings.contains_key(short_field(Short::Versioning))
+    }
+}
+
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Gateway {
@@ -102,6 +111,27 @@ pub enum Step {
     Records(Vec<Record>),
     Bucket(Box<Bucket>),
     End,
+}
+
+/// The request to [`buckets_admin_api::backup::BUCKET_PATH`].
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BucketRequest {
+    pub source: Source,
+    pub bucket: Bucket,
+    /// Whether the access to a bucket that exists may differ.
+    pub force: bool,
+    /// The id of the bucket that the first request has created: its objects are restored, and it gets the settings that were held back.
+    pub finishes: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PreparedBucket {
+    pub id: String,
+    pub is_new: bool,
+    /// The settings in which it differs from the backup, for people.
+    pub differing: Vec<String>,
 }
 
 impl Backup {

@@ -1,4 +1,4 @@
-//! The backup of all that a deployment stores besides objects, and its restore.
+//! The backup of a deployment, and its restore. This file serves the export, which has all that a deployment stores besides objects.
 //!
 //! What must hold:
 //! - Only the root user of the default account exports and restores. Nobody else can act as every identity.
@@ -10,9 +10,13 @@
 mod buckets;
 #[doc(hidden)]
 pub mod format;
+mod last;
+pub(super) mod objects;
+mod one_bucket;
 mod records;
 mod restore;
 
+pub(super) use last::last_backup;
 pub(super) use restore::concern;
 
 use super::identity_change::with_newest_records;
@@ -27,6 +31,7 @@ use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::request_body::RequestBody;
 use format::{Backup, FROM_PARAMETER, Page, Source};
+use serde::de::DeserializeOwned;
 
 /// A page ends with the entry that reaches one of these.
 const PAGE_BYTES: usize = 2 << 20;
@@ -53,15 +58,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         }
         Method::Post => {
             authorize(call)?;
-            let encrypted = body.read_document(REQUEST_BYTES_MAX).await?.to_vec();
-            // Another node may have served the previous step.
-            let secret_key = authorize(&with_newest_records::<Refused>(call).await?)?;
-            let text = call.store.compute(move || decrypt_minio_answer(&encrypted, &secret_key));
-            let text = text.await.map_err(|_| ObjectError::SlowDown)?;
-            let text = text.ok_or_else(|| {
-                Code::InvalidRequest.with_message("The body is not encrypted with the sender's secret key.")
-            })?;
-            Ok(to_json(&restore::perform(call, parse_with_keys(&text)?).await?))
+            Ok(to_json(&restore::perform(call, read_encrypted(call, body).await?).await?))
         }
         Method::Delete => {
             authorize(&with_newest_records::<Refused>(call).await?)?;
@@ -70,6 +67,19 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         }
         _ => Err(S3Error::from(Code::MethodNotAllowed).into()),
     }
+}
+
+/// A request that is encrypted with the sender's secret key.
+async fn read_encrypted<T: DeserializeOwned>(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<T> {
+    let encrypted = body.read_document(REQUEST_BYTES_MAX).await?.to_vec();
+    // Another node may have served the previous step.
+    let secret_key = authorize(&with_newest_records::<Refused>(call).await?)?;
+    let text = call.store.compute(move || decrypt_minio_answer(&encrypted, &secret_key));
+    let text = text.await.map_err(|_| ObjectError::SlowDown)?;
+    let text = text.ok_or_else(|| {
+        Code::InvalidRequest.with_message("The body is not encrypted with the sender's secret key.")
+    })?;
+    Ok(parse_with_keys(&text)?)
 }
 
 /// Returns the sender's secret key.

@@ -5,6 +5,7 @@
 use super::format::{Record, Stage};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use buckets_admin_api::backup::LAST_BACKUP_RECORD;
 use buckets_engine::api::{IdentityChange, ObjectError, RemoteAccess, RemoteId};
 use buckets_identity::sites::{is_local, mend, rank, sealed_secret};
 use buckets_identity::{AccessKey, Account, RecordChange, Records, User, access_key_record, get};
@@ -55,7 +56,7 @@ impl Kind {
             "replication-target" => Kind::ReplicationTarget,
             "notification-target" => Kind::NotificationTarget,
             "default-encryption" | "intelligent-tiering" => Kind::Plain,
-            "account-usage" | "kms-key" | "sessions" | RESTORE_RECORD => Kind::NotCopied,
+            "account-usage" | "kms-key" | "sessions" | RESTORE_RECORD | LAST_BACKUP_RECORD => Kind::NotCopied,
             kind if kind.starts_with("site") => Kind::NotCopied,
             _ => rank(name).map(|_| Kind::Plain)?,
         })

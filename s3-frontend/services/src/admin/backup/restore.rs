@@ -67,9 +67,8 @@ pub(super) async fn perform(
     Ok(stage)
 }
 
-/// A new deployment may have declared buckets and users. One with objects is probably not the one that was meant. One that has made the
-/// backup, or was restored before, may have revoked rights since.
-async fn check_may_begin(call: &Call<'_>, source: &Source, is_forced: bool) -> Result<(), ObjectError> {
+/// Fails if nothing of this backup can be restored here.
+pub(super) fn check_deployment(call: &Call<'_>, source: &Source) -> Result<(), ObjectError> {
     let needed = source.level.max(LEVEL);
     if call.store.topology().level < needed {
         return Err(ObjectError::Conflict(format!(
@@ -80,6 +79,13 @@ async fn check_may_begin(call: &Call<'_>, source: &Source, is_forced: bool) -> R
         let why = "this deployment is a site, and would send the old settings to the others; restore into a new one";
         return Err(ObjectError::Conflict(why.to_owned()));
     }
+    Ok(())
+}
+
+/// A new deployment may have declared buckets and users. One with objects is probably not the one that was meant. One that has made the
+/// backup, or was restored before, may have revoked rights since.
+async fn check_may_begin(call: &Call<'_>, source: &Source, is_forced: bool) -> Result<(), ObjectError> {
+    check_deployment(call, source)?;
     if is_forced {
         return Ok(());
     }
@@ -132,9 +138,11 @@ pub(super) async fn abandon(call: &Call<'_>) -> Result<(), ObjectError> {
 /// A restore that is not finished.
 pub(in crate::admin) fn concern(call: &Call<'_>) -> Option<Concern> {
     let detail = match progress(call)?.stage {
-        Stage::Begun => "users or buckets may be missing; if `bucketsctl restore` has ended, run it again",
+        Stage::Begun => {
+            "users or buckets may be missing; if the command that restores has ended, run it again"
+        }
         Stage::Prepared => {
-            "lifecycle rules, replication, notifications and quotas are off; when the objects are copied, run `bucketsctl restore` with --finish"
+            "lifecycle rules, replication, notifications and quotas are off; if `bucketsctl backup restore` has ended, run it again; after `bucketsctl restore`, copy the objects and run that with --finish"
         }
         Stage::Finished => return None,
     };

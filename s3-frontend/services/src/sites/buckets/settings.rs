@@ -36,7 +36,7 @@ const ACCESS: [BucketDocument; 8] = [
 ];
 
 /// The fields that decide who may read objects, and their hashes.
-pub(in crate::sites) fn access_hashes(bucket: &BucketInfo) -> impl Iterator<Item = (String, u64)> {
+pub(crate) fn access_hashes(bucket: &BucketInfo) -> impl Iterator<Item = (String, u64)> {
     ACCESS
         .into_iter()
         .map(|document| (field_of(document), bucket.document(document).map_or(ABSENT, |id| id.0)))
@@ -56,7 +56,7 @@ pub(crate) fn document_of(field: &str) -> Option<BucketDocument> {
     BucketDocument::of_code(field.strip_prefix(DOCUMENT)?.parse().ok()?)
 }
 
-fn short_field(short: Short) -> &'static str {
+pub(crate) fn short_field(short: Short) -> &'static str {
     match short {
         Short::Versioning => "versioning",
         Short::Lock => "lock",

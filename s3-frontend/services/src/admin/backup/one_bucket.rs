@@ -1,0 +1,76 @@
+//! Prepares one bucket of a running deployment for the objects of a backup.
+//!
+//! What must hold: the settings of a bucket that exists do not change. Restored objects become readable for no other people than those of
+//! the backup, unless the operator says so.
+
+use super::format::{BucketRequest, PreparedBucket};
+use super::{buckets, read_encrypted, restore};
+use crate::admin::AdminResult;
+use crate::sites::bucket_settings::{access_hashes, document_of};
+use buckets_engine::api::ObjectError;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::request_body::RequestBody;
+use serde_json::json;
+use std::collections::BTreeSet;
+
+pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<PreparedBucket> {
+    let BucketRequest { source, bucket: wanted, force, finishes } = read_encrypted(call, body).await?;
+    call.note_details(
+        || json!({ "restoreBucket": { "source": source, "name": wanted.name, "force": force } }),
+    );
+    restore::check_deployment(call, &source)?;
+    if wanted.gateway.is_some() {
+        return Err(ObjectError::Conflict("the objects of a gateway bucket are in its store".into()).into());
+    }
+    let present = call.store.buckets().await?.into_iter().find(|bucket| bucket.name == wanted.name);
+    let Some(present) = present else {
+        if finishes.is_some() {
+            return Err(ObjectError::NoSuchBucket.into());
+        }
+        buckets::prepare(call, &wanted).await?;
+        let id = call.store.bucket(&wanted.name).await?.id.to_string();
+        return Ok(PreparedBucket { id, is_new: true, differing: Vec::new() });
+    };
+    let id = present.id.to_string();
+    if let Some(created) = finishes {
+        if created != id {
+            return Err(ObjectError::NoSuchBucket.into());
+        }
+        buckets::finish(call, &wanted).await?;
+        return Ok(PreparedBucket { id, is_new: false, differing: Vec::new() });
+    }
+    let own = buckets::export(call, &present, &mut Vec::new()).await?;
+    let fields = BTreeSet::from_iter(own.settings.keys().chain(wanted.settings.keys()));
+    let differing: Vec<&String> =
+        fields.into_iter().filter(|field| own.settings.get(*field) != wanted.settings.get(*field)).collect();
+    let of_access = access_hashes(&present).filter(|(field, _)| differing.contains(&field));
+    let mut access: Vec<String> = of_access.map(|(field, _)| name_of(&field)).collect();
+    access.extend((own.owner != wanted.owner).then(|| "account".to_owned()));
+    if !access.is_empty() && !force {
+        return Err(ObjectError::Conflict(format!(
+            "the access to the bucket {} differs from that in the backup ({}), so other people might read its objects; to restore them \
+             anyway, add --force",
+            wanted.name,
+            access.join(", ")
+        ))
+        .into());
+    }
+    let mut differing: Vec<String> = differing.into_iter().map(|field| name_of(field)).collect();
+    differing.extend((own.replication != wanted.replication).then(|| "replication".to_owned()));
+    differing
+        .extend((own.snapshot_schedule != wanted.snapshot_schedule).then(|| "snapshot schedule".to_owned()));
+    Ok(PreparedBucket { id, is_new: false, differing })
+}
+
+/// A setting as people know it: `public access block`.
+fn name_of(field: &str) -> String {
+    let Some(document) = document_of(field) else { return field.to_owned() };
+    let mut words = String::new();
+    for letter in format!("{document:?}").chars() {
+        if letter.is_ascii_uppercase() && !words.is_empty() {
+            words.push(' ');
+        }
+        words.push(letter.to_ascii_lowercase());
+    }
+    words
+}

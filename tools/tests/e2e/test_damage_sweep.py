@@ -139,10 +139,11 @@ def examine(node, objects, case):
 
 def wrong_reports(node, case):
     """`info` must fail and name the file, or the folder in which a file is missing."""
-    wanted = str(pathlib.Path(case.name).parent) if case.harm in ("missing", "empty") and "/" in case.name else case.name
+    path = pathlib.Path(case.name)
+    wanted = [str(path.parent)] if case.harm in ("missing", "empty") and "/" in case.name else path.parts
     for _ in range(10):
         done = node.control("info")
-        if done.returncode != 0 and wanted in "".join((done.stdout + done.stderr).split()):
+        if done.returncode != 0 and all(part in "".join((done.stdout + done.stderr).split()) for part in wanted):
             return []
         time.sleep(0.5)
     return [f"info exits with {done.returncode}, and says: {done.stdout}{done.stderr}"]

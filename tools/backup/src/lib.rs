@@ -1,1 +1,45 @@
-//! Backups of a deployment, as restic repositories.
+//! Backups of a deployment, as restic repositories. docs/formats/backup.md describes what is in them.
+//!
+//! A [`Target`] is a folder or a bucket, and [`Repository`] opens it with the passphrase. [`back_up`] adds a [`Generation`]: `source` asks the
+//! server, `batch` cuts its listings into pieces, `layout` gives each body a path, and `archive` hands the files to `rustic_core`.
+//! [`Restore`] sends them back.
+//!
+//! What must hold:
+//! - A generation is called whole only if this crate has counted each of its files. The library skips what it cannot read.
+//! - Files of a target are never changed, and are durable before another file names them.
+//! - Only a whole run removes generations: those of its own deployment, by their age.
+
+#![allow(missing_docs, reason = "names that say everything need no comment")]
+
+mod archive;
+mod batch;
+mod error;
+mod generation;
+mod layout;
+mod list;
+mod passphrase;
+mod patience;
+mod progress;
+mod prune;
+mod repository;
+mod restore;
+mod run;
+mod source;
+mod target;
+
+pub use error::BackupError;
+pub use generation::{Contents, Generation, State};
+pub use passphrase::{composed, unicode_forms};
+pub use progress::{Figures, Progress};
+pub use repository::{Access, Repository};
+pub use restore::{Restore, Restored, Selection};
+pub use run::{Job, Outcome, back_up};
+pub use source::buckets;
+pub use target::{BucketTarget, Target};
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// A panic of any thread ends the command, so what it has left behind is not used for long.
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

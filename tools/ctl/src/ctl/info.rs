@@ -4,12 +4,13 @@ use super::replace_command::{Invocation, place_of};
 use super::terminal::{self, Look};
 use super::watch::{RepairRate, View};
 use super::{CtlError, Output, ServerArgs, describe};
+use buckets_admin_api::backup::LastBackup;
 use buckets_admin_api::{
     AfterLoss, BacklogInfo, MachineInfo, ServerInfo, ServerState, SetInfo, Severity, SharingInfo, Verdict,
 };
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_ring::MemberState;
-use buckets_tools_node::text::age::duration;
+use buckets_tools_node::text::age::{duration, unix_ms};
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
 use serde::Serialize;
@@ -120,6 +121,7 @@ fn write_text(out: &mut dyn Write, server: &ServerState, rate: Option<&RepairRat
         }
     }
     writeln!(out, "{}", stored_line(info))?;
+    writeln!(out, "{}", backup_line(server.last_backup.as_ref(), unix_ms()))?;
     writeln!(
         out,
         "version {}, up {}, deployment {}, topology generation {}",
@@ -270,6 +272,16 @@ fn redundancy_advice(set: &SetInfo) -> Option<&'static str> {
     } else {
         None
     }
+}
+
+fn backup_line(last: Option<&LastBackup>, now_unix_ms: u64) -> String {
+    let Some(last) = last else { return "backup: none was made with `bucketsctl backup`".to_owned() };
+    let age = duration(now_unix_ms.saturating_sub(last.unix_ms) / 1000);
+    let left_out = match last.left_out {
+        0 => String::new(),
+        count => format!("; versions with SSE-C that it lacks: {count}"),
+    };
+    format!("backup: the last whole one is {age} old (generation {}){left_out}", last.generation)
 }
 
 fn set_line(server: &ServerState, set: &SetInfo) -> String {

@@ -214,6 +214,12 @@ enum Command {
     /// Delete, copy, move, restore or tag many objects
     #[command(subcommand)]
     Batch(batch::BatchCommand),
+    /// Copy all objects, versions, users and settings to a folder or an S3 store
+    ///
+    /// Runs while clients work, and adds an encrypted generation. Only what has changed is copied. The backup is a restic repository, so restic
+    /// can read it without Buckets. The exit code is 4 if something could not be read, and 3 if objects with SSE-C were left out or outdated
+    /// generations could not be removed.
+    Backup(Box<backup::BackupArgs>),
     /// Print accounts, buckets, policies and users as a file for `apply`
     ///
     /// The file also has groups, roles, OpenID providers and all settings of buckets, but no secrets. With --passphrase-file, root gets an
@@ -288,6 +294,8 @@ enum CtlError {
     NotWritten { path: PathBuf, error: io::Error },
     #[error(transparent)]
     Client(#[from] buckets_client::AdminClientError),
+    #[error(transparent)]
+    Backup(#[from] buckets_backup::BackupError),
     #[error("the answer of the server is not valid: {0}")]
     Answer(String),
     /// What only one command can say.
@@ -376,6 +384,7 @@ impl Cli {
             Command::Policy(command) => identity::policy::run(command, out),
             Command::Account(command) => identity::account::run(command, out),
             Command::Bucket(command) => identity::bucket::run(command, out),
+            Command::Backup(args) => backup::run(*args, out),
             Command::Export(args) => configuration::export(args, out),
             Command::Apply(args) => configuration::apply(args, out),
             Command::Restore(args) => backup::restore(args, out),

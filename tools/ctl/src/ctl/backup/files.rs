@@ -1,6 +1,7 @@
 //! Reads the passphrase, and reads and writes the file of a backup.
 
 use crate::ctl::CtlError;
+use buckets_backup::unicode_forms;
 use buckets_s3::backup_format::{Backup, MAGIC};
 use buckets_s3::text_file;
 use std::fmt::Display;
@@ -44,7 +45,12 @@ pub(super) fn read_backup(path: &Path, passphrase: &str) -> Result<Backup, CtlEr
         if bytes == MAGIC { file.take(BACKUP_BYTES_MAX).read_to_end(&mut bytes) } else { Ok(0) }
     });
     read.map_err(|error| refusal(&error))?;
-    Backup::decrypt(&bytes, passphrase).map_err(|why| refusal(&why))
+    // Earlier releases used the passphrase as it was typed.
+    let mut decrypted = Err("");
+    for form in unicode_forms(passphrase) {
+        decrypted = decrypted.or_else(|_| Backup::decrypt(&bytes, &form));
+    }
+    decrypted.map_err(|why| refusal(&why))
 }
 
 /// Replaces a file by a complete one that only its owner can read. A failure leaves the former one.

@@ -1,11 +1,17 @@
-//! `bucketsctl export --passphrase-file` and `bucketsctl restore`.
+//! `bucketsctl export --passphrase-file` and `bucketsctl restore`, on which the commands of `bucketsctl backup` build.
 //!
 //! What must hold: the passphrase stays on this machine, and no secret is shown or written unencrypted.
 
+mod command;
 mod files;
+mod generation;
+mod target;
+
+pub(super) use command::{BackupArgs, run};
 
 use super::progress::show_progress;
 use super::{CtlError, Output, ServerArgs};
+use buckets_backup::composed;
 use buckets_client::{AdminClient, AdminClientError, retry};
 use buckets_identity::access_key_record;
 use buckets_identity::sites::rank;
@@ -14,6 +20,8 @@ use buckets_s3::{decrypt_minio_answer, encrypt_minio_request};
 use buckets_tools_node::random;
 use buckets_tools_node::text::escape::tell;
 use buckets_tools_node::verdict::Exit;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -55,16 +63,46 @@ fn other<T>(why: impl Into<String>) -> Result<T, CtlError> {
 fn send(
     client: &AdminClient,
     method: &str,
+    path: &str,
     query: &[(&str, &str)],
     body: &[u8],
 ) -> Result<Vec<u8>, CtlError> {
     let is_busy = |error: &AdminClientError| matches!(error, AdminClientError::Refused { status: 503, .. });
-    match retry(PAUSES_MS.map(Duration::from_millis), is_busy, || client.send(method, PATH, query, body)) {
+    match retry(PAUSES_MS.map(Duration::from_millis), is_busy, || client.send(method, path, query, body)) {
         Err(AdminClientError::Refused { status: 404, code, .. }) if code == "InvalidRequest" => {
             other("this node runs a release without encrypted backups; upgrade it")
         }
         answer => Ok(answer?),
     }
+}
+
+/// The request is encrypted with the sender's secret key.
+fn post_encrypted<T: DeserializeOwned>(
+    client: &AdminClient,
+    path: &str,
+    request: &impl Serialize,
+) -> Result<T, CtlError> {
+    let text = json!(request).to_string();
+    let body = encrypt_minio_request(text.as_bytes(), &client.credentials().secret_key, random::bytes());
+    serde_json::from_slice(&send(client, "POST", path, &[], &body)?)
+        .map_err(|error| CtlError::Answer(error.to_string()))
+}
+
+fn check_new_passphrase(passphrase: &str) -> Result<(), CtlError> {
+    if composed(passphrase).chars().count() < PASSPHRASE_CHARS_MIN {
+        return other(format!(
+            "a passphrase has at least {PASSPHRASE_CHARS_MIN} characters; `openssl rand -hex 32` makes a good one"
+        ));
+    }
+    Ok(())
+}
+
+fn without_buckets(mut backup: Backup, names: &[String]) -> Result<Backup, CtlError> {
+    if let Some(name) = names.iter().find(|name| backup.buckets.iter().all(|bucket| bucket.name != **name)) {
+        return other(format!("the backup has no bucket {name}"));
+    }
+    backup.buckets.retain(|bucket| !names.contains(&bucket.name));
+    Ok(backup)
 }
 
 fn is_key(record: &Record) -> bool {
@@ -89,16 +127,12 @@ pub(super) fn export(
         return other("the backup would replace its own passphrase; choose another --output");
     }
     let passphrase = files::read_passphrase(passphrase_file)?;
-    if passphrase.chars().count() < PASSPHRASE_CHARS_MIN {
-        return other(format!(
-            "a passphrase has at least {PASSPHRASE_CHARS_MIN} characters; `openssl rand -hex 32` makes a good one"
-        ));
-    }
+    check_new_passphrase(&passphrase)?;
     let backup = fetch(client);
     show_progress("");
     let backup = backup?;
     tell_left_out(&backup);
-    let file = backup.encrypt(&passphrase, random::bytes());
+    let file = backup.encrypt(&composed(&passphrase), random::bytes());
     let Some(path) = output else {
         out.write_binary(&file)?;
         return Ok(Exit::Ok);
@@ -116,7 +150,7 @@ fn fetch(client: &AdminClient) -> Result<Backup, CtlError> {
     let mut backup = Backup::default();
     let mut next = Some(String::new());
     while let Some(from) = next {
-        let answer = send(client, "GET", &[(FROM_PARAMETER, &from)], b"")?;
+        let answer = send(client, "GET", PATH, &[(FROM_PARAMETER, &from)], b"")?;
         let text = decrypt_minio_answer(&answer, &client.credentials().secret_key);
         let page: Option<Page> = text.and_then(|text| serde_json::from_slice(&text).ok());
         let page = page.ok_or_else(|| {
@@ -139,13 +173,8 @@ pub(super) fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, C
     if file == passphrase_file {
         return other("the backup and its passphrase must come from different files");
     }
-    let mut backup = files::read_backup(file, &files::read_passphrase(passphrase_file)?)?;
-    if let Some(name) =
-        args.skip.iter().find(|name| backup.buckets.iter().all(|bucket| bucket.name != **name))
-    {
-        return other(format!("the backup has no bucket {name}"));
-    }
-    backup.buckets.retain(|bucket| !args.skip.contains(&bucket.name));
+    let backup = files::read_backup(file, &files::read_passphrase(passphrase_file)?)?;
+    let backup = without_buckets(backup, &args.skip)?;
     tell_left_out(&backup);
     let gateways: Vec<String> = backup
         .buckets
@@ -157,7 +186,7 @@ pub(super) fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, C
     let run = Run { client: args.server.connect()?, source: backup.source.clone(), goal };
     let before = run.step(Step::Begin { force: args.force })?;
     if before < goal {
-        let done = run.restore(backup);
+        let done = run.restore(&backup);
         show_progress("");
         done?;
     }
@@ -184,7 +213,7 @@ pub(super) fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, C
 }
 
 fn abandon(client: &AdminClient, out: &mut Output<'_>) -> Result<Exit, CtlError> {
-    send(client, "DELETE", &[], b"")?;
+    send(client, "DELETE", PATH, &[], b"")?;
     out.show(&json!({ "abandoned": true }), |out| {
         writeln!(out, "the restore is abandoned; set lifecycle rules, replication, notifications and quotas yourself")?;
         writeln!(out, "a gateway bucket refuses writes until you remove the statement UntilTheRestoreIsFinished from its policy")
@@ -200,22 +229,18 @@ struct Run {
 
 impl Run {
     fn step(&self, step: Step) -> Result<Stage, CtlError> {
-        let request = json!(Request { source: self.source.clone(), goal: self.goal, step }).to_string();
-        let body =
-            encrypt_minio_request(request.as_bytes(), &self.client.credentials().secret_key, random::bytes());
-        let answer = send(&self.client, "POST", &[], &body)?;
-        serde_json::from_slice(&answer).map_err(|error| CtlError::Answer(error.to_string()))
+        post_encrypted(&self.client, PATH, &Request { source: self.source.clone(), goal: self.goal, step })
     }
 
     /// Keys come last, so that applications find their buckets complete. A bucket that is refused holds up nothing else.
-    fn restore(&self, backup: Backup) -> Result<(), CtlError> {
-        let (keys, mut others): (Vec<_>, Vec<_>) = backup.records.into_iter().partition(is_key);
+    fn restore(&self, backup: &Backup) -> Result<(), CtlError> {
+        let (keys, mut others): (Vec<_>, Vec<_>) = backup.records.iter().cloned().partition(is_key);
         // A name that is taken has to stop the run before its account is stored.
         others.sort_by_key(|record| (!record.name.starts_with("account-name/"), rank(&record.name)));
         self.records("records", &others)?;
         let count = backup.buckets.len();
         let mut refused = 0;
-        for (index, bucket) in backup.buckets.into_iter().enumerate() {
+        for (index, bucket) in backup.buckets.iter().cloned().enumerate() {
             show_progress(&format!("{index} of {count} buckets"));
             let name = bucket.name.clone();
             match self.step(Step::Bucket(Box::new(bucket))) {

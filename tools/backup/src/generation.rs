@@ -1,0 +1,141 @@
+//! A generation is a snapshot of restic. Its tags say which deployment has made it, and whether it is whole.
+
+use crate::error::{Result, fail};
+use rustic_core::TreeId;
+use rustic_core::repofile::{SnapshotFile, SnapshotId};
+use serde::{Deserialize, Serialize};
+
+const OUR_TAG: &str = "buckets";
+const DEPLOYMENT_TAG: &str = "deployment=";
+/// As many as restic shows.
+const SHORT_ID_CHARS: usize = 8;
+
+pub(crate) const MANIFEST_FILE: &str = "generation.json";
+pub(crate) const EXPORT_FILE: &str = "export.json";
+pub(crate) const LISTS_FOLDER: &str = "versions";
+/// Of the files in a generation.
+pub(crate) const FORMAT: u32 = 1;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum State {
+    /// Each listing and each body was read.
+    Whole,
+    /// Some were not. The rest can be restored.
+    Incomplete,
+    /// It has only bodies, from a run that has not ended. The next run continues with them.
+    Unfinished,
+}
+
+impl State {
+    pub fn name(self) -> &'static str {
+        match self {
+            State::Whole => "whole",
+            State::Incomplete => "incomplete",
+            State::Unfinished => "unfinished",
+        }
+    }
+}
+
+/// What a generation has, and what it lacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct Contents {
+    pub buckets: u64,
+    /// With delete markers.
+    pub versions: u64,
+    /// Of their bodies.
+    pub bytes: u64,
+    /// Versions with SSE-C, which no backup can have.
+    pub left_out: u64,
+    /// Bodies and listings that could not be read.
+    pub problems: u64,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Generation {
+    pub id: String,
+    /// When it was begun, by the server's clock.
+    pub unix_ms: u64,
+    pub deployment: String,
+    pub state: State,
+    #[serde(flatten)]
+    pub contents: Contents,
+    #[serde(skip)]
+    pub(crate) tree: TreeId,
+    #[serde(skip)]
+    pub(crate) snapshot: SnapshotId,
+}
+
+/// The file [`MANIFEST_FILE`].
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Manifest {
+    pub(crate) format: u32,
+    /// The buckets whose versions count. The lists may have those of a bucket that was removed during the run.
+    pub(crate) buckets: Vec<String>,
+    /// The buckets whose listings have broken off.
+    pub(crate) unlisted: Vec<String>,
+    /// The buckets whose access changed each time that they were copied.
+    pub(crate) unsettled: Vec<String>,
+}
+
+pub(crate) fn snapshot_of(deployment: &str, state: State) -> SnapshotFile {
+    let mut snapshot = SnapshotFile { hostname: OUR_TAG.to_owned(), ..SnapshotFile::default() };
+    snapshot.paths.add("/".to_owned());
+    for tag in [OUR_TAG.to_owned(), format!("{DEPLOYMENT_TAG}{deployment}"), state.name().to_owned()] {
+        snapshot.tags.add(tag);
+    }
+    snapshot
+}
+
+impl Generation {
+    /// `None` if another program has made the snapshot.
+    pub(crate) fn of(id: SnapshotId, snapshot: &SnapshotFile) -> Option<Generation> {
+        let tags = &snapshot.tags;
+        let states = [State::Whole, State::Incomplete, State::Unfinished];
+        let contents = snapshot.description.as_deref().and_then(|text| serde_json::from_str(text).ok());
+        tags.contains(OUR_TAG).then_some(Generation {
+            id: id.to_hex().as_str().to_owned(),
+            unix_ms: u64::try_from(snapshot.time.timestamp().as_millisecond()).unwrap_or(0),
+            deployment: tags.iter().find_map(|tag| tag.strip_prefix(DEPLOYMENT_TAG))?.to_owned(),
+            state: states.into_iter().find(|state| tags.contains(state.name()))?,
+            contents: contents.unwrap_or_default(),
+            tree: snapshot.tree,
+            snapshot: id,
+        })
+    }
+
+    pub fn short_id(&self) -> &str {
+        &self.id[..SHORT_ID_CHARS]
+    }
+
+    /// The generation whose id begins like this, or else the last whole one. `all`: the oldest first.
+    pub fn choose<'a>(all: &'a [Generation], id: Option<&str>) -> Result<&'a Generation> {
+        const HELP: &str = "choose one with --generation; `bucketsctl backup list` shows them";
+        let mut finished = all.iter().filter(|generation| generation.state != State::Unfinished);
+        if let Some(id) = id {
+            let mut matching = finished.filter(|generation| generation.id.starts_with(id));
+            return match (matching.next(), matching.next()) {
+                (Some(only), None) => Ok(only),
+                (None, _) => fail(format!("the backup has no generation {id}; {HELP}")),
+                _ => fail(format!("several generations begin with {id}; {HELP}")),
+            };
+        }
+        let Some(last) = finished.clone().rfind(|generation| generation.state == State::Whole) else {
+            return match finished.next() {
+                Some(_) => fail(format!("the backup has no whole generation; {HELP}")),
+                None => fail("the backup has no generation yet, because no run has ended"),
+            };
+        };
+        // The last one may be that of the empty deployment which is to be filled.
+        if finished.any(|generation| generation.deployment != last.deployment) {
+            return fail(format!("the backup has generations of several deployments; {HELP}"));
+        }
+        Ok(last)
+    }
+}

@@ -1,0 +1,192 @@
+//! Opens or creates the restic repository in a target, and reads and writes its snapshots.
+
+use crate::error::{BackupError, Result, fail};
+use crate::generation::{Generation, State};
+use crate::passphrase::{composed, unicode_forms};
+use crate::progress::{LibraryProgress, Progress};
+use crate::target::{Backend, Target};
+use rustic_core::repofile::{MasterKey, SnapshotFile, SnapshotId};
+use rustic_core::{
+    ALL_FILE_TYPES, CheckOptions, ConfigOptions, Credentials, FileType, KeyOptions, OpenStatus, ReadBackend,
+    RepairIndexOptions, RepositoryBackends, RepositoryOptions, RusticResult,
+};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Access {
+    /// Also beside a run.
+    List,
+    Read,
+    Write,
+    /// As `Write`, and creates the repository unless there is one.
+    Create,
+}
+
+pub struct Repository {
+    pub(crate) backend: Arc<Backend>,
+    pub(crate) progress: Progress,
+    key: MasterKey,
+}
+
+/// The snapshots of a repository.
+#[derive(Default)]
+pub(crate) struct Snapshots {
+    /// The oldest first.
+    pub(crate) generations: Vec<Generation>,
+    pub(crate) has_foreign: bool,
+    /// Why each of the others cannot be read.
+    pub(crate) unreadable: Vec<String>,
+}
+
+fn library(backend: &Arc<Backend>, progress: &Progress) -> RusticResult<rustic_core::Repository<()>> {
+    let mut options = RepositoryOptions::default();
+    options.no_cache = true;
+    let backends = RepositoryBackends::new(backend.clone(), None);
+    rustic_core::Repository::new_with_progress(&options, &backends, LibraryProgress(progress.clone()))
+}
+
+impl Repository {
+    pub fn open(target: Target, passphrase: &str, access: Access, progress: &Progress) -> Result<Repository> {
+        progress.begin("opening the backup", 0);
+        let backend = Arc::new(Backend::new(target));
+        let name = backend.location();
+        let exists = || backend.explain(backend.list(FileType::Config)).map(|configs| !configs.is_empty());
+        if access != Access::Create && !exists()? {
+            return fail(match access {
+                Access::Write => {
+                    format!("{name} has no backup; mount its disk, or add --init to begin a new backup there")
+                }
+                _ => format!("{name} has no backup; is its disk mounted?"),
+            });
+        }
+        backend.lock(access)?;
+        let key = if exists()? {
+            unlock(&backend, progress, passphrase)?
+        } else {
+            create(&backend, progress, passphrase)?
+        };
+        Ok(Repository { backend, progress: progress.clone(), key })
+    }
+
+    /// The repository as it is now, without its index.
+    pub(crate) fn reopen(&self) -> Result<rustic_core::Repository<OpenStatus>> {
+        let credentials = Credentials::Masterkey(self.key.clone());
+        self.explain(library(&self.backend, &self.progress).and_then(|closed| closed.open(&credentials)))
+    }
+
+    pub(crate) fn explain<T>(&self, result: RusticResult<T>) -> Result<T> {
+        self.backend.explain(result)
+    }
+
+    pub(crate) fn snapshots(&self) -> Result<Snapshots> {
+        let open = self.reopen()?;
+        let mut all = Snapshots::default();
+        // One by one, so that a damaged one does not hide the others.
+        for id in self.snapshot_ids()? {
+            match self.explain(open.get_file::<SnapshotFile>(&id)).map(|file| Generation::of(id, &file)) {
+                Ok(Some(generation)) => all.generations.push(generation),
+                Ok(None) => all.has_foreign = true,
+                // A run beside this command may have removed it.
+                Err(_) if !self.snapshot_ids()?.contains(&id) => {}
+                Err(error) => all.unreadable.push(error.to_string()),
+            }
+        }
+        all.generations.sort_by_key(|generation| generation.unix_ms);
+        Ok(all)
+    }
+
+    fn snapshot_ids(&self) -> Result<BTreeSet<SnapshotId>> {
+        Ok(self.explain(self.backend.list(FileType::Snapshot))?.into_iter().map(SnapshotId::from).collect())
+    }
+
+    /// All generations, the oldest first, and why each other snapshot cannot be read.
+    pub fn generations(&self) -> Result<(Vec<Generation>, Vec<String>)> {
+        let Snapshots { generations, unreadable, .. } = self.snapshots()?;
+        Ok((generations, unreadable))
+    }
+
+    pub(crate) fn save(&self, snapshot: SnapshotFile) -> Result<Generation> {
+        self.explain(self.reopen()?.save_snapshots(vec![snapshot.clone()]))?;
+        let saved = self.backend.last_snapshot().and_then(|id| Generation::of(id.into(), &snapshot));
+        saved.map_or_else(|| fail("the snapshot was not stored"), Ok)
+    }
+
+    pub(crate) fn remove(&self, generations: &[Generation]) -> Result<()> {
+        let ids: Vec<SnapshotId> = generations.iter().map(|generation| generation.snapshot).collect();
+        self.explain(self.reopen()?.delete_snapshots(&ids))
+    }
+
+    /// Makes the index name the packs that exist. So a run uses what an interrupted one has written, and copies again what is lost.
+    pub(crate) fn repair_index(&self, tell: &dyn Fn(&str)) -> Result<()> {
+        let open = self.reopen()?;
+        let repair = || self.explain(open.repair_index(&RepairIndexOptions::default(), false));
+        let Err(error) = repair() else { return Ok(()) };
+        let damaged = self.backend.hide_damaged_indexes()?;
+        if damaged.is_empty() {
+            return Err(error);
+        }
+        for why in &damaged {
+            tell(&format!("{why}; the backup no longer needs it, so you can remove it"));
+        }
+        repair()
+    }
+
+    /// Reads every byte that a generation needs. Returns what is wrong, and the number of generations.
+    pub fn check(&self) -> Result<(Vec<String>, usize)> {
+        self.progress.begin("checking", 0);
+        let Snapshots { generations, unreadable: mut faults, .. } = self.snapshots()?;
+        faults.extend(self.backend.hide_damaged_indexes()?);
+        let mut options = CheckOptions::default();
+        options.read_data = true;
+        // Before the index is read: a run beside this command adds to that first.
+        let trees = generations.iter().map(|generation| generation.tree).collect();
+        for (level, fault) in self.explain(self.reopen()?.check_with_trees(options, trees))?.0 {
+            // The library does not export this type. Its warnings are about packs that an interrupted run has left.
+            if format!("{level:?}") != "Warn" {
+                let text = fault.to_string();
+                let text = text.split(" To repair:").next().unwrap_or_default();
+                faults.push(
+                    text.split_whitespace()
+                        .take_while(|word| *word != "Backtrace:")
+                        .collect::<Vec<_>>()
+                        .join(" "),
+                );
+            }
+        }
+        Ok((faults, generations.iter().filter(|generation| generation.state != State::Unfinished).count()))
+    }
+}
+
+fn unlock(backend: &Arc<Backend>, progress: &Progress, passphrase: &str) -> Result<MasterKey> {
+    if backend.explain(backend.list(FileType::Key))?.is_empty() {
+        return fail(format!(
+            "{} has lost its folder `keys`, without which it cannot be decrypted",
+            backend.location()
+        ));
+    }
+    for form in unicode_forms(passphrase) {
+        match library(backend, progress).and_then(|closed| closed.open(&Credentials::password(form))) {
+            Err(error) if error.is_incorrect_password() => {}
+            opened => return Ok(backend.explain(opened)?.key()),
+        }
+    }
+    Err(BackupError::Other(format!("the passphrase is wrong for {}", backend.location())))
+}
+
+fn create(backend: &Arc<Backend>, progress: &Progress, passphrase: &str) -> Result<MasterKey> {
+    for kind in ALL_FILE_TYPES {
+        if !backend.explain(backend.list(kind))?.is_empty() {
+            return fail(format!(
+                "{} has files of a backup in `{}`, but not its file `config`; put that back, or choose another place",
+                backend.location(),
+                kind.dirname()
+            ));
+        }
+    }
+    let credentials = Credentials::password(composed(passphrase));
+    let created = library(backend, progress)
+        .and_then(|closed| closed.init(&credentials, &KeyOptions::default(), &ConfigOptions::default()));
+    Ok(backend.explain(created)?.key())
+}

@@ -1,0 +1,88 @@
+//! Finds and reads the files of a generation. The library checks the authenticity of each block.
+
+use crate::error::{BackupError, Result, fail};
+use crate::repository::Repository;
+use bytes::Bytes;
+use rustic_core::repofile::{BlobType, Node};
+use rustic_core::{DataId, IndexedFullStatus, TreeId};
+use std::collections::BTreeMap;
+
+/// Several times all identities that a deployment can have.
+const DOCUMENT_BYTES_MAX: u64 = 4 << 30;
+
+pub(super) struct Files<'a> {
+    pub(super) repository: &'a Repository,
+    indexed: rustic_core::Repository<IndexedFullStatus>,
+}
+
+impl<'a> Files<'a> {
+    pub(super) fn open(repository: &'a Repository) -> Result<Files<'a>> {
+        // This also finds the packs that a damaged or missing file of the index has named.
+        Ok(Files { repository, indexed: repository.explain(repository.reopen()?.to_indexed_checked())? })
+    }
+
+    /// The entries of a tree, or of a folder in it. There are none if it lacks that folder.
+    pub(super) fn children(&self, tree: TreeId, folder: Option<&str>) -> Result<Vec<Node>> {
+        let nodes = self.repository.explain(self.indexed.get_tree(&tree))?.nodes;
+        let Some(name) = folder else { return Ok(nodes) };
+        let subtree = nodes.iter().find(|node| node.name == name).and_then(|node| node.subtree);
+        subtree.map_or(Ok(Vec::new()), |subtree| self.children(subtree, None))
+    }
+
+    /// The blocks of a file, and the length of each.
+    pub(super) fn blocks(&self, file: &Node) -> Result<Vec<(DataId, u64)>> {
+        let with_length = |id: &DataId| match self.indexed.get_index_entry(id) {
+            Ok(entry) => Ok((*id, u64::from(entry.data_length()))),
+            Err(_) => fail("the backup has lost a file with some of its bytes"),
+        };
+        file.content.iter().flatten().map(with_length).collect()
+    }
+
+    pub(super) fn block(&self, id: &DataId) -> Result<Bytes> {
+        self.repository.explain(self.indexed.cat_blob(BlobType::Data, id.to_hex().as_str()))
+    }
+
+    pub(super) fn read(&self, file: &Node) -> Result<Vec<u8>> {
+        let blocks = self.blocks(file)?;
+        if blocks.iter().map(|(_, length)| length).sum::<u64>() > DOCUMENT_BYTES_MAX {
+            return fail(format!("{} has more than {DOCUMENT_BYTES_MAX} bytes", file.name));
+        }
+        let mut bytes = Vec::new();
+        for (id, _) in blocks {
+            bytes.extend_from_slice(&self.block(&id)?);
+        }
+        Ok(bytes)
+    }
+}
+
+/// Keeps the folders of the last path in each top folder, because the next paths are close to these.
+pub(super) struct Folders<'a> {
+    files: &'a Files<'a>,
+    root: TreeId,
+    open: BTreeMap<String, Vec<(TreeId, Vec<Node>)>>,
+}
+
+impl<'a> Folders<'a> {
+    pub(super) fn new(files: &'a Files<'a>, root: TreeId) -> Folders<'a> {
+        Folders { files, root, open: BTreeMap::new() }
+    }
+
+    pub(super) fn file(&mut self, path: &str) -> Result<Node> {
+        let lacks = || BackupError::Other(format!("the generation has no file {path}"));
+        let open = self.open.entry(path.split('/').next().unwrap_or_default().to_owned()).or_default();
+        let mut tree = Some(self.root);
+        let mut found = (0, 0);
+        for (depth, name) in path.split('/').enumerate() {
+            let id = tree.ok_or_else(lacks)?;
+            if open.get(depth).is_none_or(|(known, _)| *known != id) {
+                open.truncate(depth);
+                open.push((id, self.files.children(id, None)?));
+            }
+            let nodes = &open[depth].1;
+            let at = nodes.binary_search_by(|node| node.name.as_str().cmp(name)).map_err(|_| lacks())?;
+            tree = nodes[at].subtree;
+            found = (depth, at);
+        }
+        Some(open[found.0].1[found.1].clone()).filter(Node::is_file).ok_or_else(lacks)
+    }
+}

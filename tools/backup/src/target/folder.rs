@@ -1,0 +1,203 @@
+//! A repository in a folder.
+//!
+//! What must hold: only `--init` creates the folder itself. So if its disk is unplugged, nothing is written to the disk below the mount point.
+
+use super::{Files, too_large};
+use crate::locked;
+use crate::repository::Access;
+use bytes::Bytes;
+use std::fs::{self, DirBuilder, File, TryLockError};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+/// Each disk of a node has it.
+const SYSTEM_FOLDER: &str = ".buckets.sys";
+const LOCK_FILE: &str = "buckets.lock";
+/// For the files that are being written.
+const UNFINISHED_FOLDER: &str = "buckets.unfinished";
+/// The last one is for restic's own locks.
+const FOLDERS: [&str; 6] = [UNFINISHED_FOLDER, "data", "index", "keys", "snapshots", "locks"];
+
+pub(super) struct FolderTarget {
+    root: PathBuf,
+    lock: Mutex<Option<File>>,
+}
+
+impl FolderTarget {
+    pub(super) fn new(root: PathBuf) -> FolderTarget {
+        FolderTarget { root, lock: Mutex::default() }
+    }
+
+    fn explain(&self, verb: &str, path: &str, error: &io::Error) -> String {
+        let root = self.root.display();
+        match error.kind() {
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => format!(
+                "{root} is full; its earlier generations are whole: free some space there, or move the backup to a larger disk"
+            ),
+            ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem | ErrorKind::FileTooLarge => {
+                format!("{root}/{path} cannot be {verb}: {error}")
+            }
+            _ => format!("{root}/{path} cannot be {verb}: {error}; is its disk still connected?"),
+        }
+    }
+
+    fn lock_for_writing(&self, access: Access) -> Result<File, String> {
+        if access == Access::Create {
+            let absolute = std::path::absolute(&self.root).unwrap_or_default();
+            if let Some(disk) = absolute.ancestors().find(|folder| folder.join(SYSTEM_FOLDER).exists()) {
+                return Err(format!(
+                    "{} is a folder of a server; put the backup on another disk",
+                    disk.display()
+                ));
+            }
+            create_folder(&self.root)
+                .map_err(|error| format!("{} cannot be created: {error}", self.name()))?;
+        }
+        let mut options = File::options();
+        options.read(true).write(true).create(true).truncate(false).mode(0o600);
+        let file = options
+            .open(self.root.join(LOCK_FILE))
+            .map_err(|error| self.explain("written", LOCK_FILE, &error))?;
+        self.check_locked(file.try_lock())?;
+        for folder in FOLDERS {
+            create_folder(&self.root.join(folder))
+                .map_err(|error| self.explain("created", folder, &error))?;
+        }
+        for (name, _) in self.list(UNFINISHED_FOLDER)? {
+            self.remove(&format!("{UNFINISHED_FOLDER}/{name}"))?;
+        }
+        Ok(file)
+    }
+
+    fn check_locked(&self, locked: Result<(), TryLockError>) -> Result<(), String> {
+        locked.map_err(|error| match error {
+            TryLockError::WouldBlock => {
+                format!("another `bucketsctl backup` is using {}; wait until it has ended", self.name())
+            }
+            TryLockError::Error(error) => format!("{}/{LOCK_FILE} cannot be locked: {error}", self.name()),
+        })
+    }
+
+    fn write_durably(&self, path: &Path, unfinished: &Path, content: &[Bytes]) -> io::Result<()> {
+        let folder = path.parent().unwrap_or(&self.root);
+        if folder != self.root {
+            create_folder(folder)?;
+        }
+        let mut file = File::options().write(true).create_new(true).mode(0o600).open(unfinished)?;
+        content.iter().try_for_each(|bytes| file.write_all(bytes))?;
+        file.sync_all()?;
+        fs::rename(unfinished, path)?;
+        flush_folder(folder)
+    }
+}
+
+/// Its parent must exist.
+fn create_folder(path: &Path) -> io::Result<()> {
+    // Another thread must not use the folder before it is durable.
+    static CREATING: Mutex<()> = Mutex::new(());
+    let _creating = locked(&CREATING);
+    match DirBuilder::new().mode(0o700).create(path) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+        created => created.and_then(|()| flush_folder(&path.join(".."))),
+    }
+}
+
+fn flush_folder(path: &Path) -> io::Result<()> {
+    match File::open(path)?.sync_all() {
+        // Some file systems of networks cannot do that.
+        Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
+        flushed => flushed,
+    }
+}
+
+fn add_files(folder: &Path, depth: u32, found: &mut Vec<(String, u64)>) -> io::Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        match fs::metadata(entry.path()) {
+            // A run beside this command has removed it.
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+            Ok(about) if about.is_file() => {
+                found.push((entry.file_name().to_string_lossy().into_owned(), about.len()))
+            }
+            Ok(about) if about.is_dir() && depth > 0 => add_files(&entry.path(), depth - 1, found)?,
+            Ok(_) => {}
+        }
+    }
+    Ok(())
+}
+
+impl Files for FolderTarget {
+    fn name(&self) -> String {
+        self.root.display().to_string()
+    }
+
+    fn lock(&self, access: Access) -> Result<(), String> {
+        *locked(&self.lock) = match access {
+            Access::List => None,
+            // A copy of the folder may lack the file.
+            Access::Read => match File::open(self.root.join(LOCK_FILE)) {
+                Ok(file) => self.check_locked(file.try_lock_shared()).map(|()| Some(file))?,
+                Err(_) => None,
+            },
+            Access::Write | Access::Create => Some(self.lock_for_writing(access)?),
+        };
+        Ok(())
+    }
+
+    fn size(&self, path: &str) -> Result<Option<u64>, String> {
+        match fs::metadata(self.root.join(path)) {
+            Ok(about) => Ok(Some(about.len())),
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+            Err(error) => Err(self.explain("read", path, &error)),
+        }
+    }
+
+    fn list(&self, folder: &str) -> Result<Vec<(String, u64)>, String> {
+        let mut found = Vec::new();
+        add_files(&self.root.join(folder), 1, &mut found)
+            .map_err(|error| self.explain("read", folder, &error))?;
+        Ok(found)
+    }
+
+    fn read(&self, path: &str, bytes_max: u64) -> Result<Bytes, String> {
+        let explain = |error| self.explain("read", path, &error);
+        let file = File::open(self.root.join(path)).map_err(explain)?;
+        let size = file.metadata().map_err(explain)?.len();
+        if size > bytes_max {
+            return Err(too_large(&format!("{}/{path}", self.name()), bytes_max));
+        }
+        let mut bytes = Vec::with_capacity(size as usize);
+        file.take(size).read_to_end(&mut bytes).map_err(explain)?;
+        Ok(bytes.into())
+    }
+
+    fn read_range(&self, path: &str, offset: u64, length: usize) -> Result<Bytes, String> {
+        let mut bytes = vec![0; length];
+        match File::open(self.root.join(path)).and_then(|file| file.read_exact_at(&mut bytes, offset)) {
+            Ok(()) => Ok(bytes.into()),
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
+                Err(format!("{}/{path} is cut short", self.name()))
+            }
+            Err(error) => Err(self.explain("read", path, &error)),
+        }
+    }
+
+    fn write(&self, path: &str, content: &[Bytes]) -> Result<(), String> {
+        let unfinished = self.root.join(UNFINISHED_FOLDER).join(path.rsplit('/').next().unwrap_or(path));
+        self.write_durably(&self.root.join(path), &unfinished, content).map_err(|error| {
+            // If this fails too, the next run removes it.
+            let _ = fs::remove_file(&unfinished);
+            self.explain("written", path, &error)
+        })
+    }
+
+    fn remove(&self, path: &str) -> Result<(), String> {
+        let file = self.root.join(path);
+        // The files that it names are removed next.
+        let removed = fs::remove_file(&file).and_then(|()| flush_folder(file.parent().unwrap_or(&self.root)));
+        removed.map_err(|error| self.explain("removed", path, &error))
+    }
+}

@@ -1,0 +1,259 @@
+//! Where a repository is stored, and the back end by which the library uses it.
+//!
+//! What must hold:
+//! - After a failed write, nothing more is written or removed. The library goes on after some errors.
+//! - A file that is read whole is compared with its name, which is its hash, so that an error can name it.
+
+mod bucket;
+mod folder;
+mod lease;
+
+pub use bucket::BucketTarget;
+
+use crate::error::{BackupError, Result, fail};
+use crate::locked;
+use crate::repository::Access;
+use buckets_admin_api::backup::{self as api, BucketPage};
+use buckets_client::{AdminClient, AdminClientError};
+use bytes::Bytes;
+use folder::FolderTarget;
+use rustic_core::{BytesList, ErrorKind, FileType, Id, ReadBackend, RusticError, RusticResult, WriteBackend};
+use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Mutex;
+
+const CONFIG_FILE: &str = "config";
+/// The library's code for bytes that do not match their MAC.
+const FAILED_AUTHENTICATION: &str = "C001";
+
+#[non_exhaustive]
+pub enum Target {
+    Folder(PathBuf),
+    Bucket(Box<BucketTarget>),
+}
+
+/// Paths are relative to the repository. An error is a sentence for the operator.
+trait Files: Send + Sync {
+    fn name(&self) -> String;
+    /// Keeps out other commands until it is dropped.
+    fn lock(&self, access: Access) -> Result<(), String>;
+    /// `None` if there is no such file.
+    fn size(&self, path: &str) -> Result<Option<u64>, String>;
+    /// The names and sizes of the files in a folder and its subfolders.
+    fn list(&self, folder: &str) -> Result<Vec<(String, u64)>, String>;
+    fn read(&self, path: &str, bytes_max: u64) -> Result<Bytes, String>;
+    fn read_range(&self, path: &str, offset: u64, length: usize) -> Result<Bytes, String>;
+    /// The file is durable afterwards, and is never seen in part.
+    fn write(&self, path: &str, content: &[Bytes]) -> Result<(), String>;
+    fn remove(&self, path: &str) -> Result<(), String>;
+    /// The bucket and the key of an object that only the holder of the lock has written.
+    fn own_object(&self) -> Option<(String, String)> {
+        None
+    }
+}
+
+pub(crate) struct Backend {
+    files: Box<dyn Files>,
+    state: Mutex<BackendState>,
+}
+
+#[derive(Default)]
+struct BackendState {
+    failed_write: Option<String>,
+    bytes_written: u64,
+    last_snapshot: Option<Id>,
+    damaged_indexes: BTreeSet<Id>,
+}
+
+fn path_of(kind: FileType, id: &Id) -> String {
+    let hex = id.to_hex();
+    let name = hex.as_str();
+    match kind {
+        FileType::Config => CONFIG_FILE.to_owned(),
+        FileType::Pack => format!("data/{}/{name}", &name[..2]),
+        _ => format!("{}/{name}", kind.dirname()),
+    }
+}
+
+/// Many times what restic and the library write.
+fn bytes_max(kind: FileType) -> u64 {
+    match kind {
+        FileType::Config | FileType::Key => 1 << 20,
+        FileType::Snapshot => 16 << 20,
+        FileType::Index => 256 << 20,
+        FileType::Pack => u32::MAX.into(),
+    }
+}
+
+fn too_large(name: &str, bytes_max: u64) -> String {
+    format!("{name} has more than {bytes_max} bytes, so it is damaged or no file of this backup")
+}
+
+/// Carries a sentence through the library, which wraps errors in its own.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct TargetError(String);
+
+fn for_library(why: String) -> Box<RusticError> {
+    RusticError::with_source(ErrorKind::Backend, why.clone(), TargetError(why))
+}
+
+impl Backend {
+    pub(crate) fn new(target: Target) -> Backend {
+        let files: Box<dyn Files> = match target {
+            Target::Folder(path) => Box::new(FolderTarget::new(path)),
+            Target::Bucket(bucket) => bucket,
+        };
+        Backend { files, state: Mutex::default() }
+    }
+
+    pub(crate) fn lock(&self, access: Access) -> Result<()> {
+        self.files.lock(access).map_err(BackupError::Other)
+    }
+
+    /// Gives an error of the library the words of its cause.
+    pub(crate) fn explain<T>(&self, result: RusticResult<T>) -> Result<T> {
+        result.or_else(|error| {
+            self.check_written()?;
+            let first: &(dyn std::error::Error + 'static) = &*error;
+            let mut causes = std::iter::successors(Some(first), |error| error.source());
+            match causes.find_map(|cause| cause.downcast_ref::<TargetError>()) {
+                Some(cause) => fail(cause.to_string()),
+                None if error.is_code(FAILED_AUTHENTICATION) => fail(format!(
+                    "a file of {} is damaged; `bucketsctl backup check` names it",
+                    self.location()
+                )),
+                None => {
+                    let text = error.display_log();
+                    let first =
+                        text.trim_start_matches("Error: ").split(" (kind: ").next().unwrap_or_default();
+                    fail(format!("{}: {first}", self.location()))
+                }
+            }
+        })
+    }
+
+    /// Fails if a write has failed.
+    pub(crate) fn check_written(&self) -> Result<()> {
+        locked(&self.state).failed_write.clone().map_or(Ok(()), fail)
+    }
+
+    pub(crate) fn bytes_written(&self) -> u64 {
+        locked(&self.state).bytes_written
+    }
+
+    pub(crate) fn last_snapshot(&self) -> Option<Id> {
+        locked(&self.state).last_snapshot
+    }
+
+    /// From now on, the library does not see the files of the index that cannot be read. Returns what is wrong with each.
+    pub(crate) fn hide_damaged_indexes(&self) -> Result<Vec<String>> {
+        let mut faults = Vec::new();
+        for id in self.explain(self.list(FileType::Index))? {
+            if let Err(why) = self.read_checked(FileType::Index, &id) {
+                locked(&self.state).damaged_indexes.insert(id);
+                faults.push(why);
+            }
+        }
+        Ok(faults)
+    }
+
+    /// What is wrong with each pack that cannot be read. `count` gets the size of each pack.
+    pub(crate) fn damaged_packs(&self, count: impl Fn(u64)) -> Result<Vec<String>> {
+        let mut faults = Vec::new();
+        for (id, size) in self.explain(self.list_with_size(FileType::Pack))? {
+            faults.extend(self.read_checked(FileType::Pack, &id).err());
+            count(size.into());
+        }
+        Ok(faults)
+    }
+
+    /// Fails if the target is a bucket of the deployment itself. Each run would copy all earlier ones, and be lost together with the source.
+    pub(crate) fn check_outside(&self, client: &AdminClient, all: &BucketPage) -> Result<()> {
+        let Some((name, key)) = self.files.own_object() else { return Ok(()) };
+        let Some(bucket) = all.buckets.iter().find(|bucket| bucket.name == name && !bucket.is_gateway) else {
+            return Ok(());
+        };
+        let query = [(api::BUCKET, name.as_str()), (api::BUCKET_ID, &bucket.id), (api::KEY, &key)];
+        match client.send("GET", api::NEWEST_PATH, &query, b"") {
+            Ok(_) => fail(format!(
+                "{} is in the deployment that is backed up; choose a place outside it",
+                self.location()
+            )),
+            Err(AdminClientError::Refused { status: 404, .. }) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn read_checked(&self, kind: FileType, id: &Id) -> Result<Bytes, String> {
+        let path = path_of(kind, id);
+        let bytes = self.files.read(&path, bytes_max(kind))?;
+        if kind != FileType::Config && hex::encode(Sha256::digest(&bytes)) != id.to_hex().as_str() {
+            return Err(format!("{}/{path} is damaged", self.location()));
+        }
+        Ok(bytes)
+    }
+
+    fn change(&self, change: impl FnOnce() -> Result<(), String>) -> RusticResult<()> {
+        let earlier = locked(&self.state).failed_write.clone();
+        earlier.map_or_else(change, Err).map_err(|why| {
+            locked(&self.state).failed_write.get_or_insert_with(|| why.clone());
+            for_library(why)
+        })
+    }
+}
+
+impl ReadBackend for Backend {
+    fn location(&self) -> String {
+        self.files.name()
+    }
+
+    fn list_with_size(&self, kind: FileType) -> RusticResult<Vec<(Id, u32)>> {
+        let size_of = |size: u64| u32::try_from(size).unwrap_or(u32::MAX);
+        if kind == FileType::Config {
+            let size = self.files.size(CONFIG_FILE).map_err(for_library)?;
+            return Ok(size.map(|size| (Id::default(), size_of(size))).into_iter().collect());
+        }
+        let all = self.files.list(kind.dirname()).map_err(for_library)?;
+        let hidden = &locked(&self.state).damaged_indexes;
+        let with_ids =
+            all.into_iter().filter_map(|(name, size)| Some((name.parse::<Id>().ok()?, size_of(size))));
+        Ok(with_ids.filter(|(id, _)| !hidden.contains(id)).collect())
+    }
+
+    fn read_full(&self, kind: FileType, id: &Id) -> RusticResult<Bytes> {
+        self.read_checked(kind, id).map_err(for_library)
+    }
+
+    fn read_partial(
+        &self,
+        kind: FileType,
+        id: &Id,
+        _: bool,
+        offset: u32,
+        length: u32,
+    ) -> RusticResult<Bytes> {
+        self.files.read_range(&path_of(kind, id), offset.into(), length as usize).map_err(for_library)
+    }
+
+    fn warmup_path(&self, kind: FileType, id: &Id) -> String {
+        path_of(kind, id)
+    }
+}
+
+impl WriteBackend for Backend {
+    fn write_bytes(&self, kind: FileType, id: &Id, _: bool, content: BytesList) -> RusticResult<()> {
+        self.change(|| self.files.write(&path_of(kind, id), content.slice()))?;
+        let mut state = locked(&self.state);
+        state.bytes_written += content.size() as u64;
+        if kind == FileType::Snapshot {
+            state.last_snapshot = Some(*id);
+        }
+        Ok(())
+    }
+
+    fn remove(&self, kind: FileType, id: &Id, _: bool) -> RusticResult<()> {
+        self.change(|| self.files.remove(&path_of(kind, id)))
+    }
+}

@@ -1,0 +1,171 @@
+//! `bucketsctl backup`, and its commands `list` and `check`.
+
+use super::generation::{self, GenerationArgs};
+use super::target::{TargetArgs, tell};
+use super::{fetch, tell_left_out};
+use crate::ctl::identity::date;
+use crate::ctl::table::Table;
+use crate::ctl::{CtlError, Output, ServerArgs};
+use buckets_backup::{Access, BackupError, Generation, Job, Outcome, State, back_up};
+use buckets_s3::backup_format::Backup;
+use buckets_tools_node::text::age::AgeLimit;
+use buckets_tools_node::text::size::ByteSize;
+use buckets_tools_node::verdict::Exit;
+use serde_json::json;
+use std::cell::RefCell;
+
+#[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub(in crate::ctl) struct BackupArgs {
+    #[command(subcommand)]
+    command: Option<BackupCommand>,
+    #[command(flatten)]
+    target: TargetArgs,
+    /// Begin a new backup if the target has none. Without this, a disk that is not mounted is noticed
+    #[arg(long)]
+    init: bool,
+    /// Keep what is needed to restore any day of this time, such as 90d; `forever` removes nothing
+    #[arg(long, value_name = "AGE", default_value = "30d", value_parser = keep)]
+    keep: AgeLimit,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum BackupCommand {
+    /// List the generations of a backup
+    List(TargetArgs),
+    /// Read and verify every byte of a backup
+    ///
+    /// The exit code is 4 if something is damaged or missing.
+    Check(TargetArgs),
+    /// Fill a new deployment from a generation, or restore one bucket or prefix
+    ///
+    /// It removes and replaces no object, and can be repeated. The exit code is 3 if keys have other content now, and 4 if the generation lacks
+    /// objects.
+    Restore(Box<GenerationArgs>),
+}
+
+/// `never` would read as if nothing were kept.
+fn keep(text: &str) -> Result<AgeLimit, &'static str> {
+    match text.parse() {
+        _ if text == "forever" => Ok(AgeLimit(None)),
+        Ok(AgeLimit(Some(age))) => Ok(AgeLimit(Some(age))),
+        _ => Err("write a number above 0 with d, h, min or s, for example 90d, or forever"),
+    }
+}
+
+pub(in crate::ctl) fn run(args: BackupArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    match args.command {
+        None => make(args, out),
+        Some(BackupCommand::List(target)) => list(&target, out),
+        Some(BackupCommand::Check(target)) => check(&target, out),
+        Some(BackupCommand::Restore(args)) => generation::restore(*args, out),
+    }
+}
+
+fn make(args: BackupArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let client = &*Box::leak(Box::new(args.server.connect()?));
+    // Before --init creates anything.
+    buckets_backup::buckets(client)?;
+    let exported = RefCell::new(Backup::default());
+    let export = || {
+        let backup = fetch(client).map_err(|error| BackupError::Other(error.to_string()))?;
+        let text = json!(backup).to_string();
+        exported.replace(backup);
+        Ok(text.into_bytes())
+    };
+    let job = Job { client, keep: args.keep.0, export: &export, tell: &tell };
+    let access = if args.init { Access::Create } else { Access::Write };
+    let outcome = args.target.with_backup(access, |repository| Ok(back_up(repository, &job)?))?;
+    tell_left_out(&exported.borrow());
+    let Outcome { generation, bytes_read, bytes_written, removed_generations, .. } = &outcome;
+    let result = json!({
+        "generation": generation,
+        "bytesRead": bytes_read,
+        "bytesWritten": bytes_written,
+        "removedGenerations": removed_generations,
+    });
+    let contents = &generation.contents;
+    out.show(&result, |out| {
+        writeln!(
+            out,
+            "generation {} is {}: buckets: {}, versions: {}, size: {}",
+            generation.short_id(),
+            generation.state.name(),
+            contents.buckets,
+            contents.versions,
+            ByteSize(contents.bytes)
+        )?;
+        writeln!(
+            out,
+            "this run has read {} and written {}",
+            ByteSize(*bytes_read),
+            ByteSize(*bytes_written)
+        )?;
+        if *removed_generations > 0 {
+            writeln!(out, "outdated generations removed: {removed_generations}")?;
+        }
+        if contents.left_out > 0 {
+            writeln!(out, "versions that no backup can have, because they use SSE-C: {}", contents.left_out)?;
+        }
+        if contents.problems > 0 {
+            writeln!(
+                out,
+                "objects or buckets that could not be copied: {}; `bucketsctl info` may show why",
+                contents.problems
+            )?;
+        }
+        Ok(())
+    })?;
+    Ok(match generation.state {
+        State::Whole if contents.left_out == 0 && !outcome.has_failed_to_prune => Exit::Ok,
+        State::Whole => Exit::Degraded,
+        _ => Exit::AtRisk,
+    })
+}
+
+fn list(target: &TargetArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let (all, unreadable) = target.with_backup(Access::List, |repository| Ok(repository.generations()?))?;
+    unreadable.iter().for_each(|why| tell(why));
+    let (unfinished, generations): (Vec<Generation>, _) =
+        all.into_iter().partition(|one| one.state == State::Unfinished);
+    let result = json!({ "generations": generations, "hasUnfinishedRun": !unfinished.is_empty(), "unreadable": unreadable });
+    out.show(&result, |out| {
+        let mut table =
+            Table::new(&["GENERATION", "BEGUN", "STATE", ">BUCKETS", ">VERSIONS", ">SIZE", "DEPLOYMENT"]);
+        for one in &generations {
+            table.row(vec![
+                one.short_id().to_owned(),
+                date(one.unix_ms),
+                one.state.name().to_owned(),
+                one.contents.buckets.to_string(),
+                one.contents.versions.to_string(),
+                ByteSize(one.contents.bytes).to_string(),
+                one.deployment.clone(),
+            ]);
+        }
+        table.write(out)?;
+        if !unfinished.is_empty() {
+            writeln!(out, "a run has not ended; if it was interrupted, the next one continues it")?;
+        }
+        Ok(())
+    })?;
+    Ok(if unreadable.is_empty() { Exit::Ok } else { Exit::AtRisk })
+}
+
+fn check(target: &TargetArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let (faults, generations) = target.with_backup(Access::Read, |repository| Ok(repository.check()?))?;
+    out.show(&json!({ "generations": generations, "faults": faults }), |out| {
+        faults.iter().try_for_each(|fault| writeln!(out, "{fault}"))?;
+        if faults.is_empty() {
+            return writeln!(out, "no damage: each byte of each generation ({generations}) was verified");
+        }
+        writeln!(
+            out,
+            "the backup is damaged. Move the named files elsewhere (a pack is a file below `data`), and run `bucketsctl backup`: it copies \
+             again what the deployment still has"
+        )
+    })?;
+    Ok(if faults.is_empty() { Exit::Ok } else { Exit::AtRisk })
+}

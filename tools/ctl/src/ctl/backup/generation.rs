@@ -1,0 +1,189 @@
+//! `bucketsctl backup restore`.
+//!
+//! What must hold: a bucket has its access settings before it gets an object. What acts on objects by itself, such as lifecycle rules, begins only
+//! when no object is left that another run could restore.
+
+use super::target::{TargetArgs, tell};
+use super::{Run, other, post_encrypted, tell_left_out, without_buckets};
+use crate::ctl::identity::date;
+use crate::ctl::{CtlError, Output, ServerArgs};
+use buckets_admin_api::backup::BUCKET_PATH;
+use buckets_backup::{Access, Generation, Restore, Restored, Selection};
+use buckets_client::AdminClient;
+use buckets_s3::backup_format::{Backup, BucketRequest, PreparedBucket, Stage, Step};
+use buckets_tools_node::text::size::ByteSize;
+use buckets_tools_node::verdict::Exit;
+use serde::Serialize;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct GenerationArgs {
+    #[command(flatten)]
+    target: TargetArgs,
+    /// The start of its id, from `bucketsctl backup list` [default: the last whole one]
+    #[arg(long, value_name = "ID")]
+    generation: Option<String>,
+    /// Restore only this bucket or prefix, into a deployment that is in use; a bucket that exists keeps its settings
+    #[arg(long, value_name = "BUCKET[/PREFIX]")]
+    only: Option<String>,
+    /// Leave out this bucket; can be repeated
+    #[arg(long, value_name = "BUCKET", conflicts_with = "only")]
+    skip: Vec<String>,
+    /// With --only: restore although the access to the bucket differs. Otherwise: replace the users and settings of a deployment that is not new
+    #[arg(long)]
+    force: bool,
+    /// Finish although some objects cannot be read or stored
+    #[arg(long)]
+    accept_loss: bool,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Report {
+    #[serde(flatten)]
+    objects: Restored,
+    /// False if the deployment was restored from this generation before.
+    changed: bool,
+    /// Of a bucket that existed.
+    differing_settings: Vec<String>,
+    /// Whether delete markers or later versions may hide restored ones.
+    #[serde(skip)]
+    is_merged: bool,
+}
+
+/// What both kinds of restore use.
+struct Restoring<'a> {
+    open: &'a Restore<'a>,
+    client: AdminClient,
+    force: bool,
+    accept_loss: bool,
+}
+
+pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let client = args.server.connect()?;
+    let (generation, report) = args.target.with_backup(Access::Read, |repository| {
+        let (all, unreadable) = repository.generations()?;
+        unreadable.iter().for_each(|why| tell(why));
+        if !unreadable.is_empty() && args.generation.is_none() {
+            return other(
+                "the last generation may be the one that cannot be read; choose one with --generation",
+            );
+        }
+        let generation = Generation::choose(&all, args.generation.as_deref())?;
+        let open = &Restore::open(repository, generation, &tell)?;
+        let export: Backup = serde_json::from_slice(&open.export()?)
+            .or_else(|_| other("the generation was written by a later release"))?;
+        let restoring = Restoring { open, client, force: args.force, accept_loss: args.accept_loss };
+        let report = match &args.only {
+            Some(only) => restoring.one_bucket(export, only)?,
+            None => restoring.deployment(without_buckets(export, &args.skip)?)?,
+        };
+        Ok((generation.clone(), report))
+    })?;
+    let Restored { versions, bytes, displaced, missing, failed, .. } = report.objects;
+    let mut result = serde_json::json!(report);
+    result["generation"] = serde_json::json!(generation);
+    out.show(&result, |out| {
+        if !report.changed {
+            return writeln!(out, "the deployment was restored from this generation before, so nothing has changed");
+        }
+        let (id, begun) = (generation.short_id(), date(generation.unix_ms));
+        writeln!(out, "restored from generation {id} of {begun}: versions: {versions}, size: {}", ByteSize(bytes))?;
+        if displaced > 0 {
+            writeln!(out, "not restored, because their keys have other content now: {displaced}; to get them, delete that and repeat the command")?;
+        }
+        if missing + failed > 0 {
+            writeln!(out, "not restored, because the generation lacks them or they could not be stored: {}", missing + failed)?;
+        }
+        if !report.differing_settings.is_empty() {
+            writeln!(out, "these settings of the bucket differ from the backup, and stay: {}", report.differing_settings.join(", "))?;
+        }
+        if report.is_merged {
+            writeln!(out, "later versions and delete markers stay on top of restored ones; `bucketsctl batch restore` undoes deletions")?;
+        }
+        Ok(())
+    })?;
+    Ok(match (missing + failed, displaced) {
+        (0, 0) => Exit::Ok,
+        (0, _) => Exit::Degraded,
+        _ => Exit::AtRisk,
+    })
+}
+
+impl Restoring<'_> {
+    fn deployment(self, export: Backup) -> Result<Report, CtlError> {
+        export.buckets.iter().try_for_each(|bucket| self.check_settled(&bucket.name))?;
+        tell_left_out(&export);
+        let run = |goal| Run { client: self.client.clone(), source: export.source.clone(), goal };
+        let stage = run(Stage::Prepared).step(Step::Begin { force: self.force })?;
+        if stage == Stage::Finished {
+            return Ok(Report::default());
+        }
+        if stage < Stage::Prepared {
+            run(Stage::Prepared).restore(&export)?;
+        }
+        // A bucket that has got the name since it was prepared may be another account's.
+        let mut buckets = std::collections::BTreeMap::new();
+        for bucket in export.buckets.iter().filter(|bucket| bucket.gateway.is_none()) {
+            let request = BucketRequest {
+                source: export.source.clone(),
+                bucket: bucket.clone(),
+                force: false,
+                finishes: None,
+            };
+            buckets.insert(bucket.name.clone(), self.send(&request)?.id);
+        }
+        let objects = self.objects(&Selection { buckets, prefix: "" })?;
+        run(Stage::Finished).restore(&export)?;
+        Ok(Report { objects, changed: true, ..Report::default() })
+    }
+
+    fn one_bucket(self, export: Backup, only: &str) -> Result<Report, CtlError> {
+        let (name, prefix) = only.split_once('/').unwrap_or((only, ""));
+        let Some(bucket) = export.buckets.into_iter().find(|bucket| bucket.name == name) else {
+            return other(format!("the generation has no bucket {name}"));
+        };
+        self.check_settled(name)?;
+        let mut request = BucketRequest { source: export.source, bucket, force: self.force, finishes: None };
+        let PreparedBucket { id, is_new, differing } = self.send(&request)?;
+        let objects = self.objects(&Selection { buckets: [(name.to_owned(), id.clone())].into(), prefix })?;
+        if is_new {
+            request.finishes = Some(id);
+            self.send(&request)?;
+        }
+        if !prefix.is_empty() && objects == Restored::default() {
+            return other(format!(
+                "the generation has no key that begins with {prefix} in the bucket {name}"
+            ));
+        }
+        let is_merged = !is_new && request.bucket.has_versions();
+        Ok(Report { objects, changed: true, differing_settings: differing, is_merged })
+    }
+
+    fn send(&self, request: &BucketRequest) -> Result<PreparedBucket, CtlError> {
+        post_encrypted(&self.client, BUCKET_PATH, request)
+    }
+
+    fn check_settled(&self, bucket: &str) -> Result<(), CtlError> {
+        if !self.force && self.open.unsettled_buckets().iter().any(|name| name == bucket) {
+            return other(format!(
+                "the access to the bucket {bucket} changed while this generation was made, so other people might read its objects; choose \
+                 another generation, or add --force"
+            ));
+        }
+        Ok(())
+    }
+
+    fn objects(&self, selection: &Selection<'_>) -> Result<Restored, CtlError> {
+        let objects = self.open.objects(&self.client, selection, &tell)?;
+        if objects.failed > 0 && !self.accept_loss {
+            return other(format!(
+                "versions that could not be restored: {}, of {}; remove the cause and repeat the command, or add --accept-loss",
+                objects.failed,
+                objects.failed + objects.versions + objects.displaced + objects.missing
+            ));
+        }
+        Ok(objects)
+    }
+}

@@ -1,0 +1,166 @@
+"""The folder or bucket of `bucketsctl backup`: locked, full, unplugged or damaged, it gets a clear error and loses no generation."""
+
+import contextlib
+import fcntl
+import json
+import os
+import shutil
+import subprocess
+import unicodedata
+
+import pytest
+
+from bodies import KIB, MIB, body
+from bucketsd import wait_until
+from generations import PASSPHRASE, Backup, new_server, running
+
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount")
+
+
+@pytest.fixture(scope="module")
+def source():
+    with running(new_server()) as (node,):
+        node.client().create_bucket(Bucket="photos")
+        node.client().put_object(Bucket="photos", Key="cat", Body=body(300 * KIB, "cat"))
+        yield node
+
+
+@pytest.fixture(scope="module")
+def first(source, tmp_path_factory):
+    backup = Backup(tmp_path_factory.mktemp("first"))
+    backup.make(source, "--init")
+    return backup
+
+
+@pytest.fixture
+def backup(first, tmp_path):
+    copy = Backup(tmp_path)
+    shutil.copytree(first.target, copy.target)
+    return copy
+
+
+@contextlib.contextmanager
+def with_object(node, key, data):
+    node.client().put_object(Bucket="photos", Key=key, Body=data)
+    yield
+    node.client().delete_object(Bucket="photos", Key=key)
+
+
+def assert_restores(backup, node, *more):
+    node.client().delete_object(Bucket="photos", Key="cat")
+    backup.restore(node, "--only", "photos/cat", *more)
+    assert node.client().get_object(Bucket="photos", Key="cat")["Body"].read() == body(300 * KIB, "cat")
+
+
+def flip(path):
+    data = bytearray(path.read_bytes())
+    data[len(data) // 2] ^= 1
+    path.write_bytes(data)
+
+
+def test_wrong_places_and_passphrases_change_nothing(source, backup, tmp_path):
+    files = sorted(backup.target.rglob("*"))
+    (tmp_path / "mount point").mkdir()
+    assert "--init" in Backup(tmp_path, tmp_path / "mount point").run(source, status=1).stderr
+    assert "cannot be created" in Backup(tmp_path, tmp_path / "no/such").run(source, "--init", status=1).stderr
+    assert "at least 8" in Backup(tmp_path, tmp_path / "mount point", "short").run(source, "--init", status=1).stderr
+    assert not list((tmp_path / "mount point").iterdir())
+    assert "passphrase is wrong" in Backup(tmp_path, passphrase="another one").run(source, "--init", status=1).stderr
+    assert "more than 4096 bytes" in Backup(tmp_path, passphrase="x" * MIB).run(source, status=1).stderr
+    assert len(Backup(tmp_path, passphrase=unicodedata.normalize("NFD", PASSPHRASE)).generations()) == 1
+    with open(backup.target / "buckets.lock") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        assert "another `bucketsctl backup`" in backup.run(source, status=1).stderr
+    assert sorted(backup.target.rglob("*")) == files
+    (backup.target / "config").unlink()
+    assert "`config`" in backup.run(source, "--init", status=1).stderr
+
+
+def test_an_export_opens_with_both_forms_of_its_passphrase(source, tmp_path):
+    for form in ("NFC", "NFD"):
+        (tmp_path / form).write_text(unicodedata.normalize(form, PASSPHRASE))
+    for written, read in (("NFC", "NFD"), ("NFD", "NFC")):
+        source.control("export", "--passphrase-file", tmp_path / written, "--output", tmp_path / "file", check=True)
+        assert "it has made this backup" in source.control("restore", tmp_path / "file", "--passphrase-file", tmp_path / read).stderr
+
+
+def test_an_oversized_or_damaged_file_is_named_and_costs_only_itself(source, backup):
+    (generation,) = backup.generations()
+    with open(huge := backup.target / "snapshots" / ("ab" * 32), "wb") as file:
+        file.truncate(50 << 30)
+    for index in (indexes := list((backup.target / "index").iterdir())):
+        flip(index)
+    report = backup.check(status=4)
+    assert f"{huge} has more than" in report and all(f"{index} is damaged" in report for index in indexes)
+    assert "--generation" in backup.restore(source, "--only", "photos", status=1).stderr
+    assert_restores(backup, source, "--generation", generation["id"])
+    backup.make(source)
+    for file in (huge, *indexes):
+        file.unlink()
+    assert "no damage" in backup.check()
+
+
+def test_a_damaged_pack_is_found_and_lost_ones_are_copied_again(source, backup):
+    backup.make(source)
+    packs = sorted(backup.target.glob("data/*/*"), key=lambda pack: pack.stat().st_size)
+    flip(packs[-1])
+    assert packs[-1].name[:8] in backup.check(status=4)
+    packs[-1].unlink()
+    assert backup.make(source)["bytesRead"] == 300 * KIB
+    assert_restores(backup, source)
+    for pack in backup.target.glob("data/*/*"):
+        pack.unlink()
+    backup.make(source)
+    assert_restores(backup, source)
+
+
+@needs_root
+def test_a_full_or_unplugged_disk_keeps_its_generations(source, first, tmp_path):
+    disk, plug = tmp_path / "disk", tmp_path / "usb"
+    for folder in (disk, plug):
+        folder.mkdir()
+    with contextlib.ExitStack() as stack:
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2m", "tmpfs", disk], check=True)
+        stack.callback(subprocess.run, ["umount", disk], check=True)
+        shutil.copytree(first.target, disk, dirs_exist_ok=True)
+        stack.enter_context(with_object(source, "large", body(4 * MIB, "large")))
+        assert f"{disk} is full" in Backup(tmp_path, disk).run(source, status=1).stderr
+        assert not list((disk / "buckets.unfinished").iterdir())
+
+        subprocess.run(["mount", "-o", "remount,size=20m", disk], check=True)
+        subprocess.run(["mount", "--bind", disk, plug], check=True)
+        process = Backup(tmp_path, plug).spawn(source)
+        try:
+            wait_until(lambda: f":{(disk / 'buckets.lock').stat().st_ino} " in open("/proc/locks").read())
+        finally:
+            subprocess.run(["umount", "--lazy", plug], check=True)
+        assert str(plug) in process.communicate(timeout=60)[1] and process.returncode == 1
+        assert not list(plug.iterdir())
+        assert "each generation (1)" in Backup(tmp_path, disk).check()
+
+
+def test_a_bucket_of_another_store_holds_a_backup(source, tmp_path):
+    with running(new_server()) as (store,):
+        keys = {"AWS_ACCESS_KEY_ID": store.access_key, "AWS_SECRET_ACCESS_KEY": store.secret_key}
+        backup = Backup(tmp_path, f"{store.endpoint}/vault/from home", **keys)
+        assert "NoSuchBucket" in backup.run(source, "--init", status=1).stderr
+        s3 = store.client()
+        s3.create_bucket(Bucket="vault")
+        assert "is in the deployment" in backup.run(store, "--init", status=1).stderr
+
+        def locks():
+            return [entry["Key"] for entry in s3.list_objects_v2(Bucket="vault", Prefix="from home/buckets.locks/").get("Contents", [])]
+
+        # The lock of a run that was killed on this machine ends with it, and that of another machine counts.
+        process = backup.spawn(source)
+        wait_until(locks)
+        process.kill()
+        process.communicate()
+        backup.make(source)
+        s3.put_object(Bucket="vault", Key="from home/buckets.locks/far", Body=json.dumps({"machine": "another", "pid": process.pid}))
+        assert "another `bucketsctl backup`" in backup.run(source, status=1).stderr
+        assert locks() == ["from home/buckets.locks/far"]
+
+        assert_restores(backup, source)
+        assert "no damage" in backup.check()
+        backup.restic("check", "--read-data")

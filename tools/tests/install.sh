@@ -132,7 +132,7 @@ install_quick_clients() {
 # What the other end-to-end tests need, too.
 install_clients() {
     install_quick_clients || return 1
-    install_packages jq
+    install_packages jq restic
     unpack nats nats-server
     unpack prometheus prometheus
     unpack slapd slapd libltdl7 libwrap0

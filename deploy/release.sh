@@ -77,7 +77,7 @@ build() (
 # make_tarball PROGRAMS NAME
 make_tarball() {
     install_programs "$1/bucketsd" "$work/$2/bin"
-    install -m 0644 -t "$work/$2" LICENSE README.md deploy/node.toml
+    install -m 0644 -t "$work/$2" LICENSE README.md deploy/node.toml deploy/backup.env
     deploy/notices/print.sh >"$work/$2/NOTICES"
     install -m 0644 -D -t "$work/$2/systemd" deploy/systemd/*
     tar --create --gzip --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" \

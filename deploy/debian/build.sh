@@ -61,8 +61,11 @@ $emulator "$names/bucketsctl" completions fish | put 0644 - usr/share/fish/vendo
 # The unit without the steps to install it by hand, which are in front of the first section.
 sed -n -e 's,/usr/local/bin,/usr/bin,' -e '/^\[Unit\]/,$p' "$here/../systemd/bucketsd.service" |
     put 0644 - usr/lib/systemd/system/bucketsd.service
-for unit in buckets-smart.service buckets-smart.timer; do put 0644 "$here/../systemd/$unit" "usr/lib/systemd/system/$unit"; done
+for unit in buckets-smart.service buckets-smart.timer buckets-backup.service buckets-backup.timer; do
+    sed 's,/usr/local/bin,/usr/bin,' "$here/../systemd/$unit" | put 0644 - "usr/lib/systemd/system/$unit"
+done
 put 0644 "$here/../node.toml" etc/buckets/node.toml
+put 0600 "$here/../backup.env" etc/buckets/backup.env
 put 0644 "$here/logrotate" etc/logrotate.d/buckets
 put 0644 "$here/needrestart.conf" etc/needrestart/conf.d/buckets.conf
 
@@ -82,7 +85,7 @@ for example in haproxy.cfg prometheus/prometheus.yml prometheus/alerts.yml grafa
 done
 
 for script in postinst prerm postrm; do put 0755 "$here/$script" "DEBIAN/$script"; done
-printf '/etc/%s\n' buckets/node.toml logrotate.d/buckets needrestart/conf.d/buckets.conf | put 0644 - DEBIAN/conffiles
+printf '/etc/%s\n' buckets/node.toml buckets/backup.env logrotate.d/buckets needrestart/conf.d/buckets.conf | put 0644 - DEBIAN/conffiles
 (cd "$root" && find usr -type f -exec md5sum {} +) | LC_ALL=C sort -k 2 | put 0644 - DEBIAN/md5sums
 # The programs need the C library whose newest symbols they use, and nothing else.
 libc="$(grep -aoh 'GLIBC_2\.[0-9]*' "$root/usr/bin/bucketsd" | sort -uV | tail -1 | cut -d _ -f 2)"

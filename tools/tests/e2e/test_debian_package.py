@@ -28,6 +28,8 @@ rm -f /var/lib/man-db/auto-update
 dpkg --force-unsafe-io --install buckets.deb
 test "$(stat -c '%U:%G %a' /etc/buckets/node.toml)" = 'root:buckets 640'
 test ! -e /etc/systemd/system/multi-user.target.wants/bucketsd.service
+test ! -e /etc/systemd/system/timers.target.wants/buckets-backup.timer
+test "$(stat -c '%U %a' /etc/buckets/backup.env)" = 'root 600'
 zgrep -q 'bucketsctl disk replace' /usr/share/man/man1/bucketsctl.1.gz
 perl -e 'our %nrconf; do "/etc/needrestart/conf.d/buckets.conf"; exit !grep { "bucketsd.service" =~ /$_/ } keys %{$nrconf{override_rc}}'
 bash -c 'source /usr/share/bash-completion/completions/bucketsctl; complete -p bucketsctl'
@@ -50,12 +52,18 @@ mv /mnt/disk2/.buckets.sys /mnt/lost
 chown root: /mnt/disk2
 bucketsctl disk replace /mnt/disk2
 test -z "$(find /mnt/disk2 ! -user buckets)"
+# What backup.env says, and then the command of the service with its capabilities.
+mkdir /mnt/usb
+. /etc/buckets/backup.env
+echo 'a long passphrase' >"$BACKUP_PASSPHRASE_FILE"
+eval "$(sed -n 's/^# *bucketsctl /bucketsctl /p' /etc/buckets/backup.env)"
+eval "setpriv --bounding-set -all,+dac_read_search $(sed -n 's/^ExecStart=//p' /usr/lib/systemd/system/buckets-backup.service)"
 kill $node
 wait $node
 """
 
 CHECK_UNIT = """
-systemd-analyze verify bucketsd.service buckets-smart.service buckets-smart.timer
+systemd-analyze verify bucketsd.service buckets-smart.service buckets-smart.timer buckets-backup.service buckets-backup.timer
 systemd-analyze security --offline=true --threshold=20 --no-pager bucketsd.service
 """
 
@@ -70,6 +78,7 @@ grep -q '# mine' /etc/buckets/node.toml
 dpkg --purge buckets
 test ! -e /etc/buckets/node.toml
 test -e /etc/buckets/cluster.toml
+test -e /etc/buckets/backup.passphrase
 test -e /var/lib/buckets/master.keys
 test -e /mnt/disk1/.buckets.sys/format.json
 test "$(stat -c %U /mnt/disk1/.buckets.sys)" = buckets

@@ -235,6 +235,7 @@ def test_from_the_first_bucket_to_a_shared_link(page, server, s3, bucket_name, t
     expect(page.get_by_role("alert")).to_contain_text("The secret key is wrong")
     sign_in(page, server.access_key, server.secret_key)
     expect(page.get_by_role("status").filter(has_text="Your data has no redundancy")).to_contain_text("disks share a device")
+    expect(page.get_by_role("region", name="State")).to_contain_text("No backup was made")
 
     go(page, "Buckets")
     page.get_by_role("button", name="Create bucket").click()
@@ -448,8 +449,10 @@ def test_damage_in_the_only_folder_is_shown_with_its_command(page):
 def test_data_that_is_flushed_in_the_background_is_not_called_safe(page, server):
     info = server.info() | {"verdict": "degraded", "flush": "background", "lacksOnlyFlushes": True}
     info["sets"][0]["verdict"] = "degraded"
+    info["lastBackup"] = {"generation": "d4a0997c", "unixMs": int((time.time() - 3.5 * 86400) * 1000), "leftOut": 2}
     page.route("**/admin/v1/info*", lambda route: route.fulfill(json=info))
     sign_in(page, server.access_key, server.secret_key)
+    expect(page.get_by_text("Last whole backup: 3 days ago. It lacks 2 versions with SSE-C.")).to_be_visible()
     expect(page.get_by_role("region", name="State").get_by_role("status")).to_contain_text("Your data is not durable")
     go(page, "Nodes and disks")
     expect(page.get_by_text("not durable", exact=True)).to_be_visible()

@@ -64,7 +64,17 @@ export type ServerState = ServerInfo & {
   flush: FlushMode;
   /** Nothing but `flush` keeps the verdict from being safe. */
   lacksOnlyFlushes: boolean;
+  lastBackup: LastBackup | null;
 };
+
+/** The last whole generation of `bucketsctl backup`. */
+export interface LastBackup {
+  generation: string;
+  /** When it was begun. */
+  unixMs: number;
+  /** The versions that it lacks because they use SSE-C. */
+  leftOut: number;
+}
 
 export type RemoteKind = "tier" | "gateway" | "migration" | "unknown";
 

@@ -80,24 +80,23 @@ function RemoveSet({ set, canRemove, onPlan }: SetSectionProps) {
   );
 }
 
-function sharedDevices({ failuresTolerated, deviceFailuresTolerated: devices }: SetInfo): string {
-  if (devices == null || devices === failuresTolerated) return "";
-  return devices ? `, but only ${devices} of their devices` : ", but not a device that they share";
+/** Where devices are shared, it never promises what holds only for separate ones. */
+function failuresText({ failuresTolerated: disks, deviceFailuresTolerated: devices }: SetInfo): string {
+  if (disks === null) return "Some data cannot be read";
+  if (disks > 0 && devices === 0) return "Disks share a device, whose failure loses data";
+  const fewer = devices != null && devices < disks ? `, but only ${devices} of their devices` : "";
+  return `${disks ? plural(disks, "more disk") : "No further disk"} can fail without data loss${fewer}`;
 }
 
 function aboutSet(set: SetInfo): string {
   const { erasure, failuresTolerated, writable, state } = set;
   const { data, parity } = erasure;
-  const tolerated =
-    failuresTolerated === null
-      ? "Some data cannot be read"
-      : `${failuresTolerated ? plural(failuresTolerated, "more disk") : "No further disk"} may fail without loss`;
   const refused = writable ? "" : "; writes are refused";
   const removal = state === "draining" ? " It is being removed." : "";
   if (parity === 0 && failuresTolerated === 0) {
     return `${data}+0: no parity, so objects are lost if a disk fails${refused}.${removal}`;
   }
-  return `${data}+${parity}: ${data} data and ${parity} parity chunks. ${tolerated}${sharedDevices(set)}${refused}.${removal}`;
+  return `${data}+${parity}: ${data} data and ${parity} parity chunks. ${failuresText(set)}${refused}.${removal}`;
 }
 
 function afterLossText({ erasure, disks, afterLoss, keepsReserve }: SetInfo): string | undefined {

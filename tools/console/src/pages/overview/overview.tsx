@@ -1,7 +1,7 @@
 import { Group, SimpleGrid, Skeleton, Stack, Text, ThemeIcon } from "@mantine/core";
 import { lazy, Suspense } from "react";
 import { useInfo, useMay } from "../../admin/queries";
-import type { ServerInfo, ServerState, Verdict } from "../../admin/types";
+import type { LastBackup, ServerInfo, ServerState, Verdict } from "../../admin/types";
 import { ErrorNotice } from "../../ui/error_notice";
 import { isDenied, messageOf } from "../../ui/errors";
 import { capitalize, formatAge, formatDate, formatDuration, plural } from "../../ui/format";
@@ -40,6 +40,12 @@ function stateOf(info: ServerState) {
   const ifWell = hasRedundancy(info) ? "Your data is safe, but" : `${NO_REDUNDANCY.title}, and`;
   const ofData = verdict === "safe" ? ifWell : "Less protection than usual, and";
   return { title: `${ofData} ${urgent.title}`, color: "red", icon: ShieldAlert };
+}
+
+function backupText(last: LastBackup | null): string {
+  if (!last) return "No backup was made with bucketsctl backup.";
+  const lacks = last.leftOut ? ` It lacks ${plural(last.leftOut, "version")} with SSE-C.` : "";
+  return `Last whole backup: ${formatAge(new Date(last.unixMs))}.${lacks}`;
 }
 
 export default function Overview() {
@@ -109,6 +115,9 @@ function StateBanner({ info, answeredUnixMs, error }: StateBannerProps) {
             <Text size="sm" c="dimmed">
               {error && `Last answer, ${formatAge(new Date(answeredUnixMs))}: `}
               {capitalize(info.summary)}.{isAllRight && " You do not have to do anything."}
+            </Text>
+            <Text size="sm" c="dimmed">
+              {backupText(info.lastBackup)}
             </Text>
           </div>
         </Group>

@@ -283,6 +283,16 @@ groups:
           runbook_url: "docs/reference/runbooks.md#a-site-is-away-or-behind"
           summary: "something cannot be copied to or from the site {{ $labels.site }}"
           description: "`bucketsctl site status` says what, and why."
+      - alert: BucketsBackupOld
+        # A deployment that has never made a backup has no such series.
+        expr: time() - max(buckets_backup_timestamp_seconds) > 2 * 86400
+        # A machine that was off makes its backup after the start.
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "docs/reference/runbooks.md#the-backup-is-old"
+          summary: "the last whole backup is more than two days old"
+          description: "Later runs have failed or were incomplete, or none was started. `journalctl -u buckets-backup` shows why."
       - alert: BucketsAuditLinesDropped
         expr: increase(buckets_audit_dropped_total[1h]) > 0
         labels: { severity: warning }

@@ -420,3 +420,20 @@ tests:
               runbook_url: "docs/reference/runbooks.md#a-site-is-away-or-behind"
               summary: "something cannot be copied to or from the site south"
               description: "`bucketsctl site status` says what, and why."
+
+  # A backup begins at the start, and the next one after 60 hours. Only one node has heard of that yet.
+  - interval: 5m
+    input_series:
+      - { series: 'buckets_backup_timestamp_seconds{job="buckets",instance="a:9000"}', values: '0x720 216000x24' }
+      - { series: 'buckets_backup_timestamp_seconds{job="buckets",instance="b:9000"}', values: '0x745' }
+    alert_rule_test:
+      - { eval_time: 47h, alertname: BucketsBackupOld, exp_alerts: [] }
+      - eval_time: 50h
+        alertname: BucketsBackupOld
+        exp_alerts:
+          - exp_labels: { severity: "warning" }
+            exp_annotations:
+              runbook_url: "docs/reference/runbooks.md#the-backup-is-old"
+              summary: "the last whole backup is more than two days old"
+              description: "Later runs have failed or were incomplete, or none was started. `journalctl -u buckets-backup` shows why."
+      - { eval_time: 61h, alertname: BucketsBackupOld, exp_alerts: [] }

@@ -32,6 +32,9 @@ REPEAT_SECONDS_MAX = 90
 # What differs from run to run, or from machine to machine.
 VARYING = {
     r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|\b[0-9a-fA-F]{16,}\b": "ID",
+    r"(?<=generation )[0-9a-f]{8}\b": "ID",
+    # A backup has what the pages before it have left.
+    r"(buckets: \d+, )?versions: [1-9]\d*, size: [\d.]+ \w+": "CONTENTS",
     r"\d{4}-\d\d-\d\d[ T][\d:.]+Z?": "DATE",
     r"\b[\d.]+ ?(us|µs|ms|s|min)\b( \d+ s\b)?": "DURATION",
     r"\b[\d.]+ [KMGT]iB\b": "SIZE",

@@ -222,6 +222,8 @@ def manual():
     """Yields a function that runs, against a node, the first command of the manual that contains a text."""
     shell = Shell()
     lines = [line for _, commands in commands_of("docs/reference/backup.md") for line in commands.splitlines()]
+    # The manual leaves it to the reader how the objects of an export are copied.
+    lines += ["rclone copy --metadata buckets: backup:", "rclone copy --metadata --ignore-existing backup: buckets:"]
 
     def follow(node, text):
         remotes = {

@@ -39,6 +39,7 @@ LEFT_OUT = {
     "node remove node2:9100": "needs more than three machines",
     "tools/migrate-from-30c5c399.sh": "needs the disks of that commit; test_first_release.py has them",
     "bucketsctl restore": "needs a new deployment; test_backup.py runs it",
+    "or with --generation ID": "needs a new deployment; test_guide.py restores one",
     "verify --offline": "needs stopped nodes; test_verify.py has them",
     "disk check": "needs a stopped node; test_damaged_start.py has one",
     "bucketsctl salvage": "needs a stopped node; test_salvage.py has one",
@@ -61,6 +62,7 @@ SUBSTITUTIONS = {
     r"systemctl enable --now bucketsd": "bucketsctl local start",
     r"systemctl restart bucketsd": "bucketsctl local restart 2",
     r"sleep 5": "true",
+    r"/mnt/usb/buckets": "usb",
     # Twelve disks in memory would take a gigabyte each.
     r"bucketsctl speedtest": r"\g<0> --disk-size 16MiB",
     # With sudo, bucketsctl finds the node in this file.
@@ -142,8 +144,6 @@ def prepare(shell, started):
         "RCLONE_CONFIG_BUCKETS_ENDPOINT": node["endpoint"],
         "RCLONE_CONFIG_BUCKETS_ACCESS_KEY_ID": started["accessKey"],
         "RCLONE_CONFIG_BUCKETS_SECRET_ACCESS_KEY": started["secretKey"],
-        "RCLONE_CONFIG_BACKUP_TYPE": "alias",
-        "RCLONE_CONFIG_BACKUP_REMOTE": str(shell.directory / "backup"),
     }
     shell.run("""
         bucketsctl user add alice --policy readwrite

@@ -58,6 +58,7 @@ WITHOUT_SAMPLES = {
     "buckets_core_turn_stall_seconds_total": ["cause"],
     "buckets_disk_slow": ["disk", "path"],
     "buckets_work_failing_seconds": ["work"],
+    "buckets_backup_timestamp_seconds": [],
     "buckets_damaged_files": ["file"],
     "buckets_minio_volume_buckets_left": [],
     "buckets_minio_volume_waits_for_space": [],

@@ -245,7 +245,7 @@ impl Iterator for Segment {
         let ctime = Timestamp::new(i64::from(content_id as u32), ((content_id >> 32) as u32 >> 3) as i32);
         let meta = Metadata {
             mode: Some(0o600),
-            mtime: modified_unix_ms.map(timestamp),
+            mtime: Some(timestamp(modified_unix_ms.unwrap_or(0))),
             // Any 32 bits of seconds and 29 of nanoseconds are a time. Without one, each file would match.
             ctime: Some(ctime.unwrap_or_else(|_| Timestamp::now())),
             size,

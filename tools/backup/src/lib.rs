@@ -13,6 +13,7 @@
 
 mod archive;
 mod batch;
+mod check;
 mod error;
 mod generation;
 mod layout;

@@ -4,7 +4,7 @@
 //! generation goes only when a later whole one is that old. Neither many runs, nor a long pause, nor a clock that jumps ahead once removes the
 //! last good one.
 
-use crate::error::Result;
+use crate::error::{Result, fail};
 use crate::generation::{Generation, State};
 use crate::repository::Repository;
 use rustic_core::PruneOptions;
@@ -20,6 +20,10 @@ pub(crate) fn outdated(own: &[Generation], now_unix_ms: u64, keep: Duration) -> 
 
 /// Fails without removing a body if any snapshot or folder cannot be read.
 pub(crate) fn free_space(repository: &Repository) -> Result<()> {
+    let (_, faults) = repository.with_readable_folders(&repository.snapshots()?.generations)?;
+    if let Some(fault) = faults.into_iter().next() {
+        return fail(fault);
+    }
     // The lock keeps other runs out, so nothing has to wait for them.
     let mut options = PruneOptions::default();
     options.instant_delete = true;

@@ -1,13 +1,13 @@
 //! Opens or creates the restic repository in a target, and reads and writes its snapshots.
 
 use crate::error::{BackupError, Result, fail};
-use crate::generation::{Generation, State};
+use crate::generation::Generation;
 use crate::passphrase::{composed, unicode_forms};
 use crate::progress::{LibraryProgress, Progress};
 use crate::target::{Backend, Target};
 use rustic_core::repofile::{MasterKey, SnapshotFile, SnapshotId};
 use rustic_core::{
-    ALL_FILE_TYPES, CheckOptions, ConfigOptions, Credentials, FileType, KeyOptions, OpenStatus, ReadBackend,
+    ALL_FILE_TYPES, ConfigOptions, Credentials, FileType, KeyOptions, OpenStatus, ReadBackend,
     RepairIndexOptions, RepositoryBackends, RepositoryOptions, RusticResult,
 };
 use std::collections::BTreeSet;
@@ -50,16 +50,15 @@ fn library(backend: &Arc<Backend>, progress: &Progress) -> RusticResult<rustic_c
 impl Repository {
     pub fn open(target: Target, passphrase: &str, access: Access, progress: &Progress) -> Result<Repository> {
         progress.begin("opening the backup", 0);
+        let is_folder = matches!(target, Target::Folder(_));
         let backend = Arc::new(Backend::new(target));
         let name = backend.location();
         let exists = || backend.explain(backend.list(FileType::Config)).map(|configs| !configs.is_empty());
-        if access != Access::Create && !exists()? {
-            return fail(match access {
-                Access::Write => {
-                    format!("{name} has no backup; mount its disk, or add --init to begin a new backup there")
-                }
-                _ => format!("{name} has no backup; is its disk mounted?"),
-            });
+        // Also with `Create`: it names a missing bucket.
+        if !exists()? && access != Access::Create {
+            let hint = if is_folder { "is its disk mounted?" } else { "is the address right?" };
+            let init = if access == Access::Write { " To begin a new backup there, add --init" } else { "" };
+            return fail(format!("{name} has no backup; {hint}{init}"));
         }
         backend.lock(access)?;
         let key = if exists()? {
@@ -131,31 +130,6 @@ impl Repository {
             tell(&format!("{why}; the backup no longer needs it, so you can remove it"));
         }
         repair()
-    }
-
-    /// Reads every byte that a generation needs. Returns what is wrong, and the number of generations.
-    pub fn check(&self) -> Result<(Vec<String>, usize)> {
-        self.progress.begin("checking", 0);
-        let Snapshots { generations, unreadable: mut faults, .. } = self.snapshots()?;
-        faults.extend(self.backend.hide_damaged_indexes()?);
-        let mut options = CheckOptions::default();
-        options.read_data = true;
-        // Before the index is read: a run beside this command adds to that first.
-        let trees = generations.iter().map(|generation| generation.tree).collect();
-        for (level, fault) in self.explain(self.reopen()?.check_with_trees(options, trees))?.0 {
-            // The library does not export this type. Its warnings are about packs that an interrupted run has left.
-            if format!("{level:?}") != "Warn" {
-                let text = fault.to_string();
-                let text = text.split(" To repair:").next().unwrap_or_default();
-                faults.push(
-                    text.split_whitespace()
-                        .take_while(|word| *word != "Backtrace:")
-                        .collect::<Vec<_>>()
-                        .join(" "),
-                );
-            }
-        }
-        Ok((faults, generations.iter().filter(|generation| generation.state != State::Unfinished).count()))
     }
 }
 

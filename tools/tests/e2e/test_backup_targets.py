@@ -63,6 +63,7 @@ def test_wrong_places_and_passphrases_change_nothing(source, backup, tmp_path):
     (tmp_path / "mount point").mkdir()
     assert "--init" in Backup(tmp_path, tmp_path / "mount point").run(source, status=1).stderr
     assert "cannot be created" in Backup(tmp_path, tmp_path / "no/such").run(source, "--init", status=1).stderr
+    assert "folder of a server" in Backup(tmp_path, source.directory / "data/backup").run(source, "--init", status=1).stderr
     assert "at least 8" in Backup(tmp_path, tmp_path / "mount point", "short").run(source, "--init", status=1).stderr
     assert not list((tmp_path / "mount point").iterdir())
     assert "passphrase is wrong" in Backup(tmp_path, passphrase="another one").run(source, "--init", status=1).stderr
@@ -104,11 +105,25 @@ def test_a_damaged_pack_is_found_and_lost_ones_are_copied_again(source, backup):
     backup.make(source)
     packs = sorted(backup.target.glob("data/*/*"), key=lambda pack: pack.stat().st_size)
     flip(packs[-1])
-    assert packs[-1].name[:8] in backup.check(status=4)
+    assert f"{packs[-1]} is damaged" in backup.check(status=4)
     packs[-1].unlink()
     assert backup.make(source)["bytesRead"] == 300 * KIB
     assert_restores(backup, source)
     for pack in backup.target.glob("data/*/*"):
+        pack.unlink()
+    backup.make(source)
+    assert_restores(backup, source)
+
+
+def test_a_damaged_folder_is_named(source, backup):
+    """Folders are in the smaller packs."""
+    *packs, _ = sorted(backup.target.glob("data/*/*"), key=lambda pack: pack.stat().st_size)
+    for pack in packs:
+        pack.write_bytes(bytes(64) + pack.read_bytes()[64:])
+    report = backup.check(status=4)
+    assert all(f"{pack} is damaged" in report for pack in packs) and "a folder of generation" in report
+    assert "bucketsctl backup check" in backup.run(source, status=1).stderr
+    for pack in packs:
         pack.unlink()
     backup.make(source)
     assert_restores(backup, source)

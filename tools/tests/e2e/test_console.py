@@ -299,7 +299,8 @@ def test_tabs_share_a_session_until_one_signs_out(page, server, s3, bucket):
     assert "secretKey" not in page.evaluate("JSON.stringify(localStorage)")
 
     # A page in a bucket asks like a new tab. It has an answer by the time a tab that asks later has one.
-    script = "const tabs = new BroadcastChannel('buckets-session'); tabs.onmessage = () => document.title = 'got it'; tabs.postMessage({id: '1'})"
+    script = "const tabs = new BroadcastChannel('buckets-session');"
+    script += "tabs.onmessage = () => document.title = 'got it'; tabs.postMessage({id: '1'})"
     s3.put_object(Bucket=bucket, Key="page", Body=f"<title>nothing</title><script>{script}</script>", ContentType="text/html")
     away.goto(s3.generate_presigned_url("get_object", {"Bucket": bucket, "Key": "page"}))
     second.evaluate("sessionStorage.clear()")

@@ -281,7 +281,7 @@ fn backup_line(last: Option<&LastBackup>, now_unix_ms: u64) -> String {
         0 => String::new(),
         count => format!("; versions with SSE-C that it lacks: {count}"),
     };
-    format!("backup: the last whole one is {age} old (generation {}){left_out}", last.generation)
+    format!("backup: the last whole one is {age} old (id {}){left_out}", last.generation)
 }
 
 fn set_line(server: &ServerState, set: &SetInfo) -> String {

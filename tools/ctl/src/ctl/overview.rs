@@ -25,6 +25,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
             "group",
             "policy",
             "account",
+            "backup",
             "export",
             "apply",
             "restore",

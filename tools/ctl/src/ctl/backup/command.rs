@@ -163,7 +163,7 @@ fn check(target: &TargetArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
         }
         writeln!(
             out,
-            "the backup is damaged. Move the named files elsewhere (a pack is a file below `data`), and run `bucketsctl backup`: it copies \
+            "the backup is damaged. Move the named files elsewhere, and run `bucketsctl backup`: it copies \
              again what the deployment still has"
         )
     })?;

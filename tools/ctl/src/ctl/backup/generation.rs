@@ -91,7 +91,7 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
         let (id, begun) = (generation.short_id(), date(generation.unix_ms));
         writeln!(out, "restored from generation {id} of {begun}: versions: {versions}, size: {}", ByteSize(bytes))?;
         if displaced > 0 {
-            writeln!(out, "not restored, because their keys have other content now: {displaced}; to get them, delete that and repeat the command")?;
+            writeln!(out, "not restored, because their keys have other content now: {displaced}; to get the old content, delete the new and repeat the command")?;
         }
         if missing + failed > 0 {
             writeln!(out, "not restored, because the generation lacks them or they could not be stored: {}", missing + failed)?;
@@ -114,6 +114,12 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
 impl Restoring<'_> {
     fn deployment(self, export: Backup) -> Result<Report, CtlError> {
         export.buckets.iter().try_for_each(|bucket| self.check_settled(&bucket.name))?;
+        if !self.force && buckets_backup::buckets(&self.client)?.deployment_id == export.source.deployment {
+            return other(
+                "this deployment is not new: it has made this backup; restore one bucket with --only BUCKET, or add --force to also replace \
+                 all users and settings by those of the backup",
+            );
+        }
         tell_left_out(&export);
         let run = |goal| Run { client: self.client.clone(), source: export.source.clone(), goal };
         let stage = run(Stage::Prepared).step(Step::Begin { force: self.force })?;

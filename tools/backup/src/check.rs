@@ -1,0 +1,75 @@
+//! Verifies a backup.
+//!
+//! What must hold: the library's own walk of the folders is only started if all can be read, because it panics otherwise.
+
+use crate::error::Result;
+use crate::generation::{Generation, State};
+use crate::repository::{Repository, Snapshots};
+use rustic_core::{CheckOptions, TreeId};
+use std::collections::HashSet;
+
+impl Repository {
+    /// Reads every byte that a generation needs. Returns what is wrong, and the number of generations.
+    pub fn check(&self) -> Result<(Vec<String>, usize)> {
+        self.progress.begin("checking", 0);
+        let Snapshots { generations, unreadable: mut faults, .. } = self.snapshots()?;
+        faults.extend(self.backend.hide_damaged_indexes()?);
+        let (readable, unreadable) = self.with_readable_folders(&generations)?;
+        let mut options = CheckOptions::default();
+        options.read_data = true;
+        let found = self.explain(self.reopen()?.check_with_trees(options, readable))?.0;
+        // The library does not export the type of the level. Its warnings are about packs that an interrupted run has left.
+        let errors: Vec<_> = found.into_iter().filter(|(level, _)| format!("{level:?}") != "Warn").collect();
+        if !errors.is_empty() || !unreadable.is_empty() {
+            // Only a pack's hash tells which file to move.
+            self.progress.begin("looking for the damaged files", 0);
+            let packs = self.backend.damaged_packs(|bytes| self.progress.add_bytes(bytes))?;
+            if packs.is_empty() {
+                faults.extend(errors.iter().map(|(_, error)| first_sentence(&error.to_string())));
+            }
+            faults.extend(packs);
+            faults.extend(unreadable);
+        }
+        let finished = generations.iter().filter(|generation| generation.state != State::Unfinished);
+        Ok((faults, finished.count()))
+    }
+
+    /// The trees of the generations whose folders can all be read, and a sentence about each other one.
+    pub(crate) fn with_readable_folders(
+        &self,
+        generations: &[Generation],
+    ) -> Result<(Vec<TreeId>, Vec<String>)> {
+        let indexed = self.explain(self.reopen()?.to_indexed_ids())?;
+        let mut whole = HashSet::new();
+        let mut readable = Vec::new();
+        let mut faults = Vec::new();
+        'generations: for generation in generations {
+            let mut seen = HashSet::new();
+            let mut unread = vec![generation.tree];
+            while let Some(tree) = unread.pop() {
+                if whole.contains(&tree) || !seen.insert(tree) {
+                    continue;
+                }
+                match self.explain(indexed.get_tree(&tree)) {
+                    Ok(folder) => unread.extend(folder.nodes.iter().filter_map(|node| node.subtree)),
+                    Err(error) => {
+                        faults.push(format!(
+                            "a folder of generation {} cannot be read: {error}",
+                            generation.short_id()
+                        ));
+                        continue 'generations;
+                    }
+                }
+            }
+            whole.extend(seen);
+            readable.push(generation.tree);
+        }
+        Ok((readable, faults))
+    }
+}
+
+/// Without the library's advice, which names its own program.
+fn first_sentence(error: &str) -> String {
+    let line = error.lines().next().unwrap_or_default();
+    line.split(" To repair:").next().unwrap_or_default().to_owned()
+}

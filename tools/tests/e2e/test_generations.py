@@ -133,6 +133,21 @@ def test_a_restore_into_a_bucket_in_use_changes_hides_and_publishes_nothing(tmp_
         assert read(s3, "versions", "anew") == b"new"
 
 
+def test_a_restored_delete_marker_does_not_delete_an_object_again(tmp_path):
+    backup = Backup(tmp_path)
+    with running(new_server()) as (node,):
+        s3 = node.client()
+        s3.create_bucket(Bucket="photos")
+        s3.put_bucket_versioning(Bucket="photos", VersioningConfiguration={"Status": "Enabled"})
+        s3.put_object(Bucket="photos", Key="cat", Body=b"cat")
+        marker = s3.delete_object(Bucket="photos", Key="cat")["VersionId"]
+        backup.make(node, "--init")
+        s3.delete_object(Bucket="photos", Key="cat", VersionId=marker)
+        done = backup.restore(node, "--only", "photos", status=3)
+        assert marker in done.stderr and "with --only" in done.stdout
+        assert read(s3, "photos", "cat") == b"cat"
+
+
 def test_what_cannot_be_copied_is_named_and_revives_no_older_version(tmp_path):
     backup = Backup(tmp_path)
     with running(new_server(), new_server()) as (old, new):

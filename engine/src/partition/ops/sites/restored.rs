@@ -1,6 +1,7 @@
 //! Decides whether a version from a backup may be inserted. It is merged like one from another site, but loses every conflict.
 //!
-//! What must hold: a restore changes and removes no version, and hides none that was written later.
+//! What must hold: a restore changes and removes no version, and hides none that was written later. Its delete markers hide
+//! no current object.
 
 use crate::api::{BucketSettings, ObjectError, ObjectLock, VersionId, Versioning};
 use crate::net::message::Refusal;
@@ -22,14 +23,19 @@ pub(super) async fn check(
     } else if restored.is_null && key.version(VersionId::Null).await?.is_some() {
         true
     } else {
+        let current = key.current().await?;
+        // A client has removed the marker, to get this object back.
+        let deletes_again = restored.is_delete_marker()
+            && current.as_ref().is_some_and(|current| current.order() < restored.order());
         // The orders of a key begin anew when all its versions are removed.
-        let newest = match key.current().await? {
+        let newest = match current {
             Some(current) => Some(current),
             None => key.newest_noncurrent(&BTreeSet::new()).await?,
         };
-        newest.is_some_and(|newest| {
-            newest.order() < restored.order() && newest.modified_unix_ms > restored.modified_unix_ms
-        })
+        deletes_again
+            || newest.is_some_and(|newest| {
+                newest.order() < restored.order() && newest.modified_unix_ms > restored.modified_unix_ms
+            })
     };
     if is_in_the_way {
         return Err(ObjectError::Conflict("the key has other content now, which stays".into()).into());

@@ -11,6 +11,7 @@
 //! [`operations`] lists what a step can be, and [`plan`] draws the steps of a seed. A failing list is shrunk, and printed with the command that
 //! replays it. The replay prints each request.
 
+mod backups;
 mod coverage;
 mod deployment;
 mod ending;

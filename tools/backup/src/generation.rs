@@ -2,6 +2,7 @@
 
 use crate::error::{Result, fail};
 use rustic_core::TreeId;
+use rustic_core::jiff::Timestamp;
 use rustic_core::repofile::{SnapshotFile, SnapshotId};
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +10,8 @@ const OUR_TAG: &str = "buckets";
 const DEPLOYMENT_TAG: &str = "deployment=";
 /// As many as restic shows.
 const SHORT_ID_CHARS: usize = 8;
+/// How far the clock of a server may be ahead of this machine's.
+const CLOCK_SKEW_MS_MAX: u64 = 3_600_000;
 
 pub(crate) const MANIFEST_FILE: &str = "generation.json";
 pub(crate) const EXPORT_FILE: &str = "export.json";
@@ -114,7 +117,8 @@ impl Generation {
         &self.id[..SHORT_ID_CHARS]
     }
 
-    /// The generation whose id begins like this, or else the last whole one. `all`: the oldest first.
+    /// The generation whose id begins like this, or else the last whole one, unless another one may have later objects. `all`: the oldest
+    /// first.
     pub fn choose<'a>(all: &'a [Generation], id: Option<&str>) -> Result<&'a Generation> {
         const HELP: &str = "choose one with --generation; `bucketsctl backup list` shows them";
         let mut finished = all.iter().filter(|generation| generation.state != State::Unfinished);
@@ -133,8 +137,19 @@ impl Generation {
             };
         };
         // The last one may be that of the empty deployment which is to be filled.
-        if finished.any(|generation| generation.deployment != last.deployment) {
+        if finished.clone().any(|generation| generation.deployment != last.deployment) {
             return fail(format!("the backup has generations of several deployments; {HELP}"));
+        }
+        let id = last.short_id();
+        // One unreadable object makes all later generations incomplete, for months if nobody looks.
+        if finished.clone().any(|generation| generation.unix_ms > last.unix_ms) {
+            return fail(format!("the last whole generation, {id}, is older than an incomplete one; {HELP}"));
+        }
+        let now_unix_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
+        if last.unix_ms > now_unix_ms + CLOCK_SKEW_MS_MAX && finished.count() > 1 {
+            return fail(format!(
+                "the date of generation {id} is in the future, so it may not be the last one; {HELP}"
+            ));
         }
         Ok(last)
     }

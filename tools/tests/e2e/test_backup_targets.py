@@ -11,7 +11,7 @@ import unicodedata
 import pytest
 
 from bodies import KIB, MIB, body
-from bucketsd import wait_until
+from bucketsd import wait_until, wrong_clock
 from generations import PASSPHRASE, Backup, new_server, running
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount")
@@ -127,6 +127,16 @@ def test_a_damaged_folder_is_named(source, backup):
         pack.unlink()
     backup.make(source)
     assert_restores(backup, source)
+
+
+def test_a_generation_that_may_not_be_the_last_must_be_named(source, backup, tmp_path):
+    later = backup.make(source)["generation"]["id"]
+    # As if the clocks had been ahead when the generations were made.
+    early = Backup(tmp_path, **wrong_clock(-86400))
+    assert "is in the future" in early.restore(source, "--only", "photos", status=1).stderr
+    backup.restic("tag", "--remove", "whole", "--add", "incomplete", later)
+    assert "older than an incomplete one" in backup.restore(source, "--only", "photos", status=1).stderr
+    assert_restores(backup, source, "--generation", backup.generations()[-1]["id"])
 
 
 @needs_root

@@ -97,8 +97,9 @@ def test_the_day_before_is_restored_after_all_was_deleted_and_backed_up(tmp_path
 
         backup.restore(node, "--generation", good, "--only", "photos/2025/")
         assert keys_of(s3, "photos") == ["2025/dog", "2025/fox"]
-        for bucket in ("photos", "gone"):
-            backup.restore(node, "--generation", good, "--only", bucket)
+        for bucket in ("photos", "gone", "gone"):
+            told = backup.restore(node, "--generation", good, "--only", bucket).stderr
+            assert ("has lifecycle rules" in told) == (bucket == "gone")
         assert_same(seen(node), expected)
         assert "it has made this backup" in backup.restore(node, "--generation", good, status=1).stderr
 

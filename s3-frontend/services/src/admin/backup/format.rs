@@ -132,6 +132,8 @@ pub struct PreparedBucket {
     pub is_new: bool,
     /// The settings in which it differs from the backup, for people.
     pub differing: Vec<String>,
+    /// Whether it has lifecycle rules, or gets them when its objects are restored.
+    pub has_lifecycle: bool,
 }
 
 impl Backup {

@@ -6,8 +6,8 @@
 use super::format::{BucketRequest, PreparedBucket};
 use super::{buckets, read_encrypted, restore};
 use crate::admin::AdminResult;
-use crate::sites::bucket_settings::{access_hashes, document_of};
-use buckets_engine::api::ObjectError;
+use crate::sites::bucket_settings::{access_hashes, document_of, field_of};
+use buckets_engine::api::{BucketDocument, ObjectError};
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::request_body::RequestBody;
 use serde_json::json;
@@ -22,6 +22,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
     if wanted.gateway.is_some() {
         return Err(ObjectError::Conflict("the objects of a gateway bucket are in its store".into()).into());
     }
+    let has_lifecycle = wanted.settings.contains_key(&field_of(BucketDocument::Lifecycle));
     let present = call.store.buckets().await?.into_iter().find(|bucket| bucket.name == wanted.name);
     let Some(present) = present else {
         if finishes.is_some() {
@@ -29,7 +30,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         }
         buckets::prepare(call, &wanted).await?;
         let id = call.store.bucket(&wanted.name).await?.id.to_string();
-        return Ok(PreparedBucket { id, is_new: true, differing: Vec::new() });
+        return Ok(PreparedBucket { id, is_new: true, differing: Vec::new(), has_lifecycle });
     };
     let id = present.id.to_string();
     if let Some(created) = finishes {
@@ -37,7 +38,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
             return Err(ObjectError::NoSuchBucket.into());
         }
         buckets::finish(call, &wanted).await?;
-        return Ok(PreparedBucket { id, is_new: false, differing: Vec::new() });
+        return Ok(PreparedBucket { id, is_new: false, differing: Vec::new(), has_lifecycle });
     }
     let own = buckets::export(call, &present, &mut Vec::new()).await?;
     let fields = BTreeSet::from_iter(own.settings.keys().chain(wanted.settings.keys()));
@@ -59,7 +60,8 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
     differing.extend((own.replication != wanted.replication).then(|| "replication".to_owned()));
     differing
         .extend((own.snapshot_schedule != wanted.snapshot_schedule).then(|| "snapshot schedule".to_owned()));
-    Ok(PreparedBucket { id, is_new: false, differing })
+    let has_lifecycle = present.settings.lifecycle.is_some();
+    Ok(PreparedBucket { id, is_new: false, differing, has_lifecycle })
 }
 
 /// A setting as people know it: `public access block`.

@@ -91,7 +91,7 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
         let (id, begun) = (generation.short_id(), date(generation.unix_ms));
         writeln!(out, "restored from generation {id} of {begun}: versions: {versions}, size: {}", ByteSize(bytes))?;
         if displaced > 0 {
-            writeln!(out, "not restored, because their keys have other content now: {displaced}; to get the old content, delete the new and repeat the command")?;
+            writeln!(out, "not restored, because their keys have other content now: {displaced}; to get them, move that content away, delete its versions, and restore them with --only")?;
         }
         if missing + failed > 0 {
             writeln!(out, "not restored, because the generation lacks them or they could not be stored: {}", missing + failed)?;
@@ -152,7 +152,13 @@ impl Restoring<'_> {
         };
         self.check_settled(name)?;
         let mut request = BucketRequest { source: export.source, bucket, force: self.force, finishes: None };
-        let PreparedBucket { id, is_new, differing } = self.send(&request)?;
+        let PreparedBucket { id, is_new, differing, has_lifecycle } = self.send(&request)?;
+        if has_lifecycle {
+            tell(&format!(
+                "the bucket {name} has lifecycle rules, and restored objects keep their age; change the rules that would remove them again, \
+                 and repeat the command"
+            ));
+        }
         let objects = self.objects(&Selection { buckets: [(name.to_owned(), id.clone())].into(), prefix })?;
         if is_new {
             request.finishes = Some(id);

@@ -211,7 +211,7 @@ struct Segment {
     files: Arc<Mutex<Files>>,
     tally: Arc<Mutex<Tally>>,
     checkpoint_at: Instant,
-    target: Arc<crate::target::Backend>,
+    target: Arc<crate::backend::Backend>,
 }
 
 impl ReadSource for Segment {

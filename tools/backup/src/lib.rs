@@ -12,6 +12,7 @@
 #![allow(missing_docs, reason = "names that say everything need no comment")]
 
 mod archive;
+mod backend;
 mod batch;
 mod check;
 mod error;
@@ -26,8 +27,8 @@ mod repository;
 mod restore;
 mod run;
 mod source;
-mod target;
 
+pub use backend::{BucketTarget, Target};
 pub use error::BackupError;
 pub use generation::{Contents, Generation, State};
 pub use passphrase::{composed, unicode_forms};
@@ -36,7 +37,6 @@ pub use repository::{Access, Repository};
 pub use restore::{Restore, Restored, Selection};
 pub use run::{Job, Outcome, back_up};
 pub use source::buckets;
-pub use target::{BucketTarget, Target};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -42,7 +42,7 @@ mod tests {
     /// The days of the generations that go. Odd days are incomplete.
     fn removed(days: &[u64], today: u64) -> Vec<u64> {
         let generation = |day: &u64| {
-            let state = if day % 2 == 0 { State::Whole } else { State::Incomplete };
+            let state = if day.is_multiple_of(2) { State::Whole } else { State::Incomplete };
             let made = Generation::of(Default::default(), &snapshot_of("a", state)).unwrap();
             Generation { unix_ms: day * DAY, ..made }
         };

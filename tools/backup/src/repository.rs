@@ -1,10 +1,10 @@
 //! Opens or creates the restic repository in a target, and reads and writes its snapshots.
 
+use crate::backend::{Backend, Target};
 use crate::error::{BackupError, Result, fail};
 use crate::generation::Generation;
 use crate::passphrase::{composed, unicode_forms};
 use crate::progress::{LibraryProgress, Progress};
-use crate::target::{Backend, Target};
 use rustic_core::repofile::{MasterKey, SnapshotFile, SnapshotId};
 use rustic_core::{
     ALL_FILE_TYPES, ConfigOptions, Credentials, FileType, KeyOptions, OpenStatus, ReadBackend,

@@ -3,8 +3,8 @@
 
     ./benches/backups.py target/release [DIRECTORY] [--objects 1e5 1e6] [--size 1KiB] [--rclone-objects-max 1e6]
 
-One node with one folder in DIRECTORY (default: here) is filled in steps, under scattered keys. After each step, both programs copy all of it
-to an empty folder, and the time includes a flush of that file system. Then one object of 1 MiB is added, and the backup runs again.
+One node with one folder in DIRECTORY (default: here) is filled in steps, under scattered keys. After each step, both programs copy all
+of it to an empty folder, and the time includes a flush of that file system. Then one object of 1 MiB is added, and the backup runs again.
 """
 
 import argparse

@@ -61,7 +61,7 @@ const TIPS: [(&[&str], &str); 18] = [
         "each node serves /metrics for Prometheus, which docs/reference/metrics.md describes",
     ),
     (
-        &["backup", "import"],
+        &["import"],
         "`bucketsctl export` saves users and settings for `bucketsctl restore` or `bucketsctl apply`, and `bucketsctl version restore` brings back an object",
     ),
     // Only some commands have them.

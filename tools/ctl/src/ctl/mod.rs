@@ -214,7 +214,7 @@ enum Command {
     /// Delete, copy, move, restore or tag many objects
     #[command(subcommand)]
     Batch(batch::BatchCommand),
-    /// Copy all objects, versions, users and settings to a folder or an S3 store
+    /// Copy all objects, users and settings to a folder or S3 store
     ///
     /// Runs while clients work, and adds an encrypted generation. Only what has changed is copied. The backup is a restic repository, so restic
     /// can read it without Buckets. The exit code is 4 if something could not be read, and 3 if objects with SSE-C were left out or outdated

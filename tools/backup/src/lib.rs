@@ -28,12 +28,12 @@ mod restore;
 mod run;
 mod source;
 
-pub use backend::{BucketTarget, Target};
+pub use backend::{Access, BucketTarget, Target};
 pub use error::BackupError;
 pub use generation::{Contents, Generation, State};
 pub use passphrase::{composed, unicode_forms};
 pub use progress::{Figures, Progress};
-pub use repository::{Access, Repository};
+pub use repository::Repository;
 pub use restore::{Restore, Restored, Selection};
 pub use run::{Job, Outcome, back_up};
 pub use source::buckets;

@@ -1,28 +1,17 @@
 //! Opens or creates the restic repository in a target, and reads and writes its snapshots.
 
-use crate::backend::{Backend, Target};
+use crate::backend::{Access, Backend, Target};
 use crate::error::{BackupError, Result, fail};
 use crate::generation::Generation;
 use crate::passphrase::{composed, unicode_forms};
 use crate::progress::{LibraryProgress, Progress};
-use rustic_core::repofile::{MasterKey, SnapshotFile, SnapshotId};
+use rustic_core::repofile::{Chunker, MasterKey, SnapshotFile, SnapshotId};
 use rustic_core::{
     ALL_FILE_TYPES, ConfigOptions, Credentials, FileType, KeyOptions, OpenStatus, ReadBackend,
     RepairIndexOptions, RepositoryBackends, RepositoryOptions, RusticResult,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Access {
-    /// Also beside a run.
-    List,
-    Read,
-    Write,
-    /// As `Write`, and creates the repository unless there is one.
-    Create,
-}
 
 pub struct Repository {
     pub(crate) backend: Arc<Backend>,
@@ -159,8 +148,11 @@ fn create(backend: &Arc<Backend>, progress: &Progress, passphrase: &str) -> Resu
             ));
         }
     }
+    // Blocks of 1 MiB. For a rolling hash, the library computes its tables anew for each file, which is half of the work for a small one.
+    let mut config = ConfigOptions::default();
+    config.set_chunker = Some(Chunker::FixedSize);
     let credentials = Credentials::password(composed(passphrase));
     let created = library(backend, progress)
-        .and_then(|closed| closed.init(&credentials, &KeyOptions::default(), &ConfigOptions::default()));
+        .and_then(|closed| closed.init(&credentials, &KeyOptions::default(), &config));
     Ok(backend.explain(created)?.key())
 }

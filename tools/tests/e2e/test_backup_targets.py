@@ -117,6 +117,7 @@ def test_a_damaged_pack_is_found_and_lost_ones_are_copied_again(source, backup):
 
 def test_a_damaged_folder_is_named(source, backup):
     """Folders are in the smaller packs."""
+    backup.make(source)
     *packs, _ = sorted(backup.target.glob("data/*/*"), key=lambda pack: pack.stat().st_size)
     for pack in packs:
         pack.write_bytes(bytes(64) + pack.read_bytes()[64:])

@@ -1,10 +1,9 @@
 //! A repository in a bucket of any S3 store. It needs only GET, PUT, DELETE and ListObjectsV2.
 
 use super::lease::Lease;
-use super::{Files, too_large};
+use super::{Access, Files, too_large};
 use crate::locked;
 use crate::patience::Patience;
-use crate::repository::Access;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_client::sigv4::escape_path;

@@ -2,9 +2,8 @@
 //!
 //! What must hold: only `--init` creates the folder itself. So if its disk is unplugged, nothing is written to the disk below the mount point.
 
-use super::{Files, too_large};
+use super::{Access, Files, too_large};
 use crate::locked;
-use crate::repository::Access;
 use bytes::Bytes;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};

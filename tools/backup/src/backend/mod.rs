@@ -12,7 +12,6 @@ pub use bucket::BucketTarget;
 
 use crate::error::{BackupError, Result, fail};
 use crate::locked;
-use crate::repository::Access;
 use buckets_admin_api::backup::{self as api, BucketPage};
 use buckets_client::{AdminClient, AdminClientError};
 use bytes::Bytes;
@@ -26,6 +25,17 @@ use std::sync::Mutex;
 const CONFIG_FILE: &str = "config";
 /// The library's code for bytes that do not match their MAC.
 const FAILED_AUTHENTICATION: &str = "C001";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Access {
+    /// Also beside a run.
+    List,
+    Read,
+    Write,
+    /// As `Write`, and creates the repository unless there is one.
+    Create,
+}
 
 #[non_exhaustive]
 pub enum Target {

@@ -24,7 +24,7 @@ use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Each waits for a flush most of the time, and holds up to 8 MiB.
+/// Each waits for a flush most of the time, and holds a block of a file.
 const THREADS: usize = 16;
 const QUEUED_VERSIONS_MAX: usize = 256;
 

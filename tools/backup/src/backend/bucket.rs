@@ -1,16 +1,11 @@
 //! A repository in a bucket of any S3 store. It needs only GET, PUT, DELETE and ListObjectsV2.
 
 use super::lease::Lease;
-use super::{Access, Files, too_large};
+use super::objects::Objects;
+use super::{Access, Files};
 use crate::locked;
-use crate::patience::Patience;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use buckets_client::sigv4::escape_path;
-use buckets_client::{AdminClient, AdminClientError, BodyBlocks, S3Connection, S3Request};
+use buckets_client::AdminClient;
 use bytes::Bytes;
-use md5::{Digest, Md5};
-use serde::Deserialize;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
@@ -18,7 +13,6 @@ use std::sync::{Arc, Mutex};
 const WINDOW_BYTES: u64 = 1 << 20;
 const WINDOWS_MAX: usize = 32;
 const SHORT_READ_BYTES_MAX: usize = 128 << 10;
-const LISTING_BYTES_MAX: u64 = 16 << 20;
 
 pub struct BucketTarget {
     objects: Arc<Objects>,
@@ -30,14 +24,7 @@ pub struct BucketTarget {
 impl BucketTarget {
     /// `folder` is empty, or a path in the bucket without slashes at its ends.
     pub fn new(client: &'static AdminClient, bucket: &str, folder: &str) -> BucketTarget {
-        let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
-        let objects = Objects {
-            client,
-            bucket: bucket.to_owned(),
-            prefix,
-            idle: Mutex::default(),
-            patience: Mutex::default(),
-        };
+        let objects = Objects::new(client, bucket, folder);
         BucketTarget { objects: Arc::new(objects), lease: Mutex::default(), windows: Mutex::default() }
     }
 
@@ -120,144 +107,5 @@ impl Files for BucketTarget {
     fn own_object(&self) -> Option<(String, String)> {
         let key = format!("{}{}", self.objects.prefix, locked(&self.lease).as_ref()?.path());
         Some((self.objects.bucket.clone(), key))
-    }
-}
-
-/// The objects of the repository.
-pub(super) struct Objects {
-    client: &'static AdminClient,
-    bucket: String,
-    prefix: String,
-    idle: Mutex<Vec<S3Connection<'static>>>,
-    /// `None` until the store has answered: a wrong address should be reported at once.
-    patience: Mutex<Option<Arc<Patience>>>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Page {
-    #[serde(default)]
-    contents: Vec<Object>,
-    is_truncated: bool,
-    next_continuation_token: Option<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct Object {
-    key: String,
-    size: u64,
-    pub(super) last_modified: String,
-}
-
-impl Object {
-    pub(super) fn name(&self) -> &str {
-        self.key.rsplit('/').next().unwrap_or_default()
-    }
-}
-
-impl Objects {
-    pub(super) fn name(&self) -> String {
-        format!("{}/{}/{}", self.client.url(), self.bucket, self.prefix).trim_end_matches('/').to_owned()
-    }
-
-    fn path_of(&self, path: &str) -> String {
-        escape_path(&format!("/{}/{}{path}", self.bucket, self.prefix))
-    }
-
-    /// The body of the answer; `None` if that is longer than `bytes_max`.
-    fn ask(&self, request: &S3Request<'_>, bytes_max: u64) -> Result<Option<Bytes>, AdminClientError> {
-        let attempt = || {
-            let mut connection = locked(&self.idle).pop().unwrap_or_else(|| S3Connection::new(self.client));
-            let length = connection.begin(request)?.length;
-            let mut body = Vec::with_capacity(if length <= bytes_max { length as usize } else { 0 });
-            while length.max(body.len() as u64) <= bytes_max {
-                let block = connection.next_block()?;
-                if block.is_empty() {
-                    locked(&self.idle).push(connection);
-                    return Ok(Some(body.into()));
-                }
-                body.extend_from_slice(block);
-            }
-            Ok(None)
-        };
-        let patience = locked(&self.patience).clone();
-        let answer = patience.map_or_else(attempt, |patience| patience.ask(attempt))?;
-        locked(&self.patience).get_or_insert_default();
-        Ok(answer)
-    }
-
-    fn read(&self, path: &str, headers: &[(&str, &str)], bytes_max: u64) -> Result<Bytes, String> {
-        let name = || format!("{}/{path}", self.name());
-        let request = S3Request { method: "GET", path: &self.path_of(path), headers, ..S3Request::default() };
-        let answer =
-            self.ask(&request, bytes_max).map_err(|error| format!("{} cannot be read: {error}", name()))?;
-        answer.ok_or_else(|| too_large(&name(), bytes_max))
-    }
-
-    pub(super) fn get(&self, path: &str, bytes_max: u64) -> Result<Bytes, String> {
-        self.read(path, &[], bytes_max)
-    }
-
-    /// Fewer bytes at the end of the object.
-    fn get_range(&self, path: &str, offset: u64, length: u64) -> Result<Bytes, String> {
-        self.read(
-            path,
-            &[("range", &format!("bytes={offset}-{}", offset + length.max(1) - 1))],
-            length.max(1),
-        )
-    }
-
-    pub(super) fn put(&self, path: &str, body: &[u8]) -> Result<(), String> {
-        // The body is not signed. And buckets with object lock demand a checksum, of which all stores know this one.
-        let md5 = STANDARD.encode(Md5::digest(body));
-        let headers = &[("content-md5", md5.as_str())];
-        let request =
-            S3Request { method: "PUT", path: &self.path_of(path), headers, body, ..S3Request::default() };
-        let stored = self.ask(&request, LISTING_BYTES_MAX);
-        stored.map(drop).map_err(|error| format!("{}/{path} cannot be written: {error}", self.name()))
-    }
-
-    pub(super) fn delete(&self, path: &str) -> Result<(), String> {
-        let request = S3Request { method: "DELETE", path: &self.path_of(path), ..S3Request::default() };
-        match self.ask(&request, LISTING_BYTES_MAX) {
-            // Google's answer to a repeated request.
-            Err(AdminClientError::Refused { code, .. }) if code == "NoSuchKey" => Ok(()),
-            removed => removed
-                .map(drop)
-                .map_err(|error| format!("{}/{path} cannot be removed: {error}", self.name())),
-        }
-    }
-
-    fn list_page(&self, prefix: &str, token: Option<&str>, max_keys: &str) -> Result<Page, String> {
-        let failed = |why: &dyn std::fmt::Display| format!("{} cannot be listed: {why}", self.name());
-        let mut query = vec![("list-type", "2"), ("prefix", prefix), ("max-keys", max_keys)];
-        query.extend(token.map(|token| ("continuation-token", token)));
-        let path = escape_path(&format!("/{}", self.bucket));
-        let request = S3Request { method: "GET", path: &path, query: &query, ..S3Request::default() };
-        let answer = self.ask(&request, LISTING_BYTES_MAX).map_err(|error| failed(&error))?;
-        let answer = answer.ok_or_else(|| failed(&"its answer is too long"))?;
-        quick_xml::de::from_reader(&answer[..])
-            .map_err(|error| failed(&format!("its answer is no listing ({error})")))
-    }
-
-    pub(super) fn list(&self, folder: &str) -> Result<Vec<Object>, String> {
-        let prefix = format!("{}{folder}/", self.prefix);
-        let mut all = Vec::new();
-        let mut token = None;
-        loop {
-            let page = self.list_page(&prefix, token.as_deref(), "1000")?;
-            all.extend(page.contents);
-            if !page.is_truncated {
-                return Ok(all);
-            }
-            if page.next_continuation_token.is_none() || page.next_continuation_token == token {
-                return Err(format!(
-                    "{} cannot be listed: it does not say where its listing continues",
-                    self.name()
-                ));
-            }
-            token = page.next_continuation_token;
-        }
     }
 }

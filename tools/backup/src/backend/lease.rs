@@ -2,7 +2,7 @@
 //!
 //! What must hold: a run stops writing before another one may take its lease for lapsed. Ages are measured by the store's clock alone.
 
-use super::bucket::Objects;
+use super::objects::Objects;
 use crate::locked;
 use rustic_core::Id;
 use rustic_core::jiff::Timestamp;

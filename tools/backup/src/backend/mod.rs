@@ -7,6 +7,7 @@
 mod bucket;
 mod folder;
 mod lease;
+mod objects;
 
 pub use bucket::BucketTarget;
 
@@ -23,8 +24,6 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 
 const CONFIG_FILE: &str = "config";
-/// The library's code for bytes that do not match their MAC.
-const FAILED_AUTHENTICATION: &str = "C001";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -105,6 +104,11 @@ fn too_large(name: &str, bytes_max: u64) -> String {
 #[error("{0}")]
 struct TargetError(String);
 
+/// Whether bytes did not match their MAC. For a block of a pack, the library gives that error no code.
+fn is_damage(error: &RusticError) -> bool {
+    error.is_code("C001") || error.display_log().contains("error processing Pack")
+}
+
 fn for_library(why: String) -> Box<RusticError> {
     RusticError::with_source(ErrorKind::Backend, why.clone(), TargetError(why))
 }
@@ -130,7 +134,7 @@ impl Backend {
             let mut causes = std::iter::successors(Some(first), |error| error.source());
             match causes.find_map(|cause| cause.downcast_ref::<TargetError>()) {
                 Some(cause) => fail(cause.to_string()),
-                None if error.is_code(FAILED_AUTHENTICATION) => fail(format!(
+                None if is_damage(&error) => fail(format!(
                     "a file of {} is damaged; `bucketsctl backup check` names it",
                     self.location()
                 )),

@@ -136,4 +136,4 @@ def test_what_moves_is_paused_and_goes_on():
         wait_until(lambda: server.info()["moves"] == 0, tell=server.log_tail)
         check(server, bodies)
         told = server.control("info").stdout
-        assert "its chunks are rebuilt on the others" in told and "or disks share a file system" in told, told
+        assert "its data is rebuilt on the others" in told and "or disks share a file system" in told, told

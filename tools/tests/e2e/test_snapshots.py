@@ -345,7 +345,7 @@ def test_equal_uploads_end_as_one(tmp_path):
             s3.put_object(Bucket="equal", Key=str(number), Body=LARGE)
         wait_until(lambda: server.metric("buckets_bytes_deduplicated_total") == 9 * len(LARGE), seconds=100)
         assert_same(read(s3, "equal", "7"), LARGE)
-        wait_until(lambda: "counting copies and duplicates once" in server.control("info").stdout)
+        wait_until(lambda: "counting shared data once" in server.control("info").stdout)
 
 
 def test_the_settings_of_sharing_are_exported(ctl, bucket, tmp_path):

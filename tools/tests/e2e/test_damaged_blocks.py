@@ -12,6 +12,7 @@ from server_command import Server
 
 OBJECTS = {f"key{number:02}": random.Random(number).randbytes(5000) for number in range(60)}
 OBJECTS["large"] = random.Random(60).randbytes(300_000)
+OBJECTS_IN_BLOCK = 6
 
 
 def flip(node, pattern, wanted):
@@ -31,6 +32,14 @@ def flip(node, pattern, wanted):
     return path, toggle
 
 
+def key_within_a_table(node):
+    """A key whose block has only bodies. The last block also has the manifests of all keys of its partition."""
+    tables = [path.read_bytes() for path in pathlib.Path(node.folders[0]).glob(".buckets.sys/groups/*/*.tbl")]
+    keys = max(([key for key, body in OBJECTS.items() if body in table] for table in tables), key=len)
+    assert len(keys) > 2 * OBJECTS_IN_BLOCK
+    return keys[OBJECTS_IN_BLOCK]
+
+
 def failing_keys(node):
     s3, failing = node.client(), []
     for key, body in OBJECTS.items():
@@ -46,17 +55,18 @@ def info(node):
     return run("bucketsctl", "info", environment=node.environment())
 
 
-@pytest.mark.parametrize(("pattern", "key"), [("groups/*/*.tbl", "key30"), ("space/*.space", "large")])
-def test_a_damaged_file_is_named_until_it_is_mended(pattern, key):
+@pytest.mark.parametrize(("pattern", "count"), [("groups/*/*.tbl", OBJECTS_IN_BLOCK), ("space/*.space", 1)])
+def test_a_damaged_file_is_named_until_it_is_mended(pattern, count):
     with Server("data") as node:
         s3 = node.start().client(retries=3)
         s3.create_bucket(Bucket="kept")
         for name, body in OBJECTS.items():
             s3.put_object(Bucket="kept", Key=name, Body=body)
         node.terminate()
+        key = key_within_a_table(node) if pattern.endswith("tbl") else "large"
         path, undo = flip(node, pattern, OBJECTS[key][:100])
         failing = failing_keys(node.start())
-        assert key in failing and len(failing) <= 7
+        assert key in failing and len(failing) == count
         assert node.ask("/ready")[0] == 200
 
         def is_named():

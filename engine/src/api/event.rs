@@ -193,7 +193,7 @@ impl LockEdit {
 const LOCK_EDIT: &str = "lock";
 
 impl EventDetails {
-    /// The same event about a change of the lock. It is stored as one for a target without a name, which earlier builds send to nobody.
+    /// The same event about a change of the lock. It is stored as one for a target without a name, from format level 10 on.
     pub(crate) fn about_lock(self, edit: LockEdit) -> EventDetails {
         let headers = vec![(LOCK_EDIT.to_owned(), edit.name().to_owned())];
         EventDetails { kind: EventKind::ToReplicate, target: Some(String::new()), headers, ..self }

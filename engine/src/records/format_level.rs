@@ -41,6 +41,9 @@ pub(crate) const STORED_TARGETS: Feature =
 /// The event `ToReplicate` and the condition `IfNewest`.
 pub(crate) const ORDERED_REPLICATION: Feature = Feature::since(6, "replicating existing objects in order");
 
+/// The events and queued changes that say how a lock has changed.
+pub(crate) const LOCK_EDITS: Feature = Feature::since(10, "replicating changes of locks");
+
 /// The level from which partitions store how far their lock clocks were behind.
 pub(crate) const LEVEL_OF_LAGS: u16 = 10;
 

@@ -11,7 +11,10 @@ use serde_json::{Value, json};
 
 /// Each has the bucket of the other one as a target, but no rule.
 pub(super) fn with_targets(seed: u64) -> World {
-    let world = World::new(seed, 2, 10_000);
+    add_buckets_and_targets(World::new(seed, 2, 10_000))
+}
+
+pub(super) fn add_buckets_and_targets(world: World) -> World {
     for side in 0..2 {
         world.put(side, "/bucket", "").expect(200);
         world.put(side, "/bucket?versioning", VERSIONED).expect(200);

@@ -90,9 +90,15 @@ pub fn name_of(site: usize) -> String {
 impl World {
     /// Deployments that are no sites yet. Each queue takes `waiting_max` changes.
     pub fn new(seed: u64, count: usize, waiting_max: usize) -> World {
+        World::at_level(seed, count, waiting_max, buckets_ring::topology::LEVEL_NEWEST)
+    }
+
+    /// The same with a format level.
+    pub fn at_level(seed: u64, count: usize, waiting_max: usize, level: u16) -> World {
         let simulation = Rc::new(Simulation::new(seed));
         let deployment = |site| {
-            let mut machines = Machines::within(&simulation, &name_of(site), Coding::new(1, 1).unwrap());
+            let mut machines =
+                Machines::at_level(&simulation, &name_of(site), Coding::new(1, 1).unwrap(), level);
             (machines.has_master_key, machines.events_waiting_max) = (true, waiting_max);
             machines
         };

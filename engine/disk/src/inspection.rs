@@ -208,12 +208,13 @@ impl LockedDisk {
         if log.chunks.lost && table.exists() && !damaged.iter().any(|file| file.loss == Loss::Replica) {
             damaged.push(self.lost_records(&log, table.dir(), Loss::SomeChunks));
         }
-        if log.end.unreadable
+        if let Some(slot) = log.end.unreadable_slot
             && !self.options.gives_up_unreadable
             && (log.end.may_hide_segment || !damaged.is_empty())
         {
             let source = io::Error::other("some of it cannot be read now");
-            return Err(failed(&identity::wal_dir(&self.metadata_path), "read the log", source));
+            let file = segment::path(&identity::wal_dir(&self.metadata_path), slot);
+            return Err(failed(&file, "read the log", source));
         }
         if log.end.gap.is_some() && damaged.is_empty() {
             let DamagedFile { path, what, .. } = self.lost_records(&log, table.dir(), Loss::Replica);
@@ -355,7 +356,8 @@ impl LockedDisk {
             Ok(LogContents::read(&self.env, replay, flushed.collect(), table.flushed().index, &self.counters)
                 .await)
         };
-        let has_failed = |log: &Result<LogContents, _>| log.as_ref().is_ok_and(|log| log.end.unreadable);
+        let has_failed =
+            |log: &Result<LogContents, _>| log.as_ref().is_ok_and(|log| log.end.unreadable_slot.is_some());
         read_again(&self.env, has_failed, read).await
     }
 

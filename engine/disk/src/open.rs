@@ -370,7 +370,7 @@ fn segments(disk: &LockedDisk, end: LogEnd) -> Segments {
     }
     segments.page = end.page;
     segments.batch_number = end.next_batch_number;
-    if (end.unreadable || end.gap.is_some())
+    if (end.unreadable_slot.is_some() || end.gap.is_some())
         && let Some(newest) = segments.current().map(|current| current.number)
     {
         // Otherwise the next start would find the same damage, perhaps at the end of the log.

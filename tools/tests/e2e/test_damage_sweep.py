@@ -138,10 +138,9 @@ def examine(node, objects, case):
 
 
 def wrong_reports(node, case):
-    """`info` must fail and name the file, or the folder in which a file is missing or no log can be read."""
+    """`info` must fail and name the file, or the folder in which a file is missing."""
     path = pathlib.Path(case.name)
-    names_folder = case.harm in ("missing", "empty") or (case.harm == "unreadable" and path.suffix == ".wal")
-    wanted = [str(path.parent)] if names_folder and "/" in case.name else path.parts
+    wanted = [str(path.parent)] if case.harm in ("missing", "empty") and "/" in case.name else path.parts
     for _ in range(10):
         done = node.control("info")
         if done.returncode != 0 and all(part in "".join((done.stdout + done.stderr).split()) for part in wanted):

@@ -62,8 +62,8 @@ pub(crate) struct LogEnd {
     pub(crate) data_lsn: u64,
     /// The last batch was torn.
     pub(crate) torn_tail: bool,
-    /// Records are lost, perhaps because a page could not be read. Another attempt may read it.
-    pub(crate) unreadable: bool,
+    /// Records are lost, perhaps because a page of this file could not be read. Another attempt may read it.
+    pub(crate) unreadable_slot: Option<u32>,
     /// So much of a file could not be read that it may have records which nothing else shows.
     pub(crate) may_hide_segment: bool,
     /// The files have lost their last batches, so the log must continue in another segment.
@@ -157,8 +157,8 @@ pub(crate) struct Replay {
     suspect: bool,
     /// A page that may have the next batch could not be read.
     hides_batch: bool,
-    /// Any page could not be read.
-    unreadable: bool,
+    /// The file of a page that could not be read.
+    unreadable_slot: Option<u32>,
     /// Slots of the files that had an unreadable page when they were inspected.
     unreadable_slots: Vec<u32>,
     /// A part of the log is missing, or may be.
@@ -197,7 +197,7 @@ impl Replay {
         let segment_pages = segment_bytes / PAGE;
         let mut found = BTreeMap::new();
         let mut unused = Vec::new();
-        let (mut unreadable_slots, mut has_loss) = (Vec::new(), false);
+        let (mut unreadable_slots, mut hiding_slot) = (Vec::new(), None);
         let mut short_files = ShortFiles::default();
         let names = match env.list_dir(dir).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -218,7 +218,7 @@ impl Replay {
                 None => newest_number(&seal, &mut reader).await,
             };
             // Records are in later pages. If some of these cannot be read either, perhaps nothing else shows that there are any.
-            has_loss |= hides_first && reader.unreadable;
+            hiding_slot = hiding_slot.or((hides_first && reader.unreadable).then_some(slot));
             let is_unreadable = hides_first || reader.unreadable;
             if is_unreadable {
                 unreadable_slots.push(slot);
@@ -244,6 +244,7 @@ impl Replay {
         let absent = (0..=next_slot).rev().filter(|slot| !slots.contains(slot));
         let suspects = unreadable_slots.iter().chain(&short_files.unfinished);
         let vacant_slots = suspects.copied().chain(absent).take(VACANT_SLOTS_NAMED).collect();
+        let has_loss = hiding_slot.is_some();
         let stored_number = stored.checkpoint.as_ref().map(|(header, _)| header.segment);
         let mut replay = Replay {
             seal,
@@ -260,7 +261,7 @@ impl Replay {
             data_lsn: 0,
             suspect: false,
             hides_batch: false,
-            unreadable: !unreadable_slots.is_empty(),
+            unreadable_slot: hiding_slot.or(unreadable_slots.first().copied()),
             unreadable_slots,
             has_loss,
             gap: None,
@@ -318,7 +319,7 @@ impl Replay {
             }
             page += pages;
         }
-        self.unreadable |= reader.unreadable;
+        self.unreadable_slot = self.unreadable_slot.or(reader.unreadable.then_some(found.segment.slot));
         newest.map(|(_, checkpoint)| checkpoint)
     }
 
@@ -346,7 +347,7 @@ impl Replay {
 
     /// The next valid batch of the current segment; `None` at its end.
     async fn next_in_segment(&mut self) -> Option<(BatchHeader, Item)> {
-        let number = self.done.last()?.live.number;
+        let (number, slot) = self.done.last().map(|done| (done.live.number, done.live.segment.slot))?;
         // A batch with an older number is from an earlier use of the segment, or was given up.
         let oldest = self.expected_number.unwrap_or(0);
         // The next batch begins here, if there is one.
@@ -369,7 +370,7 @@ impl Replay {
                 None => None,
             };
             if std::mem::take(&mut reader.unreadable) {
-                self.unreadable = true;
+                self.unreadable_slot.get_or_insert(slot);
                 // Nothing was written to the pages after the last batch. One of them may be damaged for long.
                 self.hides_batch |= at == start || header.is_some();
             }
@@ -504,8 +505,8 @@ impl Replay {
             self.unused.push(empty.live.segment);
         }
         let page = self.done.last().map_or(0, |done| done.end_page);
-        let unreadable = self.unreadable && self.has_loss;
-        let skipped = if unreadable || self.needs_segment { NUMBERS_SKIPPED } else { 0 };
+        let unreadable_slot = self.unreadable_slot.filter(|_| self.has_loss);
+        let skipped = if unreadable_slot.is_some() || self.needs_segment { NUMBERS_SKIPPED } else { 0 };
         let live = |done: Done| LiveSegment { end_page: done.end_page as u32, ..done.live };
         let is_unreadable = |segment: &Segment| self.unreadable_slots.contains(&segment.slot);
         let (unreadable_unused, unused) = self.unused.into_iter().partition(is_unreadable);
@@ -520,7 +521,7 @@ impl Replay {
             next_lsn: self.next_lsn,
             data_lsn: self.data_lsn,
             torn_tail: self.torn_tail,
-            unreadable,
+            unreadable_slot,
             may_hide_segment: self.may_hide_segment,
             needs_segment: self.needs_segment,
             newest_number: self.newest_number + skipped,

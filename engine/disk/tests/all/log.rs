@@ -687,7 +687,11 @@ fn an_unreadable_end_of_the_log_is_not_given_up() {
         let (file, at) = find(&node, &entry(index, 1, 100).data);
         assert!(sim_disk.make_unreadable(&file, at));
     }
+    let file = find(&node, &entry(2, 1, 100).data).0;
     node.run(0, async |env| {
+        let options = DiskOptions { gives_up_unreadable: false, ..crate::rig::options() };
+        let refusal = Disk::open(&env, crate::rig::path(), options).await.err().unwrap().to_string();
+        assert!(refusal.contains(&format!("{}: cannot read the log", file.display())), "{refusal}");
         let disk = open_damaged(&env).await.unwrap();
         assert_eq!(damaged_replicas(&disk), [group]);
         assert!(disk.existing_replica(group).unwrap().append(&[entry(2, 2, 50)], None, None).is_err());

@@ -44,7 +44,9 @@ impl Policies<'_> {
             document.statements.iter().any(|one| one.is_allow == is_allow && one.decides_below(arn, request))
         };
         let one_allows = |documents: &[Arc<Document>]| documents.iter().any(|document| has(document, true));
-        (one_allows(self.identity) || self.resource.is_some_and(|document| has(document, true)))
+        let by_resource = self.resource.is_some_and(|document| has(document, true));
+        let is_owner = matches!(request.principal, Principal::Identity(identity) if identity.account == request.resource_account);
+        (by_resource || (is_owner && one_allows(self.identity)))
             && self.boundary.is_none_or(|document| has(document, true))
             && (self.session.is_empty() || one_allows(self.session))
             && self.limits.iter().all(|limit| one_allows(limit))

@@ -366,6 +366,18 @@ def test_the_console_is_told_where_an_upload_may_succeed(server, root, bucket, n
     server.control("user", "remove", name, check=True)
 
 
+def test_the_console_offers_no_upload_to_the_administrator_of_another_account(server, bucket, name):
+    tenant = json.loads(server.control("account", "add", name, "--json", check=True).stdout)
+    iam = Session(server, tenant["accessKey"], tenant["secretKey"]).iam
+    iam.create_user(UserName=name)
+    everything = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]}
+    iam.put_user_policy(UserName=name, PolicyName="own", PolicyDocument=json.dumps(everything))
+    keys = iam.create_access_key(UserName=name)["AccessKey"]
+    with Wire(server, access_key=keys["AccessKeyId"], secret_key=keys["SecretAccessKey"]) as wire:
+        rights = json.loads(wire.request("GET", "/buckets/admin/v1/buckets/rights", [("bucket", bucket)]).body)
+    assert (rights["mayUpload"], rights["mayDelete"]) == (False, False)
+
+
 def test_an_access_control_list_makes_a_bucket_public_too(server, root, bucket):
     def public(prefix=""):
         with Wire(server) as wire:

@@ -309,6 +309,14 @@ def test_who_may_change_a_secret_key(server, root, name):
         for target in (alice, program):
             assert change((session["AccessKeyId"], session["SecretAccessKey"]), target[0], session["SessionToken"]) == 403
     assert (change(bob, "nobody"), change(admin, "nobody"), change(alice, alice[0], secretKey="short")) == (403, 404, 400)
+    as_bob = clean_environment() | {"BUCKETS_ROOT_ACCESS_KEY": bob[0], "BUCKETS_ROOT_SECRET_KEY": bob[1]}
+    refusals = {
+        subprocess.run(
+            [BINARIES / "bucketsctl", "key", "secret", key, "--endpoint", server.endpoint], env=as_bob, capture_output=True, text=True
+        ).stderr
+        for key in ("nobody", alice[0], program[0])
+    }
+    assert len(refusals) == 1 and "admin:UpdateServiceAccount" in refusals.pop()
     assert "MINIO_ROOT_PASSWORD" in server.control("user", "password", server.access_key).stderr
     of(server, temporary).s3.list_buckets()
 

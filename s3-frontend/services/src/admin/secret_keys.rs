@@ -42,7 +42,7 @@ fn authorize(call: &Call<'_>, access_key: &str, key: &AccessKey) -> S3Result<()>
     // The key of a program must not lock its user out.
     match is_signing_key || (is_of_caller && !is_password) {
         true => call.refuse_if_denied(action)?,
-        false => call.check_admin(action)?,
+        false => check_may_know_keys(call).and_then(|()| call.check_admin(action))?,
     }
     call.check_admin_in(&key.account, action)?;
     if !is_password {
@@ -52,10 +52,13 @@ fn authorize(call: &Call<'_>, access_key: &str, key: &AccessKey) -> S3Result<()>
     if is_signing_key { Ok(()) } else { call.check_may_replace_secret_key() }
 }
 
+/// Others get this one refusal, whether the key is a password, the key of a program, or unknown.
+fn check_may_know_keys(call: &Call<'_>) -> S3Result<()> {
+    call.check_admin(Action::CreateUser).or_else(|_| call.check_admin(Action::UpdateServiceAccount))
+}
+
 fn refusal_of_unknown(call: &Call<'_>, access_key: &str) -> Refused {
-    if let Err(denied) =
-        call.check_admin(Action::CreateUser).or_else(|_| call.check_admin(Action::UpdateServiceAccount))
-    {
+    if let Err(denied) = check_may_know_keys(call) {
         return denied.into();
     }
     let is_root = call.caller.as_deref().is_some_and(Caller::is_unlimited_root)

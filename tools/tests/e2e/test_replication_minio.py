@@ -85,20 +85,21 @@ def test_keys_that_minio_cannot_have_are_skipped(sides):
     assert target.get_object(Bucket=BUCKET, Key="k")["Body"].read() == b"own"
 
 
-def test_later_changes_of_a_lock_arrive(sides):
+def test_later_changes_of_a_lock_arrive_but_bypass_nothing(sides):
+    """MinIO would let a user without s3:BypassGovernanceRetention shorten the retention."""
     node, source, target = sides
     where = {"Bucket": BUCKET, "Key": "pack"}
     old = source.put_object(**where, Body=b"old")["VersionId"]
     wait_until_copied(node)
     copy = target.head_object(**where)["VersionId"]
     source.put_object(**where, Body=b"new")
-    for mode, year, hold in (
-        ("GOVERNANCE", 2090, "ON"),
-        ("GOVERNANCE", 2092, "ON"),
-        ("GOVERNANCE", 2091, "OFF"),
-        (None, None, "OFF"),
-        ("GOVERNANCE", 2090, "ON"),
-        ("COMPLIANCE", 2093, "ON"),
+    for mode, year, hold, year_of_copy in (
+        ("GOVERNANCE", 2090, "ON", 2090),
+        ("GOVERNANCE", 2092, "ON", 2092),
+        ("GOVERNANCE", 2091, "OFF", 2092),
+        (None, None, "OFF", 2092),
+        ("GOVERNANCE", 2090, "ON", 2092),
+        ("COMPLIANCE", 2093, "ON", 2093),
     ):
         until = year and datetime.datetime(year, 1, 1, tzinfo=datetime.timezone.utc)
         retention = {"Mode": mode, "RetainUntilDate": until} if mode else {}
@@ -107,6 +108,6 @@ def test_later_changes_of_a_lock_arrive(sides):
         wait_until_copied(node)
         found = target.head_object(**where, VersionId=copy)
         lock = [found.get(f"ObjectLock{name}") for name in ("Mode", "RetainUntilDate", "LegalHoldStatus")]
-        assert lock == [mode, until, hold], node.log_tail()
+        assert lock == ["GOVERNANCE", datetime.datetime(year_of_copy, 1, 1, tzinfo=datetime.timezone.utc), hold], node.log_tail()
     newest = target.get_object(**where)
     assert newest["Body"].read() == b"new" and "ObjectLockMode" not in newest

@@ -52,7 +52,8 @@ const MISSING_KEYS: [&str; 2] = ["does not have the deployment's master key", "K
 const OF_UPLOAD: [&str; 2] = ["KMS.", "ConditionalRequestConflict"];
 
 /// What Buckets, AWS and MinIO say about a locked version. Their codes have other meanings, too.
-const LOCKED: [&str; 2] = ["protected by object lock", "WORM protected"];
+const LOCKED: [&str; 2] = ["protected by object lock", LOCKED_AT_MINIO];
+pub(super) const LOCKED_AT_MINIO: &str = "WORM protected";
 
 /// Why a request has failed.
 #[derive(Debug)]

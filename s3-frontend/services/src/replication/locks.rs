@@ -2,12 +2,13 @@
 //!
 //! What must hold:
 //! - Each request names a version that is [proven](super::copies) to be the copy.
-//! - Governance mode is bypassed there only for a change that has bypassed it here, and only if the target permits that.
+//! - Governance mode is bypassed there only for a change that has bypassed it here, and only if the target permits that. MinIO cannot
+//!   forbid it, so it is never asked.
 //! - Locks travel from an original to its copies, and never back. The echo of an older change could release a newer hold.
 //! - A copy that keeps another lock counts as a failure, unless it is known to be locked for long enough.
 
 use super::copies::{confirms, copies_at, id_in, is_completed};
-use super::failure::{Failure, FailureKind, RequestOutcome};
+use super::failure::{Failure, FailureKind, LOCKED_AT_MINIO, RequestOutcome};
 use super::target::Body;
 use super::{DENIED, Replicator};
 use buckets_engine::api::{ConfirmLead, LockEdit, ObjectError, ObjectInfo, Retention, RetentionMode};
@@ -83,6 +84,10 @@ impl Replicator<'_> {
     /// The request with the bypass comes second, because it needs a permission even if the copy has no retention.
     async fn replace_retention(&self, id: &str, wanted: Option<Retention>) -> Result<(), Failure> {
         match self.put_retention(id, wanted, Vec::new()).await {
+            // MinIO grants the bypass to every user who may set a retention.
+            Err(refusal) if refusal.why.contains(LOCKED_AT_MINIO) => {
+                return Err(self.keep_mode(id, wanted, refusal).await);
+            }
             Err(refusal) if refusal.is_about_lock() => {}
             sent => return sent,
         }

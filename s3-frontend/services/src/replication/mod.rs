@@ -55,7 +55,7 @@ pub(super) const LARGE_BYTES_MIN: u64 = 16 << 20;
 /// For so long a change is repeated that a working target refuses, in milliseconds. Its operators may have to add a permission.
 const REFUSED_MS_MAX: u64 = 24 * 3600 * 1000;
 /// The same for a batch job, which reports the object and goes on, for a removal, which the target may forbid on purpose, and for tags or
-/// a lock while a later version waits.
+/// a lock that [give way](Replicator::gives_way).
 const REFUSED_TO_JOB_MS_MAX: u64 = 15_000;
 /// How the reason begins if the user at the target lacks a permission.
 const DENIED: &str = "AccessDenied";
@@ -481,7 +481,7 @@ impl<'a> Replicator<'a> {
             self.remote.abort(upload).await;
         }
         let is_existing = change.is_of_job || change.is_older;
-        let gives_way = why.starts_with(DENIED) && self.holds_up_version(change).await;
+        let gives_way = why.starts_with(DENIED) && self.gives_way(change).await;
         let refused_ms_max = if is_existing || gives_way || change.kind == ChangeKind::Remove {
             REFUSED_TO_JOB_MS_MAX
         } else {
@@ -511,12 +511,19 @@ impl<'a> Replicator<'a> {
         Ok(Attempt::GivenUp(why))
     }
 
-    /// Whether a change is only about an attribute of a version, and the key was written or deleted after it.
-    async fn holds_up_version(&self, change: &Change) -> bool {
+    /// Whether a change is only about an attribute of a version, and a more urgent one may wait behind it: a later write or deletion of
+    /// the key, or behind tags the extension of a lock.
+    async fn gives_way(&self, change: &Change) -> bool {
         if !matches!(change.kind, ChangeKind::Tag | ChangeKind::Lock) {
             return false;
         }
-        match self.shared.store.head(self.bucket, self.key, None).await {
+        let store = &self.shared.store;
+        if change.kind == ChangeKind::Tag
+            && store.bucket(self.bucket).await.is_ok_and(|bucket| bucket.settings.lock.is_some())
+        {
+            return true;
+        }
+        match store.head(self.bucket, self.key, None).await {
             Ok(current) => current.version != self.version && current.modified_unix_ms >= change.unix_ms,
             Err(ObjectError::DeleteMarker { modified_unix_ms, .. }) => modified_unix_ms >= change.unix_ms,
             Err(_) => false,

@@ -161,6 +161,17 @@ fn a_denied_lock_is_an_error_and_gives_way_to_the_next_version() {
 }
 
 #[test]
+fn denied_tags_give_way_to_the_extension_of_a_lock() {
+    let world = without(0, "s3:PutObject*Tagging");
+    let [original, copy] = copied(&world, "key");
+    let tags = "<Tagging><TagSet><Tag><Key>state</Key><Value>checked</Value></Tag></TagSet></Tagging>";
+    world.put(0, "/bucket/key?tagging", tags).expect(200);
+    retain(&world, 0, &original, Some((GOVERNANCE, 2092)));
+    world.wait(60_000);
+    assert_eq!((lock(&world, 1, &copy).0, errors(&world)[1]), (Some((GOVERNANCE, 2092)), 1));
+}
+
+#[test]
 fn a_change_of_a_lock_is_in_no_change_feed() {
     let world = without(0, "s3:DeleteBucket");
     let feed = "<NotificationConfiguration><EventBridgeConfiguration/></NotificationConfiguration>";

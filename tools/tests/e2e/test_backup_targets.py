@@ -165,6 +165,23 @@ def test_a_full_or_unplugged_disk_keeps_its_generations(source, first, tmp_path)
         assert "each generation (1)" in Backup(tmp_path, disk).check()
 
 
+@needs_root
+def test_a_disk_that_generations_have_filled_takes_a_backup_after_restic_has_removed_one(source, first, tmp_path):
+    (disk := tmp_path / "disk").mkdir()
+    backup = Backup(tmp_path, disk)
+    with contextlib.ExitStack() as stack:
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs", disk], check=True)
+        stack.callback(subprocess.run, ["umount", disk], check=True)
+        shutil.copytree(first.target, disk, dirs_exist_ok=True)
+        with with_object(source, "large", body(2 * MIB, "old")):
+            old = backup.make(source)["generation"]["id"]
+        stack.enter_context(with_object(source, "large", body(2 * MIB, "new")))
+        assert "is full" in backup.run(source, status=1).stderr
+        backup.restic("forget", "--prune", "--max-repack-size", "0", old)
+        backup.make(source)
+        assert "each generation (2)" in backup.check()
+
+
 def test_a_bucket_of_another_store_holds_a_backup(source, tmp_path):
     with running(new_server()) as (store,):
         keys = {"AWS_ACCESS_KEY_ID": store.access_key, "AWS_SECRET_ACCESS_KEY": store.secret_key}

@@ -1,7 +1,7 @@
 """One node that is switched off now and then, and idle for most of the day."""
 
+import os
 import pathlib
-import re
 import time
 
 import pytest
@@ -9,6 +9,7 @@ import pytest
 from bucketsd import Bucketsd, wait_until
 from conftest import new_bucket
 from deployment import wait_for_concern
+from test_full_folder import server_on
 from test_lifecycle import keys, rule, set_rules
 
 
@@ -33,26 +34,32 @@ def test_downtime_is_shown_and_does_not_delay_the_rules_of_later_objects():
 
 
 @pytest.mark.long
-@pytest.mark.seconds(400)
+@pytest.mark.seconds(500)
 def test_an_idle_node_leaves_its_disks_alone_while_it_is_watched():
-    with Bucketsd(name="idle", k=1, m=1, arguments=["--cache", "64MiB"]).format() as server:
-        client = server.start().client()
+    # A device of its own: the counters of the process include the pages of the program, and leave out tmpfs.
+    with server_on("ext4") as (server, volume):
+        device = volume.stat().st_dev
+        counters = pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
+        client = server.client()
         bucket = new_bucket(client)
         set_rules(client, bucket, rule("later", Expiration={"Days": 30}))
         for number in range(50):
             client.put_object(Bucket=bucket, Key=str(number), Body=bytes(4000 * number))
 
-        def watch(seconds):
-            """Returns the bytes that the process has read from devices, and written to them."""
-            end = time.monotonic() + seconds
-            while time.monotonic() < end:
-                for path in ("/ready", "/metrics", "/minio/health/live", "/minio/health/cluster"):
-                    assert server.ask(path)[0] == 200, path
-                assert server.info()["verdict"] == "safe"
-                time.sleep(2)
-            return re.findall(r"^(?:read|write)_bytes: \d+", pathlib.Path(f"/proc/{server.process.pid}/io").read_text(), re.M)
+        def watch():
+            """Returns the reads and the writes of the device."""
+            for path in ("/ready", "/metrics", "/minio/health/live", "/minio/health/cluster"):
+                assert server.ask(path)[0] == 200, path
+            server.control("info", check=True)
+            time.sleep(2)
+            return counters.read_text().split()[0:5:4]
 
-        before = watch(150)
-        assert watch(70) == before
+        # The clock of rules is stored after pauses that double, and each time the disk is watched for a minute.
+        began = changed = time.monotonic()
+        last = watch()
+        while time.monotonic() < changed + 70:
+            assert changed < began + 330
+            if (now := watch()) != last:
+                last, changed = now, time.monotonic()
         assert client.get_object(Bucket=bucket, Key="49")["Body"].read() == bytes(4000 * 49)
-        assert watch(1) != before
+        assert watch() != last

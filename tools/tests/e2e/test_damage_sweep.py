@@ -101,21 +101,22 @@ def damaged(path, saved, case):
             os.pwrite(file.fileno(), good, case.offset)
 
 
-def try_to_start(node):
+def try_to_start(node, seconds):
     """Returns when it is ready, has ended, or has refused its disk."""
     node.spawn()
-    deadline = time.monotonic() + START_SECONDS
+    began = time.monotonic()
 
     def has_decided():
-        has_refused = "cannot open a disk" in node.log() and time.monotonic() > deadline - START_SECONDS + 1
-        return node.process.poll() is not None or node.ask("/ready")[0] == 200 or has_refused or time.monotonic() > deadline
+        has_refused = "cannot open a disk" in node.log() and time.monotonic() > began + 1
+        return node.process.poll() is not None or node.ask("/ready")[0] == 200 or has_refused or time.monotonic() > began + seconds
 
-    wait_until(has_decided)
+    wait_until(has_decided, seconds + 30)
 
 
 def examine(node, objects, case):
     """Returns the shares of the objects that the server and the salvage return, and the faults. The salvage runs only if it is needed."""
-    try_to_start(node)
+    # Each page of an unreadable log is tried by itself.
+    try_to_start(node, 120 if case.harm == "unreadable" and case.name.endswith(".wal") else START_SECONDS)
     right, errors, faults = objects.ask_server(node)
     served = right / objects.present
     if node.process.poll() is None:

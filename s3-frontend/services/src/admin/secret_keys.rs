@@ -52,7 +52,7 @@ fn authorize(call: &Call<'_>, access_key: &str, key: &AccessKey) -> S3Result<()>
     if is_signing_key { Ok(()) } else { call.check_may_replace_secret_key() }
 }
 
-/// Others get this one refusal, whether the key is a password, the key of a program, or unknown.
+/// A caller without either permission gets the same refusal for every access key, and so cannot tell which ones exist.
 fn check_may_know_keys(call: &Call<'_>) -> S3Result<()> {
     call.check_admin(Action::CreateUser).or_else(|_| call.check_admin(Action::UpdateServiceAccount))
 }

@@ -511,8 +511,8 @@ impl<'a> Replicator<'a> {
         Ok(Attempt::GivenUp(why))
     }
 
-    /// Whether a change is only about an attribute of a version, and a more urgent one may wait behind it: a later write or deletion of
-    /// the key, or behind tags the extension of a lock.
+    /// Whether a more urgent change may wait behind this change of tags or of a lock. A later write or deletion of the key is more urgent.
+    /// In a bucket with object lock, tags always give way, because the extension of a lock may be waiting.
     async fn gives_way(&self, change: &Change) -> bool {
         if !matches!(change.kind, ChangeKind::Tag | ChangeKind::Lock) {
             return false;

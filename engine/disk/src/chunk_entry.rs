@@ -16,10 +16,11 @@
 //!        are gone
 //! ```
 
+use crate::checksum_scheme::ChecksumScheme;
 use crate::limits::{BLOCK_BYTES_MAX, CHUNK_BLOCKS_MAX, ROW_BLOCKS_MAX, UNIT_BYTES};
 use buckets_fields::{BadField, Fields};
-use buckets_ring::format::BlockChecksum;
 use buckets_ring::id::ObjectId;
+use buckets_stripe::checksum::ChunkIdentity;
 use bytes::{BufMut, Bytes};
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -69,7 +70,7 @@ impl Extent {
 /// Position and checksums of a whole chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ChunkEntry {
-    pub(crate) kind: BlockChecksum,
+    pub(crate) scheme: ChecksumScheme,
     /// Bytes of every block but the last.
     pub(crate) block_bytes: u32,
     pub(crate) last_block_bytes: u32,
@@ -93,7 +94,8 @@ impl ChunkEntry {
             && (self.blocks > 1 || self.block_bytes == self.last_block_bytes);
         blocks_fit
             && self.extents.iter().all(|extent| extent.units > 0 && extent.end() < u64::MAX)
-            && self.checksums.len() == self.blocks as usize * self.kind.bytes()
+            && self.checksums.len()
+                == self.scheme.bytes_for_blocks(self.blocks, self.block_bytes, self.last_block_bytes)
             && self.units() == self.extents.iter().map(|extent| u64::from(extent.units)).sum::<u64>()
     }
 
@@ -113,7 +115,7 @@ impl ChunkEntry {
         assert!(number < self.rows());
         let first_block = number * ROW_BLOCKS_MAX;
         let row = Row {
-            kind: self.kind,
+            scheme: self.scheme,
             block_bytes: self.block_bytes,
             last_block_bytes: self.last_block_bytes,
             blocks: self.blocks,
@@ -124,15 +126,15 @@ impl ChunkEntry {
         };
         let skip = u64::from(first_block) * u64::from(units_of(self.block_bytes));
         let extents = cut(&self.extents, skip, row.units());
-        let sums = first_block as usize * self.kind.bytes()..row.end_block() as usize * self.kind.bytes();
-        Row { extents, checksums: self.checksums.slice(sums), ..row }
+        let sums = first_block as usize * self.scheme.bytes_for(self.block_bytes);
+        Row { extents, checksums: self.checksums.slice(sums..sums + row.checksum_bytes()), ..row }
     }
 }
 
 /// A row of the chunk table: up to 64 blocks of a chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Row {
-    pub(crate) kind: BlockChecksum,
+    pub(crate) scheme: ChecksumScheme,
     pub(crate) block_bytes: u32,
     pub(crate) last_block_bytes: u32,
     /// Number of blocks of the whole chunk.
@@ -164,6 +166,12 @@ impl Row {
         self.units_between(self.first_block, self.end_block())
     }
 
+    /// The length of the checksums of its blocks.
+    fn checksum_bytes(&self) -> usize {
+        let end = self.end_block();
+        self.scheme.bytes_for_blocks(end - self.first_block, self.block_bytes, self.bytes_of(end - 1))
+    }
+
     /// The position of the blocks `first..end` of this row.
     pub(crate) fn extents_of(&self, first: u32, end: u32) -> Vec<Extent> {
         assert!(self.first_block <= first && first < end && end <= self.end_block());
@@ -185,16 +193,22 @@ impl Row {
         (count > 0).then(|| extents.filter_map(|bytes| Extent::get(&mut Fields::new(bytes)).ok()))
     }
 
-    /// The stored checksum of a block of this row.
-    pub(crate) fn checksum(&self, block: u32) -> &[u8] {
-        let at = (block - self.first_block) as usize * self.kind.bytes();
-        &self.checksums[at..at + self.kind.bytes()]
+    /// The stored checksums of a block of this row.
+    pub(crate) fn checksums_of(&self, block: u32) -> &[u8] {
+        let at = (block - self.first_block) as usize * self.scheme.bytes_for(self.block_bytes);
+        &self.checksums[at..at + self.scheme.bytes_for(self.bytes_of(block))]
+    }
+
+    /// Whether a block of this row matches its checksums, and is padded with zeroes.
+    pub(crate) fn verifies(&self, identity: &ChunkIdentity, block: u32, padded: &[u8]) -> bool {
+        let data = without_padding(padded, self.bytes_of(block));
+        data.is_some_and(|data| self.scheme.verifies(identity, block, data, self.checksums_of(block)))
     }
 
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(ROW_HEAD_BYTES + self.extents.len() * 12 + self.checksums.len());
         out.put_u8(ROW_VERSION);
-        out.put_u8(checksum_code(self.kind));
+        out.put_u8(self.scheme.code());
         out.put_u16_le(self.extents.len() as u16);
         for field in [self.blocks, self.block_bytes, self.last_block_bytes] {
             out.put_u32_le(field);
@@ -210,7 +224,7 @@ impl Row {
         let contradiction = BadField::Invalid("a row of the chunk table");
         let mut fields = Fields::of(value);
         fields.expect("row version", ROW_VERSION)?;
-        let kind = fields.variant("checksum kind", checksum_kind)?;
+        let scheme = fields.variant("checksum kind", ChecksumScheme::of_code)?;
         let extent_count = fields.u16()?;
         let (blocks, block_bytes, last_block_bytes) = (fields.u32()?, fields.u32()?, fields.u32()?);
         let lsn = fields.u64()?;
@@ -224,7 +238,7 @@ impl Row {
         }
         let extents = fields.items(extent_count.into(), Extent::get)?;
         let mut row = Row {
-            kind,
+            scheme,
             block_bytes,
             last_block_bytes,
             blocks,
@@ -233,8 +247,7 @@ impl Row {
             extents,
             checksums: Bytes::new(),
         };
-        let sums = (row.end_block() - first_block) as usize * kind.bytes();
-        row.checksums = fields.take_shared(sums)?;
+        row.checksums = fields.take_shared(row.checksum_bytes())?;
         fields.end()?;
         let stored: u64 = row.extents.iter().map(|extent| u64::from(extent.units)).sum();
         let bounded = row.extents.iter().all(|extent| extent.units > 0 && extent.end() < u64::MAX);
@@ -262,19 +275,10 @@ pub(crate) fn cut(extents: &[Extent], mut skip: u64, mut take: u64) -> Vec<Exten
     parts
 }
 
-pub(crate) fn checksum_code(kind: BlockChecksum) -> u8 {
-    match kind {
-        BlockChecksum::Xxh3 => 1,
-        BlockChecksum::Blake2b => 2,
-    }
-}
-
-pub(crate) fn checksum_kind(code: u8) -> Option<BlockChecksum> {
-    match code {
-        1 => Some(BlockChecksum::Xxh3),
-        2 => Some(BlockChecksum::Blake2b),
-        _ => None,
-    }
+/// The first `len` bytes; `None` unless only zeroes follow them.
+pub(crate) fn without_padding(padded: &[u8], len: u32) -> Option<&[u8]> {
+    let (data, padding) = padded.split_at_checked(len as usize)?;
+    padding.iter().all(|&byte| byte == 0).then_some(data)
 }
 
 fn get_chunk(fields: &mut Fields<'_>) -> Result<ChunkId, BadField> {
@@ -408,9 +412,8 @@ mod tests {
             left -= take;
         }
         let sums: Vec<u8> = (0..blocks * 16).map(|i| i as u8).collect();
-        let kind = BlockChecksum::Xxh3;
         let entry = ChunkEntry {
-            kind,
+            scheme: ChecksumScheme::of_blocks(buckets_ring::format::BlockChecksum::Xxh3),
             block_bytes: 12_000,
             last_block_bytes: 5,
             blocks,
@@ -433,12 +436,31 @@ mod tests {
             for block in row.first_block..row.end_block() {
                 assert_eq!(row.first_unit_of(block), row.extents_of(block, block + 1)[0].start);
                 extents.extend(row.extents_of(block, block + 1));
-                sums.extend_from_slice(row.checksum(block));
+                sums.extend_from_slice(row.checksums_of(block));
             }
         }
         let unit = |list: &[Extent]| -> Vec<u64> { list.iter().flat_map(|e| e.start..e.end()).collect() };
         assert_eq!(unit(&extents), unit(&entry.extents));
         assert_eq!(sums, entry.checksums);
+    }
+
+    #[test]
+    fn rows_have_the_checksums_of_their_slices() {
+        // Three slices in each block, and two in the last.
+        let entry = ChunkEntry {
+            scheme: ChecksumScheme::of_code(3).unwrap(),
+            block_bytes: 86_016,
+            last_block_bytes: 32_769,
+            blocks: 66,
+            extents: vec![Extent { start: 5, units: 65 * 21 + 9 }],
+            checksums: (0..65 * 3 + 2).flat_map(|slice| [slice; 16]).collect(),
+        };
+        assert!(entry.is_consistent());
+        let [first, second] =
+            [0, 1].map(|number| Row::decode(number, &entry.row(number, 9).encode()).unwrap());
+        assert_eq!(first.checksums_of(63), [[189; 16], [190; 16], [191; 16]].concat());
+        assert_eq!(second.checksums_of(64), [[192; 16], [193; 16], [194; 16]].concat());
+        assert_eq!(second.checksums_of(65), [[195; 16], [196; 16]].concat());
     }
 
     #[test]

@@ -73,7 +73,7 @@ pub fn log_seeds() -> Vec<Vec<u8>> {
     let reset = Reset { index: 50, term: 4, keeps_log: true, state: state.clone() };
     let chunk = ChunkId { object: ObjectId::from_bytes([5; 16]), number: 2 };
     let chunk_entry = ChunkEntry {
-        kind: BlockChecksum::Xxh3,
+        scheme: crate::checksum_scheme::ChecksumScheme::of_blocks(BlockChecksum::Xxh3),
         block_bytes: 8192,
         last_block_bytes: 100,
         blocks: 3,

@@ -17,6 +17,7 @@
 //! waits); at the bottom `chunk_entry` and `raft_log` (what records consist of). docs/formats/disk.md describes the bytes.
 
 mod background_flush;
+mod checksum_scheme;
 mod chunk;
 mod chunk_entry;
 mod copies_state;
@@ -57,7 +58,7 @@ mod wal;
 
 pub use background_flush::{BACKGROUND_FLUSH_ENDED_FILE, BACKGROUND_FLUSH_FILE};
 pub use chunk::checksummed::ChecksummedBlocks;
-pub use chunk::grant::{Block, ReadGrant};
+pub use chunk::grant::{Block, ReadGrant, slices_of};
 pub use chunk::order::ObjectsInOrder;
 pub use chunk::ordered_scrub::{OrderedScrub, ScrubbedSpan};
 pub use chunk::read::ChunkShape;
@@ -76,7 +77,8 @@ pub use error::{
 pub use identity::{FormatMode, copy_of, fast_folder, use_count_file};
 pub use inspection::InspectedDisk;
 pub use limits::{
-    BLOCK_BYTES_MAX, CHUNK_BLOCKS_MAX, DiskOptions, OWNER_BYTES_MAX, RECORD_BYTES_MAX, UNIT_BYTES,
+    BLOCK_BYTES_MAX, CHUNK_BLOCKS_MAX, DiskOptions, OWNER_BYTES_MAX, RECORD_BYTES_MAX, SLICE_BYTES,
+    UNIT_BYTES,
 };
 pub use log_scrub::{LogScrub, ScrubbedSegment};
 pub use raft_log::{HardState, LogEntry};

@@ -16,7 +16,7 @@ pub const UNIT_BYTES: u64 = ALIGNMENT as u64;
 pub(crate) const IO_BYTES_MAX: usize = 1 << 20;
 /// A hard disk writes so many bytes of a chunk at once. That takes three times as long as a seek.
 pub(crate) const GATHERED_CHUNK_BYTES_MAX: usize = 4 << 20;
-/// Longest record of the log, in bytes: enough for a chunk with the most blocks and the longest checksums.
+/// Longest record of the log, in bytes: enough for a chunk with the most blocks, or with 6 GiB of slices, and the longest checksums.
 pub const RECORD_BYTES_MAX: usize = 8 << 20;
 /// A batch of the log is closed at this size, in bytes: with a usual last record it still fits one write.
 pub(crate) const BATCH_CLOSE_BYTES: usize = 768 << 10;
@@ -26,6 +26,8 @@ pub const CHUNK_BLOCKS_MAX: u32 = 1 << 17;
 pub(crate) const ROW_BLOCKS_MAX: u32 = 64;
 /// Longest block, in bytes.
 pub const BLOCK_BYTES_MAX: usize = 1 << 20;
+/// A chunk can have a checksum for every so many bytes of a block: for each *slice*.
+pub const SLICE_BYTES: u32 = 32 << 10;
 /// Most aborted chunks with writes in flight. Each may keep the memory of some stripes until its blocks are written, so more of them mean that the
 /// disk hangs.
 pub(crate) const ABORTED_WRITERS_MAX: usize = 256;
@@ -48,6 +50,8 @@ pub(crate) const DIRTY_FREE_PAGES_MAX: usize = 256;
 
 const _: () = {
     assert!(RECORD_BYTES_MAX > CHUNK_BLOCKS_MAX as usize * 32 + OWNER_BYTES_MAX);
+    assert!(RECORD_BYTES_MAX as u64 > (6 << 30) / SLICE_BYTES as u64 * 32 + OWNER_BYTES_MAX as u64);
+    assert!((SLICE_BYTES as u64).is_multiple_of(UNIT_BYTES));
     assert!(CHUNK_BLOCKS_MAX.is_multiple_of(ROW_BLOCKS_MAX));
     assert!(BLOCK_BYTES_MAX <= IO_BYTES_MAX && BATCH_CLOSE_BYTES <= IO_BYTES_MAX);
 };

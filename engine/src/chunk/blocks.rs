@@ -6,11 +6,13 @@
 
 use crate::core::Core;
 use crate::map::DiskIndex;
-use crate::net::message::{Block, Refusal, request};
+use crate::net::message::{Block, Refusal, SliceRequest, request};
+use crate::records::format_level::LEVEL_OF_SLICES;
 use crate::times;
-use buckets_disk::{ChecksummedBlocks, ChunkReadError, ChunkWriteError};
+use buckets_disk::{ChecksummedBlocks, ChunkReadError, ChunkWriteError, ReadGrant};
 use buckets_stripe::checksum::ChunkIdentity;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
 /// A read of more blocks, such as that of a pack that is repaired, does not wait for a turn of a busy core after each of them.
 const FEW_BLOCKS: u32 = 4;
@@ -30,6 +32,12 @@ pub(super) fn owner_of(core: &Core, disk: DiskIndex) -> Result<usize, Refusal> {
     }
 }
 
+/// Whether new chunks get checksums for their slices, and short ranges are read as slices. A hard disk reads a whole block in less time than
+/// it takes to seek.
+pub(super) fn has_slices(core: &Core) -> bool {
+    !core.options.hard_disks && core.map.level.load(Ordering::Relaxed) >= LEVEL_OF_SLICES
+}
+
 /// Computes the checksums, and has the disk's core write the blocks.
 pub(super) async fn append(core: &Rc<Core>, append: request::ChunkAppend) -> Result<(), Refusal> {
     let request::ChunkAppend { disk, chunk, block, data, len, finish } = append;
@@ -41,7 +49,8 @@ pub(super) async fn append(core: &Rc<Core>, append: request::ChunkAppend) -> Res
         chunk: chunk.number,
     };
     // This core keeps the last reference, so that the buffer returns to the pool that it came from.
-    let blocks = ChecksummedBlocks::new(core.map.block_checksum, identity, block, data.clone(), len);
+    let checksummed = if has_slices(core) { ChecksummedBlocks::with_slices } else { ChecksummedBlocks::new };
+    let blocks = checksummed(core.map.block_checksum, identity, block, data.clone(), len);
     let written = core.call(owner, async move |core| {
         core.current.note_work();
         let disk = core.own_disk(disk)?;
@@ -77,6 +86,25 @@ async fn read_with_grant(
     read: request::ChunkRead,
     reader: Reader,
 ) -> Result<Vec<Block>, Refusal> {
+    in_time(core, grant(core, owner, read, reader).await?.read(&core.env)).await
+}
+
+/// The same for some slices of a block. The result is the whole block if its chunk has no checksums for slices.
+pub(crate) async fn read_slices(core: &Rc<Core>, request: SliceRequest) -> Result<Vec<Block>, Refusal> {
+    let SliceRequest::Read { disk, chunk, block, first, end } = request;
+    let owner = owner_of(core, disk)?;
+    let granted = grant(core, owner, request::ChunkRead { disk, chunk, block, count: 1 }, Reader::Client);
+    // The look-up may wait for the disk, too.
+    let grant = core.env.timeout(times::REQUEST_TIMEOUT, granted).await.ok_or(Refusal::Unknown)??;
+    in_time(core, grant.read_slices(&core.env, first..end)).await
+}
+
+async fn grant(
+    core: &Rc<Core>,
+    owner: usize,
+    read: request::ChunkRead,
+    reader: Reader,
+) -> Result<ReadGrant, Refusal> {
     let request::ChunkRead { disk, chunk, block, count } = read;
     let granted = core.call(owner, async move |core| {
         match reader {
@@ -85,9 +113,14 @@ async fn read_with_grant(
         }
         core.own_disk(disk)?.chunks().grant_read(chunk, block, count).await.map_err(read_refusal)
     });
-    let grant = granted.await??;
-    let blocks = core.env.timeout(times::REQUEST_TIMEOUT, grant.read(&core.env)).await;
-    blocks.ok_or(Refusal::Unknown)?.map_err(read_refusal)
+    granted.await?
+}
+
+async fn in_time(
+    core: &Core,
+    read: impl Future<Output = Result<Vec<Block>, ChunkReadError>>,
+) -> Result<Vec<Block>, Refusal> {
+    core.env.timeout(times::REQUEST_TIMEOUT, read).await.ok_or(Refusal::Unknown)?.map_err(read_refusal)
 }
 
 fn read_refusal(error: ChunkReadError) -> Refusal {

@@ -9,9 +9,11 @@ mod read;
 mod reconstruct;
 pub(crate) mod serve;
 mod shared;
+mod slices;
 mod stripes;
 mod write;
 
+pub(crate) use blocks::read_slices;
 pub(crate) use inventory::{FoundChunks, Shortage, chunk_sizes, find_chunks, lacked_by, list_confirmed};
 pub(crate) use located::{Located, RemotePart, StoredStream};
 pub(crate) use read::{PartStream, find_cached};

@@ -1,4 +1,4 @@
-//! Cache of verified blocks, on their home cores, and of small bodies that have no chunks, on the core that leads their partition.
+//! Cache of verified blocks and slices of blocks, on their home cores, and of small bodies that have no chunks, on the core that leads their partition.
 //!
 //! A block is in one of three queues, as in 2Q and S3-FIFO:
 //! 1. *Recent*: it was read once. The queue is short, and serves the next ranges of a reader, and readers that follow each other closely.
@@ -53,6 +53,15 @@ const BUFFER_SHARE_MIN: usize = 4;
 
 /// No chunk has this number.
 const BODY: u8 = u8::MAX;
+/// No chunk has this bit in its number.
+const SLICE: u8 = 0x80;
+
+/// The chunk and the block number under which a slice is cached. Those of a block are consecutive.
+pub(crate) fn key_of_slice(chunk: ChunkId, block: u32, slice: u32) -> Key {
+    const SLICES_MAX: u32 = buckets_disk::BLOCK_BYTES_MAX as u32 / buckets_disk::SLICE_BYTES;
+    const { assert!(buckets_disk::CHUNK_BLOCKS_MAX.checked_mul(SLICES_MAX).is_some()) };
+    (ChunkId { number: chunk.number | SLICE, ..chunk }, block * SLICES_MAX + slice)
+}
 
 #[derive(Clone)]
 enum Content {

@@ -16,7 +16,9 @@ use crate::health::broken_links::{LinkReport, Reachability};
 use crate::health::slow_nodes::RoundTrips;
 use crate::health::wrong_clocks::Clocks;
 use crate::map::{CoreId, NodeIndex, NodeMap, NodeState};
-use crate::net::message::{Answer, LinkRequest, NodeRequest, PrivateRequest, Refusal, Request, TypedRequest};
+use crate::net::message::{
+    Answer, LinkRequest, NodeRequest, PrivateRequest, Refusal, Request, SliceRequest, TypedRequest,
+};
 use crate::net::process_gate::ProcessGate;
 use crate::net::wire::{self, Notice};
 use crate::stats::figures::Totals;
@@ -345,6 +347,14 @@ impl Nodes {
         let peer = self.peer(to, Traffic::Data).ok_or(Refusal::Unreachable)?;
         let answer = peer.request(wire::encode_private(request), limit).await.map_err(refusal_of)?;
         wire::decode_answer(answer).unwrap_or(Err(Refusal::Unknown))
+    }
+
+    /// The same for slices of a block.
+    pub(crate) async fn read_slices(&self, to: CoreId, request: &SliceRequest, limit: Duration) -> Answer {
+        let to = self.partner_for(to, Traffic::Data).unwrap_or(to);
+        let peer = self.peer(to, Traffic::Data).ok_or(Refusal::Unreachable)?;
+        let answer = peer.request(self.count_sent(wire::encode_slice_request(request)), limit).await;
+        wire::decode_answer(self.count_received(answer.map_err(refusal_of)?)).unwrap_or(Err(Refusal::Unknown))
     }
 
     /// The same for a request to a whole node.

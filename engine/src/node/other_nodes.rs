@@ -7,10 +7,13 @@
 
 use super::disk_credits::DiskCredits;
 use super::{addresses, links, pass_on, to_replicas};
+use crate::chunk::read_slices;
 use crate::core::Core;
 use crate::disks::admission;
-use crate::map::NodeState;
-use crate::net::message::{Answer, LinkRequest, NodeRequest, Reply, Request, TypedRequest, request};
+use crate::map::{DiskIndex, NodeState};
+use crate::net::message::{
+    Answer, LinkRequest, NodeRequest, Reply, Request, SliceRequest, TypedRequest, request,
+};
 use crate::net::peers::{NetworkSetup, options_for_partners};
 use crate::net::wire::{self, AnyRequest, Notice};
 use crate::partition::serve_private;
@@ -69,6 +72,11 @@ impl Service for ServeNodes {
         let Some(core) = self.core.upgrade() else { return decline() };
         let message = core.nodes.count_received(message);
         let bytes = message.bytes();
+        // `None` if the disk has too many requests of this sender.
+        let take_credit = |disk: Option<DiskIndex>| match self.credits.as_ref().zip(disk) {
+            Some((credits, disk)) => credits.take(from, disk, bytes).map(Some),
+            None => Some(None),
+        };
         let request = match wire::decode_any_request(message) {
             Ok(AnyRequest::Public(request)) => request,
             Ok(AnyRequest::Node(request)) => {
@@ -85,6 +93,15 @@ impl Service for ServeNodes {
                     async move { Some(wire::encode_answer(&serve_private(&core, request).await)) },
                 );
             }
+            Ok(AnyRequest::Slices(request @ SliceRequest::Read { disk, .. })) => {
+                let Some(credit) = take_credit(Some(disk)) else { return decline() };
+                return Box::pin(async move {
+                    let _credit = credit;
+                    core.note_disk_use();
+                    let answer = request::ChunkRead::answer(read_slices(&core, request).await);
+                    Some(core.nodes.count_sent(wire::encode_answer(&answer)))
+                });
+            }
             Err(error) => {
                 tracing::error!(node = %from.node, %error, "another node sent a request that this version cannot read");
                 return decline();
@@ -99,15 +116,7 @@ impl Service for ServeNodes {
         if matches!(request, Request::Heartbeat) {
             links::note_heartbeat(&core, from.node);
         }
-        let mut credit = None;
-        if let Some(credits) = &self.credits
-            && let Some(disk) = request.disk_of_chunks()
-        {
-            credit = credits.take(from, disk, bytes);
-            if credit.is_none() {
-                return decline();
-            }
-        }
+        let Some(credit) = take_credit(request.disk_of_chunks()) else { return decline() };
         Box::pin(async move {
             let _credit = credit;
             let answer = wire::encode_answer(&serve(&core, request).await);

@@ -47,6 +47,9 @@ pub(crate) const LOCK_EDITS: Feature = Feature::since(10, "replicating changes o
 /// The level from which partitions store how far their lock clocks were behind.
 pub(crate) const LEVEL_OF_LAGS: u16 = 10;
 
+/// The level from which chunks have checksums for the slices of their blocks.
+pub(crate) const LEVEL_OF_SLICES: u16 = 10;
+
 impl Feature {
     const fn since(level: u16, name: &'static str) -> Feature {
         assert!(level <= LEVEL_NEWEST);

@@ -40,6 +40,7 @@ mod scrub_pace;
 mod seen_versions;
 mod settled_reads;
 mod shadowed_bodies;
+mod short_ranges;
 mod single_disk;
 mod slow_disks;
 mod unknown_rows;

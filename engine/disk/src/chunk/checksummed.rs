@@ -1,14 +1,15 @@
 //! Computes the checksums of new blocks on any core, so that the disk's core need not touch their bytes.
 
+use crate::checksum_scheme::ChecksumScheme;
 use crate::chunk_entry::units_of;
 use crate::limits::UNIT_BYTES;
 use buckets_env::AlignedBytes;
 use buckets_ring::format::BlockChecksum;
-use buckets_stripe::checksum::{ChunkIdentity, checksum};
+use buckets_stripe::checksum::ChunkIdentity;
 
 /// Consecutive blocks of a chunk, with their checksums.
 pub struct ChecksummedBlocks {
-    kind: BlockChecksum,
+    pub(super) scheme: ChecksumScheme,
     pub(super) identity: ChunkIdentity,
     pub(super) first: u32,
     pub(super) data: AlignedBytes,
@@ -25,22 +26,43 @@ impl ChecksummedBlocks {
         data: AlignedBytes,
         len: u32,
     ) -> ChecksummedBlocks {
+        ChecksummedBlocks::with(ChecksumScheme::of_blocks(kind), identity, first, data, len)
+    }
+
+    /// The same with a checksum for each slice, which needs format level 10. The first block of a chunk decides for all others.
+    pub fn with_slices(
+        kind: BlockChecksum,
+        identity: ChunkIdentity,
+        first: u32,
+        data: AlignedBytes,
+        len: u32,
+    ) -> ChecksummedBlocks {
+        ChecksummedBlocks::with(ChecksumScheme { kind, has_slices: true }, identity, first, data, len)
+    }
+
+    fn with(
+        scheme: ChecksumScheme,
+        identity: ChunkIdentity,
+        first: u32,
+        data: AlignedBytes,
+        len: u32,
+    ) -> ChecksummedBlocks {
         let mut checksums = Vec::new();
         if len > 0 {
             for (block, padded) in (first..=u32::MAX).zip(data.chunks_exact(padded_bytes(len))) {
-                checksums
-                    .extend_from_slice(checksum(kind, &identity, block, &padded[..len as usize]).as_bytes());
+                scheme.put(&identity, block, &padded[..len as usize], &mut checksums);
             }
         }
-        ChecksummedBlocks { kind, identity, first, data, len, checksums }
+        ChecksummedBlocks { scheme, identity, first, data, len, checksums }
     }
 
-    /// Computes the checksums again if they would not verify on this disk. One that was added while the node runs may use another kind.
-    pub(super) fn for_disk(self, kind: BlockChecksum, identity: ChunkIdentity) -> ChecksummedBlocks {
-        if self.kind == kind && self.identity == identity {
+    /// Computes the checksums again if they would not verify in this chunk. A disk that was added while the node runs may use another kind,
+    /// and the format level may have risen since the first block.
+    pub(super) fn for_chunk(self, scheme: ChecksumScheme, identity: ChunkIdentity) -> ChecksummedBlocks {
+        if self.scheme == scheme && self.identity == identity {
             return self;
         }
-        ChecksummedBlocks::new(kind, identity, self.first, self.data, self.len)
+        ChecksummedBlocks::with(scheme, identity, self.first, self.data, self.len)
     }
 }
 

@@ -4,13 +4,12 @@
 
 use super::pins::{FailedRead, ReadPin};
 use super::space::{Part, SpaceView};
-use crate::chunk_entry::Row;
+use crate::chunk_entry::{Extent, Row, cut, units_of, without_padding};
 use crate::counters::add;
 use crate::error::ChunkReadError;
-use crate::limits::{IO_BYTES_MAX, UNIT_BYTES};
+use crate::limits::{IO_BYTES_MAX, SLICE_BYTES, UNIT_BYTES};
 use buckets_env::{AlignedBuf, AlignedBytes, Env};
-use buckets_ring::format::BlockChecksum;
-use buckets_stripe::checksum::{ChunkIdentity, checksum};
+use buckets_stripe::checksum::ChunkIdentity;
 use std::io;
 use std::ops::Range;
 
@@ -55,6 +54,30 @@ impl ReadGrant {
             blocks.extend(self.read_row(env, row, first, end).await?);
         }
         Ok(blocks)
+    }
+
+    /// Reads and verifies some slices of the grant's first block. Where the chunk has no checksums for slices, the result is that of
+    /// [`ReadGrant::read`]. Errors: as there, and `Missing` for slices beyond the end of the block.
+    pub async fn read_slices(self, env: &Env, numbers: Range<u32>) -> Result<Vec<Block>, ChunkReadError> {
+        let (row, block) = (&self.rows[0], self.blocks.start);
+        let slices = row.bytes_of(block).div_ceil(SLICE_BYTES);
+        if numbers.is_empty() || numbers.end > slices {
+            return Err(ChunkReadError::Missing);
+        }
+        if !row.scheme.has_slices || self.read_ahead.is_some() || numbers == (0..slices) {
+            return self.read(env).await;
+        }
+        let start = numbers.start * SLICE_BYTES;
+        let len = row.bytes_of(block).min(numbers.end * SLICE_BYTES) - start;
+        let extents = cut(&row.extents_of(block, block + 1), units_of(start).into(), units_of(len).into());
+        let padded = self.read_extents(env, &extents, block).await?;
+        let is_intact = without_padding(&padded, len).is_some_and(|data| {
+            row.scheme.verifies_slices(&self.identity, block, numbers.start, data, row.checksums_of(block))
+        });
+        if !is_intact {
+            return Err(self.note_damage(block, &extents));
+        }
+        Ok(slices_of(&self.count_read(padded, len), 0..numbers.end - numbers.start).collect())
     }
 
     /// Reads the blocks `first..end` of a row, with one read for up to 1 MiB of adjacent blocks, and all reads at once.
@@ -123,10 +146,22 @@ impl ReadGrant {
         Ok(blocks)
     }
 
-    /// Reads a block in several pieces, and joins them in memory.
     async fn read_scattered(&self, env: &Env, row: &Row, block: u32) -> Result<(u32, Block), ChunkReadError> {
-        let damaged = || ChunkReadError::Damaged { block };
-        let parts = self.space.parts(&row.extents_of(block, block + 1)).ok_or_else(damaged)?;
+        let padded = self.read_extents(env, &row.extents_of(block, block + 1), block).await?;
+        Ok((block, self.verify(row, block, padded)?))
+    }
+
+    /// Reads units of a block. Several pieces are joined in memory.
+    async fn read_extents(
+        &self,
+        env: &Env,
+        extents: &[Extent],
+        block: u32,
+    ) -> Result<AlignedBytes, ChunkReadError> {
+        let parts = self.space.parts(extents).ok_or(ChunkReadError::Damaged { block })?;
+        if let [part] = parts[..] {
+            return Ok(self.read_part(env, part, block).await?.freeze());
+        }
         let mut whole = AlignedBuf::with_len(parts.iter().map(|part| part.bytes).sum());
         let mut at = 0;
         for part in parts {
@@ -134,7 +169,7 @@ impl ReadGrant {
             whole[at..at + piece.len()].copy_from_slice(&piece);
             at += piece.len();
         }
-        Ok((block, self.verify(row, block, whole.freeze())?))
+        Ok(whole.freeze())
     }
 
     async fn read_part(&self, env: &Env, part: Part, block: u32) -> Result<AlignedBuf, ChunkReadError> {
@@ -158,33 +193,37 @@ impl ReadGrant {
     }
 
     fn verify(&self, row: &Row, block: u32, padded: AlignedBytes) -> Result<Block, ChunkReadError> {
-        let identity = &self.identity;
-        let counters = &self.pin.counters;
-        if !is_intact(row.kind, identity, block, &padded, row.bytes_of(block), row.checksum(block)) {
-            add(&counters.blocks_damaged, 1);
-            if let Some(&[part, ..]) = self.space.parts(&row.extents_of(block, block + 1)).as_deref() {
-                self.note_failure(block..block + 1, part);
-            }
-            tracing::debug!(disk = %identity.disk, object = %identity.object, chunk = identity.chunk, block, "a block does not verify");
-            return Err(ChunkReadError::Damaged { block });
+        if !row.verifies(&self.identity, block, &padded) {
+            return Err(self.note_damage(block, &row.extents_of(block, block + 1)));
         }
-        add(&counters.block_reads, 1);
-        add(&counters.block_read_bytes, padded.len() as u64);
-        Ok(Block { data: padded, len: row.bytes_of(block) })
+        Ok(self.count_read(padded, row.bytes_of(block)))
+    }
+
+    /// Counts that these units of a block do not verify.
+    fn note_damage(&self, block: u32, extents: &[Extent]) -> ChunkReadError {
+        let identity = &self.identity;
+        add(&self.pin.counters.blocks_damaged, 1);
+        if let Some(&[part, ..]) = self.space.parts(extents).as_deref() {
+            self.note_failure(block..block + 1, part);
+        }
+        tracing::debug!(disk = %identity.disk, object = %identity.object, chunk = identity.chunk, block, "a block does not verify");
+        ChunkReadError::Damaged { block }
+    }
+
+    /// Counts verified bytes.
+    fn count_read(&self, padded: AlignedBytes, len: u32) -> Block {
+        add(&self.pin.counters.block_reads, 1);
+        add(&self.pin.counters.block_read_bytes, padded.len() as u64);
+        Block { data: padded, len }
     }
 }
 
-/// Whether a block of `len` bytes is padded with zeroes, and its checksum begins with `expected`.
-pub(crate) fn is_intact(
-    kind: BlockChecksum,
-    identity: &ChunkIdentity,
-    block: u32,
-    padded: &[u8],
-    len: u32,
-    expected: &[u8],
-) -> bool {
-    assert!(!expected.is_empty());
-    let (data, padding) = padded.split_at(len as usize);
-    checksum(kind, identity, block, data).as_bytes().starts_with(expected)
-        && padding.iter().all(|&byte| byte == 0)
+/// Some slices of a block, each like a block of its own. Those beyond its end are left out.
+pub fn slices_of(block: &Block, numbers: Range<u32>) -> impl Iterator<Item = Block> {
+    let starts =
+        numbers.map(|slice| slice.saturating_mul(SLICE_BYTES)).take_while(|start| *start < block.len);
+    starts.map(|start| {
+        let padded_end = block.data.len().min((start + SLICE_BYTES) as usize);
+        Block { data: block.data.slice(start as usize..padded_end), len: SLICE_BYTES.min(block.len - start) }
+    })
 }

@@ -8,10 +8,10 @@
 
 use super::Chunks;
 use super::scrub::{FIRST_SKIP, skip_objects};
+use crate::checksum_scheme::{ChecksumScheme, FOLDED_BYTES};
 use crate::chunk_entry::{ChunkId, Extent, Row, chunk_key, chunk_keys_end, chunk_of_key, units_of};
 use crate::limits::UNIT_BYTES;
 use buckets_index::Scan;
-use buckets_ring::format::BlockChecksum;
 use buckets_ring::id::ObjectId;
 use bytes::Bytes;
 use std::cmp::{Ordering, Reverse};
@@ -24,8 +24,6 @@ const SLICE_ROWS: usize = 256;
 const STEP_SLICES: usize = 64;
 /// A scan keeps files in use, so it is renewed after so many steps. Each new one begins with short reads.
 const SCAN_STEPS_MAX: u32 = 64;
-/// So many bytes of each checksum are kept.
-const CHECKSUM_BYTES: usize = 16;
 
 /// A block, with all that is needed to verify it. Ordered by `unit` alone.
 #[derive(Clone, Copy)]
@@ -37,8 +35,9 @@ pub(super) struct PlacedBlock {
     /// Without padding, in bytes.
     pub(super) len: u32,
     pub(super) is_last: bool,
-    pub(super) kind: BlockChecksum,
-    pub(super) checksum: [u8; CHECKSUM_BYTES],
+    pub(super) scheme: ChecksumScheme,
+    /// See [`ChecksumScheme::fold`].
+    pub(super) checksum: [u8; FOLDED_BYTES],
 }
 
 impl PlacedBlock {
@@ -228,10 +227,9 @@ impl BlocksInOrder {
                 }
                 next.blocks.pop();
             }
-            let mut checksum = [0; CHECKSUM_BYTES];
-            checksum.copy_from_slice(&row.checksum(number)[..CHECKSUM_BYTES]);
+            let checksum = row.scheme.fold(row.checksums_of(number));
             let (len, is_last) = (row.bytes_of(number), number + 1 == row.blocks);
-            next.blocks.push(PlacedBlock { unit, chunk, number, len, is_last, kind: row.kind, checksum });
+            next.blocks.push(PlacedBlock { unit, chunk, number, len, is_last, scheme: row.scheme, checksum });
         }
         Ok(())
     }

@@ -4,9 +4,9 @@
 //! block counts as damaged only if a usual read fails: it may have been deleted or written elsewhere since.
 
 use super::Chunks;
-use super::grant::is_intact;
 use super::order::{BlocksInOrder, PlacedBlock};
 use super::span::{Span, copy_units};
+use crate::chunk_entry::without_padding;
 use crate::counters::add;
 use crate::error::ChunkReadError;
 use crate::limits::UNIT_BYTES;
@@ -82,9 +82,12 @@ impl OrderedScrub {
 impl Chunks {
     /// Verifies and counts a block.
     async fn is_damaged(&self, block: &PlacedBlock, span: &Span) -> bool {
-        let PlacedBlock { chunk, number, len, kind, .. } = *block;
+        let PlacedBlock { chunk, number, len, scheme, .. } = *block;
         let is_in_span = copy_units([span], block.units()).is_some_and(|padded| {
-            is_intact(kind, &self.identity(chunk), number, &padded, len, &block.checksum)
+            let Some(data) = without_padding(&padded, len) else { return false };
+            let mut checksums = Vec::new();
+            scheme.put(&self.identity(chunk), number, data, &mut checksums);
+            scheme.fold(&checksums) == block.checksum
         });
         let counters = &self.inner.counters;
         let bytes = (block.units().end - block.unit) * UNIT_BYTES;

@@ -7,7 +7,7 @@
 //! - Blocks are copied, so that nothing keeps the memory of a region.
 
 use super::Chunks;
-use super::grant::{Block, ReadGrant, is_intact};
+use super::grant::{Block, ReadGrant};
 use super::span::{Span, copy_units};
 use crate::counters::add;
 use crate::limits::UNIT_BYTES;
@@ -107,7 +107,7 @@ impl Chunks {
             unit += row.units_between(block, block + 1);
             let data = copy_units(spans.iter().map(Rc::as_ref), first..unit)?.freeze();
             let len = row.bytes_of(block);
-            if !is_intact(row.kind, &grant.identity, block, &data, len, row.checksum(block)) {
+            if !row.verifies(&grant.identity, block, &data) {
                 return None;
             }
             verified.push(Block { data, len });

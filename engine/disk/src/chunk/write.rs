@@ -10,6 +10,7 @@ use super::apply::{Change, Lookup, Replaced, Unapplied, release};
 use super::checksummed::{ChecksummedBlocks, padded_bytes};
 use super::space::FlushTicket;
 use super::{Chunks, PendingChunk};
+use crate::checksum_scheme::ChecksumScheme;
 use crate::chunk_entry::{ChunkEntry, ChunkId, EXTENT_BYTES, Extent, cut};
 use crate::counters::add;
 use crate::error::{ChunkWriteError, DiskError};
@@ -20,7 +21,6 @@ use crate::limits::{
 use crate::wal::record::ChunkOp;
 use crate::wal::{Lsn, Urgency};
 use buckets_env::{AlignedBuf, AlignedBytes, FairLock, Instant, WaitList, is_out_of_space};
-use buckets_ring::format::BlockChecksum;
 use bytes::{BufMut, Bytes};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -51,7 +51,7 @@ pub(crate) struct Writer {
 }
 
 struct WriterState {
-    kind: BlockChecksum,
+    scheme: ChecksumScheme,
     extents: Vec<Extent>,
     reserved_units: u64,
     used_units: u64,
@@ -66,9 +66,9 @@ struct WriterState {
 }
 
 impl Writer {
-    fn new(chunk: ChunkId, kind: BlockChecksum, now: Instant, losses: u64) -> Writer {
+    fn new(chunk: ChunkId, scheme: ChecksumScheme, now: Instant, losses: u64) -> Writer {
         let state = WriterState {
-            kind,
+            scheme,
             extents: Vec::new(),
             reserved_units: 0,
             used_units: 0,
@@ -168,10 +168,14 @@ impl Chunks {
     /// As [`Chunks::append`], with checksums that any core has computed.
     pub async fn append_checksummed(&self, blocks: ChecksummedBlocks) -> Result<(), ChunkWriteError> {
         let chunk = ChunkId { object: blocks.identity.object, number: blocks.identity.chunk };
-        let ChecksummedBlocks { first: block, data, len, checksums, .. } =
-            blocks.for_disk(self.inner.kind, self.identity(chunk));
         self.inner.fence.check()?;
-        let writer = if block == 0 { self.begin(chunk)? } else { self.writer(chunk)? };
+        let writer = match blocks.first {
+            0 => self.begin(chunk, ChecksumScheme { kind: self.inner.kind, ..blocks.scheme })?,
+            _ => self.writer(chunk)?,
+        };
+        let scheme = writer.state.borrow().scheme;
+        let ChecksummedBlocks { first: block, data, len, checksums, .. } =
+            blocks.for_chunk(scheme, self.identity(chunk));
         // The blocks before may still wait for space.
         let turn = writer.turn.lock().await;
         if !self.is_current(&writer) {
@@ -211,7 +215,7 @@ impl Chunks {
             state.block_bytes = len;
         }
         state.last_block_bytes = len;
-        state.blocks += (checksums.len() / self.inner.kind.bytes()) as u32;
+        state.blocks += (checksums.len() / state.scheme.bytes_for(len)) as u32;
         state.checksums.extend_from_slice(checksums);
         state.touched = self.inner.env.now();
     }
@@ -272,7 +276,7 @@ impl Chunks {
         }
     }
 
-    fn begin(&self, chunk: ChunkId) -> Result<Rc<Writer>, ChunkWriteError> {
+    fn begin(&self, chunk: ChunkId, scheme: ChecksumScheme) -> Result<Rc<Writer>, ChunkWriteError> {
         self.abort(chunk);
         let inner = &self.inner;
         let is_memory_full = inner.table.lacks_space() && self.unflushed_memtables() >= WRITE_MEMTABLES_MAX;
@@ -286,7 +290,7 @@ impl Chunks {
         {
             return Err(ChunkWriteError::TooManyWriters);
         }
-        let writer = Rc::new(Writer::new(chunk, inner.kind, inner.env.now(), inner.space.losses()));
+        let writer = Rc::new(Writer::new(chunk, scheme, inner.env.now(), inner.space.losses()));
         state.writers.insert(chunk, writer.clone());
         Ok(writer)
     }
@@ -719,7 +723,7 @@ impl Writer {
         let mut state = self.state.borrow_mut();
         let surplus = state.trim();
         let entry = ChunkEntry {
-            kind: state.kind,
+            scheme: state.scheme,
             block_bytes: state.block_bytes,
             last_block_bytes: state.last_block_bytes,
             blocks: state.blocks,

@@ -5,7 +5,6 @@
 
 use super::log::LoggedChunks;
 use crate::chunk::free::FreeMap;
-use crate::chunk::grant::is_intact;
 use crate::chunk_entry::{ChunkId, Extent, Row, chunk_key, chunk_keys_end, chunk_of_key, free_key};
 use crate::limits::{FREE_PAGE_UNITS, ROW_BLOCKS_MAX, SPACE_FILES_MAX, UNIT_BYTES};
 use crate::superblock::Superblock;
@@ -101,7 +100,7 @@ impl SalvagedChunks {
         let identity = ChunkIdentity { deployment, disk, object: chunk.object, chunk: chunk.number };
         let len = row.bytes_of(number);
         padded.truncate(len as usize);
-        let is_intact = is_intact(row.kind, &identity, number, &padded, len, row.checksum(number));
+        let is_intact = row.verifies(&identity, number, &padded);
         if !is_intact {
             let (file, offset) = self.place_of(extents[0].start);
             self.note_fault(file, format!("has a damaged block at byte {offset}"));

@@ -26,7 +26,8 @@
 //!                 | last index u64 | last term u64 | state | [reset index u64 | reset term u64 | keeps log u8 | state]
 //! ```
 
-use crate::chunk_entry::{ChunkEntry, ChunkId, Extent, checksum_code, checksum_kind};
+use crate::checksum_scheme::ChecksumScheme;
+use crate::chunk_entry::{ChunkEntry, ChunkId, Extent};
 use crate::limits::{CHUNK_BLOCKS_MAX, OWNER_BYTES_MAX};
 use crate::raft_log::{HardState, LogEntry};
 use buckets_env::AlignedBuf;
@@ -128,7 +129,7 @@ pub(crate) fn write_chunk(out: &mut AlignedBuf, chunk: ChunkId, previous: u64, o
     out.put_slice(chunk.object.as_bytes());
     out.put_u8(chunk.number);
     if let ChunkOp::Finish { entry, owner } = op {
-        out.put_u8(checksum_code(entry.kind));
+        out.put_u8(entry.scheme.code());
         out.put_u32_le(entry.block_bytes);
         out.put_u32_le(entry.last_block_bytes);
         out.put_u32_le(entry.blocks);
@@ -247,15 +248,15 @@ fn read_record(kind: u8, body: &mut Fields<'_>) -> Result<Record, BadField> {
 }
 
 fn read_finish(body: &mut Fields<'_>) -> Result<ChunkRecord, BadField> {
-    let kind = body.variant("checksum kind", checksum_kind)?;
+    let scheme = body.variant("checksum kind", ChecksumScheme::of_code)?;
     let (block_bytes, last_block_bytes, blocks) = (body.u32()?, body.u32()?, body.u32()?);
     let extents = body.list(Extent::get)?;
     let owner = body.shared()?;
     if blocks > CHUNK_BLOCKS_MAX || owner.len() > OWNER_BYTES_MAX {
         return Err(BadField::Invalid("a length in the record of a chunk"));
     }
-    let checksums = body.take_shared(blocks as usize * kind.bytes())?;
-    let entry = ChunkEntry { kind, block_bytes, last_block_bytes, blocks, extents, checksums };
+    let checksums = body.take_shared(scheme.bytes_for_blocks(blocks, block_bytes, last_block_bytes))?;
+    let entry = ChunkEntry { scheme, block_bytes, last_block_bytes, blocks, extents, checksums };
     if !entry.is_consistent() {
         return Err(BadField::Invalid("the record of a chunk"));
     }
@@ -356,7 +357,7 @@ mod tests {
 
     fn chunk_entry() -> ChunkEntry {
         ChunkEntry {
-            kind: BlockChecksum::Xxh3,
+            scheme: ChecksumScheme::of_blocks(BlockChecksum::Xxh3),
             block_bytes: 8192,
             last_block_bytes: 100,
             blocks: 3,

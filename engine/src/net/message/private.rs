@@ -3,6 +3,7 @@
 //! What must hold: an older node declines them, so their senders can do without.
 
 use crate::map::{DiskIndex, NodeIndex};
+use buckets_disk::ChunkId;
 use buckets_ring::id::{GroupId, ObjectId};
 use bytes::Bytes;
 
@@ -11,6 +12,13 @@ use bytes::Bytes;
 pub(crate) enum LinkRequest {
     /// The sender cannot reach these nodes.
     Compare { unreachable: Vec<NodeIndex> },
+}
+
+/// A request to any core of the disk's node. The reply is that of [`super::Request::ChunkRead`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum SliceRequest {
+    /// Reads and verifies the slices `first..end` of a block; or the whole block, if its chunk has no checksums for slices.
+    Read { disk: DiskIndex, chunk: ChunkId, block: u32, first: u32, end: u32 },
 }
 
 /// A request to a partition. The first three go to its leader, from the disk in whose order its parts are rebuilt or moved. Their reply is a

@@ -26,7 +26,7 @@ mod tests;
 mod values;
 
 use crate::health::broken_links::LinkReport;
-use crate::net::message::{Answer, LinkRequest, NodeRequest, PrivateRequest, Request};
+use crate::net::message::{Answer, LinkRequest, NodeRequest, PrivateRequest, Request, SliceRequest};
 use blocks::InPayload;
 use buckets_fields::{BadField, Fields};
 use buckets_meta::{GroupMessage, decode_list, encode_list};
@@ -112,6 +112,11 @@ pub(crate) enum AnyRequest {
     Links(LinkRequest),
     Node(NodeRequest),
     Private(PrivateRequest),
+    Slices(SliceRequest),
+}
+
+pub(crate) fn encode_slice_request(request: &SliceRequest) -> Message {
+    encode(kind::REQUEST, request)
 }
 
 pub(crate) fn encode_private(request: &PrivateRequest) -> Message {
@@ -126,6 +131,7 @@ pub(crate) fn encode_for_node(request: &NodeRequest) -> Message {
 pub(crate) fn decode_any_request(message: Message) -> Result<AnyRequest, BadField> {
     match message.head[..] {
         [_, _, links::COMPARE, ..] => decode(kind::REQUEST, message).map(AnyRequest::Links),
+        [_, _, request::READ_SLICES, ..] => decode(kind::REQUEST, message).map(AnyRequest::Slices),
         [_, _, request::FIRST_FOR_NODE..=u8::MAX, ..] => decode(kind::REQUEST, message).map(AnyRequest::Node),
         [_, _, request::FIRST_PRIVATE..request::FIRST_FOR_NODE, ..] => {
             decode(kind::REQUEST, message).map(AnyRequest::Private)

@@ -3,7 +3,7 @@
 use super::codec::{Codec, In, Out, Wire, get, put, wire};
 use super::values::Micros32;
 use crate::net::message::{
-    ClientRead, NodeRequest, PrivateRequest, ReadFrom, RefoundStep, Request, ScrubChange,
+    ClientRead, NodeRequest, PrivateRequest, ReadFrom, RefoundStep, Request, ScrubChange, SliceRequest,
 };
 use crate::stats::activity::TraceQuery;
 use buckets_fields::BadField;
@@ -58,6 +58,12 @@ wire! { enum PrivateRequest "request" {
     40 => RepairNext { group, objects },
     41 => EndRepairOrder { group },
     42 => CheckWithout { group, replica, gone, from },
+} }
+
+pub(super) const READ_SLICES: u8 = 51;
+
+wire! { enum SliceRequest "request" {
+    51 => Read { disk, chunk, block, first, end },
 } }
 
 pub(super) const FIRST_FOR_NODE: u8 = 60;

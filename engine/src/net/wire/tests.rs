@@ -1114,6 +1114,17 @@ fn private_requests_survive_and_are_unknown_to_older_nodes() {
 }
 
 #[test]
+fn requests_for_slices_survive() {
+    let chunk = ChunkId { object: ObjectId::from_bytes([7; 16]), number: 3 };
+    let request =
+        crate::net::message::SliceRequest::Read { disk: 513, chunk, block: 70_000, first: 2, end: 5 };
+    check(&[request], super::encode_slice_request, |message| match decode_any_request(message)? {
+        AnyRequest::Slices(request) => Ok(request),
+        _ => Err(BadField::Invalid("another kind of request")),
+    });
+}
+
+#[test]
 fn link_reports_survive() {
     let request = crate::net::message::LinkRequest::Compare { unreachable: vec![513, 2] };
     check(&[request], super::encode_link_request, |message| match decode_any_request(message)? {

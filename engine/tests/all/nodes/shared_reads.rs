@@ -3,6 +3,7 @@
 use super::{counters, run, three_nodes, with_bucket};
 use crate::model::nodes::Nodes;
 use crate::model::{BUCKET, Content, put};
+use crate::short_ranges;
 use buckets_engine::api::WriteCondition;
 use buckets_engine::object::store::Store;
 use buckets_env::sim::sweep;
@@ -51,6 +52,23 @@ fn many_clients_of_a_node_make_it_read_an_object_at_most_twice() {
             assert!((CONTENT.len..=2 * CONTENT.len).contains(&read), "{read} bytes from the disks");
             assert!(sent < 3 * CONTENT.len / 2, "{sent} bytes over the network");
             assert!(counters(nodes).await.block_reads_coalesced > 32);
+        });
+    });
+}
+
+#[test]
+fn short_ranges_cross_the_network_as_slices() {
+    sweep(0..4, |seed| {
+        run(seed, three_nodes(), async |simulation, nodes, env| {
+            put(&with_bucket(nodes, &env).await, "key", short_ranges::CONTENT, WriteCondition::Always)
+                .await
+                .unwrap();
+            env.sleep(Duration::from_secs(1)).await;
+            let store = nodes.store(&env, 1, seed as usize % 2).await;
+            let (read, sent) = (bytes_read(nodes).await, simulation.network_counts().bytes);
+            short_ranges::check_ranges(&store, &short_ranges::random_ranges(seed, 30)).await;
+            let (read, sent) = (bytes_read(nodes).await - read, simulation.network_counts().bytes - sent);
+            assert!(read <= 30 * (110 << 10) && sent <= 30 * (110 << 10), "{read} bytes read, {sent} sent");
         });
     });
 }

@@ -1,0 +1,156 @@
+//! Which checksums a chunk has: one for each block, or one for each *slice* of a block, so that a short range can be verified alone.
+//!
+//! What must hold: the checksum of a slice is that of a block with the slice's number in the highest byte of the block's number. So it depends
+//! on its position, too, and a block of one slice has the same checksum in both schemes.
+
+use crate::limits::{BLOCK_BYTES_MAX, CHUNK_BLOCKS_MAX, SLICE_BYTES};
+use buckets_ring::format::BlockChecksum;
+use buckets_stripe::checksum::{Checksum, ChunkIdentity, checksum};
+
+const SLICE_SHIFT: u32 = 24;
+/// The length of what [`ChecksumScheme::fold`] returns.
+pub(crate) const FOLDED_BYTES: usize = 16;
+
+const _: () = assert!(CHUNK_BLOCKS_MAX <= 1 << SLICE_SHIFT && BLOCK_BYTES_MAX / SLICE_BYTES as usize <= 256);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ChecksumScheme {
+    pub(crate) kind: BlockChecksum,
+    pub(crate) has_slices: bool,
+}
+
+impl ChecksumScheme {
+    pub(crate) fn of_blocks(kind: BlockChecksum) -> ChecksumScheme {
+        ChecksumScheme { kind, has_slices: false }
+    }
+
+    /// How it is stored.
+    pub(crate) fn code(self) -> u8 {
+        match (self.kind, self.has_slices) {
+            (BlockChecksum::Xxh3, false) => 1,
+            (BlockChecksum::Blake2b, false) => 2,
+            (BlockChecksum::Xxh3, true) => 3,
+            (BlockChecksum::Blake2b, true) => 4,
+        }
+    }
+
+    pub(crate) fn of_code(code: u8) -> Option<ChecksumScheme> {
+        let kind = match code {
+            1 | 3 => BlockChecksum::Xxh3,
+            2 | 4 => BlockChecksum::Blake2b,
+            _ => return None,
+        };
+        Some(ChecksumScheme { kind, has_slices: code > 2 })
+    }
+
+    /// The length of the checksums of a block of `len` bytes.
+    pub(crate) fn bytes_for(self, len: u32) -> usize {
+        let count = if self.has_slices { len.div_ceil(SLICE_BYTES) } else { 1 };
+        count as usize * self.kind.bytes()
+    }
+
+    /// The length of the checksums of several blocks, of which the last may be shorter.
+    pub(crate) fn bytes_for_blocks(self, blocks: u32, block_bytes: u32, last_block_bytes: u32) -> usize {
+        blocks.saturating_sub(1) as usize * self.bytes_for(block_bytes) + self.bytes_for(last_block_bytes)
+    }
+
+    /// The checksums of a block's bytes from the slice `first_slice` on.
+    pub(crate) fn compute(
+        self,
+        identity: &ChunkIdentity,
+        block: u32,
+        first_slice: u32,
+        data: &[u8],
+    ) -> impl Iterator<Item = Checksum> {
+        let slice_bytes = if self.has_slices { SLICE_BYTES as usize } else { usize::MAX };
+        let slices = (first_slice..).zip(data.chunks(slice_bytes));
+        slices.map(move |(slice, data)| checksum(self.kind, identity, slice << SLICE_SHIFT | block, data))
+    }
+
+    /// Whether `data` is a whole block with the `stored` checksums.
+    pub(crate) fn verifies(self, identity: &ChunkIdentity, block: u32, data: &[u8], stored: &[u8]) -> bool {
+        stored.len() == self.bytes_for(data.len() as u32)
+            && self.verifies_slices(identity, block, 0, data, stored)
+    }
+
+    /// Whether `data` is some slices of the block with the `stored` checksums, from `first_slice` on.
+    pub(crate) fn verifies_slices(
+        self,
+        identity: &ChunkIdentity,
+        block: u32,
+        first_slice: u32,
+        data: &[u8],
+        stored: &[u8],
+    ) -> bool {
+        let mut stored = stored.chunks(self.kind.bytes()).skip(first_slice as usize);
+        let mut computed = self.compute(identity, block, first_slice, data);
+        !data.is_empty() && computed.all(|sum| stored.next() == Some(sum.as_bytes()))
+    }
+
+    /// Makes one short checksum of those of a block, for lists of many blocks.
+    pub(crate) fn fold(self, checksums: &[u8]) -> [u8; FOLDED_BYTES] {
+        let mut folded = [0; FOLDED_BYTES];
+        for sum in checksums.chunks(self.kind.bytes()) {
+            folded.iter_mut().zip(sum).for_each(|(folded, byte)| *folded ^= byte);
+        }
+        folded
+    }
+
+    /// Appends the checksums of a whole block.
+    pub(crate) fn put(self, identity: &ChunkIdentity, block: u32, data: &[u8], out: &mut Vec<u8>) {
+        self.compute(identity, block, 0, data).for_each(|sum| out.extend_from_slice(sum.as_bytes()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_ring::id::{DeploymentId, DiskUuid, ObjectId};
+
+    const SLICE: usize = SLICE_BYTES as usize;
+
+    fn identity() -> ChunkIdentity {
+        ChunkIdentity {
+            deployment: DeploymentId::from_bytes([1; 16]),
+            disk: DiskUuid::from_bytes([2; 16]),
+            object: ObjectId::from_bytes([3; 16]),
+            chunk: 4,
+        }
+    }
+
+    fn checksums(scheme: ChecksumScheme, data: &[u8]) -> Vec<u8> {
+        let mut sums = Vec::new();
+        scheme.put(&identity(), 7, data, &mut sums);
+        sums
+    }
+
+    #[test]
+    fn changed_swapped_and_missing_slices_do_not_verify() {
+        let data: Vec<u8> = (0..2 * SLICE + 100).map(|at| (at / SLICE) as u8).collect();
+        let swapped = [&data[SLICE..2 * SLICE], &data[..SLICE], &data[2 * SLICE..]].concat();
+        let mut changed = data.clone();
+        changed[2 * SLICE + 99] ^= 1;
+        for code in 1..=4 {
+            let scheme = ChecksumScheme::of_code(code).unwrap();
+            let stored = checksums(scheme, &data);
+            assert_eq!((scheme.code(), stored.len()), (code, scheme.bytes_for(data.len() as u32)));
+            assert!(scheme.verifies(&identity(), 7, &data, &stored));
+            assert!(!scheme.verifies(&identity(), 8, &data, &stored));
+            for wrong in [&swapped[..], &changed, &data[..2 * SLICE], &[]] {
+                assert!(!scheme.verifies(&identity(), 7, wrong, &stored));
+                assert_ne!(scheme.fold(&checksums(scheme, wrong)), scheme.fold(&stored));
+            }
+            let second = &data[SLICE..2 * SLICE];
+            assert_eq!(scheme.verifies_slices(&identity(), 7, 1, second, &stored), scheme.has_slices);
+            assert!(!scheme.verifies_slices(&identity(), 7, 0, second, &stored));
+        }
+    }
+
+    #[test]
+    fn stored_checksums_of_slices_never_change() {
+        let data = [5; SLICE + 9];
+        let of = |block, data| checksum(BlockChecksum::Xxh3, &identity(), block, data).as_bytes().to_vec();
+        let expected = [of(7, &data[..32_768]), of(0x0100_0007, &data[32_768..])].concat();
+        assert_eq!(checksums(ChecksumScheme::of_code(3).unwrap(), &data), expected);
+    }
+}

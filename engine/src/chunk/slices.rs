@@ -1,0 +1,149 @@
+//! Reads a short range for a client from the slices that contain it, in place of whole blocks.
+//!
+//! What must hold:
+//! - Slices are read and cached on the home of their block, as in [`super::shared`].
+//! - Nothing is reported or reconstructed here. After any failure, the caller reads whole blocks, which does both.
+
+use super::blocks;
+use super::homes::Homes;
+use crate::core::Core;
+use crate::core::block_cache::key_of_slice;
+use crate::map::DiskIndex;
+use crate::net::message::results::SharedBlocks;
+use crate::net::message::{Block, ChunkId, ClientRead, Refusal, SliceRequest, TypedRequest, request};
+use crate::stats::counters::count;
+use crate::times;
+use buckets_disk::{SLICE_BYTES, slices_of};
+use std::ops::Range;
+use std::rc::Rc;
+
+/// Some slices of a block.
+#[derive(Clone)]
+pub(super) struct Slices {
+    pub(super) disk: DiskIndex,
+    pub(super) chunk: ChunkId,
+    pub(super) block: u32,
+    /// The length of that block.
+    pub(super) block_len: u32,
+    pub(super) numbers: Range<u32>,
+}
+
+impl Slices {
+    /// Each of them, if this core has it or its whole block in its cache.
+    fn find_cached(&self, core: &Core, client: ClientRead) -> Vec<Option<Block>> {
+        let mut cache = core.caches.blocks.borrow_mut();
+        if let Some(whole) =
+            cache.get(self.chunk, self.block, client).filter(|whole| whole.len == self.block_len)
+        {
+            return slices_of(&whole, self.numbers.clone()).map(Some).collect();
+        }
+        let find = |slice| {
+            let (chunk, number) = key_of_slice(self.chunk, self.block, slice);
+            cache.get(chunk, number, client)
+        };
+        self.numbers.clone().map(find).collect()
+    }
+
+    /// All of them, if this core has them in its cache.
+    pub(super) fn find_all_cached(&self, core: &Core, client: ClientRead) -> Option<Vec<Block>> {
+        self.find_cached(core, client).into_iter().collect()
+    }
+
+    /// Whether these are as many as were asked for, and as long.
+    fn fit(&self, read: &[Block]) -> bool {
+        let len_of = |slice: u32| self.block_len.saturating_sub(slice * SLICE_BYTES).min(SLICE_BYTES);
+        read.iter().map(|slice| slice.len).eq(self.numbers.clone().map(len_of))
+    }
+
+    /// Reads them on their home. `block_bytes`: the length of the chunk's first block.
+    pub(super) async fn read(
+        &self,
+        core: &Rc<Core>,
+        block_bytes: u32,
+        client: ClientRead,
+    ) -> Result<SharedBlocks, Refusal> {
+        let owner = core.map.core_of(self.disk).ok_or(Refusal::Unreachable)?;
+        let homes = Homes::of(core, owner, self.chunk, block_bytes);
+        let home = homes.runs(self.block..self.block + 1).next().map_or(core.number, |(home, _)| home);
+        let wanted = self.clone();
+        let read = core.call(home, async move |core| wanted.read_at_home(core, client).await).await??;
+        if read.were_shared && home != core.number {
+            let mut cache = core.caches.blocks.borrow_mut();
+            for (slice, data) in self.numbers.clone().zip(&read.blocks) {
+                let (chunk, number) = key_of_slice(self.chunk, self.block, slice);
+                cache.insert_copy(chunk, number, data.clone(), client);
+            }
+        }
+        Ok(read)
+    }
+
+    async fn read_at_home(self, core: &Rc<Core>, client: ClientRead) -> Result<SharedBlocks, Refusal> {
+        core.current.note_client_work();
+        core.note_disk_use();
+        let mut found = self.find_cached(core, client);
+        let mut were_shared = true;
+        if let Some((first, last)) =
+            found.iter().position(Option::is_none).zip(found.iter().rposition(Option::is_none))
+        {
+            let numbers = self.numbers.start + first as u32..self.numbers.start + last as u32 + 1;
+            let read = Slices { numbers, ..self }.read_with_others(core, client).await?;
+            were_shared = read.were_shared;
+            found.splice(first..=last, read.blocks.into_iter().map(Some));
+        }
+        Ok(SharedBlocks { blocks: found.into_iter().flatten().collect(), were_shared })
+    }
+
+    /// Waits for a read that includes all of them, or begins one.
+    async fn read_with_others(self, core: &Rc<Core>, client: ClientRead) -> Result<SharedBlocks, Refusal> {
+        let (chunk, first) = key_of_slice(self.chunk, self.block, self.numbers.start);
+        let keys = first..first + self.numbers.len() as u32;
+        let blocks = match core.reads_in_flight.find(self.disk, chunk, first) {
+            Some(read) if read.blocks.end >= keys.end => {
+                let all = read.result.await?.into_iter();
+                count(&core.counters.block_reads_coalesced, 1);
+                // The cache knows only the client that began the read.
+                self.find_cached(core, client);
+                let blocks = all.skip((first - read.blocks.start) as usize).take(keys.len()).collect();
+                return Ok(SharedBlocks { blocks, were_shared: true });
+            }
+            _ if keys.clone().any(|key| core.reads_in_flight.find(self.disk, chunk, key).is_some()) => {
+                Box::pin(self.read_from_disk(core.clone(), client)).await
+            }
+            _ => {
+                let (disk, read) = (self.disk, self.read_from_disk(core.clone(), client));
+                core.reads_in_flight.add(disk, chunk, keys, read).result.await
+            }
+        };
+        Ok(SharedBlocks { blocks: blocks?, were_shared: false })
+    }
+
+    async fn read_from_disk(self, core: Rc<Core>, client: ClientRead) -> Result<Vec<Block>, Refusal> {
+        let Slices { disk, chunk, block, .. } = self;
+        let owner =
+            core.map.core_of(disk).filter(|_| core.map.is_readable(disk)).ok_or(Refusal::DiskFailed)?;
+        let (first, end) = (self.numbers.start, self.numbers.end);
+        let request = SliceRequest::Read { disk, chunk, block, first, end };
+        let read = match owner.node == core.map.own {
+            true => blocks::read_slices(&core, request).await?,
+            false => request::ChunkRead::result_of(
+                core.nodes.read_slices(owner, &request, times::REQUEST_TIMEOUT).await,
+            )?,
+        };
+        let mut cache = core.caches.blocks.borrow_mut();
+        if let [whole] = &read[..]
+            && whole.len == self.block_len
+        {
+            // Also the answer for a chunk without checksums of slices.
+            cache.insert(chunk, block, whole.clone(), client);
+            return Ok(slices_of(whole, self.numbers).collect());
+        }
+        if !self.fit(&read) {
+            return Err(Refusal::ChunkDamaged);
+        }
+        for (slice, data) in self.numbers.zip(&read) {
+            let (chunk, number) = key_of_slice(chunk, block, slice);
+            cache.insert(chunk, number, data.clone(), client);
+        }
+        Ok(read)
+    }
+}

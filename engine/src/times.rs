@@ -120,6 +120,9 @@ pub(crate) const RETAIN_INTERVAL: Duration = Duration::from_secs(3);
 pub(crate) const STOPPED_MIN: Duration = Duration::from_secs(2);
 /// How often a core notes that it runs.
 pub(crate) const RUNNING_INTERVAL: Duration = Duration::from_secs(1);
+/// The least time between two rounds that remove chunks, unless there are too many for one. Each takes two writes of the log for a partition,
+/// behind which the writes of clients wait.
+pub(crate) const GARBAGE_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause before garbage that could not be removed is tried again.
 pub(crate) const GARBAGE_RETRY: Duration = Duration::from_secs(30);
 

@@ -109,6 +109,11 @@ impl GarbageQueue {
         self.0.borrow().is_retained(group, version, garbage_since, now)
     }
 
+    /// Whether a row has waited long enough.
+    pub(crate) fn has_due(&self, now: Instant) -> bool {
+        self.0.borrow().has_due(now)
+    }
+
     /// The next rows to process, by partition and the term in which they have waited. `term`: of this core's present leadership.
     pub(crate) fn take_due(
         &self,
@@ -119,8 +124,7 @@ impl GarbageQueue {
         queue.retained.retain(|_, until| *until > now);
         let mut due: BTreeMap<(GroupId, u64), Vec<Due>> = BTreeMap::new();
         for _ in 0..ROUND_ROWS_MAX {
-            let is_due = |first: &&Waiting| now.since(first.since) >= times::GARBAGE_RETENTION;
-            if queue.waiting.front().filter(is_due).is_none() {
+            if !queue.has_due(now) {
                 break;
             }
             let Some(waiting) = queue.waiting.pop_front() else { break };
@@ -140,6 +144,10 @@ impl GarbageQueue {
 }
 
 impl Queue {
+    fn has_due(&self, now: Instant) -> bool {
+        self.waiting.front().is_some_and(|first| now.since(first.since) >= times::GARBAGE_RETENTION)
+    }
+
     fn is_retained(&self, group: GroupId, version: ObjectId, garbage_since: Instant, now: Instant) -> bool {
         // A read may seem to have begun later than it did, because its request took a while.
         let last = garbage_since.after(times::GARBAGE_RETENTION);

@@ -49,14 +49,18 @@ pub(crate) fn collect_garbage(core: &Rc<Core>) {
     let mut last_scan = core.env.now();
     // The partitions of which the last rows were all removed.
     let mut freeing = BTreeSet::new();
+    let mut next_round = core.env.now();
     core.work_every("garbage", times::POLL_FAST, async move |core| {
-        loop {
+        while core.env.now() >= next_round {
             let now = core.env.now();
             // After a stop, this task may run before `notice_stops`.
             core.partitions.garbage.note_running(now);
             let due = core.partitions.garbage.take_due(now, |group| core.leader_term(group));
             if due.is_empty() {
                 break;
+            }
+            if !core.partitions.garbage.has_due(now) {
+                next_round = now.after(times::GARBAGE_ROUND_INTERVAL);
             }
             for ((group, term), due) in due {
                 freeing.remove(&group);

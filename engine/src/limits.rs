@@ -23,6 +23,8 @@ pub struct Limits {
     pub(crate) pack_chunk_bytes_min: usize,
     /// The size of a full block in a pack. A read of a small body reads and verifies a whole block.
     pub(crate) pack_block_bytes: u32,
+    /// The longest body that stays inline because no other PUT is under way on a single disk.
+    pub(crate) lone_inline_bytes_max: u64,
     /// Rows with what a pack need not keep that are read at once.
     pub(crate) released_rows_max: usize,
     /// Renames and copies leave longer bodies where they are, and only longer parts are deduplicated. Each read then asks another partition where
@@ -70,6 +72,7 @@ impl Limits {
         listed_headers_bytes_max: 1 << 20,
         pack_chunk_bytes_min: 32 << 10,
         pack_block_bytes: 32 << 10,
+        lone_inline_bytes_max: 64 << 10,
         released_rows_max: 1024,
         rename_copied_bytes_max: 1 << 20,
         spread_bytes_min: 64 << 20,
@@ -98,6 +101,7 @@ impl Limits {
         listed_headers_bytes_max: 16 << 10,
         pack_chunk_bytes_min: 0,
         pack_block_bytes: 8 << 10,
+        lone_inline_bytes_max: 10 << 10,
         released_rows_max: 8,
         rename_copied_bytes_max: 64 << 10,
         spread_bytes_min: 64 << 20,

@@ -41,7 +41,7 @@ pub(crate) use places::PlaceMove;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicU64;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 pub(crate) use throttle::TokenBucket;
 pub use voters::Voters;
@@ -85,6 +85,8 @@ pub struct NodeMap {
     pub own: NodeIndex,
     /// Maximum size of a body stored inline with its manifest, in bytes.
     pub inline_bytes_max: usize,
+    /// The number of PUTs under way that would stay inline if they were alone.
+    pub(crate) medium_puts: AtomicU32,
     nodes: boxcar::Vec<MappedNode>,
     /// Those of them that have disks.
     by_id: ArcSwap<BTreeMap<NodeId, NodeIndex>>,
@@ -139,6 +141,7 @@ impl NodeMap {
             founding: topology.founding,
             own: GATEWAY,
             inline_bytes_max,
+            medium_puts: AtomicU32::new(0),
             nodes: boxcar::Vec::new(),
             by_id: ArcSwap::default(),
             has_new_uses: AtomicBool::new(false),
@@ -315,6 +318,11 @@ impl NodeMap {
     /// All disks, also removed ones.
     pub fn disks(&self) -> impl Iterator<Item = (DiskIndex, &MappedDisk)> {
         self.disks.iter().map(|(index, disk)| (index as DiskIndex, disk))
+    }
+
+    /// Whether the deployment has one disk, and never had another.
+    pub(crate) fn has_single_disk(&self) -> bool {
+        self.disks.count() == 1
     }
 
     /// A disk by its identity.

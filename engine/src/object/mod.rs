@@ -15,6 +15,7 @@ mod invariants;
 mod links;
 pub(crate) mod list;
 mod lock_clock_lag;
+mod lone_put;
 mod lost_partitions;
 mod metadata;
 mod migration;

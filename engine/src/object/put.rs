@@ -1,5 +1,6 @@
 //! PutObject and UploadPart: from reading the body to the durable manifest.
 
+use super::lone_put::MediumPut;
 use super::store::{Kind, Store};
 use crate::api::{
     BodyError, BodySource, ChecksumAlgorithm, ChecksumRequest, CompressionRules, EncryptionScheme, Filling,
@@ -80,8 +81,15 @@ impl Store {
 
             let data_key = data_key.as_ref();
             let is_compressed = is_compressed(request.compression.as_deref(), &request.key, &request.headers);
-            let writer =
-                BodyWriter { core, object, owner: &owner, may_inline: true, is_compressed, key: data_key };
+            let medium = MediumPut::begin(core, request.length);
+            let inline_max = match request.length {
+                // Inline bodies are not compressed.
+                Some(length) if medium.as_ref().is_some_and(|put| put.is_alone) && !is_compressed => {
+                    packages::stored_len(length) as usize
+                }
+                _ => core.map.inline_bytes_max,
+            };
+            let writer = BodyWriter { core, object, owner: &owner, inline_max, is_compressed, key: data_key };
             let (stored, digested) = writer
                 .write_to(&destination, request.length, body, digest, request.checksum.as_ref())
                 .await?;
@@ -214,7 +222,7 @@ impl Store {
         };
         let key = data_key.as_ref();
         let is_compressed = is_compressed(request.compression.as_deref(), &request.key, &upload.headers);
-        let writer = BodyWriter { core, object, owner: &owner, may_inline: false, is_compressed, key };
+        let writer = BodyWriter { core, object, owner: &owner, inline_max: 0, is_compressed, key };
         let (stored, Digested { etag, checksum, stored: stored_checksum, size }) =
             writer.write_to(&destination, request.length, body, digest, request.checksum.as_ref()).await?;
         let part = stored
@@ -343,8 +351,8 @@ pub(super) struct BodyWriter<'a> {
     /// The id of the stored part.
     pub(super) object: ObjectId,
     pub(super) owner: &'a ChunkOwner,
-    /// Whether the body may be inline if it is small.
-    pub(super) may_inline: bool,
+    /// The body is inline if it is stored in at most so many bytes.
+    pub(super) inline_max: usize,
     /// The body is compressed if that is worth it.
     pub(super) is_compressed: bool,
     /// Encrypts the body.
@@ -422,7 +430,7 @@ impl<'a> BodyWriter<'a> {
             let (zstd, lanes, first) = (&core.codecs.zstd, &core.codecs.md5_lanes, (first, compressed));
             let stream = CompressingStream::start(zstd, lanes, first, sizes, body, digest).await?;
             let (length, mut body) = (stream.stored_len(), BlockReader::new(stream));
-            let in_chunks = BodyWriter { may_inline: false, ..self };
+            let in_chunks = BodyWriter { inline_max: 0, ..self };
             let stored = in_chunks.write_encrypted(length, &mut body, &mut BodyDigest::off()).await?;
             Ok(match stored {
                 Stored::Chunked(part) => {
@@ -457,8 +465,7 @@ impl<'a> BodyWriter<'a> {
         body: &mut dyn BodySource,
         digest: &mut BodyDigest,
     ) -> Result<Stored, ObjectError> {
-        let BodyWriter { core, object, owner, .. } = self;
-        let inline_max = if self.may_inline { core.map.inline_bytes_max } else { 0 };
+        let BodyWriter { core, object, owner, inline_max, .. } = self;
         match length {
             Some(length) if length <= inline_max as u64 => {
                 let mut row = inline_row(object, length as usize);

@@ -23,6 +23,7 @@ mod idle_disks;
 mod joins;
 mod key_service;
 mod lifecycle;
+mod lone_puts;
 mod lost_order_rows;
 mod model;
 mod models;

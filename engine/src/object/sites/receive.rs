@@ -212,7 +212,7 @@ impl Receiver<'_> {
             // An inline body begins with the id of its version.
             object: if is_inline { manifest.object } else { ObjectId::from_random(core.env.random_id()) },
             owner,
-            may_inline: is_inline,
+            inline_max: if is_inline { core.map.inline_bytes_max } else { 0 },
             is_compressed: is_compressed(self.compression, self.key, &manifest.headers),
             key,
         };

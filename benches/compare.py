@@ -8,6 +8,7 @@
 
 The groups of jobs:
     burst      the jobs of node.ini on a nearly empty node
+    folder     one client on a node with one folder
     cluster    three nodes of Buckets and of MinIO, whole and with one node down
     sdk        HTTPS, CRC32 trailers, signed bodies and uploads in parts
     latency    fixed rates, alone and beside large PUTs
@@ -82,7 +83,7 @@ def chosen_groups(arguments: argparse.Namespace) -> list[jobs.Group]:
                 raise SystemExit(str(error)) from None
             measurement.tell(f"{error} The group uncached is left out.")
             names.remove("uncached")
-    groups = [group(arguments.seconds, arguments.objects) for group in (jobs.burst, jobs.cluster, jobs.sdk, jobs.latency)]
+    groups = [group(arguments.seconds, arguments.objects) for group in (jobs.burst, jobs.folder, jobs.cluster, jobs.sdk, jobs.latency)]
     groups += [jobs.uncached(arguments.seconds, arguments.memory, arguments.data or 3 * arguments.memory), jobs.lasting(arguments.seconds)]
     return jobs.choose([group for group in groups if group.name in names], arguments.jobs)
 

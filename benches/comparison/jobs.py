@@ -5,7 +5,7 @@ import dataclasses
 
 from . import REPOSITORY
 
-GROUPS = ["burst", "cluster", "sdk", "latency", "uncached", "lasting"]
+GROUPS = ["burst", "folder", "cluster", "sdk", "latency", "uncached", "lasting"]
 STANDARD_JOBS = ["put 4KiB x1", "x32", "x8"]
 SMALL = "4KiB"
 PAGE_KEYS = 1000
@@ -65,6 +65,7 @@ class Group:
     turn_seconds: float
     nodes: int = 1
     https: bool = False
+    one_folder: bool = False
     # 0: no limit.
     memory_mib: int = 0
 
@@ -88,6 +89,15 @@ def burst(seconds: float, small_objects: int) -> Group:
             objects = job.clients if job.is_write else int(section["objects"])
         jobs.append(dataclasses.replace(job, objects=objects))
     return Group("burst", "Bursts", f"bursts of {seconds:g} s on a nearly empty node with cached reads", jobs, turn_seconds=55)
+
+
+def folder(seconds: float, small_objects: int) -> Group:
+    reads = {SMALL: small_objects, "64KiB": min(small_objects, 200), "1MiB": min(small_objects, 50)}
+    jobs = []
+    for size, objects in reads.items():
+        jobs += [Job(f"put {size} alone", "put", size, 1, seconds), Job(f"get {size} alone", "get", size, 1, seconds, objects)]
+    about = f"bursts of {seconds:g} s from one client, on a node with one folder and cached reads"
+    return Group("folder", "One folder", about, jobs, turn_seconds=25, one_folder=True)
 
 
 def cluster(seconds: float, small_objects: int) -> Group:

@@ -67,7 +67,8 @@ class Plan:
         return [server for server in self.servers if group.nodes == 1 or server.has_cluster]
 
     def empty_table(self, group: Group) -> Table:
-        facts = {one.name: [one.version, one.redundancy if group.nodes == 1 else "4+2", one.flushes] for one in self.servers_of(group)}
+        common = "1 copy" if group.one_folder else "4+2" if group.nodes > 1 else None
+        facts = {one.name: [one.version, common or one.redundancy, one.flushes] for one in self.servers_of(group)}
         rows = [Row(job.name, job.title, job.unit, job.rate, {name: Cell() for name in facts}) for job in group.jobs]
         return Table(group.name, group.label, group.about, self.origin, facts, rows)
 
@@ -117,6 +118,7 @@ class Plan:
             home = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(dir=self.directory.absolute())))
             setup = Setup(
                 nodes=group.nodes,
+                one_folder=group.one_folder,
                 certificates=self.certify(home) if group.https else None,
                 control_group=stack.enter_context(memory.limited(group.memory_mib)) if group.memory_mib else None,
                 defers_little=any(job.is_lasting for job in jobs),

@@ -17,6 +17,7 @@ RESULTS = "benches/comparison/results.json"
 # The jobs of the chart, by group.
 HEADLINE_JOBS = {
     "burst": ["get 4KiB x32", "list x32", "put 16MiB x8"],
+    "folder": ["put 64KiB alone"],
     "cluster": ["put 4KiB x32", "get 16MiB x8 down"],
     "sdk": ["put 32MiB parts"],
     "latency": ["put 4KiB fixed beside"],

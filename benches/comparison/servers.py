@@ -34,6 +34,8 @@ class Setup:
     """How a group of jobs needs its servers."""
 
     nodes: int = 1
+    # Whether servers that could use several folders get only one.
+    one_folder: bool = False
     # For HTTPS: a folder with public.crt and private.key.
     certificates: pathlib.Path | None = None
     control_group: pathlib.Path | None = None
@@ -117,13 +119,13 @@ def version(program: str, flag: str = "--version") -> str:
 
 @contextlib.contextmanager
 def run_like_minio(command: list[str], home: pathlib.Path, setup: Setup, ready_path: str) -> Iterator[Running]:
-    """One node with four folders, or several with two each, and two parity chunks. Buckets takes the same command line as MinIO."""
+    """One folder; or with two parity chunks four folders, or two on each of several nodes. Buckets takes the same command line as MinIO."""
     scheme = "https" if setup.certificates else "http"
     homes = {f"127.0.0.1:{free_port()}": home / f"node{number}" for number in range(setup.nodes)}
     urls = [f"{scheme}://{address}{folder}/disk{disk}" for address, folder in homes.items() for disk in (1, 2)]
-    disks = urls if setup.nodes > 1 else [str(home / "disk{1...4}")]
+    disks = urls if setup.nodes > 1 else [str(home / ("data" if setup.one_folder else "disk{1...4}"))]
     flags = [f"--certs-dir={setup.certificates}"] if setup.certificates else []
-    environment = MINIO_ENVIRONMENT | {"MINIO_BROWSER": "off", "MINIO_STORAGE_CLASS_STANDARD": "EC:2"}
+    environment = MINIO_ENVIRONMENT | {"MINIO_BROWSER": "off", "MINIO_STORAGE_CLASS_STANDARD": "EC:0" if setup.one_folder else "EC:2"}
     with contextlib.ExitStack() as stack:
         processes = {}
         for address, folder in homes.items():
@@ -144,7 +146,7 @@ def buckets(binaries: pathlib.Path, name: str = "Buckets", *flags: str) -> Serve
 
     @contextlib.contextmanager
     def start(home: pathlib.Path, setup: Setup) -> Iterator[Running]:
-        if setup.nodes > 1:
+        if setup.nodes > 1 or setup.one_folder:
             with run_like_minio([program, "server", *flags], home, setup, "/ready") as running:
                 yield running
             return

@@ -151,7 +151,7 @@ class Objects:
 
     def add_rare_kinds(self, node):
         s3 = node.client()
-        sizes = {"empty": 0, "large": 2 * MIB + 1, "multipart": 5 * MIB + 1000, "appended": 30_000}
+        sizes = {"empty": 0, "large": 2 * MIB + 1, "multipart": 5 * MIB + 1000, "appended": 210_000}
         bodies = {key: body(size, key) for key, size in sizes.items()}
         for key in ("empty", "large"):
             s3.put_object(Bucket="photos", Key=f"rare/{key}", Body=bodies[key])
@@ -162,8 +162,8 @@ class Objects:
         parts = enumerate((bodies["multipart"][: 5 * MIB], bodies["multipart"][5 * MIB :]), 1)
         parts = [{"PartNumber": number, "ETag": s3.upload_part(**where, PartNumber=number, Body=part)["ETag"]} for number, part in parts]
         s3.complete_multipart_upload(**where, MultipartUpload={"Parts": parts})
-        for at in range(0, 30_000, 10_000):
-            s3.put_object(Bucket="photos", Key="rare/appended", Body=bodies["appended"][at : at + 10_000], WriteOffsetBytes=at)
+        for at in range(0, 210_000, 70_000):
+            s3.put_object(Bucket="photos", Key="rare/appended", Body=bodies["appended"][at : at + 70_000], WriteOffsetBytes=at)
         self.digests |= {f"/photos/rare/{key}": digest(data) for key, data in bodies.items()}
 
     # Reading

@@ -203,7 +203,7 @@ def test_a_disk_that_comes_to_rest_and_gives_back_space(kind):
         def fill_and_delete():
             with Wire(one.node) as wire:
                 for number in range(60):
-                    one.writes.put(wire, f"/{PLAIN}/bulk/{number}", 2 * MIB if number % 4 else 50 * KIB, one.draw)
+                    one.writes.put(wire, f"/{PLAIN}/bulk/{number}", 2 * MIB if number % 4 else 70 * KIB, one.draw)
                 for number in range(60):
                     if number % 4:
                         one.writes.delete(wire, f"/{PLAIN}/bulk/{number}")

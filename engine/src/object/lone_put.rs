@@ -24,6 +24,10 @@ impl<'a> MediumPut<'a> {
         if !is_medium || !is_wanted || !map.has_single_disk() || map.background_flush.load().is_some() {
             return None;
         }
+        // Such bodies would take the room of the index, which packs need to free the space of deleted ones on a full disk.
+        if map.disks().any(|(_, disk)| disk.is_nearly_full()) {
+            return None;
+        }
         let under_way = &map.medium_puts;
         Some(MediumPut { under_way, is_alone: under_way.fetch_add(1, Ordering::Relaxed) == 0 })
     }

@@ -81,6 +81,20 @@ def test_deletes_end_a_file_system_that_another_program_has_filled(kind):
         read_all(server.start(), [*kept, "new"], data)
 
 
+def test_lone_bodies_leave_the_room_of_the_index_to_deletes():
+    data = body(64 * KIB, "lone")
+    with server_on("ext4") as (server, volume), Wire(server) as wire:
+        put_all(wire, ["inline"], data)
+        assert server.metric("buckets_disk_chunks_finished_total") == 0
+        # Less than a tenth is left for chunks.
+        space = os.statvfs(volume)
+        with open(volume / "other", "wb") as file:
+            os.posix_fallocate(file.fileno(), 0, space.f_bavail * space.f_frsize - 160 * MIB)
+        wait_until(lambda: "full: uploads are refused" in server.log())
+        put_all(wire, ["chunked"], data)
+        wait_until(lambda: server.metric("buckets_disk_chunks_finished_total") == 1, seconds=10)
+
+
 def test_btrfs_without_a_free_byte_is_read_also_after_a_restart():
     data, keys = body(100 * KIB, "kept"), [str(number) for number in range(20)]
     with server_on("btrfs") as (server, volume):

@@ -24,7 +24,7 @@ fn key(number: u64) -> String {
 
 /// Each has a chunk.
 fn content(number: u64) -> Content {
-    Content { seed: number * 15 + 1, len: 9000 }
+    Content { seed: number * 15 + 1, len: 11_000 }
 }
 
 /// Starts the node for some steps, and stops it.
@@ -110,7 +110,7 @@ async fn named_file(store: &Store) -> Option<PathBuf> {
 async fn write_others(store: &Store, count: u64) -> u64 {
     let mut refused = 0;
     for number in 0..count {
-        let content = Content { seed: 1, len: if number % 2 == 0 { 8000 } else { 9000 } };
+        let content = Content { seed: 1, len: if number % 2 == 0 { 8000 } else { 11_000 } };
         match put(store, &format!("other{}", number % 50), content, WriteCondition::Always).await {
             Ok(()) => {}
             Err(ObjectError::Unavailable(_) | ObjectError::SlowDown) => refused += 1,

@@ -3,7 +3,7 @@
 //! What must hold:
 //! - Only the blocks that contain the range are read, unless one of them is missing, damaged or slow: then any K blocks
 //!   of the stripe are read to reconstruct it.
-//! - Of a range that is shorter than a block, only the slices are read ([`super::slices`]), as long as all is well.
+//! - Of a range that is shorter than a block, only the slices are read ([`short`]), as long as all is well.
 //! - A slow disk is not waited for: after a short time other disks are read too, and the first K replies are used.
 //! - Returned blocks were verified by the core that read them, or reconstructed from such blocks.
 //! - While one window of stripes is sent, the next one is read; if few clients read, up to [`WINDOWS_AHEAD_MAX`], which may be those of
@@ -11,9 +11,9 @@
 //! - A read that began before a split goes on wherever the chunks are: they move with their key, but once they are garbage, they stay with
 //!   the partition that had the key then.
 
-use super::blocks::has_slices;
+mod short;
+
 use super::shared;
-use super::slices::Slices;
 use crate::api::{BodyBlock, ObjectError};
 use crate::body::block_reader::BlockStream;
 use crate::body::compression;
@@ -26,7 +26,6 @@ use crate::records::manifest::{ChunkOwner, Part};
 use crate::stats::counters::count;
 use crate::stats::timings::Wait;
 use crate::times;
-use buckets_disk::SLICE_BYTES;
 use buckets_env::{AlignedBuf, Instant, SenderId};
 use buckets_ring::coding::Coding;
 use buckets_stripe::{Codec, Piece, StripeLayout};
@@ -36,7 +35,6 @@ use futures::{FutureExt, select_biased};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -205,20 +203,6 @@ impl PartStream {
             let _ = window_tx.send(reader.core.current.scope(request, read).await);
         });
         self.ahead.push_back(WindowAhead { stripes, held, extra, window: window_rx });
-    }
-
-    /// Reads the whole range as slices. False if whole blocks have to be read.
-    async fn queue_slices(&mut self) -> Result<bool, ObjectError> {
-        let reader = &self.reader;
-        let held = reader.core.reserve_body_memory(self.window_bytes(), self.has_begun).await?;
-        let reads = reader.pieces(self.stripes.clone(), &self.range).map(|piece| reader.read_slices(piece));
-        let Ok(pieces) = reader.wait_for(futures::future::try_join_all(reads)).await else {
-            return Ok(false);
-        };
-        self.ready.extend(pieces.into_iter().flatten());
-        self.ready_held = Some(held);
-        self.stripes.start = self.stripes.end;
-        Ok(true)
     }
 
     fn queue_blocks(&mut self, stripes: Range<u32>, window: &Window) -> Result<(), ObjectError> {
@@ -439,62 +423,8 @@ impl PartReader {
         Ok(window)
     }
 
-    /// Whether a client's range is shorter than a block by more than a slice.
-    fn is_short(&self, range: &Range<u64>) -> bool {
-        let longest = self.first_block_bytes().saturating_sub(SLICE_BYTES);
-        (1..u64::from(longest)).contains(&(range.end - range.start))
-            && self.client != ClientRead::BACKGROUND
-            && has_slices(&self.core)
-    }
-
     fn first_block_bytes(&self) -> u32 {
         self.layout.stripe(self.part.size, 0).map_or(0, |stripe| stripe.block_bytes)
-    }
-
-    /// The bytes of a piece. Fails if its disk is slow, or does not return them: only whole blocks are reconstructed.
-    async fn read_slices(&self, piece: Piece) -> Result<Vec<BodyBlock>, Refusal> {
-        let disk = self.disk_of(piece.chunk).filter(|_| !self.may_be_missing(piece.chunk));
-        let (disk, shape) =
-            disk.zip(self.layout.stripe(self.part.size, piece.stripe)).ok_or(Refusal::ChunkMissing)?;
-        let end = piece.offset + piece.len;
-        let wanted = Slices {
-            disk,
-            chunk: self.chunk_id(piece.chunk),
-            block: piece.stripe,
-            block_len: shape.block_bytes,
-            numbers: piece.offset / SLICE_BYTES..end.div_ceil(SLICE_BYTES),
-        };
-        let slices = match wanted.find_all_cached(&self.core, self.client) {
-            Some(cached) => cached,
-            None => Box::pin(self.read_unless_late(&wanted)).await?,
-        };
-        let starts = wanted.numbers.map(|slice| slice * SLICE_BYTES);
-        let within = starts.zip(&slices).map(|(start, slice)| {
-            let offset = piece.offset.saturating_sub(start);
-            slice_of(slice, &Piece { offset, len: (end - start).min(SLICE_BYTES) - offset, ..piece })
-        });
-        within.collect::<Option<_>>().ok_or(Refusal::ChunkDamaged)
-    }
-
-    async fn read_unless_late(&self, wanted: &Slices) -> Result<Vec<Block>, Refusal> {
-        let core = &self.core;
-        if self.slow_disks().contains(&wanted.disk) {
-            return Err(Refusal::Overloaded);
-        }
-        let mut noted = ReadTimer { core, disk: wanted.disk, start: core.env.now(), answered: false };
-        let mut read = pin!(wanted.read(core, self.first_block_bytes(), self.client).fuse());
-        core.budgets.hedges.save();
-        let answer = select_biased! {
-            answer = read => answer,
-            () = until_late(core).fuse() => {
-                if self.codec.m() > 0 && core.budgets.hedges.take() {
-                    return Err(Refusal::Overloaded);
-                }
-                read.await
-            }
-        };
-        noted.note_answer(&answer);
-        Ok(answer?.blocks)
     }
 
     /// Those of the part's disks that are slow.

@@ -172,3 +172,23 @@ fn ranges_of_a_disk_that_hangs_or_rots_are_reconstructed() {
         run(&node, layout, options(NO_CACHE), async |store| check_ranges(store, &random_ranges(6, 20)).await);
     }
 }
+
+/// They are more than a core may hedge at once.
+#[test]
+fn none_of_many_ranges_waits_for_a_disk_that_hangs() {
+    let layout = layout(1, (2, 2));
+    for disk in 0..4 {
+        let (_simulation, node) = model::new_node_with_sizes(1, layout, false, DiskSizes::Dev);
+        run(&node, layout, options(NO_CACHE), async |store| {
+            fill(store).await;
+            check_ranges(store, &random_ranges(7, 10)).await;
+            node.disk(path(disk)).delay_large_reads(10_000);
+            let start = store.env().now();
+            let ranges = random_ranges(8, 300).into_iter();
+            join_all(ranges.map(async |range| read_range(store, range).await.unwrap())).await;
+            assert!(store.env().now().since(start) < Duration::from_secs(5), "disk {disk}");
+            node.disk(path(disk)).delay_large_reads(0);
+            store.env().sleep(Duration::from_secs(60)).await;
+        });
+    }
+}

@@ -69,13 +69,16 @@ impl PartReader {
         let mut noted = ReadTimer { core, disk: wanted.disk, start: core.env.now(), answered: false };
         let mut read = pin!(wanted.read(core, self.first_block_bytes(), self.client).fuse());
         core.budgets.hedges.save();
-        let answer = select_biased! {
-            answer = read => answer,
-            () = until_late(core).fuse() => {
-                if self.codec.m() > 0 && core.budgets.hedges.take() {
-                    return Err(Refusal::Overloaded);
-                }
-                read.await
+        let answer = loop {
+            select_biased! {
+                answer = read => break answer,
+                () = until_late(core).fuse() => {}
+            }
+            if self.codec.m() == 0 {
+                break read.await;
+            }
+            if self.slow_disks().contains(&wanted.disk) || core.budgets.hedges.take() {
+                return Err(Refusal::Overloaded);
             }
         };
         noted.note_answer(&answer);

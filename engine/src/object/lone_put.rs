@@ -5,6 +5,7 @@
 
 use crate::core::Core;
 use crate::map::INLINE_BYTES_DEFAULT;
+use crate::records::packages;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// A PUT that may stay inline if it is alone. It is counted until this is dropped.
@@ -17,8 +18,9 @@ impl<'a> MediumPut<'a> {
     /// `None` for other PUTs.
     pub(super) fn begin(core: &'a Core, length: Option<u64>) -> Option<MediumPut<'a>> {
         let map = &core.map;
-        let is_medium =
-            (map.inline_bytes_max as u64 + 1..=core.limits.lone_inline_bytes_max).contains(&length?);
+        let length = length.filter(|length| *length <= core.limits.lone_inline_bytes_max)?;
+        // Encryption makes a body longer.
+        let is_medium = packages::stored_len(length) > map.inline_bytes_max as u64;
         // An operator who has lowered the limit wants fewer bodies in the index.
         let is_wanted = map.inline_bytes_max >= INLINE_BYTES_DEFAULT;
         if !is_medium || !is_wanted || !map.has_single_disk() || map.background_flush.load().is_some() {

@@ -58,6 +58,8 @@ fn a_lone_put_of_up_to_64_kib_takes_one_flush_and_is_packed_later() {
         let (log_writes, data_flushes) = flushes_of(store, puts).await;
         assert!(log_writes <= 24 && data_flushes == 0, "{log_writes} and {data_flushes}");
         packed(store, 20).await;
+        let grows_beyond_the_limit = Content { seed: ENCRYPTED, len: 8 * KIB };
+        assert_eq!(flushes_of(store, put_as(store, 20, grows_beyond_the_limit)).await.1, 0);
         for key in 0..20 {
             check_content(store, &key.to_string(), content(key)).await;
         }

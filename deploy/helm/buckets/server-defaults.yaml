@@ -15,4 +15,4 @@ consoleIngress: { enabled: false, path: / }
 oidc: { enabled: false, clientId: minio, claimName: policy, scopes: "openid,profile,email" }
 serviceAccount: { create: true }
 podDisruptionBudget: { enabled: false, maxUnavailable: 1 }
-metrics: { serviceMonitor: { enabled: false } }
+metrics: { serviceMonitor: { enabled: false, public: true } }

@@ -5,11 +5,12 @@ import json
 import subprocess
 import tomllib
 
+import httpx
 import pytest
 import yaml
 from botocore.exceptions import ClientError
 
-from bucketsd import REPOSITORY
+from bucketsd import REPOSITORY, wait_until
 from kubernetes_api import ApiServer, Namespace
 from programs import program
 from server_command import Server
@@ -263,6 +264,47 @@ def test_the_service_monitor_finds_the_service_for_s3():
     wanted = monitor["selector"]["matchLabels"].items()
     (service,) = [resource for resource in resources if wanted <= resource["metadata"]["labels"].items()]
     assert service["spec"]["ports"] == [{"name": monitor["endpoints"][0]["port"], "port": 9000, "targetPort": "s3"}]
+
+
+def declared_files(resources):
+    (files,) = [resource["stringData"] for resource in resources if resource["metadata"]["name"] == "store-minio-declared"]
+    return files
+
+
+def started(node, resources):
+    """Starts a node with the arguments, the plain variables and the files of the rendered pod."""
+    (workload,) = [resource for resource in resources if resource["kind"] == "Deployment"]
+    (container,) = workload["spec"]["template"]["spec"]["containers"]
+    for name, text in declared_files(resources).items():
+        (node.directory / name).write_text(text)
+    node.variables = {entry["name"]: entry["value"] for entry in container["env"] if "value" in entry and "ADDRESS" not in entry["name"]}
+    node.spawn([word.replace("/declared", str(node.directory)).replace("/export", str(node.disks[0])) for word in container["args"]])
+    node.wait_ready()
+
+
+def test_the_metrics_of_minio_are_scraped():
+    text = render("metrics: {serviceMonitor: {enabled: true, includeNode: true, includeBucket: true, public: true}}").stdout
+    assert "no effect" not in text
+    resources = list(yaml.safe_load_all(text))
+    (monitor,) = [resource["spec"] for resource in resources if resource["kind"] == "ServiceMonitor"]
+    probes = [resource["spec"] for resource in resources if resource["kind"] == "Probe"]
+    assert {(probe["jobName"], probe["prober"]["url"]) for probe in probes} == {("store-minio", "store-minio.default:9000")}
+    paths = [scrape["path"] for scrape in monitor["endpoints"] + [probe["prober"] for probe in probes]]
+    names = ["buckets_", "minio_node_", "minio_cluster_capacity_", "minio_bucket_"]
+    with Server() as node:
+        started(node, resources)
+        node.client().create_bucket(Bucket="photos")
+        node.client().put_object(Bucket="photos", Key="key")
+        for path, name in zip(paths, names, strict=True):
+            wait_until(lambda path=path, name=name: f"\n{name}" in httpx.get(node.endpoint + path).text, tell=lambda path=path: path)
+
+
+@pytest.mark.parametrize(
+    "values", ["serviceMonitor: {enabled: true}", "metrics: {serviceMonitor: {enabled: true, includeBucket: true, public: false}}"]
+)
+def test_the_names_of_buckets_are_public_only_on_request(values):
+    text = render(values).stdout
+    assert "kind: ServiceMonitor" in text and "metrics/bucket" not in text and "MINIO_PROMETHEUS_AUTH_TYPE" not in text
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,10 @@
     podDisruptionBudget.enabled podDisruptionBudget.maxUnavailable metrics.serviceMonitor.enabled metrics.serviceMonitor.interval
     metrics.serviceMonitor.scrapeTimeout metrics.serviceMonitor.additionalLabels oidc.enabled oidc.configUrl oidc.clientId
     oidc.clientSecret oidc.existingClientSecretName oidc.existingClientIdKey oidc.existingClientSecretKey oidc.claimName oidc.claimPrefix
-    oidc.scopes oidc.displayName` }}
+    oidc.scopes oidc.displayName metrics.serviceMonitor.includeNode` }}
+  {{- if (include "buckets.server.values" . | fromYaml).metrics.serviceMonitor.public }}
+    {{- $used = cat $used "metrics.serviceMonitor.public metrics.serviceMonitor.includeBucket" }}
+  {{- end }}
   {{- range splitList " " "type port annotations clusterIP nodePort externalIPs loadBalancerIP loadBalancerSourceRanges externalTrafficPolicy" }}
     {{- $used = printf "%s service.%s consoleService.%s" $used . . }}
   {{- end }}

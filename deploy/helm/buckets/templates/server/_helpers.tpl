@@ -63,3 +63,8 @@ storageClassName: {{ eq . "-" | ternary "" . | quote }}
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* Whether Prometheus gets the metrics of buckets. It has no token, so they must be public. */}}
+{{- define "buckets.server.scrapesBuckets" -}}
+{{- with (include "buckets.server.values" . | fromYaml).metrics.serviceMonitor }}{{ if and .enabled .includeBucket .public }}true{{ end }}{{ end }}
+{{- end }}

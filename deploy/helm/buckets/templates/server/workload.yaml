@@ -98,6 +98,7 @@ spec:
             {{- $variables := dict "MINIO_ADDRESS" (print ":" $v.minioAPIPort) "MINIO_CONSOLE_ADDRESS" (print ":" $v.minioConsolePort) }}
             {{- if $v.extraSecret }}{{ $_ := set $variables "MINIO_CONFIG_ENV_FILE" "/extra-secret/config.env" }}{{ end }}
             {{- $_ := merge $variables ($v.environment | default dict) }}
+            {{- if include "buckets.server.scrapesBuckets" . }}{{ $_ := merge $variables (dict "MINIO_PROMETHEUS_AUTH_TYPE" "public") }}{{ end }}
             {{- if gt $nodes 1 }}
               {{- $_ := merge $variables (dict "BUCKETS_ADMIT_EMPTY_DISKS" (include "buckets.admitEmptyDisks" .)) }}
               {{- /* For bucketsctl in the pod. */}}

@@ -308,6 +308,19 @@ def test_the_names_of_buckets_are_public_only_on_request(values):
 
 
 @pytest.mark.parametrize(
+    ("values", "events"),
+    [
+        ("{}", {"when_full": "drop"}),
+        ("config: region = 'events'", {"when_full": "drop"}),
+        ("config: events.when_full = 'refuse'", {"when_full": "refuse"}),
+        ('config: "[log]\\n[events.targets]"', {"targets": {}}),
+    ],
+)
+def test_only_own_settings_make_a_target_that_is_down_hold_up_writes(values, events):
+    assert tomllib.loads(declared_files(yaml.safe_load_all(render(values).stdout))["node.toml"])["events"] == events
+
+
+@pytest.mark.parametrize(
     ("values", "expected"),
     [
         ("image: {repository: quay.io/minio/minio}", "MinIO's image"),

@@ -1,13 +1,16 @@
 {{- if include "buckets.mode" . }}
 {{- $v := include "buckets.server.values" . | fromYaml }}
 {{- $name := include "buckets.server.name" . }}
+{{- $config := $v.config | default "" }}
+{{- /* As at MinIO, a target that is down holds up no writes. TOML allows each section only once. */}}
+{{- if not (regexMatch `(?m)^[\s\["']*events\b` $config) }}{{ $config = print $config "\n[events]\nwhen_full = \"drop\"\n" }}{{ end }}
 apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}-declared
   labels: {{- include "buckets.labels" . | nindent 4 }}
 stringData:
-  node.toml: {{ $v.config | default "" | toJson }}
+  node.toml: {{ toJson $config }}
   buckets.json: {{ include "buckets.declared" . | default "{}" | toJson }}
   drain.sh: |
     {{- include "buckets.drain" $name | nindent 4 }}

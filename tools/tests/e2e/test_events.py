@@ -133,6 +133,16 @@ def test_a_quota_of_kafka_duplicates_no_event(tmp_path):
 
 
 @pytest.mark.long
+def test_kafka_creates_a_missing_topic(tmp_path):
+    broker = brokers.Kafka(tmp_path)
+    with broker.run(), Bucketsd().configure(f'[events.targets]\nphotos = "{broker.url}"\n') as node:
+        notifying(node).put_object(Bucket="bucket", Key="key")
+        # A consumer would create it, too.
+        wait_until(lambda: node.metric("buckets_events_delivered_total") == 1, tell=node.log_tail)
+        assert json.loads(broker.receive(1)[0])["Key"] == "bucket/key"
+
+
+@pytest.mark.long
 def test_an_alarm_of_rabbitmq_duplicates_no_event(tmp_path):
     broker = brokers.RabbitMq(tmp_path)
     with broker.run(), Bucketsd().configure(f'[events.targets]\nphotos = "{broker.url}"\n') as node:

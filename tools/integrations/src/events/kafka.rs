@@ -124,11 +124,11 @@ impl Topic {
         Ok(connection)
     }
 
-    /// Asks a broker for the partitions and their leaders.
+    /// Asks a broker for the partitions and their leaders. If its settings allow that, it creates a missing topic for a later try.
     async fn partitions(&self, broker: &str, tls: Option<&TlsConnector>) -> Result<Vec<Partition>, String> {
         let request = MetadataRequest {
             topics: Some(vec![MetadataRequestTopic { name: String_(self.name.clone()) }]),
-            allow_auto_topic_creation: Some(Boolean(false)),
+            allow_auto_topic_creation: Some(Boolean(true)),
         };
         let connection = self.connect_to(broker, tls).await?;
         let metadata = connection.request(request).await.map_err(|error| error.to_string())?;

@@ -12,6 +12,21 @@ unpack() {
         say "there is no $1: its tests are left out"
 }
 
+# Also the libraries that the machine lacks, whose names differ between distributions. PostgreSQL runs without its compiler.
+unpack_with_libraries() {
+    if [ -d "$target/$1/usr" ]; then return 0; fi
+    libraries=$(shift && apt-get install --simulate --no-install-recommends "$@" | awk '/^Inst lib/ && !/llvm|libz3|perl|libc6|libc-/ { print $2 }')
+    # shellcheck disable=SC2086 # one word per package
+    unpack "$@" $libraries
+}
+
+install_event_stores() {
+    unpack_with_libraries redis redis-server redis-tools
+    unpack_with_libraries mosquitto mosquitto mosquitto-clients
+    postgres=$(apt-cache depends postgresql | sed -n 's/.*Depends: postgresql-\([0-9][0-9]*\)$/\1/p')
+    unpack_with_libraries postgres "postgresql-$postgres" "postgresql-client-$postgres"
+}
+
 # Its makers publish the broker as Java libraries.
 install_kafka() {
     if [ -d "$target/kafka/libraries" ]; then return 0; fi
@@ -134,6 +149,7 @@ install_clients() {
     install_quick_clients || return 1
     install_packages jq restic
     unpack nats nats-server
+    install_event_stores
     unpack prometheus prometheus
     unpack slapd slapd libltdl7 libwrap0
     unpack haproxy haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1

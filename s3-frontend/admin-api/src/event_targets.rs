@@ -11,7 +11,7 @@ pub const EVENT_TARGETS_PATH: &str = "/buckets/admin/v1/event-targets";
 pub struct EventTarget {
     /// Its name in rules.
     pub name: String,
-    /// `webhook`, `kafka`, `nats`, `amqp` or `discard`.
+    /// `webhook`, `kafka`, `nats`, `amqp`, `redis`, `mqtt`, `postgresql` or `discard`.
     pub kind: String,
     /// Whether it is a webhook whose requests have an `Authorization` header.
     pub has_token: bool,

@@ -1,12 +1,18 @@
-//! `[events]`: the targets of bucket events, which are webhooks and topics of message brokers.
+//! `[events]`: the targets of bucket events, which are webhooks, message brokers and databases.
 //!
 //! What must hold: an event counts as delivered when the target has acknowledged it, never before. It is given up only if the target
 //! refuses this very message, and would do so again.
 
 mod amqp;
 mod broker;
+mod format;
 mod kafka;
+mod mqtt;
 mod nats;
+mod notification;
+mod postgres;
+mod redis;
+mod stream;
 
 use crate::IntegrationsError;
 use crate::start_pool;
@@ -31,13 +37,15 @@ use tokio::time::{Instant, sleep};
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The connections to a stored target are closed after it has got nothing for so long: it may have been removed.
 const IDLE_MAX: Duration = Duration::from_secs(600);
+const SCHEMES: &str =
+    "https, http, kafka, kafkas, nats, tls, amqp, amqps, redis, rediss, mqtt, mqtts, postgres or discard";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct EventsSection {
     /// If 100,000 events of a partition wait for a target: `refuse` writes, or `drop` new events. Default: `"refuse"`.
     pub when_full: WhenFull,
-    /// URLs of webhooks and message brokers by the names that notification rules use.
+    /// URLs of webhooks, message brokers and databases by the names that notification rules use.
     /// Example: `{ orders = "https://orders.example.com/hook" }`.
     pub targets: BTreeMap<String, String>,
     /// For the `Authorization` header of webhooks, by their names. Example: `{ orders = "..." }`.
@@ -63,6 +71,9 @@ enum Target {
     Kafka(Arc<Broker<Topic>>),
     Nats(Arc<Broker<Subject>>),
     Amqp(Arc<Broker<Exchange>>),
+    Redis(Arc<Broker<redis::Key>>),
+    Mqtt(Arc<Broker<mqtt::Topic>>),
+    Postgres(Arc<Broker<postgres::Table>>),
     /// Acknowledges everything, so that events are removed that wait for a target which is gone.
     Discard,
 }
@@ -84,8 +95,13 @@ impl Target {
             "kafka" | "kafkas" => Topic::new(&url).map(|topic| Target::Kafka(Broker::new(topic))),
             "nats" | "tls" => Subject::new(&url).map(|subject| Target::Nats(Broker::new(subject))),
             "amqp" | "amqps" => Exchange::new(&url).map(|exchange| Target::Amqp(Broker::new(exchange))),
+            "redis" | "rediss" => redis::Key::new(&url).map(|key| Target::Redis(Broker::new(key))),
+            "mqtt" | "mqtts" => mqtt::Topic::new(&url).map(|topic| Target::Mqtt(Broker::new(topic))),
+            "postgres" | "postgresql" => {
+                postgres::Table::new(&url).map(|table| Target::Postgres(Broker::new(table)))
+            }
             "discard" => Ok(Target::Discard),
-            _ => Err("expected https, http, kafka, kafkas, nats, tls, amqp, amqps or discard".to_owned()),
+            _ => Err(format!("expected {SCHEMES}")),
         };
         target.map_err(|what| wrong(&what))
     }
@@ -109,9 +125,17 @@ impl Target {
             Target::Kafka(topic) => topic.publish(document).await,
             Target::Nats(subject) => subject.publish(document).await,
             Target::Amqp(exchange) => exchange.publish(document).await,
+            Target::Redis(key) => key.publish(document).await,
+            Target::Mqtt(topic) => topic.publish(document).await,
+            Target::Postgres(table) => table.publish(document).await,
             Target::Discard => Ok(()),
         }
     }
+}
+
+/// Says what is wrong with the address of a target. The target is not contacted.
+pub fn check_event_target(address: &TargetAddress) -> Result<(), String> {
+    Target::at(address).map(drop)
 }
 
 #[derive(Debug)]
@@ -197,6 +221,9 @@ impl EventTargets for Targets {
                 Target::Kafka(_) => ("kafka", false),
                 Target::Nats(_) => ("nats", false),
                 Target::Amqp(_) => ("amqp", false),
+                Target::Redis(_) => ("redis", false),
+                Target::Mqtt(_) => ("mqtt", false),
+                Target::Postgres(_) => ("postgresql", false),
                 Target::Discard => ("discard", false),
             };
             EventTarget { name: name.clone(), kind: kind.to_owned(), has_token }
@@ -222,7 +249,7 @@ impl EventTargets for Targets {
 
     fn check(&self, address: TargetAddress, answer: Box<dyn FnOnce(Result<(), String>) + Send>) {
         // The client of a webhook reads the trusted certificates, for which no core may wait.
-        self.runtime.spawn(async move { answer(Target::at(&address).map(drop)) });
+        self.runtime.spawn(async move { answer(check_event_target(&address)) });
     }
 
     fn deliver_to(
@@ -243,10 +270,15 @@ impl EventTargets for Targets {
     }
 }
 
+/// `HOST:PORT` of the URL.
+fn host(url: &Url, default_port: u16) -> Result<String, String> {
+    let name = url.host_str().filter(|host| !host.is_empty()).ok_or("expected a host")?;
+    Ok(format!("{name}:{}", url.port().unwrap_or(default_port)))
+}
+
 /// `HOST:PORT` of the URL, and those of its parameter `hosts`, which are separated by commas.
 fn hosts(url: &Url, default_port: u16) -> Result<Vec<String>, String> {
-    let first = url.host_str().filter(|host| !host.is_empty()).ok_or("expected a host")?;
-    let mut hosts = vec![format!("{first}:{}", url.port().unwrap_or(default_port))];
+    let mut hosts = vec![host(url, default_port)?];
     for (_, more) in url.query_pairs().filter(|(name, _)| name == "hosts") {
         hosts.extend(more.split(',').map(|host| match host.contains(':') {
             true => host.to_owned(),
@@ -277,7 +309,19 @@ mod tests {
             ("amqps://user:secret@rabbit/vhost?routing_key=photos", Ok("Amqp")),
             ("amqp://rabbit/vhost", Err("expected the parameter routing_key or exchange")),
             ("discard:", Ok("Discard")),
-            ("redis://localhost/0", Err("expected https, http, kafka")),
+            ("mysql://localhost/events", Err("expected https, http, kafka")),
+            ("rediss://:secret@cache?key=photos&format=access", Ok("Redis")),
+            ("redis://cache/1?key=photos", Err("expected only parameters")),
+            ("redis://cache?key=", Err("expected the parameter key")),
+            ("redis://cache?key=photos&format=secret", Err("expected namespace or access")),
+            ("mqtts://user:secret@broker?topic=a/b&qos=2", Ok("Mqtt")),
+            ("mqtt://broker?topic=a/%23", Err("without +, #")),
+            ("mqtt://broker?topic=a&qos=3", Err("expected 0, 1 or 2")),
+            ("mqtt://:secret@broker?topic=a", Err("expected a user")),
+            ("postgresql://user:secret@db/shop?table=events&sslmode=verify-full", Ok("Postgres")),
+            ("postgres://db/shop?table=events", Err("expected a user")),
+            ("postgres://user@db?table=events&password=secret", Err("no other parameters than table,")),
+            ("postgres://user@db?table=events&sslmode=prefer", Err("expected disable, require")),
             ("orders", Err("expected a URL")),
             ("https://orders.example.com/@team/hook", Ok("Webhook")),
             ("amqp://rabbit/vhost?routing_key=a@b", Ok("Amqp")),

@@ -26,7 +26,7 @@ use buckets_identity::{
     SignInMethods, SignInResult,
 };
 use ca_files::CaFile;
-pub use events::{EventsSection, WhenFull};
+pub use events::{EventsSection, WhenFull, check_event_target};
 use futures::FutureExt;
 use ldap::Directory;
 pub use ldap::LdapSection;

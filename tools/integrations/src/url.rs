@@ -34,6 +34,19 @@ pub(crate) fn parameter(url: &Url, name: &str) -> Option<String> {
     url.query_pairs().find(|(known, _)| known == name).map(|(_, value)| value.into_owned())
 }
 
+pub(crate) fn required_parameter(url: &Url, name: &str) -> Result<String, String> {
+    parameter(url, name)
+        .filter(|value| !value.is_empty())
+        .ok_or_else(|| format!("expected the parameter {name}"))
+}
+
+pub(crate) fn check_no_path(url: &Url) -> Result<(), String> {
+    match url.path() {
+        "" | "/" => Ok(()),
+        _ => Err("expected only parameters after the host".to_owned()),
+    }
+}
+
 /// Fails if the URL has other parameters than these. One such as `tls=true` would have no effect.
 pub(crate) fn check_parameters(url: &Url, known: &[&str]) -> Result<(), String> {
     if url.query_pairs().any(|(name, _)| !known.contains(&&*name)) {
@@ -45,6 +58,6 @@ pub(crate) fn check_parameters(url: &Url, known: &[&str]) -> Result<(), String> 
     Ok(())
 }
 
-fn decoded(text: &str) -> String {
+pub(crate) fn decoded(text: &str) -> String {
     percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
 }

@@ -1,5 +1,6 @@
 //! Translates between the address of a target and MinIO's keys for it, which its variables and `mc admin config` have in common.
 
+use super::connection_string;
 use super::url::{UrlParts, decoded};
 use buckets_s3_core::outgoing::escape;
 use buckets_s3_core::server::event_targets::TargetAddress;
@@ -7,6 +8,8 @@ use buckets_s3_core::server::event_targets::TargetAddress;
 /// The mechanisms of SASL as MinIO calls them, and as URLs do.
 const MECHANISMS: [(&str, &str); 3] =
     [("plain", "plain"), ("sha256", "scram-sha-256"), ("sha512", "scram-sha-512")];
+
+const DEFAULT_FORMAT: &str = "namespace";
 
 /// The values of one target, by keys in small letters.
 pub trait MinioKeys {
@@ -36,12 +39,25 @@ pub enum TargetKind {
     Nats,
     /// An exchange.
     Amqp,
+    /// A hash or a list.
+    Redis,
+    /// A topic.
+    Mqtt,
+    /// A table.
+    Postgres,
 }
 
 impl TargetKind {
     /// All kinds.
-    pub const ALL: &[TargetKind] =
-        &[TargetKind::Webhook, TargetKind::Kafka, TargetKind::Nats, TargetKind::Amqp];
+    pub const ALL: &[TargetKind] = &[
+        TargetKind::Webhook,
+        TargetKind::Kafka,
+        TargetKind::Nats,
+        TargetKind::Amqp,
+        TargetKind::Redis,
+        TargetKind::Mqtt,
+        TargetKind::Postgres,
+    ];
 
     /// The last part of an ARN.
     pub fn name(self) -> &'static str {
@@ -50,7 +66,15 @@ impl TargetKind {
             TargetKind::Kafka => "kafka",
             TargetKind::Nats => "nats",
             TargetKind::Amqp => "amqp",
+            TargetKind::Redis => "redis",
+            TargetKind::Mqtt => "mqtt",
+            TargetKind::Postgres => "postgresql",
         }
+    }
+
+    /// Its name in `mc admin config`. Its variables begin with the same in capitals, after `MINIO_`.
+    pub fn subsystem(self) -> String {
+        format!("notify_{}", if self == TargetKind::Postgres { "postgres" } else { self.name() })
     }
 
     pub(crate) fn of_url(url: &str) -> Option<TargetKind> {
@@ -59,6 +83,9 @@ impl TargetKind {
             "kafka" | "kafkas" => Some(TargetKind::Kafka),
             "nats" | "tls" => Some(TargetKind::Nats),
             "amqp" | "amqps" => Some(TargetKind::Amqp),
+            "redis" | "rediss" => Some(TargetKind::Redis),
+            "mqtt" | "mqtts" => Some(TargetKind::Mqtt),
+            "postgres" | "postgresql" => Some(TargetKind::Postgres),
             _ => None,
         }
     }
@@ -72,6 +99,9 @@ impl TargetKind {
             TargetKind::Kafka => TargetAddress::new(kafka_url(keys)?, None),
             TargetKind::Nats => TargetAddress::new(nats_url(keys)?, None),
             TargetKind::Amqp => TargetAddress::new(amqp_url(keys)?, None),
+            TargetKind::Redis => TargetAddress::new(redis_url(keys)?, None),
+            TargetKind::Mqtt => TargetAddress::new(mqtt_url(keys)?, None),
+            TargetKind::Postgres => TargetAddress::new(postgres_url(keys)?, None),
         })
     }
 
@@ -80,6 +110,9 @@ impl TargetKind {
         let url = UrlParts::of(&address.url);
         let (user, password) = url.user.split_once(':').unwrap_or((url.user, ""));
         let value = |name: &str| url.values(name).into_iter().next().unwrap_or_default();
+        let value_or = |name: &str, default: &str| {
+            url.values(name).into_iter().next().unwrap_or_else(|| default.to_owned())
+        };
         match self {
             TargetKind::Webhook => vec![
                 ("endpoint", address.url.clone()),
@@ -106,17 +139,40 @@ impl TargetKind {
                 ("token", decoded(if password.is_empty() { user } else { "" })),
                 ("jetstream", on_or_off(true)),
             ],
-            TargetKind::Amqp => {
-                let others = url
-                    .parameters()
-                    .filter(|one| !one.starts_with("exchange=") && !one.starts_with("routing_key="));
-                let query = Vec::from_iter(others).join("&");
+            TargetKind::Amqp => vec![
+                ("url", url.without(&["exchange", "routing_key"])),
+                ("exchange", value("exchange")),
+                ("routing_key", value("routing_key")),
+            ],
+            TargetKind::Redis => vec![
+                ("address", url.host.to_owned()),
+                ("key", value("key")),
+                ("format", value_or("format", DEFAULT_FORMAT)),
+                ("tls", on_or_off(url.scheme.eq_ignore_ascii_case("rediss"))),
+                ("user", decoded(user)),
+                ("password", decoded(password)),
+            ],
+            TargetKind::Mqtt => {
+                let scheme = if url.scheme.eq_ignore_ascii_case("mqtts") { "ssl" } else { "tcp" };
                 vec![
-                    ("url", UrlParts { query: &query, ..UrlParts::of(&address.url) }.to_url()),
-                    ("exchange", value("exchange")),
-                    ("routing_key", value("routing_key")),
+                    (
+                        "broker",
+                        if url.host.is_empty() { String::new() } else { format!("{scheme}://{}", url.host) },
+                    ),
+                    ("topic", value("topic")),
+                    ("qos", value_or("qos", "0")),
+                    ("username", decoded(user)),
+                    ("password", decoded(password)),
                 ]
             }
+            TargetKind::Postgres => vec![
+                (
+                    "connection_string",
+                    if url.host.is_empty() { String::new() } else { url.without(&["table", "format"]) },
+                ),
+                ("table", value("table")),
+                ("format", value_or("format", DEFAULT_FORMAT)),
+            ],
         }
     }
 }
@@ -184,6 +240,59 @@ fn amqp_url<K: MinioKeys>(keys: &K) -> Result<String, K::Error> {
     let [exchange, key] = ["exchange", "routing_key"].map(|key| escape(&keys.text(key).unwrap_or_default()));
     // For MinIO, a final slash means the default virtual host.
     Ok(format!("{}{separator}exchange={exchange}&routing_key={key}", url.trim_end_matches('/')))
+}
+
+fn redis_url<K: MinioKeys>(keys: &K) -> Result<String, K::Error> {
+    let scheme = if keys.is_on("tls")? { "rediss" } else { "redis" };
+    let host = required(keys, "address")?;
+    if !is_host(&host) {
+        return Err(keys.error("address", "it must be HOST:PORT"));
+    }
+    let key = escape(&required(keys, "key")?);
+    Ok(format!("{scheme}://{}{host}?key={key}&format={}", optional_user(keys, "user"), format_in(keys)))
+}
+
+fn mqtt_url<K: MinioKeys>(keys: &K) -> Result<String, K::Error> {
+    let broker = required(keys, "broker")?;
+    let (scheme, host) = match broker.trim_end_matches('/').split_once("://") {
+        Some(("tcp" | "mqtt", host)) if is_host(host) => ("mqtt", host),
+        Some(("ssl" | "tls" | "tcps" | "mqtts", host)) if is_host(host) => ("mqtts", host),
+        _ => {
+            return Err(keys.error(
+                "broker",
+                "it must be tcp://HOST:PORT or ssl://HOST:PORT; WebSocket is not supported",
+            ));
+        }
+    };
+    let topic = escape(&required(keys, "topic")?);
+    let quality = keys.text("qos").map(|quality| format!("&qos={}", escape(&quality))).unwrap_or_default();
+    Ok(format!("{scheme}://{}{host}?topic={topic}{quality}", optional_user(keys, "username")))
+}
+
+fn postgres_url<K: MinioKeys>(keys: &K) -> Result<String, K::Error> {
+    let url = connection_string::to_url(&required(keys, "connection_string")?);
+    let url = url.map_err(|what| keys.error("connection_string", what))?;
+    let separator = if url.contains('?') { '&' } else { '?' };
+    // Double quotes keep the capitals of the name.
+    let table = keys.secret("table").ok_or_else(|| keys.error("table", REQUIRED))?;
+    Ok(format!("{url}{separator}table={}&format={}", escape(&table), format_in(keys)))
+}
+
+/// Otherwise a password could become another part of the URL.
+fn is_host(text: &str) -> bool {
+    !text.contains(['/', '?', '#', '@', ','])
+}
+
+fn format_in<K: MinioKeys>(keys: &K) -> String {
+    escape(&keys.text("format").as_deref().unwrap_or(DEFAULT_FORMAT).to_ascii_lowercase())
+}
+
+/// Empty if neither the name in this key nor a password is set.
+fn optional_user<K: MinioKeys>(keys: &K, key: &str) -> String {
+    match (keys.text(key), keys.secret("password")) {
+        (None, None) => String::new(),
+        (name, password) => user_part(&name.unwrap_or_default(), password),
+    }
 }
 
 fn user_part(name: &str, password: Option<String>) -> String {

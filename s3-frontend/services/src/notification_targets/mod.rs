@@ -4,6 +4,7 @@
 //! - The configuration wins if both have a name.
 //! - The events of a target that is missing, unreadable or switched off wait. Only the URL `discard:` gives them up.
 
+mod connection_string;
 pub(crate) mod minio_keys;
 pub(crate) mod stored;
 pub(crate) mod url;

@@ -2,6 +2,7 @@
 //!
 //! What must hold: all settings are encrypted together, and for one name. Any part of a URL may be a secret.
 
+use super::minio_keys::TargetKind;
 use buckets_engine::api::{IdentityChange, ObjectError};
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::server::Shared;
@@ -10,8 +11,14 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 const PREFIX: &str = "notification-target/";
-/// Builds of earlier format levels would not deliver to a stored target.
-const LEVEL: u16 = 9;
+
+/// Builds of earlier format levels would not deliver to this target.
+fn level_of(address: &TargetAddress) -> u16 {
+    match TargetKind::of_url(&address.url) {
+        Some(TargetKind::Redis | TargetKind::Mqtt | TargetKind::Postgres) => 10,
+        _ => 9,
+    }
+}
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -79,9 +86,10 @@ impl StoredTarget {
         settings: &Settings,
     ) -> Result<(), ObjectError> {
         let level = shared.store.topology().level;
-        if level < LEVEL {
+        let needed = level_of(&settings.address);
+        if level < needed {
             return Err(ObjectError::Conflict(format!(
-                "a target of notifications that is not in the configuration needs format level {LEVEL}, and the deployment has level \
+                "a target of notifications that is not in the configuration needs format level {needed}, and the deployment has level \
                  {level}: when all nodes and gateways run this version, run `bucketsctl upgrade finish`"
             )));
         }

@@ -8,6 +8,12 @@ pub(crate) const REDACTED: &str = "*redacted*";
 const TOKEN_BYTES_MIN: usize = 16;
 /// The parameters that are known to be no secrets.
 const SHOWN_PARAMETERS: [&str; 4] = ["hosts", "sasl", "exchange", "routing_key"];
+/// The same for Redis, MQTT and PostgreSQL alone: the `key` or the `topic` of a webhook may be its secret.
+const SHOWN_BY_SCHEME: [(&str, &[&str]); 3] = [
+    ("redis", &["key", "format"]),
+    ("mqtt", &["topic", "qos"]),
+    ("postgres", &["table", "format", "sslmode", "search_path", "application_name"]),
+];
 
 /// `SCHEME://USER@HOST/PATH?QUERY`. The parts are still percent-encoded.
 #[derive(Default)]
@@ -55,6 +61,13 @@ impl<'a> UrlParts<'a> {
         [vec![self.host.to_owned()], self.values("hosts")].concat().join(",")
     }
 
+    /// The URL without some of its parameters.
+    pub(crate) fn without(&self, names: &[&str]) -> String {
+        let is_kept = |one: &&str| one.split_once('=').is_none_or(|(name, _)| !names.contains(&name));
+        let query = Vec::from_iter(self.parameters().filter(is_kept)).join("&");
+        UrlParts { query: &query, ..*self }.to_url()
+    }
+
     pub(crate) fn to_url(&self) -> String {
         let UrlParts { scheme, user, host, path, query } = self;
         let slashes = if host.is_empty() { "" } else { "//" };
@@ -74,8 +87,9 @@ pub(crate) fn without_secrets(url: &str) -> String {
     let is_word =
         |text: &str| text.len() < TOKEN_BYTES_MIN && text.bytes().all(|byte| byte.is_ascii_lowercase());
     let is_token = |part: &str| part.len() >= TOKEN_BYTES_MIN && !part.split(['-', '_', '.']).all(is_word);
-    let is_shown =
-        |parameter: &str| parameter.split_once('=').is_some_and(|(name, _)| SHOWN_PARAMETERS.contains(&name));
+    let of_scheme = SHOWN_BY_SCHEME.iter().find(|(scheme, _)| parts.scheme.starts_with(scheme));
+    let shown = of_scheme.map_or(&SHOWN_PARAMETERS[..], |(_, names)| names);
+    let is_shown = |parameter: &str| parameter.split_once('=').is_some_and(|(name, _)| shown.contains(&name));
     let path = Vec::from_iter(parts.path.split('/').map(|part| if is_token(part) { REDACTED } else { part }))
         .join("/");
     let query =

@@ -7,8 +7,9 @@
 //!   which is why only its requests are used.
 
 use super::broker::Destination;
+use super::notification::Notification;
+use super::stream::{self, Stream};
 use super::{TIMEOUT, check_parameters, hosts, last_part, parameter, user};
-use crate::trust;
 use buckets_s3_core::server::Undelivered::{self, ForGood, ForNow};
 use futures::future::select_ok;
 use reqwest::Url;
@@ -23,13 +24,9 @@ use rskafka::protocol::primitives::{Boolean, Int16, Int32, NullableString, Recor
 use rskafka::protocol::record::{
     ControlBatchOrRecords, Record, RecordBatch, RecordBatchCompression, RecordBatchTimestampType,
 };
-use rustls::pki_types::ServerName;
-use serde::Deserialize;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tokio::io::{AsyncRead, AsyncWrite, BufStream};
-use tokio::net::TcpStream;
+use tokio::io::BufStream;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::TlsConnector;
@@ -43,8 +40,6 @@ const IDLE_MAX: Duration = Duration::from_secs(180);
 /// `acks`: by all replicas that are in sync.
 const ALL_REPLICAS: i16 = -1;
 
-trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
 type Connection = Messenger<BufStream<Box<dyn Stream>>>;
 
 pub(super) struct Topic {
@@ -58,13 +53,6 @@ impl std::fmt::Debug for Topic {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(formatter, "Kafka topic {}", self.name)
     }
-}
-
-/// The field of a notification with the bucket and the key.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Notification {
-    key: String,
 }
 
 /// The partitions of a topic, in the order of their numbers.
@@ -104,18 +92,7 @@ impl Topic {
     /// `broker`: `HOST:PORT`.
     async fn connect_to(&self, broker: &str, tls: Option<&TlsConnector>) -> Result<Connection, String> {
         let failed = |error: &dyn std::error::Error| format!("{broker}: {error}");
-        let (host, port) = broker.rsplit_once(':').unwrap_or_default();
-        let (host, port) =
-            (host.trim_matches(['[', ']']), port.parse::<u16>().map_err(|error| failed(&error))?);
-        let tcp = TcpStream::connect((host, port)).await.map_err(|error| failed(&error))?;
-        tcp.set_nodelay(true).map_err(|error| failed(&error))?;
-        let stream: Box<dyn Stream> = match tls {
-            Some(tls) => {
-                let name = ServerName::try_from(host.to_owned()).map_err(|error| failed(&error))?;
-                Box::new(tls.connect(name, tcp).await.map_err(|error| failed(&error))?)
-            }
-            None => Box::new(tcp),
-        };
+        let stream = stream::open(broker, tls).await.map_err(|error| failed(&error))?;
         let mut connection = Messenger::new(BufStream::new(stream), RESPONSE_BYTES_MAX, "buckets".into());
         connection.sync_versions().await.map_err(|error| failed(&error))?;
         if let Some(sasl) = &self.sasl {
@@ -210,8 +187,7 @@ impl Destination for Topic {
     const TURN_TIMEOUT: Duration = Duration::from_secs(4);
 
     async fn connect(&self) -> Result<Partitions, String> {
-        let tls = self.has_tls.then(|| trust::client_config(None)).transpose();
-        let tls = tls.map_err(|error| error.to_string())?.map(|config| TlsConnector::from(Arc::new(config)));
+        let tls = self.has_tls.then(stream::connector).transpose()?;
         // All at once, because one that hangs would take the time of the others.
         let asked = self.brokers.iter().map(|broker| Box::pin(self.partitions(broker, tls.as_ref())));
         let all = select_ok(asked.collect::<Vec<_>>()).await?.0;
@@ -228,8 +204,7 @@ impl Destination for Topic {
             is_outdated.store(true, Ordering::Relaxed);
             ForNow(why)
         };
-        let Notification { key } =
-            serde_json::from_str(&document).map_err(|error| ForNow(error.to_string()))?;
+        let key = Notification::of(&document)?.key;
         let partition = all.get((xxh3_64(key.as_bytes()) % all.len().max(1) as u64) as usize);
         let partition = partition.ok_or_else(|| failed("the topic has no partitions".to_owned()))?;
         let turn = async {

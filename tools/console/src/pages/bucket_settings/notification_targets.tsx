@@ -120,7 +120,7 @@ function TargetForm({ present, onClose }: { present?: NotificationTargetInfo; on
       )}
       <TextInput
         label="URL"
-        description="A webhook, kafka://HOST/TOPIC, nats://HOST/SUBJECT or amqp://USER:PASSWORD@HOST?routing_key=QUEUE"
+        description="A webhook, kafka://HOST/TOPIC, nats://HOST/SUBJECT, amqp://USER:PASSWORD@HOST?routing_key=QUEUE, redis://HOST?key=KEY, mqtt://HOST?topic=TOPIC or postgres://USER:PASSWORD@HOST/DATABASE?table=TABLE"
         placeholder="https://orders.example.com/hook"
         {...field("url")}
       />

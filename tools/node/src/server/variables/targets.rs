@@ -5,7 +5,7 @@ use crate::audit::{AuditSection, AuditedRequests};
 use crate::config::NodeConfig;
 use crate::server::environment::Environment;
 use crate::server::error::ServerError;
-use buckets_integrations::{EventsSection, WhenFull};
+use buckets_integrations::{EventsSection, WhenFull, check_event_target};
 use buckets_s3::{MinioKeys, TargetKind};
 
 pub(super) fn apply(
@@ -15,23 +15,13 @@ pub(super) fn apply(
     warnings: &mut Vec<String>,
 ) -> Result<(), ServerError> {
     for &kind in TargetKind::ALL {
-        let prefix = format!("MINIO_NOTIFY_{}", kind.name().to_ascii_uppercase());
+        let prefix = format!("MINIO_{}", kind.subsystem().to_ascii_uppercase());
         for target in Instance::all(environment, names, &prefix, "ENABLE") {
-            if !target.is_on("ENABLE")? {
-                continue;
-            }
-            if kind == TargetKind::Nats && !target.is_on("JETSTREAM")? {
-                warnings.push(format!(
-                    "{} is ignored: it needs {}=on",
-                    target.name("ENABLE"),
-                    target.name("JETSTREAM")
-                ));
-                continue;
-            }
-            add_target(&mut config.events, kind, &target)?;
-            if config.path.is_none() {
-                // MinIO never refuses a write because a target is down.
-                config.events.when_full = WhenFull::Drop;
+            match enable(config, kind, &target, warnings) {
+                Err(error) if is_optional(kind) => {
+                    warnings.push(format!("{} is ignored: {error}", target.name("ENABLE")));
+                }
+                enabled => enabled?,
             }
         }
     }
@@ -50,6 +40,36 @@ pub(super) fn apply(
     Ok(())
 }
 
+/// Earlier releases ignored the variables of these kinds, so a node must start whatever they say.
+fn is_optional(kind: TargetKind) -> bool {
+    matches!(kind, TargetKind::Redis | TargetKind::Mqtt | TargetKind::Postgres)
+}
+
+fn enable(
+    config: &mut NodeConfig,
+    kind: TargetKind,
+    target: &Instance<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<(), ServerError> {
+    if !target.is_on("ENABLE")? {
+        return Ok(());
+    }
+    if kind == TargetKind::Nats && !target.is_on("JETSTREAM")? {
+        warnings.push(format!(
+            "{} is ignored: it needs {}=on",
+            target.name("ENABLE"),
+            target.name("JETSTREAM")
+        ));
+        return Ok(());
+    }
+    add_target(&mut config.events, kind, target)?;
+    if config.path.is_none() {
+        // MinIO never refuses a write because a target is down.
+        config.events.when_full = WhenFull::Drop;
+    }
+    Ok(())
+}
+
 fn add_target(
     events: &mut EventsSection,
     kind: TargetKind,
@@ -58,11 +78,15 @@ fn add_target(
     // In an ARN, a target without an ID is called `_`.
     let id = target.id().unwrap_or("_");
     let address = kind.address(&Variables(target))?;
-    events.tokens.extend(address.token.map(|token| (id.to_owned(), token)));
-    match events.targets.insert(id.to_owned(), address.url) {
-        None => Ok(()),
-        Some(_) => Err(target.error("ENABLE", "another target has the same ID; give each its own")),
+    if is_optional(kind) {
+        check_event_target(&address).map_err(|what| target.error("ENABLE", &what))?;
     }
+    if events.targets.contains_key(id) {
+        return Err(target.error("ENABLE", "another target has the same ID; give each its own"));
+    }
+    events.tokens.extend(address.token.map(|token| (id.to_owned(), token)));
+    events.targets.insert(id.to_owned(), address.url);
+    Ok(())
 }
 
 /// The variables of a target, by the keys that `mc admin config` has for them.

@@ -8,7 +8,10 @@ use crate::notification_targets::url::{REDACTED, without_secrets};
 /// MinIO's name for a target without one.
 pub(super) const NO_NAME: &str = "_";
 pub(super) const SECRET_KEYS: [&str; 4] = ["auth_token", "password", "sasl_password", "token"];
-const URL_KEYS: [&str; 3] = ["config_url", "endpoint", "url"];
+const URL_KEYS: [&str; 4] = ["config_url", "connection_string", "endpoint", "url"];
+/// A connection string has keys of its own, so only these end it.
+const AFTER_CONNECTION_STRING: [&str; 7] =
+    ["comment", "enable", "format", "max_open_connections", "queue_dir", "queue_limit", "table"];
 
 /// A subsystem, perhaps with `:NAME`, and its keys and values.
 pub(super) type Entry = (String, Vec<(&'static str, String)>);
@@ -43,7 +46,9 @@ impl<'a> Line<'a> {
                 Some(quote @ ('"' | '\'')) => text[1..].split_once(quote).ok_or_else(malformed)?,
                 _ => {
                     let mut spaces = text.match_indices(' ').map(|(at, _)| at);
-                    let end = spaces.find(|at| split_key(&text[at + 1..]).is_some());
+                    let is_end = |next| key != "connection_string" || AFTER_CONNECTION_STRING.contains(&next);
+                    let end =
+                        spaces.find(|at| split_key(&text[at + 1..]).is_some_and(|(next, _)| is_end(next)));
                     let (value, after) = text.split_at(end.unwrap_or(text.len()));
                     (value.trim(), after)
                 }

@@ -104,8 +104,7 @@ pub(super) fn help(call: &Call<'_>) -> MinioResult {
     let subsystem = Line::of(call.query("subSys").unwrap_or_default()).subsystem;
     let item = |key: &str, description: &str| json!({ "key": key, "description": description, "optional": true, "type": "string" });
     if subsystem.is_empty() {
-        let of_targets =
-            TargetKind::ALL.iter().map(|kind| item(&targets::subsystem_of(*kind), WHILE_RUNNING));
+        let of_targets = TargetKind::ALL.iter().map(|kind| item(&kind.subsystem(), WHILE_RUNNING));
         let others = SUBSYSTEMS.iter().filter(|other| !other.keys().is_empty());
         let items: Value = of_targets.chain(others.map(|other| item(other.name, AT_START))).collect();
         return Ok(Answer::json(&json!({ "keysHelp": items })));

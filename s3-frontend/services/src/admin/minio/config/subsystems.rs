@@ -30,7 +30,7 @@ const fn other(name: &'static str, instead: &'static str) -> Subsystem {
     Subsystem { name, support: Support::Other, instead }
 }
 
-const OTHER_TARGETS: &str = "use notify_webhook, notify_kafka, notify_nats or notify_amqp";
+const OTHER_TARGETS: &str = "use notify_webhook, notify_kafka, notify_nats, notify_amqp, notify_redis, notify_mqtt or notify_postgres";
 const OTHER_SIGN_IN: &str =
     "use access keys, MINIO_IDENTITY_OPENID_CONFIG_URL or MINIO_IDENTITY_LDAP_SERVER_ADDR";
 const NO_VENDOR: &str = "Buckets contacts no vendor; `bucketsctl diag` collects a report";
@@ -83,11 +83,8 @@ pub(super) const SUBSYSTEMS: &[Subsystem] = &[
     off("policy_opa", "write its rules as policies"),
     off("policy_plugin", "write its rules as policies"),
     off("notify_elasticsearch", OTHER_TARGETS),
-    off("notify_mqtt", OTHER_TARGETS),
     off("notify_mysql", OTHER_TARGETS),
     off("notify_nsq", OTHER_TARGETS),
-    off("notify_postgres", OTHER_TARGETS),
-    off("notify_redis", OTHER_TARGETS),
 ];
 
 pub(super) fn variable(subsystem: &str, key: &str) -> String {

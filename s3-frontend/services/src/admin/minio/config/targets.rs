@@ -34,7 +34,7 @@ const REFUSED_SWITCHES: [(&str, &str); 2] = [
 /// Whether a key is accepted although it has no effect.
 fn is_without_effect(kind: TargetKind, key: &str) -> bool {
     let of_kind = match kind {
-        TargetKind::Webhook => "",
+        TargetKind::Webhook | TargetKind::Redis => "",
         TargetKind::Kafka => {
             "batch_commit_timeout batch_size compression_codec compression_level tls_client_auth tls_skip_verify version"
         }
@@ -45,16 +45,14 @@ fn is_without_effect(kind: TargetKind, key: &str) -> bool {
         TargetKind::Amqp => {
             "auto_deleted delivery_mode durable exchange_type immediate internal mandatory no_wait publisher_confirms"
         }
+        TargetKind::Mqtt => "keep_alive_interval reconnect_interval",
+        TargetKind::Postgres => "max_open_connections",
     };
     of_kind.split(' ').chain(["queue_dir", "queue_limit"]).any(|known| known == key)
 }
 
-pub(super) fn subsystem_of(kind: TargetKind) -> String {
-    format!("notify_{}", kind.name())
-}
-
 pub(super) fn kind_of(subsystem: &str) -> Option<TargetKind> {
-    TargetKind::ALL.iter().copied().find(|kind| subsystem_of(*kind) == subsystem)
+    TargetKind::ALL.iter().copied().find(|kind| kind.subsystem() == subsystem)
 }
 
 /// The keys that have an effect, with the values of a target that is not set up.
@@ -70,7 +68,7 @@ fn keys_of(kind: TargetKind, settings: &Settings) -> Vec<(&'static str, String)>
 
 /// All targets of a kind. As at MinIO, the one without a name is always there.
 pub(super) fn entries(call: &Call<'_>, kind: TargetKind) -> Vec<Entry> {
-    let subsystem = subsystem_of(kind);
+    let subsystem = kind.subsystem();
     let mut entries = vec![(subsystem.clone(), defaults(kind))];
     for target in summaries(call).iter().filter(|target| target.kind == kind.name()) {
         let Some(settings) = settings_of(call, &target.name) else { continue };
@@ -172,7 +170,7 @@ pub(super) async fn set(
         && let Some(present_kind) = TargetKind::of_url(&present.address.url)
     {
         if present_kind != kind {
-            let other = subsystem_of(present_kind);
+            let other = present_kind.subsystem();
             return Err(CONFIG_ERROR
                 .with_message(format!("{other} has a target `{name}`. Give each target its own name.")));
         }
@@ -232,7 +230,7 @@ pub(super) async fn reset(call: &Call<'_>, kind: TargetKind, name: &str, keys: &
         None => stored.is_some(),
     };
     if !exists {
-        return if name == NO_NAME { Ok(()) } else { Err(no_such_target(&subsystem_of(kind), name)) };
+        return if name == NO_NAME { Ok(()) } else { Err(no_such_target(&kind.subsystem(), name)) };
     }
     if keys.is_empty() {
         return Ok(notifications::remove(call, name).await?);

@@ -1,0 +1,27 @@
+//! The fields of an event's document that targets need apart from it.
+
+use buckets_s3_core::server::Undelivered::{self, ForNow};
+use serde::Deserialize;
+use serde_json::Value;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Notification {
+    /// Such as `s3:ObjectCreated:Put`.
+    pub(super) event_name: String,
+    /// `BUCKET/KEY`, not encoded.
+    pub(super) key: String,
+    /// A list of one record.
+    pub(super) records: Value,
+}
+
+impl Notification {
+    pub(super) fn of(document: &str) -> Result<Notification, Undelivered> {
+        serde_json::from_str(document).map_err(|error| ForNow(error.to_string()))
+    }
+
+    /// In ISO 8601.
+    pub(super) fn time(&self) -> &str {
+        self.records[0]["eventTime"].as_str().unwrap_or_default()
+    }
+}

@@ -1,0 +1,222 @@
+//! `postgres://USER:PASSWORD@HOST:PORT/DATABASE?table=TABLE&format=FORMAT&sslmode=MODE`. The table has MinIO's columns.
+//!
+//! What must hold:
+//! - The name of the table is always quoted, and the parts of an event are always parameters.
+//! - Each event has a transaction. So a statement that was given up while it waited for a lock cannot overwrite a later event.
+//! - Nothing is set for the session, because a pooler may give that to other clients.
+
+use super::broker::Destination;
+use super::format::{Change, Format, entry};
+use super::notification::Notification;
+use super::stream::{self, Stream};
+use super::{TIMEOUT, host, parameter, user};
+use crate::url::{decoded, required_parameter};
+use buckets_s3_core::server::Undelivered::{self, ForGood, ForNow};
+use futures::FutureExt;
+use futures::future::{RemoteHandle, try_join};
+use reqwest::Url;
+use std::error::Error as _;
+use std::io;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+use tokio_postgres::config::SslMode;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::{Client, Config, Error, NoTls};
+
+const PORT: u16 = 5432;
+const PARAMETERS: [&str; 5] = ["table", "format", "sslmode", "search_path", "application_name"];
+/// `SSLRequest`: its length and its code.
+const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
+/// The server gives up before we do. Otherwise each try would leave a process there that waits for the same lock.
+const STATEMENT_TIMEOUT: Duration = TIMEOUT.saturating_sub(Duration::from_secs(2));
+
+pub(super) struct Table {
+    /// As SQL, with its quotes.
+    name: String,
+    format: Format,
+    server: String,
+    has_tls: bool,
+    login: Config,
+}
+
+impl std::fmt::Debug for Table {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "PostgreSQL table {}", self.name)
+    }
+}
+
+impl Table {
+    pub(super) fn new(url: &Url) -> Result<Table, String> {
+        if url.query_pairs().any(|(name, _)| !PARAMETERS.contains(&&*name)) {
+            return Err(format!("expected no other parameters than {}", PARAMETERS.join(", ")));
+        }
+        let has_tls = match parameter(url, "sslmode").as_deref() {
+            None | Some("require" | "verify-ca" | "verify-full") => true,
+            Some("disable") => false,
+            Some(_) => return Err("sslmode: expected disable, require, verify-ca or verify-full".to_owned()),
+        };
+        Ok(Table {
+            name: quoted(&required_parameter(url, "table")?)?,
+            format: Format::of(url)?,
+            server: host(url, PORT)?,
+            has_tls,
+            login: login(url)?,
+        })
+    }
+
+    async fn open(&self) -> io::Result<Box<dyn Stream>> {
+        let mut plain = stream::open(&self.server, None).await?;
+        if !self.has_tls {
+            return Ok(plain);
+        }
+        plain.write_all(&TLS_REQUEST).await?;
+        if plain.read_u8().await? != b'S' {
+            return Err(io::Error::other("the server has no TLS; to do without, set sslmode=disable"));
+        }
+        stream::begin_tls(plain, &self.server, &stream::connector().map_err(io::Error::other)?).await
+    }
+
+    async fn create_if_missing(&self, client: &Client) -> Result<(), Error> {
+        // `IF NOT EXISTS` alone needs the right to create tables, also if this one exists.
+        let query = "SELECT 1 WHERE to_regclass($1) IS NULL";
+        if client.query_typed(query, &[(&self.name, Type::TEXT)]).await?.is_empty() {
+            return Ok(());
+        }
+        let columns = match self.format {
+            Format::Namespace => "key varchar PRIMARY KEY, value jsonb",
+            Format::Access => "event_time timestamptz NOT NULL, event_data jsonb",
+        };
+        client.batch_execute(&format!("CREATE TABLE IF NOT EXISTS {} ({columns})", self.name)).await
+    }
+
+    /// The statement for an event, and its parameters.
+    fn statement(&self, event: &Notification) -> (String, Vec<String>) {
+        let table = &self.name;
+        match self.format.change(event) {
+            Change::Set => (
+                format!(
+                    "INSERT INTO {table} (key, value) VALUES ($1, $2::jsonb) ON CONFLICT (key) DO UPDATE SET value = excluded.value"
+                ),
+                vec![event.key.clone(), entry(event)],
+            ),
+            Change::Remove => (format!("DELETE FROM {table} WHERE key = $1"), vec![event.key.clone()]),
+            Change::Append => (
+                format!("INSERT INTO {table} (event_time, event_data) VALUES ($1::timestamptz, $2::jsonb)"),
+                vec![event.time().to_owned(), entry(event)],
+            ),
+        }
+    }
+
+    async fn commit(&self, client: &mut Client, event: &Notification) -> Result<(), Error> {
+        let (statement, texts) = self.statement(event);
+        let parameters = Vec::from_iter(texts.iter().map(|text| (text as &(dyn ToSql + Sync), Type::TEXT)));
+        let limit = format!("SET LOCAL statement_timeout = {}", STATEMENT_TIMEOUT.as_millis());
+        let transaction = client.transaction().await?;
+        try_join(transaction.batch_execute(&limit), transaction.execute_typed(&statement, &parameters))
+            .await?;
+        transaction.commit().await
+    }
+}
+
+fn login(url: &Url) -> Result<Config, String> {
+    let (name, password) = user(url).ok_or("expected a user before the host")?;
+    let mut login = Config::new();
+    // The client gets a stream that has TLS already.
+    login.ssl_mode(SslMode::Disable).user(name).password(password);
+    login.application_name(parameter(url, "application_name").unwrap_or_else(|| "buckets".to_owned()));
+    let database = url.path().trim_start_matches('/');
+    if !database.is_empty() {
+        login.dbname(decoded(database));
+    }
+    if let Some(schemas) = parameter(url, "search_path") {
+        // The server splits the options at white space.
+        let escaped = String::from_iter(schemas.chars().flat_map(|letter| ['\\', letter]));
+        login.options(format!("-c search_path={escaped}"));
+    }
+    Ok(login)
+}
+
+/// The name that SQL would read, so that MinIO's table is found: in small letters, unless it is in double quotes.
+fn quoted(table: &str) -> Result<String, String> {
+    let name = match table.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(exact) => exact.replace("\"\"", "\""),
+        None if table.contains('.') => {
+            return Err("table: expected a name without a dot; search_path chooses the schema".to_owned());
+        }
+        None => table.to_ascii_lowercase(),
+    };
+    if name.is_empty() || name.contains('\0') {
+        return Err("table: expected a name".to_owned());
+    }
+    Ok(format!("\"{}\"", name.replace('"', "\"\"")))
+}
+
+/// The text of the error itself says only of which kind it is.
+fn reason(error: &Error) -> String {
+    match (error.as_db_error(), error.source()) {
+        (Some(refusal), _) => refusal.message().to_owned(),
+        (None, Some(source)) => format!("{error}: {source}"),
+        (None, None) => error.to_string(),
+    }
+}
+
+fn undelivered(error: Error) -> Undelivered {
+    // The key or the metadata has a character that the database cannot store, such as NUL.
+    let of_text = [SqlState::CHARACTER_NOT_IN_REPERTOIRE, SqlState::UNTRANSLATABLE_CHARACTER];
+    match error.code().is_some_and(|code| of_text.contains(code)) {
+        true => ForGood(reason(&error)),
+        false => ForNow(reason(&error)),
+    }
+}
+
+pub(super) struct Connection {
+    client: Mutex<Client>,
+    /// Dropping it closes the socket, also if the server does not answer.
+    _task: RemoteHandle<Result<(), Error>>,
+}
+
+impl Destination for Table {
+    type Connection = Connection;
+
+    const TURN_TIMEOUT: Duration = Duration::from_secs(4);
+
+    async fn connect(&self) -> Result<Connection, String> {
+        let stream = self.open().await.map_err(|error| error.to_string())?;
+        let (client, task) = self.login.connect_raw(stream, NoTls).await.map_err(|error| reason(&error))?;
+        let (task, handle) = task.remote_handle();
+        tokio::spawn(task);
+        self.create_if_missing(&client).await.map_err(|error| reason(&error))?;
+        Ok(Connection { client: Mutex::new(client), _task: handle })
+    }
+
+    async fn publish(&self, connection: &Connection, document: String) -> Result<(), Undelivered> {
+        let event = Notification::of(&document)?;
+        let slow = |_| ForNow("the database is slow, or the table is locked".to_owned());
+        let mut client = timeout(Self::TURN_TIMEOUT, connection.client.lock()).await.map_err(slow)?;
+        self.commit(&mut client, &event).await.map_err(undelivered)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_table_is_one_identifier() {
+        for (table, expected) in [
+            ("MyEvents", r#""myevents""#),
+            (r#""My.Events""#, r#""My.Events""#),
+            (r#""a""b""#, r#""a""b""#),
+            (r#""a"; select "b""#, r#""a""; select ""b""#),
+            ("\"", r#""""""#),
+        ] {
+            assert_eq!(quoted(table).unwrap(), expected);
+        }
+        for table in ["public.events", "\"\"", "a\0"] {
+            assert!(quoted(table).is_err(), "{table}");
+        }
+    }
+}

@@ -143,6 +143,17 @@ def test_kafka_creates_a_missing_topic(tmp_path):
 
 
 @pytest.mark.long
+def test_an_exchange_routes_by_the_headers_of_minio(tmp_path):
+    broker = brokers.RabbitMq(tmp_path)
+    with broker.run(), Bucketsd().configure(f'[events.targets]\nphotos = "{broker.url}&exchange=amq.headers"\n') as node:
+        broker.prepare()
+        headers = {"x-match": "all", "minio-bucket": "bucket", "minio-event": "s3:ObjectCreated:Put"}
+        broker.channel().queue_bind("photos", "amq.headers", arguments=headers)
+        notifying(node).put_object(Bucket="bucket", Key="a/key")
+        assert json.loads(broker.receive(1)[0])["Key"] == "bucket/a/key"
+
+
+@pytest.mark.long
 def test_an_alarm_of_rabbitmq_duplicates_no_event(tmp_path):
     broker = brokers.RabbitMq(tmp_path)
     with broker.run(), Bucketsd().configure(f'[events.targets]\nphotos = "{broker.url}"\n') as node:

@@ -2,6 +2,7 @@
 //! queue.
 
 use super::broker::Destination;
+use super::notification::Notification;
 use super::parameter;
 use crate::trust;
 use buckets_s3_core::server::Undelivered::{self, ForGood, ForNow};
@@ -9,6 +10,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
 use lapin::tcp::OwnedTLSConfig;
+use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties};
 use reqwest::Url;
 use std::collections::HashMap;
@@ -72,6 +74,7 @@ impl Exchange {
             let options = BasicPublishOptions { mandatory: true, ..BasicPublishOptions::default() };
             let properties = BasicProperties::default()
                 .with_delivery_mode(PERSISTENT)
+                .with_headers(headers(&Notification::of(&document)?))
                 .with_content_type("application/json".into());
             let failed = |error: lapin::Error| undelivered(error.to_string(), document.len());
             let sent = channel.basic_publish(exchange, key, options, document.as_bytes(), properties).await;
@@ -85,6 +88,14 @@ impl Exchange {
         };
         send.boxed().shared()
     }
+}
+
+/// An exchange of the type `headers` routes by them.
+fn headers(event: &Notification) -> FieldTable {
+    let mut headers = FieldTable::default();
+    headers.insert("minio-bucket".into(), AMQPValue::LongString(event.bucket().into()));
+    headers.insert("minio-event".into(), AMQPValue::LongString(event.event_name.as_str().into()));
+    headers
 }
 
 /// RabbitMQ closes the channel because of a message that is too large, so all others on their way get the same error. It ends with the limit.

@@ -20,6 +20,10 @@ impl Notification {
         serde_json::from_str(document).map_err(|error| ForNow(error.to_string()))
     }
 
+    pub(super) fn bucket(&self) -> &str {
+        self.key.split('/').next().unwrap_or_default()
+    }
+
     /// In ISO 8601.
     pub(super) fn time(&self) -> &str {
         self.records[0]["eventTime"].as_str().unwrap_or_default()

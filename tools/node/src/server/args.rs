@@ -1,8 +1,9 @@
 //! The flags of `bucketsd server`: MinIO's, and those of `bucketsd`.
 
 use super::error::ServerError;
+use super::ignored_flags::IgnoredFlags;
 use crate::config::DaemonArgs;
-use clap::{CommandFactory, Parser};
+use clap::{Arg, CommandFactory, Parser};
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -44,6 +45,8 @@ pub(super) struct ServerArgs {
     /// Nodes reach each other at the port of their URL plus N; all nodes need the same
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u16).range(1..))]
     pub(super) node_port_offset: u16,
+    #[command(flatten)]
+    pub(super) ignored: IgnoredFlags,
     /// Log only warnings and errors, and print no addresses at the start
     #[arg(long)]
     pub(super) quiet: bool,
@@ -63,7 +66,8 @@ pub fn server_arguments(arguments: impl IntoIterator<Item = OsString>) -> Option
     let mut words: Vec<OsString> = arguments.into_iter().skip_while(|word| word == "minio").collect();
     let command = ServerArgs::command();
     let has_value = |word: &str| {
-        command.get_arguments().filter(|flag| flag.get_action().takes_values()).any(|flag| {
+        let needs_word = |flag: &&Arg| flag.get_action().takes_values() && !flag.is_require_equals_set();
+        command.get_arguments().filter(needs_word).any(|flag| {
             flag.get_long().is_some_and(|long| word == format!("--{long}"))
                 || flag.get_short().is_some_and(|short| word == format!("-{short}"))
         })

@@ -12,6 +12,7 @@ mod defaults;
 mod environment;
 mod error;
 mod first_start;
+mod ignored_flags;
 mod key_files;
 mod layout;
 mod minio_volume;

@@ -71,7 +71,7 @@ impl Server {
         names: &[String],
     ) -> Result<(Server, NodeConfig), ServerError> {
         let mut args = ServerArgs::of(environment.words("MINIO_OPTS")?, arguments)?;
-        let mut warnings = Vec::new();
+        let mut warnings = args.ignored.warnings.clone();
         if defaults == Defaults::Second {
             bitnami::add_flags(&mut args, environment)?;
         }

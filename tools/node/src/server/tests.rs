@@ -39,6 +39,8 @@ fn the_command_may_follow_flags_but_is_not_their_value() {
         ("minio server /data", Some("/data")),
         ("--quiet -S server server server", Some("--quiet -S server server")),
         ("--certs-dir=/certs server", Some("--certs-dir=/certs")),
+        ("--compat server /data", Some("--compat /data")),
+        ("--log-prefix server server", Some("--log-prefix server")),
         ("--dev server", None),
         ("--disks server --cores 1", None),
         ("--help", None),
@@ -67,6 +69,18 @@ fn flags_override_variables_and_those_the_configuration() {
         (false, None, Compatibility::Minio)
     );
     assert_eq!(configure("/data --compatibility aws", &[]).unwrap().1.compatibility, Compatibility::Aws);
+}
+
+#[test]
+fn flags_that_only_tune_minio_cause_a_warning() {
+    let (server, _) = configure("--compat /data --idle-timeout 30s --log-compress=true", &[]).unwrap();
+    assert_eq!(folders(&server), ["/data"]);
+    let named: Vec<_> =
+        server.warnings.iter().filter_map(|line| Some(line.split_once(" is ignored: ")?.0)).collect();
+    assert_eq!(named, ["--compat", "--idle-timeout", "--log-compress"]);
+    for line in ["/data --interface eth0", "/data --idle-timeout", "/data --compatt"] {
+        assert!(matches!(configure(line, &[]), Err(ServerError::Usage(_))), "{line}");
+    }
 }
 
 #[test]

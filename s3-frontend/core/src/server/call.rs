@@ -281,6 +281,11 @@ impl<'a> Call<'a> {
         self.caller.as_ref().is_some_and(|caller| caller.identity.account == bucket.owner.as_str())
     }
 
+    /// Whether the request is from `mc` or another program with one of MinIO's SDKs.
+    pub(crate) fn is_from_sdk_of_minio(&self) -> bool {
+        self.header("user-agent").is_some_and(|agent| agent.starts_with("MinIO ("))
+    }
+
     /// Who sent the request, for logs.
     pub fn caller_name(&self) -> &str {
         self.caller.as_ref().map_or("anonymous", |caller| caller.identity.arn.as_str())

@@ -48,9 +48,9 @@ pub(super) fn compress(shared: &Shared, request: &Head, mut response: Response) 
     };
     let helps = PAGE_BYTES.contains(&length)
         && head.status() != 206
-        && head.value("content-type").is_some_and(gets_smaller)
-        && head.value("content-encoding").is_none()
-        && !head.value("cache-control").is_some_and(|value| value.contains("no-transform"));
+        && head.value("Content-Type").is_some_and(gets_smaller)
+        && head.value("Content-Encoding").is_none()
+        && !head.value("Cache-Control").is_some_and(|value| value.contains("no-transform"));
     if !helps || !can_compress(shared, request) {
         return response;
     }

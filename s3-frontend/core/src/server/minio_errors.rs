@@ -1,4 +1,4 @@
-//! MinIO's statuses and codes for requests that both servers refuse.
+//! MinIO's statuses, codes and texts for requests that both servers refuse.
 //!
 //! What must hold: a refusal stays a refusal. `test_minio_answers.py` compares these rules with a real MinIO.
 
@@ -11,6 +11,8 @@ use crate::protocol::s3::route::Operation;
 /// Longest message in a header. Proxies refuse responses with long heads.
 const DESCRIPTION_BYTES_MAX: usize = 512;
 
+const ACCESS_DENIED: &str = "Access Denied.";
+
 /// The error as the client gets it with the compatibility of this server.
 #[cold]
 pub(super) fn translate(call: &Call<'_>, mut error: S3Error) -> S3Error {
@@ -22,16 +24,34 @@ pub(super) fn translate(call: &Call<'_>, mut error: S3Error) -> S3Error {
     let is_anonymous =
         call.signature.is_none() && !matches!(call.operation, Operation::PostObject | Operation::Preflight);
     if error.code == Code::NoSuchBucket && is_anonymous {
-        return Code::AccessDenied.into();
+        return Code::AccessDenied.with_message(ACCESS_DENIED);
     }
-    if error.cause == Some(Cause::Locked) {
-        // `mc rm` goes on with other objects only after this text.
-        error.message = "Object is WORM protected and cannot be overwritten.".into();
-    }
+    replace_message(call, &mut error);
     match own_code(call, &error) {
         Some((code, name)) => S3Error { code, ..error }.with_detail(CLOSER_CODE, name),
         None => S3Error { code: usual_code(call, &error), ..error },
     }
+}
+
+/// Gives an error MinIO's text where programs compare that. In MinIO's SDK for Go, an error prints as its message alone.
+fn replace_message(call: &Call<'_>, error: &mut S3Error) {
+    error.message = match (error.cause, error.code) {
+        // `mc rm` goes on with other objects only after this text.
+        (Some(Cause::Locked), _) => "Object is WORM protected and cannot be overwritten.".into(),
+        // Programs test keys with ListBuckets, and compare the whole message.
+        (Some(Cause::Denied), _) if call.operation == Operation::ListBuckets || call.is_from_sdk_of_minio() => {
+            error.details.push(("Reason", error.message.to_string()));
+            ACCESS_DENIED.into()
+        }
+        (Some(Cause::Denied), _) => format!("{ACCESS_DENIED} {}", error.message).into(),
+        (_, code) if error.message != code.message() => return,
+        (_, Code::AccessDenied) => ACCESS_DENIED.into(),
+        (_, Code::InvalidAccessKeyId) => "The Access Key Id you provided does not exist in our records.".into(),
+        (_, Code::NoSuchUpload) => {
+            "The specified multipart upload does not exist. The upload ID may be invalid, or the upload may have been aborted or completed.".into()
+        }
+        _ => return,
+    };
 }
 
 /// For a code that AWS lacks, or has with another status: a code with that status, and MinIO's name.
@@ -62,7 +82,7 @@ fn usual_code(call: &Call<'_>, error: &S3Error) -> Code {
         {
             return error.code;
         }
-        Some(Cause::NotXml | Cause::WrongChecksum) | None => {}
+        Some(Cause::NotXml | Cause::WrongChecksum | Cause::Denied) | None => {}
     }
     let is_empty = call.head.framing() == Framing::None;
     let has_locks = call.look_at_bucket(|bucket| bucket.settings.lock.is_some()) == Some(true);

@@ -140,7 +140,7 @@ pub struct S3Error {
     pub(crate) cause: Option<Cause>,
 }
 
-/// Causes for which MinIO has another code, while AWS gives them the same one as other causes.
+/// Causes for which MinIO has another code or text, while AWS gives them the same one as other causes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     Locked,
@@ -150,6 +150,8 @@ pub(crate) enum Cause {
     NotXml,
     CopiedDeleteMarker,
     CopiedRangeAfterEnd,
+    /// The policies do not allow it, and the message says why.
+    Denied,
 }
 
 /// A detail with this name is the code that the client gets. Logs and metrics have the general one.

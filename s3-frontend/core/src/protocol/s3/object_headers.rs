@@ -196,6 +196,19 @@ pub fn header_of<'h>(headers: &'h ObjectHeaders, name: &str) -> Option<&'h str> 
     headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
 }
 
+/// The name of a stored header in a response. HTTP allows any spelling, but some clients find only the usual one.
+pub(crate) fn usual_spelling(name: &str) -> &str {
+    match name {
+        "cache-control" => "Cache-Control",
+        "content-disposition" => "Content-Disposition",
+        "content-encoding" => "Content-Encoding",
+        "content-language" => "Content-Language",
+        "content-type" => "Content-Type",
+        "expires" => "Expires",
+        _ => name,
+    }
+}
+
 /// `X-Amz-Meta-Name` for `x-amz-meta-name`: MinIO's clients look for it.
 pub(crate) fn capitalized(name: &str) -> String {
     let mut begins_word = true;

@@ -13,7 +13,7 @@ mod minio;
 pub(crate) mod permissions;
 mod snapshot;
 
-use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::error::{Cause, Code, S3Error, S3Result};
 use crate::protocol::s3::object_error::error_of_object;
 use crate::protocol::s3::object_headers::header_of;
 use crate::protocol::s3::route::Operation;
@@ -678,7 +678,7 @@ pub fn access_denied(caller: &Caller, action: Action, resource: &str, decision: 
     let (who, reason) = (&caller.identity.arn, caller.explain(decision));
     let message =
         format!("User: {who} is not authorized to perform: {action} on resource: {resource} {why} {reason}");
-    Code::AccessDenied.with_message(message)
+    Code::AccessDenied.with_message(message).caused_by(Cause::Denied)
 }
 
 fn policies<'a>(caller: Option<&'a Caller>, resource: Option<&'a Document>) -> Policies<'a> {

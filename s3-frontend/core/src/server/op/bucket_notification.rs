@@ -22,7 +22,7 @@ pub(crate) async fn get_bucket_notification(call: &Call<'_>) -> S3Result<Respons
 
 /// Whether the client is `mc`, or another program with one of MinIO's SDKs.
 pub fn is_sdk_of_minio(call: &Call<'_>) -> bool {
-    call.header("user-agent").is_some_and(|agent| agent.starts_with("MinIO ("))
+    call.is_from_sdk_of_minio()
 }
 
 /// Whether a document without `EventBridgeConfiguration` leaves the change feed on. MinIO's SDKs drop that element from what they write

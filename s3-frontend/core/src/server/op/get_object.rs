@@ -212,7 +212,7 @@ fn describe(
             for name in ["cache-control", "expires", REDIRECT_LOCATION] {
                 let kept = header_of(&info.headers, name);
                 if let Some(value) = object_headers::response_override(call.target, name).or(kept) {
-                    head.header(name, value);
+                    head.header(object_headers::usual_spelling(name), value);
                 }
             }
             return Ok((Response { head, body: ResponseBody::NoContent }, None));
@@ -328,7 +328,7 @@ fn object_headers(call: &Call<'_>, info: &ObjectInfo, visible: VisibleDetails, h
         if name == "content-type" {
             content_type = Some(value);
         }
-        head.header(name, value);
+        head.header(object_headers::usual_spelling(name), value);
     }
     if header_of(&info.headers, REPLICATION_STATUS).is_none() {
         let status = if is_replica(call.head) { Some(ORIGINAL) } else { status_of_copies(&info.headers) };
@@ -347,7 +347,7 @@ fn object_headers(call: &Call<'_>, info: &ObjectInfo, visible: VisibleDetails, h
             if name == "content-type" {
                 content_type = Some(value);
             }
-            head.header(name, value);
+            head.header(object_headers::usual_spelling(name), value);
         }
     }
     let is_beside_console = call.options.console.is_some() || call.options.minio.console.shares_origin();
@@ -356,7 +356,7 @@ fn object_headers(call: &Call<'_>, info: &ObjectInfo, visible: VisibleDetails, h
             head.header("Content-Security-Policy", console::SANDBOX);
         }
         Some(_) => {}
-        None => head.header("content-type", DEFAULT_CONTENT_TYPE),
+        None => head.header("Content-Type", DEFAULT_CONTENT_TYPE),
     }
 }
 

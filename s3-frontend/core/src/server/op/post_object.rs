@@ -95,7 +95,8 @@ pub(crate) async fn post_object(call: &Call<'_>, body: &mut RequestBody<'_>) -> 
         }
     };
     // Of the request itself, because the form has no host.
-    let url = call.object_url(&key, Slash::Encode);
+    let slash = if call.options.is_as_minio() { Slash::Keep } else { Slash::Encode };
+    let url = call.object_url(&key, slash);
     let mut response = answer(&put, &url, &key, &stored, &field);
     add_expiration_of_new(&put, &mut response.head, &stored).await;
     Ok(response)

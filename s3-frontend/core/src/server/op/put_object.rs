@@ -103,7 +103,8 @@ pub(super) async fn add_expiration_of_new(call: &Call<'_>, head: &mut ResponseHe
 
 /// An error where an upload has no length, or is too long.
 pub(crate) fn check_length(call: &Call<'_>, body: &RequestBody<'_>) -> S3Result<()> {
-    if !call.head.has_length() {
+    // For HTTP and for MinIO, a request without a length has no body.
+    if !call.head.has_length() && !call.options.is_as_minio() {
         return Err(Code::MissingContentLength.into());
     }
     match body.length() {

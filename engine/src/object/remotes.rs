@@ -243,6 +243,13 @@ impl Store {
         self.tier(name).await.map(|tier| (tier.id(), tier.record.address.clone()))
     }
 
+    /// The address and the keys of a tier, as far as this node knows. The keys are empty if it cannot decrypt them.
+    pub fn access_of_tier(&self, name: &str) -> Option<RemoteAccess> {
+        let record = self.core.known_remotes().tier(name)?.record.clone();
+        let keys = self.decrypt_secret(&record.secret_name(), &record.sealed_keys).unwrap_or_default();
+        Some(RemoteAccess { address: record.address.clone(), keys })
+    }
+
     /// The address of a store.
     pub async fn address_of(&self, id: RemoteId) -> Result<String, ObjectError> {
         self.core.remote(id).await.map(|remote| remote.record.address.clone())

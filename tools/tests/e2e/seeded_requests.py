@@ -6,9 +6,14 @@ minio_answers.md.
 
 import base64
 import hashlib
+import hmac
 import json
 from typing import NamedTuple
 
+import urllib3
+
+import sigv4
+from bucketsd import ACCESS_KEY, SECRET_KEY
 from minio_requests import ALL, DAYS, ENABLED, ENCRYPTS, LOCK, RETAINS, element, etag, retention, tag, tagging
 
 CONTENT = "0123456789"
@@ -29,6 +34,18 @@ def request(line: str, body: str = "", **headers: str | None) -> Request:
 
 def md5(text: str) -> str:
     return base64.b64encode(hashlib.md5(text.encode()).digest()).decode()
+
+
+def signed_form(policy, fields):
+    """The headers and the body."""
+    date = sigv4.amz_date(sigv4.now())
+    credential = f"{ACCESS_KEY}/{date[:8]}/{sigv4.REGION}/s3/aws4_request"
+    fields |= {"x-amz-algorithm": "AWS4-HMAC-SHA256", "x-amz-credential": credential, "x-amz-date": date}
+    policy["conditions"] += [{name: value} for name, value in fields.items()]
+    encoded = base64.b64encode(json.dumps(policy).encode())
+    fields |= {"policy": encoded, "x-amz-signature": hmac.new(sigv4.signing_key(SECRET_KEY, date[:8]), encoded, "sha256").hexdigest()}
+    body, content_type = urllib3.encode_multipart_formdata(fields | {"file": ("cat.jpg", CONTENT)})
+    return {"content-type": content_type}, body
 
 
 def get(query: str = "", **headers: str) -> Request:

@@ -4,7 +4,6 @@ import base64
 import collections
 import datetime
 import hashlib
-import hmac
 import itertools
 import json
 import os
@@ -16,14 +15,13 @@ from urllib.parse import parse_qsl, quote
 from xml.sax.saxutils import escape
 
 import pytest
-import urllib3
 
 import sigv4
 from bucketsd import ACCESS_KEY, SECRET_KEY
 from minio_requests import ENABLED, element, retention
 from other_stores import run_minio
 from programs import program
-from seeded_requests import CONTENT, ORDINARY, SLOPPY, md5, request
+from seeded_requests import CONTENT, ORDINARY, SLOPPY, md5, request, signed_form
 from server_command import Server
 from wire import Wire
 
@@ -51,18 +49,6 @@ def sign(wire, fault, method, path, query, headers, body):
     digest = hashlib.sha256(b"other" if fault == "hash" else body).hexdigest()
     digest = {"unsigned body": sigv4.UNSIGNED, "no hash": ""}.get(fault, digest)
     return query, signer.sign(method, path, query, headers | {"host": wire.host}, digest, moment)
-
-
-def signed_form(policy, fields):
-    """The headers and the body."""
-    date = sigv4.amz_date(sigv4.now())
-    credential = f"{ACCESS_KEY}/{date[:8]}/{sigv4.REGION}/s3/aws4_request"
-    fields |= {"x-amz-algorithm": "AWS4-HMAC-SHA256", "x-amz-credential": credential, "x-amz-date": date}
-    policy["conditions"] += [{name: value} for name, value in fields.items()]
-    encoded = base64.b64encode(json.dumps(policy).encode())
-    fields |= {"policy": encoded, "x-amz-signature": hmac.new(sigv4.signing_key(SECRET_KEY, date[:8]), encoded, "sha256").hexdigest()}
-    body, content_type = urllib3.encode_multipart_formdata(fields | {"file": ("cat.jpg", CONTENT)})
-    return {"content-type": content_type}, body
 
 
 def send(server, one, names):

@@ -557,7 +557,7 @@ def test_mc_manages_tiers(remote, tmp_path):
         there = ["--endpoint", remote.endpoint, "--bucket", tier.their_bucket, "--prefix", "of-mc/", *keys]
         mc("tier", "add", "minio", "ours", tier.name, *there)
         mc("tier", "add", "s3", "ours", "UNUSED", *there, "--region", "us-east-1")
-        listed = {one["Name"]: one["S3"] for one in mc("tier", "ls", "ours")["tiers"]}
+        listed = {one["Name"]: one["MinIO" if one["Name"] == tier.name else "S3"] for one in mc("tier", "ls", "ours")["tiers"]}
         assert listed.keys() == {tier.name, "UNUSED"} and SECRET_KEY not in json.dumps(listed)
         assert (listed[tier.name]["Endpoint"], listed[tier.name]["Prefix"]) == (remote.endpoint, "of-mc/")
         mc("tier", "update", "ours", tier.name, *keys)

@@ -53,6 +53,10 @@ pub trait Process: Debug + Send + Sync {
     fn settings(&self) -> Vec<(String, Vec<(&'static str, String)>)> {
         Vec::new()
     }
+    /// The name that the operator has given to the default key of SSE-KMS.
+    fn default_key_name(&self) -> Option<&str> {
+        None
+    }
 }
 
 /// The options of a server.

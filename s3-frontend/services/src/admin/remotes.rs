@@ -2,7 +2,7 @@
 //!
 //! What must hold:
 //! - Only administrators of the deployment name or see a location: the nodes send requests there.
-//! - Keys get into no answer, error, log or audit entry. A location gets there only after its check, which refuses a password in it.
+//! - Secret keys get into no answer, error, log or audit entry. A location gets there only after its check, which refuses a password in it.
 
 use super::{AdminResult, Refused, check_deployment};
 use crate::{remotes, sites};
@@ -22,6 +22,7 @@ use buckets_s3_core::server::op::snapshots::check_new_name;
 use buckets_s3_core::server::request_body::RequestBody;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -47,7 +48,7 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Remotes> {
 pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<()> {
     call.check_deployment_admin()?;
     let request = parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)?;
-    change(call, request).await
+    change(call, request, None).await
 }
 
 /// The parser's own errors quote values.
@@ -65,8 +66,30 @@ fn invalid(message: String) -> S3Error {
     Code::InvalidRequest.with_message(message)
 }
 
-/// Makes a change, if the sender may.
-pub(super) async fn change(call: &Call<'_>, mut request: RemoteChange) -> AdminResult<()> {
+/// What a client of MinIO has written for a tier, where the location has it in another form. Terraform replaces a tier that reads back differently.
+#[derive(Serialize, Deserialize)]
+pub(super) struct TierAsWritten {
+    pub(super) r#type: String,
+    pub(super) endpoint: String,
+    pub(super) prefix: String,
+}
+
+/// The stored address of a tier. It is also one for [`RemoteLocation::from_address`], which ignores the further field.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct TierAddress {
+    #[serde(flatten)]
+    location: RemoteLocation,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) as_written: Option<TierAsWritten>,
+}
+
+/// Makes a change, if the sender may. `as_written` is stored with a new tier.
+pub(super) async fn change(
+    call: &Call<'_>,
+    mut request: RemoteChange,
+    as_written: Option<TierAsWritten>,
+) -> AdminResult<()> {
     // The sender may have lost the permission while the body arrived.
     let call = &call.with_newest_caller()?;
     match &request {
@@ -85,7 +108,7 @@ pub(super) async fn change(call: &Call<'_>, mut request: RemoteChange) -> AdminR
     }
     let shown = without_keys(&request);
     call.note_details(|| shown.clone());
-    Box::pin(apply(call, request)).await?;
+    Box::pin(apply(call, request, as_written)).await?;
     tracing::info!(by = call.caller_name(), change = %shown, "a tier or a gateway bucket was changed");
     Ok(())
 }
@@ -99,12 +122,13 @@ fn without_keys(request: &RemoteChange) -> Value {
     shown
 }
 
-async fn apply(call: &Call<'_>, request: RemoteChange) -> AdminResult<()> {
+async fn apply(call: &Call<'_>, request: RemoteChange, as_written: Option<TierAsWritten>) -> AdminResult<()> {
     let store = &call.store;
     match request {
         RemoteChange::AddTier { name, location, keys } => {
             check_apart(call, &location, RemoteKind::Gateway).await?;
-            store.add_tier(&name, access(&location, &keys)).await?;
+            let address = serde_json::to_string(&TierAddress { location, as_written }).unwrap_or_default();
+            store.add_tier(&name, RemoteAccess { address, keys: keys.to_text() }).await?;
         }
         RemoteChange::SetTierKeys { name, keys } => {
             let (id, address) = store.address_of_tier(&name).await?;

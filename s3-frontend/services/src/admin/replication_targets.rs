@@ -2,12 +2,12 @@
 //!
 //! What must hold:
 //! - Only administrators of the deployment name or see a location: the nodes send requests there.
-//! - Keys get into no answer, error, log or audit entry. A location gets there only after its check, which refuses a password in it.
+//! - Secret keys get into no answer, error, log or audit entry. A location gets there only after its check, which refuses a password in it.
 //! - A target is stored only after it has answered, and never gets another location: the rules and versions that name it mean that bucket.
 
 use super::remotes::parse_with_keys;
 use super::{AdminResult, check_deployment, missing};
-use crate::replication::stored_targets::StoredTarget;
+use crate::replication::stored_targets::{StoredTarget, TargetAsWritten};
 use crate::replication::target::RemoteObject;
 use crate::replication::target::configured_target;
 use crate::replication::target::{find_target, source_buckets};
@@ -109,7 +109,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
     let change: RequestedChange = parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)?;
     match change.target {
         ReplicationTargetChange::Add { name, location, keys } => {
-            add(call, &name, location, keys, None, change.source_buckets).await
+            add(call, &name, location, keys, None, change.source_buckets, None).await
         }
         ReplicationTargetChange::Remove { name } => remove(call, &name).await,
     }
@@ -143,6 +143,7 @@ pub(super) async fn add(
     keys: RemoteKeys,
     source_bucket: Option<&str>,
     mut named: BTreeSet<String>,
+    as_written: Option<TargetAsWritten>,
 ) -> AdminResult<()> {
     // The sender may have lost the permission while the body arrived.
     let call = &call.with_newest_caller()?;
@@ -190,7 +191,10 @@ pub(super) async fn add(
     if named.is_empty() {
         named = present.as_ref().map(StoredTarget::source_buckets).unwrap_or_default();
     }
-    StoredTarget::put(call, name, (&location, &keys), source_bucket, named, present.as_ref()).await?;
+    let as_written =
+        as_written.or_else(|| present.as_ref().filter(|present| present.location == location)?.as_written());
+    StoredTarget::put(call, name, (&location, &keys), source_bucket, named, as_written, present.as_ref())
+        .await?;
     tracing::info!(by = call.caller_name(), name, %location, "a target of replication was stored");
     Ok(())
 }

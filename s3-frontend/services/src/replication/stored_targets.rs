@@ -25,6 +25,23 @@ struct Record {
     /// The buckets that may use it, besides `source_bucket`. Earlier builds ignore the field.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     source_buckets: BTreeSet<String>,
+    /// Earlier builds ignore the field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    as_written: Option<TargetAsWritten>,
+}
+
+/// What a client of MinIO has written for a target. It has no effect, but Terraform changes a target that reads back differently.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct TargetAsWritten {
+    /// The host, and perhaps a port.
+    pub(crate) endpoint: String,
+    pub(crate) region: String,
+    /// Whether the bucket is in the path: `auto`, `on` or `off`.
+    pub(crate) path: String,
+    /// In nanoseconds.
+    pub(crate) health_check_duration: i64,
+    pub(crate) disable_proxy: bool,
 }
 
 /// A target as it was read.
@@ -68,6 +85,10 @@ impl StoredTarget {
         self.record.source_buckets.iter().chain(&self.record.source_bucket).cloned().collect()
     }
 
+    pub(crate) fn as_written(&self) -> Option<TargetAsWritten> {
+        self.record.as_written.clone()
+    }
+
     /// `None` if this node lacks the secret that they were encrypted with.
     pub(crate) fn keys(&self, shared: &Shared) -> Option<RemoteKeys> {
         let name = secret_name(&self.name, &self.record.address);
@@ -81,12 +102,18 @@ impl StoredTarget {
         (location, keys): (&RemoteLocation, &RemoteKeys),
         source_bucket: Option<&str>,
         source_buckets: BTreeSet<String>,
+        as_written: Option<TargetAsWritten>,
         present: Option<&StoredTarget>,
     ) -> Result<(), ObjectError> {
         let address = location.to_address();
         let sealed_keys = shared.store.encrypt_secret(&secret_name(name, &address), &keys.to_text()).to_vec();
-        let record =
-            Record { address, sealed_keys, source_bucket: source_bucket.map(str::to_owned), source_buckets };
+        let record = Record {
+            address,
+            sealed_keys,
+            source_bucket: source_bucket.map(str::to_owned),
+            source_buckets,
+            as_written,
+        };
         replace(shared, name, present, Some(&record)).await
     }
 

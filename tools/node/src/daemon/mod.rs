@@ -319,6 +319,7 @@ fn run_node(
         process: Some(Arc::new(Signalled {
             signals: signals.handle(),
             settings: shown_settings::of(&config),
+            default_key_name: shown_settings::default_key_name(&config),
         })),
         event_targets,
         replication,

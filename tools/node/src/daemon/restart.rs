@@ -31,6 +31,7 @@ impl Program {
 pub(crate) struct Signalled {
     pub(crate) signals: Handle,
     pub(crate) settings: Vec<Entry>,
+    pub(crate) default_key_name: Option<String>,
 }
 
 impl Process for Signalled {
@@ -40,5 +41,9 @@ impl Process for Signalled {
 
     fn settings(&self) -> Vec<Entry> {
         self.settings.clone()
+    }
+
+    fn default_key_name(&self) -> Option<&str> {
+        self.default_key_name.as_deref()
     }
 }

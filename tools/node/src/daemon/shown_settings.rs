@@ -4,6 +4,7 @@
 
 use crate::audit::AuditedRequests;
 use crate::config::NodeConfig;
+use crate::keys::master_keys::KeySource;
 use buckets_integrations::{LdapSection, OpenIdSection};
 use std::time::Duration;
 
@@ -50,6 +51,16 @@ pub(crate) fn of(config: &NodeConfig) -> Vec<Entry> {
     all.extend(config.openid.iter().map(openid));
     all.extend(config.ldap.iter().map(ldap));
     all
+}
+
+/// The name in MINIO_KMS_SECRET_KEY. With a key service, that name would mean a key of the service.
+pub(super) fn default_key_name(config: &NodeConfig) -> Option<String> {
+    match &config.master_keys {
+        Some(KeySource::Minio { key, .. }) if config.kms.is_none() && !key.name.is_empty() => {
+            Some(key.name.clone())
+        }
+        _ => None,
+    }
 }
 
 fn openid(provider: &OpenIdSection) -> Entry {

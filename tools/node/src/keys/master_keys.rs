@@ -50,7 +50,10 @@ pub enum KeySource {
 }
 
 #[derive(Clone, PartialEq, Eq)]
-pub struct GivenKey(pub(crate) Zeroizing<[u8; KEY_BYTES]>);
+pub struct GivenKey {
+    pub(crate) name: String,
+    pub(crate) bytes: Zeroizing<[u8; KEY_BYTES]>,
+}
 
 impl std::fmt::Debug for GivenKey {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -102,7 +105,7 @@ pub fn load(source: &KeySource, create_file: bool) -> Result<Arc<OnceLock<Master
 }
 
 fn with_stored(key: &GivenKey, stored: Option<&Path>) -> Result<MasterKeys, MasterKeysError> {
-    let given = Zeroizing::new(hex::encode(key.0.as_slice()));
+    let given = Zeroizing::new(hex::encode(key.bytes.as_slice()));
     let Some(path) = stored else {
         tracing::info!(
             "the master key is MINIO_KMS_SECRET_KEY: keep it, encrypted objects are lost without it"

@@ -1,7 +1,7 @@
 // Creates, reads, changes and removes what MinIO's provider for Terraform manages, with the libraries that the provider uses.
 // It prints each step as a line of JSON, for tools/tests/e2e/test_minio_provider.py.
 //
-// Arguments: HOST:PORT, the access key, the secret key, the version of the admin protocol (v3 or v4), and for a tier the URL, the keys and
+// Arguments: HOST:PORT, the access key, the secret key, the version of the admin protocol (v3 or v4), and for tiers and replication the URL, the keys and
 // the bucket of another server.
 package main
 
@@ -81,7 +81,7 @@ func main() {
 	_, err = admin.ServerInfo(ctx)
 	did("server info", err)
 	for _, resource := range []func(){
-		buckets, bucketPolicies, versioning, locks, quotas, encryption, lifecycleRules, notifications,
+		buckets, bucketPolicies, versioning, locks, quotas, encryption, lifecycleRules, notifications, tiers, replicationRules,
 		policies, users, groups, serviceAccounts, together,
 	} {
 		resource()

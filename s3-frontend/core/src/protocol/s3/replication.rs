@@ -2,7 +2,7 @@
 //! <https://docs.aws.amazon.com/AmazonS3/latest/userguide/replication-add-config.html>
 //!
 //! What must hold: a configuration that asks for something that does not happen here is refused. The exception are the rules of `mc`,
-//! which ask for more by default: they are returned with `Disabled` for what does not happen.
+//! which ask for `ReplicaModifications` by default: it has no effect, and is returned as it was sent.
 
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::tags::Tags;
@@ -104,14 +104,12 @@ impl ReplicationRule {
             let name = target_of_arn(&self.target).to_owned();
             self.minio_arn = Some(std::mem::replace(&mut self.target, name));
         }
-        for (element, is_enabled) in self.statuses.iter_mut().filter(|(_, is_enabled)| *is_enabled) {
-            let is_not_copied = element == NOT_COPIED;
-            if self.minio_arn.is_none() && (is_not_copied || element == EXISTING_OBJECTS) {
+        for (element, _) in self.statuses.iter().filter(|(_, is_enabled)| *is_enabled) {
+            if self.minio_arn.is_none() && (element == NOT_COPIED || element == EXISTING_OBJECTS) {
                 return Err(S3Error::not_implemented(&format!(
                     "ReplicationConfiguration/Rule/{element}/Status"
                 )));
             }
-            *is_enabled = !is_not_copied;
         }
         Ok(())
     }

@@ -1,7 +1,8 @@
 //! Access keys that people have besides the one with their name. MinIO calls them service accounts.
 
 use super::answer::{
-    Answer, INVALID_ARGUMENT, MinioResult, NO_SUCH_SERVICE_ACCOUNT, NOT_IMPLEMENTED, Refusal, Status, parse,
+    Answer, INVALID_ARGUMENT, KEY_NOT_ALLOWED, MinioResult, NO_SUCH_SERVICE_ACCOUNT, NOT_IMPLEMENTED,
+    Refusal, Status, parse,
 };
 use super::for_change;
 use super::instead::SESSIONS;
@@ -204,6 +205,9 @@ pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioRes
         name: new.name.unwrap_or_default(),
         description: given(new.description).or(new.comment).unwrap_or_default(),
     };
+    if let Some(access_key) = new.access_key.as_deref().filter(|_| call.options.is_as_minio()) {
+        refuse_taken(call, &records, access_key, &owner)?;
+    }
     let created = change(call, |edit| {
         let (access_key, secret_key) = edit.create_key(account.as_str(), owner.user(), new.clone())?;
         if is_disabled {
@@ -217,6 +221,16 @@ pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioRes
         credentials["expiration"] = time_text(end).into();
     }
     Ok(Answer::encrypted(&json!({ "credentials": credentials }), Some(body_key)))
+}
+
+/// Fails with MinIO's texts if the key exists. After the first one, programs take the key for the one that they wanted to add.
+fn refuse_taken(call: &Call<'_>, records: &Records, access_key: &str, owner: &Owner) -> MinioResult<()> {
+    let Some(key) = get::<AccessKey>(records, access_key) else { return Ok(()) };
+    let is_of_owner = key.account == call.account().as_str() && owner_of(&key) == *owner;
+    Err(KEY_NOT_ALLOWED.with_message(match is_of_owner && owner.user() != Some(access_key) {
+        true => "the service account access key already taken",
+        false => "the service account access key is taken by another user",
+    }))
 }
 
 pub(super) async fn update(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {

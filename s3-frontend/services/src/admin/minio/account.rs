@@ -6,7 +6,7 @@ use super::policies::time_text;
 use crate::admin::replication_targets::rules_of;
 use buckets_engine::api::Versioning;
 use buckets_identity::Caller;
-use buckets_policy::{Action, builtin_policy};
+use buckets_policy::{Action, PolicyKind, builtin_policy, minio};
 use buckets_s3_core::server::authorize::Subject;
 use buckets_s3_core::server::call::Call;
 use serde_json::{Value, json};
@@ -72,13 +72,18 @@ async fn allows(call: &Call<'_>, action: Action, bucket: &str) -> MinioResult<bo
     Ok(call.simulate(action, subject, Some(&*access)).await?.decision.is_allowed())
 }
 
-/// All statements that allow or deny somebody something, as one document.
+/// All statements that allow or deny somebody something, as one document. Clients refuse actions that MinIO lacks, so those are left out.
 pub(super) fn policy(caller: &Caller) -> Value {
     let everything = caller.is_unlimited_root().then(|| builtin_policy("consoleAdmin")).flatten();
     let policies = caller.policies(None).identity.iter().map(|policy| policy.text());
     let texts = policies.chain(everything.as_ref().map(|policy| policy.text()));
     let mut statements = Vec::new();
-    for mut policy in texts.filter_map(|text| serde_json::from_str::<Value>(text).ok()) {
+    let for_minio = |text: &str| match minio::export(text, PolicyKind::Identity) {
+        Ok(exported) => exported.document,
+        // Without the limit that MinIO cannot express, the document would promise too much.
+        Err(_) => serde_json::from_str(text).ok(),
+    };
+    for mut policy in texts.filter_map(for_minio) {
         match policy["Statement"].take() {
             Value::Array(more) => statements.extend(more),
             single => statements.push(single),

@@ -66,6 +66,8 @@ pub(super) const NO_SUCH_CONFIGURATION: ErrorCode = ErrorCode(404, "XMinioAdminN
 pub(super) const CONFIG_ERROR: ErrorCode = ErrorCode(400, "XMinioConfigError");
 pub(super) const NO_SUCH_TIER: ErrorCode = ErrorCode(404, "XMinioAdminTierNotFound");
 pub(super) const NO_SUCH_TARGET: ErrorCode = ErrorCode(404, "XMinioAdminRemoteTargetNotFoundError");
+pub(super) const TIER_EXISTS: ErrorCode = ErrorCode(409, "XMinioAdminTierAlreadyExists");
+pub(super) const KEY_NOT_ALLOWED: ErrorCode = ErrorCode(400, "XMinioIAMServiceAccountNotAllowed");
 pub(super) const GROUP_NOT_EMPTY: ErrorCode = ErrorCode(400, "XMinioAdminGroupNotEmpty");
 pub(super) const POLICY_IN_USE: ErrorCode = ErrorCode(400, "XMinioIAMPolicyInUse");
 pub(super) const POLICY_UNCHANGED: ErrorCode = ErrorCode(400, "XMinioAdminPolicyChangeAlreadyApplied");
@@ -85,12 +87,15 @@ impl ErrorCode {
         Refusal { status, code, message }
     }
 
-    /// How its messages begin. Programs such as MinIO's provider for Terraform learn from this text, not from the code, that something is gone.
+    /// How its messages begin. Programs such as MinIO's provider for Terraform learn from this text, not from the code, what has happened.
     fn compared_text(self) -> Option<&'static str> {
         Some(match self {
             NO_SUCH_USER => "The specified user does not exist.",
             NO_SUCH_GROUP => "The specified group does not exist.",
             NO_SUCH_POLICY => "The canned policy does not exist.",
+            NO_SUCH_TIER => "Specified remote tier was not found.",
+            NO_SUCH_TARGET => "The remote target does not exist.",
+            KEY_NOT_ALLOWED => "Specified service account action is not allowed:",
             NO_SUCH_SERVICE_ACCOUNT => {
                 "The specified service account is not found (Specified service account does not exist)"
             }
@@ -101,7 +106,12 @@ impl ErrorCode {
 
 impl From<S3Error> for Refusal {
     fn from(error: S3Error) -> Refusal {
-        ErrorCode(error.code.status(), error.code.name()).with_message(error.message)
+        let code = ErrorCode(error.code.status(), error.code.name());
+        // Programs look for these words.
+        match error.code == Code::AccessDenied && !error.message.starts_with("Access Denied") {
+            true => code.with_message(format!("Access Denied. {}", error.message)),
+            false => code.with_message(error.message),
+        }
     }
 }
 

@@ -12,6 +12,11 @@ use std::collections::BTreeSet;
 /// Stands for the deployment's own key.
 const DEFAULT_KEY: &str = "alias/aws/s3";
 
+/// The name of that key for clients.
+fn default_name<'a>(call: &'a Call<'_>) -> &'a str {
+    call.options.process.as_ref().and_then(|process| process.default_key_name()).unwrap_or(DEFAULT_KEY)
+}
+
 /// `request` is the path after the version.
 pub(super) async fn answer(call: &Call<'_>, request: &str) -> MinioResult {
     if call.head.method() != Method::Get {
@@ -32,12 +37,12 @@ async fn status(call: &Call<'_>) -> MinioResult {
     let state = if works { "online" } else { "offline" };
     let host = live::host(call);
     Ok(Answer::json(
-        &json!({ "name": "Buckets", "default-key-id": DEFAULT_KEY, "endpoints": { host: state } }),
+        &json!({ "name": "Buckets", "default-key-id": default_name(call), "endpoints": { host: state } }),
     ))
 }
 
 async fn key_status(call: &Call<'_>) -> MinioResult {
-    let key = call.query("key-id").filter(|key| !key.is_empty()).unwrap_or(DEFAULT_KEY);
+    let key = call.query("key-id").filter(|key| !key.is_empty()).unwrap_or_else(|| default_name(call));
     let error = call.store.check_kms_key(key).await.err().map(|error| error.to_string());
     Ok(Answer::json(&json!({ "key-id": key, "encryption-error": error })))
 }
@@ -45,7 +50,7 @@ async fn key_status(call: &Call<'_>) -> MinioResult {
 /// Without a key service, every name is a key, and only those in the settings of buckets are recorded.
 async fn list(call: &Call<'_>) -> MinioResult {
     let mut names: BTreeSet<String> = call.store.service_key_names().into_iter().collect();
-    names.insert(DEFAULT_KEY.to_owned());
+    names.insert(default_name(call).to_owned());
     for bucket in call.store.buckets().await?.iter().filter(|bucket| bucket.owner == call.account()) {
         let key = bucket.settings.encryption.as_ref().and_then(|encryption| encryption.kms_key_id.as_deref());
         names.extend(

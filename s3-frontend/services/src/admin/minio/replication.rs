@@ -1,13 +1,13 @@
 //! `mc replicate`: the targets of a bucket, and what MinIO does together with a change of its rules.
 
-use super::answer::{Answer, INVALID_ARGUMENT, MinioResult, NO_SUCH_TARGET, NOT_IMPLEMENTED};
+use super::answer::{Answer, CONFLICT, INVALID_ARGUMENT, MinioResult, NO_SUCH_TARGET, NOT_IMPLEMENTED};
 use super::encrypted_body;
 use super::users::required;
 use crate::admin::batch_jobs;
 use crate::admin::remotes::parse_with_keys;
 use crate::admin::replication_targets::{self, checked, is_same_bucket, rules_of};
 use crate::replication::rules::{delete_bucket_replication, put_bucket_replication};
-use crate::replication::stored_targets::StoredTarget;
+use crate::replication::stored_targets::{StoredTarget, TargetAsWritten};
 use buckets_admin_api::{BatchAction, BatchTask, Objects, RemoteKeys, RemoteLocation, ReplicationTargetInfo};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::json::to_json;
@@ -28,10 +28,10 @@ const PARALLEL: u16 = 16;
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct NewTarget {
-    endpoint: String,
+    #[serde(flatten)]
+    written: TargetAsWritten,
     secure: bool,
     targetbucket: String,
-    region: String,
     credentials: Option<TargetKeys>,
     arn: String,
     bandwidthlimit: i64,
@@ -46,7 +46,7 @@ struct TargetKeys {
     secret_key: String,
 }
 
-/// Adds a target, or with `update=true` replaces its keys. The answer is its ARN.
+/// Adds a target, or with `update=true` changes what the query names. The answer is its ARN.
 pub(super) async fn set_target(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
     let bucket = required(call, "bucket")?;
     call.check_deployment_admin_on(Action::SetBucketTarget, bucket).await?;
@@ -58,38 +58,75 @@ pub(super) async fn set_target(call: &Call<'_>, body: &mut RequestBody<'_>) -> M
              bucket at the target, if that runs Buckets, with `bucketsctl bucket limit`.",
         ));
     }
-    let is_update = call.query("update") == Some("true");
-    if is_update && call.query("creds") != Some("true") {
-        return Err(NOT_IMPLEMENTED
-            .with_message("Only the keys of a target can be changed. Remove the rule, and add it again."));
+    if !matches!(new.written.path.to_ascii_lowercase().as_str(), "" | "auto" | "on" | "off") {
+        return Err(INVALID_ARGUMENT.with_message("The path style of a target is auto, on or off."));
     }
     let TargetKeys { access_key, secret_key } = new.credentials.unwrap_or_default();
-    let keys = RemoteKeys::AccessKey { access_key, secret_key };
+    let mut keys = RemoteKeys::AccessKey { access_key, secret_key };
+    let mut written = new.written;
     let location = RemoteLocation {
-        endpoint: Some(format!("{}://{}", if new.secure { "https" } else { "http" }, new.endpoint)),
-        region: Some(new.region),
+        endpoint: Some(format!("{}://{}", if new.secure { "https" } else { "http" }, written.endpoint)),
+        region: Some(written.region.clone()),
         bucket: new.targetbucket,
         ..RemoteLocation::default()
     };
-    let location = checked(location, &keys)?.location();
-    if location.bucket == bucket && call.header("host") == Some(new.endpoint.as_str()) {
+    if location.bucket == bucket && call.header("host") == Some(written.endpoint.as_str()) {
         return Err(INVALID_ARGUMENT.with_message("A bucket cannot be its own target."));
     }
-    let (name, arn) = if is_update {
-        let name = target_of_arn(&new.arn);
-        if StoredTarget::find(call, name).is_none() {
-            return Err(NO_SUCH_TARGET.with_message("No target with this ARN was added."));
-        }
-        (name.to_owned(), new.arn.clone())
+    let (name, arn) = if call.query("update") == Some("true") {
+        let missing = || NO_SUCH_TARGET.with_message("No target with this ARN was added.");
+        let present = StoredTarget::find(call, target_of_arn(&new.arn)).ok_or_else(missing)?;
+        keep_unnamed(call, &present, &mut keys, &mut written)?;
+        (present.name, new.arn)
     } else {
+        let location = checked(location.clone(), &keys)?.location();
         // An earlier attempt of `mc` may have failed after this step.
         let known = targets_of(call, bucket).find(|known| is_same_bucket(&known.location, &location));
         let name = known.map_or_else(|| format!("{:016x}", call.env.random_u64()), |known| known.name);
         let arn = minio_arn(&name, &location.bucket);
         (name, arn)
     };
-    replication_targets::add(call, &name, location, keys, Some(bucket), BTreeSet::new()).await?;
+    replication_targets::add(call, &name, location, keys, Some(bucket), BTreeSet::new(), Some(written))
+        .await?;
     Ok(Answer::json(&arn))
+}
+
+/// Puts the present values in the place of those that the query of an update does not name.
+fn keep_unnamed(
+    call: &Call<'_>,
+    present: &StoredTarget,
+    keys: &mut RemoteKeys,
+    written: &mut TargetAsWritten,
+) -> MinioResult<()> {
+    let is_named = |what| call.query(what) == Some("true");
+    if !is_named("creds") {
+        let unreadable =
+            || CONFLICT.with_message("This node cannot decrypt the keys of the target. Set them again.");
+        *keys = present.keys(call).ok_or_else(unreadable)?;
+    }
+    let before = present.as_written().unwrap_or_else(|| in_force(&present.location));
+    if !is_named("path") {
+        written.path = before.path;
+    }
+    if !is_named("healthcheck") {
+        written.health_check_duration = before.health_check_duration;
+    }
+    if !is_named("proxy") {
+        written.disable_proxy = before.disable_proxy;
+    }
+    Ok(())
+}
+
+/// For a target that no client of MinIO has written.
+fn in_force(location: &RemoteLocation) -> TargetAsWritten {
+    let host = location.endpoint.as_deref().and_then(|endpoint| endpoint.split_once("://"));
+    TargetAsWritten {
+        endpoint: host.map(|(_, host)| host.to_owned()).unwrap_or_default(),
+        region: location.region.clone().unwrap_or_default(),
+        path: "auto".to_owned(),
+        health_check_duration: 0,
+        disable_proxy: true,
+    }
 }
 
 fn targets_of(call: &Call<'_>, bucket: &str) -> impl Iterator<Item = StoredTarget> {
@@ -104,13 +141,20 @@ pub(super) async fn list_targets(call: &Call<'_>) -> MinioResult {
     let own: Vec<String> = targets_of(call, bucket).map(|target| target.name).collect();
     let is_wanted = |name: &str| own.iter().any(|own| own == name) || rules.arn_of(name).is_some();
     let describe = |ReplicationTargetInfo { name, location, failure, .. }| {
-        let (scheme, host) = location.endpoint.as_deref()?.split_once("://")?;
+        let stored = StoredTarget::find(call, &name);
+        let written =
+            stored.as_ref().and_then(StoredTarget::as_written).unwrap_or_else(|| in_force(&location));
+        // Other buckets may use the keys of other targets. `mc` crashes without this field.
+        let credentials = match stored.filter(|_| own.contains(&name)).and_then(|target| target.keys(call)) {
+            Some(RemoteKeys::AccessKey { access_key, .. }) => json!({ "accessKey": access_key }),
+            _ => json!({}),
+        };
         Some(json!({
-            "sourcebucket": bucket, "endpoint": host, "secure": scheme == "https", "targetbucket": location.bucket,
-            "region": location.region, "arn": rules.arn_of(&name).unwrap_or_else(|| minio_arn(&name, &location.bucket)),
-            "type": "replication", "api": "s3v4", "path": "auto", "disableProxy": true, "isOnline": failure.is_none(),
-            // `mc` crashes without it.
-            "credentials": {},
+            "sourcebucket": bucket, "endpoint": written.endpoint, "secure": location.endpoint.as_ref()?.starts_with("https:"),
+            "targetbucket": location.bucket, "region": written.region, "credentials": credentials,
+            "arn": rules.arn_of(&name).unwrap_or_else(|| minio_arn(&name, &location.bucket)),
+            "type": "replication", "api": "s3v4", "path": written.path, "disableProxy": written.disable_proxy,
+            "healthCheckDuration": written.health_check_duration, "isOnline": failure.is_none(),
         }))
     };
     let targets = replication_targets::list(call, is_wanted).await?;

@@ -124,7 +124,9 @@ async fn name_of(call: &Call<'_>, named: &NamedSite) -> MinioResult<String> {
 
 pub(super) async fn info(call: &Call<'_>) -> MinioResult {
     let sites = status(call).await?;
-    let all: Vec<Value> = all_of(&sites).map(|(_, site)| site).collect();
+    let mut all: Vec<Value> = all_of(&sites).map(|(_, site)| site).collect();
+    // As at MinIO, all sites give the same order. Terraform compares the list by position.
+    all.sort_by(|one, other| one["name"].as_str().cmp(&other["name"].as_str()));
     let name = sites.own.as_ref().map(|own| &own.name);
     Ok(Answer::json(&json!({ "enabled": name.is_some(), "name": name, "sites": all })))
 }

@@ -1,9 +1,11 @@
-//! `mc ilm tier`: remote tiers. The type `minio` is stored, and listed, as `s3`.
+//! `mc ilm tier`: remote tiers.
+//!
+//! What must hold: a tier is listed as it was added, but without its secrets.
 
-use super::answer::{Answer, CONFLICT, INVALID_ARGUMENT, MinioResult, NO_SUCH_TIER};
+use super::answer::{Answer, CONFLICT, INVALID_ARGUMENT, MinioResult, NO_SUCH_TIER, TIER_EXISTS};
 use super::encrypted_body;
 use crate::admin::check_deployment;
-use crate::admin::remotes::{change, parse_with_keys};
+use crate::admin::remotes::{TierAddress, TierAsWritten, change, parse_with_keys};
 use crate::remotes;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
@@ -18,6 +20,9 @@ use serde_json::{Value, json};
 
 /// The name of a tier follows.
 pub(super) const PREFIX: &str = "tier/";
+
+/// Stands for a secret. After exactly this text, Terraform sees no change.
+const REDACTED: &str = "REDACTED";
 
 /// What `mc` sends if no endpoint is given.
 const PUBLIC_ENDPOINTS: [&str; 3] =
@@ -116,6 +121,10 @@ pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioRes
         "gcs" => RemoteService::Gcs,
         _ => return Err(INVALID_ARGUMENT.with_message("The type of a tier is s3, minio, azure or gcs.")),
     };
+    if call.options.is_as_minio() && call.store.is_tier(&name) {
+        return Err(TIER_EXISTS.with_message("Specified remote tier already exists"));
+    }
+    let as_written = TierAsWritten { r#type, endpoint: store.endpoint.clone(), prefix: store.prefix.clone() };
     let location = RemoteLocation {
         service,
         endpoint: Some(store.endpoint)
@@ -126,7 +135,9 @@ pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioRes
         prefix: store.prefix,
         storage_class: Some(store.storage_class),
     };
-    make(call, RemoteChange::AddTier { name, location, keys: store.keys.of(service)? }).await
+    let keys = store.keys.of(service)?;
+    change(call, RemoteChange::AddTier { name, location, keys }, Some(as_written)).await?;
+    Ok(Answer::NoContent)
 }
 
 pub(super) async fn update(call: &Call<'_>, body: &mut RequestBody<'_>, name: &str) -> MinioResult {
@@ -138,6 +149,10 @@ pub(super) async fn update(call: &Call<'_>, body: &mut RequestBody<'_>, name: &s
 
 /// Also with `force`, a tier that holds data stays.
 pub(super) async fn remove(call: &Call<'_>, name: &str) -> MinioResult {
+    check_deployment(call, Action::SetTier)?;
+    if call.options.is_as_minio() && !call.store.is_tier(name) {
+        return Ok(Answer::NoContent);
+    }
     let name = name.to_owned();
     match call.query("force") {
         Some("true") => make(call, RemoteChange::AbandonTier { name }).await,
@@ -147,29 +162,64 @@ pub(super) async fn remove(call: &Call<'_>, name: &str) -> MinioResult {
 
 pub(super) async fn list(call: &Call<'_>) -> MinioResult {
     let describe = |RemoteInfo { name, location, .. }| {
-        let RemoteLocation { service, endpoint, region, account, bucket, prefix, storage_class } = location?;
-        let field = match service {
+        let location: RemoteLocation = location?;
+        let TierAsWritten { r#type, endpoint, prefix } = as_written(call, &name, &location);
+        let field = match location.service {
+            RemoteService::S3 if r#type == "minio" => "MinIO",
             RemoteService::S3 => "S3",
             RemoteService::Azure => "Azure",
             RemoteService::Gcs => "GCS",
             RemoteService::Volume => return None,
         };
-        let store = json!({
-            "Endpoint": endpoint, "AccountName": account, "Bucket": bucket, "Prefix": prefix, "Region": region, "StorageClass": storage_class,
+        let mut store = json!({
+            "Endpoint": endpoint, "AccountName": location.account, "Bucket": location.bucket, "Prefix": prefix,
+            "Region": location.region, "StorageClass": location.storage_class,
         });
-        Some(json!({ "Version": "v1", "Type": service, "Name": name, field: store }))
+        let keys = call.store.access_of_tier(&name).and_then(|access| RemoteKeys::from_text(&access.keys));
+        add_keys(&mut store, keys.unwrap_or_default());
+        Some(json!({ "Version": "v1", "Type": r#type, "Name": name, field: store }))
     };
     Ok(Answer::json(&tiers(call).await?.into_iter().filter_map(describe).collect::<Vec<Value>>()))
 }
 
+/// A tier that was added in another way has the form of its location.
+fn as_written(call: &Call<'_>, name: &str, location: &RemoteLocation) -> TierAsWritten {
+    let stored =
+        || serde_json::from_str::<TierAddress>(&call.store.access_of_tier(name)?.address).ok()?.as_written;
+    stored().unwrap_or_else(|| TierAsWritten {
+        r#type: location.service.to_string(),
+        endpoint: location.endpoint.clone().unwrap_or_default(),
+        prefix: location.prefix.clone(),
+    })
+}
+
+/// Says who signs in to the store.
+fn add_keys(store: &mut Value, keys: RemoteKeys) {
+    match keys {
+        RemoteKeys::AccessKey { access_key, .. } => {
+            store["AccessKey"] = access_key.into();
+            store["SecretKey"] = REDACTED.into();
+        }
+        RemoteKeys::Environment => store["AWSRole"] = true.into(),
+        RemoteKeys::AccountKey { .. } => store["AccountKey"] = REDACTED.into(),
+        RemoteKeys::ServicePrincipal { tenant_id, client_id, .. } => {
+            store["SPAuth"] =
+                json!({ "TenantID": tenant_id, "ClientID": client_id, "ClientSecret": REDACTED });
+        }
+        RemoteKeys::ServiceAccount { .. } => store["Creds"] = REDACTED.into(),
+        RemoteKeys::Anonymous | RemoteKeys::Sas { .. } => {}
+    }
+}
+
 /// A pack counts as one object.
 pub(super) async fn usage(call: &Call<'_>) -> MinioResult {
-    let describe = |RemoteInfo { name, location, usage, .. }| {
+    let describe = |RemoteInfo { name, location, usage, .. }: RemoteInfo| {
         let usage =
             usage.ok_or_else(|| Code::ServiceUnavailable.with_message("Some partitions do not answer."))?;
         let stats =
             json!({ "totalSize": usage.bytes, "numVersions": usage.bodies, "numObjects": usage.bodies });
-        Ok(json!({ "Name": name, "Type": location.unwrap_or_default().service, "Stats": stats }))
+        let written = as_written(call, &name, &location.unwrap_or_default());
+        Ok(json!({ "Name": name, "Type": written.r#type, "Stats": stats }))
     };
     Ok(Answer::json(&tiers(call).await?.into_iter().map(describe).collect::<Result<Vec<Value>, S3Error>>()?))
 }
@@ -199,7 +249,7 @@ async fn read<T: DeserializeOwned>(call: &Call<'_>, body: &mut RequestBody<'_>) 
 }
 
 async fn make(call: &Call<'_>, request: RemoteChange) -> MinioResult {
-    change(call, request).await?;
+    change(call, request, None).await?;
     Ok(Answer::NoContent)
 }
 

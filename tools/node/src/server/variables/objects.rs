@@ -47,9 +47,9 @@ pub(super) fn apply(
 }
 
 fn parse_key(text: &str) -> Option<GivenKey> {
-    let (_name, encoded) = text.trim_matches(['"', '\'']).split_once(':')?;
+    let (name, encoded) = text.trim_matches(['"', '\'']).split_once(':')?;
     let bytes = Zeroizing::new(BASE64.decode(encoded).ok()?);
-    Some(GivenKey(Zeroizing::new(bytes.as_slice().try_into().ok()?)))
+    Some(GivenKey { name: name.to_owned(), bytes: Zeroizing::new(bytes.as_slice().try_into().ok()?) })
 }
 
 fn compression_rules(environment: &Environment<'_>) -> CompressionRules {

@@ -19,7 +19,8 @@ const KIB: u64 = 1 << 10;
 /// Neither encrypted nor compressed. Its last stripe is short.
 pub(crate) const CONTENT: Content = Content { seed: 2, len: 2150 * KIB + 77 };
 const NO_CACHE: usize = 0;
-const CACHE: usize = 64 << 20;
+/// Each of four cores has room for the whole body among the blocks that were read once.
+const CACHE: usize = 256 << 20;
 
 fn layout(cores: usize, (k, m): (u8, u8)) -> Layout {
     Layout { cores, coding: Coding::new(k, m).unwrap(), partitions: 1 }

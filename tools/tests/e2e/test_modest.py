@@ -49,7 +49,7 @@ class Server(Bucketsd):
 
 
 def fill(node):
-    sizes = [0, 20_000, MIB + 1, *range(3000, 3040)]
+    sizes = [0, 20_000, 70_000, MIB + 1, *range(3000, 3040)]
     bodies = {f"k{size}": random.randbytes(size) for size in sizes}
     with Wire(node) as wire:
         assert wire.request("PUT", f"/{BUCKET}").status == 200
@@ -172,7 +172,7 @@ def test_damage_of_the_only_copy_is_reported_and_never_served():
         said = node.control("info").stdout
         assert said.startswith("at risk: ") and "some objects cannot be repaired" in said
         with Wire(node) as wire:
-            for key in ("k20000", f"k{MIB + 1}"):
+            for key in ("k70000", f"k{MIB + 1}"):
                 assert wire.get(BUCKET, key).status in (500, 503)
                 assert wire.put(BUCKET, key, bodies[key]).status == 200
         check(node, bodies)

@@ -104,7 +104,7 @@ def test_all_servers_are_in_the_tables_and_the_chart(output):
     front, full = (split(output / page)[1] for page in PAGES)
     assert (output / "benches" / re.search(r"!\[.*\]\((.*)\)", full)[1]).exists()
     tables = {label: rows(text) for label, text in re.findall(r"^\*\*(.+?)\*\*: .*\n\n((?:\|.*\n)+)", full, re.M)}
-    counts = {"Bursts": 10, "Three nodes": 8, "HTTPS": 6, "Fixed rates": 4, "Beyond memory": 2, "Lasting load": 1}
+    counts = {"Bursts": 10, "One folder": 6, "Three nodes": 8, "HTTPS": 6, "Fixed rates": 4, "Beyond memory": 2, "Lasting load": 1}
     if "memory cannot be limited" in progress:
         del counts["Beyond memory"]
     assert {label: len(table.keys() - FACTS) for label, table in tables.items()} == counts
@@ -119,7 +119,7 @@ def test_all_servers_are_in_the_tables_and_the_chart(output):
             is_best_in_all = cells[0].count("**") == 6
             assert (f"- {job.rpartition(',')[0]}: " in full) != is_best_in_all
     rates_in_front = {job: cells for job, cells in rows(front).items() if job in jobs}
-    assert len(rates_in_front) == 4
+    assert len(rates_in_front) == 5
     for job, cells in rates_in_front.items():
         assert [cell.split()[0] for cell in cells] == [cell.split()[0] for cell in jobs[job]]
 

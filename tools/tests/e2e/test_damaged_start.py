@@ -66,7 +66,8 @@ def snapshot(folder):
     return {path: (path.stat().st_size, path.stat().st_mtime_ns) for path in system(folder).glob("*/**/*") if path.is_file()}
 
 
-@pytest.mark.parametrize("index", ["chunks.0", "groups/00000001.0"])
+# The bucket's id is random, so a given partition may have none of the few objects.
+@pytest.mark.parametrize("index", ["chunks.0", "groups/0000000[1-9].0"])
 def test_a_missing_table_is_named_and_nothing_is_changed(index):
     with Server("data") as node:
         fill(node, node.terminate)

@@ -13,6 +13,7 @@
 
 mod client;
 mod connection;
+mod content_type;
 mod credentials;
 mod error;
 pub mod parser;
@@ -24,6 +25,7 @@ mod trust;
 
 pub use client::{AdminClient, S3Request};
 pub use connection::{Connection, Response};
+pub use content_type::content_type;
 pub use credentials::Credentials;
 pub use error::{AdminClientError, element};
 pub use retry::retry;

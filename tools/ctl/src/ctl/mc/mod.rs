@@ -10,7 +10,6 @@ mod alias;
 pub(super) mod anonymous;
 mod arguments;
 mod bucket;
-mod content_type;
 mod copy;
 mod data_folder;
 mod list;

@@ -3,12 +3,11 @@
 //! What must hold: the server checks each body against its MD5, and a file that cannot be read to its end does not become an object.
 
 use super::arguments::Arguments;
-use super::content_type::content_type;
 use super::refused;
 use super::remote::{Remote, content_md5, with_retries};
 use crate::ctl::CtlError;
 use crate::ctl::progress::show_progress;
-use buckets_client::{AdminClientError, Response, S3Connection, S3Request, element};
+use buckets_client::{AdminClientError, Response, S3Connection, S3Request, content_type, element};
 use buckets_tools_node::text::size::ByteSize;
 use serde_json::json;
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-pub(super) fn content_type(file: &Path) -> &'static str {
+pub fn content_type(file: &Path) -> &'static str {
     match file.extension().unwrap_or_default().to_string_lossy().to_ascii_lowercase().as_str() {
         "7z" => "application/x-7z-compressed",
         "aac" => "audio/x-aac",

@@ -7,6 +7,7 @@ use buckets_engine::object::store::Store;
 use buckets_env::{Env, Listener};
 use buckets_s3_core::protocol::s3::names::is_bucket_name;
 use buckets_s3_core::server::access::bucket::Ownership;
+use buckets_s3_core::server::local_clients::LocalClients;
 use buckets_s3_core::server::{self, Balancer, Metrics, NodeAdmin, Options};
 use buckets_tls::ServedCertificates;
 use bytes::Bytes;
@@ -45,6 +46,12 @@ impl Server {
     /// See [`server::Server::balance_with`].
     pub fn balance_with(&self, balancer: Arc<Balancer>) {
         self.0.balance_with(balancer);
+    }
+
+    /// See [`server::Server::serve_local_clients`].
+    #[doc(hidden)]
+    pub fn serve_local_clients(&self, clients: &LocalClients) {
+        self.0.serve_local_clients(clients);
     }
 
     /// Works on batch jobs, and with other sites, while this core leads the root group. For one server of each core.

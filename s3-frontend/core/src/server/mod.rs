@@ -16,6 +16,8 @@ mod early_response;
 pub mod event_rules;
 pub mod event_targets;
 pub(crate) mod form;
+#[doc(hidden)]
+pub mod local_clients;
 pub mod logs;
 mod minio_errors;
 mod minio_options;

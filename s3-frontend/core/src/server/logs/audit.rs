@@ -103,7 +103,7 @@ pub struct Ended<'a> {
     pub cipher_suite: Option<String>,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Line<'a> {
     time: &'a str,
@@ -257,6 +257,37 @@ pub(super) fn log_response(
         let http = || TracedHttp::new(head, ended.target, ended.response_head, first_byte);
         trace.push(|filter| line.is_wanted(filter), || to_json(&TracedLine { line: &line, http: http() }));
     }
+}
+
+/// Adds the line of a login over SFTP to the log.
+pub(in crate::server) fn log_login(
+    log: &AuditLog,
+    unix_ms: u64,
+    request_id: &str,
+    client: std::net::SocketAddr,
+    details: &Value,
+    outcome: Result<&Caller, &S3Error>,
+) {
+    let time = date::iso8601_millis(unix_ms);
+    let caller = outcome.ok();
+    let line = Line {
+        time: time.as_str(),
+        node: &log.node,
+        request_id,
+        client: Some(client),
+        auth: if outcome.is_ok() { "signed" } else { "failed" },
+        account: caller.map(|caller| caller.identity.account.as_str()),
+        caller: caller.map(|caller| caller.identity.arn.as_str()),
+        access_key: outcome.map_or_else(known_access_key, |caller| Some(caller.access_key.as_str())),
+        operation: "SftpLogin",
+        details: Some(details),
+        status: if outcome.is_ok() { 200 } else { 403 },
+        error: outcome.err().map(|error| error.code.name()),
+        ..Line::default()
+    };
+    let mut json = to_json(&line);
+    json.push(b'\n');
+    log.push(json);
 }
 
 fn to_json(line: &impl Serialize) -> Vec<u8> {

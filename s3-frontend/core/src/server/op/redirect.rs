@@ -20,7 +20,7 @@ use buckets_engine::object::get::ObjectReader;
 use std::ops::Range;
 
 /// The parameter that marks a request as redirected.
-const MARK: (&str, &str) = ("x-buckets-redirected", "1");
+pub(in crate::server) const MARK: (&str, &str) = ("x-buckets-redirected", "1");
 /// A URL that expires sooner might not be valid any more at the other node.
 const VALID_SECONDS_MIN: i64 = 10;
 

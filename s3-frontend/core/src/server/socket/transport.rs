@@ -1,4 +1,4 @@
-//! The connection of a client: a TCP stream, or TLS over one.
+//! The connection of a client: a TCP stream, TLS over one, or a socket pair within this process.
 
 use buckets_env::{DetachedStream, Env, Stream};
 use buckets_tls::{HandshakeFailed, ServedCertificates, TlsStream};
@@ -16,12 +16,15 @@ pub(crate) enum Transport {
     Plain(Stream),
     // Boxed: the state of TLS is large.
     Tls(Box<TlsStream<Stream>>),
+    /// From a thread of this process, which has an encrypted connection with the client at this address.
+    Local(Stream, SocketAddr),
 }
 
 /// A [`Transport`] that can be sent to another core.
 pub(crate) enum DetachedTransport {
     Plain(DetachedStream),
     Tls(Box<TlsStream<DetachedStream>>),
+    Local(DetachedStream, SocketAddr),
 }
 
 impl DetachedTransport {
@@ -29,6 +32,7 @@ impl DetachedTransport {
     pub(crate) fn attach(self, env: &Env) -> Transport {
         match self {
             DetachedTransport::Plain(stream) => Transport::Plain(env.attach(stream)),
+            DetachedTransport::Local(stream, client) => Transport::Local(env.attach(stream), client),
             DetachedTransport::Tls(tls) => {
                 Transport::Tls(Box::new(tls.map_stream(|stream| env.attach(stream))))
             }
@@ -48,6 +52,7 @@ impl Transport {
     pub(crate) fn detach(self) -> io::Result<DetachedTransport> {
         Ok(match self {
             Transport::Plain(stream) => DetachedTransport::Plain(stream.detach()?),
+            Transport::Local(stream, client) => DetachedTransport::Local(stream.detach()?, client),
             Transport::Tls(tls) => DetachedTransport::Tls(Box::new(tls.try_map_stream(Stream::detach)?)),
         })
     }
@@ -63,13 +68,13 @@ impl Transport {
     }
 
     pub(crate) fn is_encrypted(&self) -> bool {
-        matches!(self, Transport::Tls(_))
+        matches!(self, Transport::Tls(_) | Transport::Local(..))
     }
 
     /// The version of TLS: `1.3`.
     pub(crate) fn tls_version(&self) -> Option<&'static str> {
         match self {
-            Transport::Plain(_) => None,
+            Transport::Plain(_) | Transport::Local(..) => None,
             Transport::Tls(stream) => stream.version(),
         }
     }
@@ -83,7 +88,7 @@ impl Transport {
     /// As [`Stream::readable`].
     pub(crate) async fn readable(&mut self) -> io::Result<()> {
         match self {
-            Transport::Plain(stream) => stream.readable().await,
+            Transport::Plain(stream) | Transport::Local(stream, _) => stream.readable().await,
             Transport::Tls(stream) => stream.readable().await,
         }
     }
@@ -91,7 +96,7 @@ impl Transport {
     /// As [`Stream::read`].
     pub(crate) async fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         match self {
-            Transport::Plain(stream) => stream.read(buf).await,
+            Transport::Plain(stream) | Transport::Local(stream, _) => stream.read(buf).await,
             Transport::Tls(stream) => stream.read(buf).await,
         }
     }
@@ -99,7 +104,7 @@ impl Transport {
     /// As [`Stream::write_all`].
     pub(crate) async fn write_all(&mut self, data: &[u8]) -> io::Result<()> {
         match self {
-            Transport::Plain(stream) => stream.write_all(data).await,
+            Transport::Plain(stream) | Transport::Local(stream, _) => stream.write_all(data).await,
             Transport::Tls(stream) => stream.write_all(data).await,
         }
     }
@@ -107,7 +112,7 @@ impl Transport {
     /// As [`Stream::write_all_vectored`].
     pub(crate) async fn write_all_vectored(&mut self, data: &[&[u8]]) -> io::Result<()> {
         match self {
-            Transport::Plain(stream) => stream.write_all_vectored(data).await,
+            Transport::Plain(stream) | Transport::Local(stream, _) => stream.write_all_vectored(data).await,
             Transport::Tls(stream) => stream.write_all_vectored(data).await,
         }
     }
@@ -115,7 +120,7 @@ impl Transport {
     /// As [`Stream::shutdown_write`].
     pub(crate) async fn shutdown_write(&mut self) -> io::Result<()> {
         match self {
-            Transport::Plain(stream) => stream.shutdown_write().await,
+            Transport::Plain(stream) | Transport::Local(stream, _) => stream.shutdown_write().await,
             Transport::Tls(stream) => stream.shutdown_write().await,
         }
     }
@@ -125,6 +130,7 @@ impl Transport {
         match self {
             Transport::Plain(stream) => stream.peer_address(),
             Transport::Tls(stream) => stream.stream().peer_address(),
+            Transport::Local(_, client) => Ok(*client),
         }
     }
 }

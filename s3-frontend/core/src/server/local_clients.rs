@@ -1,0 +1,170 @@
+//! Serves the SFTP server of this process, which is a client of S3 on threads of its own.
+//!
+//! What must hold:
+//! - Its connections are socket pairs, and their requests are signed and authorized like all others. They have the address of the person
+//!   for whom they are sent, and count as encrypted.
+//! - Nothing that arrives over a network can ask for a login, which may get the secret key without knowing it.
+
+use super::admission::sender_of;
+use super::logs::{audit, refused_signatures};
+use super::socket::transport::DetachedTransport;
+use super::{Server, Shared};
+use crate::protocol::s3::error::{Code, S3Result};
+use buckets_env::{CoreSender, DetachedStream, SenderId};
+use buckets_identity::Caller;
+use futures::channel::oneshot;
+use serde_json::{Value, json};
+use std::io;
+use std::net::SocketAddr;
+use std::os::unix::net::UnixStream;
+use std::rc::Rc;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use subtle::ConstantTimeEq;
+
+/// A GetObject with this parameter is never redirected.
+pub const NO_REDIRECT: (&str, &str) = super::op::redirect::MARK;
+/// Messages that may wait for one core.
+const MESSAGES_MAX: usize = 8192;
+
+/// Somebody who wants to use an access key.
+struct Login {
+    access_key: String,
+    proof: Proof,
+    client: SocketAddr,
+}
+
+#[non_exhaustive]
+pub enum Proof {
+    /// `may_be_of_directory`: the directory is asked next if there is no such access key, so that is no refusal yet.
+    Password { password: String, may_be_of_directory: bool },
+    /// The token of the session that a password of the directory has got.
+    Session(String),
+    /// The client has the private key. `is_trusted`: the operator's files accept it for this access key.
+    SshKey { fingerprint: String, is_trusted: bool },
+}
+
+#[non_exhaustive]
+pub enum LoginDecision {
+    Accepted { secret_key: String, sender: SenderId },
+    AskDirectory,
+    Refused,
+}
+
+enum Message {
+    Connection(DetachedTransport),
+    Login(Login, oneshot::Sender<LoginDecision>),
+}
+
+/// The way from any thread to the S3 servers of all cores.
+pub struct LocalClients {
+    cores: Box<[OnceLock<CoreSender<Message>>]>,
+    turn: AtomicUsize,
+}
+
+impl LocalClients {
+    /// For a node with so many cores. Each calls [`Server::serve_local_clients`].
+    pub fn new(cores: usize) -> LocalClients {
+        LocalClients { cores: (0..cores).map(|_| OnceLock::new()).collect(), turn: AtomicUsize::new(0) }
+    }
+
+    /// A connection for the requests of `client`. It does not block.
+    pub fn connect(&self, client: SocketAddr) -> io::Result<UnixStream> {
+        let (ours, theirs) = UnixStream::pair()?;
+        ours.set_nonblocking(true)?;
+        theirs.set_nonblocking(true)?;
+        self.send(Message::Connection(DetachedTransport::Local(
+            DetachedStream::Real(theirs.into()),
+            client,
+        )))?;
+        Ok(ours)
+    }
+
+    /// Lets a core decide and record a login.
+    pub async fn log_in(
+        &self,
+        access_key: &str,
+        proof: Proof,
+        client: SocketAddr,
+    ) -> io::Result<LoginDecision> {
+        let login = Login { access_key: access_key.to_owned(), proof, client };
+        let (reply, decision) = oneshot::channel();
+        self.send(Message::Login(login, reply))?;
+        decision.await.map_err(io::Error::other)
+    }
+
+    fn send(&self, message: Message) -> io::Result<()> {
+        let core = self.turn.fetch_add(1, Ordering::Relaxed) % self.cores.len();
+        let queue = self.cores[core].get().ok_or(io::ErrorKind::NotConnected)?;
+        queue.send(message).map_err(io::Error::other)
+    }
+}
+
+impl Server {
+    /// Serves this core's part of the connections and logins. For one server of each core.
+    pub fn serve_local_clients(&self, clients: &LocalClients) {
+        let (queue, messages) = self.shared.env.queue(MESSAGES_MAX);
+        assert!(clients.cores[self.shared.core].set(queue).is_ok(), "a core serves local clients once");
+        let server = self.clone();
+        self.shared.env.spawn_as("requests", async move {
+            loop {
+                match messages.recv().await {
+                    Message::Connection(stream) => server.start_connection(stream.attach(&server.shared.env)),
+                    Message::Login(login, reply) => drop(reply.send(decide(&server.shared, &login))),
+                }
+            }
+        });
+    }
+}
+
+fn decide(shared: &Shared, login: &Login) -> LoginDecision {
+    let verified = verify(shared, login);
+    let is_unknown = verified.as_ref().is_err_and(|error| error.code == Code::InvalidAccessKeyId);
+    if is_unknown && matches!(login.proof, Proof::Password { may_be_of_directory: true, .. }) {
+        return LoginDecision::AskDirectory;
+    }
+    shared.counters().authenticated(verified.is_ok());
+    if let Some(log) = &shared.options.audit {
+        let request_id = format!("{:016X}", shared.next_request_number());
+        let outcome = verified.as_ref().map(|(caller, _)| &**caller);
+        audit::log_login(log, shared.env.unix_millis(), &request_id, login.client, &details(login), outcome);
+    }
+    match verified {
+        Ok((caller, secret_key)) => {
+            LoginDecision::Accepted { secret_key, sender: sender_of(shared, Some(&*caller), None) }
+        }
+        Err(error) => {
+            refused_signatures::log(&shared.refused_signatures, shared.env.now(), Some(login.client), &error);
+            LoginDecision::Refused
+        }
+    }
+}
+
+/// The holder of the access key, and its secret key.
+fn verify(shared: &Shared, login: &Login) -> S3Result<(Rc<Caller>, String)> {
+    let unix_ms = shared.env.unix_millis();
+    let token = match &login.proof {
+        Proof::Session(token) => Some(token.as_str()),
+        Proof::Password { .. } | Proof::SshKey { .. } => None,
+    };
+    let (caller, secret_key) = shared.access.callers.find(&login.access_key, token, unix_ms)?;
+    let is_proven = match &login.proof {
+        Proof::Password { password, .. } => password.as_bytes().ct_eq(secret_key.as_bytes()).into(),
+        Proof::Session(token) => !token.is_empty(),
+        Proof::SshKey { is_trusted, .. } => *is_trusted,
+    };
+    if !is_proven {
+        return Err(Code::SignatureDoesNotMatch.with_detail("AWSAccessKeyId", login.access_key.as_str()));
+    }
+    shared.options.minio.check_root_access(&caller)?;
+    caller.last_use.note(unix_ms);
+    Ok((caller, secret_key))
+}
+
+fn details(login: &Login) -> Value {
+    match &login.proof {
+        Proof::Password { .. } => json!({ "method": "password" }),
+        Proof::Session(_) => json!({ "method": "ldap" }),
+        Proof::SshKey { fingerprint, .. } => json!({ "method": "publickey", "fingerprint": fingerprint }),
+    }
+}

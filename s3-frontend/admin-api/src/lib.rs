@@ -144,7 +144,7 @@ pub use snapshots::{
     SnapshotChanges, SnapshotInfo, SnapshotKind, SnapshotRange, SnapshotRequest, SnapshotSchedule, Snapshots,
 };
 pub use stalls::{STALLS_PATH, Stall, StallCause, StallKind, Stalls};
-pub use state::{FlushMode, ServerState};
+pub use state::{FlushMode, ServerState, SftpInfo};
 pub use verify::{
     BadObject, ChunkId, ListedChunks, ListedDisk, PlacedPart, VERIFIED_GROUPS_MAX, VERIFY_PATH,
     VerifiedRecords, VerifyPlan, VerifyPosition, VerifyRequest, VersionSums, WrongUsage,

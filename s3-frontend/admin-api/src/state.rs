@@ -43,6 +43,21 @@ pub struct ServerState {
     pub lacks_only_flushes: bool,
     #[serde(default)]
     pub last_backup: Option<LastBackup>,
+    /// `null` if the node that answers does not serve SFTP.
+    #[serde(default)]
+    pub sftp: Option<SftpInfo>,
+}
+
+/// The SFTP server of one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct SftpInfo {
+    pub address: String,
+    /// Its fingerprint, as OpenSSH shows it.
+    pub host_key: String,
+    /// Clients that are logged in.
+    pub sessions: u64,
 }
 
 impl ServerState {
@@ -57,7 +72,7 @@ impl ServerState {
             }
             info.summary = format!("a power failure can lose or damage anything; {}", info.summary);
         }
-        ServerState { info, flush, lacks_only_flushes, last_backup: None }
+        ServerState { info, flush, lacks_only_flushes, last_backup: None, sftp: None }
     }
 
     /// The verdict without regard to `flush`, which is a choice and no failure.

@@ -451,8 +451,10 @@ def test_data_that_is_flushed_in_the_background_is_not_called_safe(page, server)
     info = server.info() | {"verdict": "degraded", "flush": "background", "lacksOnlyFlushes": True}
     info["sets"][0]["verdict"] = "degraded"
     info["lastBackup"] = {"generation": "d4a0997c", "unixMs": int((time.time() - 3.5 * 86400) * 1000), "leftOut": 2}
+    info["sftp"] = {"address": "[::]:8022", "hostKey": "SHA256:abc", "sessions": 0}
     page.route("**/admin/v1/info*", lambda route: route.fulfill(json=info))
     sign_in(page, server.access_key, server.secret_key)
+    expect(page.get_by_text("This node serves SFTP at [::]:8022, with the host key SHA256:abc.")).to_be_visible()
     expect(page.get_by_text("Last whole backup: 3 days ago. It lacks 2 versions with SSE-C.")).to_be_visible()
     expect(page.get_by_role("region", name="State").get_by_role("status")).to_contain_text("Your data is not durable")
     go(page, "Nodes and disks")

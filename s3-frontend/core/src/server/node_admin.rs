@@ -1,7 +1,7 @@
 //! What operators see and change of the node and its deployment. The front end only passes it on.
 
 use buckets_admin_api::{
-    Activity, NewDiskSettings, ScrubChange, ScrubChanged, ServerInfo, StopCheck, TopologyChange,
+    Activity, NewDiskSettings, ScrubChange, ScrubChanged, ServerInfo, SftpInfo, StopCheck, TopologyChange,
     TopologyMoves, Workers,
 };
 use buckets_engine::api::ObjectError;
@@ -15,6 +15,10 @@ pub trait NodeAdmin {
     /// Whether this server is the one through which a starting node creates what is declared.
     fn serves_set_up(&self) -> bool {
         false
+    }
+    /// `None` if this node does not serve SFTP.
+    fn sftp(&self) -> Option<SftpInfo> {
+        None
     }
     /// The state of the deployment. All nodes are asked if the last answer is older than `age_max`.
     fn info(&self, age_max: Duration) -> LocalBoxFuture<'_, Result<ServerInfo, ObjectError>>;

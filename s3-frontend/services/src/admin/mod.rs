@@ -224,6 +224,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
                 if call.store.flushes_in_background() { FlushMode::Background } else { FlushMode::Always };
             let mut state = ServerState::new(info, flush);
             state.last_backup = backup::last_backup(call);
+            state.sftp = call.node_admin.sftp();
             to_json(&state)
         }
         (Method::Get, ACTIVITY_PATH) => {

@@ -65,7 +65,16 @@ export type ServerState = ServerInfo & {
   /** Nothing but `flush` keeps the verdict from being safe. */
   lacksOnlyFlushes: boolean;
   lastBackup: LastBackup | null;
+  sftp: SftpInfo | null;
 };
+
+/** The SFTP server of the node that answers. */
+export interface SftpInfo {
+  address: string;
+  /** Its fingerprint, as OpenSSH shows it. */
+  hostKey: string;
+  sessions: number;
+}
 
 /** The last whole generation of `bucketsctl backup`. */
 export interface LastBackup {

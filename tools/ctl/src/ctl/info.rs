@@ -131,6 +131,13 @@ fn write_text(out: &mut dyn Write, server: &ServerState, rate: Option<&RepairRat
         info.generation
     )?;
     write_machines(out, &info.machines)?;
+    if let Some(sftp) = &server.sftp {
+        writeln!(
+            out,
+            "SFTP of this node: {}, host key {}, sessions: {}",
+            sftp.address, sftp.host_key, sftp.sessions
+        )?;
+    }
     if info.cached_bytes > 0 {
         writeln!(out, "cache: {} of objects in memory", ByteSize(info.cached_bytes))?;
     }

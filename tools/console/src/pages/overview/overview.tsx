@@ -119,6 +119,11 @@ function StateBanner({ info, answeredUnixMs, error }: StateBannerProps) {
             <Text size="sm" c="dimmed">
               {backupText(info.lastBackup)}
             </Text>
+            {info.sftp && (
+              <Text size="sm" c="dimmed" style={{ overflowWrap: "anywhere" }}>
+                This node serves SFTP at {info.sftp.address}, with the host key {info.sftp.hostKey}.
+              </Text>
+            )}
           </div>
         </Group>
         <Stack gap={4} align="flex-end" visibleFrom="sm">

@@ -22,7 +22,7 @@ from collections.abc import Iterator
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[1]
 # The folders that have `ConfigFile`, its sections and `NodeArgs`.
-SOURCES = ["tools/node/src", "tools/integrations/src"]
+SOURCES = ["tools/node/src", "tools/integrations/src", "tools/sftp/src"]
 BEGIN = "<!-- Written by tools/reference.py: change the code, and run that. -->\n"
 END = "<!-- End of what tools/reference.py writes. -->\n"
 # A flag that this many commands have with the same help is described once.

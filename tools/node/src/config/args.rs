@@ -141,11 +141,14 @@ pub struct DaemonArgs {
     /// disks can rebuild everything [default: BUCKETS_ADMIT_EMPTY_DISKS, or off]
     #[arg(long)]
     pub admit_empty_disks: bool,
+    /// Serve SFTP, with MinIO's keys such as address=:8022 and ssh-private-key=FILE; may be repeated: see docs/reference/sftp.md
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub sftp: Vec<String>,
 }
 
 impl From<NodeArgs> for DaemonArgs {
     fn from(node: NodeArgs) -> DaemonArgs {
-        DaemonArgs { node, flush: None, admit_empty_disks: false }
+        DaemonArgs { node, flush: None, admit_empty_disks: false, sftp: Vec::new() }
     }
 }
 

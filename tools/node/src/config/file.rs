@@ -18,6 +18,7 @@ use buckets_admin_api::FlushMode;
 use buckets_env::real::IoSetting;
 use buckets_integrations::{EventsSection, KmsSection, LdapSection, OpenIdSection, ReplicationSection};
 use buckets_s3::server::Compatibility;
+use buckets_sftp::SftpSection;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
 
@@ -178,6 +179,8 @@ pub struct DaemonFile {
     pub flush: Option<FlushMode>,
     /// As `--admit-empty-disks`.
     pub admit_empty_disks: bool,
+    /// Serves buckets over SFTP: see docs/reference/sftp.md.
+    pub sftp: Option<SftpSection>,
 }
 
 impl DaemonFile {
@@ -187,20 +190,25 @@ impl DaemonFile {
         struct Newer {
             flush: Option<toml::Spanned<FlushMode>>,
             admit_empty_disks: Option<toml::Spanned<bool>>,
+            sftp: Option<SftpSection>,
         }
         let mut text = toml_file::read(path)?;
-        let Newer { flush, admit_empty_disks } = toml_file::parse(path, &text)?;
+        let Newer { flush, admit_empty_disks, sftp } = toml_file::parse(path, &text)?;
         let values =
             [flush.as_ref().map(toml::Spanned::span), admit_empty_disks.as_ref().map(toml::Spanned::span)];
-        for value in values.into_iter().flatten() {
-            // A name is on the line of its value. That line stays, so that errors name the right one.
+        for value in values.into_iter().flatten().chain(super::sftp::spans(&text)) {
+            // A name is on the line of its value. All lines stay, so that errors name the right one.
             let line = text[..value.start].rfind('\n').map_or(0, |before| before + 1);
-            text.replace_range(line..value.end, &" ".repeat(value.end - line));
+            let blank = |byte| if byte == b'\n' { '\n' } else { ' ' };
+            let blanks: String = text[line..value.end].bytes().map(blank).collect();
+            text.replace_range(line..value.end, &blanks);
         }
+        let directory = path.parent().unwrap_or(Path::new(""));
         Ok(DaemonFile {
             node: ConfigFile::parse(path, &text)?,
             flush: flush.map(toml::Spanned::into_inner),
             admit_empty_disks: admit_empty_disks.is_some_and(toml::Spanned::into_inner),
+            sftp: sftp.map(|section| super::sftp::resolved_in(section, directory)),
         })
     }
 }

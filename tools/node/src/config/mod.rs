@@ -9,6 +9,7 @@ mod error;
 mod file;
 mod placeholders;
 mod redirects;
+pub(crate) mod sftp;
 #[cfg(test)]
 mod tests;
 

@@ -11,9 +11,9 @@ const ALIASES: [(&str, &str); 3] = [
 
 /// The directives for `tracing_subscriber::EnvFilter`.
 pub(super) fn directives(level: &str) -> String {
-    // rustls warns of each odd handshake without naming the client, so anybody could fill the log.
-    // Its verifier logs each refused certificate without naming the server. The callers report those.
-    let mut all = format!("rustls=off,rustls_platform_verifier=off,{level}");
+    // rustls and russh warn of each odd handshake without naming the client, so anybody could fill the log.
+    // rustls's verifier logs each refused certificate without naming the server. The callers report those.
+    let mut all = format!("russh=off,rustls=off,rustls_platform_verifier=off,{level}");
     for directive in level.split(',') {
         for (named, target) in ALIASES {
             if let Some(rest) = directive.trim().strip_prefix(named) {

@@ -25,6 +25,7 @@ mod renewal;
 mod restart;
 mod servers;
 pub mod set_up;
+mod sftp;
 mod shown_settings;
 mod sizing;
 mod superseded;
@@ -58,6 +59,7 @@ use buckets_identity::IdentityProviders;
 use buckets_integrations::{Integrations, IntegrationsError, RemoteClients, Vault, WhenFull};
 use buckets_ring::assembly::AssemblyError;
 use buckets_s3::server::{ConsoleFiles, Limits, Options, RootKey, Serves, Trace};
+use buckets_sftp::SftpSection;
 use buckets_tls::ServedCertificates;
 use certificates::Certificates;
 use console::Files;
@@ -178,10 +180,12 @@ pub fn run_with(args: NodeArgs, plan: Plan) -> Result<(), DaemonError> {
 /// Like [`run_with`], with all flags.
 pub fn run_daemon(args: DaemonArgs, plan: Plan) -> Result<(), DaemonError> {
     let env = |name: &str| std::env::var(name).ok();
-    let DaemonFile { node: file, flush, admit_empty_disks } = args.node.load_file()?;
+    let DaemonFile { node: file, flush, admit_empty_disks, sftp } = args.node.load_file()?;
+    let sftp = crate::config::sftp::with_flags(sftp, &args.sftp)
+        .map_err(|why| DaemonError::Setup(format!("--sftp: {why}")))?;
     let admits_empty_disks = args.admits_empty_disks(admit_empty_disks, env).map_err(DaemonError::Setup)?;
     let flush = flush_mode::wanted(args.flush, flush, env).map_err(DaemonError::Setup)?;
-    run_node(args.node.resolve_with(file, env)?, flush, admits_empty_disks, None, plan)
+    run_node(args.node.resolve_with(file, env)?, flush, admits_empty_disks, sftp, None, plan)
 }
 
 /// Runs `bucketsd server`, with the result of [`server::server_arguments`]. `--help` and invalid flags end the process.
@@ -193,9 +197,14 @@ pub fn run_server(arguments: Vec<OsString>) -> Result<(), DaemonError> {
 pub fn run_server_with(arguments: Vec<OsString>, plan: Plan) -> Result<(), DaemonError> {
     let names: Vec<String> = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()).collect();
     match Server::configure(arguments, &Environment::load(&|name| std::env::var(name).ok())?, &names) {
-        Ok((server, config)) => {
-            run_node(config, server.flush, server.admits_empty_disks, Some(&server), plan)
-        }
+        Ok((server, config)) => run_node(
+            config,
+            server.flush,
+            server.admits_empty_disks,
+            server.sftp.clone(),
+            Some(&server),
+            plan,
+        ),
         Err(ServerError::Usage(error)) => error.exit(),
         Err(error) => Err(error.into()),
     }
@@ -205,6 +214,7 @@ fn run_node(
     mut config: NodeConfig,
     flush: Option<FlushMode>,
     admits_empty_disks: bool,
+    sftp: Option<SftpSection>,
     server: Option<&Server>,
     plan: Plan,
 ) -> Result<(), DaemonError> {
@@ -231,6 +241,7 @@ fn run_node(
                 .map_err(DaemonError::Core)?;
         }
     }
+    let sftp = sftp.map(sftp::prepare).transpose()?;
     let Prepared { fetched, moved } =
         server.map(|server| server.prepare(&mut config)).transpose()?.unwrap_or_default();
     let certificates = Certificates::load(&config)?;
@@ -333,7 +344,9 @@ fn run_node(
     let steps = if empty.is_some() { Vec::new() } else { plan(&config).map_err(DaemonError::Setup)? };
     let (set_up_service, set_up_client) =
         (!steps.is_empty()).then(|| set_up::service(&s3_options)).transpose()?.unzip();
+    let sftp = sftp.map(|settings| sftp::start(settings, &config, cores)).transpose()?;
     let shared = Shared {
+        local_clients: sftp.as_ref().map(buckets_sftp::Server::local_clients),
         set_up: set_up_service,
         address: config.https.as_ref().map_or(config.listen, |https| https.listen),
         figures: SharedFigures::default(),
@@ -356,6 +369,7 @@ fn run_node(
             is_after_crash: flush.is_after_crash,
             block_checksum: assembly.block_checksum,
             cluster_text: cluster_text.clone(),
+            sftp: sftp.as_ref().map(buckets_sftp::Server::status),
             volume: config.minio_volume.clone(),
             former_volume: if config.minio_volume.is_none() {
                 server::former_volume(&assembly)
@@ -365,7 +379,7 @@ fn run_node(
         },
     };
     let concerns = shared.node_admin.set_up_concerns.clone();
-    let running = servers::start(map.clone(), &options, network.as_ref(), shared)?;
+    let running = servers::start(map.clone(), &options, network.as_ref(), shared, sftp)?;
     // The cores share these locks now. They release that of a disk that has failed, so that it can be unmounted.
     drop(locks);
     if config.is_server {

@@ -14,6 +14,7 @@ use buckets_engine::peers::Network;
 use buckets_env::{CoreReceiver, Env};
 use buckets_profiler::{ProfileError, Profiler};
 use buckets_s3::server::{Balancer, Metrics, Options, Server, Serves};
+use buckets_sftp::LocalClients;
 use buckets_tls::ServedCertificates;
 use futures::future::join_all;
 use std::cell::Cell;
@@ -49,6 +50,8 @@ pub(super) struct Shared {
     pub(super) figures: SharedFigures,
     /// Only `bucketsd server` turns folders into buckets.
     pub(super) new_folders: Option<NewFolders>,
+    /// Set if the node serves SFTP.
+    pub(super) local_clients: Option<Arc<LocalClients>>,
 }
 
 /// A message to all cores. Each core answers it with a report, except for `Close`.
@@ -71,6 +74,8 @@ pub(super) struct Running {
     is_setting_up: Arc<AtomicBool>,
     /// The addresses for clients, until [`Running::admit_clients`] opens them.
     closed: Cell<Vec<SocketAddr>>,
+    sftp: Option<buckets_sftp::Server>,
+    shutdown: Duration,
 }
 
 impl Running {
@@ -80,7 +85,12 @@ impl Running {
             free_address(address, Setting::Changeable("its flag or setting"))?;
         }
         self.send(Command::Listen);
-        self.wait()
+        self.wait()?;
+        self.admit_sftp_clients()
+    }
+
+    fn admit_sftp_clients(&self) -> Result<(), DaemonError> {
+        self.sftp.as_ref().map_or(Ok(()), super::sftp::listen)
     }
 
     pub(super) fn end_set_up(&self) -> Result<(), DaemonError> {
@@ -90,7 +100,11 @@ impl Running {
         self.admit_clients()
     }
 
-    pub(super) fn stop(self) {
+    pub(super) fn stop(mut self) {
+        // First, because its transfers need the cores.
+        if let Some(sftp) = self.sftp.take() {
+            sftp.stop(self.shutdown);
+        }
         // A core that failed to start reports immediately that its requests are finished.
         self.send(Command::Drain);
         let _ = self.wait();
@@ -117,6 +131,7 @@ pub(super) fn start(
     options: &NodeOptions,
     network: Option<&Network>,
     shared: Shared,
+    sftp: Option<buckets_sftp::Server>,
 ) -> Result<Running, DaemonError> {
     let count = usize::from(map.own_node().cores().unwrap_or(1));
     let metrics = Arc::new(Metrics::new(count));
@@ -129,12 +144,17 @@ pub(super) fn start(
         (count > 1 && service.options.serves != Serves::Metrics).then(|| Arc::new(Balancer::new(count)))
     };
     let balancers: Vec<_> = shared.services.iter().map(balancer).collect();
+    let has_set_up = shared.set_up.is_some();
+    let shutdown = shared.shutdown;
     let serve = move |index, env, setup, commands| {
         Core { index, shared, balancers, metrics, profiler, commands, reports }.run(env, setup)
     };
     let cores = Cores::start(map, options, network, 2, serve).map_err(DaemonError::Core)?;
-    let running = Running { cores, reports: received, is_setting_up, closed: Cell::new(closed) };
-    if let Err(error) = running.wait() {
+    let running =
+        Running { cores, reports: received, is_setting_up, closed: Cell::new(closed), sftp, shutdown };
+    let started =
+        running.wait().and_then(|()| if has_set_up { Ok(()) } else { running.admit_sftp_clients() });
+    if let Err(error) = started {
         running.stop();
         return Err(error);
     }
@@ -271,6 +291,9 @@ impl Core {
         }
         if let Some((s3, _)) = servers.for_clients.last() {
             s3.work_on_jobs();
+            if let Some(clients) = &self.shared.local_clients {
+                s3.serve_local_clients(clients);
+            }
             if self.index == 0
                 && let Some(new_folders) = self.shared.new_folders.clone()
             {

@@ -56,6 +56,8 @@ pub(super) struct ServerArgs {
     /// Has no effect: logs never contain secret keys, but they may name buckets and hosts
     #[arg(long)]
     pub(super) anonymous: bool,
+    #[arg(long, hide = true)]
+    ftp: Vec<String>,
     #[command(flatten, next_help_heading = "Further options")]
     pub(super) daemon: DaemonArgs,
 }
@@ -93,6 +95,10 @@ impl ServerArgs {
         // As at MinIO, this is no folder.
         if args.folders == ["help"] {
             return Ok(ServerArgs::try_parse_from(["--help"])?);
+        }
+        if !args.ftp.is_empty() {
+            let what = "FTP is not served; use SFTP with --sftp (see docs/reference/sftp.md)";
+            return Err(ServerError::setting("--ftp", what));
         }
         let node = &args.daemon.node;
         for (flag, is_given) in [("--dev", node.dev.is_some()), ("--gateway", node.gateway)] {

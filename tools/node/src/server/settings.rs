@@ -14,6 +14,7 @@ use crate::keys::https::CertificateFiles;
 use crate::keys::tls::TlsSection;
 use buckets_admin_api::FlushMode;
 use buckets_s3::server::Compatibility;
+use buckets_sftp::SftpSection;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -25,6 +26,7 @@ pub struct Server {
     pub(crate) is_quiet: bool,
     pub(crate) flush: Option<FlushMode>,
     pub(crate) admits_empty_disks: bool,
+    pub(crate) sftp: Option<SftpSection>,
     pub(super) layout: Layout,
     /// A cluster file to use instead of the one in the folders.
     pub(super) cluster: Option<PathBuf>,
@@ -81,7 +83,9 @@ impl Server {
                     .to_owned(),
             );
         }
-        let DaemonFile { node: file, flush, admit_empty_disks } = args.daemon.node.load_file()?;
+        let DaemonFile { node: file, flush, admit_empty_disks, sftp } = args.daemon.node.load_file()?;
+        let sftp = crate::config::sftp::with_flags(sftp, &args.daemon.sftp)
+            .map_err(|why| ServerError::setting("--sftp", why))?;
         let admits_empty_disks =
             (args.daemon.admits_empty_disks(admit_empty_disks, |name| environment.of_process(name)))
                 .map_err(|why| ServerError::setting("--admit-empty-disks", why))?;
@@ -111,6 +115,7 @@ impl Server {
             is_quiet: args.quiet,
             flush,
             admits_empty_disks,
+            sftp,
             layout,
             cluster,
             node,

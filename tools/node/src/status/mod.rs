@@ -14,6 +14,7 @@ mod needed_disks;
 pub(crate) mod node_admin;
 pub(crate) mod partitions;
 pub(crate) mod server_info;
+mod sftp;
 mod stalled_work;
 pub(crate) mod stop_check;
 pub(crate) mod workers;

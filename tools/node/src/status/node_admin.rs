@@ -9,14 +9,16 @@ use crate::status::metrics::{
 };
 use crate::status::minio_metrics::MinioMetrics;
 use crate::status::server_info::{awaits_only_leaders, disk_usages, server_info};
-use crate::status::{attention, broken_links, changed_nodes, master_key, needed_disks, stop_check, workers};
+use crate::status::{
+    attention, broken_links, changed_nodes, master_key, needed_disks, sftp, stop_check, workers,
+};
 use crate::text::age::duration;
 use crate::topology::{change, recode};
 use crate::volume::{FormerVolume, Volume};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use buckets_admin_api::{
     Activity, Concern, LatencyCount, NewDiskSettings, NodeActivity, ScrubChange, ScrubChanged, ServerInfo,
-    Severity, StopCheck, TopologyChange, TopologyMoves, Verdict, Workers,
+    Severity, SftpInfo, StopCheck, TopologyChange, TopologyMoves, Verdict, Workers,
 };
 use buckets_engine::api::ObjectError;
 use buckets_engine::map::{DiskState, NodeMap};
@@ -68,6 +70,7 @@ pub(crate) struct StoreAdminOptions {
     pub(crate) block_checksum: BlockChecksum,
     /// The cluster file, if the node keeps it on its disks.
     pub(crate) cluster_text: Arc<ArcSwapOption<String>>,
+    pub(crate) sftp: Option<Arc<buckets_sftp::Status>>,
     pub(crate) volume: Option<Arc<Volume>>,
     pub(crate) former_volume: Option<Arc<FormerVolume>>,
 }
@@ -226,6 +229,10 @@ impl NodeAdmin for StoreAdmin {
         self.options.serves_set_up
     }
 
+    fn sftp(&self) -> Option<SftpInfo> {
+        self.options.sftp.as_deref().map(sftp::info)
+    }
+
     fn info(&self, age_max: Duration) -> LocalBoxFuture<'_, Result<ServerInfo, ObjectError>> {
         async move {
             let answer = self.settled_status(age_max).await?;
@@ -255,6 +262,7 @@ impl NodeAdmin for StoreAdmin {
             info.attention.extend(missing_key);
             info.attention.extend(master_key::of_keys_set_aside(self.store.count_keys_set_aside()));
             info.attention.extend(self.concerns_of_flushes());
+            info.attention.extend(self.options.sftp.iter().flat_map(|status| sftp::concerns(status)));
             info.attention.extend(self.concern_of_future_snapshots().await);
             info.attention.extend(self.concern_of_lock_clock().await);
             info.attention.extend(self.options.set_up_concerns.load().iter().cloned());
@@ -453,6 +461,7 @@ impl NodeAdmin for StoreAdmin {
                         + &certificate_expiry(self.options.tls.as_ref(), self.options.https.as_ref())
                         + &of_flushes(&self.store)
                         + &of_links(&self.store)
+                        + &self.options.sftp.as_ref().map(|status| status.metrics()).unwrap_or_default()
                         + &of_backup(&self.store)
                         + &of_future_snapshots(self.store.count_future_snapshots().await)
                         + &of_lock_clock(self.store.lock_clock_lag().await)

@@ -1,0 +1,26 @@
+//! What `info` says about the SFTP server of the node that answers.
+
+use super::concern::{concern, count};
+use buckets_admin_api::{Concern, Severity, SftpInfo};
+use buckets_sftp::Status;
+
+pub(super) fn info(status: &Status) -> SftpInfo {
+    let mut info = SftpInfo::default();
+    info.address = status.address().to_string();
+    status.host_key().clone_into(&mut info.host_key);
+    info.sessions = status.sessions();
+    info
+}
+
+pub(super) fn concerns(status: &Status) -> Vec<Concern> {
+    let mut all = Vec::new();
+    if let waiting @ 1.. = status.waiting_opens() {
+        let title = format!("SFTP has no memory now to open {}", count(waiting, "file"));
+        let detail = "clients wait until others close theirs: let them transfer fewer files at once, or give the node more memory";
+        all.push(concern(Severity::Warning, title, detail));
+    }
+    for problem in status.key_file_problems() {
+        all.push(concern(Severity::Warning, "some keys for SFTP logins cannot be used", problem));
+    }
+    all
+}

@@ -1,0 +1,117 @@
+//! Pages of buckets and of keys.
+
+use super::exchange::{Client, Request, invalid};
+use super::objects::FileInfo;
+use crate::failure::Outcome;
+use buckets_s3_core::protocol::date::parse_iso8601_millis;
+use percent_encoding::percent_decode_str;
+use serde::Deserialize;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Entry {
+    File(FileInfo),
+    Folder,
+}
+
+#[derive(Default)]
+pub(crate) struct Page {
+    /// Each with what follows the prefix, up to the next slash. That may be empty.
+    pub(crate) entries: Vec<(String, Entry)>,
+    /// The token for the next page.
+    pub(crate) next: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct BucketList {
+    buckets: Buckets,
+    continuation_token: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Buckets {
+    #[serde(rename = "Bucket", default)]
+    all: Vec<Bucket>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Bucket {
+    name: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct KeyList {
+    #[serde(default)]
+    contents: Vec<Listed>,
+    #[serde(default)]
+    common_prefixes: Vec<CommonPrefix>,
+    next_continuation_token: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Listed {
+    key: String,
+    size: u64,
+    last_modified: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct CommonPrefix {
+    prefix: String,
+}
+
+impl Client {
+    pub(crate) async fn list_buckets(&self, entries_max: usize, token: Option<&str>) -> Outcome<Page> {
+        let entries_max = entries_max.to_string();
+        let mut query = vec![("max-buckets", entries_max.as_str())];
+        query.extend(token.map(|token| ("continuation-token", token)));
+        let request = Request { method: "GET", path: "/", query: &query, ..Request::default() };
+        let list: BucketList = self.send(request).await?.document()?;
+        let entries = list.buckets.all.into_iter().map(|bucket| (bucket.name, Entry::Folder)).collect();
+        Ok(Page { entries, next: list.continuation_token })
+    }
+
+    pub(crate) async fn list(
+        &self,
+        bucket: &str,
+        prefix: &str,
+        entries_max: usize,
+        token: Option<&str>,
+    ) -> Outcome<Page> {
+        let entries_max = entries_max.to_string();
+        let mut query = vec![
+            ("list-type", "2"),
+            ("prefix", prefix),
+            ("delimiter", "/"),
+            // XML cannot have every character.
+            ("encoding-type", "url"),
+            ("max-keys", entries_max.as_str()),
+        ];
+        query.extend(token.map(|token| ("continuation-token", token)));
+        let path = format!("/{bucket}");
+        let request = Request { method: "GET", path: &path, query: &query, ..Request::default() };
+        let list: KeyList = self.send(request).await?.document()?;
+        let mut entries = Vec::new();
+        for folder in &list.common_prefixes {
+            entries.push((name_below(prefix, &folder.prefix)?, Entry::Folder));
+        }
+        for file in &list.contents {
+            let modified_unix_seconds = parse_iso8601_millis(&file.last_modified).unwrap_or_default() / 1000;
+            entries.push((
+                name_below(prefix, &file.key)?,
+                Entry::File(FileInfo { size: file.size, modified_unix_seconds }),
+            ));
+        }
+        Ok(Page { entries, next: list.next_continuation_token })
+    }
+}
+
+fn name_below(prefix: &str, encoded_key: &str) -> Outcome<String> {
+    let key = percent_decode_str(encoded_key).decode_utf8().map_err(invalid)?;
+    let name = key.strip_prefix(prefix).ok_or_else(|| invalid("a key has another prefix"))?;
+    Ok(name.strip_suffix('/').unwrap_or(name).to_owned())
+}

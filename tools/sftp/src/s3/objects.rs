@@ -1,0 +1,188 @@
+//! The operations of S3 on single objects and buckets.
+
+use super::exchange::{Client, Request, Response, invalid};
+use crate::failure::{Failure, Outcome};
+use crate::path::Object;
+use buckets_client::content_type;
+use buckets_s3_core::outgoing::escape_path;
+use buckets_s3_core::protocol::date::parse_http_date;
+use buckets_s3_core::server::local_clients::NO_REDIRECT;
+use serde::Deserialize;
+use std::ops::Range;
+
+pub(crate) use super::exchange::unix_seconds;
+
+#[derive(Clone, Copy)]
+pub(crate) struct FileInfo {
+    pub(crate) size: u64,
+    pub(crate) modified_unix_seconds: i64,
+}
+
+/// One state of an object.
+pub(crate) struct Found {
+    pub(crate) info: FileInfo,
+    pub(crate) etag: String,
+}
+
+/// What a write does if its key has an object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IfExists {
+    Replace,
+    Fail,
+}
+
+impl IfExists {
+    fn headers(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            IfExists::Replace => &[],
+            IfExists::Fail => &[("if-none-match", "*")],
+        }
+    }
+}
+
+/// The result of a copy or a completed upload. Without this document, status 200 proves nothing.
+#[derive(Deserialize)]
+struct Written {
+    #[serde(rename = "ETag")]
+    _etag: String,
+}
+
+impl Client {
+    /// A request without a body.
+    async fn ask(
+        &self,
+        method: &str,
+        path: &str,
+        query: &[(&str, &str)],
+        headers: &[(&str, &str)],
+    ) -> Outcome<Response> {
+        self.send(Request { method, path, query, headers, body: &[] }).await
+    }
+
+    pub(crate) async fn create_bucket(&self, bucket: &str) -> Outcome<()> {
+        self.ask("PUT", &format!("/{bucket}"), &[], &[]).await.map(drop)
+    }
+
+    pub(crate) async fn head_bucket(&self, bucket: &str) -> Outcome<()> {
+        self.ask("HEAD", &format!("/{bucket}"), &[], &[]).await.map(drop)
+    }
+
+    pub(crate) async fn delete_bucket(&self, bucket: &str) -> Outcome<()> {
+        self.ask("DELETE", &format!("/{bucket}"), &[], &[]).await.map(drop)
+    }
+
+    pub(crate) async fn head(&self, object: &Object) -> Outcome<Found> {
+        let response = self.ask("HEAD", &object.to_string(), &[], &[]).await?;
+        let size = response.header("content-length")?.parse::<u64>().map_err(invalid)?;
+        let modified_unix_seconds = parse_http_date(response.header("last-modified")?).unwrap_or_default();
+        Ok(Found {
+            info: FileInfo { size, modified_unix_seconds },
+            etag: response.header("etag")?.to_owned(),
+        })
+    }
+
+    /// All bytes of a range that is not empty.
+    pub(crate) async fn get(&self, object: &Object, etag: &str, range: Range<u64>) -> Outcome<Vec<u8>> {
+        let wanted = format!("bytes={}-{}", range.start, range.end - 1);
+        let headers = [("if-match", etag), ("range", wanted.as_str())];
+        let response = self.ask("GET", &object.to_string(), &[NO_REDIRECT], &headers).await?;
+        if response.body.len() as u64 != range.end - range.start {
+            return Err(invalid("it has another range"));
+        }
+        Ok(response.body)
+    }
+
+    pub(crate) async fn put_empty(&self, object: &Object) -> Outcome<()> {
+        self.ask("PUT", &object.to_string(), &[], &[]).await.map(drop)
+    }
+
+    pub(crate) async fn delete(&self, object: &Object) -> Outcome<()> {
+        self.ask("DELETE", &object.to_string(), &[], &[]).await.map(drop)
+    }
+
+    /// Gives an object another key in its bucket.
+    pub(crate) async fn rename(&self, from: &Object, to: &Object, if_exists: IfExists) -> Outcome<()> {
+        let source = escape_path(&from.to_string());
+        // With it, a repeated request finds that it has been carried out.
+        let random = || getrandom::u64().map_err(|error| Failure::other(error.to_string()));
+        let token = format!("{:016x}{:016x}", random()?, random()?);
+        let mut headers =
+            vec![("x-amz-rename-source", source.as_str()), ("x-amz-client-token", token.as_str())];
+        headers.extend_from_slice(if_exists.headers());
+        match self.ask("PUT", &to.to_string(), &[("renameObject", "")], &headers).await {
+            // The bucket has versions. The permissions for both steps were checked before this refusal.
+            Err(failure) if failure.has_s3_code("InvalidBucketState") => {
+                self.copy_and_delete(from, to, if_exists).await
+            }
+            renamed => renamed.map(drop),
+        }
+    }
+
+    /// An object that replaces the source meanwhile is not deleted.
+    async fn copy_and_delete(&self, from: &Object, to: &Object, if_exists: IfExists) -> Outcome<()> {
+        let etag = self.head(from).await?.etag;
+        let source = escape_path(&from.to_string());
+        let mut headers =
+            vec![("x-amz-copy-source", source.as_str()), ("x-amz-copy-source-if-match", etag.as_str())];
+        headers.extend_from_slice(if_exists.headers());
+        self.ask("PUT", &to.to_string(), &[], &headers).await?.document::<Written>()?;
+        self.ask("DELETE", &from.to_string(), &[], &[("if-match", etag.as_str())]).await.map(drop)
+    }
+
+    /// Returns the id of the upload.
+    pub(crate) async fn create_upload(&self, object: &Object, if_exists: IfExists) -> Outcome<String> {
+        #[derive(Deserialize)]
+        struct Created {
+            #[serde(rename = "UploadId")]
+            id: String,
+        }
+        let mut headers = vec![("content-type", content_type(object.key.as_ref()))];
+        headers.extend_from_slice(if_exists.headers());
+        let response = self.ask("POST", &object.to_string(), &[("uploads", "")], &headers).await?;
+        Ok(response.document::<Created>()?.id)
+    }
+
+    /// Returns the ETag of the part.
+    pub(crate) async fn upload_part(
+        &self,
+        object: &Object,
+        id: &str,
+        number: usize,
+        body: &[u8],
+    ) -> Outcome<String> {
+        let path = object.to_string();
+        let number = number.to_string();
+        let query = [("partNumber", number.as_str()), ("uploadId", id)];
+        let response =
+            self.send(Request { method: "PUT", path: &path, query: &query, headers: &[], body }).await?;
+        Ok(response.header("etag")?.to_owned())
+    }
+
+    pub(crate) async fn complete_upload(
+        &self,
+        object: &Object,
+        id: &str,
+        etags: &[String],
+        if_exists: IfExists,
+    ) -> Outcome<()> {
+        let mut document = "<CompleteMultipartUpload>".to_owned();
+        for (index, etag) in etags.iter().enumerate() {
+            document += &format!("<Part><PartNumber>{}</PartNumber><ETag>{etag}</ETag></Part>", index + 1);
+        }
+        document += "</CompleteMultipartUpload>";
+        let path = object.to_string();
+        let query = [("uploadId", id)];
+        let request = Request {
+            method: "POST",
+            path: &path,
+            query: &query,
+            headers: if_exists.headers(),
+            body: document.as_bytes(),
+        };
+        self.send(request).await?.document::<Written>().map(drop)
+    }
+
+    pub(crate) async fn abort_upload(&self, object: &Object, id: &str) -> Outcome<()> {
+        self.ask("DELETE", &object.to_string(), &[("uploadId", id)], &[]).await.map(drop)
+    }
+}

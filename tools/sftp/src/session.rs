@@ -1,0 +1,124 @@
+//! What the channels of one connection share, and how they learn that it ends.
+
+use crate::limits::{HANDLES_MAX, OWN_PATHS_MAX};
+use crate::path::Object;
+use crate::pool::{Taken, lock};
+use crate::s3::Client;
+use crate::s3::listing::Entry;
+use crate::status::Status;
+use buckets_env::{SenderId, panics};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+use tokio::sync::{Semaphore, watch};
+
+/// How far the stop of the node has come.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    Serving,
+    /// Open files may still be finished.
+    Stopping,
+    Ending,
+}
+
+/// The state of a connection. A stopping server waits until all of these are dropped.
+pub(crate) struct Life {
+    state: watch::Sender<State>,
+    phase: watch::Receiver<Phase>,
+}
+
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) is_logged_in: bool,
+    /// Those that serve SFTP.
+    pub(crate) channels: usize,
+    /// Why it ends, for the client.
+    pub(crate) end: Option<&'static str>,
+}
+
+impl Life {
+    pub(crate) fn new(phase: watch::Receiver<Phase>) -> Life {
+        Life { state: watch::Sender::new(State::default()), phase }
+    }
+
+    pub(crate) fn change(&self, change: impl FnOnce(&mut State)) {
+        self.state.send_modify(change);
+    }
+
+    pub(crate) async fn until(&self, holds: impl FnMut(&State) -> bool) {
+        let _ = self.state.subscribe().wait_for(holds).await;
+    }
+
+    pub(crate) async fn until_phase(&self, wanted: Phase) {
+        let _ = self.phase.clone().wait_for(|phase| *phase >= wanted).await;
+    }
+
+    pub(crate) fn end(&self, reason: &'static str) {
+        self.change(|state| state.end = state.end.or(Some(reason)));
+    }
+
+    /// Returns the reason.
+    pub(crate) async fn ended(&self) -> &'static str {
+        self.until(|state| state.end.is_some()).await;
+        self.state.borrow().end.unwrap_or_default()
+    }
+
+    /// Runs work for this connection. A panic in it ends only the connection.
+    pub(crate) async fn contain(&self, work: impl Future<Output = ()>) {
+        if let Err(panic) = panics::contain(work).await {
+            tracing::error!(
+                location = panic.location,
+                panic = panic.message,
+                "an SFTP session panicked and was closed: this is a bug"
+            );
+            self.end("internal error");
+        }
+    }
+}
+
+/// A client that has logged in.
+pub(crate) struct Session {
+    pub(crate) s3: Client,
+    pub(crate) life: Arc<Life>,
+    pub(crate) status: Arc<Status>,
+    /// Whose shares it uses.
+    pub(crate) sender: SenderId,
+    pub(crate) handles: Arc<Semaphore>,
+    /// The last files that it has stored, and the paths that it takes for folders. Clients check both with a stat, which S3 may deny.
+    own_paths: Mutex<VecDeque<(Object, Entry)>>,
+    _place: Taken,
+}
+
+impl Session {
+    pub(crate) fn new(
+        s3: Client,
+        life: Arc<Life>,
+        status: Arc<Status>,
+        sender: SenderId,
+        place: Taken,
+    ) -> Session {
+        let handles = Arc::new(Semaphore::new(HANDLES_MAX));
+        Session { s3, life, status, sender, handles, own_paths: Mutex::default(), _place: place }
+    }
+
+    pub(crate) fn remember(&self, object: &Object, entry: Entry) {
+        self.forget(object);
+        let mut own_paths = lock(&self.own_paths);
+        own_paths.push_front((object.clone(), entry));
+        own_paths.truncate(OWN_PATHS_MAX);
+    }
+
+    pub(crate) fn forget(&self, object: &Object) {
+        lock(&self.own_paths).retain(|(own, _)| own != object);
+    }
+
+    /// What is remembered of a path. A path above a remembered one is a folder.
+    pub(crate) fn recall(&self, object: &Object) -> Option<Entry> {
+        let folder = object.marker();
+        lock(&self.own_paths).iter().find_map(|(own, entry)| {
+            if own == object {
+                return Some(*entry);
+            }
+            (own.bucket == folder.bucket && own.key.starts_with(&folder.key)).then_some(Entry::Folder)
+        })
+    }
+}

@@ -1,0 +1,80 @@
+//! What the operator has set, checked and in russh's terms.
+
+mod algorithms;
+mod section;
+mod user_keys;
+
+pub use section::SftpSection;
+
+use crate::limits::{CHANNEL_MESSAGES_MAX, CHANNELS_MAX, LOGIN_TRIES_MAX, SILENCE_MAX, WINDOW_BYTES};
+use buckets_s3_core::text_file;
+use russh::keys::{Algorithm, HashAlg, PrivateKey, decode_secret_key};
+use russh::server::Config;
+use russh::{MethodKind, MethodSet, SshId};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use user_keys::UserKeys;
+
+const NO_HOST_KEY: &str = "a host key is required: create one with `ssh-keygen -t ed25519 -N '' -f FILE`, and add --sftp ssh-private-key=FILE";
+
+/// A section whose values are checked, and whose files are read.
+pub struct Settings {
+    pub(crate) address: SocketAddr,
+    pub(crate) ssh: Arc<Config>,
+    pub(crate) host_key_fingerprint: String,
+    pub(crate) user_keys: UserKeys,
+    /// For the signatures of clients.
+    pub(crate) user_algorithms: Vec<Algorithm>,
+}
+
+impl Settings {
+    /// Reads the files. An error says what is wrong, and names the key of `--sftp`.
+    pub fn load(address: SocketAddr, section: SftpSection) -> Result<Settings, String> {
+        let host_key = host_key(section.ssh_private_key.as_deref().ok_or(NO_HOST_KEY)?)?;
+        let host_key_fingerprint = host_key.public_key().fingerprint(HashAlg::Sha256).to_string();
+        let (preferred, user_algorithms) = algorithms::choose(&section, &host_key.algorithm())?;
+        let mut methods = Vec::new();
+        if section.authorized_keys.is_some() || section.trusted_user_ca_key.is_some() {
+            methods.push(MethodKind::PublicKey);
+        }
+        if !section.disable_password_auth {
+            methods.push(MethodKind::Password);
+        }
+        if methods.is_empty() {
+            return Err(
+                "with disable-password-auth, logins need authorized-keys or trusted-user-ca-key".to_owned()
+            );
+        }
+        let user_keys = UserKeys::load(section.authorized_keys, section.trusted_user_ca_key)?;
+
+        let mut ssh = Config::default();
+        ssh.server_id = SshId::Standard("SSH-2.0-Buckets".into());
+        ssh.methods = MethodSet::from(methods.as_slice());
+        ssh.keys = vec![host_key];
+        ssh.preferred = preferred;
+        // It would also delay each key that a client merely offers. The handler delays wrong passwords.
+        ssh.auth_rejection_time = Duration::ZERO;
+        // russh also counts the request with which clients ask for the methods.
+        ssh.max_auth_attempts = LOGIN_TRIES_MAX + 1;
+        ssh.max_channels = CHANNELS_MAX;
+        ssh.window_size = WINDOW_BYTES;
+        ssh.channel_buffer_size = CHANNEL_MESSAGES_MAX;
+        ssh.inactivity_timeout = Some(SILENCE_MAX);
+        Ok(Settings { address, ssh: Arc::new(ssh), host_key_fingerprint, user_keys, user_algorithms })
+    }
+
+    pub(crate) fn accepts_passwords(&self) -> bool {
+        self.ssh.methods.contains(&MethodKind::Password)
+    }
+}
+
+fn host_key(path: &Path) -> Result<PrivateKey, String> {
+    let name = path.display();
+    let text =
+        text_file::read(path).map_err(|error| format!("ssh-private-key: {name} cannot be read: {error}"))?;
+    decode_secret_key(&text, None).map_err(|error| {
+        format!("ssh-private-key: {name} is no private key of Ed25519, ECDSA or RSA without a passphrase ({error})")
+    })
+}

@@ -51,6 +51,16 @@ ingress:
     nginx.ingress.kubernetes.io/proxy-request-buffering: "off"
     nginx.ingress.kubernetes.io/proxy-buffering: "off"
 
+# Serves SFTP at a Service of its own: see README.md. The three files are keys of the Secret, and only the first is required.
+sftp:
+  enabled: false
+  existingSecret: ""
+  hostKey: ssh_host_key
+  authorizedKeys: ""
+  trustedUserCaKey: ""
+  disablePasswordAuth: false
+  service: { type: ClusterIP, port: 8022, annotations: {} }
+
 # Buckets runs one thread for each CPU of the limit. Whole CPUs with equal requests and limits are not shared if the kubelet has the static CPU
 # manager policy. With a cluster file, `requests` and `limits` both default to { cpu: 4, memory: 8Gi }, and null removes an entry.
 # A lower limit also lowers the request, and a higher request also raises the limit.

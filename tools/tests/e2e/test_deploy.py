@@ -197,6 +197,34 @@ def test_a_drain_of_zero_seconds_has_a_time_limit():
     assert pod["containers"][0]["lifecycle"]["preStop"]["exec"]["command"][:2] == ["timeout", "1"]
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("mode", ["", "distributed"])
+def test_all_pods_serve_sftp_with_one_secret(mode):
+    def render(sftp):
+        command = [program("helm"), "template", "buckets", DEPLOY / "helm/buckets", "--values", "-"]
+        return subprocess.run(command, input=json.dumps({"mode": mode, "sftp": sftp}), capture_output=True, text=True)
+
+    assert "needs sftp.existingSecret" in render({"enabled": True}).stderr
+    for off in (render({}), render(None)):
+        assert off.returncode == 0 and "sftp" not in off.stdout
+    done = render({"enabled": True, "existingSecret": "keys", "authorizedKeys": "users", "service": {"type": "LoadBalancer", "port": 22}})
+    assert done.returncode == 0 and "have no effect" not in done.stdout, done
+    resources = [resource for resource in yaml.safe_load_all(done.stdout) if resource]
+    (workload,) = [resource for resource in resources if resource["kind"] == "StatefulSet"]
+    (service,) = [resource for resource in resources if resource["metadata"]["name"].endswith("-sftp")]
+    for resource in (workload, service):
+        kubernetes_validate.validate(resource, kubernetes_validate.latest_version(), strict=True)
+    assert service["spec"]["selector"] == workload["spec"]["selector"]["matchLabels"]
+    assert service["spec"]["ports"] == [{"name": "sftp", "port": 22, "targetPort": "sftp"}]
+    pod = workload["spec"]["template"]["spec"]
+    (container,) = pod["containers"]
+    flags = {argument.removeprefix("--sftp=") for argument in container["args"] if argument.startswith("--sftp=")}
+    assert flags == {"address=:8022", "ssh-private-key=/sftp/ssh_host_key", "authorized-keys=/sftp/users"}
+    assert {"name": "sftp", "containerPort": 8022} in container["ports"]
+    assert {"name": "sftp-keys", "mountPath": "/sftp", "readOnly": True} in container["volumeMounts"]
+    assert {"name": "sftp-keys", "secret": {"secretName": "keys"}} in pod["volumes"]
+
+
 # Ansible
 
 

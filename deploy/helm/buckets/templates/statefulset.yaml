@@ -1,6 +1,7 @@
 {{- if not (include "buckets.mode" .) -}}
 {{- $name := include "buckets.name" . }}
 {{- $contexts := include "buckets.securityContexts" . | fromJson }}
+{{- $sftp := include "buckets.sftp" . | fromYaml }}
 {{- with include "buckets.unused" . }}
 # These values have no effect: {{ . }}
 {{- end }}
@@ -79,12 +80,18 @@ spec:
             {{- range $disk := untilStep 1 (int (add1 .Values.disks)) 1 }}
             - { name: disk{{ $disk }}, mountPath: /disks/disk{{ $disk }} }
             {{- end }}
+            {{- if $sftp }}
+            - { name: sftp-keys, mountPath: /sftp, readOnly: true }
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       containers:
         - name: bucketsd
           image: {{ include "buckets.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: [--config, /etc/buckets/node.toml]
+          args:
+            - --config
+            - /etc/buckets/node.toml
+            {{- with $sftp }}{{ include "buckets.sftp.args" . | nindent 12 }}{{ end }}
           env: *env
           {{- with .Values.extraEnvFrom }}
           envFrom: {{- toYaml . | nindent 12 }}
@@ -95,6 +102,9 @@ spec:
             - { name: s3, containerPort: 9000 }
             - { name: nodes, containerPort: 9100 }
             - { name: metrics, containerPort: 9001 }
+            {{- if $sftp }}
+            - { name: sftp, containerPort: 8022 }
+            {{- end }}
           {{- include "buckets.probes" "http" | nindent 10 }}
           {{- if gt (int .Values.replicas) 1 }}{{ include "buckets.preStop" (list . "/config") | nindent 10 }}{{ end }}
           resources: *resources
@@ -108,6 +118,9 @@ spec:
             sources:
               - secret: { name: {{ $name }} }
               - secret: { name: {{ .Values.clusterSecret }} }
+        {{- if $sftp }}
+        - { name: sftp-keys, secret: { secretName: {{ tpl $sftp.existingSecret . | quote }} } }
+        {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   # The volumes stay when pods, or the whole release, are deleted.
   persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }

@@ -24,6 +24,7 @@
 {{- end }}
 {{- $domain := include "buckets.server.domain" . }}
 {{- $contexts := include "buckets.securityContexts" . | fromJson }}
+{{- $sftp := include "buckets.sftp" . | fromYaml }}
 {{- /* For the configuration of `mc`. */}}
 {{- $needsTmp := $contexts.container.readOnlyRootFilesystem }}
 {{- range append ($v.extraVolumeMounts | default list) $v }}{{ if eq (clean .mountPath) "/tmp" }}{{ $needsTmp = false }}{{ end }}{{ end }}
@@ -89,6 +90,7 @@ spec:
             {{- if or $certSecret $v.trustedCertsSecret }}
             - --certs-dir={{ clean $v.certsPath }}
             {{- end }}
+            {{- with $sftp }}{{ include "buckets.sftp.args" . | nindent 12 }}{{ end }}
             {{- range regexSplit "\\s+" (join " " $v.extraArgs) -1 | compact }}
             - {{ quote . }}
             {{- end }}
@@ -124,6 +126,9 @@ spec:
           ports:
             - { name: s3, containerPort: {{ $v.minioAPIPort }} }
             - { name: console, containerPort: {{ $v.minioConsolePort }} }
+            {{- if $sftp }}
+            - { name: sftp, containerPort: 8022 }
+            {{- end }}
           {{- include "buckets.probes" $scheme | nindent 10 }}
           {{- if gt $nodes 1 }}{{ include "buckets.preStop" (list . "/declared") | nindent 10 }}{{ end }}
           resources: {{ $v.resources | default dict | toJson }}
@@ -144,6 +149,9 @@ spec:
             {{- end }}
             {{- if $v.extraSecret }}
             - { name: extra-secret, mountPath: /extra-secret, readOnly: true }
+            {{- end }}
+            {{- if $sftp }}
+            - { name: sftp-keys, mountPath: /sftp, readOnly: true }
             {{- end }}
             {{- with $v.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
         {{- with $v.extraContainers }}{{ if kindIs "string" . }}{{ tpl . $ | nindent 8 }}{{ else }}{{ toYaml . | nindent 8 }}{{ end }}{{ end }}
@@ -170,6 +178,9 @@ spec:
         {{- end }}
         {{- with $v.extraSecret }}
         - { name: extra-secret, secret: { secretName: {{ quote . }} } }
+        {{- end }}
+        {{- if $sftp }}
+        - { name: sftp-keys, secret: { secretName: {{ tpl $sftp.existingSecret . | quote }} } }
         {{- end }}
         {{- with $v.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   {{- if and $v.persistence.enabled (not $isSingle) }}

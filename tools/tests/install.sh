@@ -147,7 +147,7 @@ install_quick_clients() {
 # What the other end-to-end tests need, too.
 install_clients() {
     install_quick_clients || return 1
-    install_packages jq restic
+    install_packages jq openssh-client restic
     unpack nats nats-server
     install_event_stores
     unpack prometheus prometheus

@@ -11,6 +11,7 @@ import urllib.request
 
 from bucketsd import REPOSITORY, free_port
 from deployment import Deployment
+from sftp_clients import Sftp
 
 PAGE = REPOSITORY / "docs/reference/metrics.md"
 MARKER = "<!-- Everything below is written by tools/tests/e2e/test_metrics_page.py, which says how. -->\n"
@@ -22,6 +23,7 @@ SECTIONS = {
     "Disks": ("buckets_disk_",),
     "Remote stores": ("buckets_remote_", "buckets_gateway_"),
     "Sites": ("buckets_site_",),
+    "SFTP": ("buckets_sftp_",),
     "Nodes and data": ("buckets_",),
 }
 # These may have no samples in a new deployment; with their labels.
@@ -109,6 +111,7 @@ def test_the_page_lists_all_metrics():
         first = deployment.nodes[0]
         port = free_port()
         first.configure(f'metrics_listen = "127.0.0.1:{port}"\n[audit]\nlog = "all"\nfile = "audit.log"\n')
+        Sftp(first)
         deployment.format().start()
         first.client().create_bucket(Bucket="metrics")
         assert first.ask("/metrics/nothing")[0] == 403

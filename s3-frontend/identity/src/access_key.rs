@@ -6,6 +6,7 @@
 use crate::edit::Edit;
 use crate::error::{IdentityError, Problem};
 use crate::names::{DEFAULT_ACCOUNT, check_access_key, check_secret_key};
+use crate::person::{self, Person};
 use crate::record::{AccessKey, Account, AccountLimit, Records, User, get, get_of_account};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -44,6 +45,26 @@ pub struct KeyChange {
     pub description: Option<String>,
 }
 
+/// Whose list has an access key.
+#[derive(Clone, Copy)]
+pub(crate) enum KeyOwner<'a> {
+    Root,
+    /// By name.
+    User(&'a str),
+    /// By id.
+    Person(&'a str),
+}
+
+impl KeyOwner<'_> {
+    fn of(key: &AccessKey) -> KeyOwner<'_> {
+        match (person::owner_of(key), &key.user) {
+            (Some(id), _) => KeyOwner::Person(id),
+            (None, Some((name, _))) => KeyOwner::User(name),
+            (None, None) => KeyOwner::Root,
+        }
+    }
+}
+
 /// The access keys of a user, or (`None`) of the account's root user.
 pub fn keys_of(records: &Records, account: &str, user: Option<&str>) -> Vec<(String, AccessKey)> {
     let names = match user {
@@ -63,6 +84,15 @@ impl Edit<'_> {
         user: Option<&str>,
         new: NewAccessKey,
     ) -> Result<(String, String), IdentityError> {
+        self.create_key_of(account, user.map_or(KeyOwner::Root, KeyOwner::User), new)
+    }
+
+    pub(crate) fn create_key_of(
+        &mut self,
+        account: &str,
+        owner: KeyOwner<'_>,
+        new: NewAccessKey,
+    ) -> Result<(String, String), IdentityError> {
         let access_key = new.access_key.unwrap_or_else(|| self.random_text("AKIA", 16));
         let secret_key = new.secret_key.unwrap_or_else(|| self.random_text("", 40));
         check_access_key(&access_key)?;
@@ -74,13 +104,13 @@ impl Edit<'_> {
         self.check_key_policy(&access_key, new.policy.as_deref(), None)?;
         check_description(&[&new.name, &new.description])?;
         let mut names = BTreeSet::new();
-        let owner = self.change_keys(account, user, |keys| {
+        let user = self.change_keys(account, owner, |keys| {
             names.clone_from(keys);
             keys.insert(access_key.clone());
         })?;
         let key = AccessKey {
             account: account.to_owned(),
-            user: owner,
+            user,
             sealed_secret: STANDARD.encode((self.seal)(&access_key, &secret_key)),
             secret_version: (self.random)(),
             created_unix_ms: self.now_unix_ms,
@@ -99,8 +129,7 @@ impl Edit<'_> {
     /// Removes expired keys until a key that was just added exceeds no limit. `others`: the other keys of its owner.
     fn make_room(&mut self, added: &AccessKey, others: &BTreeSet<String>) -> Result<(), IdentityError> {
         let account = added.account.as_str();
-        let user = added.user.as_ref().map(|(name, _)| name.as_str());
-        let is_operator = user.is_none() && account == DEFAULT_ACCOUNT;
+        let is_operator = added.user.is_none() && account == DEFAULT_ACCOUNT;
         let keys_max = if is_operator { OPERATOR_KEYS_MAX } else { KEYS_MAX };
         // There can be more than the limit if several sites have added keys at the same time.
         let mut count = others.len() + 1;
@@ -124,7 +153,7 @@ impl Edit<'_> {
             if self.find(name)?.and_then(expiry).is_none() {
                 continue;
             }
-            self.remove_key(account, user, name)?;
+            self.remove_key(added, name)?;
             self.replaced_keys.push(name.clone());
             count -= 1;
         }
@@ -208,18 +237,13 @@ impl Edit<'_> {
     /// Removes an access key, but not the last one of an account's root user: nobody in the account could create another one.
     pub fn delete_key(&mut self, access_key: &str) -> Result<(), IdentityError> {
         let key: AccessKey = self.get(access_key)?;
-        let user = key.user.as_ref().map(|(name, _)| name.as_str());
-        self.remove_key(&key.account, user, access_key)?;
+        self.remove_key(&key, access_key)?;
         self.check_root_keys(&key)
     }
 
-    fn remove_key(
-        &mut self,
-        account: &str,
-        user: Option<&str>,
-        access_key: &str,
-    ) -> Result<(), IdentityError> {
-        self.change_keys(account, user, |keys| {
+    /// `of_owner`: this key, or another one of its owner.
+    fn remove_key(&mut self, of_owner: &AccessKey, access_key: &str) -> Result<(), IdentityError> {
+        self.change_keys(&of_owner.account, KeyOwner::of(of_owner), |keys| {
             keys.remove(access_key);
         })?;
         self.remove::<AccessKey>(access_key);
@@ -243,23 +267,33 @@ impl Edit<'_> {
         Err(Problem::DeleteConflict.because(message))
     }
 
-    /// Changes the list of keys of a user, or of the account's root user. Returns name and id of the user.
+    /// Changes a list of keys. Returns the [`AccessKey::user`] of its owner.
     fn change_keys(
         &mut self,
         account: &str,
-        user: Option<&str>,
+        owner: KeyOwner<'_>,
         change: impl FnOnce(&mut BTreeSet<String>),
     ) -> Result<Option<(String, String)>, IdentityError> {
-        let Some(name) = user else {
-            let mut record = self.account(account)?;
-            change(&mut record.keys);
-            self.set(account, &record);
-            return Ok(None);
-        };
-        self.update(account, name, |user: &mut User| {
-            change(&mut user.keys);
-            Ok(Some((name.to_owned(), user.id.clone())))
-        })
+        match owner {
+            KeyOwner::Root => {
+                let mut record = self.account(account)?;
+                change(&mut record.keys);
+                self.set(account, &record);
+                Ok(None)
+            }
+            KeyOwner::User(name) => self.update(account, name, |user: &mut User| {
+                change(&mut user.keys);
+                Ok(Some((name.to_owned(), user.id.clone())))
+            }),
+            KeyOwner::Person(id) => {
+                // A key may have arrived from another site without its person.
+                if let Some(mut person) = self.find::<Person>(id)? {
+                    change(&mut person.keys);
+                    self.set(id, &person);
+                }
+                Ok(Some((String::new(), id.to_owned())))
+            }
+        }
     }
 }
 

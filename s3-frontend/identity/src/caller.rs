@@ -2,9 +2,12 @@
 //!
 //! What must hold: a caller has all of its policies, or is refused. Parsing does not yield, so their lengths are added up before it begins.
 
+mod of_person;
+
 use crate::error::IdentityError;
 use crate::names::{DEFAULT_ACCOUNT, canonical_id, role_arn, user_arn};
 use crate::permissions::Holder;
+use crate::person::{self, DIRECTORY};
 use crate::policy::policy_text;
 use crate::record::{
     AccessKey, Account, Group, Permissions, Policy, RateLimits, Record, Records, Role, User, get, in_account,
@@ -189,18 +192,26 @@ impl Caller {
             check_not_denied::<AccessKey>(records, access_key)?;
             check_not_denied::<Account>(records, &key.account)?;
         }
-        let mut caller = match &key.user {
-            None => Caller::root(&key.account, access_key),
-            Some((name, id)) => Caller::of_user(records, &key.account, name, Some(id), access_key)?,
+        let mut caller = match (person::owner_of(&key), &key.user) {
+            (Some(id), _) => Caller::of_person(records, id, access_key, &key)?,
+            (None, None) => Caller::root(&key.account, access_key).limited_to(&key)?,
+            (None, Some((name, id))) => {
+                Caller::of_user(records, &key.account, name, Some(id), access_key)?.limited_to(&key)?
+            }
         };
-        if let Some(policy) = &key.policy {
-            caller.limits.push(vec![parse(policy, "the policy of the access key", PolicyKind::Session)?]);
-        }
-        (caller.expires_unix_ms, caller.key_expires_unix_ms) = (key.expires_unix_ms, key.expires_unix_ms);
         caller.account_limits = account_limits(records, &key.account)?;
         caller.lineage.parent_version = Some(key.secret_version);
         let sealed = STANDARD.decode(&key.sealed_secret);
         Ok((caller, sealed.map_err(|_| CallerError::Unreadable("the secret key".to_owned()))?))
+    }
+
+    /// Adds the policy and the end of an access key.
+    fn limited_to(mut self, key: &AccessKey) -> Result<Caller, CallerError> {
+        if let Some(policy) = &key.policy {
+            self.limits.push(vec![parse(policy, "the policy of the access key", PolicyKind::Session)?]);
+        }
+        (self.expires_unix_ms, self.key_expires_unix_ms) = (key.expires_unix_ms, key.expires_unix_ms);
+        Ok(self)
     }
 
     /// A user, whatever its access keys are limited to. With an `id` only the user that has it.
@@ -295,28 +306,7 @@ impl Caller {
             SessionOf::FederatedUser { user, subject } => {
                 Caller::of_federated_user(records, session, user.as_ref(), subject)?
             }
-            SessionOf::Federated { provider, subject, policies, groups, claims } => {
-                // A slash, so that no user can ask for a session with the same ARN.
-                let name = format!("{provider}/{subject}");
-                let mut caller = Caller::federated(session, &name, format!("{account}:{name}"));
-                caller.identity.user_name = Some(subject.clone());
-                let groups_key = if provider == "ldap" { "ldap:groups" } else { "jwt:groups" };
-                caller.identity.keys =
-                    condition_keys(claims.iter().map(|(key, value)| (key.as_str(), value.as_str())));
-                let attached = policies.iter().cloned().collect();
-                let permissions = Permissions { attached, ..Permissions::default() };
-                let mut texts = PolicyTexts::of(records, account, &permissions)?;
-                for (name, id) in groups {
-                    let group: Option<Group> = get(records, &in_account(account, name));
-                    let group = group.filter(|group| group.id == *id).ok_or(CallerError::Unknown)?;
-                    caller.add_group(&mut texts, name, &group)?;
-                    if !group.is_disabled {
-                        caller.identity.keys.extend(condition_keys([(groups_key, name.as_str())]));
-                    }
-                }
-                caller.add_policies(texts)?;
-                caller
-            }
+            SessionOf::Federated { .. } => Caller::of_signed_in(records, account, access_key, &session.of)?,
         };
         caller.session_policies = documents(records, &session.policies)?;
         caller.expires_unix_ms = Some(session.expires_unix_ms);
@@ -350,6 +340,37 @@ impl Caller {
         Ok(caller)
     }
 
+    /// Somebody whom an identity provider knows.
+    fn of_signed_in(
+        records: &Records,
+        account: &str,
+        access_key: &str,
+        of: &SessionOf,
+    ) -> Result<Caller, CallerError> {
+        let SessionOf::Federated { provider, subject, policies, groups, claims } = of else {
+            return Err(CallerError::Unknown);
+        };
+        // A slash, so that no user can ask for a session with the same ARN.
+        let name = format!("{provider}/{subject}");
+        let mut caller = Caller::federated(account, access_key, of, &name);
+        caller.identity.user_name = Some(subject.clone());
+        caller.identity.keys =
+            condition_keys(claims.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+        let attached = policies.iter().cloned().collect();
+        let permissions = Permissions { attached, ..Permissions::default() };
+        let mut texts = PolicyTexts::of(records, account, &permissions)?;
+        for (name, id) in groups {
+            let group: Option<Group> = get(records, &in_account(account, name));
+            let group = group.filter(|group| group.id == *id).ok_or(CallerError::Unknown)?;
+            caller.add_group(&mut texts, name, &group)?;
+            if !group.is_disabled {
+                caller.identity.keys.extend(condition_keys([(groups_key(provider), name.as_str())]));
+            }
+        }
+        caller.add_policies(texts)?;
+        Ok(caller)
+    }
+
     /// Adds what an identity provider has said of the holder of a session, by the names of condition keys. A key with several values comes
     /// once for each.
     pub fn with_claims(mut self, claims: Vec<(String, String)>) -> Caller {
@@ -377,7 +398,7 @@ impl Caller {
             Some((name, id)) => Caller::of_user(records, account, name, Some(id), access_key)?,
             None => Caller::root(account, access_key),
         };
-        let mut caller = Caller::federated(session, subject, format!("{account}:{subject}"));
+        let mut caller = Caller::federated(account, access_key, &session.of, subject);
         caller.identity.source_arn = Some(parent.identity.arn);
         caller.identity.source_id = Some(parent.identity.id);
         caller.identity.tags = parent.identity.tags;
@@ -395,11 +416,11 @@ impl Caller {
         Ok(caller)
     }
 
-    fn federated(session: &Session, subject: &str, id: String) -> Caller {
-        let Session { access_key, account, .. } = session;
+    fn federated(account: &str, access_key: &str, of: &SessionOf, subject: &str) -> Caller {
+        let id = format!("{account}:{subject}");
         let arn = format!("arn:aws:sts::{account}:federated-user/{subject}");
         let identity = new_identity(IdentityKind::FederatedUser, account, arn, id);
-        Caller::new(access_key, identity, session.of.clone())
+        Caller::new(access_key, identity, of.clone())
     }
 
     fn of_role(
@@ -679,6 +700,11 @@ fn new_identity(kind: IdentityKind, account: &str, arn: String, id: String) -> I
 
 /// The condition key of a user's groups.
 const GROUPS_KEY: &str = "aws:groups";
+
+/// The condition key of the groups that a provider names.
+fn groups_key(provider: &str) -> &'static str {
+    if provider == DIRECTORY { "ldap:groups" } else { "jwt:groups" }
+}
 
 fn condition_keys<'a>(keys: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<(ConditionKey, String)> {
     keys.into_iter().filter_map(|(key, value)| Some((ConditionKey::parse(key)?, value.to_owned()))).collect()

@@ -25,6 +25,9 @@ mod holders;
 mod names;
 mod openid_provider;
 mod permissions;
+#[doc(hidden)]
+pub mod person;
+mod person_changes;
 mod policy;
 mod record;
 mod renewal;

@@ -278,7 +278,7 @@ pub struct OpenIdProvider {
 pub struct AccessKey {
     /// The account of its user.
     pub account: String,
-    /// Name and id of its user; `None`: the root user of the account.
+    /// Name and id of its user; `None`: the root user of the account. The name is empty for somebody whom an identity provider knows.
     pub user: Option<(String, String)>,
     /// The encrypted secret key, in Base64.
     pub sealed_secret: String,
@@ -429,7 +429,7 @@ pub fn list_named<'a, R: Record>(
     names.iter().filter_map(move |name| Some((&**name, get_of_account(records, account, name)?)))
 }
 
-fn list_from<'a, R: Record>(
+pub(crate) fn list_from<'a, R: Record>(
     records: &'a Records,
     prefix: String,
     first: &str,

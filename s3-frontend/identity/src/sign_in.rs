@@ -4,6 +4,7 @@ use crate::directory::{DirectoryEntry, EntryKind, group_for, is_dn};
 use crate::policy::policy_text;
 use crate::record::{Group, OpenIdProvider, Permissions, Records, get_of_account};
 use crate::session::SessionOf;
+use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
@@ -122,6 +123,19 @@ pub trait IdentityProviders: Debug + Send + Sync {
         _name: String,
         answer: Box<dyn FnOnce(LookupResult) + Send>,
     ) {
+        answer(Err(SignInError::NotConfigured));
+    }
+    /// What a sign-in would say now of the user of the directory with this DN or name. `None` only if the directory has answered that it has
+    /// no such user, or none who may sign in. `answer` is called later, on any thread.
+    fn describe_user(
+        &self,
+        _name: String,
+        answer: Box<dyn FnOnce(Result<Option<SignedIn>, SignInError>) + Send>,
+    ) {
+        answer(Err(SignInError::NotConfigured));
+    }
+    /// What a sign-in would say of the holder of a token with these claims, which the caller trusts. `answer` is called later, on any thread.
+    fn describe_claims(&self, _claims: Map<String, Value>, answer: Box<dyn FnOnce(SignInResult) + Send>) {
         answer(Err(SignInError::NotConfigured));
     }
 }

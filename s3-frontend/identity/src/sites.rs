@@ -5,6 +5,7 @@ mod mend;
 pub use mend::mend;
 
 use crate::names::DEFAULT_ACCOUNT;
+use crate::person::{Person, Setting};
 use crate::policy::policy_text;
 use crate::record::{
     AccessKey, Account, AccountName, Group, OpenIdProvider, Policy, PolicyVersion, Record, Records, Role,
@@ -24,7 +25,7 @@ pub const SECRET_FIELD: &str = "secretVersion";
 pub const DENIAL_PREFIX: &str = "site-denial/";
 
 /// The kinds that are copied. Each refers only to earlier ones.
-const KINDS: [&str; 10] = [
+const KINDS: [&str; 12] = [
     Account::KIND,
     AccountName::KIND,
     OpenIdProvider::KIND,
@@ -34,6 +35,8 @@ const KINDS: [&str; 10] = [
     Role::KIND,
     User::KIND,
     UserQuota::KIND,
+    Setting::KIND,
+    Person::KIND,
     AccessKey::KIND,
 ];
 const SEALED_SECRET: &str = "sealedSecret";
@@ -199,6 +202,7 @@ pub fn record_of(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::person::Profile;
     use crate::record::{Permissions, PublicAccessBlock};
     use std::fmt::Debug;
 
@@ -246,5 +250,7 @@ mod tests {
         check(UserQuota { bytes: Some(0), objects: None });
         check(AccountName("111122223333".into()));
         check(Role::default());
+        let profile = Profile { groups: vec!["g".into()], ..Profile::default() };
+        check(Person { id: "1".into(), profile, keys: set(&["k"]), ..Person::default() });
     }
 }

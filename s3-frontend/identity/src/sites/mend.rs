@@ -4,6 +4,7 @@ use super::is_key_of_site;
 use crate::account_limit::{SIZE_UNIT_BYTES, counted_as};
 use crate::edit::RecordChange;
 use crate::names::DEFAULT_ACCOUNT;
+use crate::person::Person;
 use crate::policy::policy_text;
 use crate::record::{
     AccessKey, Account, AccountLimit, AccountUsage, Group, Permissions, Policy, Record, Records, Role, User,
@@ -14,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The id that a record had, by its name, if it is known to be removed.
 type Removed<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Counts who has a policy or is in a group, lists the keys of users, and removes those of removed users.
+/// Counts who has a policy or is in a group, lists the keys of users and people, and removes those of removed users.
 ///
 /// Also describes who has got a group or a policy that another site has removed meanwhile. That stays, and they are refused: it may have denied
 /// something.
@@ -41,6 +42,10 @@ pub fn mend(records: &Records, removed: Removed<'_>) -> (Vec<RecordChange>, Vec<
             keys.remove(&(account.to_owned(), Some((name.to_owned(), user.id.clone())))).unwrap_or_default();
         user.groups.iter().for_each(|group| mender.count::<Group>(Use::Member, (account, name), group));
         mender.count_policies((account, name), &user.permissions, user.boundary.as_deref());
+    });
+    mender.update(|_, (id, _), person: &mut Person| {
+        let owner = (DEFAULT_ACCOUNT.to_owned(), Some((String::new(), id.to_owned())));
+        person.keys = keys.remove(&owner).unwrap_or_default();
     });
     mender.update(|mender, holder, role: &mut Role| {
         mender.count_policies(holder, &role.permissions, role.boundary.as_deref());

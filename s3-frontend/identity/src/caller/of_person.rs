@@ -1,0 +1,95 @@
+//! The holders of the lasting access keys of people whom an identity provider knows.
+//!
+//! What must hold: such a key has the policies and condition keys of a session that has room for all groups.
+
+use super::{Caller, CallerError, check_not_denied, groups_key, parse};
+use crate::directory::{is_dn, normalized_dn};
+use crate::names::DEFAULT_ACCOUNT;
+use crate::person::{DIRECTORY, Person, Profile};
+use crate::record::{AccessKey, Records, get};
+use crate::session::SessionOf;
+use buckets_policy::{PolicyKind, UNTRUSTED_GROUPS};
+use std::collections::BTreeSet;
+
+/// The limit of somebody who could not sign in. Bucket policies must not give their keys anything either.
+const NOTHING: &str = r#"{"Statement":{"Effect":"Deny","Action":"*","Resource":"*"}}"#;
+
+impl Caller {
+    pub(super) fn of_person(
+        records: &Records,
+        id: &str,
+        access_key: &str,
+        key: &AccessKey,
+    ) -> Result<Caller, CallerError> {
+        let person: Person = get(records, id).ok_or(CallerError::Unknown)?;
+        // Another site may not have known of the revocation yet.
+        if key.created_unix_ms < person.revoked_unix_ms {
+            return Err(CallerError::Unknown);
+        }
+        check_not_denied::<Person>(records, id)?;
+        let permissions = person.profile.permissions(records);
+        let has_none = permissions.is_none();
+        let Profile { provider, subject, claims, .. } = person.profile.clone();
+        let nobody =
+            SessionOf::Federated { provider, subject, policies: Vec::new(), groups: Vec::new(), claims };
+        let mut caller =
+            Caller::of_signed_in(records, DEFAULT_ACCOUNT, access_key, &permissions.unwrap_or(nobody))?;
+        if has_none {
+            caller.limits.push(vec![parse(NOTHING, "of people without permissions", PolicyKind::Session)?]);
+        }
+        caller = caller.limited_to(key)?;
+        caller.expires_unix_ms = key.expires_unix_ms.into_iter().chain(person.lapses_unix_ms(records)).min();
+        caller.key_expires_unix_ms = caller.expires_unix_ms;
+        Ok(caller.with_conditions_of(&person.profile))
+    }
+
+    /// Adds the condition keys of a profile. The groups that exist here are left out: they count only while they are enabled.
+    fn with_conditions_of(self, profile: &Profile) -> Caller {
+        let key = groups_key(&profile.provider);
+        let own_dn = profile.claim("ldap:user");
+        let spelled = |name: &String| {
+            let dn = normalized_dn(name).filter(|_| own_dn.is_some() && is_dn(name));
+            dn.unwrap_or_else(|| name.clone())
+        };
+        let groups = profile.groups.iter().filter(|name| Some(name.as_str()) != own_dn);
+        let mut groups: BTreeSet<String> = groups.map(spelled).collect();
+        if own_dn.is_some() {
+            // A policy may spell a DN as the directory does.
+            let policies = self.policies(None);
+            let is_own = |name: &&str| normalized_dn(name).is_some_and(|dn| groups.contains(&dn));
+            let spellings: Vec<String> = policies.named_groups().filter(is_own).map(str::to_owned).collect();
+            groups.extend(spellings);
+        }
+        let mut conditions = profile.conditions.clone();
+        conditions.extend(groups.into_iter().map(|group| (key.to_owned(), group)));
+        if let SessionOf::Federated { groups, .. } = &self.lineage.of {
+            let exists = |group: &String| groups.iter().any(|(name, _)| name == group);
+            conditions
+                .retain(|(name, value)| !([key, UNTRUSTED_GROUPS].contains(&name.as_str()) && exists(value)));
+        }
+        self.with_claims(conditions)
+    }
+
+    /// What the session or key of somebody whom an identity provider knows says of them. `None` for everybody else, also for their roles.
+    #[doc(hidden)]
+    pub fn profile(&self) -> Option<Profile> {
+        let SessionOf::Federated { provider, subject, policies, groups, claims } = &self.lineage.of else {
+            return None;
+        };
+        let conditions = &self.lineage.claims;
+        let audience = conditions.iter().find(|(key, _)| key.strip_suffix(":aud") == Some(provider));
+        let profile = Profile {
+            provider: provider.clone(),
+            subject: subject.clone(),
+            audience: audience.map(|(_, audience)| audience.clone()).unwrap_or_default(),
+            policies: policies.clone(),
+            groups: groups.iter().map(|(name, _)| name.clone()).collect(),
+            claims: claims.clone(),
+            conditions: conditions.clone(),
+            issued_unix_seconds: 0,
+        };
+        // The tokens of earlier releases lack the audience.
+        let is_known = if provider == DIRECTORY { profile.dn().is_some() } else { audience.is_some() };
+        is_known.then_some(profile)
+    }
+}

@@ -1,0 +1,106 @@
+//! Changes of the people of identity providers and of their access keys. [`crate::person`] says what must hold.
+
+use crate::access_key::{KeyChange, KeyOwner, NewAccessKey};
+use crate::edit::Edit;
+use crate::error::{IdentityError, Problem};
+use crate::names::DEFAULT_ACCOUNT;
+use crate::person::{FORBIDDEN, LAPSE_SECONDS, Person, Profile, Setting};
+use crate::record::{AccessKey, encode};
+use std::collections::BTreeSet;
+
+/// The root group stores records of up to 64 KiB.
+const RECORD_BYTES_MAX: usize = 60 << 10;
+
+impl Edit<'_> {
+    /// Creates an access key, and returns it with its secret key. `profile` only counts for somebody who is not known yet: a session or an
+    /// archive may be older than the record.
+    #[doc(hidden)]
+    pub fn create_key_of_person(
+        &mut self,
+        profile: &Profile,
+        new: NewAccessKey,
+    ) -> Result<(String, String), IdentityError> {
+        if self.find::<Setting>(FORBIDDEN)?.is_some() {
+            return Err(Problem::InvalidInput.because(
+                "People of an identity provider cannot get lasting access keys here. An administrator can allow it with `bucketsctl key \
+                 sso allow`.",
+            ));
+        }
+        let id = profile.id();
+        if self.find::<Person>(&id)?.is_none() {
+            let (profile, seen_unix_ms) = (profile.clone(), self.now_unix_ms);
+            self.set(&id, &Person { id: id.clone(), profile, seen_unix_ms, ..Person::default() });
+        }
+        let created = self.create_key_of(DEFAULT_ACCOUNT, KeyOwner::Person(&id), new)?;
+        if encode(&self.get::<Person>(&id)?).len() > RECORD_BYTES_MAX {
+            let message =
+                format!("The groups, claims and keys of a person can have {} KiB.", RECORD_BYTES_MAX >> 10);
+            return Err(Problem::LimitExceeded.because(message));
+        }
+        Ok(created)
+    }
+
+    /// Stores what the provider says of somebody who is known, unless it has said something else later. A profile that is too large gives
+    /// no rights: what would be left out may deny something.
+    #[doc(hidden)]
+    pub fn update_person(&mut self, profile: &Profile) -> Result<(), IdentityError> {
+        let id = profile.id();
+        let Some(mut person) = self.find::<Person>(&id)? else { return Ok(()) };
+        // A time in the future must not keep out later tokens.
+        let now_seconds = self.now_unix_ms / 1000;
+        let issued_unix_seconds = profile.issued_unix_seconds.min(now_seconds);
+        let known = person.profile.issued_unix_seconds;
+        if (1..known).contains(&issued_unix_seconds) && known <= now_seconds {
+            return Ok(());
+        }
+        let former =
+            std::mem::replace(&mut person.profile, Profile { issued_unix_seconds, ..profile.clone() });
+        if encode(&person).len() > RECORD_BYTES_MAX {
+            person.profile = person.profile.without_rights();
+        }
+        if person.profile != former || former.dn().is_none() {
+            self.set(&id, &Person { seen_unix_ms: self.now_unix_ms, ..person });
+        }
+        Ok(())
+    }
+
+    /// Disables the keys of somebody whom the directory no longer has. They stay disabled if somebody gets the DN again.
+    #[doc(hidden)]
+    pub fn stop_person(&mut self, id: &str) -> Result<(), IdentityError> {
+        let person: Person = self.get(id)?;
+        for (access_key, _) in person.access_keys(self.records()).iter().filter(|(_, key)| !key.is_disabled) {
+            self.change_key(access_key, KeyChange { is_disabled: Some(true), ..KeyChange::default() })?;
+        }
+        self.update_person(&person.profile.without_rights())
+    }
+
+    /// Removes all keys of a person, and returns their names.
+    #[doc(hidden)]
+    pub fn revoke_person(&mut self, id: &str) -> Result<Vec<String>, IdentityError> {
+        let person: Person = self.get(id)?;
+        let keys: Vec<String> =
+            person.access_keys(self.records()).into_iter().map(|(name, _)| name).collect();
+        keys.iter().for_each(|access_key| self.remove::<AccessKey>(access_key));
+        self.set(id, &Person { keys: BTreeSet::new(), revoked_unix_ms: self.now_unix_ms, ..person });
+        Ok(keys)
+    }
+
+    /// The keys that exist stay.
+    #[doc(hidden)]
+    pub fn allow_keys_of_people(&mut self, is_allowed: bool) {
+        self.change_setting(FORBIDDEN, (!is_allowed).then_some(1));
+    }
+
+    /// See [`crate::person::lapse_seconds`].
+    #[doc(hidden)]
+    pub fn let_keys_of_people_lapse(&mut self, seconds: Option<u64>) {
+        self.change_setting(LAPSE_SECONDS, seconds);
+    }
+
+    fn change_setting(&mut self, name: &str, value: Option<u64>) {
+        match value {
+            Some(value) => self.set(name, &Setting(value)),
+            None => self.remove::<Setting>(name),
+        }
+    }
+}

@@ -22,6 +22,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const INVALID_CREDENTIALS: u32 = 49;
 /// Its codes for a DN that names nothing, and for an invalid one.
 const NO_SUCH_ENTRY: [u32; 2] = [32, 34];
+const ANY_ENTRY: &str = "(objectClass=*)";
 /// Nested groups of one user. Active Directory allows about a thousand.
 const GROUPS_MAX: usize = 2000;
 /// Groups whose own groups are looked up with one search.
@@ -132,6 +133,16 @@ impl LdapSection {
         }
     }
 
+    /// Matches whoever can sign in. Some filters have no room for a wildcard.
+    fn filter_for_any_user(&self) -> String {
+        let filter = self.user_filter.as_ref().map(|filter| filter.replace("%s", "*"));
+        let takes_wildcard = |filter: &String| {
+            !["~=*", ":=*", ">=*", "<=*"].iter().any(|rule| filter.contains(rule))
+                && parse_filter(filter).is_ok()
+        };
+        filter.filter(takes_wildcard).unwrap_or_else(|| ANY_ENTRY.to_owned())
+    }
+
     fn filter_for_groups(&self, dn: &str, name: &str) -> String {
         match &self.group_filter {
             Some(filter) => fill(filter, name, dn),
@@ -231,9 +242,7 @@ impl Directory {
         let filter = self.settings.filter_for_user(user.trim());
         let found = search(&mut ldap, users, &filter, &[user_name, GROUP_NUMBER]).await?;
         let [user] = found.as_slice() else { return Err(wrong()) };
-        let name = user.name().ok_or_else(wrong)?;
-        let mut groups = self.groups_of(&mut ldap, user, name).await?;
-        groups.push(user.dn.clone());
+        let who = self.holder_of(&mut ldap, user, user.name().ok_or_else(wrong)?).await?;
         let bound = ldap.simple_bind(&user.dn, password).await.map_err(unavailable)?;
         match bound.rc {
             0 => {}
@@ -241,15 +250,49 @@ impl Directory {
             _ => return Err(SignInError::Rejected(format!("the directory refuses the user: {bound}"))),
         }
         let _ = ldap.unbind().await;
+        Ok(who)
+    }
+
+    /// What a sign-in would say of the user with this DN or name. `None` if the directory has no such user who can sign in.
+    pub(crate) async fn describe(&self, name: &str) -> Result<Option<SignedIn>, SignInError> {
+        let LdapSection { users, user_name, .. } = &self.settings;
+        let attributes = [user_name.as_str(), GROUP_NUMBER];
+        let mut ldap = self.connect().await?;
+        let found = if !is_dn(name) {
+            search(&mut ldap, users, &self.settings.filter_for_user(name.trim()), &attributes).await?
+        } else if is_below(name, users) {
+            read(&mut ldap, name, &self.settings.filter_for_any_user(), &attributes).await?
+        } else {
+            Vec::new()
+        };
+        let who = match found.as_slice() {
+            [user] => {
+                let hidden =
+                    || SignInError::Unavailable(format!("it does not show the {user_name} of {name}"));
+                Some(self.holder_of(&mut ldap, user, user.name().ok_or_else(hidden)?).await?)
+            }
+            // A directory that shows nothing to this account says the same of every user.
+            _ if !users.is_empty() && read(&mut ldap, users, ANY_ENTRY, &["1.1"]).await?.is_empty() => {
+                return Err(SignInError::Unavailable(format!("it does not show {users}")));
+            }
+            _ => None,
+        };
+        let _ = ldap.unbind().await;
+        Ok(who)
+    }
+
+    async fn holder_of(&self, ldap: &mut Ldap, user: &Entry, name: &str) -> SignInResult {
+        let mut groups = self.groups_of(ldap, user, name).await?;
+        groups.push(user.dn.clone());
         Ok(SignedIn {
             provider: "ldap".to_owned(),
-            subject: name.clone(),
+            subject: name.to_owned(),
             audience: String::new(),
             policies: Vec::new(),
             groups,
             claims: vec![
                 ("ldap:user".to_owned(), user.dn.clone()),
-                ("ldap:username".to_owned(), name.clone()),
+                ("ldap:username".to_owned(), name.to_owned()),
             ],
             token_claims: Vec::new(),
         })
@@ -265,9 +308,9 @@ impl Directory {
             (false, true) => {
                 search(&mut ldap, users, &self.settings.filter_for_user(name.trim()), &attributes).await?
             }
-            (true, true) if is_below(name, users) => read(&mut ldap, name, &attributes).await?,
+            (true, true) if is_below(name, users) => read(&mut ldap, name, ANY_ENTRY, &attributes).await?,
             (true, false) if self.settings.has_groups() && is_below(name, groups) => {
-                read(&mut ldap, name, &["cn"]).await?
+                read(&mut ldap, name, ANY_ENTRY, &["cn"]).await?
             }
             _ => Vec::new(),
         };
@@ -345,9 +388,14 @@ fn is_below(dn: &str, base: &str) -> bool {
     base.is_empty() || dn == base || dn.ends_with(&format!(",{base}"))
 }
 
-/// The entry with this DN, or none.
-async fn read(ldap: &mut Ldap, dn: &str, attributes: &[&str]) -> Result<Vec<Entry>, SignInError> {
-    let found = ldap.search(dn, Scope::Base, "(objectClass=*)", attributes).await.map_err(unavailable)?;
+/// The entry with this DN if it matches, or none.
+async fn read(
+    ldap: &mut Ldap,
+    dn: &str,
+    filter: &str,
+    attributes: &[&str],
+) -> Result<Vec<Entry>, SignInError> {
+    let found = ldap.search(dn, Scope::Base, filter, attributes).await.map_err(unavailable)?;
     if NO_SUCH_ENTRY.contains(&found.1.rc) {
         return Ok(Vec::new());
     }

@@ -23,7 +23,7 @@ mod webhook;
 use buckets_identity::directory::EntryKind;
 use buckets_identity::{
     AuthorizationRequest, Credentials, IdentityProviders, LookupResult, ProviderSettings, SignInError,
-    SignInMethods, SignInResult,
+    SignInMethods, SignInResult, SignedIn,
 };
 use ca_files::CaFile;
 pub use events::{EventsSection, WhenFull, check_event_target};
@@ -211,6 +211,22 @@ impl IdentityProviders for Integrations {
             directory.find(kind, &name).await
         };
         self.answer(work, answer);
+    }
+
+    fn describe_user(
+        &self,
+        name: String,
+        answer: Box<dyn FnOnce(Result<Option<SignedIn>, SignInError>) + Send>,
+    ) {
+        let directory = self.ldap.clone();
+        // It takes no place among the sign-ins: anybody can fill these, and would keep the keys of removed users alive.
+        let work = async move { directory.ok_or(SignInError::NotConfigured)?.describe(&name).await };
+        self.answer(work, answer);
+    }
+
+    fn describe_claims(&self, claims: token::Claims, answer: Box<dyn FnOnce(SignInResult) + Send>) {
+        let providers = self.openid.clone();
+        self.answer(async move { openid::describe(&providers, &claims).await }, answer);
     }
 
     fn methods(&self) -> SignInMethods {

@@ -208,6 +208,25 @@ pub(crate) fn issuer_of<'a>(providers: &'a [Provider], token: &str) -> Result<&'
     found.ok_or_else(foreign)
 }
 
+/// Who has a token with these claims. Their provider is only asked if its issuer is not known yet.
+pub(crate) async fn describe(providers: &[Provider], claims: &Claims) -> SignInResult {
+    let fit = |provider: &&Provider| meant(claims, &provider.settings.audience);
+    let of_client = || providers.iter().filter(|provider| fit(provider) != Meant::No);
+    let find = || of_client().filter(|provider| provider.is_issuer(claims)).max_by_key(fit);
+    if find().is_none() {
+        for provider in of_client() {
+            provider.discover_issuer().await;
+        }
+    }
+    match find() {
+        Some(provider) => provider.holder_of(claims),
+        None if of_client().any(Provider::lacks_issuer) => {
+            Err(SignInError::Unavailable("its discovery document cannot be read".to_owned()))
+        }
+        None => Err(SignInError::NotConfigured),
+    }
+}
+
 /// The providers that are registered with IAM instead of being in the configuration. Those that people have signed in with keep their keys.
 #[derive(Debug, Default)]
 pub(crate) struct RegisteredProviders(Mutex<Vec<Arc<Provider>>>);
@@ -354,15 +373,19 @@ impl Provider {
 
     /// Who has the token.
     pub(crate) async fn verify(&self, token: &str) -> SignInResult {
-        let OpenIdSection { audience, policy_claim, group_claim, .. } = &self.settings;
         let token = Token::parse(token)?;
         let keys = self.key(token.key_id()).await?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let claims = token.verify(&keys, now.as_secs_f64())?;
-        if !self.is_issuer(&claims) {
+        self.holder_of(&token.verify(&keys, now.as_secs_f64())?)
+    }
+
+    /// Who has a token with these claims.
+    fn holder_of(&self, claims: &Claims) -> SignInResult {
+        let OpenIdSection { audience, policy_claim, group_claim, .. } = &self.settings;
+        if !self.is_issuer(claims) {
             return Err(SignInError::Rejected("the token is from another identity provider".to_owned()));
         }
-        if meant(&claims, audience) == Meant::No {
+        if meant(claims, audience) == Meant::No {
             return Err(SignInError::Rejected("the token is for another client (aud, azp)".to_owned()));
         }
         let subject = claims

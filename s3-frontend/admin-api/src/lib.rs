@@ -35,6 +35,8 @@
 //! GET    permissions                           -> [String]: the actions of `admin:` that the sender may do, such as `admin:ServerInfo`
 //! POST   identities             IdentityRequest -> see there
 //! POST   keys/secret            SecretKeyChange -> CreatedKey: replaces a secret key, such as the password of a user
+//! GET    keys/sso[?own]         SsoKeys: the lasting access keys of people who sign in with OpenID Connect or LDAP
+//! POST   keys/sso               SsoKeyRequest
 //! POST   nodes/admit?node=NAME                 -> 204; 409 if it has no empty disks, or if objects need the former ones
 //! POST   nodes/drain?node=NAME                 -> 204; 409 if there is no such node, 503 if it does not answer
 //! DELETE nodes/drain?node=NAME                 -> 204, also if the node is away; 409 if there is no such node
@@ -88,6 +90,7 @@ mod requests;
 mod secret_keys;
 mod sites;
 mod snapshots;
+mod sso_keys;
 mod stalls;
 mod state;
 mod verify;
@@ -143,6 +146,7 @@ pub use snapshots::{
     ChangedKey, DEDUPLICATION_PATH, ForkSource, KeyChange, SHARING_PATH, SNAPSHOTS_PATH, SharingInfo,
     SnapshotChanges, SnapshotInfo, SnapshotKind, SnapshotRange, SnapshotRequest, SnapshotSchedule, Snapshots,
 };
+pub use sso_keys::{OWN_PARAMETER, SSO_KEYS_PATH, SsoKeyRequest, SsoKeys, SsoPerson};
 pub use stalls::{STALLS_PATH, Stall, StallCause, StallKind, Stalls};
 pub use state::{FlushMode, ServerState, SftpInfo};
 pub use verify::{

@@ -44,6 +44,7 @@ pub fn minio_identities(data: &[u8]) {
     export.identities(|_| true, &|_| ());
     export.new_users(|_| true);
     export.new_keys("root", |_| true, &|_| ());
+    export.requests_for_people();
 }
 
 pub fn minio_identities_seeds() -> Vec<Vec<u8>> {

@@ -131,6 +131,7 @@ impl Services for AllServices {
         Box::pin(async {
             remotes::metrics(&shared.store).await
                 + &site_reports::metrics(shared).await
+                + &admin::people::metrics(shared).await
                 + &usage_reports::metrics(&shared.store, &shared.access).await
         })
     }

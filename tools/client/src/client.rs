@@ -226,7 +226,9 @@ impl AdminClient {
             Payload::Unsigned(length) => (sigv4::sign_head(&request, credentials, region, now), length),
         };
         if let Payload::Signed = payload {
-            headers.extend([("content-type", "application/json"), ("connection", "close")]);
+            let has_type = headers.iter().any(|(name, _)| *name == "content-type");
+            headers.extend((!has_type).then_some(("content-type", "application/json")));
+            headers.push(("connection", "close"));
         }
         let mut head =
             format!("{method} {} HTTP/1.1\r\nhost: {host}\r\ncontent-length: {length}\r\n", signed.target);

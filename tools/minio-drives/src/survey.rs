@@ -12,13 +12,14 @@ use std::time::SystemTime;
 /// So many keys of all buckets together are read to find an encrypted object.
 const SAMPLED_KEYS_MAX: usize = 10_000;
 /// Below `config/`: the files that are read elsewhere, or have no effect.
-const KNOWN_FILES: [&str; 9] = [
+const KNOWN_FILES: [&str; 10] = [
     "config.json",
     "history/",
     "iam/format.json",
     "iam/groups/",
     "iam/policies/",
     "iam/policydb/groups/",
+    "iam/policydb/sts-users/",
     "iam/policydb/users/",
     "iam/service-accounts/",
     "iam/users/",
@@ -73,8 +74,6 @@ impl Drives {
             let rest = path.trim_start_matches("config/");
             if let Some((_, what)) = OTHER_FILES.iter().find(|(start, _)| rest.starts_with(start)) {
                 found.insert((*what).to_owned());
-            } else if let Some(file) = rest.strip_prefix("iam/policydb/sts-users/") {
-                found.insert(format!("the policies of the external user {}", file.trim_end_matches(".json")));
             } else if !KNOWN_FILES.iter().any(|start| rest.starts_with(start)) {
                 found.insert(format!("{SYSTEM}/{path}"));
             }

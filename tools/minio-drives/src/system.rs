@@ -22,13 +22,14 @@ const SETTINGS: [(&str, &str); 8] = [
 ];
 const IDENTITIES: &str = "config/iam/";
 /// The folder of each kind of entry, what follows the entry's name, and the file for it in an export.
-const ENTRIES: [(&str, &str, &str); 6] = [
+const ENTRIES: [(&str, &str, &str); 7] = [
     ("policies/", "/policy.json", "policies"),
     ("users/", "/identity.json", "users"),
     ("groups/", "/members.json", "groups"),
     ("service-accounts/", "/identity.json", "svcaccts"),
     ("policydb/users/", ".json", "user_mappings"),
     ("policydb/groups/", ".json", "group_mappings"),
+    ("policydb/sts-users/", ".json", "stsuser_mappings"),
 ];
 /// What the policies allow that MinIO has without storing them. A comma ends a statement.
 const BUILTIN_POLICIES: [(&str, &str); 5] = [
@@ -170,6 +171,7 @@ fn exported(file: &str, mut stored: Value) -> Option<Value> {
                     serde_json::from_slice(&STANDARD.decode(policy.as_str()?).ok()?).ok()?;
             }
             key["parent"] = key.get("parentUser")?.clone();
+            key["claims"] = claims;
             Some(key)
         }
         _ => Some(stored),

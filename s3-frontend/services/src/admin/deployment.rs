@@ -1,6 +1,6 @@
 //! The part of the admin API that changes nodes, disks and what applies to the whole deployment.
 
-use super::{AdminResult, CHANGE_BYTES_MAX, check_deployment, read_json};
+use super::{AdminResult, CHANGE_BYTES_MAX, check_deployment, identity_change, people, read_json};
 use buckets_admin_api::{
     DISKS_PARAMETER, DRY_RUN_PARAMETER, NODE_PARAMETER, ScrubChange, ScrubChanged, TopologyChange,
     TopologyMoves,
@@ -63,6 +63,16 @@ pub(super) async fn change_topology(
         && call.store.is_tier(class)
     {
         return Err(ObjectError::Conflict(format!("a tier has the storage class {class} already")).into());
+    }
+    if matches!(change, TopologyChange::FinishUpgrade {}) && !is_dry_run && people::check_level(call).is_err()
+    {
+        // People of an identity provider could not create lasting keys so far. This comes first, so that they cannot in between either.
+        call.node_admin.change_topology(TopologyChange::FinishUpgrade {}, true).await?;
+        identity_change::change(call, |edit| {
+            edit.allow_keys_of_people(false);
+            Ok(())
+        })
+        .await?;
     }
     let moves = call.node_admin.change_topology(change, is_dry_run).await?;
     if !is_dry_run {

@@ -1,7 +1,8 @@
 //! The part of the admin API that is about accounts, users, groups, policies and access keys.
 
 use super::limits::{from_record, limit};
-use super::{AdminResult, Refused, definitions, missing, read_json};
+use super::people::creation::{self, Recipient};
+use super::{AdminResult, Refused, definitions, missing, people, read_json};
 use crate::admin::identity_change::{ChangeError, change, with_newest_records};
 use crate::admin::session_key::seal_session;
 use crate::usage_reports;
@@ -13,6 +14,7 @@ use buckets_admin_api::{
     WithQuotaUsage,
 };
 use buckets_engine::api::AccountId;
+use buckets_identity::person::{self, Person};
 use buckets_identity::{
     AccessKey, Account, Caller, DEFAULT_ACCOUNT, Edit, Group, Holder, IdentityError, KeyChange, NewAccessKey,
     NewSession, Permissions, Problem, Records, Session, SessionPolicies, User, UserQuota, access_key_record,
@@ -63,11 +65,13 @@ pub(super) async fn answer_request(
 
 async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<Vec<u8>>> {
     let action = action_of(&request);
-    // `limit` decides on the bucket.
-    if !matches!(request, IdentityRequest::Limit { of: LimitHolder::Bucket(_), account: None, .. }) {
-        call.check_admin(action)?;
-    }
     let records = call.access.callers.records();
+    match request {
+        // `limit` decides on the bucket.
+        IdentityRequest::Limit { of: LimitHolder::Bucket(_), account: None, .. } => {}
+        _ if is_about_own_keys(call, &records, &request) => call.refuse_if_denied(action)?,
+        _ => call.check_admin(action)?,
+    }
     let account = match account_of(&request) {
         Some(named) => {
             let found = buckets_identity::find_account(&records, named);
@@ -183,6 +187,28 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
                 return Err(missing(format!("There is no user {name}.")));
             }
             return Ok(Some(to_json(&keys(call, &records, account, user.as_deref()).await)));
+        }
+        IdentityRequest::AddKey {
+            user: None,
+            access_key,
+            secret_key,
+            policy,
+            expires_unix_ms,
+            description,
+            ..
+        } if account == DEFAULT_ACCOUNT && people::sender(call).is_some() => {
+            let stored = policy.as_deref().map(|text| call.policy_to_store(text, PolicyKind::Session));
+            let policy = stored.transpose().map_err(ChangeError::Refused)?.map(Into::into);
+            let new = NewAccessKey {
+                access_key,
+                secret_key,
+                policy,
+                expires_unix_ms,
+                name: String::new(),
+                description,
+            };
+            let created = creation::create::<Refused>(call, Recipient::Sender, new, false);
+            return Ok(Some(to_json(&Box::pin(created).await?)));
         }
         IdentityRequest::AddKey {
             user,
@@ -344,6 +370,20 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
         }
     }
     Ok(None)
+}
+
+/// Whether somebody whom an identity provider knows asks for their own keys, which needs no permission.
+fn is_about_own_keys(call: &Call<'_>, records: &Records, request: &IdentityRequest) -> bool {
+    match request {
+        IdentityRequest::AddKey { account: None, user: None, .. } => people::sender(call).is_some(),
+        IdentityRequest::ListKeys { account: None, user: None } => {
+            people::sender(call).is_some_and(|id| people::is_sender_without_limits(call, &id))
+        }
+        IdentityRequest::RemoveKey { access_key } | IdentityRequest::EnableKey { access_key, .. } => {
+            get(records, access_key).is_some_and(|key| people::is_own(call, &key))
+        }
+        _ => false,
+    }
 }
 
 fn new_key(
@@ -581,23 +621,38 @@ fn policy_names(permissions: &Permissions) -> Vec<String> {
     names.into_iter().cloned().collect()
 }
 
-/// The keys of a user, or those of all users and of the root user.
+/// The keys of a user, or all of an account. People of an identity provider who are no administrators get their own.
 async fn keys(call: &Call<'_>, records: &Records, account: &str, user: Option<&str>) -> Vec<KeyInfo> {
     let mut found = match user {
         Some(_) => keys_of(records, account, user),
+        None if call.check_admin(Action::ListServiceAccounts).is_err() => {
+            let own = people::sender(call).and_then(|id| get::<Person>(records, &id));
+            own.map(|person| person.access_keys(records)).unwrap_or_default()
+        }
         None => {
+            let of_providers =
+                if account == DEFAULT_ACCOUNT { people::with_keys(call, records).await } else { Vec::new() };
             let users = list_of_account::<User>(records, account).map(|(name, _)| Some(name));
-            users.chain([None]).flat_map(|user| keys_of(records, account, user)).collect()
+            let of_users = users.chain([None]).flat_map(|user| keys_of(records, account, user));
+            of_users.chain(of_providers.iter().flat_map(|person| person.access_keys(records))).collect()
         }
     };
     found.sort_by(|(a, _), (b, _)| a.cmp(b));
+    key_infos(call, records, found).await
+}
+
+pub(super) async fn key_infos(
+    call: &Call<'_>,
+    records: &Records,
+    found: Vec<(String, AccessKey)>,
+) -> Vec<KeyInfo> {
     let names: Vec<String> = found.iter().map(|(access_key, _)| access_key_record(access_key)).collect();
     // During an upgrade, the leader of the root group may run an older version, which does not know them.
     let last_uses = call.store.last_uses(&names).await.unwrap_or_default();
     let last_uses = last_uses.into_iter().chain(std::iter::repeat(None));
     let info = found.into_iter().zip(last_uses).map(|((access_key, key), last_used_unix_ms)| KeyInfo {
         access_key,
-        user: key.user.map(|(name, _)| name),
+        user: person::name_of_owner(records, &key),
         created_unix_ms: key.created_unix_ms,
         last_used_unix_ms,
         expires_unix_ms: key.expires_unix_ms,

@@ -4,6 +4,7 @@ pub(super) mod aws_query;
 pub(super) mod backup;
 mod batch_jobs;
 mod buckets;
+mod claims;
 pub(super) mod control;
 mod definitions;
 mod deployment;
@@ -17,6 +18,7 @@ mod migrations;
 pub(super) mod minio;
 pub(super) mod new_disks;
 mod notifications;
+pub(super) mod people;
 mod permissions;
 mod presign;
 mod remotes;
@@ -28,6 +30,7 @@ pub(super) mod session_key;
 mod set_up;
 mod sites;
 mod snapshots;
+mod sso_keys;
 mod stalls;
 mod unique_arns;
 mod users;
@@ -51,7 +54,7 @@ use buckets_admin_api::{
 use buckets_admin_api::{
     ADMIT_PATH, DISPENSABLE_PATH, MIGRATED_VERSION_PATH, MIGRATIONS_PATH, NEW_DISK_SETTINGS_PATH, SITES_PATH,
 };
-use buckets_admin_api::{BUCKET_RIGHTS_PATH, FlushMode, SECRET_KEY_PATH, ServerState};
+use buckets_admin_api::{BUCKET_RIGHTS_PATH, FlushMode, SECRET_KEY_PATH, SSO_KEYS_PATH, ServerState};
 use buckets_engine::api::ObjectError;
 use buckets_identity::{IdentityError, Problem};
 use buckets_policy::Action;
@@ -164,6 +167,8 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
         (Method::Get, PERMISSIONS_PATH) => to_json(&permissions::list(call).await?),
         (Method::Get, BUCKET_RIGHTS_PATH) => to_json(&permissions::in_bucket(call).await?),
         (Method::Post, SECRET_KEY_PATH) => to_json(&secret_keys::replace(call, body).await?),
+        (Method::Get, SSO_KEYS_PATH) => to_json(&sso_keys::list_people(call).await?),
+        (Method::Post, SSO_KEYS_PATH) => return Box::pin(sso_keys::answer(call, body)).await,
         (Method::Get, PRESIGN_PATH) => to_json(&presign::presign(call)?),
         (Method::Get, BUCKETS_PATH) => to_json(&buckets::list(call).await?),
         (Method::Get, unfinished_buckets::PATH) if call.is_of_set_up() => {
@@ -218,6 +223,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             let mut info = info?;
             info.attention.extend(secrets::concern_of_access_keys(call));
             info.attention.extend(backup::concern(call));
+            info.attention.extend(people::concern(call));
             let info =
                 job_reports::with_jobs(call, with_sites(call, with_remotes(info, remotes), sites)).await;
             let flush =
@@ -366,6 +372,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             | PERMISSIONS_PATH
             | BUCKET_RIGHTS_PATH
             | SECRET_KEY_PATH
+            | SSO_KEYS_PATH
             | ADMIT_PATH
             | DRAIN_PATH
             | SCRUB_PATH

@@ -4,9 +4,9 @@
 //! that `mc admin` needs for the same change, except that users can change their password by signing with it.
 
 use super::identity_change::{change, with_newest_records};
-use super::{AdminResult, Refused, missing, read_json};
+use super::{AdminResult, Refused, missing, people, read_json};
 use buckets_admin_api::{CreatedKey, SecretKeyChange};
-use buckets_identity::{AccessKey, Caller, get};
+use buckets_identity::{AccessKey, Caller, get, person};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
@@ -29,7 +29,8 @@ pub(super) async fn replace(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admi
     .await?;
     let client = call.context.client.map(tracing::field::display);
     tracing::info!(by = call.caller_name(), client, access_key, "a secret key was changed");
-    Ok(CreatedKey { account: key.account, user: key.user.map(|(name, _)| name), access_key, secret_key })
+    let user = person::name_of_owner(&call.access.callers.records(), &key);
+    Ok(CreatedKey { account: key.account, user, access_key, secret_key })
 }
 
 fn authorize(call: &Call<'_>, access_key: &str, key: &AccessKey) -> S3Result<()> {
@@ -40,7 +41,7 @@ fn authorize(call: &Call<'_>, access_key: &str, key: &AccessKey) -> S3Result<()>
     let is_of_caller = user.is_some() && caller.own_user() == user && key.account == call.account().as_str();
     let action = if is_password { Action::CreateUser } else { Action::UpdateServiceAccount };
     // The key of a program must not lock its user out.
-    match is_signing_key || (is_of_caller && !is_password) {
+    match is_signing_key || (is_of_caller && !is_password) || people::is_own(call, key) {
         true => call.refuse_if_denied(action)?,
         false => check_may_know_keys(call).and_then(|()| call.check_admin(action))?,
     }
@@ -49,6 +50,9 @@ fn authorize(call: &Call<'_>, access_key: &str, key: &AccessKey) -> S3Result<()>
         call.refuse_if_denied_in(&key.account, Action::CreateServiceAccount)?;
     }
     call.check_may_create_key(user.is_none())?;
+    if person::owner_of(key).is_some() {
+        people::creation::check_may_make(call)?;
+    }
     if is_signing_key { Ok(()) } else { call.check_may_replace_secret_key() }
 }
 

@@ -4,6 +4,7 @@ pub mod archive;
 pub mod buckets;
 pub mod notification_targets;
 pub mod policy;
+pub(crate) mod service_account;
 pub mod users;
 pub mod widening;
 pub mod xml;

@@ -5,15 +5,17 @@
 
 use super::Note;
 use super::archive::{self, Files};
-use super::policy::{BUILT_IN, differences, equals_builtin, translate, translate_in_parts};
+use super::policy::{BUILT_IN, differences, equals_builtin, translate_in_parts};
+use super::service_account::{ServiceAccount, SignOn, is_enabled};
 use buckets_admin_api::{
-    GroupDefinition, Identities, IdentityRequest, KeyInfo, PolicyDefinition, UserDefinition,
+    GroupDefinition, Identities, IdentityRequest, KeyInfo, PolicyDefinition, SsoKeyRequest, UserDefinition,
 };
-use buckets_policy::{PolicyError, PolicyKind, minio};
+use buckets_policy::PolicyKind;
 use buckets_s3_core::text_file::json::check_names;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -58,22 +60,6 @@ struct AttachedPolicies {
     policy: String,
 }
 
-/// An access key that a user has beside the first one.
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct ServiceAccount {
-    /// The user.
-    parent: String,
-    secret_key: String,
-    /// Limits the key, unless it is blank.
-    session_policy: Value,
-    status: String,
-    pub(crate) name: String,
-    pub(crate) description: String,
-    /// In 1970 or before if it never ends.
-    expiration: Option<String>,
-}
-
 impl Export {
     /// From the files of an archive.
     pub fn of(files: &Files) -> Result<Export, String> {
@@ -114,7 +100,7 @@ impl Export {
 
     /// Makes a group of each user and group of LDAP that has policies. `group_of` returns the name of the group for a DN, and `None` for
     /// other names. Returns the paths of these groups, by name.
-    pub(crate) fn add_groups_for_ldap(
+    pub fn add_groups_for_ldap(
         &mut self,
         group_of: impl Fn(&str) -> Option<String>,
     ) -> BTreeMap<String, &'static str> {
@@ -165,7 +151,9 @@ impl Export {
         note: Note<'_>,
     ) -> (BTreeMap<String, PolicyDefinition>, BTreeMap<&str, Vec<String>>) {
         let attached = self.policies_of_users.values().chain(self.policies_of_groups.values());
-        let used: BTreeSet<String> = attached.flat_map(|attached| names(Some(attached))).collect();
+        let of_openid = self.service_accounts.values().filter_map(|key| self.policies_from_openid(key));
+        let used: BTreeSet<String> =
+            attached.chain(of_openid).flat_map(|attached| names(Some(attached))).collect();
         let (mut policies, mut new_names) = (BTreeMap::new(), BTreeMap::new());
         for (name, policy) in &self.policies {
             let what = format!("policy {name}");
@@ -215,14 +203,7 @@ impl Export {
                 "{name} does not get the policies {policies}: it is no user or group of MinIO itself"
             ));
         }
-        let attached = |attached: Option<&AttachedPolicies>| -> BTreeSet<String> {
-            let here = |name: String| match new_names.get(name.as_str()) {
-                Some(names) => names.clone(),
-                None if is_known(&name) => vec![name],
-                None => Vec::new(),
-            };
-            names(attached).into_iter().flat_map(here).collect()
-        };
+        let attached = |attached| names_here(attached, &new_names, &is_known);
         let group = |(name, group): (&String, &Group)| {
             let (enabled, policies) =
                 (is_enabled(&group.status), attached(self.policies_of_groups.get(name)));
@@ -250,6 +231,45 @@ impl Export {
         }
     }
 
+    /// The policies of the last sign-in of a key's owner with OpenID Connect.
+    fn policies_from_openid(&self, key: &ServiceAccount) -> Option<&AttachedPolicies> {
+        let is_of_openid = matches!(key.sign_on(), Some(SignOn::OpenId { .. }));
+        self.policies_of_ldap_users
+            .get(&key.parent)
+            .filter(|attached| is_of_openid && !attached.policy.is_empty())
+    }
+
+    /// Whether a key belongs to somebody whom an identity provider knows.
+    pub(crate) fn is_of_person(&self, key: &ServiceAccount) -> bool {
+        !self.users.contains_key(&key.parent) && key.sign_on().is_some()
+    }
+
+    /// The keys of people whom an identity provider knows. The one with the newest claims comes first, because the first describes its owner.
+    pub(crate) fn keys_of_people(&self, is_known: impl Fn(&str) -> bool) -> Vec<(String, ServiceAccount)> {
+        let mut keys: Vec<_> =
+            self.service_accounts.iter().filter(|(_, key)| self.is_of_person(key)).collect();
+        if keys.is_empty() {
+            return Vec::new();
+        }
+        keys.sort_by_key(|(_, key)| Reverse(key.issued_unix_seconds()));
+        let (_, new_names) = self.translated_policies(&|_| {});
+        let with_policies = |(access_key, key): (&String, &ServiceAccount)| {
+            let here = |attached| Vec::from_iter(names_here(Some(attached), &new_names, &is_known));
+            let mut copy = key.clone();
+            copy.policies_of_parent = self.policies_from_openid(key).map(here);
+            (access_key.clone(), copy)
+        };
+        keys.into_iter().map(with_policies).collect()
+    }
+
+    /// The requests that copy the keys of people whom an identity provider knows.
+    pub fn requests_for_people(&self) -> Vec<(String, SsoKeyRequest)> {
+        let request = |(access_key, key): (String, ServiceAccount)| {
+            (access_key.clone(), SsoKeyRequest::CopyFromMinio { access_key, entry: serde_json::json!(key) })
+        };
+        self.keys_of_people(|_| false).into_iter().map(request).collect()
+    }
+
     /// The users that have policies at MinIO, but come from LDAP, with the names of their policies.
     pub(crate) fn foreign_users(&self) -> impl Iterator<Item = (&str, &str)> {
         let unknown = self.policies_of_users.iter().filter(|(name, _)| !self.users.contains_key(*name));
@@ -266,7 +286,7 @@ impl Export {
             .filter_map(with_policies)
     }
 
-    /// The other access keys that are new. Names what differs about all of them. `caller`: who made the export; MinIO's root user if not among
+    /// The other access keys of MinIO's own users that are new. Names what differs about all of them. `caller`: who made the export; MinIO's root user if not among
     /// the users.
     pub fn new_keys(
         &self,
@@ -275,7 +295,7 @@ impl Export {
         note: Note<'_>,
     ) -> Vec<(&str, IdentityRequest)> {
         let mut changes = Vec::new();
-        for (access_key, account) in &self.service_accounts {
+        for (access_key, account) in self.service_accounts.iter().filter(|(_, key)| !self.is_of_person(key)) {
             let what = format!("access key {access_key}");
             match self.request_for(caller, access_key, account) {
                 Ok(request) => {
@@ -306,7 +326,7 @@ impl Export {
     ) -> Result<IdentityRequest, String> {
         let Some((user, _)) = self.user_and_secret(caller, access_key) else {
             return Err(format!(
-                "its user comes from LDAP or OpenID Connect, or {} is MinIO's root user and was not named as that",
+                "its user is unknown, or {} is MinIO's root user and was not named as that",
                 account.parent
             ));
         };
@@ -338,42 +358,9 @@ impl Export {
         let is_same = account.is_enabled()
             && account.expires_unix_ms() == key.expires_unix_ms
             && account.policy() == Ok(policy);
-        key.is_enabled && key.user.as_deref().unwrap_or(caller) == account.parent && !is_same
+        let is_copy = key.user.as_deref().unwrap_or(caller) == account.parent && !self.is_of_person(account);
+        key.is_enabled && is_copy && !is_same
     }
-}
-
-impl ServiceAccount {
-    pub(crate) fn is_enabled(&self) -> bool {
-        is_enabled(&self.status)
-    }
-
-    pub(crate) fn policy(&self) -> Result<Option<Value>, PolicyError> {
-        let is_limited = !self.session_policy.is_null() && !minio::is_blank(&self.session_policy.to_string());
-        is_limited.then(|| translate(&self.session_policy, PolicyKind::Session)).transpose()
-    }
-
-    pub(crate) fn expires_unix_ms(&self) -> Option<u64> {
-        let time = OffsetDateTime::parse(self.expiration.as_deref()?, &Rfc3339).ok()?;
-        u64::try_from(time.unix_timestamp() * 1000).ok().filter(|unix_ms| *unix_ms > 0)
-    }
-
-    fn request(&self, user: Option<String>, access_key: String) -> Result<IdentityRequest, PolicyError> {
-        let description = if self.description.is_empty() { &self.name } else { &self.description };
-        Ok(IdentityRequest::AddKey {
-            account: None,
-            user,
-            access_key: Some(access_key),
-            secret_key: Some(self.secret_key.clone()),
-            policy: self.policy()?.as_ref().map(Value::to_string),
-            expires_unix_ms: self.expires_unix_ms(),
-            description: description.clone(),
-        })
-    }
-}
-
-/// Old exports have no status.
-fn is_enabled(status: &str) -> bool {
-    matches!(status, "enabled" | "on" | "")
 }
 
 fn with_policies<'a>((name, attached): (&'a String, &'a AttachedPolicies)) -> Option<(&'a str, &'a str)> {
@@ -383,6 +370,20 @@ fn with_policies<'a>((name, attached): (&'a String, &'a AttachedPolicies)) -> Op
 fn names(attached: Option<&AttachedPolicies>) -> BTreeSet<String> {
     let names = attached.into_iter().flat_map(|attached| attached.policy.split(','));
     names.map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
+}
+
+/// The policies here for those that are attached at MinIO. `new_names`: see [`Export::translated_policies`].
+fn names_here(
+    attached: Option<&AttachedPolicies>,
+    new_names: &BTreeMap<&str, Vec<String>>,
+    is_known: &impl Fn(&str) -> bool,
+) -> BTreeSet<String> {
+    let here = |name: String| match new_names.get(name.as_str()) {
+        Some(names) => names.clone(),
+        None if is_known(&name) => vec![name],
+        None => Vec::new(),
+    };
+    names(attached).into_iter().flat_map(here).collect()
 }
 
 /// The path in the archive of the file with these entries.

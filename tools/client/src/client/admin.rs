@@ -27,8 +27,10 @@ use buckets_admin_api::{
     REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo, WithSourceBuckets,
 };
 use buckets_admin_api::{SITE_CONFIRMATION_PATH, SITES_PATH, SiteRequest, Sites};
+use buckets_admin_api::{SSO_KEYS_PATH, SsoKeyRequest, SsoKeys};
 use buckets_ring::TopologyJson;
 use buckets_ring::id::GroupId;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
@@ -313,6 +315,40 @@ impl AdminClient {
     pub fn change_secret_key(&self, change: &SecretKeyChange) -> Result<CreatedKey, AdminClientError> {
         let answer = self.send_identity_request(SECRET_KEY_PATH, change)?;
         serde_json::from_slice(&answer).map_err(|error| self.answer(error.to_string()))
+    }
+
+    /// The lasting access keys of people who sign in with OpenID Connect or LDAP.
+    pub fn sso_keys(&self) -> Result<SsoKeys, AdminClientError> {
+        self.ask("GET", SSO_KEYS_PATH, &[], b"")
+    }
+
+    /// Sends a request about these keys. For one without an answer, `T` is `()`.
+    pub fn change_sso_keys<T: DeserializeOwned>(
+        &self,
+        request: &SsoKeyRequest,
+    ) -> Result<T, AdminClientError> {
+        let answer = self.send_identity_request(SSO_KEYS_PATH, request)?;
+        let answer = if answer.is_empty() { b"null" } else { &answer[..] };
+        serde_json::from_slice(answer).map_err(|error| self.answer(error.to_string()))
+    }
+
+    /// A client for the same server with the session of a user of its directory.
+    pub fn signed_in_with_ldap(&self, user: &str, password: &str) -> Result<AdminClient, AdminClientError> {
+        let [user, password] = [user, password].map(|text| utf8_percent_encode(text, NON_ALPHANUMERIC));
+        let form = format!(
+            "Action=AssumeRoleWithLDAPIdentity&Version=2011-06-15&DurationSeconds=900&LDAPUsername={user}&LDAPPassword={password}"
+        );
+        let content_type = [("content-type", "application/x-www-form-urlencoded")];
+        let answer = self.clone().anonymous().send_with("POST", "/", &[], &content_type, form.as_bytes())?;
+        let answer = String::from_utf8_lossy(&answer);
+        // They are generated, and have no characters that XML escapes.
+        let text = |name: &str| {
+            let found = answer.split_once(&format!("<{name}>")).and_then(|(_, rest)| rest.split_once('<'));
+            found.map(|(text, _)| text.to_owned()).ok_or_else(|| self.answer(format!("it has no {name}")))
+        };
+        let credentials =
+            Credentials { access_key: text("AccessKeyId")?, secret_key: text("SecretAccessKey")? };
+        Ok(AdminClient { credentials, session_token: Some(text("SessionToken")?), ..self.clone() })
     }
 
     /// Repeats the request after `SlowDown`, which changes nothing: the server also answers so if the sender's own record has changed

@@ -6,7 +6,6 @@
 //!   identity provider, get so far, and only [`QUERY_BODIES_MAX`] at a time.
 
 mod answer;
-mod claims;
 mod error;
 mod iam;
 mod parameters;

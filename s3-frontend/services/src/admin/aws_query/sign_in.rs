@@ -2,13 +2,14 @@
 //!
 //! What must hold: everything that the provider says of them is believed only after it, or its signature, has confirmed it.
 
+use super::answer;
 use super::error::{QueryError, QueryResult};
 use super::parameters::Parameters;
 use super::sts::{
     FoundRole, ROLE_SECONDS_MAX, account_of_role, assumed_role_user, assumed_seconds, check_not_denied,
     check_supported, credentials, find_role, keys_of_session, session_name, session_policies,
 };
-use super::{answer, claims};
+use crate::admin::{claims, people};
 use buckets_identity::directory::is_dn;
 use buckets_identity::{
     Caller, Credentials, DEFAULT_ACCOUNT, OpenIdProvider, Session, SessionOf, SignInError, SignedIn,
@@ -125,6 +126,9 @@ async fn sign_in(call: &Call<'_>, given: Credentials) -> QueryResult<SignedIn> {
             answer.await.unwrap_or_else(|| Err(SignInError::Unavailable("it does not answer".to_owned())))
         }
     };
+    if let Ok(who) = &result {
+        Box::pin(people::sign_in::update_keys(call, who)).await;
+    }
     result.map_err(|error| {
         if let Some(Line { suppressed }) = call.access.refused_sign_ins.line(call.env.now()) {
             let client = call.context.client.map(tracing::field::display);

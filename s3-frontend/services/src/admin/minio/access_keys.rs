@@ -6,15 +6,16 @@ use super::answer::{
 };
 use super::for_change;
 use super::instead::SESSIONS;
-use super::owner::Owner;
+use super::owner::{Owner, is_name_of_person};
 use super::policies::time_text;
 use super::printed;
 use super::users::{no_such_user, required};
-use super::{account, encrypted_body};
+use super::{account, encrypted_body, ldap};
 use crate::admin::identity_change::{ChangeError, change};
+use crate::admin::people::creation::{self, Recipient};
+use buckets_identity::person::{self, Person};
 use buckets_identity::{
-    AccessKey, Caller, Holder, KeyChange, NewAccessKey, Records, User, get, get_of_account, keys_of,
-    list_of_account,
+    AccessKey, Caller, Holder, KeyChange, NewAccessKey, Records, User, get, list_of_account,
 };
 use buckets_policy::{Action, PolicyKind, minio};
 use buckets_s3_core::protocol::date::parse_iso8601_millis;
@@ -30,7 +31,7 @@ const NEVER: u64 = 0;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct KeyInfo {
+pub(super) struct KeyInfo {
     access_key: String,
     parent_user: String,
     account_status: &'static str,
@@ -49,7 +50,7 @@ impl KeyInfo {
     fn new(call: &Call<'_>, access_key: &str, key: AccessKey) -> KeyInfo {
         KeyInfo {
             access_key: printed::text(call, access_key),
-            parent_user: printed::text(call, &owner_of(&key).name(call)),
+            parent_user: printed::text(call, &Owner::of(&key).name(call)),
             account_status: if key.is_disabled { "off" } else { "on" },
             implied_policy: key.policy.is_none(),
             policy: key.policy.map(|text| call.policy_to_show(&text, PolicyKind::Session)),
@@ -60,10 +61,13 @@ impl KeyInfo {
     }
 
     fn with_policy_in_force(call: &Call<'_>, access_key: &str, key: AccessKey) -> KeyInfo {
-        let owner = match owner_of(&key) {
+        let owner = match Owner::of(&key) {
             Owner::Root => Some(Caller::root(&key.account, access_key)),
             Owner::User(name) => {
                 Caller::of_holder(&call.access.callers.records(), &key.account, Holder::User(&name)).ok()
+            }
+            Owner::Person(_) => {
+                Caller::of_key(&call.access.callers.records(), access_key).ok().map(|(caller, _)| caller)
             }
         };
         let mut info = KeyInfo::new(call, access_key, key);
@@ -106,30 +110,32 @@ struct ChangedKey {
     new_expiration: Option<String>,
 }
 
-fn owner_of(key: &AccessKey) -> Owner {
-    key.user.as_ref().map_or(Owner::Root, |(name, _)| Owner::User(name.clone()))
+fn keys_of_owner(call: &Call<'_>, records: &Records, owner: &Owner) -> Vec<KeyInfo> {
+    let keys = owner.keys(call, records).into_iter();
+    keys.map(|(access_key, key)| KeyInfo::new(call, &access_key, key).without_policy()).collect()
 }
 
-/// The keys of an owner, without that which is named like its user.
-fn keys_of_owner(call: &Call<'_>, records: &Records, owner: &Owner) -> Vec<KeyInfo> {
-    let found = keys_of(records, call.account().as_str(), owner.user()).into_iter();
-    let found = found.filter(|(access_key, _)| owner.user() != Some(access_key));
-    found.map(|(access_key, key)| KeyInfo::new(call, &access_key, key).without_policy()).collect()
+/// As [`keys_of_owner`], for the lists in which `mc` crashes without an end.
+pub(super) fn keys_with_ends(call: &Call<'_>, records: &Records, owner: &Owner) -> Vec<KeyInfo> {
+    let mut keys = keys_of_owner(call, records, owner);
+    for key in &mut keys {
+        key.expiration.get_or_insert_with(|| time_text(NEVER));
+    }
+    keys
 }
 
 /// The access keys of the sender, or of another user.
 pub(super) async fn list_of_owner(call: &Call<'_>) -> MinioResult {
-    let owner = match call.query("user").filter(|name| !name.is_empty()) {
-        Some(name) => Owner::named(call, name),
-        None => sender(call)?,
-    };
-    owner.check_read(call, Action::ListServiceAccounts)?;
     let records = call.access.callers.records();
-    check_owner(call, &records, &owner)?;
-    let mut keys = keys_of_owner(call, &records, &owner);
-    // `mc` crashes without an end.
-    for key in &mut keys {
-        key.expiration.get_or_insert_with(|| time_text(NEVER));
+    let owners = match call.query("user").filter(|name| !name.is_empty()) {
+        Some(name) => Owner::all_named(call, &records, name).await,
+        None => vec![sender(call)?],
+    };
+    let mut keys = Vec::new();
+    for owner in owners {
+        owner.check_read(call, Action::ListServiceAccounts)?;
+        check_owner(call, &records, &owner)?;
+        keys.extend(keys_with_ends(call, &records, &owner));
     }
     Ok(Answer::encrypted(&json!({ "accounts": keys }), None))
 }
@@ -141,7 +147,10 @@ pub(super) async fn list_of_many(call: &Call<'_>) -> MinioResult {
     }
     let records = call.access.callers.records();
     let named = call.target.query_pairs().filter(|(name, _)| *name == "users");
-    let mut owners: BTreeSet<Owner> = named.map(|(_, name)| Owner::named(call, name)).collect();
+    let mut owners = BTreeSet::new();
+    for (_, name) in named {
+        owners.extend(Owner::all_named(call, &records, name).await);
+    }
     if call.query("all") == Some("true") {
         // After exactly this message, `mc` asks for the sender's own keys.
         let denied = |_| Code::AccessDenied.with_message("Access Denied.");
@@ -166,35 +175,74 @@ pub(super) async fn list_of_many(call: &Call<'_>) -> MinioResult {
 
 pub(super) async fn info(call: &Call<'_>) -> MinioResult {
     let (access_key, key) = requested_key(call)?;
-    owner_of(&key).check_read(call, Action::ListServiceAccounts)?;
+    Owner::of(&key).check_read(call, Action::ListServiceAccounts)?;
     Ok(Answer::encrypted(&KeyInfo::with_policy_in_force(call, access_key, key), None))
 }
 
 /// The same for newer clients, which do not know what kind of access key it is.
 pub(super) async fn info_of_any(call: &Call<'_>) -> MinioResult {
     let (access_key, key) = requested_key(call)?;
-    owner_of(&key).check_read(call, Action::ListServiceAccounts)?;
+    Owner::of(&key).check_read(call, Action::ListServiceAccounts)?;
+    let owner = person::owner_of(&key).and_then(|id| get::<Person>(&call.access.callers.records(), id));
     let Value::Object(mut answer) = json!(KeyInfo::with_policy_in_force(call, access_key, key)) else {
         unreachable!("a structure becomes an object")
     };
     answer.insert("userType".to_owned(), "Service Account".into());
-    answer.insert("userProvider".to_owned(), "builtin".into());
+    let provider = match owner.map(|person| person.profile) {
+        None => "builtin",
+        Some(profile) if profile.dn().is_some() => {
+            answer.insert(
+                "ldapSpecificInfo".to_owned(),
+                json!({ "username": printed::text(call, &profile.subject) }),
+            );
+            "ldap"
+        }
+        Some(profile) => {
+            let [name, id] = [&profile.provider, &profile.subject].map(|text| printed::text(call, text));
+            answer.insert(
+                "openIDSpecificInfo".to_owned(),
+                json!({ "configName": name, "userID": id, "userIDClaim": "sub" }),
+            );
+            "openid"
+        }
+    };
+    answer.insert("userProvider".to_owned(), provider.into());
     Ok(Answer::encrypted(&answer, None))
 }
 
-pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
+/// `is_for_directory`: a name is that of a user of the directory, even if a user here has it, too.
+pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>, is_for_directory: bool) -> MinioResult {
     let (text, body_key) = encrypted_body::read(call, body).await?;
     let new: NewKey = parse(&text)?;
     let given = |text: Option<String>| text.filter(|text| !text.is_empty());
-    let owner = match given(new.target_user) {
-        Some(name) => Owner::named(call, &name),
+    let call = &for_change(call).await?;
+    let (account, records) = (call.account(), call.access.callers.records());
+    let name = given(new.target_user);
+    let owner = match &name {
+        Some(name) => Owner::named_or_sender(call, &records, name),
         None => sender(call)?,
     };
-    let call = &for_change(call).await?;
-    owner.check_change(call, Action::CreateServiceAccount)?;
-    call.check_may_create_key(owner == Owner::Root)?;
-    let (account, records) = (call.account(), call.access.callers.records());
-    check_owner(call, &records, &owner)?;
+    let has_directory = ldap::directory(call);
+    let recipient = match (name.as_deref(), &owner) {
+        (_, Owner::Person(_)) => Some(Recipient::Sender),
+        (Some(name), _) if is_for_directory && !is_name_of_person(call, name) => {
+            has_directory?;
+            Some(Recipient::InDirectory(name))
+        }
+        _ if is_for_directory => Some(Recipient::Sender),
+        (Some(name), _) if has_directory.is_ok() && !owner.exists(call, &records) => {
+            Some(Recipient::InDirectory(name))
+        }
+        _ => None,
+    };
+    match recipient {
+        Some(recipient) => creation::authorize(call, recipient)?,
+        None => {
+            owner.check_change(call, Action::CreateServiceAccount)?;
+            call.check_may_create_key(owner == Owner::Root)?;
+            check_owner(call, &records, &owner)?;
+        }
+    }
     let is_disabled = new.status == Some(Status::Disabled);
     let new = NewAccessKey {
         access_key: given(new.access_key),
@@ -208,14 +256,20 @@ pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioRes
     if let Some(access_key) = new.access_key.as_deref().filter(|_| call.options.is_as_minio()) {
         refuse_taken(call, &records, access_key, &owner)?;
     }
-    let created = change(call, |edit| {
-        let (access_key, secret_key) = edit.create_key(account.as_str(), owner.user(), new.clone())?;
-        if is_disabled {
-            edit.change_key(&access_key, KeyChange { is_disabled: Some(true), ..KeyChange::default() })?;
-        }
-        Ok((access_key, secret_key))
-    });
-    let (access_key, secret_key) = created.await?;
+    let (access_key, secret_key) = if let Some(recipient) = recipient {
+        let created = Box::pin(creation::create::<Refusal>(call, recipient, new.clone(), is_disabled)).await;
+        let key = created.map_err(Refusal::about_user)?;
+        (key.access_key, key.secret_key)
+    } else {
+        let created = change(call, |edit| {
+            let (access_key, secret_key) = edit.create_key(account.as_str(), owner.user(), new.clone())?;
+            if is_disabled {
+                edit.change_key(&access_key, KeyChange { is_disabled: Some(true), ..KeyChange::default() })?;
+            }
+            Ok((access_key, secret_key))
+        });
+        created.await?
+    };
     let mut credentials = json!({ "accessKey": access_key, "secretKey": secret_key });
     if let Some(end) = new.expires_unix_ms {
         credentials["expiration"] = time_text(end).into();
@@ -226,7 +280,9 @@ pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioRes
 /// Fails with MinIO's texts if the key exists. After the first one, programs take the key for the one that they wanted to add.
 fn refuse_taken(call: &Call<'_>, records: &Records, access_key: &str, owner: &Owner) -> MinioResult<()> {
     let Some(key) = get::<AccessKey>(records, access_key) else { return Ok(()) };
-    let is_of_owner = key.account == call.account().as_str() && owner_of(&key) == *owner;
+    let person = person::owner_of(&key).and_then(|id| get::<Person>(records, id));
+    let is_of_named = person.zip(owner.user()).is_some_and(|(person, name)| person.profile.is_called(name));
+    let is_of_owner = key.account == call.account().as_str() && (Owner::of(&key) == *owner || is_of_named);
     Err(KEY_NOT_ALLOWED.with_message(match is_of_owner && owner.user() != Some(access_key) {
         true => "the service account access key already taken",
         false => "the service account access key is taken by another user",
@@ -238,13 +294,16 @@ pub(super) async fn update(call: &Call<'_>, body: &mut RequestBody<'_>) -> Minio
     let new: ChangedKey = parse(&text)?;
     let call = &for_change(call).await?;
     let (access_key, key) = requested_key(call)?;
-    let owner = owner_of(&key);
+    let owner = Owner::of(&key);
     owner.check_change(call, Action::UpdateServiceAccount)?;
     if new.new_policy.is_some() || new.new_secret_key.is_some() || new.new_expiration.is_some() {
         // Otherwise the key could become one that the sender may not create.
         call.refuse_if_denied(Action::CreateServiceAccount)?;
         call.check_may_create_key(owner == Owner::Root)?;
         call.check_may_replace_secret_key()?;
+        if let Owner::Person(_) = owner {
+            creation::check_may_make(call)?;
+        }
     }
     let status =
         new.new_status.as_deref().filter(|status| !status.is_empty()).map(Status::parse).transpose()?;
@@ -268,7 +327,7 @@ pub(super) async fn update(call: &Call<'_>, body: &mut RequestBody<'_>) -> Minio
 
 pub(super) async fn remove(call: &Call<'_>) -> MinioResult {
     let (access_key, key) = requested_key(call)?;
-    owner_of(&key).check_change(call, Action::RemoveServiceAccount)?;
+    Owner::of(&key).check_change(call, Action::RemoveServiceAccount)?;
     change(call, |edit| {
         edit.check_key_owner(access_key, &key)?;
         edit.delete_key(access_key)
@@ -282,7 +341,7 @@ fn requested_key<'a>(call: &Call<'a>) -> MinioResult<(&'a str, AccessKey)> {
     let access_key = required(call, "accessKey")?;
     let account = call.account();
     let key = get::<AccessKey>(&call.access.callers.records(), access_key)
-        .filter(|key| key.account == account.as_str() && owner_of(key).user() != Some(access_key));
+        .filter(|key| key.account == account.as_str() && Owner::of(key).user() != Some(access_key));
     // Clients compare the whole message.
     Ok((access_key, key.ok_or_else(|| NO_SUCH_SERVICE_ACCOUNT.with_message(""))?))
 }
@@ -296,9 +355,7 @@ fn sender(call: &Call<'_>) -> MinioResult<Owner> {
 
 fn check_owner(call: &Call<'_>, records: &Records, owner: &Owner) -> Result<(), Refusal> {
     match owner.user() {
-        Some(name) if get_of_account::<User>(records, call.account().as_str(), name).is_none() => {
-            Err(no_such_user(name))
-        }
+        Some(name) if !owner.exists(call, records) => Err(no_such_user(name)),
         _ => Ok(()),
     }
 }

@@ -104,6 +104,13 @@ impl ErrorCode {
     }
 }
 
+impl Refusal {
+    /// The same for a request in which only a user can be missing.
+    pub(super) fn about_user(self) -> Refusal {
+        if self.code == "NoSuchEntity" { NO_SUCH_USER.with_message(self.message) } else { self }
+    }
+}
+
 impl From<S3Error> for Refusal {
     fn from(error: S3Error) -> Refusal {
         let code = ErrorCode(error.code.status(), error.code.name());

@@ -30,7 +30,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ("pools", DISKS),
     ("rebalance/stop", CANCEL_MOVES),
     ("rebalance", "Use `bucketsctl rebalance start`. New disks get their share of the data automatically."),
-    ("idp/openid/list-access-keys-bulk", SESSIONS),
+    ("idp/openid/list-access-keys-bulk", "Use `bucketsctl key sso status`, or `mc admin user svcacct list`."),
     ("revoke-tokens", REVOCATION),
     ("idp", IDENTITY_PROVIDERS),
     ("idp-config", IDENTITY_PROVIDERS),

@@ -1,4 +1,4 @@
-//! `mc idp ldap policy` and `mc idp ldap accesskey`. The policies of a DN are those of the group that has the DN as its name.
+//! `mc idp ldap policy`. The policies of a DN are those of the group that has the DN as its name.
 //!
 //! What must hold: a policy is attached only to a DN that the directory confirms, in its spelling. Otherwise a Deny could miss its
 //! holder. Detaching from a DN needs no directory, because the entry may be gone.
@@ -17,7 +17,6 @@ use buckets_identity::{
     DEFAULT_ACCOUNT, Group, Holder, IdentityProviders, Records, SignInError, list_of_account,
 };
 use buckets_policy::Action;
-use buckets_s3_core::protocol::s3::error::Code;
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::console::sign_in::PROVIDER_TIMEOUT;
 use buckets_s3_core::server::request_body::RequestBody;
@@ -141,64 +140,9 @@ fn group_mappings<'a>(records: &Records, names: impl Iterator<Item = &'a str>) -
 }
 
 /// The DNs that have policies.
-fn with_policies(records: &Records) -> impl Iterator<Item = (&str, Group)> {
+pub(super) fn with_policies(records: &Records) -> impl Iterator<Item = (&str, Group)> {
     list_of_account::<Group>(records, DEFAULT_ACCOUNT)
         .filter(|(name, group)| is_dn(name) && !group.permissions.attached.is_empty())
-}
-
-/// The access keys of a user, for older clients.
-pub(super) async fn keys_of_one(call: &Call<'_>) -> MinioResult {
-    match listed_users(call, "userDN").await?.is_empty() {
-        true => Err(NO_SUCH_USER.with_message("")),
-        false => Ok(Answer::encrypted(&json!({}), None)),
-    }
-}
-
-/// Users of the directory with their lasting access keys, of which they have none.
-pub(super) async fn keys_of_many(call: &Call<'_>) -> MinioResult {
-    let mut users = listed_users(call, "userDNs").await?;
-    if call.query("listType") == Some("svcacc-only") {
-        users.clear();
-    }
-    let answer: BTreeMap<String, Value> = users.into_iter().map(|dn| (dn, json!({}))).collect();
-    Ok(Answer::encrypted(&answer, None))
-}
-
-/// The DNs of the named users, of all who have policies of their own, or of the sender.
-async fn listed_users(call: &Call<'_>, parameter: &str) -> MinioResult<Vec<String>> {
-    directory(call)?;
-    if call.query("listType") == Some("sts-only") {
-        return Err(no_stored_sessions());
-    }
-    let named = chosen(call, parameter);
-    if named.is_empty() && call.query("all") != Some("true") {
-        call.refuse_if_denied(Action::ListServiceAccounts)?;
-        let keys = call.caller.iter().flat_map(|caller| &caller.identity.keys);
-        return Ok(keys
-            .filter(|(key, _)| &*key.detail == "ldap:user")
-            .filter_map(|(_, dn)| normalized_dn(dn))
-            .collect());
-    }
-    // After exactly this message, `mc` asks for the sender's own keys.
-    call.check_admin(Action::ListServiceAccounts)
-        .map_err(|_| Code::AccessDenied.with_message("Access Denied."))?;
-    if named.is_empty() {
-        let records = call.access.callers.records();
-        let users = with_policies(&records).filter(|(_, group)| group.path == LDAP_USER_PATH);
-        return Ok(users.map(|(dn, _)| dn.to_owned()).collect());
-    }
-    let mut users = Vec::new();
-    for name in named {
-        users.extend(find(call, EntryKind::User, name).await?.map(|user| user.dn));
-    }
-    Ok(users)
-}
-
-pub(super) fn no_lasting_keys() -> Refusal {
-    NOT_IMPLEMENTED.with_message(
-        "Users of the directory get only temporary credentials, with AssumeRoleWithLDAPIdentity. For a lasting key, use \
-         `mc admin user add`.",
-    )
 }
 
 pub(super) fn no_stored_sessions() -> Refusal {
@@ -207,13 +151,13 @@ pub(super) fn no_stored_sessions() -> Refusal {
     )
 }
 
-fn chosen<'a>(call: &Call<'a>, parameter: &str) -> BTreeSet<&'a str> {
+pub(super) fn chosen<'a>(call: &Call<'a>, parameter: &str) -> BTreeSet<&'a str> {
     let pairs = call.target.query_pairs().filter(|(name, value)| *name == parameter && !value.is_empty());
     pairs.map(|(_, value)| value).collect()
 }
 
 /// Fails without a directory, and for other accounts than the one into which its users sign in.
-fn directory<'a>(call: &'a Call<'_>) -> MinioResult<&'a dyn IdentityProviders> {
+pub(super) fn directory<'a>(call: &'a Call<'_>) -> MinioResult<&'a dyn IdentityProviders> {
     call.check_deployment_admin()?;
     match &call.options.identity_providers {
         Some(providers) if providers.methods().ldap => Ok(&**providers),
@@ -223,7 +167,11 @@ fn directory<'a>(call: &'a Call<'_>) -> MinioResult<&'a dyn IdentityProviders> {
     }
 }
 
-async fn find(call: &Call<'_>, kind: EntryKind, name: &str) -> MinioResult<Option<DirectoryEntry>> {
+pub(super) async fn find(
+    call: &Call<'_>,
+    kind: EntryKind,
+    name: &str,
+) -> MinioResult<Option<DirectoryEntry>> {
     let directory = directory(call)?;
     let found = call
         .env

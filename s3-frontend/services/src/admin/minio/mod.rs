@@ -21,6 +21,7 @@ mod info;
 mod instead;
 mod kms;
 mod ldap;
+mod ldap_keys;
 mod live;
 mod logs;
 mod owner;
@@ -163,9 +164,9 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         (Post, "idp/ldap/policy/attach") => ldap::associate(call, body, true).await,
         (Post, "idp/ldap/policy/detach") => ldap::associate(call, body, false).await,
         (Get, "idp/ldap/policy-entities") => ldap::entities(call).await,
-        (Get, "idp/ldap/list-access-keys") => ldap::keys_of_one(call).await,
-        (Get, "idp/ldap/list-access-keys-bulk") => ldap::keys_of_many(call).await,
-        (Put, "idp/ldap/add-service-account") => Err(ldap::no_lasting_keys()),
+        (Get, "idp/ldap/list-access-keys") => ldap_keys::keys_of_one(call).await,
+        (Get, "idp/ldap/list-access-keys-bulk") => ldap_keys::keys_of_many(call).await,
+        (Put, "idp/ldap/add-service-account") => access_keys::add(call, body, true).await,
         (Get, "temporary-account-info") => Err(ldap::no_stored_sessions()),
 
         (Get, request) if request.starts_with(identity_providers::PREFIX) => {
@@ -176,7 +177,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         (Get, "list-access-keys-bulk") => access_keys::list_of_many(call).await,
         (Get, "info-service-account") => access_keys::info(call).await,
         (Get, "info-access-key") => access_keys::info_of_any(call).await,
-        (Put, "add-service-account") => access_keys::add(call, body).await,
+        (Put, "add-service-account") => access_keys::add(call, body, false).await,
         (Post, "update-service-account") => access_keys::update(call, body).await,
         (Delete, "delete-service-account") => access_keys::remove(call).await,
 

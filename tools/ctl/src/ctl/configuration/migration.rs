@@ -13,6 +13,7 @@ use super::{Bucket, Configuration, extensions, minio_quota, of_buckets, refusals
 use crate::ctl::CtlError;
 use buckets_admin_api::{Identities, IdentityRequest, KeyInfo};
 use buckets_client::{AdminClient, AdminClientError};
+use buckets_identity::directory::{is_dn, normalized_dn};
 use buckets_minio_drives::Drives;
 use buckets_s3::minio_format::buckets::{note_versioning, parse_quota, parse_setting};
 use buckets_s3::minio_format::notification_targets::{SourceTargets, arns};
@@ -362,7 +363,7 @@ pub(in crate::ctl) fn copy_users(
     let archive = source.send("GET", "/minio/admin/v3/export-iam", &[], b"")?;
     let export = users::unpack(&archive, EXPORT_BYTES_MAX).and_then(|files| Export::of(&files));
     copy_export(
-        &export.map_err(|why| source.answer(why))?,
+        export.map_err(|why| source.answer(why))?,
         &source.credentials().access_key,
         client,
         Existing::Update,
@@ -387,12 +388,12 @@ pub(in crate::ctl) fn copy_stored_users(
         )
     });
     let export = export.map_err(|why| CtlError::Other(format!("the users cannot be read: {why}")))?;
-    copy_export(&export, root, client, existing, is_dry_run)
+    copy_export(export, root, client, existing, is_dry_run)
 }
 
 /// `caller`: as for [`Export::new_keys`].
 fn copy_export(
-    export: &Export,
+    mut export: Export,
     caller: &str,
     client: &AdminClient,
     existing: Existing,
@@ -418,7 +419,12 @@ fn copy_export(
     }
     let is_new = |access_key: &str| keys.iter().all(|key| key.access_key != access_key);
 
-    let Identities { policies, groups, users, .. } = export.identities(|_| false, &note);
+    let paths = export.add_groups_for_ldap(|name| normalized_dn(name).filter(|_| is_dn(name)));
+    let export = &export;
+    let Identities { policies, mut groups, users, .. } = export.identities(|_| false, &note);
+    for (name, group) in &mut groups {
+        group.path = paths.get(name).map(|path| (*path).to_owned());
+    }
     let mut wanted = Configuration { policies, groups, users, ..Configuration::default() };
     for key in &keys {
         if let Err(error) = compare_key(export, caller, key, client) {
@@ -457,6 +463,28 @@ fn copy_export(
     wider.extend(wider::among_keys(&changes, &outdated));
     outcomes.extend(make(client, changes, is_dry_run)?);
     note_wider(&outcomes, &wider);
+    let mut of_people = export.requests_for_people();
+    of_people.retain(|(access_key, _)| is_new(access_key) || (existing == Existing::Update && !is_dry_run));
+    // One of their policies or groups may deny something.
+    let lacks_rules = outcomes
+        .iter()
+        .any(|(what, done)| done.is_err() && (what.contains("policy ") || what.contains("group ")));
+    for (access_key, request) in of_people {
+        let what = format!("access key {access_key}");
+        let done = match (lacks_rules && is_new(&access_key), is_dry_run) {
+            (true, _) => Err(AdminClientError::Unsuitable("a policy or a group was not copied".to_owned())),
+            (false, true) => Ok(true),
+            (false, false) => client.change_sso_keys(&request),
+        };
+        match done {
+            Ok(false) => {}
+            // Not everybody takes their identity provider along. An older server does not know the request.
+            Err(AdminClientError::Refused { status: 404 | 409, message, .. }) if is_new(&access_key) => {
+                note(&format!("{what} is left out: {message}"));
+            }
+            done => outcomes.push((what, done.map(drop))),
+        }
+    }
     Ok(outcomes)
 }
 

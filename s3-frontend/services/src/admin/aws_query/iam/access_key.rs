@@ -3,7 +3,7 @@
 use super::Iam;
 use super::page::Page;
 use crate::admin::aws_query::error::{QueryError, QueryResult};
-use buckets_identity::{AccessKey, Account, KeyChange, NewAccessKey, access_key_record, get};
+use buckets_identity::{AccessKey, Account, KeyChange, NewAccessKey, access_key_record, get, person};
 use buckets_s3_core::protocol::s3::xml::writer::XmlWriter;
 
 pub(super) async fn create(iam: &Iam<'_>, xml: &mut XmlWriter) -> QueryResult<()> {
@@ -75,7 +75,7 @@ pub(super) async fn last_used(iam: &Iam<'_>, xml: &mut XmlWriter) -> QueryResult
     let key = get::<AccessKey>(&iam.records, access_key).filter(|key| key.account == iam.account);
     let key = key.ok_or_else(|| missing(access_key))?;
     let last_uses = iam.call.store.last_uses(&[access_key_record(access_key)]).await?;
-    if let Some((user, _)) = &key.user {
+    if let Some(user) = &person::name_of_owner(&iam.records, &key) {
         xml.text("UserName", user);
     }
     xml.open("AccessKeyLastUsed");

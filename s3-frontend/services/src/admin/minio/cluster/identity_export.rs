@@ -8,6 +8,7 @@ use crate::admin::minio::answer::{MinioResult, Status};
 use crate::admin::minio::owner::Owner;
 use crate::admin::minio::policies::time_text;
 use crate::admin::minio::users::join;
+use crate::admin::people;
 use crate::admin::secrets::{audit_export, records_to_export};
 use crate::minio_format::archive::Files;
 use crate::minio_format::policy::BUILT_IN;
@@ -16,8 +17,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_identity::directory::is_dn;
 use buckets_identity::{
-    AccessKey, Group, Permissions, Policy, RateLimits, Records, Role, User, UserQuota, get_of_account,
-    keys_of, list_of_account, policy_text,
+    AccessKey, DEFAULT_ACCOUNT, Group, Permissions, Policy, RateLimits, Records, Role, User, UserQuota,
+    get_of_account, keys_of, list_of_account, policy_text,
 };
 use buckets_policy::{Action, PolicyKind, minio};
 use buckets_s3_core::protocol::json::to_json;
@@ -63,6 +64,13 @@ pub(super) async fn export(call: &Call<'_>) -> MinioResult {
     writer
         .left_out
         .extend(list_of_account::<Role>(&records, account).map(|(name, _)| format!("role {name}")));
+    if account == DEFAULT_ACCOUNT {
+        // MinIO would not apply what a group of this deployment denies them.
+        let owners = people::with_keys(call, &records).await;
+        writer
+            .left_out
+            .extend(owners.iter().map(|person| format!("the access keys of {}", person.profile.name())));
+    }
 
     let mut files: Files =
         SECTIONS.into_iter().map(|name| (file_name(name), to_json(&writer.sections[name]))).collect();

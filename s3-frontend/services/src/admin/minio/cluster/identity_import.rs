@@ -15,15 +15,19 @@ use crate::admin::minio::for_change;
 use crate::admin::minio::ldap::LEVEL_OF_DN_POLICIES;
 use crate::admin::minio::owner::Owner;
 use crate::admin::minio::users::set_secret_key;
+use crate::admin::people::from_minio;
 use crate::admin::unique_arns;
 use crate::minio_format::archive::Files;
 use crate::minio_format::policy::{BUILT_IN, translate};
-use crate::minio_format::users::{self, Export, SECTIONS, ServiceAccount, file_name};
+use crate::minio_format::service_account::ServiceAccount;
+use crate::minio_format::users::{self, Export, SECTIONS, file_name};
 use crate::minio_format::widening::Statements;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_admin_api::{GroupDefinition, Identities, UserDefinition};
+use buckets_engine::api::ObjectError;
 use buckets_identity::directory::{group_for, is_dn, normalized_dn};
+use buckets_identity::person::{self, Profile};
 use buckets_identity::{
     AccessKey, DEFAULT_ACCOUNT, Edit, Group, Holder, IdentityError, KeyChange, NewAccessKey, Permissions,
     Policy, Problem, Records, User, get, get_of_account, policy_text,
@@ -44,7 +48,24 @@ enum Step<'a> {
     Policy(&'a Value),
     Group(&'a GroupDefinition),
     User { wanted: &'a UserDefinition, secret_key: &'a str },
-    Key { wanted: &'a ServiceAccount, user: Option<&'a str>, secret_key: &'a str },
+    Key { wanted: &'a ServiceAccount, holder: KeyHolder<'a> },
+}
+
+/// Who gets an access key.
+#[derive(Clone, Copy)]
+pub(in crate::admin) enum KeyHolder<'a> {
+    /// `None`: the root user.
+    User(Option<&'a str>),
+    Person(&'a Profile),
+}
+
+/// What an archive is to become.
+struct Parsed {
+    export: Export,
+    wanted: Identities,
+    keys_of_people: Vec<(String, ServiceAccount)>,
+    /// What differs from MinIO.
+    notes: Vec<String>,
 }
 
 impl Step<'_> {
@@ -67,7 +88,7 @@ pub(in crate::admin::minio) async fn import_identities(
     let records = call.access.callers.records();
     let account = call.account();
     let parsed = compute(call, move || parse(files, &records, account.as_str())).await?;
-    let (export, wanted, mut notes) = parsed.map_err(unreadable)?;
+    let Parsed { export, wanted, keys_of_people, mut notes } = parsed.map_err(unreadable)?;
 
     let root = Owner::Root.name(call);
     let mut steps: Vec<(&String, Step<'_>)> = Vec::new();
@@ -82,9 +103,26 @@ pub(in crate::admin::minio) async fn import_identities(
     }
     let mut added_keys = Vec::new();
     let mut skipped_keys = Vec::new();
-    for (name, wanted) in &export.service_accounts {
-        if let Some((user, secret_key)) = export.user_and_secret(&root, name) {
-            steps.push((name, Step::Key { wanted, user, secret_key }));
+    let mut with_people = Vec::new();
+    for (name, wanted) in &keys_of_people {
+        match from_minio::person_of(call, wanted).await {
+            Ok(profile) => with_people.push((name, wanted, profile)),
+            Err(ObjectError::Conflict(why)) => {
+                notes.push(format!("access key {name} is left out: {why}"));
+                skipped_keys.push(name);
+            }
+            Err(error) => {
+                return Err(INVALID_ARGUMENT.with_message(format!("Nothing was imported: {name}: {error}")));
+            }
+        }
+    }
+    for (name, wanted, profile) in &with_people {
+        steps.push((name, Step::Key { wanted, holder: KeyHolder::Person(profile) }));
+        added_keys.push(*name);
+    }
+    for (name, wanted) in export.service_accounts.iter().filter(|(_, key)| !export.is_of_person(key)) {
+        if let Some((user, _)) = export.user_and_secret(&root, name) {
+            steps.push((name, Step::Key { wanted, holder: KeyHolder::User(user) }));
             added_keys.push(name);
         } else {
             notes.push(format!(
@@ -93,7 +131,8 @@ pub(in crate::admin::minio) async fn import_identities(
             skipped_keys.push(name);
         }
     }
-    let has_root_keys = steps.iter().any(|(_, step)| matches!(step, Step::Key { user: None, .. }));
+    let has_root_keys =
+        steps.iter().any(|(_, step)| matches!(step, Step::Key { holder: KeyHolder::User(None), .. }));
     let call = &for_change(call).await?;
     authorize(call, has_root_keys)?;
     let refusals = try_all(call, &steps).await;
@@ -113,7 +152,7 @@ pub(in crate::admin::minio) async fn import_identities(
                 continue;
             }
             Step::User { secret_key, .. } => (*secret_key, &mut skipped_users),
-            Step::Key { secret_key, .. } => (*secret_key, &mut skipped_keys),
+            Step::Key { wanted, .. } => (wanted.secret_key.as_str(), &mut skipped_keys),
             Step::Policy(_) | Step::Group(_) => continue,
         };
         if !has_secret(call, name, secret_key) {
@@ -160,7 +199,7 @@ fn is_new(call: &Call<'_>, name: &str, step: &Step<'_>) -> bool {
     }
 }
 
-fn has_secret(call: &Call<'_>, access_key: &str, secret_key: &str) -> bool {
+pub(in crate::admin) fn has_secret(call: &Call<'_>, access_key: &str, secret_key: &str) -> bool {
     let Some(key) = get::<AccessKey>(&call.access.callers.records(), access_key) else { return false };
     let sealed = STANDARD.decode(&key.sealed_secret).unwrap_or_default();
     call.store.decrypt_secret(access_key, &sealed).as_deref() == Some(secret_key)
@@ -174,7 +213,7 @@ fn mappings<'a>(holders: impl Iterator<Item = (&'a String, &'a BTreeSet<String>)
 }
 
 /// An import is no way around the denial of a single change.
-fn authorize(call: &Call<'_>, has_root_keys: bool) -> S3Result<()> {
+pub(in crate::admin) fn authorize(call: &Call<'_>, has_root_keys: bool) -> S3Result<()> {
     call.check_admin(Action::ImportIAM)?;
     for action in [
         Action::AddUserToGroup,
@@ -191,12 +230,7 @@ fn authorize(call: &Call<'_>, has_root_keys: bool) -> S3Result<()> {
     call.check_may_replace_secret_key()
 }
 
-/// Also returns what differs from MinIO.
-fn parse(
-    mut files: Files,
-    records: &Records,
-    account: &str,
-) -> Result<(Export, Identities, Vec<String>), String> {
+fn parse(mut files: Files, records: &Records, account: &str) -> Result<Parsed, String> {
     // About what the first node of a map, an empty list and one more entry take.
     let cost = |byte: &u8| match byte {
         b'{' => 640_usize,
@@ -229,7 +263,8 @@ fn parse(
     for (name, group) in &mut identities.groups {
         group.path = paths.get(name).map(|path| (*path).to_owned());
     }
-    Ok((export, identities, notes.into_inner()))
+    let keys_of_people = export.keys_of_people(is_known);
+    Ok(Parsed { export, wanted: identities, keys_of_people, notes: notes.into_inner() })
 }
 
 /// Returns why steps would be refused.
@@ -325,7 +360,7 @@ fn apply(call: &Call<'_>, edit: &mut Edit<'_>, name: &str, step: &Step<'_>) -> R
             wanted.groups.iter().try_for_each(|group| edit.add_to_group(account, name, group))?;
             edit.set_user_disabled(account, name, present.is_disabled || !wanted.enabled)
         }
-        Step::Key { wanted, user, secret_key } => import_key(call, edit, name, wanted, user, secret_key),
+        Step::Key { wanted, holder } => import_key(call, edit, name, wanted, holder),
     }
 }
 
@@ -415,13 +450,12 @@ fn set_policies(
     Ok(())
 }
 
-fn import_key(
+pub(in crate::admin) fn import_key(
     call: &Call<'_>,
     edit: &mut Edit<'_>,
     access_key: &str,
     wanted: &ServiceAccount,
-    user: Option<&str>,
-    secret_key: &str,
+    holder: KeyHolder<'_>,
 ) -> Result<(), IdentityError> {
     let account = call.account();
     let policy = wanted.policy()?;
@@ -436,13 +470,21 @@ fn import_key(
     let Some(present) = get::<AccessKey>(edit.records(), access_key) else {
         let new = NewAccessKey {
             access_key: Some(access_key.to_owned()),
-            secret_key: Some(secret_key.to_owned()),
+            secret_key: Some(wanted.secret_key.clone()),
             ..NewAccessKey::default()
         };
-        edit.create_key(account.as_str(), user, new)?;
+        match holder {
+            KeyHolder::User(user) => edit.create_key(account.as_str(), user, new)?,
+            KeyHolder::Person(profile) => edit.create_key_of_person(profile, new)?,
+        };
         return edit.change_key(access_key, change);
     };
-    if present.account != account.as_str() || present.user.as_ref().map(|(name, _)| name.as_str()) != user {
+    let is_of_holder = match (holder, person::owner_of(&present)) {
+        (KeyHolder::User(user), None) => present.user.as_ref().map(|(name, _)| name.as_str()) == user,
+        (KeyHolder::User(_), Some(_)) => false,
+        (KeyHolder::Person(profile), id) => id == Some(&profile.id()),
+    };
+    if present.account != account.as_str() || !is_of_holder {
         return refusal("Somebody else has this access key here.");
     }
     if present.expires_unix_ms.zip(change.expires_unix_ms).is_some_and(|(here, imported)| imported > here) {

@@ -12,6 +12,9 @@ mod weakening;
 
 pub(super) use bucket_import::import_buckets;
 pub(super) use identity_import::import_identities;
+pub(in crate::admin) use identity_import::{
+    KeyHolder, authorize as authorize_import, has_secret, import_key,
+};
 pub(crate) use transfer::Imports;
 
 use super::answer::{MinioResult, Refusal};

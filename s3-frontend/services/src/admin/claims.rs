@@ -4,7 +4,8 @@
 
 use buckets_identity::directory::{is_dn, normalized_dn};
 use buckets_identity::{
-    Caller, Group, Records, Session, SessionOf, SignedIn, list_of_account, openid_provider_arn,
+    Caller, DEFAULT_ACCOUNT, Group, Records, Session, SessionOf, SignedIn, list_of_account,
+    openid_provider_arn,
 };
 use buckets_policy::{KNOWN_GROUPS_SUFFIX, SESSION_CLAIMS, UNTRUSTED_GROUPS};
 use buckets_s3_core::protocol::json::to_json;
@@ -33,6 +34,17 @@ pub(super) fn for_trust(who: &SignedIn, account: &str) -> Claims {
 /// What the policies of a session can ask for, beside what [`SessionOf::Federated`] says.
 pub(super) fn all(who: &SignedIn, session: &Session) -> Claims {
     with_groups(who, session, &further_groups(groups(who), session))
+}
+
+/// What the policies of a lasting access key can ask for, beside the claims and the groups that give permissions.
+pub(super) fn for_keys(who: &SignedIn) -> Claims {
+    if is_of_directory(who) {
+        return Vec::new();
+    }
+    let mut claims = of_provider(who, DEFAULT_ACCOUNT, |claim| SESSION_CLAIMS.contains(&claim));
+    let giving: BTreeSet<&String> = who.groups.iter().collect();
+    claims.extend(groups(who).iter().filter(|(group, _)| !giving.contains(group)).map(as_claim));
+    claims
 }
 
 /// As [`all`], but if the groups do not fit into a token, only with those that the policies of the holder name or that exist here.

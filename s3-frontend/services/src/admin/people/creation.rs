@@ -1,0 +1,110 @@
+//! Creates the lasting access keys of people whom an identity provider knows.
+//!
+//! What must hold: nothing that came from such a key, from a limited session or from a role makes one. A user of the directory gets one only
+//! while the directory confirms her.
+
+use super::directory_check::describe;
+use super::{check_level, sender};
+use crate::admin::identity_change::{ChangeError, change, with_newest_records};
+use buckets_admin_api::CreatedKey;
+use buckets_engine::api::ObjectError;
+use buckets_identity::person::{Person, Profile};
+use buckets_identity::{DEFAULT_ACCOUNT, IdentityError, KeyChange, NewAccessKey, Problem, get};
+use buckets_policy::{Action, IdentityKind};
+use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
+use buckets_s3_core::server::call::Call;
+
+/// Who gets a key.
+#[derive(Clone, Copy)]
+pub(in crate::admin) enum Recipient<'a> {
+    Sender,
+    /// The user of the directory with this DN or name.
+    InDirectory(&'a str),
+}
+
+/// Fails unless the sender may learn the secret of a person's key, or widen such a key, whoever the person is.
+pub(in crate::admin) fn check_may_make(call: &Call<'_>) -> S3Result<()> {
+    call.check_may_create_key(false)?;
+    call.check_deployment_admin()?;
+    let Some(caller) = call.caller.as_deref() else { return Err(Code::AccessDenied.into()) };
+    let revoked =
+        || get::<Person>(&call.access.callers.records(), &sender(call)?).map(|one| one.revoked_unix_ms);
+    let why = match (caller.identity.kind, caller.issued_unix_ms) {
+        (IdentityKind::Root | IdentityKind::User, _) => return Ok(()),
+        (_, None) => {
+            "The access key of a person cannot create another one. Sign in with the identity provider."
+        }
+        (_, Some(_)) if sender(call).is_none() => {
+            "Only the session of a sign-in without a role can create the access keys of a person."
+        }
+        (_, Some(issued)) if revoked().is_some_and(|revoked| issued < revoked) => {
+            "Your access keys were revoked during this session. Sign in again."
+        }
+        (_, Some(_)) => return Ok(()),
+    };
+    Err(Code::AccessDenied.with_message(why))
+}
+
+pub(in crate::admin) fn authorize(call: &Call<'_>, recipient: Recipient<'_>) -> S3Result<()> {
+    check_may_make(call)?;
+    match recipient {
+        Recipient::Sender => call.refuse_if_denied(Action::CreateServiceAccount),
+        Recipient::InDirectory(_) => call.check_admin(Action::CreateServiceAccount),
+    }
+}
+
+pub(in crate::admin) async fn create<E>(
+    call: &Call<'_>,
+    recipient: Recipient<'_>,
+    new: NewAccessKey,
+    is_disabled: bool,
+) -> Result<CreatedKey, E>
+where
+    E: From<ChangeError> + From<ObjectError> + From<S3Error>,
+{
+    authorize(call, recipient)?;
+    check_level(call)?;
+    let profile = match recipient {
+        Recipient::InDirectory(name) => find(call, name).await?,
+        Recipient::Sender => {
+            let message = "Name the user of the directory who gets the access key.";
+            let own = call.caller.as_ref().and_then(|caller| caller.profile());
+            let own = own.ok_or_else(|| refusal(Problem::InvalidInput, message.to_owned()))?;
+            match own.claim("ldap:user") {
+                Some(dn) => find(call, dn).await?,
+                None => own,
+            }
+        }
+    };
+    // The directory may have taken long.
+    let call = &with_newest_records::<E>(call).await?;
+    authorize(call, recipient)?;
+    // Everybody whom a provider knows can ask, and the rest of the space is for the operator.
+    if call.store.is_nearly_full_of_identities() {
+        let message = "This deployment has almost no space left for users, policies and access keys.";
+        return Err(refusal(Problem::LimitExceeded, message.to_owned()).into());
+    }
+    let created = change(call, |edit| {
+        if !profile.has_permissions(edit.records()) {
+            let message = format!("No policy is attached to {} or to their groups.", profile.name());
+            return Err(IdentityError { problem: Problem::NoSuchEntity, message });
+        }
+        if profile.dn().is_some() {
+            edit.update_person(&profile)?;
+        }
+        let (access_key, secret_key) = edit.create_key_of_person(&profile, new.clone())?;
+        edit.change_key(&access_key, KeyChange { is_disabled: Some(is_disabled), ..KeyChange::default() })?;
+        Ok((access_key, secret_key))
+    });
+    let (access_key, secret_key) = created.await?;
+    Ok(CreatedKey { account: DEFAULT_ACCOUNT.to_owned(), user: Some(profile.name()), access_key, secret_key })
+}
+
+async fn find(call: &Call<'_>, name: &str) -> Result<Profile, ChangeError> {
+    let found = describe(call, name).await.map_err(ChangeError::Store)?;
+    found.ok_or_else(|| refusal(Problem::NoSuchEntity, format!("The directory has no user {name}.")))
+}
+
+fn refusal(problem: Problem, message: String) -> ChangeError {
+    ChangeError::Refused(IdentityError { problem, message })
+}

@@ -1,0 +1,101 @@
+//! Asks the directory again about its users who have lasting access keys.
+//!
+//! What must hold: keys stop only if the directory has answered that their user is gone. After an error they stay as they are.
+
+use super::has_directory;
+use super::sign_in::profile_of;
+use buckets_engine::api::{IdentityChange, ObjectError};
+use buckets_engine::core::Next;
+use buckets_identity::person::{self, Person, Profile};
+use buckets_identity::{Edit, RecordChange, SignInError, get};
+use buckets_s3_core::server::Shared;
+use buckets_s3_core::server::console::sign_in::PROVIDER_TIMEOUT;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Between two passes over all users.
+const PAUSE: Duration = Duration::from_secs(60);
+
+/// Checks while this core leads the root group.
+pub(crate) fn start(shared: &Rc<Shared>) {
+    if !has_directory(shared) {
+        return;
+    }
+    shared.start_worker("directory check", Next::After(PAUSE), async |shared| {
+        if shared.draining.get() {
+            return Next::End;
+        }
+        if shared.store.leads_root() {
+            shared.store.attempted("check the LDAP users who have access keys", check_all(shared).await);
+        }
+        Next::After(PAUSE)
+    });
+}
+
+/// Returns the last error. No user keeps the others from being checked.
+async fn check_all(shared: &Shared) -> Result<(), ObjectError> {
+    let mut result = Ok(());
+    let records = shared.access.callers.records();
+    for person in person::of_directory(&records) {
+        shared.env.yield_if_needed().await;
+        if shared.draining.get() || !shared.store.leads_root() {
+            break;
+        }
+        if !person.keys.is_empty() {
+            result = check(shared, &person.id).await.and(result);
+        }
+    }
+    result
+}
+
+async fn check(shared: &Shared, id: &str) -> Result<(), ObjectError> {
+    // From before the question, so that the answer replaces nothing that is newer.
+    let records = shared.access.callers.records();
+    let Some(person) = get::<Person>(&records, id) else { return Ok(()) };
+    let Some(dn) = person.profile.claim("ldap:user") else { return Ok(()) };
+    // A directory may answer for an alias with another entry.
+    let found = describe(shared, dn).await?.filter(|profile| profile.id() == id);
+    let random = || shared.env.random_u64();
+    let seal = |name: &str, secret: &str| shared.store.encrypt_secret(name, secret);
+    let mut edit = Edit::new(&records, shared.env.unix_millis(), &random, &seal, "");
+    let edited = match &found {
+        Some(profile) => edit.update_person(profile),
+        None => edit.stop_person(id),
+    };
+    let changes = edited.and_then(|()| edit.into_changes());
+    let changes = changes.map_err(|error| ObjectError::Conflict(error.message))?;
+    if changes.iter().all(|change| change.present == change.next) {
+        return Ok(());
+    }
+    let changes = changes.into_iter().map(|RecordChange { name, present, next }| IdentityChange {
+        name,
+        present,
+        next,
+        needs_no_buckets_of: None,
+    });
+    let mut changes: Vec<IdentityChange> = changes.collect();
+    changes.push(shared.store.identity_turn(true));
+    shared.store.change_identities(changes).await?;
+    match found {
+        Some(_) => tracing::info!(dn, "access keys got their user's present groups from the directory"),
+        None => {
+            tracing::warn!(dn, "access keys were disabled, because the directory no longer has their user")
+        }
+    }
+    Ok(())
+}
+
+/// The user with this DN or name; `None` if the directory has answered that there is none.
+pub(super) async fn describe(shared: &Shared, name: &str) -> Result<Option<Profile>, ObjectError> {
+    let found = match &shared.options.identity_providers {
+        None => Err(SignInError::NotConfigured),
+        Some(providers) => {
+            let ask = |answer| providers.describe_user(name.to_owned(), answer);
+            let answer = shared.env.called_back(PROVIDER_TIMEOUT, ask).await;
+            answer.unwrap_or_else(|| Err(SignInError::Unavailable("it does not answer".to_owned())))
+        }
+    };
+    // `mc` would repeat a request with the status 503 for minutes, and then drop the message.
+    let failed = |error| ObjectError::Conflict(format!("the lookup of {name} failed: {error}"));
+    Ok(found.map_err(failed)?.map(profile_of))
+}

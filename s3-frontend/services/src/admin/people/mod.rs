@@ -1,0 +1,103 @@
+//! People who sign in with OpenID Connect or LDAP, as the owners of lasting access keys.
+//!
+//! [`buckets_identity::person`] says whose such a key is, and what it may do.
+
+pub(super) mod creation;
+pub(crate) mod directory_check;
+pub(super) mod from_minio;
+pub(super) mod sign_in;
+
+use buckets_admin_api::{Concern, Severity};
+use buckets_engine::api::ObjectError;
+use buckets_identity::directory::is_dn;
+use buckets_identity::person::{self, LEVEL, Person};
+use buckets_identity::{AccessKey, Records, get, list};
+use buckets_s3_core::server::Shared;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::telemetry::metrics::metric_header;
+
+pub(super) fn check_level(shared: &Shared) -> Result<(), ObjectError> {
+    if shared.store.topology().level >= LEVEL {
+        return Ok(());
+    }
+    Err(ObjectError::Conflict(format!(
+        "lasting access keys for people of an identity provider need format level {LEVEL}: when all nodes run this version, run \
+         `bucketsctl upgrade finish`"
+    )))
+}
+
+/// The id of the sender, if a provider has signed them in or they use such a person's key.
+pub(super) fn sender(call: &Call<'_>) -> Option<String> {
+    Some(call.caller.as_ref()?.profile()?.id())
+}
+
+/// Whether the sender needs no permission for this person's keys. A key that is limited must not change one that is not.
+pub(super) fn is_sender_without_limits(call: &Call<'_>, id: &str) -> bool {
+    sender(call).as_deref() == Some(id) && call.caller.as_ref().is_some_and(|caller| !caller.is_limited())
+}
+
+/// As [`is_sender_without_limits`], for the owner of a key.
+pub(super) fn is_own(call: &Call<'_>, key: &AccessKey) -> bool {
+    person::owner_of(key).is_some_and(|id| is_sender_without_limits(call, id))
+}
+
+/// The people with this name who have or had keys. Unless it is a DN, this reads all of them.
+pub(super) async fn named(call: &Call<'_>, records: &Records, name: &str) -> Vec<Person> {
+    let mut found = Vec::from_iter(is_dn(name).then(|| get(records, &person::id_of_dn(name))).flatten());
+    if found.is_empty() {
+        for (_, person) in list::<Person>(records) {
+            found.extend(Some(person).filter(|person| person.profile.is_called(name)));
+            call.env.yield_if_needed().await;
+        }
+    }
+    found
+}
+
+/// Everybody who has keys, by name.
+pub(super) async fn with_keys(shared: &Shared, records: &Records) -> Vec<Person> {
+    let mut people = Vec::new();
+    for (_, person) in list::<Person>(records) {
+        people.extend(Some(person).filter(|person| !person.keys.is_empty()));
+        shared.env.yield_if_needed().await;
+    }
+    people.sort_by_cached_key(|person| person.profile.name());
+    people
+}
+
+fn has_directory(shared: &Shared) -> bool {
+    shared.options.identity_providers.as_ref().is_some_and(|providers| providers.methods().ldap)
+}
+
+/// For `info`. A check that fails is reported like all background work.
+pub(super) fn concern(call: &Call<'_>) -> Option<Concern> {
+    if has_directory(call) {
+        return None;
+    }
+    let records = call.access.callers.records();
+    let has_keys = person::of_directory(&records).any(|person| !person.keys.is_empty());
+    has_keys.then(|| Concern {
+        severity: Severity::Warning,
+        title: "the access keys of LDAP users are not checked".to_owned(),
+        detail: "this node has no directory, so the keys of removed users go on working; configure LDAP on every node, or revoke the keys"
+            .to_owned(),
+        command: Some("bucketsctl key sso status".to_owned()),
+        node: None,
+        disk: None,
+        is_job: false,
+    })
+}
+
+/// In Prometheus' text format.
+pub(crate) async fn metrics(shared: &Shared) -> String {
+    const METRIC: &str = "buckets_sso_access_keys";
+    let people = with_keys(shared, &shared.access.callers.records()).await;
+    let mut out = String::new();
+    metric_header(
+        &mut out,
+        METRIC,
+        "Lasting access keys of people who sign in with OpenID Connect or LDAP.",
+        "gauge",
+    );
+    let keys: usize = people.iter().map(|person| person.keys.len()).sum();
+    out + &format!("{METRIC} {keys}\n")
+}

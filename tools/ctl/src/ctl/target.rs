@@ -122,7 +122,19 @@ pub(super) struct ServerArgs {
     pub(super) config: Option<PathBuf>,
 }
 
+/// Makes the keys of S3 clients temporary credentials.
+const SESSION_TOKEN_VARIABLE: &str = "AWS_SESSION_TOKEN";
+
 impl ServerArgs {
+    /// A client with the session of a user of the server's directory. It needs no keys.
+    pub(super) fn sign_in(self, user: &str, password: &str) -> Result<AdminClient, CtlError> {
+        let file = self.config.as_deref().map(ConfigFile::load).transpose()?.unwrap_or_default();
+        let none = Credentials { access_key: String::new(), secret_key: String::new() };
+        let client =
+            self.access.client_with((none, Origin::Configuration), file.listen, file.region, &variable)?;
+        Ok(client.signed_in_with_ldap(user, password)?)
+    }
+
     pub(super) fn connect(self) -> Result<AdminClient, CtlError> {
         self.access.connect(self.config.as_deref(), None)
     }
@@ -231,10 +243,31 @@ impl AccessArgs {
             Err(error @ (CredentialsError::NotFound { .. } | CredentialsError::Io { .. }))
                 if self.credentials.is_none() =>
             {
-                Ok(self.minio_client(file, env)?.ok_or(error)?)
+                match self.minio_client(file, env)? {
+                    Some(client) => Ok(client),
+                    None => self.session_client(file, env).ok_or(error)?,
+                }
             }
             found => self.client_with(found?, file.listen.clone(), file.region.clone(), env),
         }
+    }
+
+    /// `None` unless S3 clients have temporary credentials. They count after all others, because they are often those of AWS.
+    fn session_client(
+        &self,
+        file: &ConfigFile,
+        env: &impl Fn(&str) -> Option<String>,
+    ) -> Option<Result<AdminClient, CtlError>> {
+        let names = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", SESSION_TOKEN_VARIABLE];
+        let [access_key, secret_key, token] = names.map(|name| env(name).filter(|value| !value.is_empty()));
+        let (credentials, token) = (Credentials { access_key: access_key?, secret_key: secret_key? }, token?);
+        let client = self.client_with(
+            (credentials, Origin::ClientEnvironment),
+            file.listen.clone(),
+            file.region.clone(),
+            env,
+        );
+        Some(client.map(|client| client.with_session_token(Some(token))))
     }
 
     /// `None` without MinIO's variables for root's keys.

@@ -1,6 +1,7 @@
 //! `bucketsctl key`
 
 use super::secret_key::{self, NewSecret};
+use super::sso::{self, SsoCommand};
 use super::{IdentityArgs, change, create_key, date, read_policy, read_secret, remove};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output, ServerArgs};
@@ -29,6 +30,9 @@ pub(in crate::ctl) enum KeyCommand {
     Enable(NamedArgs),
     /// Print the bearer token of the access key that this command uses
     Token(ServerArgs),
+    /// Manage the keys of people who sign in with OpenID Connect or LDAP
+    #[command(subcommand)]
+    Sso(SsoCommand),
 }
 
 #[derive(Serialize)]
@@ -44,6 +48,9 @@ pub(in crate::ctl) struct AddArgs {
     /// The user who gets the key [default: the one whose credentials this command uses]
     #[arg(long, value_name = "USER")]
     user: Option<String>,
+    /// Sign in to the server's directory with this name, and create a key of your own; the password is read from standard input
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["user", "account", "secret_stdin"])]
+    ldap_user: Option<String>,
     /// A policy that limits the key to some of its user's permissions (- for standard input)
     #[arg(long, value_name = "FILE", conflicts_with = "secret_stdin")]
     policy_file: Option<PathBuf>,
@@ -92,7 +99,10 @@ pub(in crate::ctl) fn run(command: KeyCommand, out: &mut Output<'_>) -> Result<E
         KeyCommand::Add(args) => {
             let policy = args.policy_file.as_deref().map(read_policy).transpose()?;
             let secret_key = if args.secret_stdin { Some(read_secret()?) } else { None };
-            let (account, client) = args.common.connect()?;
+            let (account, client) = match &args.ldap_user {
+                Some(name) => (None, args.common.server.sign_in(name, &sso::read_password(name)?)?),
+                None => args.common.connect()?,
+            };
             if let (None, Some(name)) = (&args.user, &args.access_key) {
                 // Who may not list users cannot mean one.
                 let users = IdentityRequest::ListUsers { account: account.clone() };
@@ -106,7 +116,7 @@ pub(in crate::ctl) fn run(command: KeyCommand, out: &mut Output<'_>) -> Result<E
                     )));
                 }
             }
-            let is_own = args.user.is_none() && policy.is_none();
+            let is_own = args.user.is_none() && args.ldap_user.is_none() && policy.is_none();
             let request = IdentityRequest::AddKey {
                 account,
                 user: args.user,
@@ -138,6 +148,7 @@ pub(in crate::ctl) fn run(command: KeyCommand, out: &mut Output<'_>) -> Result<E
         KeyCommand::Secret(SecretArgs { access_key, new }) => secret_key::replace(access_key, new, out),
         KeyCommand::Disable(args) => enable(args, false, out),
         KeyCommand::Enable(args) => enable(args, true, out),
+        KeyCommand::Sso(command) => sso::run(command, out),
         KeyCommand::Token(server) => {
             let client = server.connect()?;
             let Credentials { access_key, secret_key } = client.credentials();

@@ -8,6 +8,7 @@ mod limit;
 pub(super) mod policy;
 mod quota;
 mod secret_key;
+mod sso;
 pub(super) mod user;
 
 use super::{Confirmation, CtlError, Output, ServerArgs, or_unknown, read_text};
@@ -82,16 +83,20 @@ fn read_secret() -> Result<String, CtlError> {
     })
 }
 
-/// Does not wait for the end of the input, which a terminal does not have.
 fn first_line(input: &mut dyn BufRead) -> io::Result<String> {
+    // `echo` of Windows adds a space.
+    Ok(decoded_line(input)?.trim().to_owned())
+}
+
+/// Does not wait for the end of the input, which a terminal does not have.
+fn decoded_line(input: &mut dyn BufRead) -> io::Result<String> {
     let mut line = Vec::new();
     input.read_until(b'\n', &mut line)?;
     // In little-endian UTF-16, a zero byte follows that of the line feed.
     if matches!(line[..], [0xff, 0xfe, ..] | [_, 0, ..]) && line.len() % 2 == 1 {
         line.push(0);
     }
-    // `echo` of Windows adds a space.
-    Ok(text_file::decode(&line)?.lines().next().unwrap_or_default().trim().to_owned())
+    Ok(text_file::decode(&line)?.lines().next().unwrap_or_default().to_owned())
 }
 
 /// Reads a policy from a file, or from standard input for `-`.

@@ -27,6 +27,7 @@ import type {
   SnapshotChanges,
   SnapshotSchedule,
   Snapshots,
+  SsoKeys,
   Stalls,
   StopCheck,
   TopologyChange,
@@ -181,6 +182,11 @@ export function restoreSnapshot(
 export function changeSecretKey(accessKey: string, secretKey?: string, signer?: Signer): Promise<CreatedKey> {
   return call("keys/secret", { method: "POST", body: JSON.stringify({ accessKey, secretKey }) }, signer);
 }
+
+export const getSsoKeys = () => call<SsoKeys>("keys/sso");
+export const getOwnSsoKeys = () => call<SsoKeys>("keys/sso", { query: { own: "true" } });
+export const revokeSsoKeys = (person: string) =>
+  call<string[]>("keys/sso", { method: "POST", body: JSON.stringify({ revoke: { person } }) });
 
 /** For example `askIdentities("addUser", { name: "alice" })`. */
 export function askIdentities<Name extends keyof IdentityRequests>(

@@ -699,6 +699,21 @@ export interface KeyInfo {
   description: string;
 }
 
+export interface SsoKeys {
+  isAllowed: boolean;
+  lapseSeconds: number | null;
+  people: SsoPerson[];
+}
+
+/** Somebody from OpenID Connect or LDAP who has lasting access keys. */
+export interface SsoPerson {
+  name: string;
+  knownAs: string;
+  updatedUnixMs: number;
+  lapsesUnixMs: number | null;
+  keys: KeyInfo[];
+}
+
 export interface CreatedKey {
   account: string;
   user: string | null;

@@ -33,9 +33,12 @@ import { ChangeSecret } from "./change_secret";
 import { ListSection } from "./list_section";
 import { NewKey } from "./new_key";
 import { useOwnSecret } from "./own_secret";
+import { People, usePeople } from "./people";
 
 export function Keys() {
   const keys = useKeys();
+  const people = usePeople();
+  const names = new Set(people.map(person => person.name));
   const [isCreating, setCreating] = useState(false);
   const [created, setCreated] = useState<CreatedKey>();
   return (
@@ -58,8 +61,9 @@ export function Keys() {
             Each user gets one when it is created.
           </EmptyState>
         }
-        row={key => <KeyRow key={key.accessKey} info={key} hasUser />}
+        row={key => <KeyRow key={key.accessKey} info={key} hasUser isOfPerson={names.has(key.user ?? "")} />}
       />
+      {people.length > 0 && <People people={people} />}
       {isCreating && <CreateKey onCreated={setCreated} onClose={() => setCreating(false)} />}
       {created && <NewKey created={created} onClose={() => setCreated(undefined)} />}
     </>
@@ -109,7 +113,16 @@ export function KeyTable({ user, onNewKey }: { user: string; onNewKey: (created:
   );
 }
 
-function KeyRow({ info, hasUser }: { info: KeyInfo; hasUser?: boolean }) {
+interface KeyRowProps {
+  info: KeyInfo;
+  hasUser?: boolean;
+  /** Its owner comes from an identity provider, and has no page. */
+  isOfPerson?: boolean;
+  /** Its owner needs no permission to change it. */
+  isOwn?: boolean;
+}
+
+export function KeyRow({ info, hasUser, isOfPerson, isOwn }: KeyRowProps) {
   const { accessKey, user, description, policy } = info;
   const [isRemoving, setRemoving] = useState(false);
   const [isChanging, setChanging] = useState(false);
@@ -128,7 +141,13 @@ function KeyRow({ info, hasUser }: { info: KeyInfo; hasUser?: boolean }) {
         </Text>
       </Table.Td>
       {hasUser && (
-        <Table.Td>{user ? <TextLink href={pageLink(["access", "users", user])}>{user}</TextLink> : "root"}</Table.Td>
+        <Table.Td style={{ overflowWrap: "anywhere" }}>
+          {user && !isOfPerson ? (
+            <TextLink href={pageLink(["access", "users", user])}>{user}</TextLink>
+          ) : (
+            (user ?? "root")
+          )}
+        </Table.Td>
       )}
       {hasUser && (
         <Table.Td className="wide-only" style={{ whiteSpace: "nowrap" }}>
@@ -150,7 +169,7 @@ function KeyRow({ info, hasUser }: { info: KeyInfo; hasUser?: boolean }) {
         />
       </Table.Td>
       <Table.Td w={90} ta="right" style={{ whiteSpace: "nowrap" }}>
-        <Allowed to={isPassword ? "CreateUser" : "UpdateServiceAccount"}>
+        <Allowed to={isPassword ? "CreateUser" : "UpdateServiceAccount"} anyway={isOwn}>
           <Tooltip label="Change the secret key">
             <ActionIcon
               variant="subtle"
@@ -165,7 +184,7 @@ function KeyRow({ info, hasUser }: { info: KeyInfo; hasUser?: boolean }) {
         {isChanging && (
           <ChangeSecret accessKey={accessKey} isPassword={isPassword} onClose={() => setChanging(false)} />
         )}
-        <Allowed to="RemoveServiceAccount">
+        <Allowed to="RemoveServiceAccount" anyway={isOwn}>
           <Tooltip label="Remove">
             <ActionIcon
               variant="subtle"
@@ -198,12 +217,13 @@ function KeyRow({ info, hasUser }: { info: KeyInfo; hasUser?: boolean }) {
 interface CreateKeyProps {
   /** Chosen in the dialog if undefined. */
   user?: string;
+  /** For the person whom an identity provider has signed in, instead of a user. */
+  isOwn?: boolean;
   onCreated: (created: CreatedKey) => void;
   onClose: () => void;
 }
 
-function CreateKey({ user: fixedUser, onCreated, onClose }: CreateKeyProps) {
-  const users = useUsers();
+export function CreateKey({ user: fixedUser, isOwn, onCreated, onClose }: CreateKeyProps) {
   const [user, setUser] = useState(fixedUser ?? null);
   const [description, setDescription] = useState("");
   const [end, setEnd] = useState("");
@@ -222,20 +242,11 @@ function CreateKey({ user: fixedUser, onCreated, onClose }: CreateKeyProps) {
       title={fixedUser ? `Create an access key for ${fixedUser}` : "Create an access key"}
       action="Create"
       size="lg"
-      isDisabled={!user || isWrong || secret.isMissing}
+      isDisabled={!(user || isOwn) || isWrong || secret.isMissing}
       onConfirm={create}
       onClose={onClose}
     >
-      {!fixedUser && (
-        <Select
-          label="User"
-          data={users.data?.map(({ name }) => name) ?? []}
-          error={problemOf(users)}
-          value={user}
-          onChange={setUser}
-          searchable
-        />
-      )}
+      {!fixedUser && !isOwn && <UserSelect value={user} onChange={setUser} />}
       <TextInput
         label="What it is for"
         placeholder="Nightly backup"
@@ -281,6 +292,12 @@ function CreateKey({ user: fixedUser, onCreated, onClose }: CreateKeyProps) {
       {secret.field}
     </ActionModal>
   );
+}
+
+function UserSelect(props: { value: string | null; onChange: (user: string | null) => void }) {
+  const users = useUsers();
+  const names = users.data?.map(({ name }) => name) ?? [];
+  return <Select label="User" data={names} error={problemOf(users)} searchable {...props} />;
 }
 
 const READ_ONE_BUCKET = JSON.stringify(

@@ -14,13 +14,13 @@ import { currentSession } from "../../session/session";
 import { ActionModal } from "../../ui/action_modal";
 import { EmptyState } from "../../ui/empty_state";
 import { formatDate } from "../../ui/format";
-import { Building2, KeyRound, Plus } from "../../ui/icons";
+import { KeyRound, Plus } from "../../ui/icons";
 import { unlessRefused } from "../../ui/queries";
-import { Section } from "../../ui/section";
 import { ChangeSecret } from "./change_secret";
 import { ListSection } from "./list_section";
 import { NewKey } from "./new_key";
 import { useOwnSecret } from "./own_secret";
+import { OwnSsoKeys } from "./own_sso_keys";
 
 type Change = { create: true } | { enable: OwnKey } | { disable: OwnKey } | { remove: OwnKey };
 
@@ -30,15 +30,7 @@ export function OwnKeys() {
   const keys = useQuery({ queryKey: ["own keys"], queryFn: listOwnKeys, enabled: Boolean(signInKey) });
   const [change, setChange] = useState<Change>();
   const [created, setCreated] = useState<CreatedKey>();
-  if (!signInKey) {
-    return (
-      <Section>
-        <EmptyState icon={Building2} title="You signed in without an access key">
-          Your organisation manages your account. Programs can sign in the same way, or get their own user here.
-        </EmptyState>
-      </Section>
-    );
-  }
+  if (!signInKey) return <OwnSsoKeys />;
   return (
     <>
       <ListSection

@@ -21,9 +21,16 @@ const OF_ALICE: &[Way] = &[
 const ROOTS: &[Way] = &[Way::Root, Way::LimitedRoot];
 const FIRST_ROLE: &[Way] = &[Way::Role, Way::OpenIdRole, Way::OpenIdBatchJob];
 const SECOND_ROLE: &[Way] = &[Way::ChainedRole, Way::OpenIdChainedRole];
-const PEOPLE: &[Way] = &[Way::OpenId, Way::ClientGrants, Way::Ldap];
-const BY_TOKEN: &[Way] =
-    &[Way::OpenId, Way::ClientGrants, Way::OpenIdRole, Way::OpenIdChainedRole, Way::OpenIdBatchJob];
+const PEOPLE: &[Way] = &[Way::OpenId, Way::ClientGrants, Way::Ldap, Way::OpenIdKey, Way::LdapKey];
+const OF_DIRECTORY: &[Way] = &[Way::Ldap, Way::LdapKey];
+const BY_TOKEN: &[Way] = &[
+    Way::OpenId,
+    Way::OpenIdKey,
+    Way::ClientGrants,
+    Way::OpenIdRole,
+    Way::OpenIdChainedRole,
+    Way::OpenIdBatchJob,
+];
 const LASTING: &[Way] = &[
     Way::Anonymous,
     Way::Root,
@@ -32,6 +39,8 @@ const LASTING: &[Way] = &[
     Way::Presigned,
     Way::PresignedVersion2,
     Way::Form,
+    Way::OpenIdKey,
+    Way::LdapKey,
 ];
 const SESSIONS_OF_KEYS: &[Way] = &[
     Way::LimitedRoot,
@@ -57,13 +66,13 @@ const OF_SENDERS: &[(&str, Values)] = &[
     ("aws:CurrentTime", &[(OTHERS, "*")]),
     ("aws:EpochTime", &[(OTHERS, "*")]),
     ("aws:FederatedProvider", &[(BY_TOKEN, PROVIDER)]),
-    ("aws:groups", &[(OF_ALICE, "staff"), (&[Way::FederationToken, Way::Ldap], "staff")]),
+    ("aws:groups", &[(OF_ALICE, "staff"), (&[Way::FederationToken], "staff"), (OF_DIRECTORY, "staff")]),
     ("aws:MultiFactorAuthPresent", &[(SESSIONS_OF_KEYS, "false")]),
     ("aws:PrincipalAccount", &[(ANONYMOUS, "anonymous"), (&[Way::AssumedRoot], "????????????"), (OTHERS, "000000000000")]),
     ("aws:PrincipalArn", &[
         (OF_ALICE, "arn:aws:iam::000000000000:user/alice"), (ROOTS, "*:root"), (&[Way::AssumedRoot], "*:root"),
         (FIRST_ROLE, "*:role/first"), (SECOND_ROLE, "*:role/second"), (&[Way::FederationToken], "*:federated-user/guest"),
-        (&[Way::Ldap], "*:federated-user/ldap/anna"), (PEOPLE, "*:federated-user/id.example.com/anna"),
+        (OF_DIRECTORY, "*:federated-user/ldap/anna"), (PEOPLE, "*:federated-user/id.example.com/anna"),
     ]),
     ("aws:PrincipalIsAWSService", &[(ANONYMOUS, MISSING), (OTHERS, "false")]),
     ("aws:PrincipalTag/team", &[(OF_ALICE, "blue"), (&[Way::FederationToken], "blue"), (FIRST_ROLE, "first"), (SECOND_ROLE, "second")]),
@@ -97,9 +106,9 @@ const OF_SENDERS: &[(&str, Values)] = &[
     ("jwt:preferred_username", &[(BY_TOKEN, "her-preferred_username")]),
     ("jwt:sub", &[(BY_TOKEN, "her-sub")]),
     ("jwt:upn", &[(BY_TOKEN, "her-upn")]),
-    ("ldap:groups", &[(&[Way::Ldap], "cn=outside,dc=org")]),
-    ("ldap:user", &[(&[Way::Ldap], "uid=anna,dc=org")]),
-    ("ldap:username", &[(&[Way::Ldap], "anna")]),
+    ("ldap:groups", &[(OF_DIRECTORY, "cn=outside,dc=org")]),
+    ("ldap:user", &[(OF_DIRECTORY, "uid=anna,dc=org")]),
+    ("ldap:username", &[(OF_DIRECTORY, "anna")]),
     ("s3:authType", &[
         (ANONYMOUS, MISSING), (&[Way::Presigned, Way::PresignedVersion2], "REST-QUERY-STRING"), (&[Way::Form], "POST"),
         (OTHERS, "REST-HEADER"),

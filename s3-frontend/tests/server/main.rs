@@ -53,6 +53,7 @@ mod setting_list;
 mod sites;
 mod slow_requests;
 mod snapshot_access;
+mod sso_keys;
 mod sts;
 mod websites;
 mod xml;

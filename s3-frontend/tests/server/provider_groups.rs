@@ -5,10 +5,15 @@ use crate::fixture::Fixture;
 use crate::senders::{Keys, is_denial, set_guard, set_probe, sign_in, with_providers};
 use serde_json::{Value, json};
 
-/// Whether somebody with these groups may read `/bucket/key`.
+/// Whether somebody with these groups may read `/bucket/key`. A lasting key gets the same answer as their session.
 async fn reads(fixture: &Fixture, action: &str, groups: &str, role: Option<&str>) -> bool {
     let keys = Keys::of_reply(sign_in(fixture, action, groups, role).await);
-    !is_denial(&keys.client(fixture).await.get("/bucket/key").await)
+    let is_denied = async |keys: &Keys| is_denial(&keys.client(fixture).await.get("/bucket/key").await);
+    let is_session_denied = is_denied(&keys).await;
+    if role.is_none() {
+        assert_eq!(is_denied(&keys.add_key(fixture).await).await, is_session_denied, "{action} {groups}");
+    }
+    !is_session_denied
 }
 
 fn statement(effect: &str, operator: &str, key: &str, value: &str) -> Value {

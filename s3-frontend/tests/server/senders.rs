@@ -12,15 +12,18 @@ use buckets_identity::{
 };
 use buckets_s3::server::Options;
 use serde_json::{Value, json};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 pub const PROVIDER: &str = "arn:aws:iam::000000000000:oidc-provider/id.example.com";
 
 /// In place of a provider and a directory, which the simulator cannot reach. The token or the password is the list of groups. `~` marks
 /// one that the provider is not trusted to name.
-#[derive(Debug)]
-struct Providers;
+#[derive(Debug, Default)]
+struct Providers {
+    /// Of the last sign-in with the directory.
+    described: Mutex<Option<SignedIn>>,
+}
 
 impl IdentityProviders for Providers {
     fn sign_in(&self, credentials: Credentials, answer: Box<dyn FnOnce(SignInResult) + Send>) {
@@ -30,7 +33,7 @@ impl IdentityProviders for Providers {
             policies: vec!["probe".to_owned()],
             ..SignedIn::default()
         };
-        answer(Ok(match credentials {
+        let who = match credentials {
             Credentials::LdapPassword { password, .. } => SignedIn {
                 provider: "ldap".to_owned(),
                 groups: password.split(' ').chain(["uid=anna,dc=org"]).map(str::to_owned).collect(),
@@ -54,7 +57,19 @@ impl IdentityProviders for Providers {
                 }
             }
             Credentials::AuthorizationCode { .. } => unreachable!("no test has a browser"),
-        }));
+        };
+        if who.provider == "ldap" {
+            *self.described.lock().unwrap() = Some(who.clone());
+        }
+        answer(Ok(who));
+    }
+
+    fn describe_user(
+        &self,
+        _: String,
+        answer: Box<dyn FnOnce(Result<Option<SignedIn>, SignInError>) + Send>,
+    ) {
+        answer(Ok(self.described.lock().unwrap().clone()));
     }
 
     fn methods(&self) -> SignInMethods {
@@ -103,12 +118,15 @@ pub enum Way {
     /// A job that the session of `OpenIdRole` has started.
     OpenIdBatchJob,
     Ldap,
+    /// The lasting keys that the sessions of `OpenId` and `Ldap` have created.
+    OpenIdKey,
+    LdapKey,
 }
 
 #[derive(Clone)]
 pub struct Keys {
-    access: String,
-    secret: String,
+    pub access: String,
+    pub secret: String,
     token: Option<String>,
 }
 
@@ -117,7 +135,7 @@ impl Keys {
         Keys { access: access.to_owned(), secret: secret.to_owned(), token: None }
     }
 
-    fn of_json(json: &Value) -> Keys {
+    pub fn of_json(json: &Value) -> Keys {
         let text = |name: &str| json[name].as_str().map(str::to_owned);
         Keys {
             access: text("accessKey").unwrap(),
@@ -146,6 +164,12 @@ impl Keys {
         self.client(fixture).await.query("sts", action, parameters).await
     }
 
+    /// Creates a lasting key of the sender.
+    pub async fn add_key(&self, fixture: &Fixture) -> Keys {
+        let reply = self.client(fixture).await.post(IDENTITIES, r#"{"addKey":{}}"#).await.expect(200);
+        Keys::of_json(&serde_json::from_slice(&reply.body).unwrap())
+    }
+
     pub async fn assume(&self, fixture: &Fixture, role: &str) -> Reply {
         let arn = format!("arn:aws:iam::000000000000:role/{role}");
         self.sts(fixture, "AssumeRole", &[("RoleArn", &arn), ("RoleSessionName", "session")]).await
@@ -154,18 +178,20 @@ impl Keys {
 
 /// Signs in with `AssumeRoleWith{action}`. `groups` are separated by spaces.
 pub async fn sign_in(fixture: &Fixture, action: &str, groups: &str, role: Option<&str>) -> Reply {
+    let role =
+        role.map(|name| format!("&RoleSessionName=session&RoleArn=arn:aws:iam::000000000000:role/{name}"));
+    sign_in_with(fixture, action, groups, &role.unwrap_or_default()).await
+}
+
+/// `more`: further parameters, each after `&`.
+pub async fn sign_in_with(fixture: &Fixture, action: &str, groups: &str, more: &str) -> Reply {
     let groups = groups.replace('=', "%3D").replace(' ', "%20");
     let proof = match action {
         "LDAPIdentity" => "LDAPUsername=anna&LDAPPassword",
         "ClientGrants" => "Token",
         _ => "WebIdentityToken",
     };
-    let role =
-        role.map(|name| format!("&RoleSessionName=session&RoleArn=arn:aws:iam::000000000000:role/{name}"));
-    let body = format!(
-        "Action=AssumeRoleWith{action}&Version=2011-06-15&{proof}={groups}{}",
-        role.unwrap_or_default()
-    );
+    let body = format!("Action=AssumeRoleWith{action}&Version=2011-06-15&{proof}={groups}{more}");
     let head = "POST / HTTP/1.1\r\nHost: h\r\nContent-Type: application/x-www-form-urlencoded";
     raw(fixture, "POST", format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len())).await
 }
@@ -191,7 +217,7 @@ pub async fn set_guard(fixture: &Fixture, denial: Value) -> Reply {
 
 /// Runs a test with `/bucket/key`, the policy `probe`, and the group `staff` and the roles `first`, `second` and `guarded` that have it.
 pub fn with_providers<F: Future<Output = ()>>(test: impl Fn(Fixture) -> F) {
-    let options = Options { identity_providers: Some(Arc::new(Providers)), ..Options::default() };
+    let options = Options { identity_providers: Some(Arc::new(Providers::default())), ..Options::default() };
     with_options(0, options, async |fixture| {
         let mut root = fixture.client().await;
         root.put("/bucket", "").await.expect(200);
@@ -248,6 +274,10 @@ pub async fn all(fixture: &Fixture) -> Vec<(Way, Keys)> {
         ),
         (Way::Role, role),
     ];
+    for (of_session, of_key) in [(Way::OpenId, Way::OpenIdKey), (Way::Ldap, Way::LdapKey)] {
+        let (_, session) = all.iter().find(|(way, _)| *way == of_session).unwrap();
+        all.push((of_key, session.add_key(fixture).await));
+    }
     all.extend([Way::Anonymous, Way::Root].map(|way| (way, root.clone())));
     all.extend([Way::OpenIdRole, Way::OpenIdBatchJob].map(|way| (way, web_role.clone())));
     all.extend(

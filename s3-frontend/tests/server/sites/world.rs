@@ -4,6 +4,7 @@ use crate::client::{Client, Reply, Request};
 use crate::fixture::{ACCESS_KEY, Fixture, Machines, SECRET_KEY};
 use buckets_admin_api::{NewSite, SITES_PATH, SiteRequest, Sites};
 use buckets_env::sim::{SimNode, Simulation};
+use buckets_identity::IdentityProviders;
 use buckets_ring::coding::Coding;
 use buckets_s3::server::{HttpClient, HttpRequest, HttpResponse, Options, Replication};
 use futures::StreamExt;
@@ -136,6 +137,12 @@ impl World {
 
     pub fn change(&self, at: usize, request: &SiteRequest) -> Reply {
         self.send(at, Request::new("POST", SITES_PATH).body(json!(request).to_string()))
+    }
+
+    pub fn restart_with(&mut self, site: usize, providers: Arc<dyn IdentityProviders>) {
+        self.node(site).crash();
+        let options = Options { identity_providers: Some(providers), ..options_of_site(self.node(site)) };
+        self.fixtures[site] = self.machines[site].start(options);
     }
 
     pub fn restart(&mut self, site: usize) {

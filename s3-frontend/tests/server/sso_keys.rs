@@ -1,0 +1,367 @@
+//! The lasting access keys of people whom an identity provider knows.
+
+use crate::access::{IDENTITIES, identities, policy_of, user};
+use crate::client::{Reply, Request};
+use crate::fixture::{Fixture, with_options};
+use crate::senders::{Keys, sign_in, sign_in_with};
+use crate::sites::world::World;
+use crate::sts::{allow, trust};
+use buckets_admin_api::{SECRET_KEY_PATH, SSO_KEYS_PATH};
+use buckets_identity::{
+    AuthorizationRequest, Credentials, IdentityProviders, ProviderSettings, SignInError, SignInMethods,
+    SignInResult, SignedIn,
+};
+use buckets_s3::server::Options;
+use serde_json::{Value, json};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+const ANNA: &str = "uid=anna,dc=org";
+const OPENID: &str = "WebIdentity";
+const LDAP: &str = "LDAPIdentity";
+/// Within this time the directory is asked again.
+const CHECKED: Duration = Duration::from_secs(80);
+
+/// In place of a directory and a provider, which the simulator cannot reach. A token is a list of groups, and of claims such as `sub:otto`.
+#[derive(Debug)]
+struct Providers {
+    /// What the directory says of Anna.
+    groups: Mutex<Result<Option<Vec<String>>, SignInError>>,
+}
+
+impl Providers {
+    fn new() -> Arc<Providers> {
+        Arc::new(Providers { groups: Mutex::new(Ok(Some(vec!["writers".to_owned()]))) })
+    }
+
+    fn set(&self, groups: Result<Option<&str>, SignInError>) {
+        let split = |groups: &str| groups.split(' ').map(str::to_owned).collect();
+        *self.groups.lock().unwrap() = groups.map(|groups| groups.map(split));
+    }
+
+    fn anna(&self) -> Result<Option<SignedIn>, SignInError> {
+        Ok(self.groups.lock().unwrap().clone()?.map(|groups| SignedIn {
+            provider: "ldap".to_owned(),
+            subject: "anna".to_owned(),
+            groups: groups.into_iter().chain([ANNA.to_owned()]).collect(),
+            claims: vec![("ldap:user".into(), ANNA.into()), ("ldap:username".into(), "anna".into())],
+            ..SignedIn::default()
+        }))
+    }
+}
+
+impl IdentityProviders for Providers {
+    fn sign_in(&self, credentials: Credentials, answer: Box<dyn FnOnce(SignInResult) + Send>) {
+        let Credentials::WebIdentityToken { token, .. } = credentials else {
+            return answer(self.anna().map(Option::unwrap));
+        };
+        let claim = |name: &str| token.split(' ').find_map(|word| word.strip_prefix(name)).map(str::to_owned);
+        answer(Ok(SignedIn {
+            provider: "id.example.com".to_owned(),
+            subject: claim("sub:").unwrap_or("anna".to_owned()),
+            audience: claim("aud:").unwrap_or("store".to_owned()),
+            groups: token.split(' ').map(str::to_owned).collect(),
+            claims: vec![("jwt:preferred_username".into(), "anna".into())],
+            token_claims: Vec::from_iter(claim("iat:").map(|time| ("iat".to_owned(), time))),
+            ..SignedIn::default()
+        }));
+    }
+
+    fn describe_user(
+        &self,
+        _: String,
+        answer: Box<dyn FnOnce(Result<Option<SignedIn>, SignInError>) + Send>,
+    ) {
+        answer(self.anna());
+    }
+
+    fn methods(&self) -> SignInMethods {
+        SignInMethods { openid: Vec::new(), ldap: true }
+    }
+
+    fn settings(&self, _: &str) -> Vec<ProviderSettings> {
+        Vec::new()
+    }
+
+    fn authorization_url(
+        &self,
+        _: AuthorizationRequest,
+        answer: Box<dyn FnOnce(Result<String, SignInError>) + Send>,
+    ) {
+        answer(Err(SignInError::NotConfigured));
+    }
+}
+
+/// Creates `/bucket/key`, and the groups `readers`, `writers` and `admins`.
+async fn prepare(fixture: &Fixture) {
+    fixture.client().await.put("/bucket", "").await.expect(200);
+    fixture.client().await.put("/bucket/key", "").await.expect(200);
+    for (group, policy) in [("readers", "readonly"), ("writers", "readwrite"), ("admins", "consoleAdmin")] {
+        identities(fixture, json!({ "addToGroup": { "group": group, "users": [] } })).await;
+        let attach = json!({ "name": policy, "to": { "group": group }, "isAttached": true });
+        identities(fixture, json!({ "attachPolicy": attach })).await;
+    }
+}
+
+fn with_people<F: Future<Output = ()>>(test: impl Fn(Fixture, Arc<Providers>) -> F) {
+    let providers = Providers::new();
+    let options = Options { identity_providers: Some(providers.clone()), ..Options::default() };
+    with_options(0, options, async |fixture| {
+        prepare(&fixture).await;
+        test(fixture, providers.clone()).await;
+    });
+}
+
+async fn session(fixture: &Fixture, way: &str, token: &str) -> Keys {
+    Keys::of_reply(sign_in(fixture, way, token, None).await)
+}
+
+/// `write`, `read`, or the code of the error.
+async fn may(fixture: &Fixture, keys: &Keys) -> String {
+    let reply = keys.client(fixture).await.get("/bucket/key").await;
+    if reply.status != 200 {
+        return reply.element("Code").unwrap();
+    }
+    let status = keys.client(fixture).await.put("/bucket/key", "").await.status;
+    if status == 200 { "write" } else { "read" }.to_owned()
+}
+
+async fn ask(fixture: &Fixture, keys: &Keys, request: Value) -> Reply {
+    keys.client(fixture).await.post(IDENTITIES, request.to_string()).await
+}
+
+async fn administer(fixture: &Fixture, request: Value) -> Reply {
+    fixture.client().await.post(SSO_KEYS_PATH, request.to_string()).await
+}
+
+async fn listed(fixture: &Fixture, keys: &Keys) -> Vec<String> {
+    let reply = ask(fixture, keys, json!({ "listKeys": {} })).await.expect(200);
+    let all: Vec<Value> = serde_json::from_slice(&reply.body).unwrap();
+    all.iter().map(|key| key["accessKey"].as_str().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn keys_follow_the_directory_and_outlast_its_errors() {
+    with_people(|fixture, directory| async move {
+        let key = session(&fixture, LDAP, "any").await.add_key(&fixture).await;
+        assert_eq!(may(&fixture, &key).await, "write");
+        for (said, expected) in [
+            (Ok(Some("readers")), "read"),
+            (Err(SignInError::Unavailable("away".to_owned())), "read"),
+            (Ok(Some("unknown")), "AccessDenied"),
+            (Ok(Some("writers")), "write"),
+            (Ok(None), "InvalidAccessKeyId"),
+            // Somebody else may have got her DN.
+            (Ok(Some("writers")), "InvalidAccessKeyId"),
+        ] {
+            directory.set(said);
+            fixture.env.sleep(CHECKED).await;
+            assert_eq!(may(&fixture, &key).await, expected);
+        }
+        let enable = json!({ "enableKey": { "accessKey": key.access, "isEnabled": true } });
+        ask(&fixture, &session(&fixture, LDAP, "any").await, enable).await.expect(204);
+        assert_eq!(may(&fixture, &key).await, "write");
+    });
+}
+
+#[test]
+fn the_session_of_somebody_who_is_gone_creates_no_key() {
+    with_people(|fixture, directory| async move {
+        let anna = session(&fixture, LDAP, "any").await;
+        for (said, status) in [(Ok(None), 404), (Err(SignInError::Unavailable("away".to_owned())), 400)] {
+            directory.set(said);
+            let reply = ask(&fixture, &anna, json!({ "addKey": {} })).await;
+            assert!(reply.status >= status, "{}", reply.text());
+        }
+        assert!(listed(&fixture, &anna).await.is_empty());
+    });
+}
+
+#[test]
+fn only_a_newer_token_of_the_same_subject_and_client_changes_the_keys() {
+    with_people(|fixture, _| async move {
+        let now = fixture.env.unix_millis() / 1000;
+        let old = format!("writers iat:{}", now - 20);
+        let key = session(&fixture, OPENID, &old).await.add_key(&fixture).await;
+        session(&fixture, OPENID, &format!("readers iat:{}", now - 10)).await;
+        assert_eq!(may(&fixture, &key).await, "read");
+        for token in [&old, "writers sub:otto", "writers aud:other"] {
+            session(&fixture, OPENID, token).await.add_key(&fixture).await;
+            assert_eq!(may(&fixture, &key).await, "read", "{token}");
+        }
+        // A provider whose clock is ahead blocks no later token.
+        session(&fixture, OPENID, &format!("writers iat:{}", now + 999_999)).await;
+        fixture.env.sleep(Duration::from_secs(5)).await;
+        let nothing = format!("unknown iat:{}", fixture.env.unix_millis() / 1000);
+        sign_in(&fixture, OPENID, &nothing, None).await.expect(403);
+        let to_all = json!({ "Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::bucket/*", "Principal": "*" });
+        fixture.client().await.put("/bucket?policy", policy_of([to_all])).await.expect(204);
+        assert_eq!(may(&fixture, &key).await, "AccessDenied");
+    });
+}
+
+#[test]
+fn groups_that_do_not_fit_into_the_record_leave_no_rights() {
+    with_people(|fixture, directory| async move {
+        let key = session(&fixture, LDAP, "any").await.add_key(&fixture).await;
+        let many: String =
+            (0..2000).map(|number| format!("cn=group-{number},ou=groups,dc=example,dc=org ")).collect();
+        directory.set(Ok(Some(&format!("{many}writers"))));
+        fixture.env.sleep(CHECKED).await;
+        assert_eq!(may(&fixture, &key).await, "AccessDenied");
+    });
+}
+
+#[test]
+fn keys_lapse_without_a_sign_in() {
+    with_people(|fixture, _| async move {
+        let of_openid = session(&fixture, OPENID, "writers").await.add_key(&fixture).await;
+        let of_ldap = session(&fixture, LDAP, "any").await.add_key(&fixture).await;
+        administer(&fixture, json!({ "lapse": { "seconds": 300 } })).await.expect(204);
+        for _ in 0..2 {
+            fixture.env.sleep(Duration::from_secs(290)).await;
+            assert_eq!(may(&fixture, &of_openid).await, "write");
+            fixture.env.sleep(Duration::from_secs(20)).await;
+            assert_eq!(may(&fixture, &of_openid).await, "InvalidAccessKeyId");
+            assert_eq!(may(&fixture, &of_ldap).await, "write");
+            session(&fixture, OPENID, "writers").await;
+        }
+    });
+}
+
+#[test]
+fn keys_limited_sessions_and_roles_make_no_keys() {
+    with_people(|fixture, _| async move {
+        let trust = trust("*").replace("sts:AssumeRole", "sts:*");
+        let mut root = fixture.client().await;
+        root.query("iam", "CreateRole", &[("RoleName", "all"), ("AssumeRolePolicyDocument", &trust)])
+            .await
+            .expect(200);
+        let admin = ("PolicyArn", "arn:aws:iam::aws:policy/consoleAdmin");
+        root.query("iam", "AttachRolePolicy", &[("RoleName", "all"), admin]).await.expect(200);
+        let anna = session(&fixture, OPENID, "admins").await;
+        let key = anna.add_key(&fixture).await;
+        let policy = "&PolicyArns.member.1.arn=arn:aws:iam::aws:policy/consoleAdmin";
+        let limited = Keys::of_reply(sign_in_with(&fixture, OPENID, "admins", policy).await);
+        let role = Keys::of_reply(sign_in(&fixture, OPENID, "admins", Some("all")).await);
+        let new_secret = json!({ "accessKey": key.access }).to_string();
+        for other in [&key, &limited, &role] {
+            ask(&fixture, other, json!({ "addKey": {} })).await.expect(403);
+            other.client(&fixture).await.post(SECRET_KEY_PATH, new_secret.clone()).await.expect(403);
+        }
+        key.sts(&fixture, "GetSessionToken", &[]).await.expect(403);
+        key.assume(&fixture, "all").await.expect(403);
+        anna.client(&fixture).await.post(SECRET_KEY_PATH, new_secret).await.expect(200);
+    });
+}
+
+#[test]
+fn a_key_belongs_to_nobody_else_with_the_same_name() {
+    with_people(|fixture, _| async move {
+        let anna = session(&fixture, OPENID, "writers").await;
+        let key = anna.add_key(&fixture).await;
+        let reply = ask(&fixture, &anna, json!({ "addKey": { "policy": allow("s3:GetObject", "*") } })).await;
+        let narrow = Keys::of_json(&serde_json::from_slice(&reply.expect(200).body).unwrap());
+        assert_eq!(may(&fixture, &narrow).await, "read");
+        let remove = json!({ "removeKey": { "accessKey": key.access } });
+        for other in
+            [session(&fixture, LDAP, "any").await, session(&fixture, OPENID, "writers sub:otto").await]
+        {
+            assert!(listed(&fixture, &other).await.is_empty());
+            ask(&fixture, &other, remove.clone()).await.expect(403);
+        }
+        ask(&fixture, &narrow, remove.clone()).await.expect(403);
+        for name in ["anna", "id.example.com/anna"] {
+            let mut namesake = user(&fixture, name, &["readwrite"]).await;
+            let parameters = [("AccessKeyId", key.access.as_str()), ("SelfService", "true")];
+            if name == "anna" {
+                namesake.query("iam", "DeleteAccessKey", &parameters).await.expect(404);
+            }
+            identities(&fixture, json!({ "removeUser": { "name": name } })).await;
+        }
+        assert_eq!(listed(&fixture, &key).await.len(), 2);
+        ask(&fixture, &anna, remove).await.expect(204);
+        assert_eq!(listed(&fixture, &anna).await, [narrow.access]);
+    });
+}
+
+#[test]
+fn a_revocation_removes_the_keys_of_one_person_and_outlasts_the_session() {
+    with_people(|fixture, _| async move {
+        let anna = session(&fixture, OPENID, "writers").await;
+        let of_other_client = session(&fixture, OPENID, "writers aud:other").await.add_key(&fixture).await;
+        let keys = [anna.add_key(&fixture).await, anna.add_key(&fixture).await, of_other_client];
+        let of_otto = session(&fixture, OPENID, "writers sub:otto").await.add_key(&fixture).await;
+        fixture.env.sleep(Duration::from_secs(1)).await;
+        let revoke = json!({ "revoke": { "person": "id.example.com/anna" } });
+        of_otto.client(&fixture).await.post(SSO_KEYS_PATH, revoke.to_string()).await.expect(403);
+        administer(&fixture, revoke).await.expect(200);
+        for key in &keys {
+            assert_eq!(may(&fixture, key).await, "InvalidAccessKeyId");
+        }
+        assert_eq!(may(&fixture, &of_otto).await, "write");
+        ask(&fixture, &anna, json!({ "addKey": {} })).await.expect(403);
+        let anna = session(&fixture, OPENID, "writers").await;
+        let key = anna.add_key(&fixture).await;
+
+        administer(&fixture, json!({ "allow": { "isAllowed": false } })).await.expect(204);
+        assert!(
+            ask(&fixture, &anna, json!({ "addKey": {} })).await.expect(400).text().contains("key sso allow")
+        );
+        assert_eq!(may(&fixture, &key).await, "write");
+    });
+}
+
+#[test]
+fn nothing_is_stored_at_an_earlier_format_level() {
+    let mut world = World::at_level(0, 1, 100, 9);
+    world.restart_with(0, Providers::new());
+    let fixture = &world.fixtures[0];
+    world.machines[0].run(async {
+        prepare(fixture).await;
+        let reply = ask(fixture, &session(fixture, OPENID, "writers").await, json!({ "addKey": {} })).await;
+        assert!(reply.expect(409).text().contains("upgrade finish"));
+        administer(fixture, json!({ "lapse": { "seconds": 1 } })).await.expect(409);
+    });
+}
+
+#[test]
+fn keys_their_rights_and_their_revocation_reach_other_sites() {
+    for seed in 0..3 {
+        let mut world = World::joined(seed, 2, 100);
+        (0..2).for_each(|site| world.restart_with(site, Providers::new()));
+        let add_key = |site: usize, token: &str| {
+            let fixture = &world.fixtures[site];
+            let created = async { session(fixture, OPENID, token).await.add_key(fixture).await };
+            world.simulation.node("client").run(0, |_| created)
+        };
+        let everywhere = |key: &Keys, expected: &str| {
+            for fixture in &world.fixtures {
+                assert_eq!(
+                    world.simulation.node("client").run(0, |_| may(fixture, key)),
+                    expected,
+                    "seed {seed}"
+                );
+            }
+        };
+        world.machines[0].run(prepare(&world.fixtures[0]));
+        world.settle(0..2);
+
+        // Both sites get to know her at the same time.
+        world.isolate(0);
+        let mut keys = vec![add_key(0, "writers"), add_key(1, "writers")];
+        world.settle(0..2);
+        keys.iter().for_each(|key| everywhere(key, "write"));
+        keys.push(add_key(1, "readers"));
+        world.settle(0..2);
+        keys.iter().for_each(|key| everywhere(key, "read"));
+
+        world.isolate(0);
+        keys.push(add_key(1, "readers"));
+        world.wait(1000);
+        let revoke = json!({ "revoke": { "person": "id.example.com/anna" } });
+        world.send(0, Request::new("POST", SSO_KEYS_PATH).body(revoke.to_string())).expect(200);
+        world.settle(0..2);
+        keys.iter().for_each(|key| everywhere(key, "InvalidAccessKeyId"));
+    }
+}

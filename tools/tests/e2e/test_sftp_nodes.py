@@ -78,11 +78,15 @@ def test_keys_and_certificates_with_settings_in_the_file(tmp_path):
         ):
             sftp.run("ssh-keygen", "-s", signer, "-I", "id", *options, f"{key}.pub")
             sftp.batch("ls", key=key, succeeds=succeeds)
+        # An access key may itself end with =svc. A certificate for it is none for the access key without that end.
+        for principal, succeeds in ((f"{node.access_key}=svc", False), (node.access_key, True)):
+            sftp.run("ssh-keygen", "-s", ca, "-I", "id", "-n", principal, f"{key}.pub")
+            sftp.batch("ls", key=key, user=f"{node.access_key}=svc", succeeds=succeeds)
 
         sftp.authorized.write_text("no key\n")
         sftp.batch("ls", succeeds=False)
         assert "line 1" in wait_for_concern(node, "keys for SFTP logins")["detail"]
-        assert node.metric("buckets_sftp_logins_total") == 2 and node.metric("buckets_sftp_refused_logins_total") >= 6
+        assert node.metric("buckets_sftp_logins_total") == 3 and node.metric("buckets_sftp_refused_logins_total") >= 6
 
 
 @pytest.mark.long

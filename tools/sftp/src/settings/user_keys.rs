@@ -58,12 +58,12 @@ impl UserKeys {
     }
 
     /// Unlike OpenSSH, it refuses a certificate without names. It also refuses one with a restriction, since it would not enforce that.
-    pub(crate) fn accepts_certificate(&self, names: &[&str], certificate: &Certificate) -> bool {
+    pub(crate) fn accepts_certificate(&self, access_key: &str, certificate: &Certificate) -> bool {
         let Some(file) = &self.cas else { return false };
         let cas: Vec<_> = file.read().keys.iter().map(|(_, ca)| ca.fingerprint(HashAlg::Sha256)).collect();
         certificate.cert_type().is_user()
             && certificate.critical_options().is_empty()
-            && certificate.valid_principals().iter().any(|principal| names.contains(&principal.as_str()))
+            && certificate.valid_principals().iter().any(|principal| principal == access_key)
             && certificate.validate(&cas).is_ok()
     }
 }

@@ -106,8 +106,7 @@ impl Gate {
         user: &str,
         certificate: &Certificate,
     ) -> Result<Session, Refusal> {
-        let is_trusted =
-            self.status.settings.user_keys.accepts_certificate(&[user, access_key(user)], certificate);
+        let is_trusted = self.status.settings.user_keys.accepts_certificate(access_key(user), certificate);
         let fingerprint = certificate.public_key().fingerprint(HashAlg::Sha256).to_string();
         let decision = self.ask(access_key(user), Proof::SshKey { fingerprint, is_trusted }).await;
         self.begin(decision, access_key(user), None)

@@ -90,6 +90,17 @@ def test_keys_and_certificates_with_settings_in_the_file(tmp_path):
 
 
 @pytest.mark.long
+def test_a_certificate_that_is_signed_with_sha1_is_refused(tmp_path):
+    ca, key = new_key(tmp_path / "ca", "-t", "rsa", "-b", "2048"), new_key(tmp_path / "certified")
+    with Server("data") as node:
+        sftp = Sftp(node, f"trusted-user-ca-key={ca}.pub")
+        node.start()
+        for algorithm, succeeds in (("rsa-sha2-256", True), ("ssh-rsa", False)):
+            sftp.run("ssh-keygen", "-s", ca, "-t", algorithm, "-I", "id", "-n", node.access_key, f"{key}.pub")
+            sftp.batch("ls", key=key, flags=["-oCASignatureAlgorithms=+ssh-rsa"], succeeds=succeeds)
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("kind", [("-t", "rsa"), ("-t", "rsa", "-m", "PEM"), ("-t", "ecdsa"), ("-t", "ecdsa", "-b", "384", "-m", "PEM")])
 def test_kinds_of_keys_and_all_algorithms(kind, tmp_path):
     with Server("data") as node:

@@ -4,7 +4,7 @@
 
 use crate::pool::lock;
 use buckets_s3_core::text_file;
-use russh::keys::{Certificate, HashAlg, PublicKey};
+use russh::keys::{Algorithm, Certificate, HashAlg, PublicKey};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
@@ -64,6 +64,8 @@ impl UserKeys {
         certificate.cert_type().is_user()
             && certificate.critical_options().is_empty()
             && certificate.valid_principals().iter().any(|principal| principal == access_key)
+            // RSA without the name of a hash uses SHA-1.
+            && !matches!(certificate.signature().algorithm(), Algorithm::Rsa { hash: None })
             && certificate.validate(&cas).is_ok()
     }
 }

@@ -1,5 +1,6 @@
 """SFTP with real clients and with single packets. S3 tells what is stored."""
 
+import io
 import itertools
 import json
 import os
@@ -204,6 +205,20 @@ def test_a_full_bucket_fails_the_upload(sftp, s3, bucket, tmp_path):
     sftp.node.control("bucket", "quota", bucket, "--size", "1MiB", check=True)
     sftp.scp(plant(tmp_path, {"large": LARGE}) / "large", f"127.0.0.1:/{bucket}/", succeeds=False)
     assert stored(s3, bucket) == {} and uploads(s3, bucket) == []
+
+
+def test_paramiko_notices_a_failed_upload_over_a_file_of_the_same_size(sftp, s3, bucket):
+    def abort_upload(*_):
+        (upload,) = s3.list_multipart_uploads(Bucket=bucket)["Uploads"]
+        s3.abort_multipart_upload(Bucket=bucket, Key="file", UploadId=upload["UploadId"])
+
+    s3.put_object(Bucket=bucket, Key="file", Body=b"old")
+    with sftp.paramiko() as client:
+        with pytest.raises(OSError, match="was not stored: NoSuchUpload"):
+            client.putfo(io.BytesIO(b"new"), f"/{bucket}/file", callback=abort_upload)
+        assert client.stat(f"/{bucket}/file").st_size == 3 and stored(s3, bucket) == {"file": b"old"}
+        client.putfo(io.BytesIO(b"new"), f"/{bucket}/file")
+    assert stored(s3, bucket) == {"file": b"new"}
 
 
 CHANGE = WRITE | CREATE

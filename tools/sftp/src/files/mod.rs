@@ -108,11 +108,13 @@ fn not_open() -> Failure {
 pub(crate) struct Files {
     session: Arc<Session>,
     handles: Handles,
+    /// Set by a CLOSE that has not stored its file, until the next request that [`Files::answer`] gets.
+    failed_close: Option<(Object, Failure)>,
 }
 
 impl Files {
     pub(crate) fn new(session: Arc<Session>) -> Files {
-        Files { session, handles: Handles::default() }
+        Files { session, handles: Handles::default(), failed_close: None }
     }
 
     pub(crate) fn has_open_files(&self) -> bool {
@@ -140,6 +142,13 @@ impl Files {
         let id = request.get_request_id();
         let done = |()| Packet::error(id, StatusCode::Ok);
         let described = |entry| Packet::Attrs(Attrs { id, attrs: attributes(entry) });
+        if let Some((object, failure)) = self.failed_close.take()
+            && let Packet::Stat(stat) = &request
+            && Object::of_file(&stat.path).is_ok_and(|asked| asked == object)
+        {
+            // paramiko ignores the status of CLOSE, and compares the size instead. The old object may have the same size.
+            return Err(Failure::other(format!("The file was not stored: {}", failure.message)));
+        }
         match request {
             Packet::Read(read) => {
                 let data = self.read(&read.handle, read.offset, read.len).await?;
@@ -209,13 +218,14 @@ impl Files {
         let (handle, _place) = self.handles.open.remove(handle).ok_or_else(not_open)?;
         let Handle::Upload(mut upload) = handle else { return Ok(()) };
         let completed = upload.complete(&self.session.s3).await;
-        if completed.is_ok() {
-            self.session.status.counts.uploads.add(1);
-            self.session.remember(&upload.object, Entry::File(upload.info()));
-        } else {
+        if let Err(failure) = &completed {
             // The stat with which a client checks this upload must not find an earlier one.
             self.session.forget(&upload.object);
+            self.failed_close = Some((upload.object.clone(), failure.clone()));
             abort(&self.session, upload).await;
+        } else {
+            self.session.status.counts.uploads.add(1);
+            self.session.remember(&upload.object, Entry::File(upload.info()));
         }
         completed
     }

@@ -201,6 +201,18 @@ def test_policies_and_the_audit_log_see_the_client(sftp, s3, bucket):
     assert not any(secret in log.read_text() + sftp.node.log() for secret in (keys[1], "a wrong password"))
 
 
+def test_the_audit_log_has_both_keys_of_a_rename(sftp, s3, bucket):
+    def renames():
+        lines = map(json.loads, (sftp.node.directory / "audit.log").read_text().split("\n")[:-1])
+        return [line for line in lines if line["operation"] == "RenameObject" and line["bucket"] == bucket]
+
+    s3.put_object(Bucket=bucket, Key="old name")
+    with sftp.paramiko() as client:
+        client.rename(f"/{bucket}/old name", f"/{bucket}/new")
+    wait_until(renames)
+    assert [(line["key"], line.get("details")) for line in renames()] == [("new", {"renameSource": "old name"})]
+
+
 def test_a_full_bucket_fails_the_upload(sftp, s3, bucket, tmp_path):
     sftp.node.control("bucket", "quota", bucket, "--size", "1MiB", check=True)
     sftp.scp(plant(tmp_path, {"large": LARGE}) / "large", f"127.0.0.1:/{bucket}/", succeeds=False)

@@ -11,6 +11,7 @@ use crate::server::op::{encryption, write_condition};
 use crate::server::response::Response;
 use buckets_engine::api::{ObjectError, ObjectInfo, RenameRequest, WriteCondition};
 use buckets_policy::Action;
+use serde_json::json;
 use std::cell::Cell;
 
 const SOURCE: &str = "x-amz-rename-source";
@@ -21,6 +22,7 @@ pub(crate) async fn rename_object(call: &Call<'_>) -> S3Result<Response> {
     let header = call.header(SOURCE).unwrap_or_default();
     let Source { key: from, other } = Source::parse(call.bucket(), header)?;
     let from = call.meant_key(call.bucket(), &from).await?.to_owned();
+    call.note_details(|| json!({ "renameSource": from }));
     if from == call.key() {
         return Err(Code::InvalidRequest.with_message("The object already has this key."));
     }

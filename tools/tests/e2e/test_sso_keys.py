@@ -25,6 +25,8 @@ from test_sign_in import Provider, directory_server
 
 ANNA, OTTO, STAFF = "uid=anna,ou=people,dc=org", "uid=otto,ou=people,dc=org", "cn=staff,ou=groups,dc=org"
 EVE = ["dn: uid=eve,ou=people,dc=org", "objectClass: inetOrgPerson", "uid: eve", "cn: Eve", "sn: Example", "userPassword: password-of-eve"]
+# Both have the user name max.
+NAMESAKES = {"cn=Max,ou=people": "Max", r"cn=MÜLLER\, Max,ou=people": "MÜLLER, Max"}
 SECRET = "secret-of-the-key"
 READ = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": ["s3:GetObject"], "Resource": ["arn:aws:s3:::*"]}]}
 
@@ -51,11 +53,13 @@ def providers(tmp_path_factory):
     provider = Provider(openid)
     settings = {"CONFIG_URL": f"{provider.issuer}/.well-known/openid-configuration", "CLIENT_ID": "buckets", "CLIENT_SECRET": "any"}
     variables = {f"MINIO_IDENTITY_OPENID_{key}": value for key, value in settings.items()}
+    other_client = {f"{name}_other": value for name, value in variables.items()} | {"MINIO_IDENTITY_OPENID_CLIENT_ID_other": "other"}
+    people = [[f"dn: {dn},dc=org", "objectClass: inetOrgPerson", "uid: max", f"cn: {cn}", "sn: Example"] for dn, cn in NAMESAKES.items()]
     with (
-        directory(tmp_path_factory.mktemp("sso") / "ldap", ldap, group("staff", "uid=anna,ou=people")),
+        directory(tmp_path_factory.mktemp("sso") / "ldap", ldap, *people, group("staff", "uid=anna,ou=people", *NAMESAKES)),
         running(["node", TARGET / "openid/provider.mjs", openid], openid),
     ):
-        yield SimpleNamespace(ldap=ldap_variables(ldap), openid=variables, token=provider.token)
+        yield SimpleNamespace(ldap=ldap_variables(ldap), openid=variables, other_client=other_client, token=provider.token)
 
 
 class Store:
@@ -147,6 +151,24 @@ def test_people_and_their_administrator_use_bucketsctl(providers, tmp_path):
         assert of_openid[0] in node.beside("key", "sso", "revoke", people[0]["name"])
         assert [store.may(*keys) for keys in (of_ldap, of_openid)] == ["write", "InvalidAccessKeyId"]
         assert "password-of" not in node.log() and of_ldap[1] not in node.log()
+
+
+@pytest.fixture(scope="module")
+def site(providers, tmp_path_factory):
+    """A node with the directory, and with two clients of the provider."""
+    with Server("data", **providers.ldap, **providers.openid, **providers.other_client) as node:
+        yield node, store_of(node, tmp_path_factory.mktemp("site")).fill()
+
+
+def test_a_key_changes_no_more_through_iam_than_the_sign_in(providers, site):
+    node, store = site
+    session = store.session(providers.token("ida", policy="consoleAdmin"))
+    for keys in (session, pair(control(node, "key", "add", keys=session))):
+        credentials = dict(zip(("aws_access_key_id", "aws_secret_access_key", "aws_session_token"), keys, strict=False))
+        iam = boto3.client("iam", "us-east-1", endpoint_url=node.endpoint, **credentials)
+        assert iam.list_roles()["Roles"] == []
+        with pytest.raises(ClientError, match="cannot change identities"):
+            iam.create_user(UserName="new")
 
 
 def test_the_console_creates_and_revokes_them(providers, tmp_path):

@@ -79,6 +79,11 @@ pub(super) async fn perform(
     let parameters = &entity::with_stored_names(&records, account, action, parameters);
     let iam = Iam { call, caller, parameters, records, account };
     let is_temporary = caller.issued_unix_ms.is_some() && caller.identity.kind != IdentityKind::AssumedRole;
+    // The lasting key of somebody whom an identity provider knows may do no more than their sessions.
+    if !is_reading && caller.issued_unix_ms.is_none() && caller.identity.kind == IdentityKind::FederatedUser {
+        let message = "The access key of a person with single sign-on cannot change identities through IAM. Use the key of a user, or a role.";
+        return Err(QueryError::denied(message));
+    }
     if !is_reading && is_temporary {
         let message =
             "Temporary credentials of a user cannot change identities. Use an access key, or assume a role.";

@@ -5,11 +5,15 @@ import json
 import re
 import subprocess
 import zipfile
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import boto3
 import httpx
 import pytest
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 from playwright.sync_api import expect, sync_playwright
 
@@ -169,6 +173,33 @@ def test_a_key_changes_no_more_through_iam_than_the_sign_in(providers, site):
         assert iam.list_roles()["Roles"] == []
         with pytest.raises(ClientError, match="cannot change identities"):
             iam.create_user(UserName="new")
+
+
+def test_a_revocation_stops_the_sessions_of_every_client(providers, site):
+    node, store = site
+    one, other = (store.session(providers.token("ben", client, policy="readwrite")) for client in ("buckets", "other"))
+    node.beside("key", "sso", "revoke", control(node, "key", "add", keys=one)["user"])
+    assert "were revoked" in control(node, "key", "add", keys=other)
+    assert store.may(*pair(control(node, "key", "add", keys=store.session(providers.token("ben", "other", policy="readwrite"))))) == "write"
+    assert "were revoked" in control(node, "key", "add", keys=other)
+
+
+def test_no_key_slips_past_a_revocation(providers, site):
+    node, store = site
+
+    def send(keys, path, request):
+        sent = AWSRequest("POST", f"{node.endpoint}/buckets/admin/v1/{path}", data=json.dumps(request))
+        S3SigV4Auth(Credentials(*keys), "s3", "us-east-1").add_auth(sent)
+        return http.post(sent.url, content=sent.data, headers=dict(sent.headers))
+
+    with httpx.Client(timeout=60) as http, ThreadPoolExecutor(12) as threads:
+        for _ in range(5):
+            session = store.session(providers.token("rita", policy="readwrite"))
+            add = (session, "identities", {"addKey": {}})
+            revoke = (store.root, "keys/sso", {"revoke": {"person": send(*add).json()["user"]}})
+            answers = list(threads.map(lambda request: send(*request), [add] * 3 + [revoke] + [add] * 20))
+            assert answers[3].status_code == 200
+            assert control(node, "key", "list", keys=session) == []
 
 
 def test_the_console_creates_and_revokes_them(providers, tmp_path):

@@ -4,7 +4,7 @@
 //! while the directory confirms her.
 
 use super::directory_check::describe;
-use super::{check_level, sender};
+use super::{check_level, named, sender};
 use crate::admin::identity_change::{ChangeError, change, with_newest_records};
 use buckets_admin_api::CreatedKey;
 use buckets_engine::api::ObjectError;
@@ -13,6 +13,8 @@ use buckets_identity::{DEFAULT_ACCOUNT, IdentityError, KeyChange, NewAccessKey, 
 use buckets_policy::{Action, IdentityKind};
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::server::call::Call;
+
+const REVOKED: &str = "Your access keys were revoked during this session. Sign in again.";
 
 /// Who gets a key.
 #[derive(Clone, Copy)]
@@ -37,9 +39,7 @@ pub(in crate::admin) fn check_may_make(call: &Call<'_>) -> S3Result<()> {
         (_, Some(_)) if sender(call).is_none() => {
             "Only the session of a sign-in without a role can create the access keys of a person."
         }
-        (_, Some(issued)) if revoked().is_some_and(|revoked| issued < revoked) => {
-            "Your access keys were revoked during this session. Sign in again."
-        }
+        (_, Some(issued)) if revoked().is_some_and(|revoked| issued < revoked) => REVOKED,
         (_, Some(_)) => return Ok(()),
     };
     Err(Code::AccessDenied.with_message(why))
@@ -72,7 +72,10 @@ where
             let own = own.ok_or_else(|| refusal(Problem::InvalidInput, message.to_owned()))?;
             match own.claim("ldap:user") {
                 Some(dn) => find(call, dn).await?,
-                None => own,
+                None => {
+                    check_other_clients(call, &own).await?;
+                    own
+                }
             }
         }
     };
@@ -85,6 +88,10 @@ where
         return Err(refusal(Problem::LimitExceeded, message.to_owned()).into());
     }
     let created = change(call, |edit| {
+        // A revocation changes the person's record, so this runs again after one, but the session stays the same.
+        if let Err(denied) = check_may_make(call) {
+            return Ok(Err(denied));
+        }
         if !profile.has_permissions(edit.records()) {
             let message = format!("No policy is attached to {} or to their groups.", profile.name());
             return Err(IdentityError { problem: Problem::NoSuchEntity, message });
@@ -94,10 +101,20 @@ where
         }
         let (access_key, secret_key) = edit.create_key_of_person(&profile, new.clone())?;
         edit.change_key(&access_key, KeyChange { is_disabled: Some(is_disabled), ..KeyChange::default() })?;
-        Ok((access_key, secret_key))
+        Ok(Ok((access_key, secret_key)))
     });
-    let (access_key, secret_key) = created.await?;
+    let (access_key, secret_key) = created.await??;
     Ok(CreatedKey { account: DEFAULT_ACCOUNT.to_owned(), user: Some(profile.name()), access_key, secret_key })
+}
+
+/// A revocation also stops the sessions of a client with which the person had no keys, and so no record.
+async fn check_other_clients(call: &Call<'_>, own: &Profile) -> S3Result<()> {
+    let issued = call.caller.as_ref().and_then(|caller| caller.issued_unix_ms).unwrap_or(0);
+    let records = call.access.callers.records();
+    match named(call, &records, &own.name()).await.iter().any(|person| issued < person.revoked_unix_ms) {
+        true => Err(Code::AccessDenied.with_message(REVOKED)),
+        false => Ok(()),
+    }
 }
 
 async fn find(call: &Call<'_>, name: &str) -> Result<Profile, ChangeError> {

@@ -202,6 +202,19 @@ def test_no_key_slips_past_a_revocation(providers, site):
             assert control(node, "key", "list", keys=session) == []
 
 
+def test_a_revocation_by_name_spares_a_namesake(site):
+    node, store = site
+    store.mc("idp ldap policy attach s readwrite --group", STAFF)
+    dns = [f"{dn},dc=org" for dn in NAMESAKES]
+    keys = [pair(store.mc("idp ldap accesskey create s", dn)[0]) for dn in dns]
+    refusal = run("bucketsctl", "key", "sso", "revoke", "max", environment=node.environment()).stderr
+    assert [store.may(*one) for one in keys] == ["write", "write"]
+    assert "several people" in refusal and dns[0] in refusal
+    node.beside("key", "sso", "revoke", r"CN=m\C3\BCller\2C max, OU=People, DC=org")
+    assert [store.may(*one) for one in keys] == ["write", "InvalidAccessKeyId"]
+    assert keys[0][0] in node.beside("key", "sso", "revoke", "max")
+
+
 def test_the_console_creates_and_revokes_them(providers, tmp_path):
     expect.set_options(timeout=30_000)
     with Server("data", **providers.ldap) as node, sync_playwright() as playwright:

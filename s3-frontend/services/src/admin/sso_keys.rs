@@ -17,6 +17,7 @@ use buckets_s3_core::protocol::s3::error::Code;
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::request_body::RequestBody;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 /// A key from MinIO has a policy, groups and claims.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
@@ -100,7 +101,18 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
 
 async fn revoke(call: &Call<'_>, name: &str) -> AdminResult<Vec<String>> {
     check_deployment(call, Action::RemoveServiceAccount)?;
-    let people = named(call, &call.access.callers.records(), name).await;
+    let mut people = named(call, &call.access.callers.records(), name).await;
+    // Several users of a directory can have the same user name.
+    let owners: BTreeSet<String> =
+        people.iter().filter(|one| !one.keys.is_empty()).map(|one| one.profile.name()).collect();
+    if owners.len() > 1 {
+        let owners = Vec::from_iter(owners).join("; ");
+        return Err(ObjectError::Conflict(format!(
+            "several people are called {name}; name one of them: {owners}"
+        ))
+        .into());
+    }
+    people.retain(|one| owners.is_empty() || owners.contains(&one.profile.name()));
     if people.is_empty() {
         return Err(missing(format!(
             "{name} has no access keys. `bucketsctl key sso status` lists who has some."

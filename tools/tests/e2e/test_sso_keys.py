@@ -215,6 +215,14 @@ def test_a_revocation_by_name_spares_a_namesake(site):
     assert keys[0][0] in node.beside("key", "sso", "revoke", "max")
 
 
+def test_mc_lists_the_keys_of_all_clients_of_a_person(providers, site):
+    node, store = site
+    sessions = [store.session(providers.token("lea", client, policy="readwrite")) for client in ("buckets", "other")]
+    created = [control(node, "key", "add", keys=session) for session in sessions]
+    (listed,) = store.mc("admin accesskey list s", created[0]["user"])
+    assert {key["accessKey"] for key in listed["svcaccs"]} == {key["accessKey"] for key in created}
+
+
 def test_the_console_creates_and_revokes_them(providers, tmp_path):
     expect.set_options(timeout=30_000)
     with Server("data", **providers.ldap) as node, sync_playwright() as playwright:

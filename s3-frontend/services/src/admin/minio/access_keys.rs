@@ -162,12 +162,18 @@ pub(super) async fn list_of_many(call: &Call<'_>) -> MinioResult {
         owners.insert(sender(call)?);
     }
     let has_keys = call.query("listType") != Some("users-only");
-    let mut answer: BTreeMap<String, Value> = BTreeMap::new();
+    // Somebody who uses two clients of an issuer is two owners with one name.
+    let mut by_name: BTreeMap<String, Vec<KeyInfo>> = BTreeMap::new();
     for owner in owners {
         owner.check_read(call, Action::ListServiceAccounts)?;
         check_owner(call, &records, &owner)?;
         let keys = if has_keys { keys_of_owner(call, &records, &owner) } else { Vec::new() };
-        answer.insert(owner.name(call), json!({ "serviceAccounts": keys, "stsKeys": [] }));
+        by_name.entry(owner.name(call)).or_default().extend(keys);
+        call.env.yield_if_needed().await;
+    }
+    let mut answer: BTreeMap<String, Value> = BTreeMap::new();
+    for (name, keys) in by_name {
+        answer.insert(name, json!({ "serviceAccounts": keys, "stsKeys": [] }));
         call.env.yield_if_needed().await;
     }
     Ok(Answer::encrypted(&printed::names(call, &answer), None))

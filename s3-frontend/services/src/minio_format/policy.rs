@@ -56,11 +56,15 @@ pub fn translate(policy: &Value, kind: PolicyKind<'_>) -> Result<Value, PolicyEr
 }
 
 /// The translation of a policy for users and groups. MinIO has longer ones: such a policy becomes several, which mean the same together.
+/// The first one grants something only if it has all denials: it keeps the name, and the token of an identity provider names only that.
 pub fn translate_in_parts(policy: &Value) -> Result<Vec<Value>, PolicyError> {
     let translated = translate(policy, PolicyKind::Identity)?;
     let checked = Document::parse(&translated.to_string(), PolicyKind::Identity);
     let is_too_long = checked.is_err_and(|error| matches!(error.problem, Problem::PolicyTooLarge(_)));
-    let policy = effective(policy);
+    let mut policy = effective(policy);
+    if let Some(Value::Array(statements)) = policy.get_mut("Statement") {
+        statements.sort_by_key(|statement| statement["Effect"] == "Allow");
+    }
     let count = |list: &str| policy.pointer(list).and_then(Value::as_array).map_or(0, Vec::len);
     let mut lists = ["/Statement", "/Statement/0/Resource"].into_iter();
     let Some(list) = lists.find(|list| is_too_long && count(list) > 1) else { return Ok(vec![translated]) };
@@ -130,4 +134,20 @@ fn sort_lists(value: &mut Value) {
 /// One text, or those of a list.
 fn texts(value: &Value) -> impl Iterator<Item = &str> {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice).iter().filter_map(Value::as_str)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_part_that_keeps_the_name_of_a_long_policy_has_its_denials() {
+        let statement = |effect: &str, number: usize| json!({ "Effect": effect, "Action": ["s3:GetObject"], "Resource": [format!("arn:aws:s3:::bucket/{number}/*")] });
+        let statements: Vec<Value> =
+            (0..150).map(|number| statement("Allow", number)).chain([statement("Deny", 0)]).collect();
+        let parts = translate_in_parts(&json!({ "Version": "2012-10-17", "Statement": statements })).unwrap();
+        let denies = |part: &Value| part.to_string().contains("Deny");
+        assert!(parts.len() > 1 && denies(&parts[0]) && !parts[1..].iter().any(denies));
+    }
 }

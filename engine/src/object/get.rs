@@ -476,6 +476,15 @@ impl BodyStream {
         self.queue.capacity() * size_of::<Segment>()
     }
 
+    /// Reads all that is left into memory.
+    pub async fn into_vec(mut self) -> Result<Vec<u8>, ObjectError> {
+        let mut bytes = Vec::new();
+        while let Some(block) = Box::pin(self.next()).await? {
+            bytes.extend_from_slice(&block);
+        }
+        Ok(bytes)
+    }
+
     fn begin_read(&self, range: &Range<u64>) -> ClientRead {
         if self.is_background {
             return ClientRead::BACKGROUND;

@@ -11,24 +11,23 @@ use buckets_admin_api::{
     Snapshots,
 };
 use buckets_engine::api::{
-    self, ACL, Created, Deletion, Difference, EncryptionScheme, FeatureChange, ObjectInfo, ObjectLock,
-    PutRequest, REPLICATION_TO, SettingsChange, SnapshotUsage, UploadSettings, WriteCondition,
+    self, ACL, Created, Difference, EncryptionScheme, FeatureChange, ObjectInfo, ObjectLock, PutRequest,
+    REPLICATION_TO, SettingsChange, SnapshotUsage, UploadSettings,
 };
 use buckets_policy::Action;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
-use buckets_s3_core::protocol::s3::names::Resource;
 use buckets_s3_core::protocol::s3::object_headers::{REPLICATION_STATUS, SOURCE_VERSION, header_of};
 use buckets_s3_core::protocol::s3::tags::Tags;
 use buckets_s3_core::server::access::acl::Acl;
 use buckets_s3_core::server::access::bucket::{BlockedEncryption, BucketAccess};
+use buckets_s3_core::server::as_caller::InnerRequest;
 use buckets_s3_core::server::authorize::Subject;
 use buckets_s3_core::server::call::{Call, NewValues};
-use buckets_s3_core::server::logs::requester::requester;
 use buckets_s3_core::server::op::acl;
 use buckets_s3_core::server::op::bucket_replication::add_targets;
+use buckets_s3_core::server::op::put_object::new_object;
 use buckets_s3_core::server::op::snapshots::{check_removal, managed_bucket, own_bucket, remove, take_named};
-use buckets_s3_core::server::quota;
 use futures::{StreamExt, stream};
 use serde_json::json;
 use std::time::Duration;
@@ -177,69 +176,49 @@ async fn compare(
 
 /// Makes a key what it is in the snapshot, as a copy or a deletion by the sender would: with events, replication, quotas and locks.
 async fn undo(call: &Call<'_>, bucket: &BucketAccess, epoch: u64, changed: &ChangedKey) -> S3Result<()> {
-    let (store, name, key) =
-        (call.store.only(bucket.info.id), bucket.info.name.as_str(), changed.key.as_str());
-    let call =
-        &Call { resource: Resource::Object { bucket: name, key }, caller: call.caller.clone(), ..*call };
-    let subject = Subject { bucket: name, key, version: None, is_new: false };
+    let (name, key) = (bucket.info.name.as_str(), changed.key.as_str());
+    let sender = call.as_caller().only(bucket.info.id);
     if changed.change == KeyChange::Added {
-        call.check(Action::DeleteObject, subject).await?;
-        let deletion = Deletion { key: key.to_owned(), ..Deletion::default() };
-        let deleted = store.delete_many(name, vec![deletion], requester(call)).await;
-        return Ok(deleted.into_iter().try_for_each(|deleted| deleted.map(drop))?);
+        return sender.delete(name, key).await;
     }
-    let source = store.clone().at(Some(epoch)).open_to_copy(name, key, None).await?;
-    let (mut headers, size) = (source.info().headers.clone(), source.info().size);
-    check_restore(call, bucket, epoch, subject, source.info()).await?;
-    quota::check_room(&call.access, bucket, size).await?;
-    headers.retain(|(name, _)| is_restored(name));
-    add_targets(call, &mut headers).await;
-    let request = PutRequest {
-        bucket: name.to_owned(),
-        key: key.to_owned(),
-        headers,
-        created_by: Created::Copy,
-        requester: requester(call),
-        lock: ObjectLock::default(),
-        encryption: None,
-        length: Some(size),
-        condition: WriteCondition::Always,
-        content_md5: None,
-        checksum: None,
-        compression: bucket.compression.clone(),
-        etags: bucket.etags,
+    let source = call.store.only(bucket.info.id).at(Some(epoch)).open_to_copy(name, key, None).await?;
+    let ObjectInfo { headers, encryption, size, .. } = source.info().clone();
+    let tags = Some(Tags::of_object(&headers));
+    let (lock, initiator) = (ObjectLock::default(), String::new());
+    let restored = Some(UploadSettings { headers: headers.clone(), lock, encryption, initiator });
+    let values = NewValues { tags, restored, ..NewValues::default() };
+    let restore = async move |put: &Call<'_>| {
+        check_restore(put, bucket, epoch, source.info()).await?;
+        let mut request = PutRequest { headers, ..new_object(put, Created::Copy, Some(size)).await? };
+        request.headers.retain(|(name, _)| is_restored(name));
+        add_targets(put, &mut request.headers).await;
+        Ok(put.allowed_store()?.restore(request, source).await.map(drop)?)
     };
-    Ok(Box::pin(store.restore(request, source)).await.map(drop)?)
+    sender.request(InnerRequest::put(name, key, Some(size)).with_values(values), restore).await
 }
 
-/// Fails unless the sender could read this object of a snapshot, and write one like it.
+/// Fails unless the sender of an allowed PutObject could read this object of a snapshot, and give the new one its tags and its access.
 async fn check_restore(
-    call: &Call<'_>,
+    writing: &Call<'_>,
     bucket: &BucketAccess,
     epoch: u64,
-    subject: Subject<'_>,
     object: &ObjectInfo,
 ) -> S3Result<()> {
     let ObjectInfo { headers, encryption, .. } = object;
-    let (tags, target) = (Tags::of_object(headers), Subject { is_new: true, ..subject });
-    let has_tags = !tags.is_empty();
-    let (lock, initiator) = (ObjectLock::default(), String::new());
-    let restored =
-        Some(UploadSettings { headers: headers.clone(), lock, encryption: encryption.clone(), initiator });
-    let values = NewValues { tags: Some(tags), restored, ..NewValues::default() };
-    let writing = call.with_values(&values);
+    let subject = Subject { bucket: writing.bucket(), key: writing.key(), version: None, is_new: false };
+    let target = Subject { is_new: true, ..subject };
+    let has_tags = !Tags::of_object(headers).is_empty();
     let of_source = NewValues { source_snapshot: Some(epoch), ..NewValues::default() };
-    let in_snapshot = call.with_values(&of_source);
+    let in_snapshot = writing.with_values(&of_source);
     let reading = in_snapshot.about(headers);
     reading.check(Action::GetObject, subject).await?;
-    writing.check(Action::PutObject, target).await?;
     if has_tags {
         reading.check(Action::GetObjectTagging, subject).await?;
         writing.check(Action::PutObjectTagging, target).await?;
     }
     if let Some(list) = header_of(headers, ACL).and_then(Acl::from_stored).filter(|_| bucket.has_acls()) {
         writing.check(Action::PutObjectAcl, target).await?;
-        acl::check_public(call, bucket, &list)?;
+        acl::check_public(writing, bucket, &list)?;
     }
     match (encryption, bucket.blocked_encryption) {
         (Some(EncryptionScheme::Customer { .. }), Some(BlockedEncryption::CustomerKeys)) => {

@@ -4,19 +4,12 @@ use super::record::JobRecord;
 use buckets_admin_api::BatchTask;
 use buckets_engine::api::{BodySource, ObjectError};
 use buckets_engine::object::get::CopySource;
-use buckets_engine::timings::Timings;
-use buckets_s3_core::protocol::http::head::Head;
-use buckets_s3_core::protocol::http::target::{Slash, Target, encode};
-use buckets_s3_core::protocol::s3::auth::SignatureScheme;
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::protocol::s3::names::Resource;
 use buckets_s3_core::protocol::s3::route::Operation;
 use buckets_s3_core::server::Shared;
-use buckets_s3_core::server::call::{Call, CallState, SignatureInfo, SignaturePlace};
-use buckets_s3_core::server::logs::{access_log, audit};
-use buckets_s3_core::server::quota::check_quota;
-use buckets_s3_core::server::response::RequestContext;
-use std::cell::Cell;
+use buckets_s3_core::server::as_caller::{AsCaller, InnerRequest, JobSender};
+use buckets_s3_core::server::call::Call;
 use std::time::Duration;
 
 /// Pauses before a request is repeated. Each is twice as long as the one before.
@@ -35,129 +28,47 @@ impl<'a> Job<'a> {
         &self.record.shown.task
     }
 
-    pub(super) fn bucket(&self) -> Resource<'a> {
-        Resource::Bucket(&self.task().objects.bucket)
-    }
-
     /// One of the objects that the job concerns.
     pub(super) fn object(&self, key: &'a str) -> Resource<'a> {
         Resource::Object { bucket: &self.task().objects.bucket, key }
     }
 
-    /// Does what a request of whoever started the job would do, if they may do it now. Again where that may help, so `perform` must be able to
-    /// meet its own traces.
-    pub(super) async fn request<T>(
-        &self,
-        method: &str,
-        operation: Operation,
-        resource: Resource<'_>,
-        headers: &[(&str, &str)],
-        perform: impl AsyncFn(&Call<'_>) -> S3Result<T>,
-    ) -> S3Result<T> {
-        let head = self.head(method, headers)?;
+    /// Makes a request as whoever started the job, if they may do that now. Again where that may help, so `send` must be able to meet its own
+    /// traces.
+    pub(super) async fn repeat<T>(&self, send: impl AsyncFn(AsCaller<'_>) -> S3Result<T>) -> S3Result<T> {
+        let Job { shared, record, goes_on } = *self;
+        let dry_run = if self.task().dry_run { " (dry run)" } else { "" };
+        let agent = format!("batch job {}{dry_run}", record.shown.id);
+        let sender = JobSender::new(&record.access_key, &record.token, agent, goes_on);
+        let sender = sender.connected(record.client, record.is_encrypted, record.tls_version.as_deref());
         let mut pause = FIRST_PAUSE;
         loop {
-            let result = self.request_once(&head, operation, resource, &perform).await;
-            if pause > LAST_PAUSE || !result.as_ref().is_err_and(is_temporary) {
+            let result = send(AsCaller::of_job(shared, &sender)).await;
+            if pause > LAST_PAUSE || !result.as_ref().is_err_and(is_temporary) || !goes_on() {
                 return result;
             }
-            self.shared.env.sleep(pause).await;
-            if !(self.goes_on)() {
+            shared.env.sleep(pause).await;
+            if !goes_on() {
                 return result;
             }
             pause *= 2;
         }
     }
 
-    /// The same once. It comes into the audit log.
-    async fn request_once<T>(
+    /// [`Job::repeat`] for a request that is about one of the job's objects. In a dry run, `perform` must change nothing.
+    pub(super) async fn request<T>(
         &self,
-        head: &Head,
         operation: Operation,
         resource: Resource<'_>,
-        perform: &impl AsyncFn(&Call<'_>) -> S3Result<T>,
+        headers: &[(&str, &str)],
+        perform: impl AsyncFn(&Call<'_>) -> S3Result<T>,
     ) -> S3Result<T> {
-        let Job { shared, record, .. } = self;
-        let Shared { env, options, access, .. } = shared;
-        let (started, unix_ms) = (env.now(), env.unix_millis());
-        let (caller, _) = access.callers.find(&record.access_key, Some(&record.token), unix_ms)?;
-        let request_id = format!("{:016X}", shared.next_request_number());
-        let context = RequestContext {
-            request_id: &request_id,
-            host_id: &shared.host_id,
-            unix_ms,
-            date: shared.date(unix_ms),
-            buffer: &Cell::default(),
-            is_encrypted: record.is_encrypted,
-            tls_version: ["1.2", "1.3"]
-                .into_iter()
-                .find(|known| record.tls_version.as_deref() == Some(known)),
-            client: record.client,
-        };
-        let signature = Some(SignatureInfo {
-            place: SignaturePlace::Header,
-            scheme: SignatureScheme::Version4,
-            age_ms: Some(0),
-        });
-        let target = listing_of(&self.task().objects.prefix)?;
-        let state = CallState::default();
-        // A dry run writes its report.
-        let only_reads = self.task().dry_run && operation != Operation::PutObject;
-        state.notes.only_reads.set(only_reads.then_some(true));
-        let call = Call::new(shared, head, &target, operation, resource, &context, &state);
-        let call = Call { caller: Some(caller), signature, ..call };
-        let result = async {
-            call.resource.check()?;
-            call.authorize_head().await?;
-            check_quota(&call, None).await?;
-            perform(&call).await
-        }
-        .await;
-        let error = result.as_ref().err();
-        let ended = audit::Ended {
-            head,
-            target: &target,
-            context: &context,
-            resource,
-            operation,
-            sender: Some(&audit::Sender::new(call.caller, signature, &state.notes)),
-            took: env.now().since(started),
-            timings: &Timings::default(),
-            status: error.map_or(200, |error| error.code.status()),
-            error,
-            response_head: None,
-            received_bytes: 0,
-            sent_bytes: 0,
-            cipher_suite: None,
-        };
-        audit::log(options.audit.as_ref(), None, &ended);
-        if let Some(bucket) = access_log::logged_bucket(shared, resource.bucket()) {
-            access_log::add(shared, &bucket, &ended);
-        }
-        result
+        self.repeat(async |sender| {
+            let request = InnerRequest::new(operation, resource).with_headers(headers);
+            sender.request(request.only_reading(self.task().dry_run), &perform).await
+        })
+        .await
     }
-
-    /// The head that a client would send.
-    fn head(&self, method: &str, headers: &[(&str, &str)]) -> S3Result<Head> {
-        let dry_run = if self.task().dry_run { " (dry run)" } else { "" };
-        let agent = format!("batch job {}{dry_run}", self.record.shown.id);
-        let mut text = format!("{method} / HTTP/1.1\r\nHost: localhost\r\nUser-Agent: {agent}\r\n");
-        for (name, value) in headers {
-            text.push_str(&format!("{name}: {value}\r\n"));
-        }
-        text.push_str("\r\n");
-        let mut head = Head::default();
-        head.parse(text.as_bytes())?;
-        Ok(head)
-    }
-}
-
-/// The target of a listing with this prefix, for which policies may ask.
-fn listing_of(prefix: &str) -> S3Result<Target> {
-    let mut target = Target::default();
-    let text = format!("/?prefix={}", encode(prefix, Slash::Encode));
-    target.parse(text.as_bytes()).map_err(|_| Code::InvalidURI)?;
-    Ok(target)
 }
 
 /// Whether the same may succeed later. A bucket refuses writes while somebody tries to remove it.

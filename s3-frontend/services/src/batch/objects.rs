@@ -1,16 +1,11 @@
 //! Finds the objects of a batch job, in their order.
 
-use super::job::{Job, read_full};
+use super::job::Job;
 use super::record::{NamedKeys, Position};
 use buckets_admin_api::{BatchAction, ObjectName};
 use buckets_engine::api::{ListEntry, ListPage, ListRequest, ObjectSummary};
-use buckets_engine::object::get::CopySource;
 use buckets_s3_core::protocol::limits::KEY_BYTES_MAX;
-use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
-use buckets_s3_core::protocol::s3::names::Resource;
-use buckets_s3_core::protocol::s3::route::Operation;
-use buckets_s3_core::server::call::Call;
-use buckets_s3_core::server::op::encryption::check_key as check_key_of_body;
+use buckets_s3_core::protocol::s3::error::{Code, S3Result};
 use buckets_s3_core::text_file::{HEAD_BYTES, Layout, Line, MARK};
 use std::ops::Range;
 
@@ -46,12 +41,7 @@ impl Job<'_> {
     }
 
     pub(super) async fn list_page(&self, request: &ListRequest) -> S3Result<ListPage> {
-        let operation =
-            if request.versions { Operation::ListObjectVersions } else { Operation::ListObjectsV2 };
-        let list = async |call: &Call<'_>| {
-            call.store.list(call.bucket(), request.clone()).await.map_err(S3Error::from)
-        };
-        self.request("GET", operation, self.bucket(), &[], list).await
+        self.repeat(async |sender| sender.list(&self.task().objects.bucket, request.clone()).await).await
     }
 
     async fn list(&self, position: &Position) -> S3Result<Found> {
@@ -109,22 +99,15 @@ impl Job<'_> {
 
     /// Those bytes of a range that the object with the keys has.
     async fn read_part(&self, name: &ObjectName, keys: &NamedKeys, range: Range<u64>) -> S3Result<Vec<u8>> {
-        let read = async |call: &Call<'_>| {
-            let object = call.store.open(call.bucket(), call.key(), None).await?;
-            check_key_of_body(object.info().encryption.as_ref(), None)?;
+        self.repeat(async |sender| {
+            let object = sender.open(&name.bucket, &name.key).await?;
             if NamedKeys::of(object.info()) != *keys {
                 let why = "The object with the keys has changed since the job was started.";
                 return Err(Code::PreconditionFailed.with_message(why));
             }
-            let range = range.start.min(keys.bytes)..range.end.min(keys.bytes);
-            let mut text = vec![0; (range.end - range.start) as usize];
-            match read_full(&mut CopySource::only_read(object.read(range)), &mut text).await? {
-                count if count == text.len() => Ok(text),
-                _ => Err(Code::InternalError.with_message("The object with the keys ends early.")),
-            }
-        };
-        let object = Resource::Object { bucket: &name.bucket, key: &name.key };
-        self.request("GET", Operation::GetObject, object, &[], read).await
+            Ok(object.read(range.start.min(keys.bytes)..range.end.min(keys.bytes)).into_vec().await?)
+        })
+        .await
     }
 }
 

@@ -4,13 +4,8 @@ use super::job::{Job, is_temporary};
 use super::objects::Found;
 use super::progress::{Progress, describe};
 use buckets_admin_api::{BatchAction, BatchOutcome, Objects};
-use buckets_engine::api::Created;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
-use buckets_s3_core::protocol::s3::names::Resource;
-use buckets_s3_core::protocol::s3::route::Operation;
-use buckets_s3_core::server::call::Call;
-use buckets_s3_core::server::op::put_object::new_object;
 use futures::future::ready;
 use futures::{StreamExt, stream};
 use std::time::Duration;
@@ -92,9 +87,8 @@ impl Job<'_> {
         let unix_ms = self.shared.env.unix_millis();
         let write = async |name: &str, content_type: &str, text: &[u8]| {
             let key = format!("{prefix}{}/{name}", self.record.shown.id);
-            let object = Resource::Object { bucket, key: &key };
-            let put = async |call: &Call<'_>| put_text(call, text).await;
-            self.request("PUT", Operation::PutObject, object, &[("content-type", content_type)], put).await
+            let headers = [("content-type", content_type)];
+            self.repeat(async |sender| sender.put(bucket, &key, &headers, text).await).await
         };
         if !progress.outcomes.is_empty() {
             let mut lines = Vec::new();
@@ -114,10 +108,4 @@ impl Job<'_> {
         }
         Ok(())
     }
-}
-
-async fn put_text(call: &Call<'_>, text: &[u8]) -> S3Result<()> {
-    let request = new_object(call, Created::Put, Some(text.len() as u64)).await?;
-    Box::pin(call.allowed_store()?.put(request, &mut &*text)).await?;
-    Ok(())
 }

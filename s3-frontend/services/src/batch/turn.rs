@@ -147,7 +147,7 @@ impl Job<'_> {
             self.delete_all(call, vec![Deletion { key: key.to_owned(), condition, ..Deletion::default() }])
                 .await
         };
-        self.request("DELETE", Operation::DeleteObject, self.object(key), &[], delete).await
+        self.request(Operation::DeleteObject, self.object(key), &[], delete).await
     }
 
     /// What is gone already is no error.
@@ -247,7 +247,7 @@ impl Job<'_> {
             });
             self.delete_all(call, deletions).await
         };
-        self.request("POST", Operation::DeleteObjects, self.object(key), &[], remove).await
+        self.request(Operation::DeleteObjects, self.object(key), &[], remove).await
     }
 
     async fn tag(&self, key: &str, tags: &BTreeMap<String, String>) -> S3Result<()> {
@@ -268,7 +268,7 @@ impl Job<'_> {
                 call.store.set_header(call.bucket(), key, None, header, condition, requester(call)).await;
             set.map(drop).map_err(S3Error::from)
         };
-        self.request("PUT", Operation::PutObjectTagging, self.object(key), &[], tag).await
+        self.request(Operation::PutObjectTagging, self.object(key), &[], tag).await
     }
 
     /// Copies the versions of a key to the other deployments that lack them.
@@ -305,7 +305,7 @@ impl Job<'_> {
             };
             Box::pin(existing.copy_missing(self.goes_on)).await
         };
-        self.request("GET", Operation::GetObject, self.object(key), &[], replicate).await
+        self.request(Operation::GetObject, self.object(key), &[], replicate).await
     }
 
     /// Whether the object is to be replicated to a target that answers nothing.
@@ -370,7 +370,7 @@ impl Job<'_> {
         let source = encode(&format!("{}/{key}", objects.bucket), Slash::Keep);
         let target = Resource::Object { bucket: &copy.bucket, key: &copy.prefix };
         let headers = [("x-amz-copy-source", source.as_str())];
-        self.request("PUT", Operation::CopyObject, target, &headers, perform).await
+        self.request(Operation::CopyObject, target, &headers, perform).await
     }
 
     /// The source of a copy, if the target is the same already. Fails with `PreconditionFailed` if it is something else.

@@ -128,6 +128,12 @@ pub struct Head {
 }
 
 impl Head {
+    /// The head of a request that the node makes itself, without headers.
+    pub(crate) fn of_method(method: Method) -> Head {
+        let (bytes, end) = (format!("{}/", method.name()).into_bytes(), method.name().len() as u32);
+        Head { bytes, method, method_text: 0..end, target: end..end + 1, ..Head::default() }
+    }
+
     /// Length of the text, with added headers.
     pub(crate) fn len(&self) -> usize {
         self.bytes.len()
@@ -345,7 +351,7 @@ impl Head {
         self.ignored.iter().map(|header| (self.name(header), self.slice(&header.value)))
     }
 
-    /// From now on the headers that were added count as received: they are the fields of a form.
+    /// From now on the headers that were added count as received: the node has made the request.
     pub(crate) fn count_as_sent(&mut self) {
         self.sent = self.headers.len();
     }

@@ -25,6 +25,13 @@ pub struct Target {
 }
 
 impl Target {
+    /// The target of a request that the node makes itself, with one parameter and no path.
+    pub(crate) fn of_parameter(name: &str, value: &str) -> Target {
+        let query_text = format!("{name}{value}");
+        let (middle, end) = (name.len() as u32, query_text.len() as u32);
+        Target { query_text, query: vec![(0..middle, Some(middle..end))], ..Target::default() }
+    }
+
     /// Decodes `raw`, the target as it was sent. After an error this target is empty.
     pub fn parse(&mut self, raw: &[u8]) -> Result<(), InvalidTarget> {
         *self = Target::decode(raw, std::mem::take(self))?;

@@ -6,6 +6,7 @@
 //! cannot keep a core busy with refusals.
 
 mod adaptive_limit;
+mod jobs;
 mod pool;
 mod priority;
 mod query_memory;
@@ -13,6 +14,7 @@ mod turns;
 mod usage;
 
 pub(crate) use buckets_env::SenderId;
+pub(crate) use jobs::JobPermit;
 pub(crate) use pool::{Pool, Taken};
 pub(crate) use query_memory::{Reserved, Turn};
 pub(crate) use turns::Turns;
@@ -27,6 +29,7 @@ use adaptive_limit::AdaptiveLimit;
 use buckets_env::{Env, FairShares, Instant, NO_ACCOUNT};
 use buckets_identity::{Caller, RateLimits};
 use std::cell::{Cell, RefCell};
+use std::hash::Hash;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -92,6 +95,11 @@ pub(super) struct Admission {
 }
 
 impl Admission {
+    fn leave(&self, sender: SenderId) {
+        self.in_progress.set(self.in_progress.get() - 1);
+        self.shares.leave(sender, 1);
+    }
+
     /// Notes that an admitted request has failed because something is overloaded.
     pub(super) fn note_overload(&self, sender: SenderId) {
         self.adaptive_limit.borrow_mut().note_overload(sender);
@@ -134,6 +142,36 @@ pub struct RequestPermit<'a> {
 struct Limited {
     usage: Arc<Usage>,
     bytes_per_second: Option<NonZeroU64>,
+}
+
+/// A limit that a request would exceed.
+struct Exceeded {
+    usage: Arc<Usage>,
+    refusal: Refusal,
+    /// What the holder may do, in words.
+    allowed: String,
+}
+
+impl Limited {
+    /// Counts a request against the limits of `holder`; `None` if there are none.
+    fn enter(shared: &Shared, holder: impl Hash, limits: &RateLimits) -> Result<Option<Limited>, Exceeded> {
+        if *limits == RateLimits::default() {
+            return Ok(None);
+        }
+        let usage = shared.options.usage.of(shared.options.usage.hash(holder));
+        let before = usage.in_progress.fetch_add(1, Ordering::Relaxed);
+        let limited = Limited { usage, bytes_per_second: limits.bytes_per_second };
+        let exceeded = |refusal, allowed| Exceeded { usage: limited.usage.clone(), refusal, allowed };
+        if let Some(max) = limits.concurrent_requests.filter(|max| before >= max.get()) {
+            return Err(exceeded(Refusal::Concurrency, format!("have {max} requests in progress")));
+        }
+        if let Some(rate) = limits.requests_per_second
+            && !limited.usage.requests.take(shared.env.now(), u64::from(rate.get()))
+        {
+            return Err(exceeded(Refusal::RequestRate, format!("send {rate} requests per second")));
+        }
+        Ok(Some(limited))
+    }
 }
 
 impl Drop for Limited {
@@ -194,30 +232,17 @@ impl<'a> RequestPermit<'a> {
 
     /// Counts the request against more limits.
     pub(super) fn limit(&mut self, holder: LimitHolder<'_>, limits: &RateLimits) -> S3Result<()> {
-        if *limits == RateLimits::default() {
-            return Ok(());
-        }
-        let shared = self.shared;
-        let usage = shared.options.usage.of(shared.options.usage.hash(holder));
-        let before = usage.in_progress.fetch_add(1, Ordering::Relaxed);
-        let limited = Limited { usage, bytes_per_second: limits.bytes_per_second };
         let noun = match holder {
             LimitHolder::Account(_) => "account",
             LimitHolder::User(_) => "user",
             LimitHolder::Bucket(_) | LimitHolder::StrangersAt(_) => "bucket",
             LimitHolder::Site(_) => "site",
         };
-        if let Some(max) = limits.concurrent_requests.filter(|max| before >= max.get()) {
-            let message = format!("The {noun} may have {max} requests in progress.");
-            return Err(self.refuse_over_limit(&limited.usage, Refusal::Concurrency, message));
-        }
-        if let Some(rate) = limits.requests_per_second
-            && !limited.usage.requests.take(shared.env.now(), u64::from(rate.get()))
-        {
-            let message = format!("The {noun} may send {rate} requests per second.");
-            return Err(self.refuse_over_limit(&limited.usage, Refusal::RequestRate, message));
-        }
-        self.limited.push(limited);
+        let limited =
+            Limited::enter(self.shared, holder, limits).map_err(|Exceeded { usage, refusal, allowed }| {
+                self.refuse_over_limit(&usage, refusal, format!("The {noun} may {allowed}."))
+            })?;
+        self.limited.extend(limited);
         Ok(())
     }
 
@@ -251,9 +276,7 @@ impl<'a> RequestPermit<'a> {
 
 impl Drop for RequestPermit<'_> {
     fn drop(&mut self) {
-        let Admission { in_progress, shares, .. } = &self.shared.admission;
-        in_progress.set(in_progress.get() - 1);
-        shares.leave(self.sender, 1);
+        self.shared.admission.leave(self.sender);
         if let Some(since) = self.priority_since {
             self.shared.turns.end_priority(since, self.shared.env.now());
         }

@@ -8,17 +8,17 @@ use crate::protocol::limits::{CLOCK_SKEW_SECONDS_MAX, FORM_FIELDS_BYTES_MAX};
 use crate::protocol::s3::auth::signing::{SigningKey, is_same};
 use crate::protocol::s3::auth::{SignatureScheme, version2};
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
-use crate::protocol::s3::names::{Resource, check_key};
+use crate::protocol::s3::names::check_key;
 use crate::protocol::s3::post_policy::PostPolicy;
 use crate::protocol::s3::route::Operation;
 use crate::protocol::s3::tags::{OBJECT_TAGS_MAX, Tags};
 use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::protocol::s3::{object_headers, request_headers};
+use crate::server::as_caller::InnerRequest;
 use crate::server::call::{Call, FormSender, SignatureInfo, SignaturePlace, new_version_header};
 use crate::server::form::{Fields, Form};
-use crate::server::op::checked_body::CheckedBody;
 use crate::server::op::encryption;
-use crate::server::op::put_object::{add_expiration_of_new, checksum_headers, new_object};
+use crate::server::op::put_object::{add_expiration_of_new, checksum_headers};
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use buckets_engine::api::{Created, PutOutcome};
@@ -70,36 +70,24 @@ pub(crate) async fn post_object(call: &Call<'_>, body: &mut RequestBody<'_>) -> 
     let mut head = headers(&fields)?;
     request_headers::ignore_blank(&mut head, call.options.is_as_minio());
     request_headers::check(&head, Operation::PostObject)?;
-    // Policies can ask for these, and no field counts as one.
-    for name in ["referer", "user-agent"] {
-        if let Some(value) = call.head.header(name) {
-            head.add_header(name, value);
-        }
-    }
     let (scheme, age_ms) = match field("x-amz-signature") {
         Some(_) => (SignatureScheme::Version4, Some(signature_age_ms(&field, call.context.unix_seconds()))),
         None => (SignatureScheme::Version2, None),
     };
     let place = SignaturePlace::Form;
     let signature = caller.as_ref().map(|_| SignatureInfo { place, scheme, age_ms });
-    let resource = Resource::Object { bucket: call.bucket(), key: &key };
-    let put = Call { caller, signature, resource, head: &head, operation: Operation::PutObject, ..*call };
-    put.authorize().await?;
-    let request = new_object(&put, Created::Post, None).await?;
-    let mut body = CheckedBody::new(&put, &mut form);
-    let stored = match put.allowed_store()?.put(request, &mut body).await {
-        Ok(stored) => stored,
-        Err(error) => {
-            let error = body.error(error);
-            return Err(form.failure.take().unwrap_or(error));
-        }
-    };
     // Of the request itself, because the form has no host.
     let slash = if call.options.is_as_minio() { Slash::Keep } else { Slash::Encode };
     let url = call.object_url(&key, slash);
-    let mut response = answer(&put, &url, &key, &stored, &field);
-    add_expiration_of_new(&put, &mut response.head, &stored).await;
-    Ok(response)
+    let store = async |put: &Call<'_>| {
+        let stored = put.store_body(Created::Post, None, &mut form).await;
+        let stored = stored.map_err(|error| form.failure.take().unwrap_or(error))?;
+        let mut response = answer(put, &url, &key, &stored, &field);
+        add_expiration_of_new(put, &mut response.head, &stored).await;
+        Ok(response)
+    };
+    let signer = Call { caller, signature, ..*call };
+    signer.as_caller().request(InnerRequest::put(call.bucket(), &key, None).with_head(&head), store).await
 }
 
 /// Replaces `${filename}` in all fields. They must not get longer than a form may be: short ones could name a long file many times.

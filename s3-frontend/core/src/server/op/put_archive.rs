@@ -8,14 +8,14 @@
 use crate::protocol::http::head::Head;
 use crate::protocol::s3::boolean::is_true;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
-use crate::protocol::s3::names::{Resource, check_key};
+use crate::protocol::s3::names::check_key;
 use crate::protocol::s3::object_headers::{
     AUTO_EXTRACT, REPLICATION_STATUS, USER_METADATA, refuse_write_offset,
 };
 use crate::protocol::s3::{auth, checksum};
 use crate::server::admission::Reserved;
+use crate::server::as_caller::InnerRequest;
 use crate::server::call::{Call, SignaturePlace};
-use crate::server::op::checked_body::CheckedBody;
 use crate::server::op::put_object::new_object;
 use crate::server::op::tar_reader::{Member, TarReader, invalid};
 use crate::server::quota::check_room_for_all;
@@ -46,9 +46,7 @@ const GRACE: Duration = Duration::from_secs(5);
 const LOGGED_KEYS_MAX: usize = 1000;
 
 /// The beginnings of the headers of the request that count for each file.
-const INHERITED: [&str; 10] = [
-    "referer",
-    "user-agent",
+const INHERITED: [&str; 8] = [
     "x-amz-acl",
     "x-amz-content-sha256",
     "x-amz-expected-bucket-owner",
@@ -162,7 +160,7 @@ async fn check_files(call: &Call<'_>, mut reader: TarReader<'_>) -> S3Result<()>
     let mut keys = Vec::new();
     while let Some(member) = reader.next_member().await? {
         let Some(file) = File::of(call, member)? else { continue };
-        new_object(&file.authorized(call).await?, Created::Put, Some(file.size)).await?;
+        file.put(call, async |put| new_object(put, Created::Put, Some(file.size)).await).await?;
         count += 1;
         if count > FILES_MAX {
             return Err(invalid(format!("it has more than {FILES_MAX} files")));
@@ -225,20 +223,18 @@ impl File {
         Ok(Some(File { key, head: headers(call, &records)?, size }))
     }
 
-    async fn authorized<'a>(&'a self, call: &Call<'a>) -> S3Result<Call<'a>> {
-        let resource = Resource::Object { bucket: call.bucket(), key: &self.key };
-        let put = Call { resource, head: &self.head, ..call.with_newest_caller()? };
-        put.authorize().await?;
-        Ok(put)
+    async fn put<T>(
+        &self,
+        call: &Call<'_>,
+        perform: impl AsyncFnOnce(&Call<'_>) -> S3Result<T>,
+    ) -> S3Result<T> {
+        let request = InnerRequest::put(call.bucket(), &self.key, Some(self.size)).with_head(&self.head);
+        call.with_newest_caller()?.as_caller().request(request, perform).await
     }
 
     async fn store(&self, call: &Call<'_>, content: &mut dyn BodySource) -> S3Result<()> {
-        let put = self.authorized(call).await?;
-        let store = put.allowed_store()?;
-        let request = new_object(&put, Created::Put, Some(self.size)).await?;
-        let mut body = CheckedBody::new(&put, content);
-        let stored = Box::pin(store.put(request, &mut body)).await;
-        stored.map(drop).map_err(|error| body.error(error))
+        self.put(call, async |put| put.store_body(Created::Put, Some(self.size), content).await.map(drop))
+            .await
     }
 }
 
@@ -259,6 +255,5 @@ fn headers(call: &Call<'_>, records: &[(String, String)]) -> S3Result<Head> {
             head.add_header(name, &String::from_utf8_lossy(value));
         }
     }
-    head.count_as_sent();
     Ok(head)
 }

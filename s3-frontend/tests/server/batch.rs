@@ -1,6 +1,6 @@
 //! Batch jobs: they go on after crashes, skip what is newer, and may do what their starter may do.
 
-use crate::access::{IDENTITIES, put_policy, user};
+use crate::access::{IDENTITIES, identities, put_policy, user, user_with};
 use crate::client::{Client, Reply, Request};
 use crate::fixture::{Fixture, Machines, VERSIONED, with_options};
 use buckets_env::Env;
@@ -404,6 +404,27 @@ fn a_job_may_do_what_its_starter_may_do_and_reports_the_rest() {
         let job = ended(&fixture, &mut root).await;
         assert_eq!((&job["id"], &job["state"], &job["done"]), (&json!(id), &json!("failed"), &json!(0)));
         assert!(job["why"].as_str().unwrap().starts_with("InvalidAccessKeyId"), "{job}");
+    });
+}
+
+#[test]
+fn a_job_waits_for_the_limits_of_its_starter_and_leaves_them_their_requests() {
+    with_options(0, options(), |fixture| async move {
+        let mut root = fixture.client().await;
+        put_objects(&mut root).await;
+        let all = json!([{ "Effect": "Allow", "Action": ["s3:*", "admin:*"], "Resource": "*" }]);
+        let mut alice = user_with(&fixture, "alice", all).await;
+        let limits = json!({ "requestsPerSecond": 2, "concurrentRequests": 1 });
+        identities(&fixture, json!({ "limit": { "of": { "user": "alice" }, "limits": limits } })).await;
+        let began = fixture.env.now();
+        start(&mut alice, json!({ "action": { "delete": {} }, "objects": { "bucket": "source" } })).await;
+        for _ in 0..5 {
+            fixture.env.sleep(Duration::from_secs(1)).await;
+            alice.get(JOBS).await.expect(200);
+        }
+        let job = ended(&fixture, &mut root).await;
+        assert_eq!([&job["done"], &job["failed"]], [OBJECTS, 0], "{job}");
+        assert!(fixture.env.now().since(began) > Duration::from_secs(OBJECTS / 2 - 2));
     });
 }
 

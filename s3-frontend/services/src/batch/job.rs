@@ -1,7 +1,7 @@
 //! A batch job on the core that works on it: its requests, each as whoever started the job could send it.
 
 use super::record::JobRecord;
-use buckets_admin_api::BatchTask;
+use buckets_admin_api::{BatchState, BatchTask};
 use buckets_engine::api::{BodySource, ObjectError};
 use buckets_engine::object::get::CopySource;
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
@@ -33,18 +33,27 @@ impl<'a> Job<'a> {
         Resource::Object { bucket: &self.task().objects.bucket, key }
     }
 
+    /// Whether it was cancelled or has ended otherwise since this step began.
+    pub(super) fn has_ended(&self) -> bool {
+        let present =
+            self.shared.store.jobs().get(&self.record.shown.id).and_then(|text| JobRecord::decode(text));
+        present.is_none_or(|present| !matches!(present.shown.state, BatchState::Running | BatchState::Paused))
+    }
+
     /// Makes a request as whoever started the job, if they may do that now. Again where that may help, so `send` must be able to meet its own
     /// traces.
     pub(super) async fn repeat<T>(&self, send: impl AsyncFn(AsCaller<'_>) -> S3Result<T>) -> S3Result<T> {
         let Job { shared, record, goes_on } = *self;
         let dry_run = if self.task().dry_run { " (dry run)" } else { "" };
         let agent = format!("batch job {}{dry_run}", record.shown.id);
-        let sender = JobSender::new(&record.access_key, &record.token, agent, goes_on);
+        // A turn that has begun is finished before a pause. Later turns may have ended already, and only count if this one does.
+        let waits = || goes_on() || shared.store.leads_root() && !shared.draining.get() && !self.has_ended();
+        let sender = JobSender::new(&record.access_key, &record.token, agent, &waits);
         let sender = sender.connected(record.client, record.is_encrypted, record.tls_version.as_deref());
         let mut pause = FIRST_PAUSE;
         loop {
             let result = send(AsCaller::of_job(shared, &sender)).await;
-            if pause > LAST_PAUSE || !result.as_ref().is_err_and(is_temporary) || !goes_on() {
+            if pause > LAST_PAUSE || !result.as_ref().is_err_and(is_temporary) {
                 return result;
             }
             shared.env.sleep(pause).await;

@@ -31,8 +31,11 @@ impl Job<'_> {
             .take_while(|(at, _)| ready(may_begin(*at)))
             .map(|(_, item)| self.turn(item));
         let turns: Vec<_> = turns.buffered(usize::from(self.task().parallel).max(1)).collect().await;
-        // What comes after an interrupted turn is done again.
-        let outcomes: Vec<BatchOutcome> = turns.into_iter().map_while(|outcome| outcome).collect();
+        let outcomes: Vec<BatchOutcome> = match self.has_ended() {
+            true => turns.into_iter().flatten().collect(),
+            // What comes after an interrupted turn is done again.
+            false => turns.into_iter().map_while(|outcome| outcome).collect(),
+        };
         let is_complete = outcomes.len() == items.len();
         let position = match outcomes.len().checked_sub(1) {
             _ if is_complete => end,

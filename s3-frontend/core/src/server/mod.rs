@@ -2,7 +2,6 @@
 
 pub mod access;
 pub mod admission;
-pub mod as_caller;
 mod authenticate;
 pub mod authorize;
 mod balance;

@@ -21,10 +21,10 @@ use buckets_s3_core::protocol::s3::object_headers::{REPLICATION_STATUS, SOURCE_V
 use buckets_s3_core::protocol::s3::tags::Tags;
 use buckets_s3_core::server::access::acl::Acl;
 use buckets_s3_core::server::access::bucket::{BlockedEncryption, BucketAccess};
-use buckets_s3_core::server::as_caller::InnerRequest;
 use buckets_s3_core::server::authorize::Subject;
 use buckets_s3_core::server::call::{Call, NewValues};
 use buckets_s3_core::server::op::acl;
+use buckets_s3_core::server::op::as_caller::InnerRequest;
 use buckets_s3_core::server::op::bucket_replication::add_targets;
 use buckets_s3_core::server::op::put_object::new_object;
 use buckets_s3_core::server::op::snapshots::{check_removal, managed_bucket, own_bucket, remove, take_named};

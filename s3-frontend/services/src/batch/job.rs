@@ -8,8 +8,8 @@ use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::protocol::s3::names::Resource;
 use buckets_s3_core::protocol::s3::route::Operation;
 use buckets_s3_core::server::Shared;
-use buckets_s3_core::server::as_caller::{AsCaller, InnerRequest, JobSender};
 use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::op::as_caller::{AsCaller, InnerRequest, JobSender};
 use std::time::Duration;
 
 /// Pauses before a request is repeated. Each is twice as long as the one before.

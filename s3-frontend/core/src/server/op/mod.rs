@@ -2,6 +2,7 @@
 
 pub mod acl;
 pub(crate) mod anonymous;
+pub mod as_caller;
 pub(crate) mod bucket;
 pub(crate) mod bucket_abac;
 pub(crate) mod bucket_archive;

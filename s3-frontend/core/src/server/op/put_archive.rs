@@ -14,8 +14,8 @@ use crate::protocol::s3::object_headers::{
 };
 use crate::protocol::s3::{auth, checksum};
 use crate::server::admission::Reserved;
-use crate::server::as_caller::InnerRequest;
 use crate::server::call::{Call, SignaturePlace};
+use crate::server::op::as_caller::InnerRequest;
 use crate::server::op::put_object::new_object;
 use crate::server::op::tar_reader::{Member, TarReader, invalid};
 use crate::server::quota::check_room_for_all;

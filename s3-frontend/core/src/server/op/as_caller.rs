@@ -4,16 +4,6 @@
 //! - Such a request is authorized, and meets quotas, default encryption, locks, replication and events, as if the caller had sent it.
 //! - It is covered by a place in the admission and by a line in the audit log: those of the client's request that it is a part of, or its own.
 
-use super::Shared;
-use super::admission::JobPermit;
-use super::call::{Call, CallState, NewValues, SignatureInfo, SignaturePlace};
-use super::logs::requester::requester;
-use super::logs::{access_log, audit};
-use super::op::checked_body::CheckedBody;
-use super::op::encryption::check_key as check_key_of_body;
-use super::op::put_object::new_object;
-use super::quota::check_quota;
-use super::response::RequestContext;
 use crate::protocol::http::head::{Head, Method};
 use crate::protocol::http::target::Target;
 use crate::protocol::s3::auth::SignatureScheme;
@@ -21,6 +11,16 @@ use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::names::Resource;
 use crate::protocol::s3::object_error::error_of_object;
 use crate::protocol::s3::route::Operation;
+use crate::server::Shared;
+use crate::server::admission::JobPermit;
+use crate::server::call::{Call, CallState, NewValues, SignatureInfo, SignaturePlace};
+use crate::server::logs::requester::requester;
+use crate::server::logs::{access_log, audit};
+use crate::server::op::checked_body::CheckedBody;
+use crate::server::op::encryption::check_key as check_key_of_body;
+use crate::server::op::put_object::new_object;
+use crate::server::quota::check_quota;
+use crate::server::response::RequestContext;
 use buckets_engine::api::{BodySource, Created, Deletion, ListPage, ListRequest, ObjectInfo, PutOutcome};
 use buckets_engine::object::get::ObjectReader;
 use buckets_engine::timings::Timings;

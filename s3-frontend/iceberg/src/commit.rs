@@ -1,0 +1,223 @@
+//! Requests that write a metadata file: the creation of a table or a view, and commits.
+
+use crate::catalog::Catalog;
+use crate::entry::Entry;
+use crate::error::{Result, invalid, unmet};
+use crate::json::{Object, to_text};
+use crate::limits::{METADATA_BYTES_MAX, REQUEST_BYTES_MAX, TRANSACTION_TABLES_MAX, UPDATES_MAX};
+use crate::location;
+use crate::metadata::{self, Finished, Metadata};
+use crate::name::{Kind, Name, Namespace};
+use crate::table::{DEFAULT_FORMAT_VERSION, Table};
+use crate::view::View;
+use std::collections::BTreeSet;
+use uuid::Uuid;
+
+/// A request about one table or view.
+#[derive(Debug)]
+pub struct Commit {
+    kind: Kind,
+    name: Name,
+    work: Work,
+}
+
+#[derive(Debug)]
+enum Work {
+    /// A `CreateTableRequest` or a `CreateViewRequest`.
+    Create {
+        request: Object,
+        is_staged: bool,
+    },
+    /// A commit with `assert-create`, which follows a staged creation.
+    CreateByUpdates(Vec<Object>),
+    Update {
+        requirements: Vec<Object>,
+        updates: Vec<Object>,
+    },
+}
+
+/// What a commit needs of the world.
+#[derive(Clone, Debug)]
+pub struct Context {
+    bucket: String,
+    unix_ms: i64,
+    uuid: Uuid,
+}
+
+impl Context {
+    /// For the warehouse in this bucket. Each attempt of each commit needs other random bytes.
+    pub fn new(bucket: &str, unix_ms: u64, random: [u8; 16]) -> Context {
+        Context {
+            bucket: bucket.to_owned(),
+            unix_ms: i64::try_from(unix_ms).unwrap_or(i64::MAX),
+            uuid: uuid::Builder::from_random_bytes(random).into_uuid(),
+        }
+    }
+}
+
+/// The metadata file that a commit makes.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct NewFile {
+    /// The entry that points to it.
+    pub entry: Entry,
+    /// Its JSON.
+    pub bytes: Vec<u8>,
+    /// The keys of earlier metadata files in its folder that the table wants deleted after the commit.
+    pub expired: Vec<String>,
+}
+
+impl Commit {
+    /// Parses a `CreateTableRequest` or a `CreateViewRequest`.
+    pub fn parse_creation(kind: Kind, namespace: Namespace, body: &[u8]) -> Result<Commit> {
+        let request = Object::parse_untrusted(body, REQUEST_BYTES_MAX)?;
+        let name = Name::new(namespace, request.require("name")?)?;
+        let is_staged = kind == Kind::Table && request.get_or_default("stage-create")?;
+        Ok(Commit { kind, name, work: Work::Create { request, is_staged } })
+    }
+
+    /// Parses a `CommitTableRequest` or a `CommitViewRequest`.
+    pub fn parse(kind: Kind, name: Name, body: &[u8]) -> Result<Commit> {
+        Commit::of_request(kind, name, &Object::parse_untrusted(body, REQUEST_BYTES_MAX)?)
+    }
+
+    /// Parses a `CommitTransactionRequest`.
+    pub fn parse_transaction(body: &[u8]) -> Result<Vec<Commit>> {
+        let requests: Vec<Object> =
+            Object::parse_untrusted(body, REQUEST_BYTES_MAX)?.require("table-changes")?;
+        if requests.len() > TRANSACTION_TABLES_MAX {
+            return Err(invalid(format!(
+                "A transaction can change at most {TRANSACTION_TABLES_MAX} tables."
+            )));
+        }
+        let mut names = BTreeSet::new();
+        let commit = |request: &Object| {
+            let name = Name::of_identifier(&request.require("identifier")?)?;
+            if !names.insert(name.clone()) {
+                return Err(invalid(format!("The transaction names {name} twice.")));
+            }
+            Commit::of_request(Kind::Table, name, request)
+        };
+        requests.iter().map(commit).collect()
+    }
+
+    fn of_request(kind: Kind, name: Name, request: &Object) -> Result<Commit> {
+        let requirements: Vec<Object> = request.get_or_default("requirements")?;
+        let updates: Vec<Object> = request.require("updates")?;
+        if updates.len().max(requirements.len()) > UPDATES_MAX {
+            return Err(invalid(format!(
+                "A commit can have at most {UPDATES_MAX} updates and requirements."
+            )));
+        }
+        let kinds = requirements.iter().map(|one| one.require("type")).collect::<Result<Vec<String>>>()?;
+        let work = match kinds.iter().filter(|kind| *kind == "assert-create").count() {
+            0 => Work::Update { requirements, updates },
+            all if all == kinds.len() && kind == Kind::Table => Work::CreateByUpdates(updates),
+            _ => return Err(invalid("assert-create is for tables, and allows no other requirement.")),
+        };
+        Ok(Commit { kind, name, work })
+    }
+
+    /// The table or view.
+    pub fn name(&self) -> &Name {
+        &self.name
+    }
+
+    /// Whether the client only asks for the metadata of a new table, and commits it later.
+    pub fn is_staged(&self) -> bool {
+        matches!(self.work, Work::Create { is_staged: true, .. })
+    }
+
+    /// The entry that it changes; `None` if it creates one.
+    pub fn base<'a>(&self, catalog: &'a Catalog) -> Result<Option<&'a Entry>> {
+        match self.work {
+            Work::Update { .. } => catalog.require(self.kind, &self.name).map(Some),
+            Work::CreateByUpdates(_) if catalog.require(self.kind, &self.name).is_ok() => {
+                Err(unmet("table already exists"))
+            }
+            _ => catalog.check_vacant(self.kind, &self.name).map(|()| None),
+        }
+    }
+
+    /// Checks the requirements and applies the updates. `base` is the entry of [`Commit::base`] with its file. `None`: there is no update.
+    pub fn apply(&self, base: Option<(&Entry, &[u8])>, context: &Context) -> Result<Option<NewFile>> {
+        let (mut metadata, updates): (Box<dyn Metadata>, &[Object]) = match (&self.work, base) {
+            (Work::Create { request, .. }, None) => (self.create(request)?, &[]),
+            (Work::CreateByUpdates(updates), None) => {
+                (Box::new(Table::empty(first_format(updates)?)?), updates)
+            }
+            (Work::Update { requirements, updates }, Some((_, bytes))) => {
+                let mut metadata: Box<dyn Metadata> = match self.kind {
+                    Kind::Table => Box::new(Table::read(Object::parse(bytes)?)?),
+                    Kind::View => Box::new(View::read(Object::parse(bytes)?)?),
+                };
+                requirements.iter().try_for_each(|one| metadata::require(&mut *metadata, one))?;
+                if updates.is_empty() {
+                    return Ok(None);
+                }
+                (metadata, updates)
+            }
+            _ => return Err(invalid(format!("The commit is not for this state of {}.", self.name))),
+        };
+        updates.iter().try_for_each(|update| metadata::update(&mut *metadata, update, context.unix_ms))?;
+        self.write(metadata, base.map(|(entry, _)| entry), context).map(Some)
+    }
+
+    fn create(&self, request: &Object) -> Result<Box<dyn Metadata>> {
+        let mut metadata: Box<dyn Metadata> = match self.kind {
+            Kind::Table => Box::new(Table::create(request)?),
+            Kind::View => Box::new(View::create(request)?),
+        };
+        metadata.common().location =
+            request.get_or_default::<String>("location")?.trim_end_matches('/').to_owned();
+        Ok(metadata)
+    }
+
+    fn write(
+        &self,
+        mut metadata: Box<dyn Metadata>,
+        base: Option<&Entry>,
+        context: &Context,
+    ) -> Result<NewFile> {
+        let bucket = &context.bucket;
+        let common = metadata.common();
+        let uuid = *common.uuid.get_or_insert(context.uuid);
+        if common.location.is_empty() && base.is_none() {
+            common.location = location::url(bucket, &self.name.new_folder(uuid));
+        }
+        let folder = location::folder(bucket, &common.location)?.to_owned();
+        let previous = base.map(|entry| location::url(bucket, &entry.file));
+        let Finished { file, expired } = metadata.finish(previous.as_deref(), context.unix_ms)?;
+        let bytes = to_text(&file).into_bytes();
+        if bytes.len() > METADATA_BYTES_MAX {
+            return Err(invalid(format!(
+                "The metadata of {} would be larger than {} MiB. Expire some of its snapshots.",
+                self.name,
+                METADATA_BYTES_MAX >> 20
+            )));
+        }
+        let number = base.map_or(0, |entry| file_number(&entry.file).saturating_add(1));
+        let key = format!("{folder}/metadata/{number:05}-{}.metadata.json", context.uuid);
+        // The log of a registered file can name anything.
+        let is_own = |key: &&str| location::below(&folder, key).is_some() && key.ends_with(".metadata.json");
+        let expired = expired.iter().filter_map(|url| location::key(bucket, url).ok()).filter(is_own);
+        let expired = expired.map(str::to_owned).collect();
+        Ok(NewFile { entry: Entry::new(self.kind, &folder, Some(uuid), key, &bytes), bytes, expired })
+    }
+}
+
+/// The format of a table that these updates create. It may be lower than the default.
+fn first_format(updates: &[Object]) -> Result<u8> {
+    for update in updates {
+        if update.require::<String>("action")? == "upgrade-format-version" {
+            return update.require("format-version");
+        }
+    }
+    Ok(DEFAULT_FORMAT_VERSION)
+}
+
+/// The number with which the name of a metadata file begins. It only helps people to find the newest one.
+fn file_number(key: &str) -> u32 {
+    let name = key.rsplit('/').next().unwrap_or_default();
+    name.split('-').next().and_then(|number| number.parse().ok()).unwrap_or(0)
+}

@@ -1,0 +1,87 @@
+//! What people want to see of a table or a view.
+
+use crate::error::Result;
+use crate::json::{Object, Verbatim};
+use crate::name::Properties;
+use crate::schema::Schema;
+use crate::snapshots::Snapshot;
+use crate::table::Table;
+use crate::view::View;
+
+/// The schema and the snapshots in a metadata file.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Summary {
+    /// 1 to 3 for a table, and 1 for a view.
+    pub format_version: u8,
+    /// The columns of the current schema.
+    pub columns: Vec<Column>,
+    /// The snapshot of the branch `main`.
+    pub current_snapshot_id: Option<i64>,
+    /// In the order in which they were added. A view has none.
+    pub snapshots: Vec<SnapshotSummary>,
+}
+
+/// A column of a schema.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Column {
+    /// Its name.
+    pub name: String,
+    /// Such as `long` or `list<string>`.
+    pub type_name: String,
+    /// Whether it cannot be null.
+    pub is_required: bool,
+}
+
+/// A snapshot of a table.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct SnapshotSummary {
+    /// Its id, which can be too large for a number of JavaScript.
+    pub id: i64,
+    /// When it was made, in Unix milliseconds.
+    pub timestamp_ms: i64,
+    /// Such as `append`. It is empty if the writer did not say.
+    pub operation: String,
+    /// The rows in its data files, if the writer has counted them.
+    pub total_records: Option<u64>,
+}
+
+impl Summary {
+    /// Reads the metadata file of a table or a view.
+    pub fn of(bytes: &[u8]) -> Result<Summary> {
+        let file = Object::parse(bytes)?;
+        if file.has("view-uuid") {
+            let view = View::read(file)?;
+            return Ok(Summary {
+                format_version: view.common.format_version,
+                columns: columns(&view.current_schema()?)?,
+                current_snapshot_id: None,
+                snapshots: Vec::new(),
+            });
+        }
+        let table = Table::read(file)?;
+        Ok(Summary {
+            format_version: table.common.format_version,
+            columns: columns(&Schema::parse(table.schemas.current_item()?)?)?,
+            current_snapshot_id: table.snapshots.current_id(),
+            snapshots: table.snapshots.all().map(summarize).collect::<Result<_>>()?,
+        })
+    }
+}
+
+fn columns(schema: &Schema) -> Result<Vec<Column>> {
+    let columns = schema.columns()?.into_iter();
+    Ok(columns.map(|(name, type_name, is_required)| Column { name, type_name, is_required }).collect())
+}
+
+fn summarize(snapshot: &Verbatim<Snapshot>) -> Result<SnapshotSummary> {
+    let mut summary: Properties = snapshot.to_object()?.get_or_default("summary")?;
+    Ok(SnapshotSummary {
+        id: snapshot.snapshot_id,
+        timestamp_ms: snapshot.timestamp_ms,
+        operation: summary.remove("operation").unwrap_or_default(),
+        total_records: summary.get("total-records").and_then(|text| text.parse().ok()),
+    })
+}

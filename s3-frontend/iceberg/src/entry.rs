@@ -8,7 +8,7 @@ use crate::metadata::Metadata;
 use crate::name::Kind;
 use crate::table::Table;
 use crate::view::View;
-use sha2::{Digest, Sha256};
+use ring::digest::{SHA256, digest};
 use uuid::Uuid;
 
 /// Where a table or a view is, and which metadata file is its current one.
@@ -56,5 +56,5 @@ impl Entry {
 }
 
 fn sha256(bytes: &[u8]) -> String {
-    hex::encode(Sha256::digest(bytes))
+    hex::encode(digest(&SHA256, bytes))
 }

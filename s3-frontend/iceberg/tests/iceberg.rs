@@ -238,6 +238,9 @@ fn the_stored_form_stays() {
     let files: Vec<_> = catalog.entries().map(|(_, entry)| &*entry.file).collect();
     assert_eq!(files, ["sales/o/metadata/1.json", "else/1.json"]);
     assert_eq!(String::from_utf8(catalog.to_bytes()).unwrap(), text);
+    let empty =
+        text.replace("\"00\"", "\"e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855\"");
+    assert!(Catalog::parse(empty.as_bytes()).unwrap().entry(&name("orders")).unwrap().matches(b""));
     assert!(Catalog::parse(text.replace("sales/o", "*").as_bytes()).is_err());
 }
 

@@ -75,6 +75,8 @@ impl BucketId {
     pub const PACKS: BucketId = BucketId(Uuid::nil());
     /// The same for the parts of storage classes. Their keys name their partitions.
     pub const CLASS_PARTS: BucketId = BucketId(Uuid::from_u128(2));
+    /// The same for Iceberg catalogs. Their keys are the ids of their buckets.
+    pub const CATALOGS: BucketId = BucketId(Uuid::from_u128(3));
 }
 
 impl ObjectId {

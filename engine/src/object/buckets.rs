@@ -1,5 +1,6 @@
 //! Buckets: their settings and documents, and how they are created and removed.
 
+use super::catalogs::record_of_catalogs;
 use super::store::{Kind, Store};
 use crate::api::{
     BucketDocument, BucketInfo, BucketSettings, DefaultEncryption, DocumentId, Encryption, FeatureChange,
@@ -374,6 +375,9 @@ impl Store {
         name: &str,
         of: impl Fn(&BucketRecord) -> T,
     ) -> Result<T, ObjectError> {
+        if self.is_of_catalogs {
+            return Ok(of(&record_of_catalogs()));
+        }
         let find = || {
             let root = self.core.root.state.load();
             let record = root.buckets.get(name)?;

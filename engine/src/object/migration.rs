@@ -96,6 +96,10 @@ impl Store {
                     let why = "the bucket has objects already; a live migration needs an empty one, so go on without --live";
                     return Err(ObjectError::Conflict(why.into()));
                 }
+                if self.has_catalog(bucket.id).await? {
+                    let why = "the bucket has an Iceberg catalog; a live migration needs an empty one, so drop its namespaces";
+                    return Err(ObjectError::Conflict(why.into()));
+                }
                 MigrationSource {
                     remote: self.add_remote(&bucket.name, false, access).await?,
                     mirrors,

@@ -3,6 +3,7 @@
 mod append;
 pub mod backup;
 mod buckets;
+pub mod catalogs;
 mod copy;
 mod decrypt;
 mod delete;

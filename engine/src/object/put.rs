@@ -155,7 +155,7 @@ impl Store {
 
     /// The version that was written if the leader was lost before it answered. If the key does not have it now, the outcome
     /// stays unknown: it may have been overwritten.
-    async fn find_written(
+    pub(super) async fn find_written(
         &self,
         bucket: &str,
         owner: &ChunkOwner,

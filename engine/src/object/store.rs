@@ -21,6 +21,8 @@ pub struct Store {
     pub(super) epoch: Option<u64>,
     /// Whether gateway buckets are seen as what they store here: their caches, and the objects of completed uploads.
     pub(super) is_local: bool,
+    /// Whether every name stands for [`BucketId::CATALOGS`]. No name leads there otherwise.
+    pub(super) is_of_catalogs: bool,
     /// See [`Store::needing`].
     pub(super) needs: Option<Rc<ReadNeeds>>,
 }
@@ -33,7 +35,7 @@ pub(super) enum Kind {
 
 impl Store {
     pub(crate) fn new(core: Rc<Core>) -> Store {
-        Store { core, only: None, epoch: None, is_local: false, needs: None }
+        Store { core, only: None, epoch: None, is_local: false, is_of_catalogs: false, needs: None }
     }
 
     /// The same store for requests that were allowed for this bucket. If another one has its name by now, they fail with `NoSuchBucket`.

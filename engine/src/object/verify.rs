@@ -12,7 +12,7 @@ use crate::map::DiskIndex;
 use crate::net::message::results::ChunkPage;
 use crate::net::message::{ChunkId, partition_op, request};
 use crate::records::manifest::SHARED_PARTS;
-use crate::stats::verified::{PACKS_NAME, SHARED_PARTS_NAME, Verified, VerifyFrom};
+use crate::stats::verified::{CATALOGS_NAME, PACKS_NAME, SHARED_PARTS_NAME, Verified, VerifyFrom};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -91,6 +91,7 @@ impl Store {
         let named = root.buckets.iter().map(|(name, record)| (record.info.id, name.as_str()));
         let named = named.chain([
             (BucketId::PACKS, PACKS_NAME),
+            (BucketId::CATALOGS, CATALOGS_NAME),
             (SHARED_PARTS, SHARED_PARTS_NAME),
             (BucketId::CLASS_PARTS, SHARED_PARTS_NAME),
         ]);

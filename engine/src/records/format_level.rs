@@ -44,6 +44,9 @@ pub(crate) const ORDERED_REPLICATION: Feature = Feature::since(6, "replicating e
 /// The events and queued changes that say how a lock has changed.
 pub(crate) const LOCK_EDITS: Feature = Feature::since(10, "replicating changes of locks");
 
+/// Objects in the bucket of the catalogs, which earlier builds would count as those of a removed bucket.
+pub(crate) const CATALOGS: Feature = Feature::since(10, "an Iceberg catalog");
+
 /// The level from which partitions store how far their lock clocks were behind.
 pub(crate) const LEVEL_OF_LAGS: u16 = 10;
 

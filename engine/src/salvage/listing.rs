@@ -60,8 +60,9 @@ async fn total_bytes(folders: &Folders) -> u64 {
     bytes
 }
 
+/// A catalog is saved as its copy, which is an object of its bucket.
 fn is_of_clients(bucket: BucketId) -> bool {
-    ![BucketId::PACKS, SHARED_PARTS, BucketId::CLASS_PARTS].contains(&bucket)
+    ![BucketId::PACKS, SHARED_PARTS, BucketId::CLASS_PARTS, BucketId::CATALOGS].contains(&bucket)
         && RemoteId::of_bucket(bucket).is_none()
 }
 

@@ -49,6 +49,8 @@ pub struct Verified {
 
 /// What people see instead of the name of [`BucketId::PACKS`].
 pub(crate) const PACKS_NAME: &str = "packs of small objects";
+/// The same for [`BucketId::CATALOGS`].
+pub(crate) const CATALOGS_NAME: &str = "Iceberg catalogs";
 /// The same for [`crate::records::manifest::SHARED_PARTS`].
 pub(crate) const SHARED_PARTS_NAME: &str = "parts of large or deduplicated objects";
 

@@ -14,7 +14,7 @@ use crate::stats::counters::RefusedConnections;
 use crate::stats::report::{
     DiskLatency, FailingWork, FileSystem, KEY_ONLY_IN_MEMORY, Machine, NodeReport, work,
 };
-use crate::stats::verified::{PACKS_NAME, SHARED_PARTS_NAME};
+use crate::stats::verified::{CATALOGS_NAME, PACKS_NAME, SHARED_PARTS_NAME};
 use crate::times;
 use buckets_disk::Disk;
 use buckets_env::{DiskSpace, Instant};
@@ -81,6 +81,7 @@ impl Core {
             let name = match named {
                 Some((name, _)) => name.clone(),
                 None if bucket == BucketId::PACKS => PACKS_NAME.to_owned(),
+                None if bucket == BucketId::CATALOGS => CATALOGS_NAME.to_owned(),
                 None if [SHARED_PARTS, BucketId::CLASS_PARTS].contains(&bucket) => {
                     SHARED_PARTS_NAME.to_owned()
                 }

@@ -55,8 +55,9 @@ async fn record(
 ) -> Result<UsageSample, ObjectError> {
     let store = Store::new(core.clone());
     let mut sample = UsageSample::default();
-    // The bodies in packs count in the buckets of their objects.
-    let buckets = store.usage_of_all().await?.into_iter().filter(|(bucket, _)| *bucket != BucketId::PACKS);
+    // The bodies in packs count in the buckets of their objects, and a catalog counts as its copy.
+    let is_of_clients = |bucket: &BucketId| ![BucketId::PACKS, BucketId::CATALOGS].contains(bucket);
+    let buckets = store.usage_of_all().await?.into_iter().filter(|(bucket, _)| is_of_clients(bucket));
     sample.buckets = buckets.inspect(|(_, usage)| sample.total += *usage).collect();
     sample.buckets.sort_by_key(|(_, usage)| Reverse(usage.bytes));
     sample.buckets.truncate(BUCKETS_MAX);

@@ -74,6 +74,7 @@ mod advice;
 pub mod backup;
 mod batch;
 mod bucket_rights;
+pub mod catalogs;
 mod event_targets;
 mod identity;
 mod measurements;

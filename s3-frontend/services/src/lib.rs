@@ -22,6 +22,7 @@ mod sites;
 #[doc(hidden)]
 pub mod terminal_text;
 mod usage_reports;
+mod warehouse;
 
 #[doc(hidden)]
 pub use admin::backup::format as backup_format;

@@ -1,7 +1,7 @@
 //! The server of one core, with all services.
 
 use crate::events::EventSender;
-use crate::{AllServices, admin, batch, sites};
+use crate::{AllServices, admin, batch, sites, warehouse};
 use buckets_engine::api::{AccountId, BucketDocument, NewBucket, ObjectError};
 use buckets_engine::object::store::Store;
 use buckets_env::{Env, Listener};
@@ -54,12 +54,13 @@ impl Server {
         self.0.serve_local_clients(clients);
     }
 
-    /// Works on batch jobs, with other sites and with the directory, while this core leads the root group. For one server of each core.
+    /// Works on batch jobs and catalogs, with other sites and with the directory, while this core leads the root group. For one server of each core.
     pub fn work_on_jobs(&self) {
         batch::run_jobs(self.0.shared());
         batch::volume::convert_buckets(self.0.shared());
         sites::work_with_sites(self.0.shared());
         admin::people::directory_check::start(self.0.shared());
+        warehouse::maintain_catalogs(self.0.shared());
     }
 
     /// Creates a private bucket of the default account, unless one has this name. Fails with the reason, also while the node is not ready.

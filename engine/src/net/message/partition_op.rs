@@ -431,6 +431,9 @@ impl PartitionOp {
 
     /// Whether it is one of the operations that clients request most, and moves never.
     pub(crate) fn is_of_client(&self) -> bool {
+        if matches!(self, PartitionOp::List { bucket: BucketId::CATALOGS, .. }) {
+            return false;
+        }
         matches!(
             self,
             PartitionOp::Get { .. }

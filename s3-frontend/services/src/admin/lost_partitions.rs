@@ -10,6 +10,7 @@ use buckets_admin_api::{
     PartitionsGivenUp,
 };
 use buckets_engine::api::ObjectError;
+use buckets_engine::object::catalogs::bucket_of_catalog;
 use buckets_policy::Action;
 use buckets_ring::id::{BucketId, GroupId};
 use buckets_ring::plan::Change;
@@ -48,9 +49,16 @@ pub(super) async fn objects(call: &Call<'_>) -> AdminResult<Option<LostObjects>>
     let Some(page) = page else { return Ok(None) };
     // Packs are no objects of clients, and those of removed buckets are not missed.
     let buckets = page.keys.iter().map(|(bucket, _)| *bucket).filter(|bucket| *bucket != BucketId::PACKS);
+    let catalogs = page.keys.iter().filter(|(bucket, _)| *bucket == BucketId::CATALOGS);
+    let buckets = buckets.chain(catalogs.filter_map(|(_, key)| bucket_of_catalog(key)));
     let names = call.store.bucket_names(&buckets.collect());
-    let named =
-        |(bucket, key): (BucketId, String)| Some(LostObject { bucket: names.get(&bucket)?.clone(), key });
+    let named = |(bucket, key): (BucketId, String)| {
+        let key = match bucket {
+            BucketId::CATALOGS => names.get(&bucket_of_catalog(&key)?)?.clone(),
+            _ => key,
+        };
+        Some(LostObject { bucket: names.get(&bucket)?.clone(), key })
+    };
     Ok(Some(LostObjects {
         objects: page.keys.into_iter().filter_map(named).collect(),
         next: page.next.map(|next| URL_SAFE_NO_PAD.encode(next)),

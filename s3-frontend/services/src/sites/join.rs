@@ -11,6 +11,7 @@ use super::group::{self, Group, Site};
 use super::history_record;
 use super::link::{self, Link, Scope};
 use super::message::{Description, Failure, Membership, Message};
+use crate::warehouse;
 use buckets_admin_api::{NewSite, SiteAddress, SiteRequest};
 use buckets_engine::api::{ObjectError, SITE_NUMBER_MAX};
 use buckets_identity::sites::{SITE_KEY_PREFIX, is_default_account, is_local, key_of_site};
@@ -148,8 +149,12 @@ async fn names(shared: &Shared) -> Result<Vec<String>, ObjectError> {
 pub(super) async fn describe(shared: &Shared) -> Result<Description, ObjectError> {
     shared.store.check_may_be_site().await?;
     let group = Group::of(shared).map(|group| (group.id, group.own.number));
-    let names = if group.is_some() { Vec::new() } else { names(shared).await? };
-    Ok(Description { deployment_id: shared.store.deployment_id(), group, names })
+    let mut own_names = Vec::new();
+    if group.is_none() {
+        warehouse::check_has_none(shared).await?;
+        own_names = names(shared).await?;
+    }
+    Ok(Description { deployment_id: shared.store.deployment_id(), group, names: own_names })
 }
 
 /// The group with the new sites, and for each of `sites` but this one its number and the way to it.
@@ -158,6 +163,9 @@ async fn plan<'a>(
     mut own: Option<(String, String)>,
     sites: &[NewSite],
 ) -> Result<(Group, BTreeMap<u8, Channel<'a>>), ObjectError> {
+    if Group::of(shared).is_none() {
+        warehouse::check_has_none(shared).await?;
+    }
     let own_id = shared.store.deployment_id();
     let mut group = Group::of(shared).unwrap_or_else(|| Group {
         id: format!("{:032x}", u128::from_le_bytes(shared.env.random_id())),

@@ -85,6 +85,7 @@ pub(super) async fn set_bucket_lifecycle(call: &Call<'_>, document: &[u8]) -> S3
     if text.len() > RULES_XML_BYTES_MAX {
         return Err(Code::MalformedXML.into());
     }
+    call.services.check_lifecycle(call, &rules).await?;
     call.change_settings(SettingsChange::Lifecycle(Some(text))).await?;
     let mut response = call.empty(200);
     response.head.header(TRANSITION_SIZE, size);

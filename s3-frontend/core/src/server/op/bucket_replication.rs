@@ -4,12 +4,13 @@ use crate::protocol::s3::copy_ids::{COPIES, fingerprints};
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::object_headers::{PENDING, SOURCE_VERSION, header_of, is_replica};
 use crate::protocol::s3::route::{Operation, REPLICATION_METRICS, RESYNC_STATUS};
+use crate::server::Shared;
 use crate::server::call::Call;
 use crate::server::op::bucket_notification::present_rules;
 use crate::server::response::Response;
 use buckets_engine::api::{
-    ChangeableHeader, ListEntry, ListRequest, ObjectError, ObjectHeaders, REPLICATION_TO, TAGGING, VersionId,
-    WriteCondition,
+    BucketInfo, ChangeableHeader, DocumentId, ListEntry, ListRequest, ObjectError, ObjectHeaders,
+    REPLICATION_TO, TAGGING, VersionId, WriteCondition,
 };
 use buckets_engine::object::store::Store;
 use buckets_engine::replication::Amount;
@@ -33,11 +34,28 @@ pub(crate) async fn get_bucket_replication(call: &Call<'_>) -> S3Result<Response
 /// Adds to a new object that its copies are pending.
 pub async fn add_targets(call: &Call<'_>, headers: &mut ObjectHeaders) {
     let rules = call.look_at_bucket(|bucket| Some((bucket.id, bucket.settings.notification?))).flatten();
-    let Some((bucket, rules)) = rules.filter(|_| !is_replica(call.head)) else { return };
-    let known = Box::pin(call.event_rules(bucket, Some(rules)));
-    let Some(Ok(Some(known))) = call.env.timeout(RULES_TIMEOUT, known).await else { return };
+    if let Some(rules) = rules.filter(|_| !is_replica(call.head)) {
+        Box::pin(add_pending(call, rules, call.key(), headers)).await;
+    }
+}
+
+/// The same for an object that the node writes itself.
+pub async fn add_targets_of(shared: &Shared, bucket: &BucketInfo, key: &str, headers: &mut ObjectHeaders) {
+    if let Some(rules) = bucket.settings.notification {
+        add_pending(shared, (bucket.id, rules), key, headers).await;
+    }
+}
+
+async fn add_pending(
+    shared: &Shared,
+    (bucket, rules): (BucketId, DocumentId),
+    key: &str,
+    headers: &mut ObjectHeaders,
+) {
+    let known = Box::pin(shared.event_rules(bucket, Some(rules)));
+    let Some(Ok(Some(known))) = shared.env.timeout(RULES_TIMEOUT, known).await else { return };
     let Some(rules) = &known.rules.replication else { return };
-    let of_object = rules.of_object(call.key(), header_of(headers, TAGGING));
+    let of_object = rules.of_object(key, header_of(headers, TAGGING));
     let pending = of_object.map(|rule| (format!("{REPLICATION_TO}{}", rule.target), PENDING.to_owned()));
     let pending: Vec<_> = pending.collect();
     headers.extend(pending);

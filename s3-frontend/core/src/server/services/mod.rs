@@ -14,6 +14,7 @@ use super::response::{RequestContext, Response};
 use super::socket::connection_table::TrackedConnection;
 use crate::protocol::s3::error::{S3Error, S3Result};
 use buckets_engine::api::VersionId;
+use buckets_engine::lifecycle::Lifecycle;
 use futures::future::LocalBoxFuture;
 use std::any::Any;
 
@@ -77,6 +78,15 @@ pub trait Services: Any {
 
     /// The metrics that name buckets, remote stores and sites, in Prometheus' text format.
     fn named_metrics<'a>(&self, shared: &'a Shared) -> LocalBoxFuture<'a, String>;
+
+    /// Fails if these rules for the bucket of an allowed request would expire the files of an Iceberg table.
+    fn check_lifecycle<'a>(
+        &self,
+        _call: &'a Call<'_>,
+        _rules: &'a Lifecycle,
+    ) -> LocalBoxFuture<'a, S3Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
 }
 
 /// Has another site send an object that is missing here, if one has it. Returns whether to read again.

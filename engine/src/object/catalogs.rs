@@ -1,0 +1,310 @@
+//! The Iceberg catalogs of buckets. Each is one object in [`BucketId::CATALOGS`], with the id of its bucket as the key.
+//!
+//! What must hold:
+//! - The engine does not know what a catalog contains, except that one without bytes has no names.
+//! - A catalog changes only by [`Store::swap_catalog`], which is conditional on a version. No version ever comes back.
+//! - A write that may still be committed is reported as [`Swap::Unknown`], and never as one that has failed.
+
+use super::lone_put::MediumPut;
+use super::put::{BodyWriter, Stored, commit};
+use super::store::Store;
+use crate::api::{
+    BucketInfo, BucketRemote, BucketSettings, ChecksumAlgorithm, Created, ETag, ETagDigest, ListEntry,
+    ListRequest, ObjectError, ObjectLock, SeenVersion, WriteCondition,
+};
+use crate::digest::BodyDigest;
+use crate::net::message::results::Listed;
+use crate::net::message::{Refusal, partition_op, root_op};
+use crate::records::format_level;
+use crate::records::manifest::{Body, ChunkOwner, FormerPart, Manifest, ManifestExtensions};
+use crate::records::root_state::records::BucketRecord;
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use bytes::Bytes;
+use futures::future::LocalBoxFuture;
+use std::cell::RefCell;
+use std::fmt;
+use std::sync::Arc;
+
+/// The most bytes of a catalog. The front end refuses new names long before, so that existing tables can always change.
+pub const CATALOG_BYTES_MAX: usize = 2 << 20;
+/// Catalogs in one reply of a partition.
+const LISTED_MAX: usize = 1000;
+/// Partitions that are asked for their catalogs at once.
+const ASKED_AT_ONCE: usize = 16;
+
+/// Tells one write of a catalog from all others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CatalogVersion(SeenVersion);
+
+impl CatalogVersion {
+    /// Whether it has no names.
+    pub fn is_empty(self) -> bool {
+        self.0.size == 0
+    }
+}
+
+impl fmt::Display for CatalogVersion {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.object.fmt(formatter)
+    }
+}
+
+/// The current catalog of a bucket.
+#[derive(Clone, Debug)]
+pub enum CatalogRead {
+    /// The bucket has never had one, or it was lost with its partition.
+    Absent,
+    /// It is the version that the reader has.
+    Unchanged,
+    /// It is another version, with these bytes.
+    Changed(CatalogVersion, Bytes),
+}
+
+/// What has become of a write of a catalog.
+#[derive(Clone, Debug)]
+pub enum Swap {
+    /// It is durable.
+    Committed(CatalogVersion),
+    /// It is not committed, because another write came first.
+    Lost,
+    /// It is not committed, for this reason.
+    Refused(ObjectError),
+    /// It may be committed, now or later.
+    Unknown,
+}
+
+/// A catalog in a listing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ListedCatalog {
+    /// The bucket that it belongs to, which may have been removed.
+    pub bucket: BucketId,
+    /// Its length; 0 if it has no names.
+    pub bytes: u64,
+    /// Changes with its bytes.
+    pub etag: ETag,
+}
+
+/// What [`Store::find_bucket`] finds for the bucket of the catalogs. It has no name, and the default settings.
+pub(super) fn record_of_catalogs() -> BucketRecord {
+    let info = BucketInfo {
+        id: BucketId::CATALOGS,
+        name: String::new(),
+        created_unix_ms: 0,
+        location: String::new(),
+        owner: Default::default(),
+        settings: BucketSettings::default(),
+        documents: Vec::new(),
+    };
+    BucketRecord { info: Arc::new(info), deleting: None, changing: None }
+}
+
+/// The bucket whose catalog has this key.
+pub fn bucket_of_catalog(key: &str) -> Option<BucketId> {
+    key.parse().ok().map(BucketId)
+}
+
+impl Store {
+    fn of_catalogs(&self) -> Store {
+        Store { is_of_catalogs: true, ..Store::new(self.core.clone()) }
+    }
+
+    /// Fails with `InvalidBucketState` if the bucket cannot have a catalog, as far as this node knows.
+    pub fn check_may_have_catalog(&self, bucket: &BucketInfo) -> Result<(), ObjectError> {
+        if let Err(error) = format_level::CATALOGS.check(&self.core.map.topology()) {
+            return Err(ObjectError::InvalidBucketState(error.to_string()));
+        }
+        let settings = &bucket.settings;
+        let why = match settings.remote() {
+            Some(BucketRemote::Gateway(_)) => {
+                "it is a gateway bucket, which others can change at its remote store"
+            }
+            Some(BucketRemote::Origin(_)) => "its live migration has not ended",
+            None if !settings.lower().is_empty() => {
+                "it is a fork, and the files of its tables name another bucket"
+            }
+            None if settings.sites().is_some() || self.site_numbers().is_some() => {
+                "this deployment is one of several sites, and each of them would decide commits alone"
+            }
+            None => return Ok(()),
+        };
+        Err(ObjectError::InvalidBucketState(format!(
+            "The bucket {} cannot have an Iceberg catalog: {why}.",
+            bucket.name
+        )))
+    }
+
+    /// Reads the catalog of a bucket, unless it is the version `cached`.
+    pub fn read_catalog(
+        &self,
+        bucket: BucketId,
+        cached: Option<CatalogVersion>,
+    ) -> LocalBoxFuture<'_, Result<CatalogRead, ObjectError>> {
+        let read = async move {
+            let (store, key) = (self.of_catalogs(), bucket.to_string());
+            if let Some(CatalogVersion(cached)) = cached
+                && store.head("", &key, None).await?.seen == cached
+            {
+                return Ok(CatalogRead::Unchanged);
+            }
+            let object = store.open("", &key, None).await?;
+            let (version, size) = (CatalogVersion(object.info().seen), object.info().size);
+            Ok(CatalogRead::Changed(version, object.read(0..size).into_vec().await?.into()))
+        };
+        Box::pin(async move {
+            match read.await {
+                Err(ObjectError::NoSuchKey) => Ok(CatalogRead::Absent),
+                read => read,
+            }
+        })
+    }
+
+    /// Whether a bucket has a catalog with names.
+    pub async fn has_catalog(&self, bucket: BucketId) -> Result<bool, ObjectError> {
+        match self.of_catalogs().head("", &bucket.to_string(), None).await {
+            Err(ObjectError::NoSuchKey) => Ok(false),
+            found => Ok(found?.size > 0),
+        }
+    }
+
+    /// Writes the catalog of a bucket, if it is still the version `replaces`; `None`: if the bucket has none.
+    pub fn swap_catalog(
+        &self,
+        bucket: BucketId,
+        replaces: Option<CatalogVersion>,
+        next: Bytes,
+    ) -> LocalBoxFuture<'_, Swap> {
+        Box::pin(async move {
+            let object = ObjectId::from_random(self.core.env.random_id());
+            let owner = ChunkOwner::of_version(BucketId::CATALOGS, &bucket.to_string(), object);
+            let (manifest, stored) = match self.write_catalog(&owner, &next).await {
+                Ok(written) => written,
+                Err(error) => return Swap::Refused(error),
+            };
+            let committed = Swap::Committed(CatalogVersion(manifest.seen()));
+            let op = partition_op::Put {
+                bucket: owner.bucket,
+                key: owner.key.clone(),
+                manifest: Box::new(manifest),
+                inline: match &stored {
+                    Stored::Inline(row) if !next.is_empty() => Some(row.clone()),
+                    _ => None,
+                },
+                condition: replaces
+                    .map_or(WriteCondition::IfAbsent, |seen| WriteCondition::IfUnchanged(seen.0)),
+                created_by: Created::Put,
+                requester: None,
+            };
+            match commit(&self.core, op, &stored, &owner).await {
+                Ok(_) => committed,
+                Err(Refusal::Object(ObjectError::PreconditionFailed | ObjectError::NoSuchKey)) => Swap::Lost,
+                Err(refusal) if refusal.is_definite() => Swap::Refused(refusal.into()),
+                Err(_) => self
+                    .of_catalogs()
+                    .find_written("", &owner, &stored)
+                    .await
+                    .map_or(Swap::Unknown, |_| committed),
+            }
+        })
+    }
+
+    /// Stores the bytes of a catalog, which no record names yet.
+    async fn write_catalog(
+        &self,
+        owner: &ChunkOwner,
+        mut bytes: &[u8],
+    ) -> Result<(Manifest, Stored), ObjectError> {
+        let core = &self.core;
+        format_level::CATALOGS.check(&core.map.topology())?;
+        if bytes.len() > CATALOG_BYTES_MAX {
+            return Err(ObjectError::TooLarge);
+        }
+        let (object, length) = (owner.version, Some(bytes.len() as u64));
+        let medium = MediumPut::begin(core, length);
+        let is_alone = medium.as_ref().is_some_and(|put| put.is_alone);
+        let inline_max = if is_alone { bytes.len() } else { core.map.inline_bytes_max };
+        let writer = BodyWriter { core, object, owner, inline_max, is_compressed: false, key: None };
+        let digest = BodyDigest::new(ETagDigest::Crc64Nvme, None, ChecksumAlgorithm::Crc64Nvme);
+        let (stored, digested) = writer.write_verified(length, &mut bytes, digest, None).await?;
+        let manifest = Manifest {
+            object,
+            order: 0,
+            is_null: false,
+            is_being_renamed: false,
+            size: digested.size,
+            etag: digested.etag,
+            modified_unix_ms: core.wall_unix_ms(),
+            headers: Vec::new(),
+            lock: ObjectLock::default(),
+            encryption: None,
+            checksum: Some(digested.checksum),
+            part_checksums: Vec::new(),
+            body: stored.part().map_or(Body::Inline, Body::of_part),
+            former_part: FormerPart::default(),
+            sharing: ManifestExtensions::default(),
+        };
+        Ok((manifest, stored))
+    }
+
+    /// The catalogs in all partitions that answer, and the error of one that does not. This does not keep the disks from resting.
+    pub fn list_catalogs(&self) -> LocalBoxFuture<'_, (Vec<ListedCatalog>, Option<ObjectError>)> {
+        Box::pin(async move {
+            if format_level::CATALOGS.check(&self.core.map.topology()).is_err() {
+                return (Vec::new(), None);
+            }
+            let all = RefCell::new(Vec::new());
+            let listed = self.core.in_all_partitions(ASKED_AT_ONCE, async |range| {
+                let found = self.catalogs_in(range.group).await?;
+                all.borrow_mut().extend(found);
+                Ok(())
+            });
+            let error = listed.await.err().map(ObjectError::from);
+            (all.into_inner(), error)
+        })
+    }
+
+    async fn catalogs_in(&self, group: GroupId) -> Result<Vec<ListedCatalog>, Refusal> {
+        let (mut found, mut after) = (Vec::new(), None);
+        loop {
+            let request = ListRequest { after, max_keys: LISTED_MAX, ..ListRequest::default() };
+            let list = partition_op::List { bucket: BucketId::CATALOGS, request };
+            let Listed { entries, more } = self.core.ask_group(group, list).await?;
+            found.extend(entries.iter().filter_map(|entry| {
+                let ListEntry::Object(object) = entry else { return None };
+                Some(ListedCatalog {
+                    bucket: bucket_of_catalog(&object.key)?,
+                    bytes: object.size,
+                    etag: object.etag,
+                })
+            }));
+            after = entries.last().filter(|_| more).map(|last| last.text().to_owned());
+            if after.is_none() {
+                return Ok(found);
+            }
+        }
+    }
+
+    /// Removes the catalog of a bucket, if the leader of the root group says that no bucket has this id. Ids never come back.
+    pub fn remove_catalog_of_removed_bucket(
+        &self,
+        bucket: BucketId,
+    ) -> LocalBoxFuture<'_, Result<(), ObjectError>> {
+        Box::pin(async move {
+            match self.core.ask_root(root_op::CheckRemovalAborted { id: bucket, attempt: 0 }).await {
+                Err(Refusal::Object(ObjectError::NoSuchBucket)) => {}
+                answer => return Ok(answer.map(drop)?),
+            }
+            self.of_catalogs().delete("", &bucket.to_string(), None, WriteCondition::Always).await.map(drop)
+        })
+    }
+
+    /// All buckets that this node knows. Sends no requests.
+    pub fn cached_buckets(&self) -> Vec<Arc<BucketInfo>> {
+        self.core.root.state.load().buckets.values().map(|record| record.info.clone()).collect()
+    }
+
+    /// Whether this is the only node, and no client has needed its disks for a minute.
+    pub fn do_disks_rest(&self) -> bool {
+        self.core.do_disks_rest()
+    }
+}

@@ -1,0 +1,69 @@
+//! How the Iceberg catalog of a bucket is stored: as one hidden object, and as a [copy] in the bucket.
+//!
+//! What must hold:
+//! - Only the hidden object decides. The copy is believed only when an administrator restores it.
+//! - A copy without a catalog is an error, and never an empty catalog: clients would create their tables again.
+
+pub(crate) mod copy;
+mod refusals;
+mod worker;
+
+pub(crate) use copy::COPY_KEY;
+pub(crate) use refusals::{check_bucket, check_folder, check_has_none};
+pub(crate) use worker::maintain_catalogs;
+
+use buckets_engine::api::BucketInfo;
+use buckets_engine::object::catalogs::{CatalogRead, CatalogVersion, Swap};
+use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
+use buckets_s3_core::server::Shared;
+use bytes::Bytes;
+
+/// The current catalog of a bucket, unless it is the version `cached`. One without bytes has no namespaces.
+pub(crate) async fn read(
+    shared: &Shared,
+    bucket: &BucketInfo,
+    cached: Option<CatalogVersion>,
+) -> S3Result<CatalogRead> {
+    let found = shared.store.read_catalog(bucket.id, cached).await?;
+    if !matches!(found, CatalogRead::Absent) {
+        return Ok(found);
+    }
+    if bucket.settings.gateway().is_some() || copy::find(shared, bucket).await?.is_none() {
+        return Ok(CatalogRead::Absent);
+    }
+    // Another request may have created both meanwhile.
+    match shared.store.read_catalog(bucket.id, None).await? {
+        CatalogRead::Absent => {
+            check_bucket(shared, bucket)?;
+            Err(Code::InvalidBucketState.with_message(format!(
+                "The bucket {0} has a copy of a catalog, but no catalog. Run `bucketsctl catalog restore {0}`, or delete {COPY_KEY} to begin anew.",
+                bucket.name
+            )))
+        }
+        found => Ok(found),
+    }
+}
+
+/// Writes the catalog of a bucket, if it is still the version `replaces`. `next` has no bytes if the last namespace goes.
+pub(crate) async fn swap(
+    shared: &Shared,
+    bucket: &BucketInfo,
+    replaces: Option<CatalogVersion>,
+    next: Bytes,
+) -> Swap {
+    let is_first_or_last = replaces.is_none_or(|replaced| replaced.is_empty()) || next.is_empty();
+    let swap = shared.store.swap_catalog(bucket.id, replaces, next).await;
+    if is_first_or_last && matches!(swap, Swap::Committed(_)) {
+        // The client may try to remove the bucket next. If this fails, the worker repeats it.
+        drop(Box::pin(copy::update(shared, bucket)).await);
+    }
+    swap
+}
+
+/// The error for a metadata file that is missing, or is not what the catalog has committed.
+pub(crate) fn damaged_file(bucket: &str, key: &str) -> S3Error {
+    Code::InvalidBucketState.with_message(format!(
+        "The metadata file {key} is missing or was changed. Put it back, drop the table, or go back to a copy of the catalog with `bucketsctl \
+         catalog restore {bucket}`."
+    ))
+}

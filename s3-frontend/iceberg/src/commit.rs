@@ -19,21 +19,18 @@ pub struct Commit {
     kind: Kind,
     name: Name,
     work: Work,
+    /// As text, which takes the least memory while the commit waits.
+    request: String,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Work {
     /// A `CreateTableRequest` or a `CreateViewRequest`.
-    Create {
-        request: Object,
-        is_staged: bool,
-    },
+    Create,
+    Stage,
     /// A commit with `assert-create`, which follows a staged creation.
-    CreateByUpdates(Vec<Object>),
-    Update {
-        requirements: Vec<Object>,
-        updates: Vec<Object>,
-    },
+    CreateByUpdates,
+    Update,
 }
 
 /// What a commit needs of the world.
@@ -73,7 +70,8 @@ impl Commit {
         let request = Object::parse_untrusted(body, REQUEST_BYTES_MAX)?;
         let name = Name::new(namespace, request.require("name")?)?;
         let is_staged = kind == Kind::Table && request.get_or_default("stage-create")?;
-        Ok(Commit { kind, name, work: Work::Create { request, is_staged } })
+        let work = if is_staged { Work::Stage } else { Work::Create };
+        Ok(Commit { kind, name, work, request: to_text(&request) })
     }
 
     /// Parses a `CommitTableRequest` or a `CommitViewRequest`.
@@ -111,11 +109,11 @@ impl Commit {
         }
         let kinds = requirements.iter().map(|one| one.require("type")).collect::<Result<Vec<String>>>()?;
         let work = match kinds.iter().filter(|kind| *kind == "assert-create").count() {
-            0 => Work::Update { requirements, updates },
-            all if all == kinds.len() && kind == Kind::Table => Work::CreateByUpdates(updates),
+            0 => Work::Update,
+            all if all == kinds.len() && kind == Kind::Table => Work::CreateByUpdates,
             _ => return Err(invalid("assert-create is for tables, and allows no other requirement.")),
         };
-        Ok(Commit { kind, name, work })
+        Ok(Commit { kind, name, work, request: to_text(request) })
     }
 
     /// The table or view.
@@ -123,16 +121,21 @@ impl Commit {
         &self.name
     }
 
+    /// The bytes of its JSON.
+    pub fn request_bytes(&self) -> usize {
+        self.request.len()
+    }
+
     /// Whether the client only asks for the metadata of a new table, and commits it later.
     pub fn is_staged(&self) -> bool {
-        matches!(self.work, Work::Create { is_staged: true, .. })
+        self.work == Work::Stage
     }
 
     /// The entry that it changes; `None` if it creates one.
     pub fn base<'a>(&self, catalog: &'a Catalog) -> Result<Option<&'a Entry>> {
         match self.work {
-            Work::Update { .. } => catalog.require(self.kind, &self.name).map(Some),
-            Work::CreateByUpdates(_) if catalog.require(self.kind, &self.name).is_ok() => {
+            Work::Update => catalog.require(self.kind, &self.name).map(Some),
+            Work::CreateByUpdates if catalog.require(self.kind, &self.name).is_ok() => {
                 Err(unmet("table already exists"))
             }
             _ => catalog.check_vacant(self.kind, &self.name).map(|()| None),
@@ -141,12 +144,16 @@ impl Commit {
 
     /// Checks the requirements and applies the updates. `base` is the entry of [`Commit::base`] with its file. `None`: there is no update.
     pub fn apply(&self, base: Option<(&Entry, &[u8])>, context: &Context) -> Result<Option<NewFile>> {
-        let (mut metadata, updates): (Box<dyn Metadata>, &[Object]) = match (&self.work, base) {
-            (Work::Create { request, .. }, None) => (self.create(request)?, &[]),
-            (Work::CreateByUpdates(updates), None) => {
-                (Box::new(Table::empty(first_format(updates)?)?), updates)
-            }
-            (Work::Update { requirements, updates }, Some((_, bytes))) => {
+        let request = Object::parse(self.request.as_bytes())?;
+        let updates: Vec<Object> = match self.work {
+            Work::Create | Work::Stage => Vec::new(),
+            Work::CreateByUpdates | Work::Update => request.require("updates")?,
+        };
+        let mut metadata: Box<dyn Metadata> = match (self.work, base) {
+            (Work::Create | Work::Stage, None) => self.create(&request)?,
+            (Work::CreateByUpdates, None) => Box::new(Table::empty(first_format(&updates)?)?),
+            (Work::Update, Some((_, bytes))) => {
+                let requirements: Vec<Object> = request.get_or_default("requirements")?;
                 let mut metadata: Box<dyn Metadata> = match self.kind {
                     Kind::Table => Box::new(Table::read(Object::parse(bytes)?)?),
                     Kind::View => Box::new(View::read(Object::parse(bytes)?)?),
@@ -155,7 +162,7 @@ impl Commit {
                 if updates.is_empty() {
                     return Ok(None);
                 }
-                (metadata, updates)
+                metadata
             }
             _ => return Err(invalid(format!("The commit is not for this state of {}.", self.name))),
         };

@@ -144,6 +144,8 @@ struct TokenClaims {
 pub struct SessionKey(LessSafeKey);
 
 const KEY_BYTES: usize = 32;
+/// The associated data of OAuth tokens. Session tokens have none.
+const BEARER: &[u8] = b"bearer";
 
 impl SessionKey {
     /// Reads the key of a deployment; `None` where it has none yet, or where its secret has changed. `open` decrypts a stored secret.
@@ -169,15 +171,10 @@ impl SessionKey {
         claims: &[(String, String)],
         nonce: [u8; NONCE_LEN],
     ) -> String {
-        let Ok(mut text) = serde_json::to_vec(&Token { session, claims }) else {
+        let Ok(text) = serde_json::to_vec(&Token { session, claims }) else {
             unreachable!("every session can be written as JSON")
         };
-        let sealed =
-            self.0.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut text);
-        match sealed {
-            Ok(()) => URL_SAFE_NO_PAD.encode([&nonce[..], &text].concat()),
-            Err(_) => unreachable!("fails only for texts of many gigabytes"),
-        }
+        self.encrypt(text, b"", nonce)
     }
 
     /// The session of a token; `None` if the token was not made with this key.
@@ -190,11 +187,40 @@ impl SessionKey {
         self.read(token).map(|TokenClaims { claims }| claims)
     }
 
+    /// An OAuth token, which needs no secret key beside it. A session token must never count as one, because presigned URLs show those.
+    pub fn seal_bearer(&self, session_token: &str, nonce: [u8; NONCE_LEN]) -> String {
+        self.encrypt(session_token.into(), BEARER, nonce)
+    }
+
+    /// The session token in an OAuth token; `None` if that was not made with this key.
+    pub fn open_bearer(&self, token: &str) -> Option<String> {
+        String::from_utf8(self.decrypt(token, BEARER)?).ok()
+    }
+
     fn read<T: DeserializeOwned>(&self, token: &str) -> Option<T> {
+        serde_json::from_slice(&self.decrypt(token, b"")?).ok()
+    }
+
+    fn encrypt(&self, mut text: Vec<u8>, purpose: &[u8], nonce: [u8; NONCE_LEN]) -> String {
+        match self.0.seal_in_place_append_tag(
+            Nonce::assume_unique_for_key(nonce),
+            Aad::from(purpose),
+            &mut text,
+        ) {
+            Ok(()) => URL_SAFE_NO_PAD.encode([&nonce[..], &text].concat()),
+            Err(_) => unreachable!("fails only for texts of many gigabytes"),
+        }
+    }
+
+    fn decrypt(&self, token: &str, purpose: &[u8]) -> Option<Vec<u8>> {
         let mut sealed = URL_SAFE_NO_PAD.decode(token).ok()?;
         let (nonce, text) = sealed.split_first_chunk_mut::<NONCE_LEN>()?;
-        let opened = self.0.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), text).ok()?;
-        serde_json::from_slice(opened).ok()
+        Some(
+            self.0
+                .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(purpose), text)
+                .ok()?
+                .to_vec(),
+        )
     }
 }
 

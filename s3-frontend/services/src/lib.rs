@@ -1,9 +1,10 @@
-//! What a node offers beside the operations of S3: the admin APIs, STS and IAM, batch jobs, notifications, replication and sites.
+//! What a node offers beside the operations of S3: the admin APIs, STS and IAM, Iceberg's catalog, batch jobs, notifications, replication and sites.
 //!
 //! What must hold: a plain read or write of an object runs none of this code. The profile `release` therefore hardly optimizes it.
 
 mod admin;
 mod batch;
+mod catalog;
 mod events;
 #[cfg(feature = "fuzz")]
 #[doc(hidden)]
@@ -45,7 +46,7 @@ use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::logs::outcome::Outcome;
 use buckets_s3_core::server::request_body::RequestBody;
 use buckets_s3_core::server::response::{RequestContext, Response};
-use buckets_s3_core::server::services::{PEER_KEY, Services, query};
+use buckets_s3_core::server::services::{self, PEER_KEY, Services, query};
 use buckets_s3_core::server::socket::connection_table::TrackedConnection;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
@@ -59,6 +60,7 @@ struct AllServices {
     query_bodies: ReadingBodies,
     sign_in_bodies: ReadingBodies,
     sites: SiteState,
+    vended: catalog::Vended,
     imports: minio::cluster::Imports,
     late_copies: replication::removal::LateCopies,
 }
@@ -101,6 +103,16 @@ impl Services for AllServices {
         body: &'b mut RequestBody<'_>,
     ) -> LocalBoxFuture<'b, Outcome<'a>> {
         Box::pin(aws_query::serve(shared, entry, request, body))
+    }
+
+    fn answer_catalog<'a: 'b, 'b>(
+        &self,
+        shared: &'a Shared,
+        entry: &'a TrackedConnection,
+        request: services::catalog::Request<'b>,
+        body: &'b mut RequestBody<'_>,
+    ) -> LocalBoxFuture<'b, Outcome<'a>> {
+        Box::pin(catalog::serve(shared, entry, request, body))
     }
 
     fn change_replication_rules<'a>(

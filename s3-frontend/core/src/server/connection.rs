@@ -23,7 +23,7 @@ use super::logs::record::{record, tally};
 use super::request_body::{RequestBody, UnreadBody};
 use super::response::{RequestContext, Response, error_response};
 use super::response_writer::{ResponseWriter, SendFailed};
-use super::services::control;
+use super::services::{catalog, control};
 use super::socket::connection_table::{ConnectionState, TableEntry};
 use super::socket::proxy::{behind_proxy, warn_of_untrusted_proxy};
 use super::socket::read_buffer::ReadBuffer;
@@ -523,6 +523,7 @@ fn error_response_to(
     path: &str,
 ) -> Response {
     match operation {
+        _ if catalog::is_catalog(operation, path) => catalog::unsent_response(context),
         Operation::S3Control => control::error_response(context, error),
         _ => error_response(context, error, if path.is_empty() { "/" } else { path }),
     }

@@ -14,7 +14,7 @@ use super::options::{Options, Serves};
 use super::request_body::RequestBody;
 use super::response::{RequestContext, Response, ResponseBody};
 use super::services::query::{self, Service};
-use super::services::{ADMIN_PREFIX, MINIO_ADMIN_PREFIX, MINIO_KMS_PREFIX, control};
+use super::services::{ADMIN_PREFIX, MINIO_ADMIN_PREFIX, MINIO_KMS_PREFIX, catalog, control};
 use super::socket::connection_table::TrackedConnection;
 use super::telemetry::audit_log::AuditLog;
 use super::{Shared, default_cors, minio_errors, minio_spelling, quota, snapshot_names, website};
@@ -44,6 +44,8 @@ enum Endpoint {
     NotFound,
     /// A request of S3 Control, AWS's API for whole accounts, that is not served here.
     UnsupportedControl,
+    /// Iceberg's catalog.
+    Catalog,
     /// STS or IAM.
     Query(Service),
     /// An operation for users, or an error that only they are shown.
@@ -134,6 +136,10 @@ pub(super) async fn dispatch<'a>(
         }
         // After this error, Terraform asks S3 instead.
         Endpoint::UnsupportedControl => (Operation::S3Control, Err(Code::MethodNotAllowed.into())),
+        Endpoint::Catalog => {
+            let request = catalog::Request { head, target, context };
+            return shared.services.answer_catalog(shared, entry, request, body).await;
+        }
         Endpoint::Query(service) => {
             if let Err(error) = before_change(shared) {
                 return Outcome::invalid(error);
@@ -232,6 +238,7 @@ fn endpoint_of(
         };
     }
     match resource {
+        Resource::Object { bucket: catalog::FIRST_PART, .. } if !is_bucket_of_host => Endpoint::Catalog,
         // By path only: a proxy that blocks this path must not be bypassed with a host that names the bucket.
         Resource::Object { bucket: RESERVED_BUCKET, key }
             if key.starts_with(ADMIN_PREFIX) && !is_bucket_of_host =>

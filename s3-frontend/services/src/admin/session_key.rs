@@ -12,10 +12,23 @@ pub(crate) async fn seal_session(
     session: &Session,
     claims: &[(String, String)],
 ) -> Result<String, ChangeError> {
-    let key = session_key(call).await?;
+    Ok(session_key(call).await?.seal_with_claims(session, claims, nonce(call)))
+}
+
+/// The OAuth token of a session.
+pub(crate) async fn seal_bearer(
+    call: &Call<'_>,
+    session: &Session,
+    claims: &[(String, String)],
+) -> Result<String, ChangeError> {
+    let token = seal_session(call, session, claims).await?;
+    Ok(session_key(call).await?.seal_bearer(&token, nonce(call)))
+}
+
+fn nonce(call: &Call<'_>) -> [u8; 12] {
     let mut nonce = [0; 12];
     nonce.copy_from_slice(&call.env.random_id()[..12]);
-    Ok(key.seal_with_claims(session, claims, nonce))
+    nonce
 }
 
 /// The key of session tokens, created on first use. One that this node cannot decrypt is replaced: the deployment's secret was changed, and

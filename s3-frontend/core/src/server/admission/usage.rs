@@ -7,6 +7,7 @@ use super::query_memory::QueryMemory;
 use arc_swap::ArcSwap;
 use buckets_env::Instant;
 use rpds::HashTrieMapSync;
+use std::any::Any;
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -37,6 +38,7 @@ pub struct NodeUsage {
     known: ArcSwap<HashTrieMapSync<u64, Arc<Usage>>>,
     hasher: RandomState,
     query_memory: OnceLock<Arc<QueryMemory>>,
+    of_services: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 /// The usage of one account, user or bucket.
@@ -53,6 +55,12 @@ impl NodeUsage {
     /// The memory for queries of S3 Select. All cores name the same limit.
     pub(crate) fn query_memory(&self, bytes_max: u64) -> &Arc<QueryMemory> {
         self.query_memory.get_or_init(|| Arc::new(QueryMemory::new(bytes_max)))
+    }
+
+    /// What the services of all cores share. They all name the same type.
+    pub fn of_services<T: Any + Default + Send + Sync>(&self) -> &T {
+        let shared = self.of_services.get_or_init(|| Box::new(T::default()));
+        shared.downcast_ref().unwrap_or_else(|| unreachable!("a node has one kind of services"))
     }
 
     pub(super) fn hash(&self, value: impl Hash) -> u64 {

@@ -3,6 +3,7 @@
 //! What must hold: the futures of [`Services`] are boxed. The code of a future is generated in the crate that polls or boxes it, so this
 //! keeps the services out of this crate, which is fully optimized.
 
+pub mod catalog;
 pub mod control;
 pub mod query;
 
@@ -49,6 +50,17 @@ pub trait Services: Any {
         request: query::Request<'b>,
         body: &'b mut RequestBody<'_>,
     ) -> LocalBoxFuture<'b, Outcome<'a>>;
+
+    /// Authenticates and answers a request to Iceberg's catalog.
+    fn answer_catalog<'a: 'b, 'b>(
+        &self,
+        _shared: &'a Shared,
+        _entry: &'a TrackedConnection,
+        _request: catalog::Request<'b>,
+        _body: &'b mut RequestBody<'_>,
+    ) -> LocalBoxFuture<'b, Outcome<'a>> {
+        Box::pin(async { Outcome::invalid(S3Error::not_implemented("Iceberg's catalog")) })
+    }
 
     /// PutBucketReplication or DeleteBucketReplication, which the sender is allowed to do.
     fn change_replication_rules<'a>(

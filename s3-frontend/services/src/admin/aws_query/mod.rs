@@ -150,7 +150,7 @@ const CLIENT_BODIES_MAX: usize = QUERY_BODIES_MAX / 8;
 
 impl ReadingBodies {
     /// Takes a place until the result is dropped, which is a future that ends if the place is needed for another body.
-    fn begin(&self, client: Option<SocketAddr>) -> S3Result<oneshot::Receiver<()>> {
+    pub(crate) fn begin(&self, client: Option<SocketAddr>) -> S3Result<oneshot::Receiver<()>> {
         let client = client.map(|client| network(client.ip()));
         let mut clients = self.0.borrow_mut();
         clients.retain(|(_, reader)| !reader.is_canceled());

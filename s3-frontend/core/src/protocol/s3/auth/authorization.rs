@@ -32,6 +32,8 @@ pub(super) struct Authorization<'a> {
     pub(super) date: DateText<16>,
     /// The value of `x-amz-content-sha256`. Only requests to S3 have it.
     pub(super) payload: Option<&'a str>,
+    /// The path as it is signed, where that is not as in S3.
+    pub(super) path: Option<&'a str>,
 }
 
 /// The service that a request says it was signed for: `s3`, `sts`, `iam`. `None` where it was not signed in version 4.
@@ -111,6 +113,7 @@ impl<'a> Authorization<'a> {
             unix_seconds,
             date: date::amz_date(unix_seconds),
             payload: head.header("x-amz-content-sha256"),
+            path: None,
         })
     }
 
@@ -175,6 +178,7 @@ impl<'a> Authorization<'a> {
             unix_seconds,
             date: date::amz_date(unix_seconds),
             payload: Some(payload),
+            path: None,
         })
     }
 

@@ -79,7 +79,10 @@ pub(super) fn request(
     let mut out = Vec::with_capacity(1024);
     out.extend_from_slice(head.method_text().as_bytes());
     out.push(b'\n');
-    encode_into(target.path(), Slash::Keep, &mut out);
+    match authorization.path {
+        Some(path) => out.extend_from_slice(path.as_bytes()),
+        None => encode_into(target.path(), Slash::Keep, &mut out),
+    }
     out.push(b'\n');
     query(target, authorization.source, variant, &mut out);
     out.push(b'\n');

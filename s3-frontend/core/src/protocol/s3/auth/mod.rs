@@ -8,6 +8,7 @@
 
 mod authorization;
 mod canonical;
+pub(crate) mod catalog;
 pub(crate) mod metrics_token;
 pub mod outgoing;
 pub mod presign;

@@ -1,0 +1,81 @@
+//! Signatures of requests to Iceberg's catalog. Its clients sign as for other services than S3.
+//!
+//! What must hold: the signature covers the body, and the path as it was sent. There, `%2F` is part of a name and `/` is not.
+
+use super::authorization::{Authorization, Source};
+use super::signing::{self, SigningKey};
+use super::{check_scope, check_signed_headers, check_time};
+use crate::protocol::http::head::{Framing, Head};
+use crate::protocol::http::target::{Slash, Target, encode};
+use crate::protocol::s3::error::{Code, S3Result};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+/// The services for which clients sign: AWS's own catalog, S3, and the default of Iceberg's libraries.
+const SERVICES: [&str; 3] = ["s3tables", "s3", "execute-api"];
+const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
+
+/// A signature that is not verified yet. Its region does not matter.
+pub(crate) struct Signature<'a> {
+    head: &'a Head,
+    target: &'a Target,
+    authorization: Authorization<'a>,
+}
+
+impl<'a> Signature<'a> {
+    pub(crate) fn read(head: &'a Head, target: &'a Target, unix_seconds: i64) -> S3Result<Signature<'a>> {
+        let authorization = Authorization::read(head, target)?;
+        if authorization.source != Source::Header {
+            return Err(Code::AccessDenied.with_message("The catalog takes no presigned URLs."));
+        }
+        let service = SERVICES.into_iter().find(|service| *service == authorization.service);
+        check_scope(&authorization, service.unwrap_or(SERVICES[0]))?;
+        check_time(&authorization, unix_seconds)?;
+        check_signed_headers(head, target, &authorization)?;
+        if authorization.payload == Some(UNSIGNED)
+            && !matches!(head.framing(), Framing::None | Framing::Length(0))
+        {
+            return Err(
+                Code::AccessDenied.with_message("The body of a request to the catalog must be signed.")
+            );
+        }
+        Ok(Signature { head, target, authorization })
+    }
+
+    pub(crate) fn access_key(&self) -> &'a str {
+        self.authorization.access_key
+    }
+
+    pub(crate) fn unix_seconds(&self) -> i64 {
+        self.authorization.unix_seconds
+    }
+
+    /// The hash of the body, if a header has it. The library for Java writes it in Base64 there, but signs it in hexadecimal.
+    pub(crate) fn announced_hash(&self) -> Option<[u8; 32]> {
+        let text = self.authorization.payload?;
+        signing::unhex(text).or_else(|| STANDARD.decode(text).ok()?.try_into().ok())
+    }
+
+    /// `sent_path` is not decoded. `look_up` returns the user of an access key, and its signing key for a scope.
+    pub(crate) fn verify<U>(
+        &self,
+        sent_path: &str,
+        body_hash: &[u8],
+        look_up: impl FnOnce(&str, &str) -> S3Result<(U, SigningKey)>,
+    ) -> S3Result<U> {
+        let Signature { head, target, authorization } = *self;
+        let (user, key) = look_up(authorization.access_key, authorization.scope)?;
+        let hash = signing::hex(body_hash);
+        let payload = if authorization.payload == Some(UNSIGNED) { UNSIGNED.as_bytes() } else { &hash };
+        let verify = |path| {
+            super::verify(head, target, &Authorization { path: Some(path), ..authorization }, payload, &key)
+        };
+        // Only the signers of S3 do not encode the path a second time.
+        let encoded = encode(sent_path, Slash::Keep);
+        match verify(&encoded) {
+            Err(_) if authorization.service == "s3" => verify(sent_path),
+            verified => verified,
+        }?;
+        Ok(user)
+    }
+}

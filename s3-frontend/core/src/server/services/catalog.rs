@@ -1,0 +1,204 @@
+//! Recognizes the requests of Iceberg's REST catalog, and gives its service what only this crate has: signatures, admission and the
+//! memory for computations.
+
+use crate::protocol::http::head::{Head, Method};
+use crate::protocol::http::target::Target;
+use crate::protocol::s3::auth::catalog::Signature;
+use crate::protocol::s3::auth::{SignatureScheme, signing};
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::route::Operation;
+use crate::server::Shared;
+use crate::server::access::bucket::BucketAccess;
+use crate::server::admission::{LimitHolder, RequestPermit, Reserved, pace, sender_of};
+use crate::server::call::{Call, SignatureInfo, SignaturePlace};
+pub use crate::server::document::Document;
+use crate::server::request_body::RequestBody;
+use crate::server::response::{RequestContext, Response};
+use crate::server::socket::connection_table::TrackedConnection;
+use crate::server::socket::proxy::claims_https;
+use crate::server::streams::select;
+use buckets_engine::api::BucketInfo;
+use buckets_identity::Caller;
+use serde_json::json;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The first part of its paths. No bucket can have this name.
+pub(in crate::server) const FIRST_PART: &str = "_iceberg";
+/// Where its paths begin.
+const PATH: &str = "/_iceberg/";
+/// What its requests count as. [`Operation`] cannot grow, and these are the requests of clients that are not about objects.
+pub const OPERATION: Operation = Operation::S3Control;
+/// Up to so many bytes of JSON are worked on by the core itself, in about 0.1 ms.
+const ON_CORE_BYTES_MAX: usize = 16 << 10;
+/// Memory for each byte of JSON: the text, its parts, and the new text.
+const MEMORY_PER_BYTE: u64 = 16;
+/// How long a request waits for that memory.
+const MEMORY_WAIT_MAX: Duration = Duration::from_secs(20);
+
+/// A request to the catalog.
+#[derive(Clone, Copy)]
+#[non_exhaustive]
+pub struct Request<'a> {
+    pub head: &'a Head,
+    pub target: &'a Target,
+    pub context: &'a RequestContext<'a>,
+}
+
+impl<'a> Request<'a> {
+    /// Its path as it was sent.
+    fn sent_path(&self) -> &'a str {
+        let target = str::from_utf8(self.head.target()).unwrap_or_default();
+        let path = target.split('?').next().unwrap_or_default();
+        // A host may come first.
+        path.find(PATH).map_or("", |start| &path[start..])
+    }
+
+    /// The parts of its path after `/_iceberg/`, not decoded.
+    pub fn sent_parts(&self) -> impl Iterator<Item = &'a str> {
+        self.sent_path().split('/').skip(2)
+    }
+
+    /// The URL at which its client reaches this server.
+    pub fn endpoint(&self) -> String {
+        let scheme = if self.context.is_encrypted || claims_https(self.head) { "https" } else { "http" };
+        format!("{scheme}://{}", self.head.header("host").unwrap_or_default())
+    }
+
+    /// Takes a place for it, as soon as its sender may start one.
+    pub async fn admit<'s>(
+        &self,
+        shared: &'s Shared,
+        entry: &'s TrackedConnection,
+        caller: &Caller,
+    ) -> S3Result<RequestPermit<'s>> {
+        let client = self.context.client;
+        if !shared.turns.has_one_sender() {
+            pace(shared, entry, sender_of(shared, Some(caller), client)).await;
+        }
+        let permit = RequestPermit::acquire(shared, entry, Some(caller), client)?.counted_as(OPERATION);
+        if !matches!(self.head.method(), Method::Get | Method::Head) {
+            shared.node_admin.before_change().map_err(|why| Code::ServiceUnavailable.with_message(why))?;
+        }
+        Ok(permit)
+    }
+
+    /// Reads its body while nobody knows who has sent it. The memory counts for the address of the client.
+    pub async fn read_unverified<'b>(
+        &self,
+        shared: &Shared,
+        body: &mut RequestBody<'b>,
+        bytes_max: usize,
+    ) -> S3Result<Document<'b>> {
+        shared.store.sent_by(sender_of(shared, None, self.context.client));
+        body.read_document(bytes_max).await
+    }
+
+    /// Its signature of version 4, if that names a valid access key.
+    pub fn signature(&self, shared: &Shared) -> S3Result<Unverified<'a>> {
+        let signature = Signature::read(self.head, self.target, self.context.unix_seconds())?;
+        let token = self.head.header("x-amz-security-token");
+        shared.access.callers.find(signature.access_key(), token, self.context.unix_ms)?;
+        Ok(Unverified { request: *self, signature })
+    }
+}
+
+/// The signature of a request, before it is verified.
+pub struct Unverified<'a> {
+    request: Request<'a>,
+    signature: Signature<'a>,
+}
+
+impl Unverified<'_> {
+    /// The hash of the body, if a header has it. Whoever relies on it must compare it with the body.
+    pub fn announced_hash(&self) -> Option<[u8; 32]> {
+        self.signature.announced_hash()
+    }
+
+    /// Verifies it for a body with this SHA-256.
+    pub fn verify(&self, shared: &Shared, body_hash: &[u8]) -> S3Result<(Rc<Caller>, SignatureInfo)> {
+        let Request { head, context, .. } = self.request;
+        let token = head.header("x-amz-security-token");
+        let look_up =
+            |key: &str, scope: &str| shared.access.callers.find_signer(key, token, context.unix_ms, scope);
+        let caller = self.signature.verify(self.request.sent_path(), body_hash, look_up)?;
+        let age_ms =
+            context.unix_seconds().saturating_sub(self.signature.unix_seconds()).saturating_mul(1000);
+        let scheme = SignatureScheme::Version4;
+        Ok((caller, SignatureInfo { place: SignaturePlace::Header, scheme, age_ms: Some(age_ms) }))
+    }
+}
+
+/// Compares two secrets in a time that says nothing about them.
+pub fn is_same_secret(one: &str, other: &str) -> bool {
+    let hash = |text: &str| signing::hex(signing::sha256(text.as_bytes()).as_ref());
+    signing::is_same(&hash(one), &hash(other))
+}
+
+/// Counts a request against the limits of its warehouse. Other accounts cannot use up those of the owner.
+pub fn limit(call: &Call<'_>, permit: &mut RequestPermit<'_>, bucket: &BucketAccess) -> S3Result<()> {
+    let holder = if call.is_of_owner(&bucket.info) { LimitHolder::Bucket } else { LimitHolder::StrangersAt };
+    permit.limit(holder(&bucket.info.name), &bucket.limits)
+}
+
+/// The region with which clients sign for the files of a warehouse.
+pub fn region<'a>(shared: &'a Shared, bucket: &'a BucketInfo) -> &'a str {
+    shared.options.region_of(bucket)
+}
+
+/// Memory of queries, for work on JSON. Nobody may wait for it while they hold some.
+pub struct Memory {
+    _reserved: Option<Reserved>,
+}
+
+impl Memory {
+    /// Waits for the memory for so many bytes of JSON. Few need none.
+    pub async fn reserve(shared: &Shared, json_bytes: usize) -> S3Result<Memory> {
+        if json_bytes <= ON_CORE_BYTES_MAX {
+            return Ok(Memory { _reserved: None });
+        }
+        let memory = shared.options.usage.query_memory(shared.options.limits.query_bytes_max);
+        let reserved =
+            match memory.reserve(&shared.env, shared.store.sender(), MEMORY_PER_BYTE * json_bytes as u64) {
+                Ok(reserved) => reserved,
+                Err(turn) => shared.env.timeout(MEMORY_WAIT_MAX, turn.wait()).await.ok_or(Code::SlowDown)?,
+            };
+        Ok(Memory { _reserved: Some(reserved) })
+    }
+}
+
+/// Works on so many bytes of JSON: on a thread for computations, unless they are few. A panic ends only the request.
+pub async fn compute<T: Send + 'static>(
+    shared: &Shared,
+    json_bytes: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> S3Result<T> {
+    if json_bytes <= ON_CORE_BYTES_MAX {
+        return Ok(work());
+    }
+    select::compute(shared, work).await.map_err(|_| Code::InternalError.into())
+}
+
+/// The response for an error, as the specification has it.
+pub fn error_response(context: &RequestContext<'_>, status: u16, type_name: &str, message: &str) -> Response {
+    let mut head = context.start_response(status);
+    match status {
+        401 => head.header("WWW-Authenticate", "Bearer"),
+        503 => head.header("Retry-After", "1"),
+        _ => {}
+    }
+    let error = json!({ "error": { "message": message, "type": type_name, "code": status } });
+    Response::document(head, "application/json", error.to_string())
+}
+
+/// Whether a request was for the catalog.
+pub(in crate::server) fn is_catalog(operation: Operation, path: &str) -> bool {
+    operation == OPERATION && path.starts_with(PATH)
+}
+
+/// In place of a response for which there is no memory. After a 503, a client would repeat its commit, get a conflict with itself, and delete
+/// the files that it has committed.
+pub(in crate::server) fn unsent_response(context: &RequestContext<'_>) -> Response {
+    let message = "The server is too busy to send its response. The request may have succeeded.";
+    error_response(context, 500, "CommitStateUnknownException", message)
+}

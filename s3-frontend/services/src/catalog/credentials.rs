@@ -1,0 +1,150 @@
+//! Vended credentials, with which a client reads and writes the files of one table.
+//!
+//! What must hold: they are a session of the caller with one more policy. They can do nothing that the caller cannot, and nothing outside
+//! the table's folder.
+
+use super::error::{CatalogError, CatalogResult};
+use super::scope::Scope;
+use crate::AllServices;
+use crate::admin::session_key::seal_session;
+use buckets_iceberg::{Entry, Kind, Name};
+use buckets_identity::{Caller, NewSession, Session, SessionPolicies};
+use buckets_policy::Action;
+use buckets_s3_core::protocol::http::target::{Slash, encode};
+use buckets_s3_core::protocol::limits::SESSION_TOKEN_BYTES_MAX;
+use buckets_s3_core::protocol::s3::auth::SignatureScheme;
+use buckets_s3_core::server::authorize::identity::{Entity, EntityKeys};
+use buckets_s3_core::server::response::Response;
+use serde_json::{Value, json};
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::rc::{Rc, Weak};
+
+const SECONDS: u32 = 3600;
+/// Credentials that a core remembers.
+const KEPT_MAX: usize = 1024;
+const OBJECT_ACTIONS: [&str; 8] = [
+    "s3:GetObject",
+    "s3:GetObjectVersion",
+    "s3:PutObject",
+    "s3:DeleteObject",
+    "s3:AbortMultipartUpload",
+    "s3:ListMultipartUploadParts",
+    "s3:GetObjectTagging",
+    "s3:PutObjectTagging",
+];
+
+/// The credentials that a core has issued, by access key and location. Each new session costs every core that sees it the parsing of its
+/// policies, so one serves for half its life.
+#[derive(Default)]
+pub(crate) struct Vended(RefCell<HashMap<(String, String), Issued>>);
+
+struct Issued {
+    /// It is another one after any change of users or keys.
+    to: Weak<Caller>,
+    reused_until_ms: u64,
+    config: Value,
+}
+
+/// The fields of a `LoadTableResult` beside the metadata. A caller who cannot start sessions gets no credentials, and uses its own.
+pub(super) async fn fields(scope: &Scope<'_>, name: &Name, entry: &Entry) -> CatalogResult<Value> {
+    let delegation = scope.call.header("x-iceberg-access-delegation").unwrap_or_default();
+    let vended = match entry.kind == Kind::Table && delegation.contains("vended-credentials") {
+        true => vend(scope, name, &entry.folder).await?,
+        false => None,
+    };
+    Ok(match vended {
+        Some(vended) => json!({ "config": vended["config"], "storage-credentials": [vended] }),
+        None => json!({ "config": {} }),
+    })
+}
+
+pub(super) async fn renew(scope: &Scope<'_>, name: &Name) -> CatalogResult<Response> {
+    let entry = scope.readable(Kind::Table, name).await?;
+    let refusal = || CatalogError::new(403, "ForbiddenException", "The caller cannot start a session.");
+    let vended = vend(scope, name, &entry.folder).await?.ok_or_else(refusal)?;
+    Ok(scope.answer(&json!({ "storage-credentials": [vended] })))
+}
+
+/// A `StorageCredential`.
+async fn vend(scope: &Scope<'_>, name: &Name, folder: &str) -> CatalogResult<Option<Value>> {
+    let call = scope.call;
+    let Some(caller) = call.caller.as_ref().filter(|caller| may_start_session(scope, caller)) else {
+        return Ok(None);
+    };
+    let location = scope.location(folder);
+    let key = (caller.access_key.clone(), location.clone());
+    let vended = &AllServices::of(call).vended.0;
+    let now_ms = call.context.unix_ms;
+    let is_reused =
+        |issued: &&Issued| issued.to.ptr_eq(&Rc::downgrade(caller)) && now_ms < issued.reused_until_ms;
+    let known = vended.borrow().get(&key).filter(is_reused).map(|issued| issued.config.clone());
+    let mut config = match known {
+        Some(config) => config,
+        None => {
+            let Some(session) = start_session(scope, caller, folder) else { return Ok(None) };
+            let token = seal_session(call, &session, caller.claims()).await?;
+            if token.len() > SESSION_TOKEN_BYTES_MAX {
+                return Ok(None);
+            }
+            let config = json!({
+                "s3.access-key-id": session.access_key,
+                "s3.secret-access-key": session.secret_key,
+                "s3.session-token": token,
+                "s3.session-token-expires-at-ms": session.expires_unix_ms.to_string(),
+            });
+            let reused_until_ms = now_ms.midpoint(session.expires_unix_ms);
+            let mut vended = vended.borrow_mut();
+            if vended.len() >= KEPT_MAX {
+                vended.clear();
+            }
+            vended.insert(key, Issued { to: Rc::downgrade(caller), reused_until_ms, config: config.clone() });
+            config
+        }
+    };
+    call.note_details(
+        || json!({ "issued": { "accessKey": config["s3.access-key-id"], "location": location } }),
+    );
+    let namespace = encode(&name.namespace.levels().join("\u{1f}"), Slash::Encode);
+    let table = encode(&name.name, Slash::Encode);
+    let renewal = format!("v1/{}/namespaces/{namespace}/tables/{table}/credentials", scope.bucket.name);
+    config["client.refresh-credentials-endpoint"] = renewal.into();
+    // DuckDB does not take these from the configuration of the catalog, and would send the credentials to AWS.
+    for (name, value) in scope.storage_settings().as_object().into_iter().flatten() {
+        config[name] = value.clone();
+    }
+    Ok(Some(json!({ "prefix": location, "config": config })))
+}
+
+/// As for AssumeRole without a role: it needs no permission, but a policy can forbid it.
+fn may_start_session(scope: &Scope<'_>, caller: &Caller) -> bool {
+    let entity = Entity { arn: &caller.identity.arn, account: &caller.identity.account, trust: None };
+    let mut keys = EntityKeys::default();
+    keys.add("sts:DurationSeconds", &SECONDS.to_string());
+    !scope.call.decide_for_entity(caller, Action::AssumeRole, &entity, &keys).is_refused()
+}
+
+/// A folder has none of the characters that are patterns or variables in a policy.
+fn start_session(scope: &Scope<'_>, caller: &Caller, folder: &str) -> Option<Session> {
+    let call = scope.call;
+    let bucket = format!("arn:aws:s3:::{}", scope.bucket.name);
+    let policy = json!({ "Version": "2012-10-17", "Statement": [
+        { "Effect": "Allow", "Action": OBJECT_ACTIONS, "Resource": format!("{bucket}/{folder}/*") },
+        { "Effect": "Allow", "Action": "s3:GetBucketLocation", "Resource": bucket },
+        {
+            "Effect": "Allow", "Action": "s3:ListBucket", "Resource": bucket,
+            "Condition": { "StringLike": { "s3:prefix": format!("{folder}/*") } },
+        },
+    ]});
+    let account = caller.identity.account.clone();
+    let policies = SessionPolicies { account, text: Some(policy.to_string()), names: Vec::new() };
+    let now_ms = call.context.unix_ms;
+    let mut session =
+        caller.start_session(NewSession::OfCaller, policies, now_ms, SECONDS, &|| call.env.random_u64())?;
+    // A query must not fail because it began in the last minute of a token. The session still ends with the token's access key.
+    if call.signature.is_some_and(|signature| signature.scheme == SignatureScheme::Bearer) {
+        let end_ms = now_ms + u64::from(SECONDS) * 1000;
+        session.expires_unix_ms = end_ms.min(caller.key_expires_unix_ms.unwrap_or(u64::MAX));
+    }
+    Some(session)
+}

@@ -1,0 +1,110 @@
+//! The errors of the catalog, and what those of S3 become here.
+
+use crate::admin::identity_change::ChangeError;
+use buckets_s3_core::protocol::s3::error::{Code, S3Error};
+use buckets_s3_core::server::response::{RequestContext, Response};
+use buckets_s3_core::server::services::catalog::error_response;
+
+pub(super) type CatalogResult<T> = Result<T, CatalogError>;
+
+#[derive(Clone, Debug)]
+pub(super) struct CatalogError {
+    pub(super) status: u16,
+    type_name: &'static str,
+    pub(super) message: String,
+    cause: Cause,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cause {
+    /// The request was worked out for an entry that has changed since.
+    Stale,
+    /// Its change may be committed, now or later.
+    Unknown,
+    /// It has changed nothing.
+    Refused,
+}
+
+impl CatalogError {
+    pub(super) fn new(status: u16, type_name: &'static str, message: impl Into<String>) -> CatalogError {
+        CatalogError { status, type_name, message: message.into(), cause: Cause::Refused }
+    }
+
+    pub(super) fn invalid(message: impl Into<String>) -> CatalogError {
+        CatalogError::new(400, "BadRequestException", message)
+    }
+
+    pub(super) fn internal(message: impl Into<String>) -> CatalogError {
+        CatalogError::new(500, "InternalServerError", message)
+    }
+
+    /// Clients repeat the request, so nothing must have changed.
+    pub(super) fn busy(message: impl Into<String>) -> CatalogError {
+        CatalogError::new(503, "ServiceUnavailableException", message)
+    }
+
+    pub(super) fn unknown_outcome() -> CatalogError {
+        let message = "The change may or may not be committed. Load the table to find out, and keep its files until then.";
+        CatalogError {
+            cause: Cause::Unknown,
+            ..CatalogError::new(500, "CommitStateUnknownException", message)
+        }
+    }
+
+    /// For the credentials of a request.
+    pub(super) fn unauthorized(error: S3Error) -> CatalogError {
+        match error.code.status() {
+            500.. => error.into(),
+            _ => CatalogError::new(401, "NotAuthorizedException", error.message),
+        }
+    }
+
+    /// For a read of the catalog or of a metadata file: what is wrong there is not the client's fault.
+    pub(super) fn of_read(error: S3Error) -> CatalogError {
+        match error.code {
+            Code::InvalidBucketState => CatalogError::internal(error.message),
+            _ => error.into(),
+        }
+    }
+
+    pub(super) fn is_stale(&self) -> bool {
+        self.cause == Cause::Stale
+    }
+
+    pub(super) fn may_be_committed(&self) -> bool {
+        self.cause == Cause::Unknown
+    }
+
+    pub(super) fn response(&self, context: &RequestContext<'_>) -> Response {
+        error_response(context, self.status, self.type_name, &self.message)
+    }
+}
+
+impl From<buckets_iceberg::Error> for CatalogError {
+    fn from(error: buckets_iceberg::Error) -> CatalogError {
+        let cause = if error.is_stale() { Cause::Stale } else { Cause::Refused };
+        CatalogError { cause, ..CatalogError::new(error.status(), error.type_name(), error.to_string()) }
+    }
+}
+
+/// Clients take 404 for a missing table and 409 for a conflict, so S3's errors with these statuses get others.
+impl From<S3Error> for CatalogError {
+    fn from(error: S3Error) -> CatalogError {
+        match (error.code, error.code.status()) {
+            (Code::NoSuchBucket, _) => CatalogError::new(404, "NoSuchWarehouseException", error.message),
+            (Code::OperationAborted, _) | (_, 429 | 503) => CatalogError::busy(error.message),
+            (_, 403) => CatalogError::new(403, "ForbiddenException", error.message),
+            (_, 500..) => CatalogError::internal(error.message),
+            _ => CatalogError::invalid(error.message),
+        }
+    }
+}
+
+impl From<ChangeError> for CatalogError {
+    fn from(error: ChangeError) -> CatalogError {
+        match error {
+            ChangeError::Refused(refused) => CatalogError::internal(refused.message),
+            ChangeError::Store(error) => S3Error::from(error).into(),
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Lists namespaces, tables and views. The token of a page is the last name of the page before, so changes meanwhile skip no other name.
+
+use super::error::{CatalogError, CatalogResult};
+use super::route;
+use super::scope::Scope;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use buckets_iceberg::{Kind, Namespace};
+use buckets_s3_core::protocol::s3::route::Operation;
+use buckets_s3_core::server::response::Response;
+use serde_json::{Value, json};
+
+/// Names in a page, unless the client says otherwise.
+const DEFAULT_PAGE_NAMES: usize = 1000;
+
+/// Lists the namespaces in `parent`. Whoever may not know them all gets those that lead to the ones that they may know.
+pub(super) async fn namespaces(scope: &Scope<'_>) -> CatalogResult<Response> {
+    // Some versions of the library for Java encode the separator twice.
+    let parent = scope.call.query("parent").filter(|parent| !parent.is_empty());
+    let parent = parent.map(|parent| route::namespace(&parent.replace("%1F", "\u{1f}"))).transpose()?;
+    let above = parent.as_ref().map_or(&[][..], Namespace::levels);
+    let knows_all = scope.may_know(parent.as_ref()).await?;
+    let catalog = scope.catalog().await?;
+    let mut names: Vec<&str> = Vec::new();
+    for (namespace, _) in catalog.namespaces() {
+        if let Some([name, ..]) = namespace.levels().strip_prefix(above)
+            && names.last() != Some(&name.as_str())
+            && (knows_all || scope.may_know(Some(namespace)).await?)
+        {
+            names.push(name);
+        }
+        scope.call.env.yield_if_needed().await;
+    }
+    if names.is_empty() && !knows_all {
+        let prefix = parent.as_ref().map_or_else(String::new, |parent| format!("{}/", parent.folder()));
+        scope.check(Operation::ListObjectsV2, &prefix).await?;
+    }
+    parent.iter().try_for_each(|parent| catalog.properties(parent).map(drop))?;
+    page(scope, "namespaces", &names, |name| above.iter().map(String::as_str).chain([name]).collect())
+}
+
+pub(super) async fn entries(scope: &Scope<'_>, kind: Kind, namespace: &Namespace) -> CatalogResult<Response> {
+    scope.check_may_know(namespace).await?;
+    let catalog = scope.catalog().await?;
+    catalog.properties(namespace)?;
+    let entries =
+        catalog.entries().filter(|(name, entry)| entry.kind == kind && name.namespace == *namespace);
+    let names: Vec<&str> = entries.map(|(name, _)| name.name.as_str()).collect();
+    page(scope, "identifiers", &names, |name| json!({ "namespace": namespace.levels(), "name": name }))
+}
+
+/// The requested page of sorted names. A client that sends no token, not even an empty one, gets them all.
+fn page(
+    scope: &Scope<'_>,
+    field: &str,
+    names: &[&str],
+    show: impl Fn(&str) -> Value,
+) -> CatalogResult<Response> {
+    let size = match scope.call.query("pageSize").map(str::parse) {
+        None => DEFAULT_PAGE_NAMES,
+        Some(Ok(size @ 1..)) => size,
+        Some(_) => return Err(CatalogError::invalid("The pageSize must be a positive number.")),
+    };
+    let (rest, size) = match scope.call.query("pageToken") {
+        None => (names, names.len()),
+        Some(token) => {
+            let after = URL_SAFE_NO_PAD
+                .decode(token)
+                .map_err(|_| CatalogError::invalid("The pageToken is not valid."))?;
+            (&names[names.partition_point(|name| name.as_bytes() <= &after[..])..], size)
+        }
+    };
+    let shown: Vec<Value> = rest.iter().take(size).map(|name| show(name)).collect();
+    let next = (rest.len() > size).then(|| URL_SAFE_NO_PAD.encode(rest[size - 1]));
+    Ok(scope.answer(&json!({ field: shown, "next-page-token": next })))
+}

@@ -1,0 +1,115 @@
+//! Iceberg's REST catalog, at `/_iceberg/v1`. The prefix of its paths is the name of a bucket, the *warehouse*.
+//!
+//! What must hold:
+//! - Every change is one conditional write of the warehouse's catalog ([`combine`]). Metadata files are written before it, under new names.
+//! - Clients delete the files of a commit after most errors. So a change that may be committed is answered with its success or with 500.
+//! - The rights are those of S3 ([`scope`]). Files are read, written and deleted as the caller.
+
+mod combine;
+mod commit;
+mod credentials;
+mod error;
+mod listing;
+mod namespaces;
+mod oauth;
+mod route;
+mod scope;
+mod sign_in;
+mod tables;
+
+pub(crate) use credentials::Vended;
+
+use buckets_iceberg::{Commit, REQUEST_BYTES_MAX};
+use buckets_s3_core::protocol::s3::names::Resource;
+use buckets_s3_core::server::Shared;
+use buckets_s3_core::server::admission::RequestPermit;
+use buckets_s3_core::server::call::{Call, CallState};
+use buckets_s3_core::server::logs::audit;
+use buckets_s3_core::server::logs::outcome::Outcome;
+use buckets_s3_core::server::request_body::RequestBody;
+use buckets_s3_core::server::response::Response;
+use buckets_s3_core::server::services::catalog::{OPERATION, Request};
+use buckets_s3_core::server::socket::connection_table::TrackedConnection;
+use error::CatalogResult;
+use route::Route;
+use scope::Scope;
+use serde_json::json;
+
+/// Answers a request.
+pub(crate) async fn serve<'a>(
+    shared: &'a Shared,
+    entry: &'a TrackedConnection,
+    request: Request<'_>,
+    body: &mut RequestBody<'_>,
+) -> Outcome<'a> {
+    let Request { head, target, context, .. } = request;
+    let state = CallState::default();
+    let mut call = Call::new(shared, head, target, OPERATION, Resource::Service, context, &state);
+    let mut permit = None;
+    let response = if route::is_for_token(&request) {
+        oauth::serve(shared, &mut call, entry, &request, body, &mut permit).await
+    } else {
+        let answered = authenticate_and_perform(shared, &mut call, entry, &request, body, &mut permit).await;
+        answered.unwrap_or_else(|error| error.response(context))
+    };
+    let sender = call.caller.is_some().then(|| audit::Sender::new(call.caller, call.signature, &state.notes));
+    Outcome { operation: OPERATION, result: Ok(response), permit, sender }
+}
+
+async fn authenticate_and_perform<'a>(
+    shared: &'a Shared,
+    call: &mut Call<'_>,
+    entry: &'a TrackedConnection,
+    request: &Request<'_>,
+    body: &mut RequestBody<'_>,
+    permit: &mut Option<RequestPermit<'a>>,
+) -> CatalogResult<Response> {
+    let mut proof = sign_in::authenticate(shared, request, body).await?;
+    call.caller = Some(proof.caller.clone());
+    call.signature = Some(proof.signature);
+    let permit = permit.insert(request.admit(shared, entry, &proof.caller).await?);
+    let document = match proof.body.take() {
+        Some(document) => document,
+        None => body.read_document(REQUEST_BYTES_MAX).await?,
+    };
+    call.caller = Some(proof.confirm(shared, &document)?);
+    let (bucket, route) = route::find(request, call.query("warehouse"))?;
+    let scope = Scope::open(call, *request, &bucket, permit).await?;
+    perform(&scope, route, &document).await
+}
+
+async fn perform(scope: &Scope<'_>, route: Route, body: &[u8]) -> CatalogResult<Response> {
+    match route {
+        Route::Config => Ok(config(scope)),
+        Route::ListNamespaces => listing::namespaces(scope).await,
+        Route::CreateNamespace => namespaces::create(scope, body).await,
+        Route::LoadNamespace(namespace) => namespaces::load(scope, &namespace).await,
+        Route::DropNamespace(namespace) => namespaces::drop(scope, namespace).await,
+        Route::SetProperties(namespace) => namespaces::set_properties(scope, namespace, body).await,
+        Route::List(kind, namespace) => listing::entries(scope, kind, &namespace).await,
+        Route::Create(kind, namespace) => {
+            let commit = scope.parse(body, move |body| Commit::parse_creation(kind, namespace, body)).await?;
+            commit::one(scope, commit).await
+        }
+        Route::Commit(kind, name) => {
+            commit::one(scope, scope.parse(body, move |body| Commit::parse(kind, name, body)).await?).await
+        }
+        Route::Transaction => {
+            commit::several(scope, scope.parse(body, Commit::parse_transaction).await?).await
+        }
+        Route::Register(kind, namespace) => tables::register(scope, kind, namespace, body).await,
+        Route::Load(kind, name) => tables::load(scope, kind, &name).await,
+        Route::Exists(kind, name) => scope.readable(kind, &name).await.map(|_| scope.call.empty(204)),
+        Route::Credentials(name) => credentials::renew(scope, &name).await,
+        Route::Drop(kind, name) => tables::drop(scope, kind, &name).await,
+        Route::Rename(kind) => tables::rename(scope, kind, body).await,
+    }
+}
+
+fn config(scope: &Scope<'_>) -> Response {
+    scope.answer(&json!({
+        "defaults": scope.storage_settings(),
+        "overrides": { "prefix": scope.bucket.name },
+        "endpoints": route::endpoints(),
+    }))
+}

@@ -1,0 +1,55 @@
+//! Creates, shows, changes and drops namespaces.
+
+use super::error::CatalogResult;
+use super::scope::Scope;
+use buckets_iceberg::{Change, Namespace};
+use buckets_s3_core::protocol::http::head::Method;
+use buckets_s3_core::protocol::s3::route::Operation;
+use buckets_s3_core::server::response::Response;
+use serde_json::json;
+
+pub(super) async fn create(scope: &Scope<'_>, body: &[u8]) -> CatalogResult<Response> {
+    let (namespace, properties) = scope.parse(body, Change::parse_new_namespace).await?;
+    scope.call.note_details(|| json!({ "namespace": namespace.levels() }));
+    scope.check_namespace(Operation::PutObject, &namespace).await?;
+    scope.check_bucket()?;
+    let answer = json!({ "namespace": namespace.levels(), "properties": properties });
+    scope.change(Change::CreateNamespace(namespace, properties)).await?;
+    Ok(scope.answer(&answer))
+}
+
+pub(super) async fn load(scope: &Scope<'_>, namespace: &Namespace) -> CatalogResult<Response> {
+    scope.check_may_know(namespace).await?;
+    let catalog = scope.catalog().await?;
+    let properties = catalog.properties(namespace)?;
+    Ok(match scope.call.head.method() {
+        Method::Head => scope.call.empty(204),
+        _ => scope.answer(&json!({ "namespace": namespace.levels(), "properties": properties })),
+    })
+}
+
+pub(super) async fn drop(scope: &Scope<'_>, namespace: Namespace) -> CatalogResult<Response> {
+    scope.check_namespace(Operation::DeleteObject, &namespace).await?;
+    scope.change(Change::DropNamespace(namespace)).await?;
+    Ok(scope.call.empty(204))
+}
+
+pub(super) async fn set_properties(
+    scope: &Scope<'_>,
+    namespace: Namespace,
+    body: &[u8],
+) -> CatalogResult<Response> {
+    scope.check_namespace(Operation::PutObject, &namespace).await?;
+    scope.check_bucket()?;
+    let change = scope.parse(body, move |body| Change::parse_properties(namespace, body)).await?;
+    let Change::SetProperties { namespace, updates, removals, .. } = &change else {
+        unreachable!("the request was parsed as this change")
+    };
+    let catalog = scope.catalog().await?;
+    let before = catalog.properties(namespace)?;
+    let (removed, missing): (Vec<_>, Vec<_>) = removals.iter().partition(|key| before.contains_key(*key));
+    let answer =
+        json!({ "updated": updates.keys().collect::<Vec<_>>(), "removed": removed, "missing": missing });
+    scope.change(change).await?;
+    Ok(scope.answer(&answer))
+}

@@ -1,0 +1,255 @@
+//! One request in its warehouse, and the rights of its caller there.
+//!
+//! | to | the caller needs |
+//! |---|---|
+//! | load a table or a view | `s3:GetObject` on its metadata file |
+//! | commit to it | that, and `s3:PutObject` in its folder |
+//! | drop or rename it | `s3:DeleteObject` in its folder |
+//! | give a new name, or change a namespace | `s3:PutObject` in the folder of the namespace |
+//! | drop a namespace | `s3:DeleteObject` there |
+//! | learn which names a namespace has | `s3:ListBucket` or `s3:GetObject` there |
+
+use super::combine;
+use super::error::{CatalogError, CatalogResult};
+use crate::warehouse;
+use buckets_engine::api::BucketInfo;
+use buckets_iceberg::{Catalog, Change, Entry, Kind, METADATA_BYTES_MAX, Name, Namespace, Replacement};
+use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
+use buckets_s3_core::protocol::s3::names::{Resource, is_bucket_name};
+use buckets_s3_core::protocol::s3::route::Operation;
+use buckets_s3_core::server::admission::RequestPermit;
+use buckets_s3_core::server::as_caller::{AsCaller, InnerRequest, read_whole};
+use buckets_s3_core::server::call::{Call, CallState};
+use buckets_s3_core::server::response::Response;
+use buckets_s3_core::server::services::catalog::{self, Memory, Request, compute};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// How often a request is worked out, if other requests keep changing its tables.
+const ATTEMPTS_MAX: usize = 10;
+
+pub(super) struct Scope<'a> {
+    pub(super) call: &'a Call<'a>,
+    pub(super) request: Request<'a>,
+    pub(super) bucket: Arc<BucketInfo>,
+}
+
+/// The bytes of a metadata file, and the memory for working on them.
+pub(super) struct File {
+    pub(super) bytes: Vec<u8>,
+    pub(super) memory: Memory,
+}
+
+impl<'a> Scope<'a> {
+    pub(super) async fn open(
+        call: &'a Call<'a>,
+        request: Request<'a>,
+        bucket: &str,
+        permit: &mut RequestPermit<'_>,
+    ) -> CatalogResult<Scope<'a>> {
+        if !is_bucket_name(bucket) {
+            return Err(CatalogError::invalid("The warehouse must be the name of a bucket."));
+        }
+        let access = call.bucket_access(bucket).await?;
+        catalog::limit(call, permit, &access)?;
+        Ok(Scope { call, request, bucket: access.info.clone() })
+    }
+
+    pub(super) fn as_caller(&self) -> AsCaller<'_> {
+        self.call.as_caller().only(self.bucket.id)
+    }
+
+    pub(super) fn location(&self, key: &str) -> String {
+        format!("s3://{}/{key}", self.bucket.name)
+    }
+
+    /// Tells a client where the files are: at the address at which it has reached the catalog.
+    pub(super) fn storage_settings(&self) -> Value {
+        let region = catalog::region(self.call, &self.bucket);
+        json!({
+            "s3.endpoint": self.request.endpoint(),
+            "s3.path-style-access": "true",
+            "s3.region": region,
+            "client.region": region,
+        })
+    }
+
+    pub(super) fn answer(&self, document: &Value) -> Response {
+        Response::document(self.call.start_response(200), "application/json", document.to_string())
+    }
+
+    /// The answer with a metadata file, and with the `fields` of an object. `file` is `None` for a staged table.
+    pub(super) fn answer_with_metadata(
+        &self,
+        file: Option<&str>,
+        metadata: &[u8],
+        mut fields: Value,
+    ) -> Response {
+        if let Some(file) = file {
+            fields["metadata-location"] = self.location(file).into();
+        }
+        let fields = fields.to_string();
+        let document = [b"{\"metadata\":", metadata, b",", &fields.as_bytes()[1..]].concat();
+        Response::document(self.call.start_response(200), "application/json", document)
+    }
+
+    /// Parses the body of the request.
+    pub(super) async fn parse<T: Send + 'static>(
+        &self,
+        body: &[u8],
+        parse: impl FnOnce(&[u8]) -> buckets_iceberg::Result<T> + Send + 'static,
+    ) -> CatalogResult<T> {
+        let _memory = Memory::reserve(self.call, body.len()).await?;
+        let body = body.to_vec();
+        Ok(compute(self.call, body.len(), move || parse(&body)).await??)
+    }
+
+    pub(super) async fn catalog(&self) -> CatalogResult<Arc<Catalog>> {
+        combine::read(self.call, &self.bucket).await
+    }
+
+    pub(super) async fn change(&self, change: Change) -> CatalogResult<()> {
+        combine::change(self.call, &self.bucket, change).await
+    }
+
+    /// Repeats `attempt` with the current catalog, for as long as it fails because one of its entries has changed.
+    pub(super) async fn with_catalog<T>(
+        &self,
+        mut attempt: impl AsyncFnMut(&Catalog) -> CatalogResult<T>,
+    ) -> CatalogResult<T> {
+        for _ in 1..ATTEMPTS_MAX {
+            match attempt(&*self.catalog().await?).await {
+                Err(error) if error.is_stale() => {}
+                result => return result,
+            }
+        }
+        attempt(&*self.catalog().await?).await
+    }
+
+    /// Fails unless the bucket may have a catalog.
+    pub(super) fn check_bucket(&self) -> CatalogResult<()> {
+        Ok(warehouse::check_bucket(self.call, &self.bucket)?)
+    }
+
+    /// Fails unless the caller may put a table or a view into this folder.
+    pub(super) async fn check_new_folder(&self, folder: &str) -> CatalogResult<()> {
+        self.check_table(Operation::PutObject, folder).await?;
+        Ok(warehouse::check_folder(self.call, &self.bucket, folder).await?)
+    }
+
+    /// Fails unless the caller may do this with the metadata files in a folder.
+    pub(super) async fn check_table(&self, operation: Operation, folder: &str) -> CatalogResult<()> {
+        Ok(self.check(operation, &format!("{folder}/metadata/")).await?)
+    }
+
+    /// Fails unless the caller may do this in the folder of a namespace.
+    pub(super) async fn check_namespace(
+        &self,
+        operation: Operation,
+        namespace: &Namespace,
+    ) -> CatalogResult<()> {
+        Ok(self.check(operation, &format!("{}/", namespace.folder())).await?)
+    }
+
+    /// Fails unless the caller may list this prefix, or do this with this key.
+    pub(super) async fn check(&self, operation: Operation, key: &str) -> S3Result<()> {
+        check(self.as_caller(), &self.bucket.name, operation, key).await
+    }
+
+    /// Whether the caller may know the names in a namespace, or those of the outermost namespaces. A no is not a denial in the audit log.
+    pub(super) async fn may_know(&self, namespace: Option<&Namespace>) -> CatalogResult<bool> {
+        let prefix = namespace.map_or_else(String::new, |namespace| format!("{}/", namespace.folder()));
+        let Call { shared, head, target, operation, resource, context, signature, .. } = *self.call;
+        let state = CallState::default();
+        let call = Call::new(shared, head, target, operation, resource, context, &state);
+        let call = Call { caller: self.call.caller.clone(), signature, ..call };
+        let operations =
+            [Operation::ListObjectsV2].into_iter().chain(namespace.map(|_| Operation::GetObject));
+        for operation in operations {
+            match check(call.as_caller(), &self.bucket.name, operation, &prefix).await {
+                Ok(()) => return Ok(true),
+                Err(error) if error.code == Code::AccessDenied => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(false)
+    }
+
+    /// Fails unless the caller may know the names in a namespace.
+    pub(super) async fn check_may_know(&self, namespace: &Namespace) -> CatalogResult<()> {
+        match self.may_know(Some(namespace)).await? {
+            true => Ok(()),
+            false => self.check_namespace(Operation::ListObjectsV2, namespace).await,
+        }
+    }
+
+    /// What the catalog has said of a name. As in S3, only those who may list learn that it is missing.
+    pub(super) async fn reveal<T>(&self, name: &Name, found: buckets_iceberg::Result<T>) -> CatalogResult<T> {
+        if found.as_ref().is_err_and(|error| error.status() == 404) {
+            self.check_may_know(&name.namespace).await?;
+        }
+        Ok(found?)
+    }
+
+    /// The entry of a table or a view that the caller may load.
+    pub(super) async fn readable(&self, kind: Kind, name: &Name) -> CatalogResult<Entry> {
+        let catalog = self.catalog().await?;
+        let entry = self.reveal(name, catalog.require(kind, name)).await?;
+        self.check(Operation::GetObject, &entry.file).await.map_err(|error| self.of_file(error, entry))?;
+        Ok(entry.clone())
+    }
+
+    /// Reads a file as the caller, with memory for `more_bytes` of JSON beside it.
+    pub(super) async fn read(&self, key: &str, more_bytes: usize) -> S3Result<File> {
+        let object = self.as_caller().open(&self.bucket.name, key).await?;
+        let size = usize::try_from(object.info().size).unwrap_or(usize::MAX);
+        let memory = Memory::reserve(self.call, size.min(METADATA_BYTES_MAX) + more_bytes).await?;
+        Ok(File { bytes: read_whole(object, METADATA_BYTES_MAX as u64).await?, memory })
+    }
+
+    /// Reads the metadata file of an entry, and compares its hash.
+    pub(super) async fn read_metadata(
+        &self,
+        name: &Name,
+        entry: &Entry,
+        more_bytes: usize,
+    ) -> CatalogResult<File> {
+        let error = match self.read(&entry.file, more_bytes).await {
+            Ok(file) => {
+                let expected = entry.clone();
+                let file_bytes = file.bytes.len();
+                let checked = move || expected.matches(&file.bytes).then_some(file);
+                match compute(self.call, file_bytes, checked).await? {
+                    Some(file) => return Ok(file),
+                    None => Code::NoSuchKey.into(),
+                }
+            }
+            Err(error) => error,
+        };
+        if is_damage(&error) {
+            // A later commit or a purge may have deleted the file. Then this change is stale.
+            let unchanged = Replacement::new(name.clone(), Some(entry.clone()), Some(entry.clone()));
+            Catalog::clone(&*self.catalog().await?).apply(&Change::Replace(vec![unchanged]))?;
+        }
+        Err(self.of_file(error, entry))
+    }
+
+    fn of_file(&self, error: S3Error, entry: &Entry) -> CatalogError {
+        match is_damage(&error) {
+            true => CatalogError::of_read(warehouse::damaged_file(&self.bucket.name, &entry.file)),
+            false => error.into(),
+        }
+    }
+}
+
+fn is_damage(error: &S3Error) -> bool {
+    matches!(error.code, Code::NoSuchKey | Code::EntityTooLarge)
+}
+
+async fn check(as_caller: AsCaller<'_>, bucket: &str, operation: Operation, key: &str) -> S3Result<()> {
+    let request = match operation {
+        Operation::ListObjectsV2 => InnerRequest::list(bucket, key, false),
+        _ => InnerRequest::new(operation, Resource::Object { bucket, key }),
+    };
+    as_caller.request(request, async |_| Ok(())).await
+}

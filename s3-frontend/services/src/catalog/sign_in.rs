@@ -1,0 +1,133 @@
+//! Who sent a request: by a signature of version 4, or by a token of [`super::oauth`].
+//!
+//! What must hold:
+//! - Nothing is done for a signed request before its body was compared with the signed hash.
+//! - A body is read before its sender is known only if no header has that hash, and then within the limits of [`ReadingBodies`].
+
+use super::error::{CatalogError, CatalogResult};
+use crate::AllServices;
+use crate::admin::aws_query::ReadingBodies;
+use buckets_identity::Caller;
+use buckets_s3_core::protocol::http::head::Framing;
+use buckets_s3_core::protocol::s3::auth::SignatureScheme;
+use buckets_s3_core::protocol::s3::auth::signing::sha256;
+use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
+use buckets_s3_core::server::Shared;
+use buckets_s3_core::server::call::{SignatureInfo, SignaturePlace};
+use buckets_s3_core::server::logs::refused_signatures;
+use buckets_s3_core::server::request_body::RequestBody;
+use buckets_s3_core::server::services::catalog::{Document, Request};
+use futures::future::{Either, select};
+use std::pin::pin;
+use std::rc::Rc;
+
+/// A body whose hash is in no header. Anybody who has seen an access key can send one.
+const UNVERIFIED_BYTES_MAX: usize = 1 << 20;
+
+/// What policies learn of a request with a token or a secret key.
+pub(super) const BEARER: SignatureInfo =
+    SignatureInfo { place: SignaturePlace::Header, scheme: SignatureScheme::Bearer, age_ms: None };
+
+/// The sender of a request, and what remains to be checked.
+pub(super) struct Proof<'a> {
+    pub(super) caller: Rc<Caller>,
+    pub(super) signature: SignatureInfo,
+    /// The body, if the signature could not be verified without it.
+    pub(super) body: Option<Document<'a>>,
+    /// The hash that the body must have.
+    body_hash: Option<[u8; 32]>,
+    session_token: Option<String>,
+}
+
+impl Proof<'_> {
+    /// Checks the body. Returns the caller as of now: the body may have taken long.
+    pub(super) fn confirm(&self, shared: &Shared, body: &[u8]) -> CatalogResult<Rc<Caller>> {
+        if self.body_hash.is_some_and(|hash| hash != sha256(body).as_ref()) {
+            return Err(CatalogError::invalid("The body does not have the hash in x-amz-content-sha256."));
+        }
+        let token = self.session_token.as_deref();
+        let found = shared.access.callers.find_again(&self.caller, token, shared.env.unix_millis());
+        Ok(found.map_err(CatalogError::unauthorized)?.0)
+    }
+}
+
+pub(super) async fn authenticate<'a>(
+    shared: &Shared,
+    request: &Request<'_>,
+    body: &mut RequestBody<'a>,
+) -> CatalogResult<Proof<'a>> {
+    let proof = match request.head.header("authorization").and_then(|header| header.split_once(' ')) {
+        Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => of_token(shared, request, token),
+        Some(_) => of_signature(shared, request, body).await,
+        None => Err(Code::AccessDenied
+            .with_message("Sign the request, or send a token of /_iceberg/v1/oauth/tokens.")),
+    };
+    let proof = proof.map_err(|error| refused(shared, request, error))?;
+    accept(shared, request, &proof.caller)?;
+    Ok(proof)
+}
+
+/// Counts credentials that are valid.
+pub(super) fn accept(shared: &Shared, request: &Request<'_>, caller: &Caller) -> S3Result<()> {
+    shared.counters().authenticated(true);
+    shared.options.minio.check_root_access(caller)?;
+    caller.last_use.note(request.context.unix_ms);
+    Ok(())
+}
+
+/// Counts and logs credentials that are not.
+pub(super) fn refused(shared: &Shared, request: &Request<'_>, error: S3Error) -> CatalogError {
+    if error.code == Code::MaxMessageLengthExceeded {
+        return error.into();
+    }
+    shared.counters().authenticated(false);
+    refused_signatures::log(&shared.refused_signatures, shared.env.now(), request.context.client, &error);
+    CatalogError::unauthorized(error)
+}
+
+fn of_token(shared: &Shared, request: &Request<'_>, token: &str) -> S3Result<Proof<'static>> {
+    let callers = &shared.access.callers;
+    let key = callers.session_key().ok_or(Code::InvalidToken)?;
+    let token = key.open_bearer(token.trim()).ok_or(Code::InvalidToken)?;
+    let session = key.open(&token).ok_or(Code::InvalidToken)?;
+    let (caller, _) = callers.find(&session.access_key, Some(&token), request.context.unix_ms)?;
+    Ok(Proof { caller, signature: BEARER, body: None, body_hash: None, session_token: Some(token) })
+}
+
+async fn of_signature<'a>(
+    shared: &Shared,
+    request: &Request<'_>,
+    body: &mut RequestBody<'a>,
+) -> S3Result<Proof<'a>> {
+    let unverified = request.signature(shared)?;
+    let body_hash = unverified.announced_hash();
+    let (body, (caller, signature)) = match body_hash {
+        Some(hash) => (None, unverified.verify(shared, &hash)?),
+        None => {
+            let bodies = &AllServices::of(shared).query_bodies;
+            let body = read_unverified(shared, request, body, bodies, UNVERIFIED_BYTES_MAX).await?;
+            let verified = unverified.verify(shared, sha256(&body).as_ref())?;
+            (Some(body), verified)
+        }
+    };
+    let session_token = request.head.header("x-amz-security-token").map(str::to_owned);
+    Ok(Proof { caller, signature, body, body_hash, session_token })
+}
+
+/// Reads the body of somebody who is not known yet.
+pub(super) async fn read_unverified<'a>(
+    shared: &Shared,
+    request: &Request<'_>,
+    body: &mut RequestBody<'a>,
+    bodies: &ReadingBodies,
+    bytes_max: usize,
+) -> S3Result<Document<'a>> {
+    let read = request.read_unverified(shared, body, bytes_max);
+    if request.head.framing() == Framing::None {
+        return read.await;
+    }
+    match select(pin!(read), bodies.begin(request.context.client)?).await {
+        Either::Left((document, _)) => document,
+        Either::Right(_) => Err(Code::SlowDown.into()),
+    }
+}

@@ -6,7 +6,7 @@ use crate::change::{Change, Replacement};
 use crate::entry::Entry;
 use crate::error::{Cause, Result, invalid};
 use crate::json::to_text;
-use crate::limits::CATALOG_BYTES_MAX;
+use crate::limits::{CATALOG_BYTES_MAX, NAMESPACE_BYTES_MAX};
 use crate::location::below;
 use crate::name::{Kind, Name, Namespace, Properties};
 use serde::{Deserialize, Serialize};
@@ -216,6 +216,12 @@ impl Catalog {
                 let mut properties = next.properties(namespace)?.clone();
                 removals.iter().for_each(|key| _ = properties.remove(key));
                 properties.extend(updates.clone());
+                if to_text(&properties).len() > NAMESPACE_BYTES_MAX {
+                    let kib = NAMESPACE_BYTES_MAX >> 10;
+                    return Err(invalid(format!(
+                        "The properties of a namespace can take at most {kib} KiB."
+                    )));
+                }
                 next.namespaces.insert(Arc::new(namespace.clone()), Arc::new(properties));
             }
             Change::Replace(replacements) => replacements.iter().try_for_each(|one| next.replace(one))?,

@@ -3,7 +3,7 @@
 use crate::entry::Entry;
 use crate::error::{Cause, Result};
 use crate::json::Object;
-use crate::limits::REQUEST_BYTES_MAX;
+use crate::limits::{NAMESPACE_BYTES_MAX, REQUEST_BYTES_MAX};
 use crate::location;
 use crate::name::{Kind, Name, Namespace, Properties};
 
@@ -47,13 +47,13 @@ impl Replacement {
 impl Change {
     /// Parses a `CreateNamespaceRequest`.
     pub fn parse_new_namespace(body: &[u8]) -> Result<(Namespace, Properties)> {
-        let request = Object::parse_untrusted(body, REQUEST_BYTES_MAX)?;
+        let request = Object::parse_untrusted(body, NAMESPACE_BYTES_MAX)?;
         Ok((Namespace::new(request.require("namespace")?)?, request.get_or_default("properties")?))
     }
 
     /// Parses an `UpdateNamespacePropertiesRequest`.
     pub fn parse_properties(namespace: Namespace, body: &[u8]) -> Result<Change> {
-        let request = Object::parse_untrusted(body, REQUEST_BYTES_MAX)?;
+        let request = Object::parse_untrusted(body, NAMESPACE_BYTES_MAX)?;
         let updates: Properties = request.get_or_default("updates")?;
         let removals: Vec<String> = request.get_or_default("removals")?;
         if let Some(key) = removals.iter().find(|key| updates.contains_key(*key)) {

@@ -193,6 +193,11 @@ impl Commit {
             common.location = location::url(bucket, &self.name.new_folder(uuid));
         }
         let folder = location::folder(bucket, &common.location)?.to_owned();
+        // Rights, credentials and purges are for the folder, so the files stay in it.
+        let wanted =
+            common.properties.get("write.metadata.path").and_then(|path| location::folder(bucket, path).ok());
+        let inside = wanted.filter(|wanted| location::below(&folder, wanted).is_some());
+        let files = inside.map_or_else(|| format!("{folder}/metadata"), str::to_owned);
         let previous = base.map(|entry| location::url(bucket, &entry.file));
         let Finished { file, expired } = metadata.finish(previous.as_deref(), context.unix_ms)?;
         let bytes = to_text(&file).into_bytes();
@@ -204,7 +209,7 @@ impl Commit {
             )));
         }
         let number = base.map_or(0, |entry| file_number(&entry.file).saturating_add(1));
-        let key = format!("{folder}/metadata/{number:05}-{}.metadata.json", context.uuid);
+        let key = format!("{files}/{number:05}-{}.metadata.json", context.uuid);
         // The log of a registered file can name anything.
         let is_own = |key: &&str| location::below(&folder, key).is_some() && key.ends_with(".metadata.json");
         let expired = expired.iter().filter_map(|url| location::key(bucket, url).ok()).filter(is_own);

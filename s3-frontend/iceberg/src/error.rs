@@ -16,6 +16,8 @@ pub struct Error {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     Invalid,
+    /// Invalid, where the library for Java expects its own exception.
+    IllegalArgument,
     NoSuchNamespace,
     NoSuchTable,
     NoSuchView,
@@ -50,7 +52,7 @@ impl Error {
     /// The status of the response.
     pub fn status(&self) -> u16 {
         match self.cause {
-            Cause::Invalid => 400,
+            Cause::Invalid | Cause::IllegalArgument => 400,
             Cause::NoSuchNamespace | Cause::NoSuchTable | Cause::NoSuchView => 404,
             Cause::AlreadyExists | Cause::NotEmpty | Cause::Conflict | Cause::Stale => 409,
             Cause::Contradictory => 422,
@@ -61,6 +63,7 @@ impl Error {
     pub fn type_name(&self) -> &'static str {
         match self.cause {
             Cause::Invalid => "BadRequestException",
+            Cause::IllegalArgument => "IllegalArgumentException",
             Cause::NoSuchNamespace => "NoSuchNamespaceException",
             Cause::NoSuchTable => "NoSuchTableException",
             Cause::NoSuchView => "NoSuchViewException",

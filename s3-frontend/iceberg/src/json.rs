@@ -17,7 +17,7 @@ impl Object {
     /// Parses what a client has written.
     pub(crate) fn parse_untrusted(bytes: &[u8], bytes_max: usize) -> Result<Object> {
         if bytes.len() > bytes_max {
-            return Err(invalid(format!("The JSON is larger than {} MiB.", bytes_max >> 20)));
+            return Err(invalid(format!("The JSON is larger than {} KiB.", bytes_max >> 10)));
         }
         check_depth(bytes)?;
         Object::parse(bytes)

@@ -6,6 +6,8 @@ pub const REQUEST_BYTES_MAX: usize = 4 << 20;
 pub const METADATA_BYTES_MAX: usize = 32 << 20;
 /// A larger catalog takes no new names, because every commit writes all of it.
 pub(crate) const CATALOG_BYTES_MAX: usize = 1 << 20;
+/// The properties of a namespace, and a request about them.
+pub(crate) const NAMESPACE_BYTES_MAX: usize = 64 << 10;
 /// Arrays and objects inside each other. A struct in a schema takes three, and serde_json stops at 128.
 pub(crate) const JSON_DEPTH_MAX: usize = 100;
 /// The updates of one table or view in a commit.

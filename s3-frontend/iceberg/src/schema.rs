@@ -211,7 +211,7 @@ fn check_type(name: &str, format_version: u8) -> Result<()> {
         _ => return Err(invalid(format!("The schema has the unknown type {name}."))),
     };
     if format_version < format_min {
-        return Err(invalid(format!("The type {name} needs format-version {format_min}.")));
+        return Err(invalid(format!("The type {name} is not supported until v{format_min} of the format.")));
     }
     Ok(())
 }

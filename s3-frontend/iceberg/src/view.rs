@@ -1,6 +1,6 @@
 //! The metadata of a view, and its updates.
 
-use crate::error::{Result, invalid};
+use crate::error::{Cause, Result, invalid};
 use crate::json::{Object, Verbatim, to_text};
 use crate::metadata::{Common, Finished, Metadata, cut_log};
 use crate::name::Properties;
@@ -170,7 +170,7 @@ fn dialects(version: &Object) -> Result<BTreeSet<String>> {
             if let Some(dialect) =
                 dialects.replace(representation.require::<String>("dialect")?.to_lowercase())
             {
-                return Err(invalid(format!(
+                return Err(Cause::IllegalArgument.with(format!(
                     "Invalid view version: Cannot add multiple queries for dialect {dialect}"
                 )));
             }

@@ -289,3 +289,22 @@ fn a_full_catalog_takes_commits_and_drops_but_no_names() {
             .unwrap();
     }
 }
+
+#[test]
+fn metadata_files_stay_in_the_folder_of_their_table() {
+    for (wanted, found) in [("s3://lake/own/files/", "own/files/"), ("s3://lake/other", "own/metadata/")] {
+        let more = json!({"location": "s3://lake/own", "properties": {"write.metadata.path": wanted}});
+        assert!(create("orders", more).unwrap().entry.file.starts_with(found), "{wanted}");
+    }
+}
+
+#[test]
+fn the_properties_of_a_namespace_cannot_grow_beyond_their_limit() {
+    let set = |key: &str| {
+        let body = json!({"updates": {key: "x".repeat(40 << 10)}}).to_string();
+        Change::parse_properties(namespace("sales"), body.as_bytes()).unwrap()
+    };
+    let mut catalog = catalog();
+    catalog.apply(&set("one")).unwrap();
+    assert_eq!(catalog.apply(&set("other")).unwrap_err().status(), 400);
+}

@@ -5,9 +5,10 @@ use super::route;
 use super::scope::Scope;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use buckets_iceberg::{Kind, Namespace};
+use buckets_iceberg::{Catalog, Kind, Namespace};
 use buckets_s3_core::protocol::s3::route::Operation;
 use buckets_s3_core::server::response::Response;
+use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 /// Names in a page, unless the client says otherwise.
@@ -15,12 +16,11 @@ const DEFAULT_PAGE_NAMES: usize = 1000;
 
 /// Lists the namespaces in `parent`. Whoever may not know them all gets those that lead to the ones that they may know.
 pub(super) async fn namespaces(scope: &Scope<'_>) -> CatalogResult<Response> {
-    // Some versions of the library for Java encode the separator twice.
+    let catalog = scope.catalog().await?;
     let parent = scope.call.query("parent").filter(|parent| !parent.is_empty());
-    let parent = parent.map(|parent| route::namespace(&parent.replace("%1F", "\u{1f}"))).transpose()?;
+    let parent = parent.map(|parent| find_parent(&catalog, parent)).transpose()?;
     let above = parent.as_ref().map_or(&[][..], Namespace::levels);
     let knows_all = scope.may_know(parent.as_ref()).await?;
-    let catalog = scope.catalog().await?;
     let mut names: Vec<&str> = Vec::new();
     for (namespace, _) in catalog.namespaces() {
         if let Some([name, ..]) = namespace.levels().strip_prefix(above)
@@ -37,6 +37,14 @@ pub(super) async fn namespaces(scope: &Scope<'_>) -> CatalogResult<Response> {
     }
     parent.iter().try_for_each(|parent| catalog.properties(parent).map(drop))?;
     page(scope, "namespaces", &names, |name| above.iter().map(String::as_str).chain([name]).collect())
+}
+
+/// pyiceberg, and some versions of the library for Java, encode this parameter twice.
+fn find_parent(catalog: &Catalog, text: &str) -> CatalogResult<Namespace> {
+    match route::namespace(text) {
+        Ok(namespace) if catalog.properties(&namespace).is_ok() => Ok(namespace),
+        _ => route::namespace(&percent_decode_str(text).decode_utf8_lossy()),
+    }
 }
 
 pub(super) async fn entries(scope: &Scope<'_>, kind: Kind, namespace: &Namespace) -> CatalogResult<Response> {

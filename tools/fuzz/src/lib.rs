@@ -3,6 +3,7 @@
 //! Invariants: inputs that found a bug are kept in `corpus/TARGET/` and run with every test. The inputs of a run only depend on target and seed, so
 //! that it can be repeated.
 
+mod catalog;
 mod mutate;
 mod select;
 mod targets;

@@ -59,6 +59,7 @@ pub const TARGETS: &[Target] = &[
         seeds: buckets_rpc::fuzz::connection_seeds,
     },
     Target { name: "variables-file", run: crate::variables_file::run, seeds: crate::variables_file::seeds },
+    Target { name: "catalog", run: crate::catalog::run, seeds: crate::catalog::seeds },
     Target { name: "sql", run: select::sql, seeds: select::sql_seeds },
     Target { name: "csv", run: select::csv, seeds: select::csv_seeds },
     Target { name: "json", run: select::json, seeds: select::json_seeds },

@@ -156,7 +156,27 @@ install_clients() {
     unpack nginx nginx
     install_from_conda_forge
     install_from_npm openid || return 1
-    install_from_pypi all
+    install_from_pypi all && install_beside duckdb
+}
+
+# install_beside NAME: the Python packages of tools/tests/e2e/iceberg/NAME.txt, in a folder of their own.
+install_beside() {
+    folder="$target/iceberg/$1"
+    if cmp -s "tools/tests/e2e/iceberg/$1.txt" "$folder/installed.txt"; then return 0; fi
+    rm -rf "$folder"
+    pip_install "tools/tests/e2e/iceberg/$1.txt" --no-deps --target "$folder" --requirement "tools/tests/e2e/iceberg/$1.txt" &&
+        cp "tools/tests/e2e/iceberg/$1.txt" "$folder/installed.txt"
+}
+
+# Iceberg's own tests of catalogs, and Spark. Both need Java 17 or 21.
+install_iceberg() {
+    install_beside spark || return 1
+    folder="$(realpath "$target/iceberg")"
+    if cmp -s tools/tests/e2e/iceberg/pom.xml "$folder/installed.xml"; then return 0; fi
+    if ! command -v mvn >/dev/null 2>&1 || ! command -v javac >/dev/null 2>&1; then install_packages maven default-jdk-headless; fi
+    rm -rf "$folder/libraries"
+    mvn --quiet --batch-mode --file tools/tests/e2e/iceberg/pom.xml dependency:copy-dependencies -DoutputDirectory="$folder/libraries" &&
+        cp tools/tests/e2e/iceberg/pom.xml "$folder/installed.xml"
 }
 
 # MinIO's modules of Testcontainers.

@@ -1,15 +1,17 @@
 """The commands of the guide work as they are printed, and print what it shows. guide_pages.py has the rules."""
 
 import contextlib
+import shlex
 
 import pytest
 
 from guide_pages import GUIDE, Step, Terminal, is_as_printed, steps_of
+from iceberg_clients import with_duckdb
 from programs import program
 
 # The pages that start a deployment, with those that continue on it.
 FOLLOWERS = {
-    "start": ["connect", "access", "protect", "console", "second-site"],
+    "start": ["connect", "access", "protect", "console", "iceberg", "second-site"],
     "from-minio": [],
     "cluster": ["grow", "replace-disk", "watch", "upgrade"],
 }
@@ -25,6 +27,8 @@ def follow(first, *others):
         # It puts the programs on the PATH.
         steps.insert(0, next(steps_of("start")))
     with contextlib.closing(Terminal([program("minio"), program("mc")] if first == "from-minio" else [])) as terminal:
+        if "iceberg" in others:
+            terminal.run(f"export PYTHONPATH={shlex.quote(with_duckdb(terminal.home)['PYTHONPATH'])}")
         for step in steps:
             terminal.follow(step)
 

@@ -18,6 +18,8 @@ pub const NEWEST_PATH: &str = "/buckets/admin/v1/backup/newest";
 pub const VERSION_PATH: &str = "/buckets/admin/v1/backup/version";
 /// POST: prepares or finishes the restore of one bucket. The request is encrypted with the sender's secret key.
 pub const BUCKET_PATH: &str = "/buckets/admin/v1/backup/bucket";
+/// GET, with [`BUCKET`] and [`BUCKET_ID`]: its Iceberg catalog as a string, which is empty if it has no names.
+pub const CATALOG_PATH: &str = "/buckets/admin/v1/backup/catalog";
 /// POST: a [`LastBackup`].
 pub const LAST_PATH: &str = "/buckets/admin/v1/backup/last";
 
@@ -62,6 +64,9 @@ pub struct BackupBucket {
     pub access: String,
     pub is_gateway: bool,
     pub snapshots: usize,
+    /// Whether it has an Iceberg catalog. Also true if that is not known.
+    #[serde(default)]
+    pub may_have_catalog: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -24,6 +24,10 @@
 //! GET    buckets/sharing                       -> SharingInfo: what copies and deduplication save, and what snapshots hold
 //! GET    buckets/default-encryption            -> bool: whether new objects of buckets without a default encryption are encrypted
 //! POST   buckets/default-encryption            -> 204: new objects of buckets without a default encryption are encrypted, too; DELETE ends that
+//! GET    catalogs                              -> [CatalogUsage]: the buckets that have an Iceberg catalog
+//! GET    catalogs/contents?bucket=NAME         -> CatalogContents: the tables and views that the sender may read
+//! GET    catalogs/table?bucket=NAME&metadataFile=KEY -> TableDetails: the schema and the snapshots of one
+//! POST   catalogs?bucket=NAME   CatalogRestore -> RestoredCatalog; 409 if it is impossible
 //! GET    remotes                               -> Remotes: tiers, gateway buckets, and the sources of live migrations
 //! POST   remotes                RemoteChange   -> 204; 409 if it is impossible, or the remote store does not work
 //! GET    notification/targets                  -> [NotificationTargetInfo]

@@ -37,6 +37,7 @@ pub use server::Server;
 use admin::aws_query::{self, ReadingBodies};
 use admin::{control, minio};
 use buckets_engine::api::VersionId;
+use buckets_engine::lifecycle::Lifecycle;
 use buckets_s3_core::protocol::http::head::Method;
 use buckets_s3_core::protocol::s3::error::{S3Error, S3Result};
 use buckets_s3_core::protocol::s3::names::MINIO_BUCKET;
@@ -146,6 +147,15 @@ impl Services for AllServices {
                 + &site_reports::metrics(shared).await
                 + &admin::people::metrics(shared).await
                 + &usage_reports::metrics(&shared.store, &shared.access).await
+                + &warehouse::reports::metrics(&shared.store).await
         })
+    }
+
+    fn check_lifecycle<'a>(
+        &self,
+        call: &'a Call<'_>,
+        rules: &'a Lifecycle,
+    ) -> LocalBoxFuture<'a, S3Result<()>> {
+        Box::pin(async { warehouse::check_lifecycle(call, &call.allowed_bucket()?.info, rules).await })
     }
 }

@@ -5,6 +5,7 @@ use rustic_core::TreeId;
 use rustic_core::jiff::Timestamp;
 use rustic_core::repofile::{SnapshotFile, SnapshotId};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 const OUR_TAG: &str = "buckets";
 const DEPLOYMENT_TAG: &str = "deployment=";
@@ -85,6 +86,9 @@ pub(crate) struct Manifest {
     pub(crate) unlisted: Vec<String>,
     /// The buckets whose access changed each time that they were copied.
     pub(crate) unsettled: Vec<String>,
+    /// The Iceberg catalogs by the names of their buckets, as they were before the objects were listed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) catalogs: BTreeMap<String, String>,
 }
 
 pub(crate) fn snapshot_of(deployment: &str, state: State) -> SnapshotFile {

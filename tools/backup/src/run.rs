@@ -4,6 +4,7 @@
 //! - A key that has an object during the whole run is in the generation, however often it is replaced.
 //! - A bucket's objects are stored with the access that it had while they were listed. Otherwise an object that was deleted before its bucket
 //!   became public would come back public. So the export is taken last, and the run is repeated if a bucket's access has changed.
+//! - A bucket's catalog is read before its objects are listed, so it names no file that was written too late for the listing.
 
 use crate::archive::{self, Archive, Content, File, in_tree_order};
 use crate::batch::{self, Batch, has_file, state_of};
@@ -78,6 +79,7 @@ pub fn back_up(repository: &Repository, job: &Job<'_>) -> Result<Outcome> {
         let archive = Archive::new(repository, &deployment, &earlier)?;
         let mut pass =
             Pass { source: &source, archive, job, found: BTreeMap::new(), batches: 0, lists: Vec::new() };
+        pass.copy_catalogs(&before)?;
         pass.copy_objects(&before, repository)?;
         bytes_read += repository.progress.figures().bytes;
         let export = (job.export)()?;
@@ -197,9 +199,30 @@ struct Pass<'a> {
 struct Found {
     contents: Contents,
     is_unlisted: bool,
+    /// Empty if it has none.
+    catalog: String,
 }
 
 impl Pass<'_> {
+    fn copy_catalogs(&mut self, all: &BucketPage) -> Result<()> {
+        for bucket in all.buckets.iter().filter(|bucket| bucket.may_have_catalog) {
+            match self.source.catalog(bucket) {
+                Ok(catalog) if catalog.is_empty() => {}
+                Ok(catalog) => self.found.entry(bucket.name.clone()).or_default().catalog = catalog,
+                Err(Failure::Gone) => {}
+                Err(Failure::Fatal(error)) => return Err(error),
+                Err(Failure::Unreadable(why)) => {
+                    (self.job.tell)(&format!(
+                        "not in the backup: the catalog of the bucket {}, if it has one: {why}",
+                        bucket.name
+                    ));
+                    self.found.entry(bucket.name.clone()).or_default().contents.problems += 1;
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn copy_objects(&mut self, all: &BucketPage, repository: &Repository) -> Result<()> {
         let buckets: Vec<_> =
             all.buckets.iter().filter(|bucket| !bucket.is_gateway).cloned().map(Arc::new).collect();
@@ -310,8 +333,13 @@ impl Pass<'_> {
 
     /// Counts what was found in the buckets that still exist.
     fn sum_up(&self, before: &BucketPage, after: &BucketPage) -> (Manifest, Contents) {
-        let mut manifest =
-            Manifest { format: FORMAT, buckets: Vec::new(), unlisted: Vec::new(), unsettled: Vec::new() };
+        let mut manifest = Manifest {
+            format: FORMAT,
+            buckets: Vec::new(),
+            unlisted: Vec::new(),
+            unsettled: Vec::new(),
+            catalogs: BTreeMap::new(),
+        };
         let mut sum = Contents { buckets: after.buckets.len() as u64, ..Contents::default() };
         let accesses: BTreeMap<_, _> =
             before.buckets.iter().map(|bucket| (&bucket.id, &bucket.access)).collect();
@@ -320,6 +348,9 @@ impl Pass<'_> {
                 continue;
             };
             manifest.buckets.push(bucket.name.clone());
+            if !found.catalog.is_empty() {
+                manifest.catalogs.insert(bucket.name.clone(), found.catalog.clone());
+            }
             if found.is_unlisted {
                 manifest.unlisted.push(bucket.name.clone());
             }

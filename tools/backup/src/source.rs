@@ -111,6 +111,13 @@ impl Source {
         locked(&self.idle).push(answer.connection);
     }
 
+    /// The Iceberg catalog of a bucket, which is empty if it has no names.
+    pub(crate) fn catalog(&self, bucket: &Bucket) -> Result<String, Failure> {
+        let query = [(api::BUCKET, bucket.name.as_str()), (api::BUCKET_ID, &bucket.id)];
+        let answer = self.patience.ask(|| self.client.send("GET", api::CATALOG_PATH, &query, b""))?;
+        serde_json::from_slice(&answer).map_err(|error| Failure::Unreadable(error.to_string()))
+    }
+
     pub(crate) fn page(
         &self,
         bucket: &Bucket,

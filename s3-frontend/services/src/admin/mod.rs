@@ -4,6 +4,7 @@ pub(super) mod aws_query;
 pub(super) mod backup;
 mod batch_jobs;
 mod buckets;
+mod catalogs;
 mod claims;
 pub(super) mod control;
 mod definitions;
@@ -41,6 +42,7 @@ use crate::site_reports::{other_sites, with_sites};
 use buckets_admin_api::NOTIFICATION_TARGETS_PATH;
 use buckets_admin_api::REPLICATION_TARGETS_PATH;
 use buckets_admin_api::SITE_CONFIRMATION_PATH;
+use buckets_admin_api::catalogs::{CATALOGS_PATH, CONTENTS_PATH, TABLE_PATH};
 use buckets_admin_api::{
     ACCESS_KEY_PARAMETER, ACTIVITY_PATH, AGE_MAX_PARAMETER, AdminError, BATCH_JOBS_PATH, BUCKETS_PATH,
     BYTES_PARAMETER, COMPRESSION_PATH, DEDUPLICATION_PATH, DEFAULT_ENCRYPTION_PATH, DISK_SPEED_PATH,
@@ -204,6 +206,10 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             return snapshots::answer(&call.with_newest_caller()?, request).await;
         }
         (Method::Get, SHARING_PATH) => to_json(&snapshots::sharing(call).await?),
+        (Method::Get, CATALOGS_PATH) => to_json(&catalogs::list(call).await?),
+        (Method::Post, CATALOGS_PATH) => to_json(&catalogs::restore(call, body).await?),
+        (Method::Get, CONTENTS_PATH) => to_json(&catalogs::contents(call).await?),
+        (Method::Get, TABLE_PATH) => to_json(&catalogs::table(call).await?),
         (Method::Get, REMOTES_PATH) => to_json(&remotes::list(call).await?),
         (Method::Post, REMOTES_PATH) => return remotes::answer(call, body).await.map(|()| None),
         (Method::Get, REPLICATION_TARGETS_PATH) => to_json(&replication_targets::list_allowed(call).await?),
@@ -363,6 +369,9 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             | DEDUPLICATION_PATH
             | SNAPSHOTS_PATH
             | SHARING_PATH
+            | CATALOGS_PATH
+            | CONTENTS_PATH
+            | TABLE_PATH
             | REMOTES_PATH
             | SITES_PATH
             | SITE_CONFIRMATION_PATH
@@ -400,7 +409,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
 /// Refuses parameters that a POST or DELETE would ignore: their sender may expect a dry run, or a smaller change.
 fn refuse_unknown_parameters(call: &Call<'_>, path: &str) -> S3Result<()> {
     let known: &[&str] = match path {
-        BUCKETS_PATH | ETAGS_PATH | DEDUPLICATION_PATH | SNAPSHOTS_PATH => &["bucket"],
+        BUCKETS_PATH | ETAGS_PATH | DEDUPLICATION_PATH | SNAPSHOTS_PATH | CATALOGS_PATH => &["bucket"],
         COMPRESSION_PATH => &["bucket", buckets_admin_api::KEEP_PARAMETER],
         unfinished_buckets::PATH => &["bucket"],
         DISK_SPEED_PATH => &[BYTES_PARAMETER],

@@ -6,16 +6,21 @@
 
 pub(crate) mod copy;
 mod refusals;
+pub(crate) mod reports;
+mod restore;
 mod worker;
 
 pub(crate) use copy::COPY_KEY;
-pub(crate) use refusals::{check_bucket, check_folder, check_has_none};
+pub(crate) use refusals::{check_bucket, check_folder, check_has_none, check_lifecycle};
+pub(crate) use restore::restore;
 pub(crate) use worker::maintain_catalogs;
 
-use buckets_engine::api::BucketInfo;
+use buckets_engine::api::{BucketInfo, ObjectError};
 use buckets_engine::object::catalogs::{CatalogRead, CatalogVersion, Swap};
+use buckets_iceberg::{Catalog, Entry, METADATA_BYTES_MAX};
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::server::Shared;
+use buckets_s3_core::server::as_caller::read_whole;
 use bytes::Bytes;
 
 /// The current catalog of a bucket, unless it is the version `cached`. One without bytes has no namespaces.
@@ -42,6 +47,41 @@ pub(crate) async fn read(
         }
         found => Ok(found),
     }
+}
+
+/// The current catalog, for what is too rare to keep it.
+pub(crate) async fn current(shared: &Shared, bucket: &BucketInfo) -> S3Result<Catalog> {
+    match read(shared, bucket, None).await? {
+        CatalogRead::Changed(_, bytes) => parse(&bytes),
+        CatalogRead::Absent | CatalogRead::Unchanged => Ok(Catalog::default()),
+    }
+}
+
+fn parse(bytes: &[u8]) -> S3Result<Catalog> {
+    if bytes.is_empty() {
+        return Ok(Catalog::default());
+    }
+    Catalog::parse(bytes).map_err(|error| Code::InternalError.with_message(error.to_string()))
+}
+
+/// Reads the metadata file of a table, and gives it to `work` on a compute thread. `None` if it is missing or was changed.
+pub(crate) async fn read_file<T: Send + 'static>(
+    shared: &Shared,
+    bucket: &BucketInfo,
+    entry: &Entry,
+    work: impl FnOnce(&[u8]) -> T + Send + 'static,
+) -> S3Result<Option<T>> {
+    let object = match shared.store.only(bucket.id).open(&bucket.name, &entry.file, None).await {
+        Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => return Ok(None),
+        opened => opened?,
+    };
+    let bytes = match read_whole(object, METADATA_BYTES_MAX as u64).await {
+        Err(error) if error.code == Code::EntityTooLarge => return Ok(None),
+        bytes => bytes?,
+    };
+    let entry = entry.clone();
+    let worked = shared.store.compute(move || entry.matches(&bytes).then(|| work(&bytes)));
+    worked.await.map_err(|_| Code::SlowDown.into())
 }
 
 /// Writes the catalog of a bucket, if it is still the version `replaces`. `next` has no bytes if the last namespace goes.

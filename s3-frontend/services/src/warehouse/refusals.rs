@@ -1,8 +1,9 @@
 //! What cannot be combined with a catalog. Whichever of the two comes second is refused.
 
-use super::COPY_KEY;
+use super::{COPY_KEY, parse, reports};
 use buckets_engine::api::{BucketDocument, BucketInfo, ObjectError};
 use buckets_engine::lifecycle::{Lifecycle, LifecycleRule};
+use buckets_engine::object::catalogs::CatalogRead;
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
 use buckets_s3_core::server::Shared;
 
@@ -34,27 +35,46 @@ pub(crate) async fn check_folder(shared: &Shared, bucket: &BucketInfo, folder: &
     }
 }
 
+/// Fails if new lifecycle rules would expire the files of a table.
+pub(crate) async fn check_lifecycle(shared: &Shared, bucket: &BucketInfo, rules: &Lifecycle) -> S3Result<()> {
+    if !rules.rules.iter().any(expires_current) {
+        return Ok(());
+    }
+    let CatalogRead::Changed(_, bytes) = shared.store.read_catalog(bucket.id, None).await? else {
+        return Ok(());
+    };
+    for (name, entry) in parse(&bytes)?.entries() {
+        if let Some(rule) = expiring_rule(rules, &entry.folder) {
+            return Err(Code::InvalidBucketState.with_message(format!(
+                "The rule {:?} expires current objects in {}/, and would delete files that the Iceberg table {name} needs. Give the rule a \
+                 prefix outside the folders of tables.",
+                rule.id, entry.folder
+            )));
+        }
+        shared.env.yield_if_needed().await;
+    }
+    Ok(())
+}
+
+fn expires_current(rule: &LifecycleRule) -> bool {
+    rule.is_enabled && rule.expiration.is_some_and(|when| when.days.is_some() || when.date.is_some())
+}
+
 /// A rule that may expire current objects in a folder.
 fn expiring_rule<'a>(rules: &'a Lifecycle, folder: &str) -> Option<&'a LifecycleRule> {
     let folder = format!("{folder}/");
     rules.rules.iter().find(|rule| {
         let prefix = rule.filter.prefix.as_deref().unwrap_or_default();
-        let expires = rule.expiration.is_some_and(|when| when.days.is_some() || when.date.is_some());
-        rule.is_enabled && expires && (folder.starts_with(prefix) || prefix.starts_with(&folder))
+        expires_current(rule) && (folder.starts_with(prefix) || prefix.starts_with(&folder))
     })
 }
 
 /// Fails with `Conflict` if any bucket has a catalog with names, so that this deployment cannot become a site.
 pub(crate) async fn check_has_none(shared: &Shared) -> Result<(), ObjectError> {
-    let (catalogs, error) = shared.store.list_catalogs().await;
-    error.map_or(Ok(()), Err)?;
-    let buckets = shared.store.buckets().await?;
-    let has_names =
-        |bucket: &BucketInfo| catalogs.iter().any(|found| found.bucket == bucket.id && found.bytes > 0);
-    match buckets.iter().find(|bucket| has_names(bucket)) {
-        Some(bucket) => Err(ObjectError::Conflict(format!(
+    match reports::usages(&shared.store).await?.first() {
+        Some(catalog) => Err(ObjectError::Conflict(format!(
             "the bucket {} has an Iceberg catalog, whose commits each site would decide alone: drop its namespaces, or use bucket replication",
-            bucket.name
+            catalog.bucket
         ))),
         None => Ok(()),
     }

@@ -14,7 +14,8 @@ use crate::list::Line;
 use crate::locked;
 use crate::patience::{Patience, ends_all};
 use crate::repository::Repository;
-use buckets_client::{AdminClient, S3Connection};
+use buckets_admin_api::catalogs::{COPY_KEY, CatalogRestore, CopySource};
+use buckets_client::{AdminClient, AdminClientError, S3Connection};
 use files::{Files, Folders};
 use rustic_core::repofile::Node;
 use send::{Sender, Sent};
@@ -121,6 +122,9 @@ impl<'a> Restore<'a> {
             }
             read
         })?;
+        if selection.prefix.is_empty() {
+            run.restore_catalogs()?;
+        }
         Ok(locked(&run.sum).clone())
     }
 }
@@ -135,6 +139,38 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
+    /// Restores the catalog of each bucket that has none.
+    fn restore_catalogs(&self) -> Result<()> {
+        // Another run may bring the files that have failed. It could not add their tables to a catalog that exists.
+        let has_all_files = locked(&self.sum).failed == 0;
+        let catalogs = self.restore.manifest.catalogs.iter();
+        for (bucket, text) in catalogs.filter(|(bucket, _)| self.selection.buckets.contains_key(*bucket)) {
+            let mut request = CatalogRestore::default();
+            request.from = CopySource::Text(text.clone());
+            request.skips_damaged = has_all_files;
+            match self.patience.ask(|| self.client.restore_catalog(bucket, &request)) {
+                Ok(restored) => {
+                    for why in &restored.skipped {
+                        (self.tell)(&format!("not restored: a table of the bucket {bucket}: {why}"));
+                        locked(&self.sum).missing += 1;
+                    }
+                }
+                Err(error) if ends_all(&error) => return Err(BackupError::Server(error)),
+                Err(error) => {
+                    (self.tell)(&format!(
+                        "not restored: the catalog of the bucket {bucket}; see `bucketsctl catalog restore`: {error}"
+                    ));
+                    let mut sum = locked(&self.sum);
+                    match error {
+                        AdminClientError::Refused { status: 409, .. } => sum.displaced += 1,
+                        _ => sum.failed += 1,
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn read_lists(&self, queues: Vec<SyncSender<Task>>) -> Result<()> {
         let Restore { files, generation, manifest } = self.restore;
         let mut folders = Folders::new(files, generation.tree);
@@ -201,6 +237,8 @@ impl Run<'_> {
                 (None, Ok(version), Ok(file)) => {
                     match sender.send(&line, &self.selection.buckets[&line.bucket], &version, file.as_ref()) {
                         Ok(Sent::Stored) => Ok(version.size()),
+                        // The deployment keeps this copy like the catalog that it has.
+                        Ok(Sent::Displaced) if line.key == COPY_KEY => Ok(0),
                         Ok(Sent::Displaced) => {
                             Err((Lack::Displaced, "its key has other content now, which stays".to_owned()))
                         }

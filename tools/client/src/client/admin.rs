@@ -5,6 +5,7 @@ use crate::connection::Response;
 use crate::credentials::Credentials;
 use crate::error::AdminClientError;
 use crate::retry::retry;
+use buckets_admin_api::catalogs::{self, CatalogContents, CatalogRestore, CatalogUsage, RestoredCatalog};
 use buckets_admin_api::{
     ACTIVITY_PATH, AFTER_PARAMETER, Activity, BATCH_JOBS_PATH, BUCKETS_PATH, BYTES_PARAMETER, BatchJob,
     BatchRequest, BucketUsage, COMPRESSION_PATH, Compression, CpuProfile, DEDUPLICATION_PATH,
@@ -194,6 +195,25 @@ impl AdminClient {
     /// Says whether equal parts of a bucket's objects are stored once.
     pub fn set_deduplication(&self, bucket: &str, is_on: bool) -> Result<(), AdminClientError> {
         self.send("POST", DEDUPLICATION_PATH, &[("bucket", bucket)], &to_json(&is_on)).map(drop)
+    }
+
+    /// The buckets that have an Iceberg catalog.
+    pub fn catalogs(&self) -> Result<Vec<CatalogUsage>, AdminClientError> {
+        self.ask("GET", catalogs::CATALOGS_PATH, &[], b"")
+    }
+
+    /// The tables and views of a bucket.
+    pub fn catalog_contents(&self, bucket: &str) -> Result<CatalogContents, AdminClientError> {
+        self.ask("GET", catalogs::CONTENTS_PATH, &[("bucket", bucket)], b"")
+    }
+
+    /// Makes a copy the catalog of a bucket.
+    pub fn restore_catalog(
+        &self,
+        bucket: &str,
+        request: &CatalogRestore,
+    ) -> Result<RestoredCatalog, AdminClientError> {
+        self.ask("POST", catalogs::CATALOGS_PATH, &[("bucket", bucket)], &to_json(request))
     }
 
     /// The snapshots of a bucket.

@@ -5,6 +5,7 @@ use super::terminal::{self, Look};
 use super::watch::{RepairRate, View};
 use super::{CtlError, Output, ServerArgs, describe};
 use buckets_admin_api::backup::LastBackup;
+use buckets_admin_api::catalogs::CatalogUsage;
 use buckets_admin_api::{
     AfterLoss, BacklogInfo, MachineInfo, ServerInfo, ServerState, SetInfo, Severity, SharingInfo, Verdict,
 };
@@ -44,14 +45,16 @@ pub(super) fn run(args: InfoArgs, out: &mut Output<'_>) -> Result<Exit, CtlError
         let sharing = (state.info.verdict != Verdict::AtRisk).then(|| client.sharing().ok()).flatten();
         let mut server = state.clone();
         server.info = invocation.complete(&state.info, &client.url());
-        Ok(Info { server, sharing })
+        let catalogs = sharing.as_ref().and_then(|_| client.catalogs().ok()).unwrap_or_default();
+        Ok(Info { server, sharing, catalogs })
     };
-    args.view.show_state(out, &client, with_sharing, |out, Info { server, sharing }, rate| {
+    args.view.show_state(out, &client, with_sharing, |out, Info { server, sharing, catalogs }, rate| {
         write_text(out, server, rate)?;
         if !server.info.remotes.is_empty() {
             writeln!(out)?;
             super::remote::overview(&server.info.remotes).write(out)?;
         }
+        super::catalog::write_summary(out, catalogs)?;
         sharing.iter().try_for_each(|sharing| write_sharing(out, sharing))
     })
 }
@@ -63,6 +66,9 @@ struct Info {
     /// Missing if a partition does not answer, the caller may not see it, or the server is too old.
     #[serde(skip_serializing_if = "Option::is_none")]
     sharing: Option<SharingInfo>,
+    /// Missing for the same reasons, or if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    catalogs: Vec<CatalogUsage>,
 }
 
 fn write_sharing(out: &mut dyn Write, sharing: &SharingInfo) -> io::Result<()> {

@@ -5,6 +5,7 @@
 
 mod backup;
 mod batch;
+mod catalog;
 mod change;
 mod completions;
 mod configuration;
@@ -187,6 +188,9 @@ enum Command {
     /// Take, compare and restore snapshots of buckets
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
+    /// List and restore the Iceberg catalogs of buckets
+    #[command(subcommand)]
+    Catalog(catalog::CatalogCommand),
     /// Manage remote tiers: storage classes in S3, Azure or Google
     #[command(subcommand)]
     Tier(tier::TierCommand),
@@ -393,6 +397,7 @@ impl Cli {
             Command::MasterKey(command) => master_key::run(command, out),
             Command::Secret(command) => secret::run(command, out),
             Command::Snapshot(command) => snapshot::run(command, out),
+            Command::Catalog(command) => catalog::run(command, out),
             Command::Event(command) => event::run(command, out),
             Command::Replication(command) => replication::run(command, out),
             Command::Site(command) => site::run(command, out),

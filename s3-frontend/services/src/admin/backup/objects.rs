@@ -5,10 +5,12 @@
 use super::{authorize, last, one_bucket};
 use crate::admin::AdminResult;
 use crate::sites::bucket_settings::access_hashes;
+use crate::warehouse;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_admin_api::backup::{self as api, BackupBucket, BucketPage, RestoredVersion};
 use buckets_engine::api::{BodyBlock, BucketInfo, ObjectError, VersionId};
+use buckets_engine::object::catalogs::CatalogRead;
 use buckets_engine::object::sites::SiteVersion;
 use buckets_s3_core::protocol::http::head::Method;
 use buckets_s3_core::protocol::json::to_json;
@@ -37,6 +39,7 @@ pub(in crate::admin) async fn answer(
         (Method::Get, api::VERSIONS_PATH) => return versions(call).await,
         (Method::Get, api::BODY_PATH) => return listed_body(call).await,
         (Method::Get, api::NEWEST_PATH) => return newest(call).await,
+        (Method::Get, api::CATALOG_PATH) => to_json(&catalog(call).await?),
         (Method::Put, api::VERSION_PATH) => to_json(&Box::pin(restore(call, body)).await?),
         (Method::Post, api::BUCKET_PATH) => to_json(&Box::pin(one_bucket::answer(call, body)).await?),
         (Method::Post, api::LAST_PATH) => to_json(&Box::pin(last::record(call, body)).await?),
@@ -71,6 +74,7 @@ async fn buckets(call: &Call<'_>) -> Result<BucketPage, ObjectError> {
     page.deployment_id = call.store.deployment_id();
     page.unix_ms = call.context.unix_ms;
     page.has_more = rest.len() > PAGE_BUCKETS;
+    let catalogs = warehouse::reports::usages_in_time(&call.store).await.ok();
     for bucket in rest.iter().take(PAGE_BUCKETS) {
         let mut listed = BackupBucket::default();
         listed.name.clone_from(&bucket.name);
@@ -78,10 +82,20 @@ async fn buckets(call: &Call<'_>) -> Result<BucketPage, ObjectError> {
         listed.access = access_hashes(bucket).map(|(_, hash)| format!("{hash:x}.")).collect();
         listed.is_gateway = bucket.settings.gateway().is_some();
         listed.snapshots = bucket.settings.sharing.as_ref().map_or(0, |all| all.complete_snapshots().count());
+        listed.may_have_catalog = catalogs
+            .as_ref()
+            .is_none_or(|all| all.binary_search_by(|catalog| catalog.bucket.cmp(&bucket.name)).is_ok());
         page.buckets.push(listed);
         call.env.yield_if_needed().await;
     }
     Ok(page)
+}
+
+async fn catalog(call: &Call<'_>) -> AdminResult<String> {
+    Ok(match call.store.read_catalog(named_bucket(call).await?.id, None).await? {
+        CatalogRead::Changed(_, bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+        CatalogRead::Absent | CatalogRead::Unchanged => String::new(),
+    })
 }
 
 async fn versions(call: &Call<'_>) -> AdminResult<Response> {

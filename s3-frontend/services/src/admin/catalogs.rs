@@ -1,0 +1,152 @@
+//! The part of the admin API that shows and restores Iceberg catalogs.
+//!
+//! What must hold: a sender learns of a table only if they may read its metadata file. A restore needs the rights to all objects of the bucket,
+//! because it can drop and register any table.
+
+use super::{AdminResult, read_json};
+use crate::warehouse;
+use buckets_admin_api::catalogs::{
+    CatalogContents, CatalogRestore, CatalogTable, CatalogUsage, CopySource, RestoredCatalog, TableColumn,
+    TableDetails, TableSnapshot,
+};
+use buckets_engine::object::catalogs::CATALOG_BYTES_MAX;
+use buckets_iceberg::{Entry, Kind, Summary};
+use buckets_policy::Action;
+use buckets_s3_core::protocol::s3::error::{Code, S3Result};
+use buckets_s3_core::server::access::bucket::BucketAccess;
+use buckets_s3_core::server::authorize::Subject;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::op::snapshots::own_bucket;
+use buckets_s3_core::server::request_body::RequestBody;
+use serde_json::json;
+use std::rc::Rc;
+
+/// The text of a catalog is longer inside a string of JSON.
+const RESTORE_BYTES_MAX: usize = 2 * CATALOG_BYTES_MAX;
+
+fn parameter<'a>(call: &Call<'a>, name: &str) -> S3Result<&'a str> {
+    let missing = || Code::InvalidRequest.with_message(format!("The parameter `{name}` is missing."));
+    call.query(name).filter(|value| !value.is_empty()).ok_or_else(missing)
+}
+
+pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<CatalogUsage>> {
+    call.check_admin(Action::DataUsageInfo)?;
+    let mut allowed = Vec::new();
+    for usage in warehouse::reports::usages_in_time(&call.store).await? {
+        if call.is_admin_on(Action::DataUsageInfo, &usage.bucket).await? {
+            allowed.push(usage);
+        }
+    }
+    Ok(allowed)
+}
+
+/// Decides which tables of a bucket the sender sees.
+struct Reader<'a> {
+    call: &'a Call<'a>,
+    bucket: Rc<BucketAccess>,
+    sees_all: bool,
+}
+
+impl<'a> Reader<'a> {
+    async fn of(call: &'a Call<'a>) -> S3Result<Reader<'a>> {
+        call.caller.as_ref().ok_or(Code::AccessDenied)?;
+        let name = parameter(call, "bucket")?;
+        let bucket = call.bucket_access(name).await?;
+        let sees_all = call.is_admin_on(Action::DataUsageInfo, name).await?
+            && call.check_all_objects(Action::GetObject, &bucket).is_ok();
+        Ok(Reader { call, bucket, sees_all })
+    }
+
+    async fn check(&self, key: &str) -> S3Result<()> {
+        self.call.env.yield_if_needed().await;
+        let subject = Subject { bucket: &self.bucket.info.name, key, version: None, is_new: false };
+        if self.sees_all { Ok(()) } else { self.call.check(Action::GetObject, subject).await }
+    }
+}
+
+pub(super) async fn contents(call: &Call<'_>) -> AdminResult<CatalogContents> {
+    let reader = Reader::of(call).await?;
+    let mut contents = CatalogContents::default();
+    for (name, entry) in warehouse::current(call, &reader.bucket.info).await?.entries() {
+        match reader.check(&entry.file).await {
+            Err(error) if error.code == Code::AccessDenied => continue,
+            checked => checked?,
+        }
+        let mut table = CatalogTable::default();
+        table.namespace = name.namespace.levels().to_vec();
+        table.name.clone_from(&name.name);
+        table.is_view = entry.kind == Kind::View;
+        table.folder.clone_from(&entry.folder);
+        table.metadata_file.clone_from(&entry.file);
+        contents.tables.push(table);
+    }
+    Ok(contents)
+}
+
+pub(super) async fn table(call: &Call<'_>) -> AdminResult<TableDetails> {
+    let (reader, key) = (Reader::of(call).await?, parameter(call, "metadataFile")?);
+    reader.check(key).await?;
+    let bucket = &reader.bucket.info;
+    let catalog = warehouse::current(call, bucket).await?;
+    let entry: &Entry =
+        catalog.entries().map(|(_, entry)| entry).find(|entry| entry.file == key).ok_or_else(|| {
+            Code::NoSuchKey.with_message("The table was changed or dropped meanwhile. List the tables again.")
+        })?;
+    let summary = warehouse::read_file(call, bucket, entry, Summary::of).await?;
+    let summary = summary.ok_or_else(|| warehouse::damaged_file(&bucket.name, key))?;
+    Ok(details(summary.map_err(|error| Code::InternalError.with_message(error.to_string()))?))
+}
+
+fn details(summary: Summary) -> TableDetails {
+    let mut details = TableDetails::default();
+    details.format_version = summary.format_version;
+    for found in summary.columns {
+        let mut column = TableColumn::default();
+        column.name = found.name;
+        column.type_name = found.type_name;
+        column.is_required = found.is_required;
+        details.columns.push(column);
+    }
+    for found in summary.snapshots.into_iter().rev() {
+        let mut snapshot = TableSnapshot::default();
+        snapshot.id = found.id.to_string();
+        snapshot.unix_ms = found.timestamp_ms;
+        snapshot.operation = found.operation;
+        snapshot.rows = found.total_records;
+        snapshot.is_current = summary.current_snapshot_id == Some(found.id);
+        details.snapshots.push(snapshot);
+    }
+    details
+}
+
+pub(super) async fn restore(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<RestoredCatalog> {
+    restored_bucket(call).await?;
+    let request: CatalogRestore = read_json(body, RESTORE_BYTES_MAX).await?;
+    // The sender may have lost the permission while the body arrived.
+    let call = &call.with_newest_caller()?;
+    let bucket = restored_bucket(call).await?;
+    match request.from {
+        CopySource::Snapshot(_) => drop(own_bucket(call, &bucket.info.name, Action::ManageSnapshots).await?),
+        CopySource::Version(_) => call.check_all_objects(Action::GetObjectVersion, &bucket)?,
+        _ => {}
+    }
+    call.note_details(|| json!({ "restoreCatalog": bucket.info.name, "replaces": request.replaces }));
+    let restored = Box::pin(warehouse::restore(call, &bucket.info, request)).await?;
+    if restored.changed {
+        tracing::info!(
+            by = call.caller_name(),
+            bucket = bucket.info.name,
+            tables = restored.tables,
+            "a catalog was restored"
+        );
+    }
+    Ok(restored)
+}
+
+async fn restored_bucket(call: &Call<'_>) -> S3Result<Rc<BucketAccess>> {
+    let bucket = call.administered_bucket(Action::ConfigUpdate, parameter(call, "bucket")?).await?;
+    for action in [Action::GetObject, Action::PutObject, Action::DeleteObject] {
+        call.check_all_objects(action, &bucket)?;
+    }
+    Ok(bucket)
+}

@@ -1,0 +1,53 @@
+//! What administrators and metrics see of catalogs.
+
+use buckets_admin_api::catalogs::CatalogUsage;
+use buckets_engine::api::ObjectError;
+use buckets_engine::object::store::Store;
+use buckets_s3_core::server::metric_header;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::time::Duration;
+
+/// `info` and scrapes must not wait for partitions without a leader.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// Buckets that the metrics name: those with the largest catalogs.
+const NAMED_MAX: usize = 1000;
+
+/// The catalogs that have names, by the names of their buckets. Fails if a partition does not answer.
+pub(crate) async fn usages(store: &Store) -> Result<Vec<CatalogUsage>, ObjectError> {
+    let (catalogs, error) = store.list_catalogs().await;
+    error.map_or(Ok(()), Err)?;
+    let with_names = catalogs.iter().filter(|catalog| catalog.bytes > 0);
+    let lengths: BTreeMap<_, _> = with_names.map(|catalog| (catalog.bucket, catalog.bytes)).collect();
+    if lengths.is_empty() {
+        return Ok(Vec::new());
+    }
+    let usages = store.buckets().await?.into_iter().filter_map(|bucket| {
+        let mut usage = CatalogUsage::default();
+        usage.bytes = *lengths.get(&bucket.id)?;
+        usage.bucket.clone_from(&bucket.name);
+        Some(usage)
+    });
+    Ok(usages.collect())
+}
+
+/// [`usages`], if they are known within a second.
+pub(crate) async fn usages_in_time(store: &Store) -> Result<Vec<CatalogUsage>, ObjectError> {
+    let late = || Err(ObjectError::Unavailable("some partitions do not answer".into()));
+    store.env().timeout(TIMEOUT, Box::pin(usages(store))).await.unwrap_or_else(late)
+}
+
+/// In Prometheus' text format. Every node says the same.
+pub(crate) async fn metrics(store: &Store) -> String {
+    const NAME: &str = "buckets_bucket_catalog_bytes";
+    let mut out = String::new();
+    let Ok(mut usages) = usages_in_time(store).await else { return out };
+    usages.sort_by_key(|usage| Reverse(usage.bytes));
+    let help = "Length of the Iceberg catalog of a bucket. From 1 MiB on, it takes no new names.";
+    metric_header(&mut out, NAME, help, "gauge");
+    for CatalogUsage { bucket, bytes, .. } in usages.iter().take(NAMED_MAX) {
+        let _ = writeln!(out, "{NAME}{{bucket=\"{bucket}\"}} {bytes}");
+    }
+    out
+}

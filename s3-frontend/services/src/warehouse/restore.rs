@@ -1,0 +1,135 @@
+//! Makes a copy the catalog of its bucket.
+//!
+//! What must hold: whoever may write to the bucket can write a copy. So a table is restored only if its metadata file is valid, is the one
+//! that the copy names by its hash, and lies in this bucket.
+
+use super::{COPY_KEY, check_bucket, check_folder, copy, parse, read_file};
+use buckets_admin_api::catalogs::{CatalogRestore, CopySource, RestoredCatalog};
+use buckets_engine::api::{BucketInfo, ObjectError, VersionId};
+use buckets_engine::object::catalogs::{CATALOG_BYTES_MAX, CatalogRead, Swap};
+use buckets_iceberg::{Catalog, Change, Entry, Replacement};
+use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
+use buckets_s3_core::server::Shared;
+use buckets_s3_core::server::as_caller::read_whole;
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+
+/// Each is in memory as a whole.
+const CHECKED_AT_ONCE: usize = 4;
+/// Tables that a refusal names.
+const NAMED_MAX: usize = 5;
+
+fn refused(why: impl Into<String>) -> S3Error {
+    Code::InvalidBucketState.with_message(why.into())
+}
+
+pub(crate) async fn restore(
+    shared: &Shared,
+    bucket: &BucketInfo,
+    request: CatalogRestore,
+) -> S3Result<RestoredCatalog> {
+    check_bucket(shared, bucket)?;
+    let (version, present) = match shared.store.read_catalog(bucket.id, None).await? {
+        // One that cannot be parsed can be replaced.
+        CatalogRead::Changed(version, bytes) => (Some(version), parse(&bytes).ok()),
+        CatalogRead::Absent | CatalogRead::Unchanged => (None, Some(Catalog::default())),
+    };
+    let text = read_copy(shared, bucket, request.from).await?;
+    let mut catalog =
+        Catalog::parse(&text).map_err(|error| refused(format!("The copy is not valid. {error}")))?;
+    let skipped = remove_damaged(shared, bucket, &mut catalog).await?;
+    if !skipped.is_empty() && !request.skips_damaged {
+        return Err(refused(format!(
+            "Tables that cannot be restored: {}. {} Choose another copy, or add --skip-damaged.",
+            skipped.len(),
+            skipped[..skipped.len().min(NAMED_MAX)].join(" ")
+        )));
+    }
+    let mut restored = RestoredCatalog::default();
+    restored.namespaces = catalog.namespaces().count();
+    restored.tables = catalog.entries().count();
+    restored.skipped = skipped;
+    let present_counter = present.as_ref().map_or(0, Catalog::counter);
+    catalog.set_counter(present_counter);
+    if present.as_ref() == Some(&catalog) {
+        return Ok(restored);
+    }
+    if !request.replaces && !present.is_some_and(|present| present.is_empty()) {
+        return Err(refused(
+            "The bucket has a catalog that differs from the copy. To give up its later commits and tables, add --replace.",
+        ));
+    }
+    catalog.set_counter(present_counter + 1);
+    let next = if catalog.is_empty() { Bytes::new() } else { catalog.to_bytes().into() };
+    match shared.store.swap_catalog(bucket.id, version, next).await {
+        Swap::Committed(_) => {}
+        Swap::Lost => {
+            return Err(refused(
+                "A client has changed the catalog meanwhile. Stop the writers, and try again.",
+            ));
+        }
+        Swap::Refused(error) => return Err(error.into()),
+        Swap::Unknown => {
+            let why = "It is not known whether the catalog was restored. Repeat the command.";
+            return Err(Code::ServiceUnavailable.with_message(why));
+        }
+    }
+    // If this fails, the worker repeats it.
+    drop(copy::update(shared, bucket).await);
+    restored.changed = true;
+    Ok(restored)
+}
+
+async fn read_copy(shared: &Shared, bucket: &BucketInfo, from: CopySource) -> S3Result<Vec<u8>> {
+    let store = shared.store.only(bucket.id);
+    let (epoch, version) = match from {
+        CopySource::Text(text) => return Ok(text.into_bytes()),
+        CopySource::Snapshot(name) => (Some(store.snapshot_named(&bucket.name, &name).await?.epoch), None),
+        CopySource::Version(id) => {
+            let invalid = || Code::InvalidRequest.with_message("That is not the id of a version.");
+            (None, Some(VersionId::parse(&id).ok_or_else(invalid)?))
+        }
+        _ => (None, None),
+    };
+    match store.at(epoch).open(&bucket.name, COPY_KEY, version).await {
+        Err(ObjectError::NoSuchKey | ObjectError::NoSuchVersion | ObjectError::DeleteMarker { .. }) => {
+            Err(Code::NoSuchKey
+                .with_message(format!("There is no such copy: the object {COPY_KEY} is missing.")))
+        }
+        opened => read_whole(opened?, CATALOG_BYTES_MAX as u64).await,
+    }
+}
+
+/// Returns a sentence about each table that it has removed.
+async fn remove_damaged(
+    shared: &Shared,
+    bucket: &BucketInfo,
+    catalog: &mut Catalog,
+) -> S3Result<Vec<String>> {
+    let checked =
+        stream::iter(catalog.entries()).map(async |(name, entry)| {
+            check_folder(shared, bucket, &entry.folder).await?;
+            let damage = damage_of(shared, bucket, entry).await?;
+            S3Result::Ok(damage.map(|why| {
+                (Replacement::new(name.clone(), Some(entry.clone()), None), format!("{name}: {why}"))
+            }))
+        });
+    let damaged: Vec<_> = checked.buffered(CHECKED_AT_ONCE).try_collect().await?;
+    let (removals, sentences) = damaged.into_iter().flatten().unzip();
+    catalog
+        .apply(&Change::Replace(removals))
+        .map_err(|error| Code::InternalError.with_message(error.to_string()))?;
+    Ok(sentences)
+}
+
+/// Why a table cannot be restored, as a sentence.
+async fn damage_of(shared: &Shared, bucket: &BucketInfo, entry: &Entry) -> S3Result<Option<String>> {
+    let (name, named) = (bucket.name.clone(), entry.clone());
+    let check = move |bytes: &[u8]| match Entry::of_file(named.kind, &name, &named.file, bytes) {
+        Ok(found) if found.folder == named.folder => None,
+        Ok(found) => Some(format!("Its metadata file names the folder {}.", found.folder)),
+        Err(error) => Some(error.to_string()),
+    };
+    let damage = read_file(shared, bucket, entry, check).await?;
+    Ok(damage.unwrap_or_else(|| Some(format!("Its metadata file {} is missing or was changed.", entry.file))))
+}

@@ -1,0 +1,128 @@
+//! `bucketsctl catalog`
+
+use super::table::Table;
+use super::{Consent, CtlError, Output, ServerArgs, bucket_name};
+use buckets_admin_api::catalogs::{CatalogRestore, CatalogTable, CatalogUsage, CopySource, FULL_BYTES};
+use buckets_tools_node::text::size::ByteSize;
+use buckets_tools_node::verdict::Exit;
+use std::io::{self, Write};
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum CatalogCommand {
+    /// List the buckets that have an Iceberg catalog, or the tables and views of one
+    List {
+        /// The bucket
+        #[arg(value_parser = bucket_name)]
+        bucket: Option<String>,
+        #[command(flatten)]
+        server: ServerArgs,
+    },
+    /// Make the copy in a bucket its catalog, after checking the metadata file of each table
+    ///
+    /// The copy is the object _iceberg/catalog.json. Snapshots, replication and migrations carry it.
+    Restore(RestoreArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct RestoreArgs {
+    /// The bucket
+    #[arg(value_parser = bucket_name)]
+    bucket: String,
+    /// Take the copy in this snapshot of the bucket
+    #[arg(long, value_name = "NAME")]
+    snapshot: Option<String>,
+    /// Take this version of the copy
+    #[arg(long, value_name = "ID", conflicts_with = "snapshot")]
+    version_id: Option<String>,
+    /// Replace the catalog that the bucket has; the commits and tables that the copy lacks are given up
+    #[arg(long)]
+    replace: bool,
+    /// Leave out the tables whose metadata files are missing or changed
+    #[arg(long)]
+    skip_damaged: bool,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+pub(super) fn run(command: CatalogCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    match command {
+        CatalogCommand::List { bucket: None, server } => {
+            let catalogs = server.connect()?.catalogs()?;
+            out.show(&catalogs, |out| write_catalogs(out, &catalogs))
+        }
+        CatalogCommand::List { bucket: Some(bucket), server } => {
+            let tables = server.connect()?.catalog_contents(&bucket)?.tables;
+            out.show(&tables, |out| write_tables(out, &bucket, &tables))
+        }
+        CatalogCommand::Restore(args) => restore(args, out),
+    }
+}
+
+fn percent_used(catalog: &CatalogUsage) -> u64 {
+    (100 * catalog.bytes).div_ceil(FULL_BYTES)
+}
+
+fn write_catalogs(out: &mut dyn Write, catalogs: &[CatalogUsage]) -> io::Result<()> {
+    if catalogs.is_empty() {
+        return writeln!(out, "no bucket has a catalog; the first namespace of an Iceberg client makes one");
+    }
+    let mut table = Table::new(&["BUCKET", ">SIZE", ">OF ITS LIMIT"]);
+    for catalog in catalogs {
+        let size = ByteSize(catalog.bytes).to_string();
+        table.row(vec![catalog.bucket.clone(), size, format!("{}%", percent_used(catalog))]);
+    }
+    table.write(out)
+}
+
+/// The line of `bucketsctl info`, if there are any catalogs.
+pub(super) fn write_summary(out: &mut dyn Write, catalogs: &[CatalogUsage]) -> io::Result<()> {
+    let Some(largest) = catalogs.iter().max_by_key(|catalog| catalog.bytes) else { return Ok(()) };
+    let (count, percent) = (catalogs.len(), percent_used(largest));
+    writeln!(out)?;
+    writeln!(
+        out,
+        "Iceberg catalogs: {count}; the largest, of the bucket {}, uses {percent}% of its limit",
+        largest.bucket
+    )
+}
+
+fn write_tables(out: &mut dyn Write, bucket: &str, tables: &[CatalogTable]) -> io::Result<()> {
+    if tables.is_empty() {
+        return writeln!(out, "{bucket} has no tables that you may read");
+    }
+    let mut table = Table::new(&["NAME", "KIND", "METADATA FILE"]);
+    for CatalogTable { namespace, name, is_view, metadata_file, .. } in tables {
+        let kind = if *is_view { "view" } else { "table" };
+        table.row(vec![format!("{}.{name}", namespace.join(".")), kind.to_owned(), metadata_file.clone()]);
+    }
+    table.write(out)
+}
+
+fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let (bucket, client) = (&args.bucket, args.server.connect()?);
+    if args.replace {
+        args.consent
+            .ask(&format!("The catalog of {bucket} loses the commits and tables that the copy lacks."))?;
+    }
+    let mut request = CatalogRestore::default();
+    request.from = args
+        .snapshot
+        .map(CopySource::Snapshot)
+        .or(args.version_id.map(CopySource::Version))
+        .unwrap_or_default();
+    request.replaces = args.replace;
+    request.skips_damaged = args.skip_damaged;
+    let restored = client.restore_catalog(bucket, &request)?;
+    out.show(&restored, |out| {
+        restored.skipped.iter().try_for_each(|why| writeln!(out, "left out: {why}"))?;
+        let state = if restored.changed { "was restored" } else { "is like the copy already" };
+        writeln!(
+            out,
+            "{bucket}: the catalog {state}; namespaces: {}, tables and views: {}",
+            restored.namespaces, restored.tables
+        )
+    })?;
+    Ok(if restored.skipped.is_empty() { Exit::Ok } else { Exit::Degraded })
+}

@@ -8,6 +8,7 @@ import type {
   BatchTask,
   BucketRights,
   BucketUsage,
+  CatalogContents,
   Compression,
   CpuProfile,
   CreatedKey,
@@ -30,6 +31,7 @@ import type {
   SsoKeys,
   Stalls,
   StopCheck,
+  TableDetails,
   TopologyChange,
   TopologyMoves,
   TraceFilter,
@@ -157,6 +159,9 @@ export function setDeduplication(bucket: string, isOn: boolean): Promise<void> {
 }
 
 export const getSharing = () => call<SharingInfo>("buckets/sharing");
+export const getCatalogContents = (bucket: string) => call<CatalogContents>("catalogs/contents", { query: { bucket } });
+export const getTableDetails = (bucket: string, metadataFile: string) =>
+  call<TableDetails>("catalogs/table", { query: { bucket, metadataFile } });
 export const getSnapshots = (bucket: string) => call<Snapshots>("buckets/snapshots", { query: { bucket } });
 
 function askSnapshots<T>(bucket: string, request: object): Promise<T> {

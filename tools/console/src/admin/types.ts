@@ -963,3 +963,35 @@ export interface Stall {
   location: string;
   details: string;
 }
+
+export interface CatalogContents {
+  tables: CatalogTable[];
+}
+
+export interface CatalogTable {
+  namespace: string[];
+  name: string;
+  isView: boolean;
+  folder: string;
+  metadataFile: string;
+}
+
+export interface TableDetails {
+  formatVersion: number;
+  columns: TableColumn[];
+  snapshots: TableSnapshot[];
+}
+
+export interface TableColumn {
+  name: string;
+  typeName: string;
+  isRequired: boolean;
+}
+
+export interface TableSnapshot {
+  id: string;
+  unixMs: number;
+  operation: string;
+  rows: number | null;
+  isCurrent: boolean;
+}

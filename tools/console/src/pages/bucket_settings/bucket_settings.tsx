@@ -8,6 +8,7 @@ import { BucketsLink, ObjectsButton } from "../buckets/bucket_links";
 import { AccessSettings } from "./access_settings";
 import { CorsSettings } from "./cors_settings";
 import { GeneralSettings } from "./general_settings";
+import { IcebergTables } from "./iceberg_tables";
 import { LifecycleSettings } from "./lifecycle_settings";
 import { NotificationSettings } from "./notification_settings";
 import { ReplicationSettings } from "./replication_settings";
@@ -19,13 +20,14 @@ const SECTIONS: Record<string, { label: string; content: ComponentType<{ bucket:
   access: { label: "Access", content: AccessSettings },
   lifecycle: { label: "Lifecycle", content: LifecycleSettings },
   snapshots: { label: "Snapshots", content: SnapshotSettings },
+  tables: { label: "Tables", content: IcebergTables },
   notifications: { label: "Notifications", content: NotificationSettings },
   replication: { label: "Replication", content: ReplicationSettings },
   cors: { label: "CORS", content: CorsSettings },
   website: { label: "Website", content: WebsiteSettings },
 };
 
-const NOT_OF_GATEWAYS = ["lifecycle", "snapshots", "notifications", "replication"];
+const NOT_OF_GATEWAYS = ["lifecycle", "snapshots", "tables", "notifications", "replication"];
 
 export default function BucketSettings({ bucket, section = "general" }: { bucket: string; section?: string }) {
   const hidden = useIsGateway(bucket) ? NOT_OF_GATEWAYS : [];

@@ -93,6 +93,12 @@ pub(crate) async fn swap(
 ) -> Swap {
     let is_first_or_last = replaces.is_none_or(|replaced| replaced.is_empty()) || next.is_empty();
     let swap = shared.store.swap_catalog(bucket.id, replaces, next).await;
+    match swap {
+        Swap::Committed(_) => shared.counters().catalog_writes_total.add(1),
+        Swap::Lost => shared.counters().catalog_lost_writes_total.add(1),
+        Swap::Unknown => shared.counters().catalog_unknown_writes_total.add(1),
+        Swap::Refused(_) => {}
+    }
     if is_first_or_last && matches!(swap, Swap::Committed(_)) {
         // The client may try to remove the bucket next. If this fails, the worker repeats it.
         drop(Box::pin(copy::update(shared, bucket)).await);

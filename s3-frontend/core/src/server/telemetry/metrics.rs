@@ -78,6 +78,9 @@ pub struct CoreMetrics {
     pub(crate) log_lines_dropped_total: Counter,
     pub replicated_total: Counter,
     pub replication_failures_total: Counter,
+    pub catalog_writes_total: Counter,
+    pub catalog_lost_writes_total: Counter,
+    pub catalog_unknown_writes_total: Counter,
     refusals: [Counter; Refusal::ALL.len()],
 }
 
@@ -104,6 +107,9 @@ impl CoreMetrics {
             log_lines_dropped_total: Counter::default(),
             replicated_total: Counter::default(),
             replication_failures_total: Counter::default(),
+            catalog_writes_total: Counter::default(),
+            catalog_lost_writes_total: Counter::default(),
+            catalog_unknown_writes_total: Counter::default(),
             refusals: std::array::from_fn(|_| Counter::default()),
         }
     }
@@ -255,6 +261,21 @@ impl Metrics {
                 "s3_select_failures_total",
                 "Queries that have failed after their response had begun.",
                 |core| &core.select_failures_total,
+            ),
+            (
+                "s3_catalog_writes_total",
+                "Writes of Iceberg catalogs that were committed. One can have the changes of several requests.",
+                |core| &core.catalog_writes_total,
+            ),
+            (
+                "s3_catalog_lost_writes_total",
+                "Writes of Iceberg catalogs that lost against another one, and were not committed.",
+                |core| &core.catalog_lost_writes_total,
+            ),
+            (
+                "s3_catalog_unknown_writes_total",
+                "Writes of Iceberg catalogs whose outcome is not known. Their clients got status 500.",
+                |core| &core.catalog_unknown_writes_total,
             ),
             ("s3_limited_total", "Connections and requests refused because the node is busy.", |core| {
                 &core.refused_total

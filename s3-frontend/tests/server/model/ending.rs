@@ -1,6 +1,6 @@
 //! The checks after the last step: all work finishes, the sites are equal, `verify` is clean, and after everything is deleted nothing stays.
 
-use super::operations::{buckets, classes, migration};
+use super::operations::{buckets, catalogs, classes, migration};
 use super::run::Run;
 use super::state::{Target, Tier, key_name};
 use super::stores::Mood;
@@ -37,6 +37,7 @@ pub fn check_end(run: &mut Run) {
             classes::remove_tier(run, &Target { site, bucket: String::new(), key: key_name(0) });
         }
     }
+    catalogs::remove(run, &Target { site: 0, bucket: String::new(), key: String::new() });
     delete_everything(run);
     for site in run.state.used_sites() {
         if loses_tier && sites_with_tier.contains(&site) {

@@ -19,6 +19,7 @@ mod history;
 mod operations;
 mod permissions;
 mod plan;
+mod racing_commits;
 mod reading;
 mod removal;
 mod returned_node;
@@ -28,6 +29,7 @@ mod setup;
 mod state;
 mod storage;
 mod stores;
+mod tables;
 mod writing;
 
 use buckets_engine::marks::{self, Mark};

@@ -12,7 +12,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// How many of a hundred seeds have a feature. Those that slow the simulation down most are rarer.
-const FEATURE_PERCENTS: [(Feature, u64); 20] = [
+const FEATURE_PERCENTS: [(Feature, u64); 21] = [
     (Feature::Objects, 100),
     (Feature::Appends, 50),
     (Feature::Uploads, 45),
@@ -33,6 +33,7 @@ const FEATURE_PERCENTS: [(Feature, u64); 20] = [
     (Feature::Topology, 30),
     (Feature::Upgrades, 12),
     (Feature::Faults, 45),
+    (Feature::Catalogs, 25),
 ];
 
 /// An operation with its arguments, as `NAME:SITE.BUCKET.KEY.CHOICE`. The numbers count around those that exist.

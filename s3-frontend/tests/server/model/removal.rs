@@ -114,8 +114,13 @@ impl Run {
             }
         }
         self.state.bucket(target).snapshots.retain(|snapshot| snapshot.site != target.site);
+        self.remove_listed_snapshots(target);
+    }
+
+    /// Removes the snapshots of a bucket that has no forks.
+    pub fn remove_listed_snapshots(&mut self, target: &Target) {
         let listing = self.get(target.site, &format!("{SNAPSHOTS_PATH}?bucket={}", target.bucket));
-        if self.is_missing_bucket(target, &listing) {
+        if listing.status != 200 && self.is_missing_bucket(target, &listing) {
             return;
         }
         for snapshot in json_of::<Snapshots>(listing).snapshots {

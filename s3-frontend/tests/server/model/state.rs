@@ -1,6 +1,7 @@
 //! What the clients expect of buckets, snapshots, uploads, tiers and users.
 
 use super::history::{Body, History, Known, NULL, Object, Version};
+use super::tables::Table;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -197,6 +198,10 @@ pub struct State {
     /// The number of other users that were added.
     pub users: usize,
     pub removed_users: BTreeSet<String>,
+    /// The Iceberg tables, if there are any.
+    pub tables: Option<[Table; 3]>,
+    /// The number of commits that were sent.
+    pub commits: u64,
 }
 
 impl State {

@@ -2,6 +2,7 @@
 
 mod access;
 pub mod buckets;
+pub mod catalogs;
 pub mod classes;
 mod faults;
 pub mod migration;
@@ -41,6 +42,7 @@ pub enum Feature {
     Topology,
     Upgrades,
     Faults,
+    Catalogs,
 }
 
 /// Which key a step uses.
@@ -74,8 +76,8 @@ const fn operation(
 }
 
 use Feature::{
-    Access, Appends, Buckets, ClassSets, Deduplication, Encryption, Faults, Forks, LargeUploads, Locks,
-    Migration, Objects, Rules, Sites, Snapshots, Tiers, Topology, Upgrades, Uploads, Versions,
+    Access, Appends, Buckets, Catalogs, ClassSets, Deduplication, Encryption, Faults, Forks, LargeUploads,
+    Locks, Migration, Objects, Rules, Sites, Snapshots, Tiers, Topology, Upgrades, Uploads, Versions,
 };
 use Needs::{AnyKey, Object};
 
@@ -165,4 +167,7 @@ pub static OPERATIONS: &[Operation] = &[
     operation("lose-disk", Faults, 1, AnyKey, faults::lose_disk),
     operation("fail-stores", Faults, 3, AnyKey, faults::fail_stores),
     operation("end-faults", Faults, 3, AnyKey, faults::end_faults),
+    operation("commit", Catalogs, 14, AnyKey, catalogs::commit),
+    operation("restore-catalog", Catalogs, 1, AnyKey, catalogs::restore),
+    operation("remove-catalog", Catalogs, 1, AnyKey, catalogs::remove),
 ];

@@ -1,7 +1,7 @@
 //! Joins the sites, cuts the links between them, and lets two of them change the same key meanwhile.
 
 use super::sequences::some_of;
-use super::{Action, buckets, migration, objects, sharing, topology};
+use super::{Action, buckets, catalogs, migration, objects, sharing, topology};
 use crate::fixture::{ACCESS_KEY, SECRET_KEY};
 use crate::model::deployment::S3_PORT;
 use crate::model::history::{Known, current};
@@ -15,7 +15,7 @@ use serde_json::json;
 const LEVEL_OF_SITES: u16 = 6;
 
 /// The first site then copies what it has to the others.
-pub fn join(run: &mut Run, _: &Target) -> Option<()> {
+pub fn join(run: &mut Run, target: &Target) -> Option<()> {
     (run.setup.sites > 1 && !run.state.are_sites_joined).then_some(())?;
     for bucket in run.state.buckets_at(0) {
         migration::finish(run, &bucket);
@@ -36,7 +36,12 @@ pub fn join(run: &mut Run, _: &Target) -> Option<()> {
     };
     let request =
         SiteRequest::Add { own: Some((name_of(0), url(0))), sites: (1..run.setup.sites).map(new).collect() };
-    run.insist(0, &admin(SITES_PATH, json!(request))).expect(204);
+    let request = admin(SITES_PATH, json!(request));
+    if run.state.tables.is_some() {
+        assert!(run.insist(0, &request).expect(409).text().contains("Iceberg catalog"));
+        catalogs::remove(run, target);
+    }
+    run.insist(0, &request).expect(204);
     run.state.are_sites_joined = true;
     // A version that arrives from another site may be outdated by then.
     run.has_interrupted_write = true;

@@ -843,6 +843,30 @@ def barriers(page, theme, rules):
     return [f"{one['id']} ({theme}): {node['html'][:200]}" for one in violations for node in one["nodes"]]
 
 
+def test_an_iceberg_table_shows_its_schema_and_snapshots(page, server, wire, bucket):
+    def post(path, body):
+        answer = wire.request("POST", f"/_iceberg/v1/{bucket}/namespaces{path}", body=json.dumps(body).encode())
+        assert answer.status == 200, answer
+
+    # JavaScript would round it.
+    number = 2**62 + 1
+    summary = {"operation": "append", "total-records": "1234"}
+    snapshot = {"snapshot-id": number, "sequence-number": 1, "timestamp-ms": int(1000 * time.time()), "manifest-list": "x", "summary": summary}
+    main = {"action": "set-snapshot-ref", "ref-name": "main", "type": "branch", "snapshot-id": number}
+    column = {"id": 1, "name": "<b>price", "type": "decimal(9, 2)", "required": True}
+    post("", {"namespace": ["shop"]})
+    post("/shop/tables", {"name": "orders", "schema": {"type": "struct", "fields": [column]}})
+    post("/shop/tables/orders", {"requirements": [], "updates": [{"action": "add-snapshot", "snapshot": snapshot}, main]})
+    sign_in(page, server.access_key, server.secret_key)
+    go(page, "Buckets")
+    page.get_by_role("link", name=bucket).click()
+    page.get_by_role("link", name="Settings").click()
+    page.get_by_role("tab", name="Tables").click()
+    page.get_by_role("button", name="shop.orders").click()
+    expect(page.get_by_role("table", name="Columns")).to_contain_text("<b>pricedecimal(9, 2)Yes")
+    expect(page.get_by_role("table", name="Snapshots")).to_contain_text(f"{number} (current)append1,234")
+
+
 def test_a_snapshot_is_taken_restored_forked_and_removed(page, server, s3, bucket):
     s3.put_object(Bucket=bucket, Key="kept", Body=b"old")
     sign_in(page, server.access_key, server.secret_key)

@@ -103,6 +103,38 @@ def test_a_lost_set_takes_only_its_own_objects(lost_set: int, lost_disks: int) -
 
 
 @pytest.mark.seconds(400)
+@pytest.mark.long
+def test_a_lost_catalog_is_named_and_comes_back_from_its_copy() -> None:
+    buckets = [f"lake{number}" for number in range(40)]
+    with three_sets() as server:
+        with Wire(server.start(60)) as wire:
+            for bucket in buckets:
+                assert wire.request("PUT", f"/{bucket}").status == 200
+                assert wire.request("POST", f"/_iceberg/v1/{bucket}/namespaces", body=b'{"namespace":["n"]}').status == 200
+        wait_until(lambda: len((topology(server) or {}).get("groups", {}).get("root", [])) == 3, tell=server.log_tail)
+        # The new voters of the root group join one after the other.
+        time.sleep(3)
+        server.settle()
+        lost = server.info()["sets"][0]["disks"][:3]
+        directories = [disk for disk in server.disks if str(disk) in [known["path"] for known in lost]]
+        for disk in directories:
+            damage.empty(disk)
+        for disk in directories:
+            until(server, "missing", disk)
+        report = server.directory / "lost.jsonl"
+        server.control("recover", "--accept-loss", *[disk["number"] for disk in lost], "--report", report, check=True)
+
+        named = [json.loads(line) for line in report.read_text().splitlines()]
+        with_copy = {line["key"] for line in named if line["bucket"] == "Iceberg catalogs"} - {line["bucket"] for line in named}
+        assert with_copy and with_copy < set(buckets), named
+        with Wire(server) as wire:
+            for bucket in with_copy:
+                assert b"bucketsctl catalog restore" in wire.request("GET", f"/_iceberg/v1/{bucket}/namespaces").body
+                server.control("catalog", "restore", bucket, check=True)
+                assert json.loads(wire.request("GET", f"/_iceberg/v1/{bucket}/namespaces").body)["namespaces"] == [["n"]]
+
+
+@pytest.mark.seconds(400)
 def test_one_of_three_sets_is_enough_to_continue() -> None:
     with three_sets() as server:
         server.start(60)

@@ -21,6 +21,7 @@ use buckets_iceberg::{Catalog, Entry, METADATA_BYTES_MAX};
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::server::Shared;
 use buckets_s3_core::server::as_caller::read_whole;
+use buckets_s3_core::server::services::catalog::compute;
 use bytes::Bytes;
 
 /// The current catalog of a bucket, unless it is the version `cached`. One without bytes has no namespaces.
@@ -64,7 +65,7 @@ fn parse(bytes: &[u8]) -> S3Result<Catalog> {
     Catalog::parse(bytes).map_err(|error| Code::InternalError.with_message(error.to_string()))
 }
 
-/// Reads the metadata file of a table, and gives it to `work` on a compute thread. `None` if it is missing or was changed.
+/// Reads the metadata file of a table, and gives it to `work`. `None` if it is missing or was changed.
 pub(crate) async fn read_file<T: Send + 'static>(
     shared: &Shared,
     bucket: &BucketInfo,
@@ -80,8 +81,7 @@ pub(crate) async fn read_file<T: Send + 'static>(
         bytes => bytes?,
     };
     let entry = entry.clone();
-    let worked = shared.store.compute(move || entry.matches(&bytes).then(|| work(&bytes)));
-    worked.await.map_err(|_| Code::SlowDown.into())
+    compute(shared, bytes.len(), move || entry.matches(&bytes).then(|| work(&bytes))).await
 }
 
 /// Writes the catalog of a bucket, if it is still the version `replaces`. `next` has no bytes if the last namespace goes.

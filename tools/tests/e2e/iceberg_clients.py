@@ -41,7 +41,7 @@ def with_duckdb(home: pathlib.Path) -> dict[str, str]:
         link.parent.mkdir(parents=True, exist_ok=True)
         if not link.exists():
             link.symlink_to(extension)
-    return clean_environment() | {"HOME": str(home), "PYTHONPATH": str(INSTALLED / "duckdb"), "AWS_EC2_METADATA_DISABLED": "true"}
+    return {**clean_environment(), "HOME": str(home), "PYTHONPATH": str(INSTALLED / "duckdb"), "AWS_EC2_METADATA_DISABLED": "true"}
 
 
 def duckdb(server: Bucketsd, bucket: str, home: pathlib.Path, *statements: str) -> list[Any]:
@@ -55,4 +55,4 @@ def duckdb(server: Bucketsd, bucket: str, home: pathlib.Path, *statements: str) 
     script = json.dumps([*first, *statements])
     done = subprocess.run([sys.executable, "-c", DUCKDB_SCRIPT], input=script, env=with_duckdb(home), capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
-    return json.loads(done.stdout)[len(first) :]
+    return list(json.loads(done.stdout)[len(first) :])

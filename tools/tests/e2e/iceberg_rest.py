@@ -23,7 +23,8 @@ class Rest:
         query = parse_qsl(text, keep_blank_values=True)
         body = b"" if document is None else document if isinstance(document, bytes) else json.dumps(document).encode()
         signed = self.wire.signer.sign(method, path, query, {"host": self.wire.host, **(headers or {})}, hashlib.sha256(body).hexdigest())
-        return self.wire.send(method, path, query, signed, body)
+        answer: Answer = self.wire.send(method, path, query, signed, body)
+        return answer
 
     def ok(self, method: str, target: str, document: Any = None, headers: dict[str, str] | None = None) -> Any:
         answer = self.send(method, target, document, headers)

@@ -95,6 +95,7 @@ def test_pyiceberg_signs_and_a_table_goes_through_its_life(server, s3, lake, ser
 
 
 @pytest.mark.long
+@pytest.mark.seconds(900)
 def test_the_benchmark_runs():
     # Without this, the benchmark would install it.
     program("weed")

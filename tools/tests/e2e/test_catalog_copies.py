@@ -45,11 +45,6 @@ def catalog_of(node):
     return RestCatalog("lake", uri=f"{node.endpoint}/_iceberg", warehouse="lake", **sign_in, **keys, **{"s3.endpoint": node.endpoint})
 
 
-def metrics_of(node):
-    with Wire(node) as wire:
-        return wire.request("GET", "/minio/v2/metrics/bucket").body.decode()
-
-
 def rows(node, name="n.events"):
     return sorted(catalog_of(node).load_table(name).scan().to_arrow()["x"].to_pylist())
 
@@ -104,7 +99,6 @@ def test_tables_come_back_from_a_backup_a_snapshot_and_a_migration(tmp_path):
         assert rows(migrated) == [1, 2]
         assert [table["name"] for table in ask(migrated, "catalog", "list", "lake")] == ["events"]
 
-        assert 'buckets_bucket_catalog_bytes{bucket="lake"}' in metrics_of(migrated)
         assert first.metric("s3_catalog_writes_total") == 4
         migrated.terminate()
         salvaged = Salvage(*migrated.disks).current
@@ -157,7 +151,9 @@ def test_users_see_only_their_tables_and_restore_nothing(server, bucket, tmp_pat
     assert "n.own" in listed and "secret" not in listed
     assert "not authorized" in control("restore").stderr
     with Wire(server, access_key=keys["accessKey"], secret_key=keys["secretKey"]) as wire:
-        answers = [wire.request("GET", "/buckets/admin/v1/catalogs/table", [("bucket", bucket), ("metadataFile", key)]) for key in (own, other)]
+        answers = [
+            wire.request("GET", "/buckets/admin/v1/catalogs/table", [("bucket", bucket), ("metadataFile", key)]) for key in (own, other)
+        ]
     assert json.loads(answers[0].body)["columns"] == [{"name": "x", "typeName": "long", "isRequired": False}]
     assert answers[1].status == 403
 
@@ -207,6 +203,7 @@ def test_remote_stores_and_sites_exclude_a_catalog_in_both_orders(pair, tmp_path
     create(one, "former")
     one.client().delete_object(Bucket="former", Key=COPY)
     (tmp_path / "keys").write_text(f'access_key = "{other.access_key}"\nsecret_key = "{other.secret_key}"\n')
+    (tmp_path / "keys").chmod(0o600)
     migrate = ("migrate", other.endpoint, "--live", "--bucket", "former", "--source-credentials", tmp_path / "keys")
     done = one.control(*migrate)
     assert done.returncode != 0 and "has an Iceberg catalog" in done.stdout + done.stderr, done

@@ -851,7 +851,13 @@ def test_an_iceberg_table_shows_its_schema_and_snapshots(page, server, wire, buc
     # JavaScript would round it.
     number = 2**62 + 1
     summary = {"operation": "append", "total-records": "1234"}
-    snapshot = {"snapshot-id": number, "sequence-number": 1, "timestamp-ms": int(1000 * time.time()), "manifest-list": "x", "summary": summary}
+    snapshot = {
+        "snapshot-id": number,
+        "sequence-number": 1,
+        "timestamp-ms": int(1000 * time.time()),
+        "manifest-list": "x",
+        "summary": summary,
+    }
     main = {"action": "set-snapshot-ref", "ref-name": "main", "type": "branch", "snapshot-id": number}
     column = {"id": 1, "name": "<b>price", "type": "decimal(9, 2)", "required": True}
     post("", {"namespace": ["shop"]})

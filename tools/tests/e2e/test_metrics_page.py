@@ -31,6 +31,7 @@ WITHOUT_SAMPLES = {
     "buckets_user_objects": ["account", "user"],
     "buckets_user_noncurrent_versions": ["account", "user"],
     "buckets_user_bytes": ["account", "user"],
+    "buckets_bucket_catalog_bytes": ["bucket"],
     "buckets_bucket_snapshots": ["bucket"],
     "buckets_bucket_snapshot_bytes": ["bucket"],
     "buckets_bucket_quota_objects": ["bucket"],

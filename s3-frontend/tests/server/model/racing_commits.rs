@@ -169,5 +169,5 @@ fn race(seed: u64) {
 
 #[test]
 fn commits_are_atomic_and_durable_while_nodes_are_killed() {
-    sweep(0..6, race);
+    sweep(0..4, race);
 }

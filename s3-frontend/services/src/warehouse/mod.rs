@@ -20,7 +20,7 @@ use buckets_engine::object::catalogs::{CatalogRead, CatalogVersion, Swap};
 use buckets_iceberg::{Catalog, Entry, METADATA_BYTES_MAX};
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::server::Shared;
-use buckets_s3_core::server::as_caller::read_whole;
+use buckets_s3_core::server::op::as_caller::read_whole;
 use buckets_s3_core::server::services::catalog::compute;
 use bytes::Bytes;
 

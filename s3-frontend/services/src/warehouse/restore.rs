@@ -10,7 +10,7 @@ use buckets_engine::object::catalogs::{CATALOG_BYTES_MAX, CatalogRead, Swap};
 use buckets_iceberg::{Catalog, Change, Entry, Replacement};
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::server::Shared;
-use buckets_s3_core::server::as_caller::read_whole;
+use buckets_s3_core::server::op::as_caller::read_whole;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 

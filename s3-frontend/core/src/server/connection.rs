@@ -523,7 +523,7 @@ fn error_response_to(
     path: &str,
 ) -> Response {
     match operation {
-        _ if catalog::is_catalog(operation, path) => catalog::unsent_response(context),
+        _ if operation.is_for_catalog(path) => catalog::unsent_response(context),
         Operation::S3Control => control::error_response(context, error),
         _ => error_response(context, error, if path.is_empty() { "/" } else { path }),
     }

@@ -141,7 +141,15 @@ enum Level {
     Object,
 }
 
+/// Where the paths of Iceberg's catalog begin.
+pub(crate) const CATALOG_PATH: &str = "/_iceberg/";
+
 impl Operation {
+    /// Whether a request with this path was for Iceberg's catalog, which has no operation of its own.
+    pub(crate) fn is_for_catalog(self, path: &str) -> bool {
+        self == Operation::S3Control && path.starts_with(CATALOG_PATH)
+    }
+
     /// Whether clients of S3 sent it, not monitoring or operators.
     pub(crate) fn is_of_clients(self) -> bool {
         !matches!(self, Operation::Admin | Operation::Health | Operation::Metrics | Operation::Console)

@@ -12,7 +12,6 @@ use crate::protocol::s3::names::Resource;
 use crate::protocol::s3::route::Operation;
 use crate::server::call::{AuditNotes, Decided, Grant, SignatureInfo, SignaturePlace};
 use crate::server::response::RequestContext;
-use crate::server::services::catalog;
 use crate::server::telemetry::audit_log::{AuditLog, AuditScope};
 use crate::server::telemetry::slow_requests::{longest_wait, waits};
 use crate::server::telemetry::trace::Trace;
@@ -224,11 +223,7 @@ pub(super) fn log_response(
             Some(caller) => Some(&caller.access_key),
             None => ended.error.and_then(known_access_key),
         },
-        operation: if catalog::is_catalog(operation, ended.target.path()) {
-            "Catalog"
-        } else {
-            operation.name()
-        },
+        operation: if operation.is_for_catalog(ended.target.path()) { "Catalog" } else { operation.name() },
         bucket: cut(ended.resource.bucket()),
         key: cut(form_key.unwrap_or(ended.resource.key())),
         version: ended

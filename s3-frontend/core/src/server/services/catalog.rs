@@ -6,7 +6,7 @@ use crate::protocol::http::target::Target;
 use crate::protocol::s3::auth::catalog::Signature;
 use crate::protocol::s3::auth::{SignatureScheme, signing};
 use crate::protocol::s3::error::{Code, S3Result};
-use crate::protocol::s3::route::Operation;
+use crate::protocol::s3::route::{CATALOG_PATH, Operation};
 use crate::server::Shared;
 use crate::server::access::bucket::BucketAccess;
 use crate::server::admission::{LimitHolder, RequestPermit, Reserved, pace, sender_of};
@@ -25,8 +25,6 @@ use std::time::Duration;
 
 /// The first part of its paths. No bucket can have this name.
 pub(in crate::server) const FIRST_PART: &str = "_iceberg";
-/// Where its paths begin.
-const PATH: &str = "/_iceberg/";
 /// What its requests count as. [`Operation`] cannot grow, and these are the requests of clients that are not about objects.
 pub const OPERATION: Operation = Operation::S3Control;
 /// Up to so many bytes of JSON are worked on by the core itself, in about 0.1 ms.
@@ -51,7 +49,7 @@ impl<'a> Request<'a> {
         let target = str::from_utf8(self.head.target()).unwrap_or_default();
         let path = target.split('?').next().unwrap_or_default();
         // A host may come first.
-        path.find(PATH).map_or("", |start| &path[start..])
+        path.find(CATALOG_PATH).map_or("", |start| &path[start..])
     }
 
     /// The parts of its path after `/_iceberg/`, not decoded.
@@ -189,11 +187,6 @@ pub fn error_response(context: &RequestContext<'_>, status: u16, type_name: &str
     }
     let error = json!({ "error": { "message": message, "type": type_name, "code": status } });
     Response::document(head, "application/json", error.to_string())
-}
-
-/// Whether a request was for the catalog.
-pub(in crate::server) fn is_catalog(operation: Operation, path: &str) -> bool {
-    operation == OPERATION && path.starts_with(PATH)
 }
 
 /// In place of a response for which there is no memory. After a 503, a client would repeat its commit, get a conflict with itself, and delete

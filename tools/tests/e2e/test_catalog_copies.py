@@ -1,5 +1,6 @@
 """Iceberg catalogs beside the other features: their copies, restores, backups, and what excludes them."""
 
+import hashlib
 import json
 
 import pyarrow
@@ -37,6 +38,17 @@ def error_of(node, *arguments):
     done = node.control(*arguments)
     assert done.returncode == 1, done
     return done.stderr
+
+
+def copy_of(counter, namespace="n", **entries):
+    return json.dumps({"format": 1, "counter": counter, "namespaces": [{"name": [namespace], "properties": {}, "entries": entries}]})
+
+
+def restore_text(node, bucket, text, **more):
+    """As the restore of a backup asks for it."""
+    with Wire(node) as wire:
+        body = json.dumps({"from": {"text": text}, **more}).encode()
+        return wire.request("POST", "/buckets/admin/v1/catalogs", [("bucket", bucket)], body=body)
 
 
 def catalog_of(node):
@@ -131,6 +143,17 @@ def test_a_copy_that_is_not_valid_is_refused(server, s3, bucket, text):
     assert "no such copy" in error_of(server, "catalog", "restore", bucket)
     s3.put_object(Bucket=bucket, Key=COPY, Body=text)
     assert "The copy is not valid" in error_of(server, "catalog", "restore", bucket)
+
+
+def test_a_forged_copy_does_not_open_a_folder_to_a_purge(server, s3, bucket):
+    create(server, bucket)
+    table = {"name": "placed", "schema": SCHEMA, "location": f"s3://{bucket}/shared"}
+    key = json.loads(rest(server, "POST", f"{bucket}/namespaces/n/tables", table).body)["metadata-location"].split("/", 3)[3]
+    digest = hashlib.sha256(s3.get_object(Bucket=bucket, Key=key)["Body"].read()).hexdigest()
+    entry = {"chosen": True, "folder": "shared", "file": f"/{key}", "sha256": digest}
+    answer = restore_text(server, bucket, copy_of(1, placed=entry), replaces=True)
+    assert answer.status == 409 and b"who has chosen its folder" in answer.body, answer
+    assert rest(server, "DELETE", f"{bucket}/namespaces/n/tables/placed").status == 204
 
 
 def test_users_see_only_their_tables_and_restore_nothing(server, bucket, tmp_path):

@@ -126,7 +126,10 @@ async fn remove_damaged(
 async fn damage_of(shared: &Shared, bucket: &BucketInfo, entry: &Entry) -> S3Result<Option<String>> {
     let (name, named) = (bucket.name.clone(), entry.clone());
     let check = move |bytes: &[u8]| match Entry::of_file(named.kind, &name, &named.file, bytes) {
-        Ok(found) if found.folder == named.folder => None,
+        Ok(found) if found == named => None,
+        Ok(found) if found.folder == named.folder => {
+            Some("The copy is wrong about who has chosen its folder.".to_owned())
+        }
         Ok(found) => Some(format!("Its metadata file names the folder {}.", found.folder)),
         Err(error) => Some(error.to_string()),
     };

@@ -156,6 +156,19 @@ def test_a_forged_copy_does_not_open_a_folder_to_a_purge(server, s3, bucket):
     assert rest(server, "DELETE", f"{bucket}/namespaces/n/tables/placed").status == 204
 
 
+def test_a_backup_does_not_overwrite_the_later_copy_of_a_lost_catalog(server, s3, bucket):
+    with Wire(server) as wire:
+        listed = json.loads(wire.request("GET", "/buckets/admin/v1/backup/buckets").body)["buckets"]
+    (bucket_id,) = (found["id"] for found in listed if found["name"] == bucket)
+    # All that is left of a catalog whose partition is lost.
+    s3.put_object(Bucket=bucket, Key=COPY, Body=copy_of(9, "later"), Metadata={"catalog": f"{bucket_id}/lost"})
+    answer = restore_text(server, bucket, copy_of(5))
+    assert answer.status == 409 and b"later copy" in answer.body, answer
+    assert ask(server, "catalog", "restore", bucket)["changed"]
+    copy = json.loads(s3.get_object(Bucket=bucket, Key=COPY)["Body"].read())
+    assert (copy["counter"], copy["namespaces"][0]["name"]) == (10, ["later"])
+
+
 def test_users_see_only_their_tables_and_restore_nothing(server, bucket, tmp_path):
     own, other = create(server, bucket, "own", "secret")
     statements = [

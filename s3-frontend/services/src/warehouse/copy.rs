@@ -23,6 +23,11 @@ pub(crate) async fn find(shared: &Shared, bucket: &BucketInfo) -> Result<Option<
     }
 }
 
+/// Whether a copy is of this bucket's own catalog, and was not brought from elsewhere.
+pub(super) fn is_own(bucket: &BucketInfo, copy: &ObjectInfo) -> bool {
+    header_of(&copy.headers, SOURCE).is_some_and(|source| source.starts_with(&bucket.id.to_string()))
+}
+
 /// Makes the copy show every change that was committed before this call. Without a catalog, it stays as it is.
 pub(crate) async fn update(shared: &Shared, bucket: &BucketInfo) -> Result<(), ObjectError> {
     for _ in 0..ATTEMPTS_MAX {
@@ -47,7 +52,7 @@ async fn update_once(shared: &Shared, bucket: &BucketInfo) -> Result<(), ObjectE
     let source = format!("{}/{version}", bucket.id);
     if bytes.is_empty() {
         // The copy of another bucket's catalog may be here to be restored.
-        if !present_source.starts_with(&bucket.id.to_string()) {
+        if !present.as_ref().is_some_and(|copy| is_own(bucket, copy)) {
             return Ok(());
         }
         let deletion = Deletion { key: COPY_KEY.to_owned(), condition, ..Deletion::default() };

@@ -37,6 +37,9 @@ pub(crate) async fn restore(
     let text = read_copy(shared, bucket, request.from).await?;
     let mut catalog =
         Catalog::parse(&text).map_err(|error| refused(format!("The copy is not valid. {error}")))?;
+    if version.is_none() && !request.replaces {
+        check_no_later_copy(shared, bucket, &catalog).await?;
+    }
     let skipped = remove_damaged(shared, bucket, &mut catalog).await?;
     if !skipped.is_empty() && !request.skips_damaged {
         return Err(refused(format!(
@@ -50,6 +53,8 @@ pub(crate) async fn restore(
     restored.tables = catalog.entries().count();
     restored.skipped = skipped;
     let present_counter = present.as_ref().map_or(0, Catalog::counter);
+    // It goes on from the copy's, so that a later state has a higher one.
+    let next_counter = present_counter.max(catalog.counter()).wrapping_add(1);
     catalog.set_counter(present_counter);
     if present.as_ref() == Some(&catalog) {
         return Ok(restored);
@@ -59,7 +64,7 @@ pub(crate) async fn restore(
             "The bucket has a catalog that differs from the copy. To give up its later commits and tables, add --replace.",
         ));
     }
-    catalog.set_counter(present_counter + 1);
+    catalog.set_counter(next_counter);
     let next = if catalog.is_empty() { Bytes::new() } else { catalog.to_bytes().into() };
     match shared.store.swap_catalog(bucket.id, version, next).await {
         Swap::Committed(_) => {}
@@ -78,6 +83,22 @@ pub(crate) async fn restore(
     drop(copy::update(shared, bucket).await);
     restored.changed = true;
     Ok(restored)
+}
+
+/// If the catalog was lost, its copy in the bucket is all that knows the commits since a backup. A restore would overwrite it.
+async fn check_no_later_copy(shared: &Shared, bucket: &BucketInfo, restored: &Catalog) -> S3Result<()> {
+    let present = copy::find(shared, bucket).await?;
+    if !present.is_some_and(|found| found.size <= CATALOG_BYTES_MAX as u64 && copy::is_own(bucket, &found)) {
+        return Ok(());
+    }
+    let text = read_copy(shared, bucket, CopySource::default()).await?;
+    if Catalog::parse(&text).is_ok_and(|own| own.counter() > restored.counter()) {
+        return Err(refused(format!(
+            "The bucket has a later copy of its catalog. Restore it with `bucketsctl catalog restore {}`, or delete {COPY_KEY} to give it up.",
+            bucket.name
+        )));
+    }
+    Ok(())
 }
 
 async fn read_copy(shared: &Shared, bucket: &BucketInfo, from: CopySource) -> S3Result<Vec<u8>> {

@@ -2,7 +2,6 @@
 
 use crate::error::{Result, invalid};
 use crate::json::Object;
-use crate::limits::METADATA_BYTES_MAX;
 use crate::location;
 use crate::metadata::Metadata;
 use crate::name::Kind;
@@ -33,7 +32,7 @@ impl Entry {
         if bytes.starts_with(&[0x1f, 0x8b]) {
             return Err(invalid("The metadata file is compressed. Register a decompressed copy of it."));
         }
-        let file = Object::parse_untrusted(bytes, METADATA_BYTES_MAX)?;
+        let file = Object::parse_untrusted_file(bytes)?;
         let mut metadata: Box<dyn Metadata> = match kind {
             Kind::Table => Box::new(Table::read(file)?),
             Kind::View => Box::new(View::read(file)?),

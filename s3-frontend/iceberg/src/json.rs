@@ -1,7 +1,7 @@
 //! JSON of which only some fields are known. The others keep their text, so no number is rounded.
 
 use crate::error::{Result, invalid};
-use crate::limits::JSON_DEPTH_MAX;
+use crate::limits::{JSON_DEPTH_MAX, METADATA_BYTES_MAX};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::{RawValue, to_raw_value};
@@ -16,10 +16,19 @@ pub(crate) struct Object(BTreeMap<String, Box<RawValue>>);
 impl Object {
     /// Parses what a client has written.
     pub(crate) fn parse_untrusted(bytes: &[u8], bytes_max: usize) -> Result<Object> {
+        Object::parse_within(bytes, bytes_max, JSON_DEPTH_MAX)
+    }
+
+    /// Parses a metadata file that a client may have written. Its schemas are in a list, one level deeper than in the request that made it.
+    pub(crate) fn parse_untrusted_file(bytes: &[u8]) -> Result<Object> {
+        Object::parse_within(bytes, METADATA_BYTES_MAX, JSON_DEPTH_MAX + 1)
+    }
+
+    fn parse_within(bytes: &[u8], bytes_max: usize, depth_max: usize) -> Result<Object> {
         if bytes.len() > bytes_max {
             return Err(invalid(format!("The JSON is larger than {} KiB.", bytes_max >> 10)));
         }
-        check_depth(bytes)?;
+        check_depth(bytes, depth_max)?;
         Object::parse(bytes)
     }
 
@@ -114,7 +123,7 @@ impl<T> Serialize for Verbatim<T> {
 }
 
 /// serde_json does not limit the depth of what it only copies, but the parsers of other clients do.
-fn check_depth(bytes: &[u8]) -> Result<()> {
+fn check_depth(bytes: &[u8], depth_max: usize) -> Result<()> {
     let mut depth = 0_usize;
     let mut is_in_string = false;
     let mut bytes = bytes.iter();
@@ -126,8 +135,8 @@ fn check_depth(bytes: &[u8]) -> Result<()> {
             (b']' | b'}', false) => depth = depth.saturating_sub(1),
             _ => {}
         }
-        if depth > JSON_DEPTH_MAX {
-            return Err(invalid(format!("The JSON is nested more than {JSON_DEPTH_MAX} levels deep.")));
+        if depth > depth_max {
+            return Err(invalid(format!("The JSON is nested more than {depth_max} levels deep.")));
         }
     }
     Ok(())

@@ -283,6 +283,15 @@ def test_bad_json_is_refused_and_changes_nothing(rest, s3, lake):
     assert len(keys(s3, lake, "sales/")) == 1
 
 
+def test_the_deepest_table_can_be_registered(rest):
+    """A restore checks its file in the same way."""
+    nested = "long"
+    for number in range(2, 98):
+        nested = {"type": "list", "element-id": number, "element": nested, "element-required": False}
+    table = rest.create("sales", "orders", schema={"type": "struct", "fields": [SCHEMA["fields"][0] | {"type": nested}]})
+    rest.ok("POST", "namespaces/sales/register", {"name": "twin", "metadata-location": table["metadata-location"]})
+
+
 def test_large_metadata_is_committed(rest):
     """It is worked on by other threads than the cores."""
     columns = [{"id": number, "name": f"column{number}", "required": False, "type": "string"} for number in range(1, 3001)]

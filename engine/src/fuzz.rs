@@ -5,6 +5,7 @@ use crate::api::{
     DocumentId, ETag, ETagKind, ObjectLock, Retention, RetentionMode, Versioning,
 };
 use crate::net::wire;
+use crate::object::sites::SiteVersion;
 use crate::records::manifest::{
     Body, ChunkOwner, FormerPart, GarbageRecord, Manifest, ManifestSummary, Part, PartRecord, Placement,
     UploadRecord,
@@ -122,6 +123,12 @@ pub fn manifest_seeds() -> Vec<Vec<u8>> {
         owner.encode(),
     ];
     encoded.iter().map(|record| record.to_vec()).collect()
+}
+
+/// Valid versions as sites exchange them and backups keep them.
+pub fn site_version_seeds() -> Vec<Vec<u8>> {
+    let manifests = manifest_seeds().into_iter().filter_map(|record| Manifest::decode(&record).ok());
+    manifests.filter_map(|manifest| Some(SiteVersion::of(&manifest).ok()?.encode().to_vec())).collect()
 }
 
 /// Decodes messages between nodes. The first byte determines the length of the payload, the rest is the head. A decoded

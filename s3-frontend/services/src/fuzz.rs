@@ -2,10 +2,12 @@
 
 pub use crate::admin::minio::config::fuzz::{minio_config, minio_config_seeds};
 
+use crate::backup_format::{Backup, MAGIC};
 use crate::minio_format::archive::{self, Files};
 use crate::minio_format::users::{Export, SECTIONS, file_name};
 use crate::minio_format::{buckets, notification_targets, policy, xml};
 use buckets_identity::directory::normalized_dn;
+use buckets_s3_core::protocol::json::to_json;
 use std::collections::BTreeMap;
 
 const ARCHIVE_BYTES_MAX: usize = 4096;
@@ -17,6 +19,12 @@ const IDENTITIES: &str = r#"{"p":{"Version":"2012-10-17","Statement":[{"Effect":
 {"alice":{"policy":"p,readonly"}}
 {"staff":{"policy":"p"},"cn=staff,dc=org":{"policy":"p"}}
 {"uid=anna,dc=org":{"policy":"p"}}"#;
+
+const EXPORT: &str = r#"{"source":{"deployment":"d","level":9,"unixMs":1},"records":[{"name":"u/a","text":"{}","secret":"s"}],
+"buckets":[{"name":"b","owner":"o","location":"l","settings":{"versioning":{"Status":"Enabled"}},"snapshotSchedule":[60,3],
+"gateway":{"address":"a","keys":"k","cacheBytes":1,"cacheSeconds":2}}],"leftOut":["x"]}"#;
+/// The body of a longer file is worth a key, which takes 150 ms.
+const EXPORT_HEAD_BYTES: usize = 96;
 
 fn files_of(lines: &[u8]) -> Files {
     SECTIONS.into_iter().map(file_name).zip(lines.split(|byte| *byte == b'\n').map(Vec::from)).collect()
@@ -75,6 +83,19 @@ pub fn minio_setting_seeds() -> Vec<Vec<u8>> {
         "<N><QueueConfiguration><Queue>arn:minio:sqs::a:webhook</Queue></QueueConfiguration></N>",
     ];
     texts.map(Vec::from).into()
+}
+
+/// Reads the input as the head of an export's file, and as its decrypted body. What `bucketsctl` has read, a node can read.
+pub fn export(data: &[u8]) {
+    assert!(Backup::decrypt(&data[..data.len().min(EXPORT_HEAD_BYTES)], "").is_err());
+    let Ok(backup) = serde_json::from_slice::<Backup>(data) else {
+        return assert_ne!(data, EXPORT.as_bytes());
+    };
+    assert!(serde_json::from_slice::<Backup>(&to_json(&backup)).is_ok());
+}
+
+pub fn export_seeds() -> Vec<Vec<u8>> {
+    vec![EXPORT.into(), [MAGIC, &[1], &[2; 90]].concat()]
 }
 
 /// The one spelling of a DN is its own.

@@ -16,6 +16,9 @@ mod backend;
 mod batch;
 mod check;
 mod error;
+#[cfg(feature = "fuzz")]
+#[doc(hidden)]
+pub mod fuzz;
 mod generation;
 mod layout;
 mod list;

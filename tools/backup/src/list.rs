@@ -2,6 +2,7 @@
 //!
 //! What must hold: a restore reads only the fields of [`Line`]. The others say the same for people and their scripts.
 
+use crate::error::{BackupError, fail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_engine::api::{ACL, EncryptionScheme, RetentionMode, TAGGING};
@@ -49,6 +50,11 @@ pub(crate) struct Line {
 }
 
 impl Line {
+    pub(crate) fn parse_all(list: &[u8]) -> Result<Vec<Line>, BackupError> {
+        let lines = serde_json::Deserializer::from_slice(list).into_iter().collect::<Result<_, _>>();
+        lines.or_else(|error| fail(error.to_string()))
+    }
+
     /// An error says why it cannot be restored.
     pub(crate) fn version(&self) -> Result<SiteVersion, String> {
         if let Some(why) = &self.missing {

@@ -83,6 +83,12 @@ pub const TARGETS: &[Target] = &[
     },
     Target { name: "minio-setting", run: services::minio_setting, seeds: services::minio_setting_seeds },
     Target { name: "minio-config", run: services::minio_config, seeds: services::minio_config_seeds },
+    Target {
+        name: "backup-generation",
+        run: buckets_backup::fuzz::generation,
+        seeds: || buckets_backup::fuzz::generation_seeds(buckets_engine::fuzz::site_version_seeds()),
+    },
+    Target { name: "backup-export", run: services::export, seeds: services::export_seeds },
     Target { name: "dn", run: services::dn, seeds: services::dn_seeds },
     Target { name: "format-file", run: format_file, seeds: format_files },
     Target { name: "topology", run: topology, seeds: topologies },

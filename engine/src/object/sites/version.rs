@@ -25,7 +25,7 @@ pub struct SiteVersion {
 }
 
 impl SiteVersion {
-    pub(in crate::object) fn of(stored: &Manifest) -> Result<SiteVersion, ObjectError> {
+    pub(crate) fn of(stored: &Manifest) -> Result<SiteVersion, ObjectError> {
         let scheme = stored.encryption.as_ref().map(|key| key.scheme.clone());
         if matches!(scheme, Some(EncryptionScheme::Customer { .. })) {
             return Err(ObjectError::Unsupported("it is encrypted with a key of its writer (SSE-C)".into()));

@@ -181,7 +181,7 @@ impl Run<'_> {
             let lists: Vec<Result<Node>> =
                 lists.map_or_else(|error| vec![Err(error)], |all| all.into_iter().map(Ok).collect());
             for list in lists {
-                let lines = match list.and_then(|list| parse(&files.read(&list)?)) {
+                let lines = match list.and_then(|list| Line::parse_all(&files.read(&list)?)) {
                     Ok(lines) => lines,
                     Err(error) => {
                         (self.tell)(&format!(
@@ -281,9 +281,4 @@ enum Lack {
     Displaced,
     Missing,
     Failed,
-}
-
-fn parse(list: &[u8]) -> Result<Vec<Line>> {
-    let lines = serde_json::Deserializer::from_slice(list).into_iter().collect::<Result<_, _>>();
-    lines.or_else(|error| fail(error.to_string()))
 }

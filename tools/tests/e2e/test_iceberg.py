@@ -12,6 +12,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from conftest import empty_bucket
+from errors import refused
 from iceberg_rest import SCHEMA, Rest, append
 from wire import Wire
 
@@ -229,6 +230,27 @@ def test_vended_credentials_reach_only_their_table_and_only_as_far_as_the_caller
     assert is_denied(vended.get_object, Key=f"{folder}/data/1")
     without_sessions = user(READ, "*", {"Effect": "Deny", "Action": "sts:AssumeRole", "Resource": "*"})
     assert without_sessions.ok("GET", ORDERS, headers=VENDED)["config"] == {}
+
+
+def test_vended_credentials_of_a_role_get_nothing_else_from_the_bucket_policy(rest, server, s3, lake):
+    own, other = (key_of(rest.create("sales", name)["metadata-location"]) for name in ("orders", "items"))
+    root = boto3.session.Session(server.access_key, server.secret_key, region_name="us-east-1")
+    iam, sts = (root.client(service, endpoint_url=server.endpoint) for service in ("iam", "sts"))
+
+    def policy(**statement):
+        return json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Allow", **statement}]})
+
+    trust = policy(Action="sts:AssumeRole", Principal={"AWS": sts.get_caller_identity()["Account"]})
+    role = iam.create_role(RoleName=lake, AssumeRolePolicyDocument=trust)["Role"]["Arn"]
+    is_role = {"ArnEquals": {"aws:PrincipalArn": role}}
+    s3.put_bucket_policy(Bucket=lake, Policy=policy(Action=READ, Principal="*", Resource=f"arn:aws:s3:::{lake}/*", Condition=is_role))
+    session = sts.assume_role(RoleArn=role, RoleSessionName="engine")["Credentials"]
+    with Wire(server, access_key=session["AccessKeyId"], secret_key=session["SecretAccessKey"]) as wire:
+        config = Rest(wire, lake).ok("GET", ORDERS, headers=VENDED | {"x-amz-security-token": session["SessionToken"]})["config"]
+    vended = server.client(config["s3.access-key-id"], config["s3.secret-access-key"], session_token=config["s3.session-token"])
+    vended.head_object(Bucket=lake, Key=own)
+    with refused(403):
+        vended.head_object(Bucket=lake, Key=other)
 
 
 def test_a_token_needs_the_secret_key_and_ends_with_it(rest, user, wire):

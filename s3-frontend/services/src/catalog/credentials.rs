@@ -139,8 +139,11 @@ fn start_session(scope: &Scope<'_>, caller: &Caller, folder: &str) -> Option<Ses
     let account = caller.identity.account.clone();
     let policies = SessionPolicies { account, text: Some(policy.to_string()), names: Vec::new() };
     let now_ms = call.context.unix_ms;
+    let random = || call.env.random_u64();
     let mut session =
-        caller.start_session(NewSession::OfCaller, policies, now_ms, SECONDS, &|| call.env.random_u64())?;
+        caller.start_session(NewSession::OfCaller, SessionPolicies::default(), now_ms, SECONDS, &random)?;
+    // Not as the session's own policy: for a role, that does not limit what the policy of a bucket or a role grants to the session itself.
+    session.inherited.push(policies);
     // A query must not fail because it began in the last minute of a token. The session still ends with the token's access key.
     if call.signature.is_some_and(|signature| signature.scheme == SignatureScheme::Bearer) {
         let end_ms = now_ms + u64::from(SECONDS) * 1000;

@@ -196,6 +196,14 @@ def test_the_rights_are_those_on_the_folder(rest, user, lake):
     assert writer.ok("GET", "namespaces/sales/tables/sold")["metadata"]["location"] == table["metadata"]["location"]
 
 
+def test_whoever_may_not_drop_a_table_cannot_move_it_to_where_they_may(rest, user, lake):
+    rest.create("sales", "orders")
+    own = {"Effect": "Allow", "Action": "s3:*", "Resource": f"arn:aws:s3:::{lake}/mine/*"}
+    move = {"updates": [{"action": "set-location", "location": f"s3://{lake}/mine/orders"}]}
+    assert user(WRITE, "sales/*", own).error("POST", ORDERS, move) == FORBIDDEN
+    user("s3:*", "sales/*", own).ok("POST", ORDERS, move)
+
+
 def test_vended_credentials_reach_only_their_table_and_only_as_far_as_the_caller(rest, user, server, lake):
     table = rest.create("sales", "orders")
     folder = key_of(table["metadata"]["location"])

@@ -120,6 +120,10 @@ async fn prepare(
             ((None, _), None) => unreachable!("a new table has a file"),
         };
     if old.as_ref().is_none_or(|old| old.folder != new.folder) {
+        // The rights to the table move with it, and the caller may be allowed to drop it there.
+        if let Some(old) = &old {
+            scope.check_table(Operation::DeleteObject, &old.folder).await?;
+        }
         scope.check_new_folder(&new.folder).await?;
     }
     // A table that was registered in this folder may still need the files.

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | load a table or a view | `s3:GetObject` on its metadata file |
 //! | commit to it | that, and `s3:PutObject` in its folder |
-//! | drop or rename it | `s3:DeleteObject` in its folder |
+//! | drop, rename or move it | `s3:DeleteObject` in its folder |
 //! | give a new name, or change a namespace | `s3:PutObject` in the folder of the namespace |
 //! | drop a namespace | `s3:DeleteObject` there |
 //! | learn which names a namespace has | `s3:ListBucket` or `s3:GetObject` there |

@@ -204,6 +204,17 @@ def test_whoever_may_not_drop_a_table_cannot_move_it_to_where_they_may(rest, use
     user("s3:*", "sales/*", own).ok("POST", ORDERS, move)
 
 
+def test_the_rights_to_a_table_allow_no_namespace_in_its_folder(rest, user):
+    folder = key_of(rest.create("sales", "orders")["metadata"]["location"])
+    owner = user("s3:*", f"{folder}/*")
+    for levels in (folder.split("/"), [*folder.split("/"), "inner"]):
+        assert owner.error("POST", "namespaces", {"namespace": levels}) == FORBIDDEN
+    user(WRITE, "staff/*").ok("POST", "namespaces", {"namespace": ["staff", "north"]})
+    north = user(WRITE, "staff/north/*")
+    assert north.error("POST", "namespaces", {"namespace": ["staff", "north"]}) == (409, "AlreadyExistsException")
+    north.ok("POST", "namespaces", {"namespace": ["staff", "north", "oslo", "port"]})
+
+
 def test_vended_credentials_reach_only_their_table_and_only_as_far_as_the_caller(rest, user, server, lake):
     table = rest.create("sales", "orders")
     folder = key_of(table["metadata"]["location"])

@@ -2,7 +2,7 @@
 
 use super::error::CatalogResult;
 use super::scope::Scope;
-use buckets_iceberg::{Change, Namespace};
+use buckets_iceberg::{Catalog, Change, Namespace};
 use buckets_s3_core::protocol::http::head::Method;
 use buckets_s3_core::protocol::s3::route::Operation;
 use buckets_s3_core::server::response::Response;
@@ -13,9 +13,26 @@ pub(super) async fn create(scope: &Scope<'_>, body: &[u8]) -> CatalogResult<Resp
     scope.call.note_details(|| json!({ "namespace": namespace.levels() }));
     scope.check_namespace(Operation::PutObject, &namespace).await?;
     scope.check_bucket()?;
+    if namespace.levels().len() > 1 {
+        // The folder of a table could be that of a namespace, too. The rights to a table must not allow new names.
+        let catalog = scope.catalog().await?;
+        scope.check_namespace(Operation::PutObject, &innermost_existing(&catalog, &namespace)?).await?;
+    }
     let answer = json!({ "namespace": namespace.levels(), "properties": properties });
     scope.change(Change::CreateNamespace(namespace, properties)).await?;
     Ok(scope.answer(&answer))
+}
+
+/// Of a namespace and those around it, the innermost that exists. The outermost, if none does.
+fn innermost_existing(catalog: &Catalog, namespace: &Namespace) -> CatalogResult<Namespace> {
+    let levels = namespace.levels();
+    for count in (2..=levels.len()).rev() {
+        let outer = Namespace::new(levels[..count].to_vec())?;
+        if catalog.properties(&outer).is_ok() {
+            return Ok(outer);
+        }
+    }
+    Ok(Namespace::new(levels[..1].to_vec())?)
 }
 
 pub(super) async fn load(scope: &Scope<'_>, namespace: &Namespace) -> CatalogResult<Response> {

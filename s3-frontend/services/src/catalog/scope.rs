@@ -6,6 +6,7 @@
 //! | commit to it | that, and `s3:PutObject` in its folder |
 //! | drop, rename or move it | `s3:DeleteObject` in its folder |
 //! | give a new name, or change a namespace | `s3:PutObject` in the folder of the namespace |
+//! | create a namespace inside another one | that, in the folders of both |
 //! | drop a namespace | `s3:DeleteObject` there |
 //! | learn which names a namespace has | `s3:ListBucket` or `s3:GetObject` there |
 

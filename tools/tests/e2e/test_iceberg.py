@@ -11,6 +11,7 @@ import boto3
 import pytest
 from botocore.exceptions import ClientError
 
+from bucketsd import Bucketsd
 from conftest import empty_bucket
 from errors import refused
 from iceberg_rest import SCHEMA, Rest, append
@@ -291,6 +292,24 @@ def test_a_token_needs_the_secret_key_and_ends_with_it(rest, user, wire):
     assert load(reader.ok("GET", ORDERS, headers=VENDED)["config"]["s3.session-token"]) == 401
     reader.disable()
     assert load(token) == 401
+
+
+def test_the_audit_log_names_a_new_table_and_its_credentials_but_no_secret(tmp_path):
+    audit = tmp_path / "audit.log"
+    with Bucketsd().configure(f'[audit]\nlog = "all"\nfile = "{audit}"\n') as node:
+        node.format().start()
+        node.client().create_bucket(Bucket="lake")
+        with Wire(node) as wire:
+            rest = Rest(wire, "lake")
+            rest.ok("POST", "namespaces", {"namespace": ["sales"]})
+            config = rest.ok("POST", "namespaces/sales/tables", {"name": "orders", "schema": SCHEMA}, VENDED)["config"]
+            token = ask_for_token(wire, client_id=node.access_key, client_secret=node.secret_key)[1]["access_token"]
+            assert wire.send("GET", rest.prefix + ORDERS, headers={"authorization": f"Bearer {token}"}).status == 200
+        node.terminate()
+    text = audit.read_text()
+    assert not any(secret in text for secret in (token, node.secret_key, config["s3.secret-access-key"], config["s3.session-token"]))
+    (details,) = (json.loads(line)["details"] for line in text.splitlines() if config["s3.access-key-id"] in line)
+    assert details["name"] == "sales.orders"
 
 
 def test_a_signature_covers_the_body_and_the_path_as_it_was_sent(rest, wire):

@@ -102,9 +102,11 @@ async fn vend(scope: &Scope<'_>, name: &Name, folder: &str) -> CatalogResult<Opt
             config
         }
     };
-    call.note_details(
-        || json!({ "issued": { "accessKey": config["s3.access-key-id"], "location": location } }),
-    );
+    call.note_details(|| {
+        let mut details = call.notes.details.take().unwrap_or_else(|| json!({}));
+        details["issued"] = json!({ "accessKey": config["s3.access-key-id"], "location": location });
+        details
+    });
     let namespace = encode(&name.namespace.levels().join("\u{1f}"), Slash::Encode);
     let table = encode(&name.name, Slash::Encode);
     let renewal = format!("v1/{}/namespaces/{namespace}/tables/{table}/credentials", scope.bucket.name);

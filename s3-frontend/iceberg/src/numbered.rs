@@ -2,6 +2,7 @@
 
 use crate::error::{Result, invalid};
 use crate::json::Object;
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 
 /// In an update, the id of what the commit has added last.
@@ -92,10 +93,14 @@ impl Numbered {
         if self.current.is_some_and(|current| ids.contains(&current)) {
             return Err(invalid(format!("Cannot remove the current {}.", self.shape.noun)));
         }
-        ids.iter().for_each(|id| _ = self.items.remove(id));
-        // A later item may get the id of a removed one.
-        if let Some(by_meaning) = &mut self.by_meaning {
-            by_meaning.retain(|_, id| self.items.contains_key(id));
+        for id in ids {
+            // A later item may get the id of a removed one.
+            if let (Some(item), Some(by_meaning)) = (self.items.remove(id), &mut self.by_meaning)
+                && let Entry::Occupied(known) = by_meaning.entry((self.shape.meaning)(&item)?)
+                && known.get() == id
+            {
+                known.remove();
+            }
         }
         Ok(())
     }

@@ -77,6 +77,8 @@ pub(crate) struct Snapshots {
     old_snapshots: usize,
     old_log_entries: usize,
     references: BTreeMap<String, Verbatim<Reference>>,
+    /// The names that point to each snapshot, or have done so during the commit.
+    names: HashMap<i64, Vec<String>>,
     log: Vec<Verbatim<LogEntry>>,
     last_sequence_number: i64,
     next_row_id: i64,
@@ -95,12 +97,17 @@ impl Snapshots {
                 return Err(invalid("The current snapshot is not that of the branch main."));
             }
         }
+        let mut names = HashMap::<i64, Vec<String>>::new();
+        for (name, reference) in &references {
+            names.entry(reference.snapshot_id).or_default().push(name.clone());
+        }
         Ok(Snapshots {
             places: list.iter().enumerate().map(|(place, snapshot)| (snapshot.snapshot_id, place)).collect(),
             old_snapshots: list.len(),
             old_log_entries: log.len(),
             list,
             references,
+            names,
             log,
             last_sequence_number: file.get_or_default("last-sequence-number")?,
             next_row_id: file.get_or_default("next-row-id")?,
@@ -189,8 +196,12 @@ impl Snapshots {
             self.places.remove(id);
             self.statistics.remove(*id);
             self.partition_statistics.remove(*id);
+            for name in self.names.remove(id).unwrap_or_default() {
+                if self.references.get(&name).is_some_and(|reference| reference.snapshot_id == *id) {
+                    self.references.remove(&name);
+                }
+            }
         }
-        self.references.retain(|_, reference| self.places.contains_key(&reference.snapshot_id));
     }
 
     pub(crate) fn set_reference(&mut self, update: &Object, unix_ms: i64) -> Result<()> {
@@ -207,6 +218,7 @@ impl Snapshots {
             let timestamp_ms = since_ms.max(self.last_change_ms());
             self.log.push(Verbatim::new(LogEntry { snapshot_id, timestamp_ms }));
         }
+        self.names.entry(snapshot_id).or_default().push(name.clone());
         self.references.insert(name, reference);
         Ok(())
     }

@@ -9,6 +9,7 @@ use crate::numbered::{LAST_ADDED, Numbered};
 use crate::schema::{SCHEMAS, Schema};
 use crate::snapshots::Snapshots;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 const UUID_KEY: &str = "table-uuid";
 const FORMAT_VERSION_MAX: u8 = 3;
@@ -33,7 +34,7 @@ pub(crate) struct Table {
     last_partition_id: i32,
     orders: Numbered,
     pub(crate) snapshots: Snapshots,
-    encryption_keys: Vec<(String, Object)>,
+    encryption_keys: BTreeMap<String, Object>,
 }
 
 impl Table {
@@ -195,14 +196,9 @@ impl Metadata for Table {
                 let key: Object = update.require("encryption-key")?;
                 let id: String = key.require("key-id")?;
                 key.require::<String>("encrypted-key-metadata")?;
-                if self.encryption_keys.iter().all(|(known, _)| *known != id) {
-                    self.encryption_keys.push((id, key));
-                }
+                self.encryption_keys.entry(id).or_insert(key);
             }
-            "remove-encryption-key" => {
-                let id: String = update.require("key-id")?;
-                self.encryption_keys.retain(|(known, _)| *known != id);
-            }
+            "remove-encryption-key" => _ = self.encryption_keys.remove(&update.require::<String>("key-id")?),
             _ => return Err(invalid(format!("A table has no update {action}."))),
         }
         Ok(())
@@ -248,7 +244,7 @@ impl Metadata for Table {
             file.set("partition-spec", &layout::fields(specs.current_item()?)?);
         }
         if !encryption_keys.is_empty() {
-            file.set("encryption-keys", &encryption_keys.iter().map(|(_, key)| key).collect::<Vec<_>>());
+            file.set("encryption-keys", &encryption_keys.values().collect::<Vec<_>>());
         }
         Ok(Finished { file, expired })
     }

@@ -221,6 +221,24 @@ fn statistics_and_encryption_keys_come_and_go() {
 }
 
 #[test]
+fn a_removed_snapshot_takes_only_the_branches_that_still_point_to_it() {
+    let file = update(&table(2), json!([add(1), add(2), point("moved", 1), point("old", 1)])).unwrap();
+    let removal = json!({"action": "remove-snapshots", "snapshot-ids": [1]});
+    let file = update(&file, json!([point("moved", 2), point("new", 1), removal])).unwrap();
+    assert_eq!(metadata(&file)["refs"], json!({"moved": {"type": "branch", "snapshot-id": 2}}));
+}
+
+#[test]
+fn a_schema_that_was_removed_is_new_when_the_same_commit_adds_it_again() {
+    let schema =
+        |name| json!({"action": "add-schema", "schema": {"fields": [column(1, name, json!("long"))]}});
+    let removal = json!({"action": "remove-schemas", "schema-ids": [1]});
+    let file = update(&table(2), json!([schema("a"), removal, schema("b"), schema("a")])).unwrap();
+    let names = [1, 2].map(|id| metadata(&file)["schemas"][id]["fields"][0]["name"].clone());
+    assert_eq!(names, ["b", "a"]);
+}
+
+#[test]
 fn depth_counts_only_outside_of_strings() {
     let deep = "[".repeat(200) + &"]".repeat(200);
     let error =

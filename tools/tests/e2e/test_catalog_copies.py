@@ -199,7 +199,12 @@ def test_no_rule_expires_the_files_of_a_table(server, s3, bucket):
         rule = {"ID": "old", "Status": status, "Filter": {"Prefix": prefix}, **(actions or {"Expiration": {"Days": 1}})}
         s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [rule]})
 
-    folder = create(server, bucket, "t")[0].partition("/metadata/")[0]
+    def register(key):
+        s3.copy_object(Bucket=bucket, Key=key, CopySource=f"{bucket}/{file}")
+        return rest(server, "POST", f"{bucket}/namespaces/n/register", {"name": "r", "metadata-location": f"s3://{bucket}/{key}"})
+
+    (file,) = create(server, bucket, "t")
+    folder = file.partition("/metadata/")[0]
     for prefix in ("", folder[:1], folder, f"{folder}/data/"):
         with refused(409, "InvalidBucketState"):
             set_rule(prefix)
@@ -209,6 +214,10 @@ def test_no_rule_expires_the_files_of_a_table(server, s3, bucket):
     set_rule("logs/")
     answer = rest(server, "POST", f"{bucket}/namespaces/n/tables", {"name": "u", "schema": SCHEMA, "location": f"s3://{bucket}/logs/u"})
     assert answer.status == 400 and b"expires current objects in logs/u/" in answer.body, answer
+    assert b"expires current objects in logs/," in register("logs/r.metadata.json").body
+    assert register("kept/r.metadata.json").status == 200
+    with refused(409, "InvalidBucketState"):
+        set_rule("kept/")
 
 
 def test_a_fork_has_no_catalog(server, bucket):

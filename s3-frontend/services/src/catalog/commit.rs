@@ -124,7 +124,7 @@ async fn prepare(
         if let Some(old) = &old {
             scope.check_table(Operation::DeleteObject, &old.folder).await?;
         }
-        scope.check_new_folder(&new.folder).await?;
+        scope.check_new_place(&new).await?;
     }
     // A table that was registered in this folder may still need the files.
     if !expired.is_empty() && catalog.other_user_of(&new.folder, name).is_some() {

@@ -132,10 +132,10 @@ impl<'a> Scope<'a> {
         Ok(warehouse::check_bucket(self.call, &self.bucket)?)
     }
 
-    /// Fails unless the caller may put a table or a view into this folder.
-    pub(super) async fn check_new_folder(&self, folder: &str) -> CatalogResult<()> {
-        self.check_table(Operation::PutObject, folder).await?;
-        Ok(warehouse::check_folder(self.call, &self.bucket, folder).await?)
+    /// Fails unless the caller may put a table or a view where the entry says.
+    pub(super) async fn check_new_place(&self, entry: &Entry) -> CatalogResult<()> {
+        self.check_table(Operation::PutObject, &entry.folder).await?;
+        Ok(warehouse::check_place(self.call, &self.bucket, entry).await?)
     }
 
     /// Fails unless the caller may do this with the metadata files in a folder.

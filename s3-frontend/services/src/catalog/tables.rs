@@ -54,7 +54,7 @@ pub(super) async fn register(
         let file_bytes = file.bytes.len();
         let check = move || Entry::of_file(kind, &bucket, &key, &file.bytes).map(|entry| (entry, file));
         let (entry, file) = compute(scope.call, file_bytes, check).await??;
-        scope.check_new_folder(&entry.folder).await?;
+        scope.check_new_place(&entry).await?;
         let fields = credentials::fields(scope, name, &entry).await?;
         scope
             .change(Change::Replace(vec![Replacement::new(name.clone(), old.cloned(), Some(entry.clone()))]))

@@ -11,7 +11,7 @@ mod restore;
 mod worker;
 
 pub(crate) use copy::COPY_KEY;
-pub(crate) use refusals::{check_bucket, check_folder, check_has_none, check_lifecycle};
+pub(crate) use refusals::{check_bucket, check_has_none, check_lifecycle, check_place};
 pub(crate) use restore::restore;
 pub(crate) use worker::maintain_catalogs;
 

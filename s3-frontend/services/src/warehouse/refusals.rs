@@ -4,6 +4,7 @@ use super::{COPY_KEY, parse, reports};
 use buckets_engine::api::{BucketDocument, BucketInfo, ObjectError};
 use buckets_engine::lifecycle::{Lifecycle, LifecycleRule};
 use buckets_engine::object::catalogs::CatalogRead;
+use buckets_iceberg::Entry;
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
 use buckets_s3_core::server::Shared;
 
@@ -12,9 +13,9 @@ pub(crate) fn check_bucket(shared: &Shared, bucket: &BucketInfo) -> S3Result<()>
     Ok(shared.store.check_may_have_catalog(bucket)?)
 }
 
-/// Fails unless a table or a view may have its files in this folder.
-pub(crate) async fn check_folder(shared: &Shared, bucket: &BucketInfo, folder: &str) -> S3Result<()> {
-    let folder = folder.trim_end_matches('/');
+/// Fails unless a table or a view may have its files where the entry says.
+pub(crate) async fn check_place(shared: &Shared, bucket: &BucketInfo, entry: &Entry) -> S3Result<()> {
+    let folder = entry.folder.trim_end_matches('/');
     if folder.is_empty() || COPY_KEY.starts_with(&format!("{folder}/")) {
         let why =
             format!("The folder of a table must not contain {COPY_KEY}, which is the copy of the catalog.");
@@ -25,9 +26,9 @@ pub(crate) async fn check_folder(shared: &Shared, bucket: &BucketInfo, folder: &
     }
     let text = shared.store.only(bucket.id).document(&bucket.name, BucketDocument::Lifecycle).await?;
     let rules = text.map(|text| Lifecycle::of_text(&text)).transpose().map_err(ObjectError::Internal)?;
-    match rules.as_ref().and_then(|rules| expiring_rule(rules, folder)) {
-        Some(rule) => Err(Code::InvalidBucketState.with_message(format!(
-            "The lifecycle rule {:?} expires current objects in {folder}/, and would delete files that the table needs. Give the rule a prefix \
+    match rules.as_ref().and_then(|rules| expiring_rule(rules, entry)) {
+        Some((rule, place)) => Err(Code::InvalidBucketState.with_message(format!(
+            "The lifecycle rule {:?} expires current objects in {place}, and would delete files that the table needs. Give the rule a prefix \
              outside this folder.",
             rule.id
         ))),
@@ -44,11 +45,11 @@ pub(crate) async fn check_lifecycle(shared: &Shared, bucket: &BucketInfo, rules:
         return Ok(());
     };
     for (name, entry) in parse(&bytes)?.entries() {
-        if let Some(rule) = expiring_rule(rules, &entry.folder) {
+        if let Some((rule, place)) = expiring_rule(rules, entry) {
             return Err(Code::InvalidBucketState.with_message(format!(
-                "The rule {:?} expires current objects in {}/, and would delete files that the Iceberg table {name} needs. Give the rule a \
+                "The rule {:?} expires current objects in {place}, and would delete files that the Iceberg table {name} needs. Give the rule a \
                  prefix outside the folders of tables.",
-                rule.id, entry.folder
+                rule.id
             )));
         }
         shared.env.yield_if_needed().await;
@@ -60,12 +61,15 @@ fn expires_current(rule: &LifecycleRule) -> bool {
     rule.is_enabled && rule.expiration.is_some_and(|when| when.days.is_some() || when.date.is_some())
 }
 
-/// A rule that may expire current objects in a folder.
-fn expiring_rule<'a>(rules: &'a Lifecycle, folder: &str) -> Option<&'a LifecycleRule> {
-    let folder = format!("{folder}/");
-    rules.rules.iter().find(|rule| {
+/// A rule that may expire current objects in the folder of an entry, or its metadata file, and where. A registered file can be anywhere.
+fn expiring_rule<'a>(rules: &'a Lifecycle, entry: &Entry) -> Option<(&'a LifecycleRule, String)> {
+    let folder = format!("{}/", entry.folder.trim_end_matches('/'));
+    rules.rules.iter().filter(|rule| expires_current(rule)).find_map(|rule| {
         let prefix = rule.filter.prefix.as_deref().unwrap_or_default();
-        expires_current(rule) && (folder.starts_with(prefix) || prefix.starts_with(&folder))
+        if folder.starts_with(prefix) || prefix.starts_with(&folder) {
+            return Some((rule, folder.clone()));
+        }
+        entry.file.starts_with(prefix).then(|| (rule, prefix.to_owned()))
     })
 }
 

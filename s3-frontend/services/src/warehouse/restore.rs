@@ -3,7 +3,7 @@
 //! What must hold: whoever may write to the bucket can write a copy. So a table is restored only if its metadata file is valid, is the one
 //! that the copy names by its hash, and lies in this bucket.
 
-use super::{COPY_KEY, check_bucket, check_folder, copy, parse, read_file};
+use super::{COPY_KEY, check_bucket, check_place, copy, parse, read_file};
 use buckets_admin_api::catalogs::{CatalogRestore, CopySource, RestoredCatalog};
 use buckets_engine::api::{BucketInfo, ObjectError, VersionId};
 use buckets_engine::object::catalogs::{CATALOG_BYTES_MAX, CatalogRead, Swap};
@@ -129,7 +129,7 @@ async fn remove_damaged(
 ) -> S3Result<Vec<String>> {
     let checked =
         stream::iter(catalog.entries()).map(async |(name, entry)| {
-            check_folder(shared, bucket, &entry.folder).await?;
+            check_place(shared, bucket, entry).await?;
             let damage = damage_of(shared, bucket, entry).await?;
             S3Result::Ok(damage.map(|why| {
                 (Replacement::new(name.clone(), Some(entry.clone()), None), format!("{name}: {why}"))

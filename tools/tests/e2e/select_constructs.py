@@ -151,7 +151,7 @@ def value(expression: str, output: dict = AS_CSV) -> Case:
     return Case('{"a.b":1,"Up":2,"rows":[{"n":1},{}]}', DOCUMENT, f"SELECT {expression} FROM S3Object s", output)
 
 
-# The case, MinIO's answer, and ours: `None` is an error. docs/reference/select.md lists the same.
+# The case, MinIO's answer, and ours: `None` is an error. docs/reference/select.md names their subjects.
 DIFFERENT = [
     (value("1.0000001 = 1.0000002"), "true\n", "false\n"),
     (value("9223372036854774784 + 9223372036854774784"), "-2048\n", None),

@@ -265,7 +265,7 @@ class Job:
             "ACCESS": ACCESS_KEY,
             "SECRET": SECRET_KEY,
             "REAL": program("mc"),
-            "EXTENSIONS": " ".join(re.findall(r'"(\w+)"', (REPOSITORY / "tools/ctl/src/ctl/mc/content_type.rs").read_text())),
+            "EXTENSIONS": " ".join(re.findall(r'"(\w+)"', (REPOSITORY / "tools/client/src/content_type.rs").read_text())),
         }
 
     def __call__(self, line, code=0):

@@ -9,6 +9,7 @@ use buckets_env::Instant;
 use rpds::HashTrieMapSync;
 use std::any::Any;
 use std::hash::{BuildHasher, Hash, RandomState};
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -38,7 +39,8 @@ pub struct NodeUsage {
     known: ArcSwap<HashTrieMapSync<u64, Arc<Usage>>>,
     hasher: RandomState,
     query_memory: OnceLock<Arc<QueryMemory>>,
-    of_services: OnceLock<Box<dyn Any + Send + Sync>>,
+    /// The wrapper keeps the auto traits of this public type.
+    of_services: OnceLock<AssertUnwindSafe<Box<dyn Any + Send + Sync>>>,
 }
 
 /// The usage of one account, user or bucket.
@@ -59,7 +61,8 @@ impl NodeUsage {
 
     /// What the services of all cores share. They all name the same type.
     pub fn of_services<T: Any + Default + Send + Sync>(&self) -> &T {
-        let shared = self.of_services.get_or_init(|| Box::new(T::default()));
+        let AssertUnwindSafe(shared) =
+            self.of_services.get_or_init(|| AssertUnwindSafe(Box::new(T::default())));
         shared.downcast_ref().unwrap_or_else(|| unreachable!("a node has one kind of services"))
     }
 

@@ -188,10 +188,12 @@ def test_what_comes_later_is_refused_until_it_is_switched_off(node, server):
     ):
         done = node.control(*command)
         assert done.returncode == 1 and REFUSED in done.stderr, done
-    # From the other side.
+    # From the other side. The shared server could not become a site anyway: other tests leave catalogs in it.
     secret.write_text(node.secret_key)
     remote = ("--remote-access-key", node.access_key, "--remote-secret-file", secret)
-    done = server.control("site", "add", "east", node.endpoint, "--own-name", "west", "--own-url", server.endpoint, *remote)
+    with Bucketsd(k=1, m=0, name="west") as west:
+        start(west, as_server(west))
+        done = west.control("site", "add", "east", node.endpoint, "--own-name", "west", "--own-url", west.endpoint, *remote)
     assert done.returncode == 1 and REFUSED in done.stderr, done
     with Wire(node) as wire:
         # An older `bucketsctl migrate` does not ask for the mode, and some keys may not.

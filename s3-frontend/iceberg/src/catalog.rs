@@ -194,14 +194,17 @@ impl Catalog {
     /// The change that drops a table whose whole folder is deleted afterwards.
     pub fn purge(&self, name: &Name) -> Result<Change> {
         let entry = self.require(Kind::Table, name)?;
+        self.check_purge(name, entry)?;
+        Ok(Change::Purge(name.clone(), entry.clone()))
+    }
+
+    fn check_purge(&self, name: &Name, entry: &Entry) -> Result<()> {
         let refusal = match self.other_user_of(&entry.folder, name) {
             Some(other) => format!("{other} uses its folder, too"),
             None if !entry.is_chosen => {
                 "the catalog did not choose its folder, which may have other files".to_owned()
             }
-            None => {
-                return Ok(Change::Replace(vec![Replacement::new(name.clone(), Some(entry.clone()), None)]));
-            }
+            None => return Ok(()),
         };
         Err(invalid(format!("Cannot purge {name}: {refusal}. Drop it without a purge.")))
     }
@@ -225,6 +228,10 @@ impl Catalog {
                 next.namespaces.insert(Arc::new(namespace.clone()), Arc::new(properties));
             }
             Change::Replace(replacements) => replacements.iter().try_for_each(|one| next.replace(one))?,
+            Change::Purge(name, entry) => {
+                next.replace(&Replacement::new(name.clone(), Some(entry.clone()), None))?;
+                next.check_purge(name, entry)?;
+            }
         }
         if may_grow(change) {
             let bytes = next.to_bytes().len();
@@ -278,7 +285,7 @@ impl Catalog {
 fn may_grow(change: &Change) -> bool {
     match change {
         Change::CreateNamespace(..) | Change::SetProperties { .. } => true,
-        Change::DropNamespace(_) => false,
+        Change::DropNamespace(_) | Change::Purge(..) => false,
         Change::Replace(replacements) => replacements.iter().any(|Replacement { old, new, .. }| {
             new.as_ref().is_some_and(|new| {
                 old.as_ref().is_none_or(|old| old.folder != new.folder)

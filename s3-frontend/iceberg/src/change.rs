@@ -27,6 +27,9 @@ pub enum Change {
     },
     /// Creates, changes and removes entries. A rename removes one and creates another.
     Replace(Vec<Replacement>),
+    /// Removes a table whose folder is deleted afterwards, if it still has this entry and nothing else uses the folder.
+    #[non_exhaustive]
+    Purge(Name, Entry),
 }
 
 /// Gives a name another entry, if it has the expected one.

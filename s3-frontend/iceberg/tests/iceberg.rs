@@ -283,10 +283,14 @@ fn only_a_chosen_folder_that_nobody_shares_is_purged() {
     catalog
         .apply(&insert(name("own"), &create("own", json!({"location": "s3://lake/own"})).unwrap().entry))
         .unwrap();
-    assert!(catalog.purge(&name("chosen")).is_ok());
+    let purge = catalog.purge(&name("chosen")).unwrap();
+    catalog.clone().apply(&purge).unwrap();
     assert!(catalog.purge(&name("own")).is_err());
     catalog.apply(&insert(name("inside"), &inside)).unwrap();
     assert!(catalog.purge(&name("chosen")).is_err());
+    // The other table has come between the request for the purge and its write.
+    assert!(catalog.apply(&purge).unwrap_err().to_string().contains("sales.inside uses its folder"));
+    assert!(catalog.entry(&name("chosen")).is_some());
 }
 
 #[test]

@@ -9,6 +9,7 @@ import pytest
 
 from bodies import KIB, MIB, assert_same, body
 from bucketsd import wait_until
+from iceberg_rest import Rest, append
 from server_command import Server
 from wire import Wire
 
@@ -79,6 +80,30 @@ def test_deletes_end_a_file_system_that_another_program_has_filled(kind):
             wait_until(lambda: wire.put(BUCKET, "new", data).status == 200, seconds=90)
         server.kill()
         read_all(server.start(), [*kept, "new"], data)
+
+
+def test_a_catalog_refuses_commits_until_deletes_have_made_room():
+    with server_on("ext4") as (server, volume), Wire(server) as wire:
+        rest = Rest(wire, BUCKET)
+        rest.ok("POST", "namespaces", {"namespace": ["n"]})
+        kept = rest.create("n", "kept")["metadata-location"]
+        folder = rest.create("n", "large")["metadata"]["location"].removeprefix(f"s3://{BUCKET}/")
+        put_all(wire, [f"{folder}/data/{number}" for number in range(250)], body(MIB, "rows"))
+        fill(volume)
+        wait_until(lambda: wire.put(BUCKET, "probe", b"").status == 507)
+        assert rest.error("POST", "namespaces/n/tables/kept", append(1))[0] == 507
+        assert rest.error("DELETE", "namespaces/n/tables/large?purgeRequested=true")[0] == 507
+        assert rest.ok("GET", "namespaces/n/tables/kept")["metadata-location"] == kept
+        files = [key for key, *_ in wire.list_all(BUCKET) if key.startswith(folder)]
+        assert len(files) == 251
+        delete_all(wire, files)
+        wait_until(lambda: rest.send("DELETE", "namespaces/n/tables/large").status == 204, seconds=90)
+        committed = rest.ok("POST", "namespaces/n/tables/kept", append(1))["metadata-location"]
+        server.kill()
+        with Wire(server.start()) as again:
+            rest = Rest(again, BUCKET)
+            assert [table["name"] for table in rest.ok("GET", "namespaces/n/tables")["identifiers"]] == ["kept"]
+            assert rest.ok("GET", "namespaces/n/tables/kept")["metadata-location"] == committed
 
 
 def test_lone_bodies_leave_the_room_of_the_index_to_deletes():

@@ -94,6 +94,8 @@ impl From<S3Error> for CatalogError {
             (Code::NoSuchBucket, _) => CatalogError::new(404, "NoSuchWarehouseException", error.message),
             (Code::OperationAborted, _) | (_, 429 | 503) => CatalogError::busy(error.message),
             (_, 403) => CatalogError::new(403, "ForbiddenException", error.message),
+            // After 500, clients could not tell that nothing was committed.
+            (_, 507) => CatalogError::new(507, "InsufficientStorageException", error.message),
             (_, 500..) => CatalogError::internal(error.message),
             _ => CatalogError::invalid(error.message),
         }

@@ -26,6 +26,7 @@ from test_ldap import group
 from test_minio_ldap import sign_in as sign_in_with_ldap
 from test_minio_volume import node_on, stop_minio
 from test_sign_in import Provider, directory_server
+from wire import Wire
 
 ANNA, OTTO, STAFF = "uid=anna,ou=people,dc=org", "uid=otto,ou=people,dc=org", "cn=staff,ou=groups,dc=org"
 EVE = ["dn: uid=eve,ou=people,dc=org", "objectClass: inetOrgPerson", "uid: eve", "cn: Eve", "sn: Example", "userPassword: password-of-eve"]
@@ -63,7 +64,9 @@ def providers(tmp_path_factory):
         directory(tmp_path_factory.mktemp("sso") / "ldap", ldap, *people, group("staff", "uid=anna,ou=people", *NAMESAKES)),
         running(["node", TARGET / "openid/provider.mjs", openid], openid),
     ):
-        yield SimpleNamespace(ldap=ldap_variables(ldap), openid=variables, other_client=other_client, token=provider.token)
+        yield SimpleNamespace(
+            ldap=ldap_variables(ldap), openid=variables, other_client=other_client, token=provider.token, issuer=provider.issuer
+        )
 
 
 class Store:
@@ -182,6 +185,24 @@ def test_a_revocation_stops_the_sessions_of_every_client(providers, site):
     assert "were revoked" in control(node, "key", "add", keys=other)
     assert store.may(*pair(control(node, "key", "add", keys=store.session(providers.token("ben", "other", policy="readwrite"))))) == "write"
     assert "were revoked" in control(node, "key", "add", keys=other)
+
+
+def test_a_revocation_keeps_out_the_keys_that_minio_has_for_every_client(providers, site):
+    node, store = site
+
+    def copy(access_key, client):
+        claims = {"iss": providers.issuer, "sub": "ida", "aud": client, "policy": "readwrite"}
+        entry = {"parent": f"openid:ida:{providers.issuer}", "secretKey": SECRET, "claims": claims}
+        request = {"copyFromMinio": {"accessKey": access_key, "entry": entry}}
+        with Wire(node) as wire:
+            return wire.request("POST", "/buckets/admin/v1/keys/sso", body=json.dumps(request).encode())
+
+    assert (answer := copy("first-of-ida", "buckets")).status == 200, answer
+    assert store.may("first-of-ida") == "write"
+    node.beside("key", "sso", "revoke", providers.issuer.removeprefix("http://") + "/ida")
+    for client in ("buckets", "other"):
+        assert b"were revoked here" in copy(f"{client}-of-ida", client).body
+        assert store.may(f"{client}-of-ida") == "InvalidAccessKeyId"
 
 
 def test_no_key_slips_past_a_revocation(providers, site):

@@ -4,7 +4,7 @@
 //! while the directory confirms her.
 
 use super::directory_check::describe;
-use super::{check_level, named, sender};
+use super::{check_level, last_revocation, sender};
 use crate::admin::identity_change::{ChangeError, change, with_newest_records};
 use buckets_admin_api::CreatedKey;
 use buckets_engine::api::ObjectError;
@@ -107,11 +107,10 @@ where
     Ok(CreatedKey { account: DEFAULT_ACCOUNT.to_owned(), user: Some(profile.name()), access_key, secret_key })
 }
 
-/// A revocation also stops the sessions of a client with which the person had no keys, and so no record.
+/// A revocation stops the sessions of all clients.
 async fn check_other_clients(call: &Call<'_>, own: &Profile) -> S3Result<()> {
     let issued = call.caller.as_ref().and_then(|caller| caller.issued_unix_ms).unwrap_or(0);
-    let records = call.access.callers.records();
-    match named(call, &records, &own.name()).await.iter().any(|person| issued < person.revoked_unix_ms) {
+    match issued < last_revocation(call, own).await {
         true => Err(Code::AccessDenied.with_message(REVOKED)),
         false => Ok(()),
     }

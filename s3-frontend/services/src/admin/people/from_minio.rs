@@ -5,11 +5,11 @@
 
 use super::creation::check_may_make;
 use super::sign_in::profile_of;
-use super::{check_level, has_directory};
+use super::{check_level, has_directory, last_revocation};
 use crate::minio_format::service_account::{ServiceAccount, SignOn};
 use buckets_engine::api::ObjectError;
-use buckets_identity::person::{self, DIRECTORY, Person, Profile};
-use buckets_identity::{SignInError, SignedIn, get};
+use buckets_identity::person::{self, DIRECTORY, Profile};
+use buckets_identity::{SignInError, SignedIn};
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::console::sign_in::PROVIDER_TIMEOUT;
 
@@ -57,11 +57,10 @@ pub(in crate::admin) async fn person_of(
             }
         }
     });
-    let records = call.access.callers.records();
-    if !person::are_keys_allowed(&records) {
+    if !person::are_keys_allowed(&call.access.callers.records()) {
         return Err(left_out("keys of people from LDAP or OpenID Connect need `bucketsctl key sso allow`"));
     }
-    if get::<Person>(&records, &profile.id()).is_some_and(|person| person.revoked_unix_ms > 0) {
+    if last_revocation(call, &profile).await > 0 {
         return Err(left_out("the keys of its user were revoked here"));
     }
     Ok(profile)

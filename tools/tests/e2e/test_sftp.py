@@ -41,7 +41,7 @@ NAMES = itertools.count()
 def sftp(request):
     with Server("data") as node:
         node.configure('[audit]\nlog = "all"\nfile = "audit.log"\n')
-        node.arguments += ["--cores", "2", "--compatibility", request.param]
+        node.arguments += ["--cores", "2", "--compatibility", request.param, "--sse-c-over-http"]
         sftp = Sftp(node)
         node.start()
         yield sftp
@@ -217,6 +217,19 @@ def test_a_full_bucket_fails_the_upload(sftp, s3, bucket, tmp_path):
     sftp.node.control("bucket", "quota", bucket, "--size", "1MiB", check=True)
     sftp.scp(plant(tmp_path, {"large": LARGE}) / "large", f"127.0.0.1:/{bucket}/", succeeds=False)
     assert stored(s3, bucket) == {} and uploads(s3, bucket) == []
+    with sftp.raw() as raw:
+        handle = raw.open(f"/{bucket}/large")
+        assert max(raw.write(handle, 0, LARGE), raw.close(handle)) == FAILURE
+
+
+def test_a_file_with_a_key_of_its_owner_can_be_removed_but_not_read(sftp, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="sealed", Body=b"12345", SSECustomerAlgorithm="AES256", SSECustomerKey="k" * 32)
+    with sftp.paramiko() as client:
+        assert client.stat(f"/{bucket}/sealed").st_size == 5
+        with pytest.raises(OSError, match="400"):
+            client.open(f"/{bucket}/sealed")
+        client.remove(f"/{bucket}/sealed")
+    assert stored(s3, bucket) == {}
 
 
 def test_paramiko_notices_a_failed_upload_over_a_file_of_the_same_size(sftp, s3, bucket):

@@ -57,13 +57,12 @@ async fn stat_folder(s3: &Client, object: &Object) -> Outcome<Entry> {
 async fn look_up(s3: &Client, object: &Object) -> Outcome<Entry> {
     let of_head = match s3.head(object).await {
         Ok(found) => return Ok(Entry::File(found.info)),
-        Err(failure) if failure.is_missing() || failure.is_denied() => failure,
-        Err(failure) => return Err(failure),
+        Err(failure) => failure,
     };
     match is_folder(s3, object).await {
         Ok(true) => Ok(Entry::Folder),
-        // The user may list it, but not read it.
-        Ok(false) if of_head.is_denied() => {
+        // The user may list it but not read it, or it is encrypted with a key of its owner.
+        Ok(false) if !of_head.is_missing() => {
             let page = s3.list(&object.bucket, &object.key, 1, None).await?;
             let found = page.entries.into_iter().find(|(rest, _)| rest.is_empty());
             found.map(|(_, entry)| entry).ok_or_else(Failure::missing)

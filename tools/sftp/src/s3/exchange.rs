@@ -102,6 +102,8 @@ impl Response {
         };
         match self.document::<ErrorDocument>() {
             Ok(ErrorDocument { code, message }) => {
+                // Many clients show only the status, and this is the one of a full disk.
+                let status = if code == "QuotaExceeded" { StatusCode::Failure } else { status };
                 Some(Failure { status, message: format!("{code}: {message}"), s3_code: Some(code) })
             }
             Err(_) if matches!(self.status, 200..300) => None,

@@ -116,6 +116,14 @@ def bucket(s3):
 
 
 @pytest.fixture
+def lake(s3):
+    """A new bucket for a catalog. It is emptied but not removed, because the node may write the catalog's copy at any time."""
+    name = new_bucket(s3)
+    yield name
+    empty_bucket(s3, name)
+
+
+@pytest.fixture
 def bucket_name():
     """An unused bucket name."""
     return f"e2e-{os.getpid()}-{next(_numbers)}"

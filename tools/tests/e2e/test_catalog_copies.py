@@ -7,7 +7,7 @@ import pyarrow
 import pytest
 from pyiceberg.catalog.rest import RestCatalog
 
-from bucketsd import run
+from bucketsd import run, wait_until
 from errors import refused
 from generations import Backup
 from site_deployments import deployments
@@ -59,6 +59,11 @@ def catalog_of(node):
 
 def rows(node, name="n.events"):
     return sorted(catalog_of(node).load_table(name).scan().to_arrow()["x"].to_pylist())
+
+
+@pytest.fixture
+def bucket(lake):
+    return lake
 
 
 @pytest.fixture
@@ -132,8 +137,9 @@ def test_the_copy_comes_with_the_first_namespace_and_goes_with_the_last(server, 
 
 def test_a_new_bucket_does_not_get_the_catalog_of_a_removed_one(server, s3, bucket):
     create(server, bucket)
-    s3.delete_object(Bucket=bucket, Key=COPY)
-    s3.delete_bucket(Bucket=bucket)
+    with Wire(server) as wire:
+        # The node may write the copy again in between.
+        wait_until(lambda: wire.delete(bucket, COPY).status == wire.request("DELETE", f"/{bucket}").status == 204)
     s3.create_bucket(Bucket=bucket)
     assert json.loads(rest(server, "GET", f"{bucket}/namespaces").body)["namespaces"] == []
 

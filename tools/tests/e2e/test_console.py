@@ -843,9 +843,9 @@ def barriers(page, theme, rules):
     return [f"{one['id']} ({theme}): {node['html'][:200]}" for one in violations for node in one["nodes"]]
 
 
-def test_an_iceberg_table_shows_its_schema_and_snapshots(page, server, wire, bucket):
+def test_an_iceberg_table_shows_its_schema_and_snapshots(page, server, wire, lake):
     def post(path, body):
-        answer = wire.request("POST", f"/_iceberg/v1/{bucket}/namespaces{path}", body=json.dumps(body).encode())
+        answer = wire.request("POST", f"/_iceberg/v1/{lake}/namespaces{path}", body=json.dumps(body).encode())
         assert answer.status == 200, answer
 
     # JavaScript would round it.
@@ -865,7 +865,7 @@ def test_an_iceberg_table_shows_its_schema_and_snapshots(page, server, wire, buc
     post("/shop/tables/orders", {"requirements": [], "updates": [{"action": "add-snapshot", "snapshot": snapshot}, main]})
     sign_in(page, server.access_key, server.secret_key)
     go(page, "Buckets")
-    page.get_by_role("link", name=bucket).click()
+    page.get_by_role("link", name=lake).click()
     page.get_by_role("link", name="Settings").click()
     page.get_by_role("tab", name="Tables").click()
     page.get_by_role("button", name="shop.orders").click()

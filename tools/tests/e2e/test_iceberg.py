@@ -12,7 +12,6 @@ import pytest
 from botocore.exceptions import ClientError
 
 from bucketsd import Bucketsd
-from conftest import empty_bucket
 from errors import refused
 from iceberg_rest import SCHEMA, Rest, append
 from wire import Wire
@@ -24,14 +23,6 @@ INVALID = (400, "BadRequestException")
 CONFLICT = (409, "CommitFailedException")
 READ = ["s3:GetObject"]
 WRITE = [*READ, "s3:PutObject"]
-
-
-@pytest.fixture
-def lake(s3, bucket_name):
-    """A bucket whose catalog may keep it from being removed."""
-    s3.create_bucket(Bucket=bucket_name)
-    yield bucket_name
-    empty_bucket(s3, bucket_name)
 
 
 @pytest.fixture

@@ -13,12 +13,6 @@ from programs import program
 ROWS = pyarrow.table({"id": [1, 2, 3], "city": ["Oslo", "Lima", "Pune"]})
 
 
-@pytest.fixture
-def lake(s3, bucket_name):
-    s3.create_bucket(Bucket=bucket_name)
-    return bucket_name
-
-
 def rows_of(table):
     return sorted(list(row.values()) for row in table.scan().to_arrow().to_pylist())
 

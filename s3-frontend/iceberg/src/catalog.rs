@@ -182,13 +182,18 @@ impl Catalog {
 
     /// Another table or view that may have files in this folder.
     pub fn other_user_of(&self, folder: &str, except: &Name) -> Option<&Name> {
-        let overlaps = |entry: &Entry| {
+        self.users_of(folder).find(|name| *name != except)
+    }
+
+    /// The tables and views that may have files in this folder.
+    pub fn users_of<'a>(&'a self, folder: &str) -> impl Iterator<Item = &'a Name> {
+        let overlaps = move |entry: &Entry| {
             entry.folder == folder
                 || below(folder, &entry.folder).is_some()
                 || below(&entry.folder, folder).is_some()
                 || below(folder, &entry.file).is_some()
         };
-        self.entries().find(|(name, entry)| *name != except && overlaps(entry)).map(|(name, _)| name)
+        self.entries().filter(move |(_, entry)| overlaps(entry)).map(|(name, _)| name)
     }
 
     /// The change that drops a table whose whole folder is deleted afterwards.

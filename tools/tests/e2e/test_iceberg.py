@@ -136,6 +136,21 @@ def test_a_drop_deletes_nothing_and_a_purge_only_a_folder_of_its_own(rest, s3, l
     assert keys(s3, lake, folder) == [f"{folder}0"]
 
 
+def test_a_purge_spares_the_rows_of_a_table_that_takes_over_its_folder(rest, server, wire, s3, lake):
+    location = rest.create("sales", "orders")["metadata"]["location"]
+    folder = key_of(location)
+    assert {wire.put(lake, f"{folder}/data/{number}", b"").status for number in range(2100)} == {200}
+    with Wire(server) as other, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        purge = pool.submit(Rest(other, lake).send, "DELETE", f"{ORDERS}?purgeRequested=true")
+        while rest.send("HEAD", ORDERS).status != 404 and not purge.done():
+            pass
+        rest.create("sales", "orders", location=location)
+        assert wire.put(lake, f"{folder}/rows", b"new").status == 200
+        answer = purge.result()
+    assert answer.status == 204 or b"sales.orders uses this folder now" in answer.body, answer
+    assert keys(s3, lake, f"{folder}/rows") == [f"{folder}/rows"]
+
+
 @pytest.mark.parametrize("damage", ["missing", "changed"])
 def test_a_damaged_metadata_file_is_not_a_missing_table(rest, s3, lake, damage):
     table = rest.create("sales", "orders")

@@ -5,7 +5,7 @@ use super::error::{CatalogError, CatalogResult};
 use super::scope::Scope;
 use buckets_engine::api::{ListEntry, ListRequest};
 use buckets_iceberg::{Catalog, Change, Entry, Kind, Name, Namespace, Registration, Replacement};
-use buckets_s3_core::protocol::s3::error::{Code, S3Result};
+use buckets_s3_core::protocol::s3::error::Code;
 use buckets_s3_core::protocol::s3::route::Operation;
 use buckets_s3_core::server::response::Response;
 use buckets_s3_core::server::services::catalog::compute;
@@ -111,7 +111,8 @@ pub(super) async fn drop(scope: &Scope<'_>, kind: Kind, name: &Name) -> CatalogR
     Ok(scope.call.empty(204))
 }
 
-async fn delete_all(scope: &Scope<'_>, prefix: &str) -> S3Result<()> {
+/// Deletes only files that were there while no table used the folder, so a new one keeps all that is written after its creation.
+async fn delete_all(scope: &Scope<'_>, prefix: &str) -> CatalogResult<()> {
     let as_caller = scope.as_caller().logged();
     let bucket = &scope.bucket.name;
     let mut after = None;
@@ -123,6 +124,9 @@ async fn delete_all(scope: &Scope<'_>, prefix: &str) -> S3Result<()> {
             ..ListRequest::default()
         };
         let page = as_caller.list(bucket, request).await?;
+        if let Some(user) = scope.catalog().await?.users_of(prefix.trim_end_matches('/')).next() {
+            return Err(CatalogError::invalid(format!("{user} uses this folder now.")));
+        }
         let deletions = page.entries.iter().filter_map(|entry| match entry {
             ListEntry::Object(object) => Some(as_caller.delete(bucket, &object.key)),
             ListEntry::Prefix(_) => None,

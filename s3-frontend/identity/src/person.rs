@@ -86,6 +86,18 @@ impl Profile {
         }
     }
 
+    /// The name of the [`Setting`] with the time of the last revocation. It also counts for clients with which the person has no record.
+    pub(crate) fn revocation(&self) -> Option<String> {
+        self.dn().is_none().then(|| format!("revoked-{}", hash(&[&self.provider, &self.subject])))
+    }
+
+    /// When the person's keys were last revoked, for whichever client; 0 if never.
+    pub fn revoked_unix_ms(&self, records: &Records) -> u64 {
+        let own = get::<Person>(records, &self.id()).map(|person| person.revoked_unix_ms);
+        let of_all = self.revocation().and_then(|name| get(records, &name)).map(|Setting(unix_ms)| unix_ms);
+        own.max(of_all).unwrap_or(0)
+    }
+
     /// What lists show as the owner of a key: the DN, or `ISSUER/SUBJECT`.
     pub fn name(&self) -> String {
         self.dn().unwrap_or_else(|| format!("{}/{}", self.provider, self.subject))

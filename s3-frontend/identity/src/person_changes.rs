@@ -26,6 +26,10 @@ impl Edit<'_> {
                  sso allow`.",
             ));
         }
+        if let Some(name) = profile.revocation() {
+            // So the change is decided again if a revocation comes first.
+            self.find::<Setting>(&name)?;
+        }
         let id = profile.id();
         if self.find::<Person>(&id)?.is_none() {
             let (profile, seen_unix_ms) = (profile.clone(), self.now_unix_ms);
@@ -81,6 +85,9 @@ impl Edit<'_> {
         let keys: Vec<String> =
             person.access_keys(self.records()).into_iter().map(|(name, _)| name).collect();
         keys.iter().for_each(|access_key| self.remove::<AccessKey>(access_key));
+        if let Some(name) = person.profile.revocation() {
+            self.change_setting(&name, Some(self.now_unix_ms));
+        }
         self.set(id, &Person { keys: BTreeSet::new(), revoked_unix_ms: self.now_unix_ms, ..person });
         Ok(keys)
     }

@@ -190,19 +190,27 @@ def test_a_revocation_stops_the_sessions_of_every_client(providers, site):
 def test_a_revocation_keeps_out_the_keys_that_minio_has_for_every_client(providers, site):
     node, store = site
 
-    def copy(access_key, client):
-        claims = {"iss": providers.issuer, "sub": "ida", "aud": client, "policy": "readwrite"}
-        entry = {"parent": f"openid:ida:{providers.issuer}", "secretKey": SECRET, "claims": claims}
-        request = {"copyFromMinio": {"accessKey": access_key, "entry": entry}}
+    def post(request):
         with Wire(node) as wire:
             return wire.request("POST", "/buckets/admin/v1/keys/sso", body=json.dumps(request).encode())
 
-    assert (answer := copy("first-of-ida", "buckets")).status == 200, answer
-    assert store.may("first-of-ida") == "write"
-    node.beside("key", "sso", "revoke", providers.issuer.removeprefix("http://") + "/ida")
-    for client in ("buckets", "other"):
-        assert b"were revoked here" in copy(f"{client}-of-ida", client).body
-        assert store.may(f"{client}-of-ida") == "InvalidAccessKeyId"
+    def copy(subject, client, number):
+        claims = {"iss": providers.issuer, "sub": subject, "aud": client, "policy": "readwrite"}
+        entry = {"parent": f"openid:{subject}:{providers.issuer}", "secretKey": SECRET, "claims": claims}
+        return {"copyFromMinio": {"accessKey": f"{subject}-{number}", "entry": entry}}
+
+    with ThreadPoolExecutor(8) as threads:
+        for number, clients in enumerate([[], ["buckets"] * 7, ["other"] * 7, ["other", "buckets"] * 4]):
+            subject = f"ida{number}"
+            assert (answer := post(copy(subject, "buckets", "first"))).status == 200, answer
+            assert store.may(f"{subject}-first") == "write"
+            copies = [copy(subject, client, at) for at, client in enumerate(clients)]
+            revoke = {"revoke": {"person": providers.issuer.removeprefix("http://") + f"/{subject}"}}
+            answers = list(threads.map(post, [*copies[:1], revoke, *copies[1:]]))
+            assert all(answer.status == 200 or b"were revoked here" in answer.body for answer in answers), answers
+            for client in ("buckets", "other"):
+                assert b"were revoked here" in post(copy(subject, client, client)).body
+            assert {store.may(f"{subject}-{key}") for key in ["first", "buckets", "other", *range(len(copies))]} == {"InvalidAccessKeyId"}
 
 
 def test_no_key_slips_past_a_revocation(providers, site):

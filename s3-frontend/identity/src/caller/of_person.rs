@@ -23,7 +23,7 @@ impl Caller {
     ) -> Result<Caller, CallerError> {
         let person: Person = get(records, id).ok_or(CallerError::Unknown)?;
         // Another site may not have known of the revocation yet.
-        if key.created_unix_ms < person.revoked_unix_ms {
+        if key.created_unix_ms < person.profile.revoked_unix_ms(records) {
             return Err(CallerError::Unknown);
         }
         check_not_denied::<Person>(records, id)?;

@@ -119,7 +119,15 @@ async fn revoke(call: &Call<'_>, name: &str) -> AdminResult<Vec<String>> {
         )));
     }
     let mut removed = Vec::new();
-    for person in people {
+    for person in &people {
+        removed.extend(change(call, |edit| edit.revoke_person(&person.id)).await?);
+    }
+    // The first key with another client may have come meanwhile. No further one can.
+    let is_late = |one: &&Person| {
+        people.iter().all(|known| known.id != one.id)
+            && people.iter().any(|known| known.profile.name() == one.profile.name())
+    };
+    for person in named(call, &call.access.callers.records(), name).await.iter().filter(is_late) {
         removed.extend(change(call, |edit| edit.revoke_person(&person.id)).await?);
     }
     Ok(removed)

@@ -4,12 +4,12 @@
 //! while the directory confirms her.
 
 use super::directory_check::describe;
-use super::{check_level, last_revocation, sender};
+use super::{check_level, sender};
 use crate::admin::identity_change::{ChangeError, change, with_newest_records};
 use buckets_admin_api::CreatedKey;
 use buckets_engine::api::ObjectError;
-use buckets_identity::person::{Person, Profile};
-use buckets_identity::{DEFAULT_ACCOUNT, IdentityError, KeyChange, NewAccessKey, Problem, get};
+use buckets_identity::person::Profile;
+use buckets_identity::{DEFAULT_ACCOUNT, IdentityError, KeyChange, NewAccessKey, Problem};
 use buckets_policy::{Action, IdentityKind};
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::server::call::Call;
@@ -29,8 +29,7 @@ pub(in crate::admin) fn check_may_make(call: &Call<'_>) -> S3Result<()> {
     call.check_may_create_key(false)?;
     call.check_deployment_admin()?;
     let Some(caller) = call.caller.as_deref() else { return Err(Code::AccessDenied.into()) };
-    let revoked =
-        || get::<Person>(&call.access.callers.records(), &sender(call)?).map(|one| one.revoked_unix_ms);
+    let revoked = || caller.profile().map(|own| own.revoked_unix_ms(&call.access.callers.records()));
     let why = match (caller.identity.kind, caller.issued_unix_ms) {
         (IdentityKind::Root | IdentityKind::User, _) => return Ok(()),
         (_, None) => {
@@ -72,10 +71,7 @@ where
             let own = own.ok_or_else(|| refusal(Problem::InvalidInput, message.to_owned()))?;
             match own.claim("ldap:user") {
                 Some(dn) => find(call, dn).await?,
-                None => {
-                    check_other_clients(call, &own).await?;
-                    own
-                }
+                None => own,
             }
         }
     };
@@ -88,7 +84,7 @@ where
         return Err(refusal(Problem::LimitExceeded, message.to_owned()).into());
     }
     let created = change(call, |edit| {
-        // A revocation changes the person's record, so this runs again after one, but the session stays the same.
+        // This runs again after a revocation, but the session stays the same.
         if let Err(denied) = check_may_make(call) {
             return Ok(Err(denied));
         }
@@ -105,15 +101,6 @@ where
     });
     let (access_key, secret_key) = created.await??;
     Ok(CreatedKey { account: DEFAULT_ACCOUNT.to_owned(), user: Some(profile.name()), access_key, secret_key })
-}
-
-/// A revocation stops the sessions of all clients.
-async fn check_other_clients(call: &Call<'_>, own: &Profile) -> S3Result<()> {
-    let issued = call.caller.as_ref().and_then(|caller| caller.issued_unix_ms).unwrap_or(0);
-    match issued < last_revocation(call, own).await {
-        true => Err(Code::AccessDenied.with_message(REVOKED)),
-        false => Ok(()),
-    }
 }
 
 async fn find(call: &Call<'_>, name: &str) -> Result<Profile, ChangeError> {

@@ -5,7 +5,7 @@
 
 use super::creation::check_may_make;
 use super::sign_in::profile_of;
-use super::{check_level, has_directory, last_revocation};
+use super::{check_level, has_directory};
 use crate::minio_format::service_account::{ServiceAccount, SignOn};
 use buckets_engine::api::ObjectError;
 use buckets_identity::person::{self, DIRECTORY, Profile};
@@ -57,10 +57,11 @@ pub(in crate::admin) async fn person_of(
             }
         }
     });
-    if !person::are_keys_allowed(&call.access.callers.records()) {
+    let records = call.access.callers.records();
+    if !person::are_keys_allowed(&records) {
         return Err(left_out("keys of people from LDAP or OpenID Connect need `bucketsctl key sso allow`"));
     }
-    if last_revocation(call, &profile).await > 0 {
+    if profile.revoked_unix_ms(&records) > 0 {
         return Err(left_out("the keys of its user were revoked here"));
     }
     Ok(profile)

@@ -10,7 +10,7 @@ pub(super) mod sign_in;
 use buckets_admin_api::{Concern, Severity};
 use buckets_engine::api::ObjectError;
 use buckets_identity::directory::is_dn;
-use buckets_identity::person::{self, LEVEL, Person, Profile};
+use buckets_identity::person::{self, LEVEL, Person};
 use buckets_identity::{AccessKey, Records, get, list};
 use buckets_s3_core::server::Shared;
 use buckets_s3_core::server::call::Call;
@@ -51,16 +51,6 @@ pub(super) async fn named(call: &Call<'_>, records: &Records, name: &str) -> Vec
         }
     }
     found
-}
-
-/// When the keys of this person were last revoked; 0 if never. That also counts for a client with which they had no keys, and so no record.
-async fn last_revocation(call: &Call<'_>, profile: &Profile) -> u64 {
-    let records = call.access.callers.records();
-    let people = match profile.dn() {
-        Some(_) => Vec::from_iter(get::<Person>(&records, &profile.id())),
-        None => named(call, &records, &profile.name()).await,
-    };
-    people.iter().map(|person| person.revoked_unix_ms).max().unwrap_or(0)
 }
 
 /// Everybody who has keys, by name.

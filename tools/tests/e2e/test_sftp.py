@@ -223,12 +223,19 @@ def test_a_full_bucket_fails_the_upload(sftp, s3, bucket, tmp_path):
 
 
 def test_a_file_with_a_key_of_its_owner_can_be_removed_but_not_read(sftp, s3, bucket):
-    s3.put_object(Bucket=bucket, Key="sealed", Body=b"12345", SSECustomerAlgorithm="AES256", SSECustomerKey="k" * 32)
+    for key in ("sealed", "both", "both/x"):
+        s3.put_object(Bucket=bucket, Key=key, Body=b"12345", SSECustomerAlgorithm="AES256", SSECustomerKey="k" * 32)
     with sftp.paramiko() as client:
-        assert client.stat(f"/{bucket}/sealed").st_size == 5
         with pytest.raises(OSError, match="400"):
             client.open(f"/{bucket}/sealed")
-        client.remove(f"/{bucket}/sealed")
+        with pytest.raises(OSError, match="not a folder"):
+            client.rmdir(f"/{bucket}/sealed")
+        for key in ("sealed", "both"):
+            assert client.stat(f"/{bucket}/{key}").st_size == 5
+            client.remove(f"/{bucket}/{key}")
+    keys = sftp.new_user(bucket, {"Action": ["s3:GetObject", "s3:DeleteObject"], "Resource": f"arn:aws:s3:::{bucket}/*"})
+    with sftp.paramiko(*keys) as client:
+        client.remove(f"/{bucket}/both/x")
     assert stored(s3, bucket) == {}
 
 

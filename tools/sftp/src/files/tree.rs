@@ -59,16 +59,23 @@ async fn look_up(s3: &Client, object: &Object) -> Outcome<Entry> {
         Ok(found) => return Ok(Entry::File(found.info)),
         Err(failure) => failure,
     };
+    let mut otherwise = Failure::missing();
+    // The user may list it but not read it, or it is encrypted with a key of its owner.
+    if !of_head.is_missing() {
+        match s3.list(&object.bucket, &object.key, 1, None).await {
+            Ok(page) => {
+                if let Some((_, entry)) = page.entries.into_iter().find(|(rest, _)| rest.is_empty()) {
+                    return Ok(entry);
+                }
+            }
+            Err(failure) if failure.is_denied() => otherwise = failure,
+            Err(failure) => return Err(failure),
+        }
+    }
     match is_folder(s3, object).await {
         Ok(true) => Ok(Entry::Folder),
-        // The user may list it but not read it, or it is encrypted with a key of its owner.
-        Ok(false) if !of_head.is_missing() => {
-            let page = s3.list(&object.bucket, &object.key, 1, None).await?;
-            let found = page.entries.into_iter().find(|(rest, _)| rest.is_empty());
-            found.map(|(_, entry)| entry).ok_or_else(Failure::missing)
-        }
-        Ok(false) => Err(Failure::missing()),
-        Err(failure) if failure.is_denied() => Err(of_head),
+        Ok(false) => Err(otherwise),
+        Err(failure) if failure.is_denied() && of_head.is_missing() => Err(of_head),
         Err(failure) => Err(failure),
     }
 }
@@ -122,7 +129,7 @@ pub(super) async fn remove_folder(session: &Session, text: &str) -> Outcome<()> 
         }
         // Without a marker, a folder is gone with its last file. Clients that have emptied it still remove it.
         ([], None) => {
-            if s3.head(&object).await.is_ok() {
+            if matches!(look_up(s3, &object).await, Ok(Entry::File(_))) {
                 return Err(Failure::other("This is not a folder."));
             }
         }

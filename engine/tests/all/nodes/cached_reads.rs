@@ -54,6 +54,10 @@ fn one_pass_reads_each_block_once_and_only_a_second_one_fills_the_cache() {
             // All ranges of a compressed body need the block with its index.
             assert!(cached <= RECENT_BYTES + MIB / 2, "{cached} bytes are cached");
             assert!(pass(nodes, &env, "key", &body, step).await > 0);
+            if read < content.len / 2 {
+                // Many ranges of a compressed body share a slice. Its history has only two of them, which a copy may answer next time.
+                assert!(pass(nodes, &env, "key", &body, step).await < read / 20);
+            }
             assert_eq!(pass(nodes, &env, "key", &body, step).await, 0);
         });
     });

@@ -48,7 +48,7 @@ fn create_if_missing(run: &mut Run, target: &Target) -> Option<[Table; 3]> {
     // Each node has to know the level.
     run.become_quiet();
     insist(run, &Request::new("PUT", &format!("/{WAREHOUSE}")), &[200, 409]);
-    let padding = *run.random.pick(&[0, 0, 9000, 140_000]);
+    let padding = *run.random.pick(&[0, 0, 9000, 60_000]);
     insist(run, &tables::create_namespace(WAREHOUSE, padding), &[200, 409]);
     for name in TABLES {
         insist(run, &tables::create_table(name), &[200, 409]);

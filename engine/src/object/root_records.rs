@@ -19,6 +19,11 @@ impl Store {
         (!Arc::ptr_eq(known, &root.identities)).then(|| root.identities.clone())
     }
 
+    /// Whether this node has loaded the identity records since its start. Until then it has none. Sends no requests.
+    pub fn has_loaded_identities(&self) -> bool {
+        self.core.root.version().is_some()
+    }
+
     /// Whether the space for identity records is nearly used up: the rest is for the operator. Sends no requests.
     pub fn is_nearly_full_of_identities(&self) -> bool {
         self.core.root.state.load().is_nearly_full_of_identities()

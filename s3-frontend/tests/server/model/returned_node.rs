@@ -87,6 +87,31 @@ fn it_revokes_a_key_that_it_has_not_heard_of() {
     });
 }
 
+#[test]
+fn it_calls_no_key_unknown_before_it_has_loaded_the_keys() {
+    let setup = "sites=1 nodes=3 disks=1 partitions=1 level=9 day=3600 buckets=plain".parse().unwrap();
+    sweep(0..2, |seed| {
+        let mut run = Run::start(seed, &setup, false);
+        send(&run, 0, ROOT, add_user("alice")).expect(200);
+        run.sites[0].nodes.iter().for_each(|node| node.machine.crash());
+        let status =
+            |run: &Run, name| send(run, RETURNED, (name, USER_SECRET), Request::new("GET", "/")).status;
+        run.sites[0].start(RETURNED);
+        run.wait(2000);
+        assert_eq!([status(&run, "alice"), status(&run, "nobody")], [503, 503]);
+        let mut engine = connect(&run, RETURNED, ROOT);
+        run.simulation.node("client").run(0, async |_| {
+            let head =
+                "GET /_iceberg/v1/config HTTP/1.1\r\nhost: server\r\nauthorization: Bearer any\r\n\r\n";
+            engine.stream.write_all(head.as_bytes()).await.unwrap();
+            engine.reply("GET").await.expect(503);
+        });
+        [0, 2].into_iter().for_each(|node| run.sites[0].start(node));
+        run.wait_for_nodes(0);
+        assert_eq!([status(&run, "alice"), status(&run, "nobody")], [200, 403]);
+    });
+}
+
 fn other_changes() -> Vec<Request> {
     let of_minio = |method, path: &str| Request::new(method, &format!("/minio/admin/v3/{path}"));
     let members = json!({ "group": "team", "members": ["bob"], "isRemove": false });

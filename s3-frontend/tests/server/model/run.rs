@@ -153,7 +153,7 @@ impl Run {
         }
     }
 
-    fn wait_for_nodes(&mut self, site: usize) {
+    pub fn wait_for_nodes(&mut self, site: usize) {
         self.eventually("all nodes are ready", |run| match run.sites[site].usable_nodes() {
             usable if usable.len() == run.setup.nodes => Ok(()),
             usable => Err(format!("of site {site}, only these are: {usable:?}")),

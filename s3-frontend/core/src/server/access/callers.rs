@@ -118,6 +118,27 @@ impl Callers {
         token: Option<&str>,
         unix_ms: u64,
     ) -> S3Result<(Rc<Caller>, String)> {
+        self.unless_loading(|| self.find_in_records(access_key, token, unix_ms))
+    }
+
+    /// The result of `look_up`, but status 503 in place of a refusal until this node has loaded the records. Clients do not repeat a request
+    /// after a refusal.
+    pub fn unless_loading<T>(&self, look_up: impl FnOnce() -> S3Result<T>) -> S3Result<T> {
+        let has_records = self.store.has_loaded_identities();
+        look_up().map_err(|refusal| match has_records {
+            true => refusal,
+            false => Code::ServiceUnavailable.with_message(
+                "This node has not loaded the users yet. Until then, it knows only root's access key.",
+            ),
+        })
+    }
+
+    fn find_in_records(
+        &self,
+        access_key: &str,
+        token: Option<&str>,
+        unix_ms: u64,
+    ) -> S3Result<(Rc<Caller>, String)> {
         self.update();
         let root = self.root_key.load();
         self.known.borrow_mut().follow(&root);

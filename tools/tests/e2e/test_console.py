@@ -76,7 +76,8 @@ def browser():
 @pytest.fixture
 def page(browser, server):
     """A page whose test fails if a script fails or the content security policy forbids something."""
-    context = browser.new_context(base_url=server.endpoint, locale="en-US")
+    # A click can miss a button in a panel that is still opening.
+    context = browser.new_context(base_url=server.endpoint, locale="en-US", reduced_motion="reduce")
     context.set_default_timeout(WAIT_MS_MAX)
     if DIST:
         context.route(f"http://*{CONSOLE}**", serve_dist)

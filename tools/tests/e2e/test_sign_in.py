@@ -288,7 +288,7 @@ def test_the_console_signs_in_with_all_providers(site):
     expect.set_options(timeout=30_000)
     with sync_playwright() as playwright:
         browser = launch_browser(playwright)
-        page = browser.new_page()
+        page = browser.new_page(reduced_motion="reduce")
         console = f"{node.endpoint}/buckets/console/"
         # Whoever was asked gets no code of another provider.
         page.goto(console)

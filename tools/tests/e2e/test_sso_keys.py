@@ -257,7 +257,7 @@ def test_the_console_creates_and_revokes_them(providers, tmp_path):
     with Server("data", **providers.ldap) as node, sync_playwright() as playwright:
         store = store_of(node, tmp_path).fill()
         store.mc("idp ldap policy attach s readonly --group", STAFF)
-        page = launch_browser(playwright).new_page()
+        page = launch_browser(playwright).new_page(reduced_motion="reduce")
         page.goto(f"{node.endpoint}/buckets/console/#/access/own")
         page.get_by_text("Directory").click()
         page.get_by_label("User name").fill("anna")
@@ -276,7 +276,7 @@ def test_the_console_creates_and_revokes_them(providers, tmp_path):
         expect(page.get_by_role("cell", name=keys[0][0], exact=True)).to_have_count(0)
         assert [store.may(*one) for one in keys] == ["InvalidAccessKeyId", "read"]
 
-        page = page.context.browser.new_page()
+        page = page.context.browser.new_page(reduced_motion="reduce")
         page.goto(f"{node.endpoint}/buckets/console/#/access/keys")
         page.get_by_role("textbox", name="Access key").fill(node.access_key)
         page.get_by_role("textbox", name="Secret key").fill(node.secret_key)

@@ -111,7 +111,7 @@ pub(super) async fn drop(scope: &Scope<'_>, kind: Kind, name: &Name) -> CatalogR
     Ok(scope.call.empty(204))
 }
 
-/// Deletes only files that were there while no table used the folder, so a new one keeps all that is written after its creation.
+/// Deletes only keys that were listed while no table used the folder. So a new table keeps the new keys that it gets after its creation.
 async fn delete_all(scope: &Scope<'_>, prefix: &str) -> CatalogResult<()> {
     let as_caller = scope.as_caller().logged();
     let bucket = &scope.bucket.name;

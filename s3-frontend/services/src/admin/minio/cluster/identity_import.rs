@@ -476,7 +476,7 @@ pub(in crate::admin) fn import_key(
         match holder {
             KeyHolder::User(user) => edit.create_key(account.as_str(), user, new)?,
             KeyHolder::Person(profile) if profile.revoked_unix_ms(edit.records()) > 0 => {
-                return refusal("The keys of its user were revoked here during the import.");
+                return refusal("The keys of a person were revoked here just now. Repeat the import.");
             }
             KeyHolder::Person(profile) => edit.create_key_of_person(profile, new)?,
         };

@@ -87,7 +87,8 @@ pub(super) fn refused(shared: &Shared, request: &Request<'_>, error: S3Error) ->
 
 fn of_token(shared: &Shared, request: &Request<'_>, token: &str) -> S3Result<Proof<'static>> {
     let callers = &shared.access.callers;
-    let key = callers.unless_loading(|| callers.session_key().ok_or(Code::InvalidToken.into()))?;
+    callers.check_loaded()?;
+    let key = callers.session_key().ok_or(Code::InvalidToken)?;
     let token = key.open_bearer(token.trim()).ok_or(Code::InvalidToken)?;
     let session = key.open(&token).ok_or(Code::InvalidToken)?;
     let (caller, _) = callers.find(&session.access_key, Some(&token), request.context.unix_ms)?;

@@ -99,13 +99,16 @@ fn it_calls_no_key_unknown_before_it_has_loaded_the_keys() {
         run.sites[0].start(RETURNED);
         run.wait(2000);
         assert_eq!([status(&run, "alice"), status(&run, "nobody")], [503, 503]);
-        let mut engine = connect(&run, RETURNED, ROOT);
-        run.simulation.node("client").run(0, async |_| {
-            let head =
-                "GET /_iceberg/v1/config HTTP/1.1\r\nhost: server\r\nauthorization: Bearer any\r\n\r\n";
-            engine.stream.write_all(head.as_bytes()).await.unwrap();
-            engine.reply("GET").await.expect(503);
-        });
+        for head in [
+            "GET /_iceberg/v1/config HTTP/1.1\r\nauthorization: Bearer any",
+            "POST /?Action=AssumeRoleWithWebIdentity&WebIdentityToken=any HTTP/1.1\r\ncontent-length: 0",
+        ] {
+            let mut client = connect(&run, RETURNED, ROOT);
+            run.simulation.node("client").run(0, async |_| {
+                client.stream.write_all(format!("{head}\r\nhost: server\r\n\r\n").as_bytes()).await.unwrap();
+                assert!(client.reply("GET").await.expect(503).text().contains("not loaded the users"));
+            });
+        }
         [0, 2].into_iter().for_each(|node| run.sites[0].start(node));
         run.wait_for_nodes(0);
         assert_eq!([status(&run, "alice"), status(&run, "nobody")], [200, 403]);

@@ -118,19 +118,17 @@ impl Callers {
         token: Option<&str>,
         unix_ms: u64,
     ) -> S3Result<(Rc<Caller>, String)> {
-        self.unless_loading(|| self.find_in_records(access_key, token, unix_ms))
+        let loaded = self.check_loaded();
+        self.find_in_records(access_key, token, unix_ms).map_err(|refusal| loaded.err().unwrap_or(refusal))
     }
 
-    /// The result of `look_up`, but status 503 in place of a refusal until this node has loaded the records. Clients do not repeat a request
-    /// after a refusal.
-    pub fn unless_loading<T>(&self, look_up: impl FnOnce() -> S3Result<T>) -> S3Result<T> {
-        let has_records = self.store.has_loaded_identities();
-        look_up().map_err(|refusal| match has_records {
-            true => refusal,
-            false => Code::ServiceUnavailable.with_message(
-                "This node has not loaded the users yet. Until then, it knows only root's access key.",
-            ),
-        })
+    /// Fails with status 503 until this node has loaded the records. Clients would not repeat a request that is refused for lack of them.
+    pub fn check_loaded(&self) -> S3Result<()> {
+        if self.store.has_loaded_identities() {
+            return Ok(());
+        }
+        let message = "This node has not loaded the users yet. Until then, it knows only root's access key.";
+        Err(Code::ServiceUnavailable.with_message(message))
     }
 
     fn find_in_records(

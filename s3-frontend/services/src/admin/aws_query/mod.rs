@@ -119,6 +119,8 @@ async fn admit(
     if is_signed {
         let access_key = auth::unverified_access_key(head, target, service.name(), unix_seconds)?;
         callers.find(access_key, token, unix_ms)?;
+    } else {
+        callers.check_loaded()?;
     }
     let form = {
         // Whoever signs in has no key yet, and must not keep out those who have one.

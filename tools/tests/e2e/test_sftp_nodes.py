@@ -266,3 +266,14 @@ def test_an_upload_outlasts_the_loss_of_another_node():
             handle = raw.open("/bucket/without quorum")
             second.node.kill()
             assert raw.write(handle, 0, b"data") == OK and raw.close(handle) != OK
+
+
+def test_a_node_that_has_not_loaded_the_users_calls_no_login_wrong():
+    with Deployment(nodes=3, disks=1, ec="2+1").format() as deployment:
+        node = deployment.nodes[0]
+        sftp = Sftp(node)
+        node.spawn()
+        wait_until(lambda: node.ask("/ready")[0] == 503)
+        sftp.allow("alice")
+        said = wait_until(lambda: "Connection refused" not in (said := sftp.batch("ls", user="alice", succeeds=False)) and said)
+        assert "Permission denied" not in said and node.metric("s3_auth_failure_total") == 0, said

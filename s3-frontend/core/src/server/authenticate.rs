@@ -81,7 +81,7 @@ pub(super) fn authenticate(call: &mut Call<'_>, body: &mut RequestBody<'_>) -> S
             (user, Some(payload), SignatureInfo { place, scheme, age_ms: Some(age_ms) })
         })
     };
-    shared.counters().authenticated(authenticated.is_ok());
+    shared.counters().count_authentication(authenticated.as_ref().err());
     if let Err(error) = &authenticated {
         refused_signatures::log(&shared.refused_signatures, shared.env.now(), context.client, error);
     }

@@ -46,9 +46,14 @@ pub enum Proof {
 
 #[non_exhaustive]
 pub enum LoginDecision {
-    Accepted { secret_key: String, sender: SenderId },
+    Accepted {
+        secret_key: String,
+        sender: SenderId,
+    },
     AskDirectory,
     Refused,
+    /// The node cannot tell now.
+    Unavailable,
 }
 
 enum Message {
@@ -123,7 +128,7 @@ fn decide(shared: &Shared, login: &Login) -> LoginDecision {
     if is_unknown && matches!(login.proof, Proof::Password { may_be_of_directory: true, .. }) {
         return LoginDecision::AskDirectory;
     }
-    shared.counters().authenticated(verified.is_ok());
+    shared.counters().count_authentication(verified.as_ref().err());
     if let Some(log) = &shared.options.audit {
         let request_id = format!("{:016X}", shared.next_request_number());
         let outcome = verified.as_ref().map(|(caller, _)| &**caller);
@@ -133,6 +138,7 @@ fn decide(shared: &Shared, login: &Login) -> LoginDecision {
         Ok((caller, secret_key)) => {
             LoginDecision::Accepted { secret_key, sender: sender_of(shared, Some(&*caller), None) }
         }
+        Err(error) if error.code.status() == 503 => LoginDecision::Unavailable,
         Err(error) => {
             refused_signatures::log(&shared.refused_signatures, shared.env.now(), Some(login.client), &error);
             LoginDecision::Refused

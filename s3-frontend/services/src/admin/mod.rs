@@ -155,11 +155,24 @@ fn missing(message: String) -> Refused {
     ChangeError::Refused(IdentityError { problem: Problem::NoSuchEntity, message }).into()
 }
 
+/// These show identity records. A node that has not loaded them yet would say that there are none.
+const PATHS_OF_RECORDS: [&str; 6] = [
+    IDENTITIES_PATH,
+    USERS_PATH,
+    SSO_KEYS_PATH,
+    SITES_PATH,
+    REPLICATION_TARGETS_PATH,
+    NOTIFICATION_TARGETS_PATH,
+];
+
 /// The JSON of the answer; `None` for status 204.
 async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> AdminResult<Option<Vec<u8>>> {
     if matches!(call.head.method(), Method::Post | Method::Delete) {
         refuse_unknown_parameters(call, &path)?;
         refuse_unused_body(call, &path)?;
+    }
+    if PATHS_OF_RECORDS.contains(&path.as_str()) {
+        call.access.callers.check_loaded()?;
     }
     let check = |action: Action| check_deployment(call, action);
     let json = match (call.head.method(), path.as_str()) {

@@ -80,7 +80,7 @@ pub(super) fn refused(shared: &Shared, request: &Request<'_>, error: S3Error) ->
     if error.code == Code::MaxMessageLengthExceeded {
         return error.into();
     }
-    shared.counters().authenticated(false);
+    shared.counters().count_authentication(Some(&error));
     refused_signatures::log(&shared.refused_signatures, shared.env.now(), request.context.client, &error);
     CatalogError::unauthorized(error)
 }

@@ -99,6 +99,14 @@ fn it_calls_no_key_unknown_before_it_has_loaded_the_keys() {
         run.sites[0].start(RETURNED);
         run.wait(2000);
         assert_eq!([status(&run, "alice"), status(&run, "nobody")], [503, 503]);
+        let of_iam = Request::new("POST", "/").service("iam").body("Action=GetUser&UserName=alice");
+        for request in [
+            of_iam.header("content-type", "application/x-www-form-urlencoded"),
+            Request::new("GET", "/minio/admin/v3/user-info?accessKey=alice"),
+            admin(IDENTITIES_PATH, json!({ "listKeys": {} })),
+        ] {
+            send(&run, RETURNED, ROOT, request).expect(503);
+        }
         for head in [
             "GET /_iceberg/v1/config HTTP/1.1\r\nauthorization: Bearer any",
             "POST /?Action=AssumeRoleWithWebIdentity&WebIdentityToken=any HTTP/1.1\r\ncontent-length: 0",

@@ -50,6 +50,8 @@ impl Handler {
                 return Ok(Auth::Accept);
             }
             Err(Refusal::Wrong) => *refusals += 1,
+            // Clients connect again after a lost connection, but not after a refusal.
+            Err(Refusal::Unavailable) => return Err(Error::Disconnect),
             Err(Refusal::TooManySessions) => {
                 status.counts.over_limit.add(1);
                 life.end("too many sessions");

@@ -58,6 +58,8 @@ pub(super) enum Refusal {
     /// The client may try again.
     Wrong,
     TooManySessions,
+    /// The node cannot check logins now.
+    Unavailable,
 }
 
 fn access_key(user: &str) -> &str {
@@ -126,7 +128,11 @@ impl Gate {
         access_key: &str,
         token: Option<String>,
     ) -> Result<Session, Refusal> {
-        let LoginDecision::Accepted { secret_key, sender } = decision else { return Err(Refusal::Wrong) };
+        let (secret_key, sender) = match decision {
+            LoginDecision::Accepted { secret_key, sender } => (secret_key, sender),
+            LoginDecision::Unavailable => return Err(Refusal::Unavailable),
+            _ => return Err(Refusal::Wrong),
+        };
         let place = self.status.sessions.try_take(sender, 1).ok_or(Refusal::TooManySessions)?;
         let s3 =
             Client::new(self.endpoint.clone(), Keys { access_key: access_key.to_owned(), secret_key, token });

@@ -5,6 +5,7 @@
 use super::tally::{RequestFigures, Tally};
 use crate::protocol::http::response::STATUSES;
 use crate::protocol::s3::error::Code;
+use crate::protocol::s3::error::S3Error;
 use crate::protocol::s3::route::Operation;
 use crate::server::admission::Refusal;
 use buckets_engine::activity::Activity;
@@ -130,6 +131,13 @@ impl CoreMetrics {
 
     pub fn authenticated(&self, success: bool) {
         if success { self.auth_success.add(1) } else { self.auth_failure.add(1) }
+    }
+
+    /// Status 503 says nothing about the credentials, and is not counted.
+    pub fn count_authentication(&self, error: Option<&S3Error>) {
+        if error.is_none_or(|error| error.code.status() != 503) {
+            self.authenticated(error.is_none());
+        }
     }
 
     /// A request was refused at a limit.

@@ -68,7 +68,7 @@ async fn perform(
     let admitted = admit(shared, request, body).await;
     let is_signed = auth::signed_service(head, target).is_some();
     if is_signed {
-        shared.counters().authenticated(admitted.is_ok());
+        shared.counters().count_authentication(admitted.as_ref().err());
     }
     if let Err(error) = &admitted {
         refused_signatures::log(&shared.refused_signatures, shared.env.now(), context.client, error);
@@ -119,9 +119,8 @@ async fn admit(
     if is_signed {
         let access_key = auth::unverified_access_key(head, target, service.name(), unix_seconds)?;
         callers.find(access_key, token, unix_ms)?;
-    } else {
-        callers.check_loaded()?;
     }
+    callers.check_loaded()?;
     let form = {
         // Whoever signs in has no key yet, and must not keep out those who have one.
         let services = AllServices::of(shared);

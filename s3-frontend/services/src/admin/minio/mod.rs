@@ -58,6 +58,20 @@ const VERSION_PREFIX: &str = "admin/v3/";
 /// Those of version 4. Its clients fall back to version 3 with the same request, so what is served has one form in both.
 const NEWER_VERSION_PREFIX: &str = "admin/v4/";
 
+/// How the requests begin that a node answers before it has loaded the identity records.
+const ABOUT_NODES: [&str; 10] = [
+    "info",
+    "storageinfo",
+    "trace",
+    "log",
+    "metrics",
+    "service",
+    "background-heal",
+    "heal",
+    "pools",
+    "rebalance",
+];
+
 /// The path of a request after its version; `None` for a version that is not served.
 fn request_of<'a>(call: &Call<'a>) -> Option<&'a str> {
     call.key().strip_prefix(VERSION_PREFIX).or_else(|| call.key().strip_prefix(NEWER_VERSION_PREFIX))
@@ -116,6 +130,9 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         return Err(VERSION_MISMATCH.with_message(message));
     };
     audit::note(call, b"");
+    if !request.split('/').next().is_some_and(|first| ABOUT_NODES.contains(&first)) {
+        call.access.callers.check_loaded()?;
+    }
     // Other POSTs, such as a restart, must also work without the root group.
     let changes_records = match call.head.method() {
         Post => request.starts_with("idp/") || request.starts_with(tiers::PREFIX),

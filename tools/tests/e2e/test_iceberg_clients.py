@@ -85,7 +85,7 @@ def test_pyiceberg_signs_and_a_table_goes_through_its_life(server, s3, lake, ser
     catalog.purge_table(("all sales", "orders"))
     catalog.drop_namespace(namespace)
     catalog.drop_namespace(namespace[:1])
-    s3.delete_bucket(Bucket=lake)
+    assert s3.list_objects_v2(Bucket=lake)["KeyCount"] == 0
 
 
 @pytest.mark.long

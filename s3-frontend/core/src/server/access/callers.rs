@@ -127,7 +127,7 @@ impl Callers {
         if self.store.has_loaded_identities() {
             return Ok(());
         }
-        let message = "This node has not loaded the users yet. Until then, it knows only root's access key.";
+        let message = "This node has not loaded the users yet. If this lasts, `bucketsctl info` with root's keys says why.";
         Err(Code::ServiceUnavailable.with_message(message))
     }
 

@@ -31,10 +31,12 @@ impl Reserve {
     }
 
     /// Called when the disk is opened. Keeps the file only if `needed` bytes are free beside it, because recovery may need them.
+    /// A file with holes, as `cp --sparse` leaves it, reserves nothing. It is removed, and [`Reserve::update`] creates it again.
     pub(crate) async fn make_room(&self, needed: u64) -> io::Result<()> {
         let size = self.size().await.unwrap_or(0);
         self.present_bytes.set(size);
         let can_stay = (1..=self.bytes).contains(&size)
+            && !self.env.allocated_bytes(&self.path).await.is_ok_and(|allocated| allocated < size)
             && self.env.disk_space(&self.disk).await.is_ok_and(|space| space.free_bytes >= needed);
         if can_stay { Ok(()) } else { self.remove().await }
     }

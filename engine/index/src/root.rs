@@ -234,7 +234,11 @@ impl RootFiles {
         let mut reserved_bytes = u64::MAX;
         for (file, name) in files.iter().zip(COPIES) {
             let size = file.size().await.map_err(|error| IndexError::io(name, "size", error))?;
-            reserved_bytes = reserved_bytes.min(size);
+            // Tools such as `cp --sparse` turn the reserved space into a hole. If it cannot be allocated now, `reserve` tries again.
+            let has_holes = env.allocated_bytes(&dir.join(name)).await.is_ok_and(|bytes| bytes < size);
+            let is_reserved =
+                !has_holes || env.copies_on_write(dir).await || file.allocate(0, size).await.is_ok();
+            reserved_bytes = reserved_bytes.min(if is_reserved { size } else { 0 });
         }
         let files = RootFiles {
             files,

@@ -98,6 +98,10 @@ impl LogEnd {
         for live in &self.live {
             live.segment.file.sync_data().await?;
         }
+        // The segment that is written next comes first.
+        for segment in self.live.iter().rev().map(|live| &live.segment).chain(&self.unused) {
+            segment::allocate_holes(env, dir, segment).await?;
+        }
         env.sync_dir(dir).await
     }
 }

@@ -7,7 +7,7 @@
 //! The first segment of a disk that grows on demand is short. It is extended with zeroes before a batch is written there.
 
 use super::batch::batch_bytes;
-use buckets_env::{ALIGNMENT, AlignedBuf, Env, File, OpenMode, WriteMode};
+use buckets_env::{ALIGNMENT, AlignedBuf, Env, File, OpenMode, WriteMode, is_out_of_space};
 use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
@@ -296,6 +296,23 @@ pub(crate) async fn create_with_pauses(
             let _ = env.remove_file(&path).await;
             Err(error)
         }
+    }
+}
+
+/// Allocates the holes of a segment file. Tools such as `cp --sparse` turn its zeroes into holes, and a write to a hole fails on a full disk.
+/// The holes stay if they would take more than half of the free space, because recovery may need that space.
+pub(crate) async fn allocate_holes(env: &Env, dir: &Path, segment: &Segment) -> io::Result<()> {
+    let allocated_bytes = env.allocated_bytes(&path(dir, segment.slot)).await.unwrap_or(segment.bytes);
+    let hole_bytes = segment.bytes.saturating_sub(allocated_bytes);
+    if hole_bytes == 0 || env.copies_on_write(dir).await {
+        return Ok(());
+    }
+    if !env.disk_space(dir).await.is_ok_and(|space| space.free_bytes / 2 >= hole_bytes) {
+        return Ok(());
+    }
+    match segment.file.allocate(0, segment.bytes).await {
+        Err(error) if is_out_of_space(&error) => Ok(()),
+        allocated => allocated,
     }
 }
 

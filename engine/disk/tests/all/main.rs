@@ -21,4 +21,5 @@ mod rest;
 mod rig;
 mod round_trip;
 mod second_copies;
+mod sparse_copy;
 mod stored_end;

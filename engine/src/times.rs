@@ -309,6 +309,8 @@ pub(crate) const REBALANCE_SETTLE_PAUSE: Duration = Duration::from_secs(5);
 pub(crate) const RESERVE_INTERVAL: Duration = Duration::from_secs(10);
 /// A check asks every node for its report. With many nodes, checks are so far apart for each node, so that their cost stays the same.
 pub(crate) const RESERVE_INTERVAL_PER_NODE: Duration = Duration::from_secs(1);
+/// Each core that may measure the room for live migrations adds this time to the lifetime of a measurement.
+pub(crate) const MIGRATION_ROOM_AGE_PER_CORE: Duration = Duration::from_millis(100);
 /// How long the root group may take to elect a leader after a recovery.
 pub(crate) const ROOT_LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) const RECOVERY_RETRY: Duration = Duration::from_millis(200);

@@ -35,6 +35,7 @@ pub(crate) mod latches;
 pub(crate) mod led_partitions;
 pub(crate) mod lock_clocks;
 pub(crate) mod manifest_cache;
+mod migration_room;
 pub(crate) mod open_reads;
 pub(crate) mod pace;
 pub(crate) mod paused_listings;
@@ -153,6 +154,7 @@ pub(crate) struct Core {
     pub(crate) keys: Keys,
     /// Tiers and other stores.
     pub(crate) remotes: remotes::RemoteStores,
+    pub(crate) migration_room: migration_room::MigrationRoom,
     /// The versions of `INTELLIGENT_TIERING` that were read lately, and are to stay on the disks for longer.
     pub(crate) read_lately: RefCell<BTreeMap<ObjectId, ChunkOwner>>,
     /// What computes on bodies.
@@ -241,6 +243,7 @@ impl Core {
                 &parts.options.sizing,
                 parts.options.hard_disks,
             ),
+            migration_room: migration_room::MigrationRoom::default(),
             remotes: remotes::RemoteStores::new(
                 parts.remotes,
                 parts

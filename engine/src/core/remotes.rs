@@ -210,14 +210,19 @@ impl Remote {
         answer.unwrap_or_else(|| Err(self.unavailable("it does not answer")))
     }
 
-    /// Reserves disk space for copies from this store. Only a volume ever refuses.
+    /// Reserves disk space for copies from this store. Only a volume refuses here: other former servers ask `placement::migration_room`.
     pub(crate) fn reserve_space(&self, core: &Core, bytes: u64) -> Option<ReservedSpace> {
         let Some(volume) = self.volume(core) else { return Some(Box::new(())) };
         let space = volume.reserve(bytes);
         if space.is_none() {
-            self.state.lacked_space.set(true);
+            self.note_lacked_space();
         }
         space
+    }
+
+    /// Notes that a copy from this store has to wait for space.
+    pub(crate) fn note_lacked_space(&self) {
+        self.state.lacked_space.set(true);
     }
 
     /// Whether space was refused since the last call.

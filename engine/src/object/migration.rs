@@ -6,11 +6,13 @@ use super::remote_objects::{listing_of, page_of};
 use super::store::Store;
 use crate::api::{
     BucketInfo, BucketRemote, ListEntry, ListPage, ListRequest, MigrationSource, ObjectError, RemoteAccess,
-    RemoteEntry, RemoteListing, RemoteUsage, RemoteVersion, SourceVolume, VersionId, Versioning,
+    RemoteEntry, RemoteListing, RemoteUsage, RemoteVersion, ReservedSpace, SourceVolume, VersionId,
+    Versioning,
 };
 use crate::net::message::results::{KeyVersions, Lookup};
 use crate::net::message::{LayerRows, partition_op};
 use crate::partition::borrowing;
+use crate::placement::migration_room;
 use buckets_ring::id::BucketId;
 use futures::future::LocalBoxFuture;
 use futures::{StreamExt, stream};
@@ -113,6 +115,16 @@ impl Store {
     /// See [`crate::api::Remotes::volume`].
     pub fn source_volume(&self) -> Option<&dyn SourceVolume> {
         self.core.remotes.volume()
+    }
+
+    /// Reserves space for what a live migration is about to store. `None` if clients need the space that is left.
+    pub async fn reserve_for_migration(&self, bytes: u64) -> Result<Option<ReservedSpace>, ObjectError> {
+        Ok(migration_room::reserve(&self.core, bytes).await?)
+    }
+
+    /// How many more bytes of objects live migrations may copy. The rest of the free space is kept for clients.
+    pub async fn room_for_migrations(&self) -> Result<u64, ObjectError> {
+        Ok(migration_room::recent_room(&self.core).await?)
     }
 
     /// The address of the server that a bucket is being migrated from, as far as this node knows.

@@ -5,6 +5,7 @@ pub(crate) mod divert;
 pub(crate) mod level_sets;
 pub(crate) mod lost_disks;
 pub(crate) mod lost_root;
+pub(crate) mod migration_room;
 pub(crate) mod rebalance;
 pub(crate) mod reconciler;
 pub(crate) mod recovery;

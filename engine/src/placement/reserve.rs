@@ -58,6 +58,11 @@ impl Reserve {
         topology.partitions_of_sets().into_iter().enumerate().map(of_set).collect()
     }
 
+    /// How many bytes of objects the set takes in all.
+    pub(super) fn fitting_bytes(self) -> u64 {
+        self.fitting_bytes
+    }
+
     /// How many more bytes of objects the set takes.
     pub fn free_bytes(self) -> u64 {
         self.fitting_bytes.saturating_sub(self.stored_bytes_min)
@@ -231,7 +236,7 @@ async fn note_full_sets(core: &Rc<Core>) -> Result<(), Refusal> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use buckets_ring::id::{DeploymentId, DiskUuid};
     use buckets_ring::topology::NewDisk;
@@ -247,7 +252,7 @@ mod tests {
     }
 
     /// One set of 2+1, with a disk of 1000 GiB for each entry, on that node.
-    fn founded_on(nodes: &[u8]) -> TopologyJson {
+    pub(in crate::placement) fn founded_on(nodes: &[u8]) -> TopologyJson {
         founded_with(nodes, 12)
     }
 

@@ -120,8 +120,8 @@ pub use measurements::{
     WARNINGS_PATH,
 };
 pub use migration::{
-    FormerServer, LeftToMigrate, LiveMigration, MIGRATED_VERSION_PATH, MIGRATIONS_PATH, MigratedVersion,
-    MigrationRequest,
+    FormerServer, LeftToMigrate, LiveMigration, MIGRATED_VERSION_PATH, MIGRATION_LACKS_SPACE,
+    MIGRATIONS_PATH, MigratedVersion, MigrationRequest,
 };
 pub use new_disks::{ADMIT_PATH, DISKS_PARAMETER, DISPENSABLE_PATH, NEW_DISK_SETTINGS_PATH, NewDiskSettings};
 pub use notification_targets::{NOTIFICATION_TARGETS_PATH, NotificationTargetChange, NotificationTargetInfo};

@@ -9,6 +9,10 @@ pub const MIGRATIONS_PATH: &str = "/buckets/admin/v1/migrations";
 /// GET with the parameters `bucket`, `key` and `version`: [`MigratedVersion`].
 pub const MIGRATED_VERSION_PATH: &str = "/buckets/admin/v1/migrated-version";
 
+/// [`BatchJob::why`] of a live migration that is paused for lack of space.
+pub const MIGRATION_LACKS_SPACE: &str = "the space that is left is kept for clients; all objects are served as long as the former server runs; \
+    the copying goes on by itself once you delete objects, or add disks: bucketsctl disk add";
+
 /// What to do with the migration of a bucket, for example `{"finish":{"bucket":"photos"}}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]

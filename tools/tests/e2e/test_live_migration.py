@@ -18,6 +18,7 @@ from deployment import Deployment
 from errors import refused
 from other_stores import run_minio
 from programs import program
+from test_modest import MIB, Server, mounted
 from wire import Wire
 
 FAR = datetime.datetime(2090, 1, 1, tzinfo=datetime.timezone.utc)
@@ -269,6 +270,49 @@ def test_a_job_outlives_its_node_and_its_source_and_gives_up_keys_only_on_reques
         assert "finished the live migration of photos" in done.stdout and "photos/secret" in done.stderr
         assert [body_of(ours, bucket, "secret") for bucket in ("photos", "papers")] == [None, b"readable"]
         assert body_of(ours, "photos", "good") == b"x" * 400_000
+
+
+@pytest.mark.long
+def test_a_migration_that_does_not_fit_warns_pauses_and_is_finished_on_more_disks(minio):
+    with mounted("tmpfs", "size=400m") as small, mounted("tmpfs", "size=2g") as added, Server() as node:
+        node.disks = [small]
+        theirs, ours = client_of(minio, node.start()), node.client(retries=3)
+        theirs.create_bucket(Bucket="films")
+        film = os.urandom(8 * MIB)
+        bodies = {f"film{number}": film[number:] for number in range(36)}
+        for key, body in bodies.items():
+            theirs.put_object(Bucket="films", Key=key, Body=body)
+
+        foreseen = migrate(node, minio.url, "--live", "--dry-run", "--json")
+        assert json.loads(foreseen.stdout)["lackingBytes"] > 50 * MIB
+        begun = migrate(node, minio.url, "--live")
+        assert "the source does not fit" in begun.stderr
+        assert "now point the applications" not in begun.stdout and "bucketsctl disk add" in begun.stdout
+
+        def pause():
+            return next((line for line in node.info()["attention"] if "paused for lack of space" in line["title"]), None)
+
+        assert "bucketsctl disk add" in wait_until(pause, 90, node.log_tail)["detail"]
+        # The applications have switched in spite of the warning.
+        ours.create_bucket(Bucket="orders")
+        ours.put_object(Bucket="orders", Key="today", Body=film * 3)
+        bodies |= {"film0": b"replaced", "film35": film[::-1], "new": film[:MIB], "film1": None}
+        for key in ("film0", "film35", "new"):
+            ours.put_object(Bucket="films", Key=key, Body=bodies[key])
+        ours.delete_object(Bucket="films", Key="film1")
+        assert all(body_of(ours, "films", key) == body for key, body in bodies.items())
+
+        node.control("disk", "add", added, "--disks", small, "--wait", check=True)
+        again = migrate(node, minio.url, "--live")
+        assert "does not fit" not in again.stderr and "now point the applications" in again.stdout
+        migrate(node, minio.url, "--live", "--finish")
+        assert pause() is None
+        for key in [f"film{number}" for number in range(36)]:
+            theirs.delete_object(Bucket="films", Key=key)
+        node.kill()
+        node.start()
+        assert all(body_of(ours, "films", key) == body for key, body in bodies.items())
+        assert body_of(ours, "orders", "today") == film * 3
 
 
 @pytest.mark.long

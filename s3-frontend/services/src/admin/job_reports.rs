@@ -4,7 +4,9 @@
 
 use super::batch_jobs;
 use crate::batch::migration::{is_on_volume, job_id};
-use buckets_admin_api::{BatchAction, BatchJob, BatchState, Concern, ServerInfo, Severity};
+use buckets_admin_api::{
+    BatchAction, BatchJob, BatchState, Concern, MIGRATION_LACKS_SPACE, ServerInfo, Severity,
+};
 use buckets_s3_core::server::call::Call;
 
 /// Adds the jobs that wait to the state of the deployment.
@@ -68,6 +70,9 @@ fn concern(job: &BatchJob, is_needed: bool) -> Option<Concern> {
     let why = job.why.as_ref().map_or_else(String::new, |why| format!("{}; ", why.trim_end_matches('.')));
     let (show, resume) = (format!("bucketsctl job show {id}"), format!("bucketsctl job resume {id}"));
     let (severity, state, detail, command) = match job.state {
+        BatchState::Running if job.why.as_deref() == Some(MIGRATION_LACKS_SPACE) => {
+            (Severity::Warning, "is paused for lack of space", MIGRATION_LACKS_SPACE.to_owned(), show)
+        }
         BatchState::Running if job.why.is_some() => (Severity::Warning, "waits", why + &give_up, show),
         BatchState::Paused => {
             (Severity::Note, "is paused", format!("it goes on when it is resumed; {give_up}"), resume)

@@ -9,8 +9,10 @@ use super::job::{Job, is_temporary};
 use super::objects::{Found, Item};
 use super::progress::Progress;
 use super::record::{ERROR_CHARS_MAX, JobRecord, Migrated, Phase, Position, new_job};
-use buckets_admin_api::{BatchAction, BatchOutcome, BatchResult, BatchTask, Objects, RemoteLocation};
-use buckets_engine::api::{BucketInfo, MigrationSource, ObjectError, Versioning};
+use buckets_admin_api::{
+    BatchAction, BatchOutcome, BatchResult, BatchTask, MIGRATION_LACKS_SPACE, Objects, RemoteLocation,
+};
+use buckets_engine::api::{BucketInfo, MigrationSource, ObjectError, RemoteUsage, ReservedSpace, Versioning};
 use buckets_engine::object::store::Store;
 use buckets_engine::object::{MigrationPage, MigrationPass};
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
@@ -22,6 +24,8 @@ use std::time::Duration;
 const PAGE_KEYS: usize = 500;
 /// About what the rows of these keys take on the disks, without bodies.
 const PAGE_BYTES: u64 = 2 << 20;
+/// The longest part of an object that S3 allows.
+const PART_BYTES_MAX: u64 = 5 << 30;
 /// Keys that are counted at once.
 const COUNTED_KEYS: usize = 1000;
 /// No further keys are taken over while so many bodies wait.
@@ -142,14 +146,7 @@ impl Job<'_> {
                 migrated.bodies = self.wait_for_bodies(&bucket, migrated.bodies, progress).await?;
             }
             Phase::Everything | Phase::Current => {
-                let volume = store.source_volume().filter(|_| is_on_volume(store, &bucket));
-                let no_space = || {
-                    ObjectError::Unavailable(
-                        "clients need the space that is left; see `bucketsctl info`".into(),
-                    )
-                };
-                let _space =
-                    volume.map(|volume| volume.reserve(PAGE_BYTES).ok_or_else(no_space)).transpose()?;
+                let _space = self.reserve_page(&bucket).await?;
                 self.take_over_page(&bucket, &mut migrated, progress).await?;
                 migrated.bodies = store.left_to_migrate(&bucket).await?.bodies;
             }
@@ -170,6 +167,18 @@ impl Job<'_> {
         }
         progress.position.migration = Some(migrated);
         Ok(())
+    }
+
+    /// Reserves space for the rows of a page of keys. Fails if clients need the space that is left.
+    async fn reserve_page(&self, bucket: &BucketInfo) -> Result<ReservedSpace, ObjectError> {
+        let store = &self.shared.store;
+        let (space, why) = match store.source_volume() {
+            Some(volume) if is_on_volume(store, bucket) => {
+                (volume.reserve(PAGE_BYTES), "clients need the space that is left; see `bucketsctl info`")
+            }
+            _ => (store.reserve_for_migration(PAGE_BYTES).await?, MIGRATION_LACKS_SPACE),
+        };
+        space.ok_or_else(|| ObjectError::Unavailable(why.into()))
     }
 
     /// Takes over the next keys of a listing.
@@ -262,6 +271,12 @@ impl Job<'_> {
         }
         // If the former server is away, the job says so.
         store.keys_to_migrate(bucket, MigrationPass::Current, None, 1).await?;
+        // The engine copies part by part, and the job does not know how long the next part is.
+        let RemoteUsage { bytes, .. } = store.left_to_migrate(bucket).await?;
+        if !is_on_volume(store, bucket) && store.room_for_migrations().await? < bytes.min(PART_BYTES_MAX) {
+            progress.waits_for = Some(MIGRATION_LACKS_SPACE.to_owned());
+            return Ok(before);
+        }
         progress.waits_for = Some(format!(
             "{before} bodies are left, and none has arrived lately; if that lasts, see `bucketsctl worker list`"
         ));

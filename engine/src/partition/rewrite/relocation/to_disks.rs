@@ -2,7 +2,9 @@
 
 use super::examine::Misplaced;
 use super::pieces::{self, Piece, Pieces, PiecesStream, Source};
-use crate::api::{BodyError, BodySource, ChecksumAlgorithm, CopyForm, ETagDigest, ObjectError};
+use crate::api::{
+    BodyError, BodySource, ChecksumAlgorithm, CopyForm, ETagDigest, ObjectError, ReservedSpace,
+};
 use crate::body::block_reader::BlockReader;
 use crate::body::compression::CompressingStream;
 use crate::body::encryption::{DataKey, EncryptingBody};
@@ -20,6 +22,7 @@ use crate::partition::proposal::Proposal;
 use crate::partition::references;
 use crate::partition::rewrite::{check_disks, commit_copies, leave_at};
 use crate::partition::version::KeyView;
+use crate::placement::migration_room;
 use crate::records::manifest::{BodyPart, ChunkOwner, Manifest, Part, RemoteForm};
 use crate::records::packages;
 use crate::stats::counters::count;
@@ -49,6 +52,27 @@ pub(super) async fn form_of_copy(core: &Rc<Core>, body: &Misplaced) -> Result<Co
     Ok(CopyForm::Plain)
 }
 
+/// Reserves space for a piece that comes from the former server of a live migration. `None` if the piece has to wait for space.
+async fn reserve_space(
+    core: &Rc<Core>,
+    body: &Misplaced,
+    piece: &Piece,
+) -> Result<Option<ReservedSpace>, Refusal> {
+    let unlimited = || -> Result<Option<ReservedSpace>, Refusal> { Ok(Some(Box::new(()))) };
+    let Source::Stored(Located::Remote(part), _) = &piece.source else { return unlimited() };
+    let source = core.remote(part.remote).await?;
+    // A volume has reserved the whole body, and the sets of a class take nothing once they are nearly full.
+    if source.record.is_tier || source.volume(core).is_some() || matches!(body.target, Location::Class(_)) {
+        return unlimited();
+    }
+    let space = migration_room::reserve(core, piece.extent.size).await?;
+    if space.is_none() {
+        source.note_lacked_space();
+    }
+    Ok(space)
+}
+
+/// Leaves the rest of the body for a later round if it has to wait for space.
 pub(super) async fn move_body(
     core: &Rc<Core>,
     group: GroupId,
@@ -72,6 +96,11 @@ pub(super) async fn move_body(
                 }
                 (bytes, began) = (piece.extent.size, core.env.now());
             }
+            let space = match reserve_space(core, body, &piece).await {
+                Ok(Some(space)) => space,
+                refused if written.is_empty() => return refused.map(drop),
+                refused => return commit(core, group, body, written).await.and(refused.map(drop)),
+            };
             let pacer = Pacer::begin(core, Class::Maintenance(Work::Relocation));
             match write(core, group, body, &piece, form, moved).await {
                 Ok(copy) => {
@@ -80,6 +109,7 @@ pub(super) async fn move_body(
                 }
                 Err(refusal) => return commit(core, group, body, written).await.and(Err(refusal)),
             }
+            drop(space);
             pacer.pause_at_most(times::MOVE_PART_PAUSE_MAX).await;
         }
     }

@@ -9,7 +9,9 @@ use super::{Migration, TaskArgs};
 use crate::ctl::CtlError;
 use crate::ctl::job::progress_of;
 use crate::ctl::progress::show_progress;
-use buckets_admin_api::{BatchJob, BatchState, FormerServer, LeftToMigrate, LiveMigration, MigrationRequest};
+use buckets_admin_api::{
+    BatchJob, BatchState, FormerServer, LeftToMigrate, LiveMigration, MIGRATION_LACKS_SPACE, MigrationRequest,
+};
 use buckets_tools_node::text::escape::tell;
 use buckets_tools_node::text::size::ByteSize;
 use std::thread;
@@ -85,7 +87,16 @@ impl Migration<'_> {
                 if bytes_left.replace(left.bytes) != Some(left.bytes) {
                     bytes_left_since = Instant::now();
                 }
-                let is_stalled = left.bodies > 0 && bytes_left_since.elapsed() > BODIES_PATIENCE;
+                let has_waited = bytes_left_since.elapsed() > BODIES_PATIENCE;
+                let lacks_space = job.is_some_and(|job| {
+                    job.state == BatchState::Running && job.why.as_deref() == Some(MIGRATION_LACKS_SPACE)
+                });
+                if has_waited && lacks_space && !(args.ignore_problems && from.has_all_keys) {
+                    return Err(format!(
+                        "it is paused: {MIGRATION_LACKS_SPACE}; then run this command again"
+                    ));
+                }
+                let is_stalled = left.bodies > 0 && has_waited;
                 if self.is_fetched(args, bucket, (&from, job), left, is_stalled)? {
                     let backlog = backlog.get_or_insert_with(|| Backlog::new(left.changes));
                     if backlog.is_over(left.changes) {

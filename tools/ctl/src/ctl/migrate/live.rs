@@ -23,12 +23,16 @@ struct LiveSummary {
     problems: u64,
     is_interrupted: bool,
     is_dry_run: bool,
+    /// About how much space the deployment lacks for the source.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lacking_bytes: Option<u64>,
 }
 
 impl Migration<'_> {
     /// Begins or finishes live migrations.
     pub(super) fn run_live(&self, args: &TaskArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
         let buckets = if args.finish { self.finish_all(args, true)? } else { self.begin_all(args, out)? };
+        let lacking_bytes = if args.finish { 0 } else { self.warn_of_lacking_space(&buckets) };
         let Summary { problems, is_interrupted, is_dry_run, .. } = self.summary();
         let next: &[&str] = match problems {
             _ if is_interrupted => &["interrupted; the jobs go on; run the same command again"],
@@ -43,6 +47,10 @@ impl Migration<'_> {
             1.. => &["there were problems, see the messages; solve them, then run the same command again"],
             0 if buckets.is_empty() => &["nothing is left to do"],
             0 if args.finish => &["done; these buckets do not use the source any more"],
+            0 if lacking_bytes > 0 => &[
+                "do not point the applications to this deployment yet: the copying will pause when only the space for clients is left",
+                "next: add disks with `bucketsctl disk add`, or delete objects; then run the same command again",
+            ],
             0 if args.paused => &[
                 "now point the applications to this deployment",
                 "next: when none of them writes to the source any more, run the same command without --paused",
@@ -53,7 +61,8 @@ impl Migration<'_> {
                 "next: run the same command with --finish, which waits until everything is here",
             ],
         };
-        let summary = LiveSummary { buckets, problems, is_interrupted, is_dry_run };
+        let lacking_bytes = (lacking_bytes > 0).then_some(lacking_bytes);
+        let summary = LiveSummary { buckets, problems, is_interrupted, is_dry_run, lacking_bytes };
         out.show(&summary, |out| {
             let what = match (args.finish, is_dry_run) {
                 (true, true) => "would finish",

@@ -18,6 +18,7 @@ mod keys;
 pub(super) mod later_writes;
 mod live;
 mod source;
+mod space;
 mod survey;
 
 use super::configuration::{Outcome, SourceBucket};

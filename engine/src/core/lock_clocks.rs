@@ -38,6 +38,22 @@ pub(crate) struct WriteLags {
     pub(crate) term: u64,
     /// In milliseconds, by the end of the day in Unix milliseconds.
     pub(crate) by_day: BTreeMap<u64, u64>,
+    /// `None` before the first write of the term. It is not stored.
+    pub(crate) written_days: Option<WrittenDays>,
+}
+
+/// The days on which a leader has dated writes, and the jumps of the date since then. Each day is named by its end, in Unix milliseconds.
+pub(crate) struct WrittenDays {
+    pub(crate) first_day: u64,
+    pub(crate) last_day: u64,
+    /// [`LockClock::gained_ms`] at the first write.
+    pub(crate) gained_ms: u64,
+    /// How far the date of a write was ahead of the monotonic clock at the last look, in milliseconds.
+    pub(crate) ahead_ms: u64,
+    /// The last day with a write before the date jumped ahead; 0 if the date has not jumped.
+    pub(crate) last_day_before_jump: u64,
+    /// The sum of the jumps ahead, in milliseconds.
+    pub(crate) jumped_ms: u64,
 }
 
 impl LockClock {

@@ -43,7 +43,7 @@ const STEADY_DAYS: u32 = 7;
 const LAG_MIN_DIVISOR: u64 = 24;
 
 /// A larger change between two readings of the wall clock is a jump, in milliseconds.
-const JUMP_MS: u64 = 60_000;
+pub(super) const JUMP_MS: u64 = 60_000;
 
 /// A clock that shows an earlier time is wrong: the beginning of 2025. Machines without a battery start like this.
 const LEAST_UNIX_MS: u64 = 1_735_689_600_000;
@@ -108,6 +108,10 @@ pub(super) struct Times {
     pub(super) wall: u64,
     lock: u64,
     running: u64,
+    /// The date that a write gets: the later of the wall clock and [`least_unix_ms`].
+    pub(super) date: u64,
+    /// How far `date` is ahead of the monotonic clock. This changes only if the wall clock jumps.
+    pub(super) date_ahead_ms: u64,
     /// The time for expirations: the earlier of both clocks, or the wall clock if it is known to be right. After a long pause the lock
     /// clock is behind for months. What the wall clock has confirmed of that also counts after a restart.
     pub(super) expiry: u64,
@@ -117,9 +121,20 @@ impl Times {
     pub(super) async fn read(core: &Core, lead: &Lead, group: GroupId) -> Result<Times, Refusal> {
         let clock = read(core, lead, group).await?;
         let (now, wall) = (core.env.now(), core.wall_unix_ms());
-        let Some(clock) = clock else { return Ok(Times { wall, lock: wall, running: wall, expiry: wall }) };
+        let date = clock.map_or(wall, |clock| clock.confirmed_unix_ms_at(now).max(wall));
+        let date_ahead_ms = date.saturating_sub(now.0 / 1_000_000);
+        let Some(clock) = clock else {
+            return Ok(Times { wall, lock: wall, running: wall, date, date_ahead_ms, expiry: wall });
+        };
         let expiry = if is_wall_clock_right(core) { wall } else { clock.confirmed_unix_ms_at(now).min(wall) };
-        Ok(Times { wall, lock: clock.unix_ms_at(now), running: clock.running_ms_at(now), expiry })
+        Ok(Times {
+            wall,
+            lock: clock.unix_ms_at(now),
+            running: clock.running_ms_at(now),
+            date,
+            date_ahead_ms,
+            expiry,
+        })
     }
 
     /// These times, if nothing that is due after `unix_ms` may expire.
@@ -143,6 +158,16 @@ impl Times {
     /// How long before its date a duration ends by [`Times::expiry`], if it began with this lag. In milliseconds.
     pub(super) fn credit_ms(self, lag_ms: u64) -> u64 {
         self.for_retention(lag_ms).saturating_sub(self.expiry)
+    }
+
+    /// What the lock clock has gained on the running time, in milliseconds.
+    pub(super) fn gained_ms(self) -> u64 {
+        self.lock - self.running
+    }
+
+    /// How far [`Times::expiry`] is ahead of the running time plus this lag, in milliseconds.
+    pub(super) fn expiry_ahead_ms(self, lag_ms: u64) -> u64 {
+        self.expiry.saturating_sub(self.running.saturating_add(lag_ms))
     }
 }
 

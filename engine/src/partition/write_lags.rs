@@ -8,15 +8,17 @@
 //! - Each version and upload that a partition gets is noted in its own batch, wherever its time comes from.
 //! - A lag ends the days of a rule only when the wall clock says so, and the partition has been led for as many days since the write.
 //! - A day without a row has no lag, so it is always safe to lose one.
+//! - If a leader sees the date jump ahead, its earlier writes may have got too early a date. Their days end by the running time, even after the
+//!   wall clock counts as right again. Only that leader knows this.
 
-use super::lock_clock::{self, Times};
+use super::lock_clock::{self, JUMP_MS, Times};
 use super::scan::read_rows;
 use crate::core::Core;
 use crate::core::groups::Lead;
-use crate::core::lock_clocks::WriteLags;
+use crate::core::lock_clocks::{WriteLags, WrittenDays};
 use crate::net::message::Refusal;
 use crate::records::format_level::LEVEL_OF_LAGS;
-use crate::records::lifecycle_rules::days_after;
+use crate::records::lifecycle_rules::{Calendar, days_after};
 use crate::records::manifest::{decode_number, encode_number};
 use crate::records::rows::{self, RowKind};
 use buckets_index::WriteBatch;
@@ -40,7 +42,8 @@ pub(super) async fn load(core: &Core, lead: &Lead, group: GroupId) -> Result<(),
     });
     // Another task may have loaded and changed them meanwhile.
     if !is_loaded() {
-        all.borrow_mut().insert(group, WriteLags { term: lead.term, by_day: by_day.collect() });
+        all.borrow_mut()
+            .insert(group, WriteLags { term: lead.term, by_day: by_day.collect(), written_days: None });
     }
     Ok(())
 }
@@ -57,10 +60,12 @@ pub(super) async fn note(
         return Ok(());
     }
     load(core, lead, group).await?;
-    let lag_ms = Times::read(core, lead, group).await?.lag_ms(core, written_unix_ms);
+    let times = Times::read(core, lead, group).await?;
+    let lag_ms = times.lag_ms(core, written_unix_ms);
     let mut all = core.partitions.lock_clocks.write_lags.borrow_mut();
     let lags = all.get_mut(&group).filter(|lags| lags.term == lead.term).ok_or(Refusal::NotLeader)?;
     let day = days_after(written_unix_ms, 0, core.options.day_ms);
+    note_day(&mut lags.written_days, times, days_after(times.date, 0, core.options.day_ms));
     if !lags.by_day.contains_key(&day) {
         if lag_ms == 0 || core.map.topology().level < LEVEL_OF_LAGS {
             return Ok(());
@@ -83,4 +88,52 @@ pub(super) fn of_write(core: &Core, lead: &Lead, group: GroupId, written_unix_ms
     let lags = all.get(&group).filter(|lags| lags.term == lead.term);
     let day = days_after(written_unix_ms, 0, core.options.day_ms);
     lags.and_then(|lags| lags.by_day.get(&day).copied()).unwrap_or(0)
+}
+
+/// Notes that the leader dates a write on `today`.
+fn note_day(written_days: &mut Option<WrittenDays>, times: Times, today: u64) {
+    let days = written_days.get_or_insert(WrittenDays {
+        first_day: today,
+        last_day: today,
+        gained_ms: times.gained_ms(),
+        ahead_ms: times.date_ahead_ms,
+        last_day_before_jump: 0,
+        jumped_ms: 0,
+    });
+    note_jump(days, times);
+    days.first_day = days.first_day.min(today);
+    days.last_day = today;
+}
+
+/// Notes whether the date has jumped ahead since the last call.
+fn note_jump(days: &mut WrittenDays, times: Times) {
+    let jump_ms = times.date_ahead_ms.saturating_sub(days.ahead_ms);
+    days.ahead_ms = times.date_ahead_ms;
+    if jump_ms >= JUMP_MS {
+        days.last_day_before_jump = days.last_day_before_jump.max(days.last_day);
+        days.jumped_ms = days.jumped_ms.saturating_add(jump_ms);
+    }
+}
+
+/// How the days of rules are counted for a write with this time.
+pub(super) fn calendar(
+    core: &Core,
+    lead: &Lead,
+    group: GroupId,
+    times: Times,
+    written_unix_ms: u64,
+) -> Calendar {
+    let day_ms = core.options.day_ms;
+    let lag_ms = of_write(core, lead, group, written_unix_ms);
+    let usual = Calendar { credit_ms: times.credit_ms(lag_ms), ..Calendar::of(day_ms) };
+    let mut all = core.partitions.lock_clocks.write_lags.borrow_mut();
+    let lags = all.get_mut(&group).filter(|lags| lags.term == lead.term);
+    let Some(days) = lags.and_then(|lags| lags.written_days.as_mut()) else { return usual };
+    note_jump(days, times);
+    if !(days.first_day..=days.last_day_before_jump).contains(&days_after(written_unix_ms, 0, day_ms)) {
+        return usual;
+    }
+    // A write without a lag was dated by a lock clock that had these gains already.
+    let delay_ms = times.expiry_ahead_ms(lag_ms.max(days.gained_ms)).min(days.jumped_ms);
+    Calendar { delay_ms, ..usual }
 }

@@ -162,17 +162,19 @@ pub(crate) struct Calendar {
     pub(crate) day_ms: u64,
     /// Days end so much earlier, because the clock that they are compared with is behind. Dates do not.
     pub(crate) credit_ms: u64,
+    /// Added to the end of the days, because the clock may have been behind at the write.
+    pub(crate) delay_ms: u64,
 }
 
 impl Calendar {
     /// For a clock that is right.
     pub(crate) const fn of(day_ms: u64) -> Calendar {
-        Calendar { day_ms, credit_ms: 0 }
+        Calendar { day_ms, credit_ms: 0, delay_ms: 0 }
     }
 
     /// See [`days_after`].
     pub(crate) fn after(self, unix_ms: u64, days: u32) -> u64 {
-        days_after(unix_ms, days, self.day_ms).saturating_sub(self.credit_ms)
+        days_after(unix_ms, days, self.day_ms).saturating_add(self.delay_ms).saturating_sub(self.credit_ms)
     }
 }
 

@@ -222,6 +222,25 @@ fn downtime_before_a_week_of_uptime_delays_nothing_after_the_next_restart() {
     assert!(!machine.exists("key", None));
 }
 
+/// A board without a battery starts with the time of its last shutdown, or with an even earlier one.
+#[test]
+fn a_write_before_the_clock_is_set_gets_all_its_days() {
+    for behind_days in [100, 3000] {
+        let mut machine = with_rules(0, vec![expires_after("", 20)]);
+        machine.node.jump_wall_clock(-behind_days * DAY_MS as i64);
+        machine.shut_down_for(DAY * 100);
+        machine.put("before");
+        machine.node.jump_wall_clock(behind_days * DAY_MS as i64);
+        machine.put("after");
+        for day in 1..20 {
+            machine.stay_on(DAY);
+            assert!(machine.exists("before", None) && machine.exists("after", None), "day {day}");
+        }
+        (0..3).for_each(|_| machine.stay_on(DAY));
+        assert!(!machine.exists("before", None) && !machine.exists("after", None));
+    }
+}
+
 #[test]
 fn earlier_downtime_delays_explicit_dates_but_no_default_retention() {
     sweep(0..2, |seed| {

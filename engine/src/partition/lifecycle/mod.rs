@@ -385,8 +385,7 @@ impl KeyCheck<'_> {
     /// How days are counted from a write with this time.
     fn calendar(&self, written_unix_ms: u64) -> Calendar {
         let KeyView { core, group, .. } = self.key;
-        let lag_ms = write_lags::of_write(core, self.lead, group, written_unix_ms);
-        Calendar { day_ms: core.options.day_ms, credit_ms: self.times.credit_ms(lag_ms) }
+        write_lags::calendar(core, self.lead, group, self.times, written_unix_ms)
     }
 
     /// When the retention of a version ends, by the time for expirations; 0 if it has none any more.

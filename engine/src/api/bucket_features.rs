@@ -59,7 +59,7 @@ pub enum FeatureChange {
     },
     /// Removes the snapshots with these epochs. Refused if one of them has a fork.
     RemoveSnapshots(Vec<u64>),
-    /// `None` ends the schedule; its snapshots stay.
+    /// `None` ends the schedule; its snapshots stay. A new schedule keeps them as long as the former one had promised.
     Schedule(Option<SnapshotSchedule>),
     /// Switches deduplication on or off. What is shared already stays so.
     Deduplication(bool),

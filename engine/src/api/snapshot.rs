@@ -50,7 +50,7 @@ pub struct Snapshot {
     pub epoch: u64,
     /// By what clients know it: its time in Unix nanoseconds. Later snapshots of the bucket have higher ones, unless a clock was wrong.
     pub version: u64,
-    /// May be empty, and need not be unique.
+    /// May be empty, and need not be unique. The name of a scheduled snapshot says how long a former schedule still keeps it.
     pub name: String,
     /// Who has taken it.
     pub kind: SnapshotKind,

@@ -5,6 +5,7 @@ use crate::api::{
     BucketInfo, Difference, DifferencePage, ListEntry, ListPage, ListRequest, ObjectError, ObjectSummary,
     SharedUsage, Snapshot, SnapshotKind, SnapshotUsage, is_in_future,
 };
+use crate::root::snapshot_promises::END_PROMISES;
 use buckets_ring::id::BucketId;
 use futures::future::{try_join, try_join_all};
 use std::collections::BTreeMap;
@@ -24,6 +25,11 @@ impl Store {
             Some(_) => self.core.remove_snapshots(bucket, epochs).await,
             None => Ok(()),
         }
+    }
+
+    /// Lets the bucket's schedule remove the snapshots that are only kept because a former schedule had promised it.
+    pub async fn end_snapshot_promises(&self, bucket: &BucketInfo) -> Result<(), ObjectError> {
+        self.core.remove_snapshots(bucket, vec![END_PROMISES]).await
     }
 
     /// A snapshot by its version or its name. Fails with `NoSuchSnapshot`, also if several have the name.

@@ -8,6 +8,7 @@ mod change;
 mod deployment_key;
 mod invariants;
 mod key_replacement;
+pub(crate) mod snapshot_promises;
 mod snapshot_schedule;
 pub(crate) mod snapshots;
 mod space;

@@ -3,14 +3,18 @@
 //! What must hold:
 //! - A snapshot that is dated in the future does not postpone the next one.
 //! - A jump of the clock causes extra snapshots. Up to [`UNCOUNTED_MAX`] of them push out no older ones.
-//! - Snapshots are removed in the order in which they were taken, whatever their dates are.
+//! - Snapshots are removed in the order in which they were taken, whatever their dates are. Those that a former schedule has promised to
+//!   keep are skipped ([`super::snapshot_promises`]).
 
-use crate::api::{BucketFeatures, Snapshot, SnapshotKind, is_in_future};
+use super::snapshot_promises::{is_near_jump, minutes_left, scheduled};
+use crate::api::{BucketFeatures, is_in_future};
 use crate::times;
 use buckets_env::Instant;
 
 /// A clock that keeps jumping must not fill the bucket's list of snapshots.
 const UNCOUNTED_MAX: usize = 64;
+/// The most scheduled snapshots of a bucket, including those of former schedules. A schedule that keeps 400 can reach this number by itself.
+const SCHEDULED_MAX: usize = 400 + UNCOUNTED_MAX;
 
 /// A wall clock that follows a jump only after [`times::CLOCK_JUMP_DOUBTED_FOR`].
 pub(super) struct SteadyClock {
@@ -37,17 +41,10 @@ impl SteadyClock {
     }
 }
 
-fn scheduled(sharing: &BucketFeatures) -> impl DoubleEndedIterator<Item = &Snapshot> {
-    sharing
-        .snapshots
-        .iter()
-        .filter(|snapshot| snapshot.is_complete && snapshot.kind == SnapshotKind::Scheduled)
-}
-
 /// Whether the last snapshot is of an earlier period of the schedule, or of an unknown one.
 pub(super) fn is_due(sharing: &BucketFeatures, unix_ms: u64) -> bool {
     let Some(schedule) = sharing.schedule else { return false };
-    let Some(last) = scheduled(sharing).next_back() else { return true };
+    let Some(last) = scheduled(sharing).pop() else { return true };
     let period = |unix_ms: u64| unix_ms / 1000 / schedule.every_seconds.max(1);
     period(last.unix_ms()) < period(unix_ms) || is_in_future(last.unix_ms(), unix_ms)
 }
@@ -56,14 +53,182 @@ pub(super) fn is_due(sharing: &BucketFeatures, unix_ms: u64) -> bool {
 pub(super) fn beyond_schedule(sharing: &BucketFeatures, unix_ms: u64) -> Vec<u64> {
     let Some(schedule) = sharing.schedule else { return Vec::new() };
     let keep = usize::from(schedule.keep);
-    let all: Vec<&Snapshot> = scheduled(sharing).collect();
-    // A jump and its correction add two snapshots. In either direction, they are at or right after two dates in the wrong order.
-    let counts = |index: &usize| {
-        let with_neighbours = &all[index.saturating_sub(2)..all.len().min(index + 2)];
-        with_neighbours.is_sorted_by_key(|snapshot| snapshot.version)
-            && !is_in_future(all[*index].unix_ms(), unix_ms)
-    };
+    let all = scheduled(sharing);
+    let counts = |index: &usize| !is_near_jump(&all, *index) && !is_in_future(all[*index].unix_ms(), unix_ms);
     let oldest_counted = (0..all.len()).rev().filter(counts).nth(keep.saturating_sub(1)).unwrap_or(0);
     let oldest_kept = oldest_counted.max(all.len().saturating_sub(keep + UNCOUNTED_MAX));
-    all[..oldest_kept].iter().map(|snapshot| snapshot.epoch).collect()
+    let mut outdated = Vec::new();
+    for (index, snapshot) in all.iter().enumerate() {
+        // While promised snapshots fill the list, the present schedule keeps fewer. A full list would stop the schedule for good.
+        let needs_room = all.len() - outdated.len() > SCHEDULED_MAX && index + 1 < all.len();
+        if minutes_left(snapshot) == 0 && (index < oldest_kept || needs_room) {
+            outdated.push(snapshot.epoch);
+        }
+    }
+    outdated
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::{SNAPSHOTS_MAX, Snapshot, SnapshotKind, SnapshotSchedule};
+    use crate::root::snapshot_promises::{END_PROMISES, change_schedule, count_down, remove_snapshots};
+
+    const HOUR: u64 = 60;
+    const DAY: u64 = 24 * HOUR;
+
+    /// A bucket whose schedule is followed minute by minute. The epoch of a snapshot is the minute in which it was taken.
+    #[derive(Clone)]
+    struct Bucket {
+        features: BucketFeatures,
+        minute: u64,
+    }
+
+    impl Bucket {
+        fn after(every_minutes: u64, keep: u16, minutes: u64) -> Bucket {
+            let mut bucket = Bucket { features: BucketFeatures::default(), minute: 1000 * DAY + 7 };
+            bucket.schedule(every_minutes, keep);
+            bucket.run(minutes);
+            bucket
+        }
+
+        fn schedule(&mut self, every_minutes: u64, keep: u16) {
+            change_schedule(
+                &mut self.features,
+                Some(SnapshotSchedule { every_seconds: every_minutes * 60, keep }),
+            );
+        }
+
+        fn run(&mut self, minutes: u64) {
+            for _ in 0..minutes {
+                self.minute += 1;
+                let unix_ms = self.minute * 60_000 + self.minute % 10 * 1000;
+                if is_due(&self.features, unix_ms) {
+                    let new = Snapshot {
+                        epoch: self.minute,
+                        version: unix_ms * 1_000_000,
+                        name: String::new(),
+                        kind: SnapshotKind::Scheduled,
+                        is_complete: true,
+                    };
+                    count_down(&mut self.features, &new);
+                    self.features.snapshots.push(new);
+                }
+                let outdated = beyond_schedule(&self.features, unix_ms);
+                remove_snapshots(&mut self.features, &outdated);
+            }
+        }
+
+        /// Those of the snapshots that were taken until this minute.
+        fn epochs_until(&self, minute: u64) -> Vec<u64> {
+            self.features
+                .snapshots
+                .iter()
+                .map(|snapshot| snapshot.epoch)
+                .filter(|epoch| *epoch <= minute)
+                .collect()
+        }
+    }
+
+    #[test]
+    fn no_change_removes_a_snapshot_earlier_than_the_former_schedule_would() {
+        let schedules = [(1, 1), (7, 3), (60, 1), (60, 6), (61, 6), (200, 2)];
+        for (former, new) in schedules.iter().flat_map(|former| schedules.map(|new| (*former, new))) {
+            for (age, is_off_between) in [(1, false), (130, false), (500, false), (130, true), (500, true)] {
+                let mut unchanged = Bucket::after(former.0, former.1, age);
+                let changed_at = unchanged.minute;
+                let mut changed = unchanged.clone();
+                if is_off_between {
+                    change_schedule(&mut changed.features, None);
+                    changed.minute += 30 * DAY;
+                }
+                changed.schedule(new.0, new.1);
+                for _ in 0..DAY {
+                    unchanged.run(1);
+                    changed.run(1);
+                    let kept = changed.epochs_until(changed_at);
+                    let promised = unchanged.epochs_until(changed_at);
+                    assert!(
+                        promised.iter().all(|epoch| kept.contains(epoch)),
+                        "{former:?} to {new:?} at {age}"
+                    );
+                }
+                assert_eq!(
+                    changed.features.snapshots.len(),
+                    usize::from(new.1),
+                    "{former:?} to {new:?} at {age}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_promise_ends_on_time_however_often_the_schedule_changes() {
+        let mut unchanged = Bucket::after(HOUR, 48, 3 * DAY);
+        let changed_at = unchanged.minute;
+        let mut changed = unchanged.clone();
+        changed.schedule(HOUR, 1);
+        assert_eq!(changed.features.snapshots[0].name, "kept for another 0d 1h 0m");
+        assert_eq!(changed.features.snapshots[47].name, "kept for another 2d 0h 0m");
+        for hour in 0..50 {
+            changed.schedule(15, 1 + hour % 2);
+            unchanged.run(HOUR);
+            changed.run(HOUR);
+            assert_eq!(changed.epochs_until(changed_at), unchanged.epochs_until(changed_at));
+        }
+    }
+
+    #[test]
+    fn downtime_or_a_jump_of_the_clock_costs_a_promise_one_period() {
+        let mut bucket = Bucket::after(HOUR, 48, 3 * DAY);
+        let changed_at = bucket.minute;
+        bucket.schedule(HOUR, 1);
+        bucket.minute += 3650 * DAY;
+        bucket.run(1);
+        assert_eq!(bucket.epochs_until(changed_at).len(), 47);
+    }
+
+    #[test]
+    fn snapshots_of_a_schedule_that_an_earlier_release_has_ended_go_one_by_one() {
+        let mut bucket = Bucket::after(HOUR, 48, 3 * DAY);
+        let ended_at = bucket.minute;
+        bucket.features.schedule = None;
+        bucket.minute += 30 * DAY;
+        bucket.schedule(1, 1);
+        bucket.run(10 * HOUR + 30);
+        assert_eq!(bucket.epochs_until(ended_at).len(), 38);
+    }
+
+    #[test]
+    fn removing_the_newest_snapshot_again_and_again_uses_up_no_promise() {
+        let mut bucket = Bucket::after(HOUR, 48, 3 * DAY);
+        let oldest = bucket.features.snapshots[0].epoch;
+        bucket.schedule(HOUR, 1);
+        for _ in 0..10 {
+            let newest = bucket.features.snapshots.last().unwrap().epoch;
+            remove_snapshots(&mut bucket.features, &[newest]);
+            bucket.run(1);
+        }
+        assert_eq!(bucket.features.snapshots[0].epoch, oldest);
+    }
+
+    #[test]
+    fn a_confirmed_change_takes_effect_at_once() {
+        let mut bucket = Bucket::after(HOUR, 48, 3 * DAY);
+        bucket.schedule(HOUR, 2);
+        remove_snapshots(&mut bucket.features, &[END_PROMISES]);
+        bucket.run(1);
+        assert_eq!(bucket.features.snapshots.len(), 2);
+    }
+
+    #[test]
+    fn promised_snapshots_do_not_stop_the_new_schedule() {
+        let mut bucket = Bucket::after(10, 400, 4000);
+        let changed_at = bucket.minute;
+        bucket.schedule(1, 400);
+        bucket.run(300);
+        assert_eq!(bucket.epochs_until(changed_at).len(), 370);
+        assert!(bucket.features.snapshots.len() < SNAPSHOTS_MAX);
+        assert_eq!(bucket.features.snapshots.last().unwrap().epoch, bucket.minute);
+    }
 }

@@ -114,11 +114,13 @@ pub(crate) fn follow_schedules(core: &Rc<Core>) {
             }
             outdated.retain(|epoch| !forked.contains(&(bucket.id, *epoch)));
             if !outdated.is_empty() {
-                core.attempted(
-                    "remove old snapshots",
-                    &bucket.name,
-                    core.remove_snapshots(bucket, outdated).await,
-                );
+                let removed = core.remove_snapshots(bucket, outdated.clone()).await;
+                if removed.is_ok() {
+                    let snapshots =
+                        sharing.snapshots.iter().filter(|snapshot| outdated.contains(&snapshot.epoch));
+                    snapshots.for_each(|snapshot| log_removal(bucket, snapshot));
+                }
+                core.attempted("remove old snapshots", &bucket.name, removed);
             }
             if is_due(sharing, core.wall_unix_ms()) {
                 let taken = core.take_snapshot(bucket, "", SnapshotKind::Scheduled).await;
@@ -126,4 +128,13 @@ pub(crate) fn follow_schedules(core: &Rc<Core>) {
             }
         }
     });
+}
+
+fn log_removal(bucket: &BucketInfo, snapshot: &Snapshot) {
+    let reason = match snapshot.kind {
+        _ if !snapshot.is_complete => "it was never completed",
+        SnapshotKind::OfFork => "it has no fork any more",
+        SnapshotKind::Scheduled | SnapshotKind::Manual => "the schedule no longer keeps it",
+    };
+    tracing::info!(bucket = bucket.name, snapshot.version, reason, "a snapshot was removed");
 }

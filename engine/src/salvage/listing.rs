@@ -7,7 +7,7 @@ use super::decode::Failure;
 use super::findings::{Destination, SalvagedObject, State, UnlistedKeys};
 use super::folders::{Bucket, Folders};
 use super::group::Group;
-use crate::api::{Epoch, Layer, RemoteId, Usage, Versioning};
+use crate::api::{Epoch, Layer, RemoteId, SnapshotKind, Usage, Versioning};
 use crate::partition::{as_inherited, inherited_id};
 use crate::records::manifest::{ChunkOwner, Manifest, SHARED_PARTS, decode_number};
 use crate::records::rows::{self, RowKind};
@@ -169,14 +169,18 @@ impl Listing<'_> {
         if listed.kind == RowKind::Preserved {
             let since = listed.manifest.as_ref().map_or(Epoch::FIRST, Manifest::epoch);
             let snapshots = settings.map_or(&[][..], |settings| settings.snapshots().all);
-            object.snapshot =
-                match snapshots.iter().rfind(|snapshot| snapshot.epoch().sees(since, listed.until)) {
-                    Some(snapshot) if snapshot.name.is_empty() => Some(snapshot.version.to_string()),
-                    Some(snapshot) => Some(snapshot.name.clone()),
-                    // Its snapshots were removed.
-                    None if self.folders.has_all_buckets => return Ok(()),
-                    None => Some(format!("epoch-{}", listed.until.get())),
-                };
+            object.snapshot = match snapshots
+                .iter()
+                .rfind(|snapshot| snapshot.epoch().sees(since, listed.until))
+            {
+                Some(snapshot) if snapshot.name.is_empty() || snapshot.kind == SnapshotKind::Scheduled => {
+                    Some(snapshot.version.to_string())
+                }
+                Some(snapshot) => Some(snapshot.name.clone()),
+                // Its snapshots were removed.
+                None if self.folders.has_all_buckets => return Ok(()),
+                None => Some(format!("epoch-{}", listed.until.get())),
+            };
         }
         self.copy(&listed, object).await
     }

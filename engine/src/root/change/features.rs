@@ -4,6 +4,7 @@ use super::{forks, snapshots};
 use crate::api::{BucketSettings, FeatureChange, ObjectError};
 use crate::records::root_state::RootState;
 use crate::records::root_state::records::BucketRecord;
+use crate::root::snapshot_promises;
 use std::sync::Arc;
 
 /// The settings after a change, or why it is refused. `number`: higher than that of all changes before.
@@ -25,11 +26,11 @@ pub(super) fn changed(
         }
         FeatureChange::RemoveSnapshots(epochs) => {
             forks::check_none_of(state, record.info.id, &epochs)?;
-            sharing.snapshots.retain(|snapshot| !epochs.contains(&snapshot.epoch));
+            snapshot_promises::remove_snapshots(sharing, &epochs);
         }
         FeatureChange::Schedule(schedule) => {
             schedule.map(snapshots::check_schedule).transpose()?;
-            sharing.schedule = schedule;
+            snapshot_promises::change_schedule(sharing, schedule);
         }
         FeatureChange::Deduplication(is_on) => sharing.deduplication = is_on.then_some(record.info.owner),
         FeatureChange::Remote { to, .. } => sharing.remote = to,

@@ -7,6 +7,7 @@ use crate::api::{
     SnapshotSchedule, is_in_future,
 };
 use crate::records::root_state::records::BucketRecord;
+use crate::root::snapshot_promises;
 use std::sync::Arc;
 
 /// The shortest period of a schedule. Each snapshot holds up the bucket's writes for a moment.
@@ -73,7 +74,9 @@ pub(super) fn with_complete_snapshot(
         *shown = settings;
     }
     for settings in record.changing.iter_mut().map(|(_, settings)| settings).chain([shown]) {
-        let BucketFeatures { epoch, snapshots, .. } = Arc::make_mut(settings.sharing.get_or_insert_default());
+        let features = Arc::make_mut(settings.sharing.get_or_insert_default());
+        snapshot_promises::count_down(features, &complete);
+        let BucketFeatures { epoch, snapshots, .. } = features;
         *epoch = number.max(*epoch);
         snapshots.retain(|snapshot| snapshot.epoch != number);
         snapshots.insert(snapshots.partition_point(|snapshot| snapshot.epoch < number), complete.clone());

@@ -120,6 +120,7 @@ fn a_schedule_goes_on_after_a_jump_and_removes_no_snapshot_early() {
             assert_eq!(store.count_future_snapshots().await, u64::from(by_ms > 0));
 
             schedule(60).await;
+            store.end_snapshot_promises(&store.bucket(BUCKET).await.unwrap()).await.unwrap();
             let later = dates_after(110).await;
             assert!(!later.is_empty() && later.iter().all(|date| !dates.contains(date)), "{later:?}");
         });

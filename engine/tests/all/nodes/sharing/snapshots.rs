@@ -123,6 +123,26 @@ fn a_schedule_keeps_its_newest_snapshots_and_leaves_others_alone() {
 }
 
 #[test]
+fn a_shorter_schedule_keeps_snapshots_as_long_as_promised() {
+    run(0, async |_, nodes, env| {
+        let store = with_bucket(nodes, &env).await;
+        let schedule = |keep| SharingChange::Schedule(Some(SnapshotSchedule { every_seconds: 60, keep }));
+        change(&store, BUCKET, schedule(6)).await.unwrap();
+        env.sleep(Duration::from_secs(15)).await;
+        let sharing = store.bucket(BUCKET).await.unwrap().settings.sharing.clone().unwrap();
+        let first = sharing.complete_snapshots().next().unwrap().clone();
+        change(&store, BUCKET, SharingChange::Schedule(None)).await.unwrap();
+        change(&store, BUCKET, schedule(1)).await.unwrap();
+        env.sleep(Duration::from_secs(240)).await;
+        let version = first.version.to_string();
+        let kept = store.snapshot_named(BUCKET, &version).await.unwrap();
+        assert!(kept.name.starts_with("kept for another 0d 0h "), "{kept:?}");
+        env.sleep(Duration::from_secs(200)).await;
+        assert_eq!(store.snapshot_named(BUCKET, &version).await, Err(ObjectError::NoSuchSnapshot));
+    });
+}
+
+#[test]
 fn a_fork_and_its_source_do_not_see_each_others_writes() {
     run(0, async |_, nodes, env| {
         let store = with_bucket(nodes, &env).await;

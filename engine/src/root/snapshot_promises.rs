@@ -1,0 +1,134 @@
+//! Keeps scheduled snapshots as long as their schedule had promised, after that schedule was changed or ended. No I/O.
+//!
+//! What must hold:
+//! - A change of the schedule shortens the life of no snapshot, unless the operator confirms that.
+//! - A promise is counted down only by new scheduled snapshots. So it does not run out while the schedule is off or the deployment is
+//!   stopped, and a jump of the clock costs one period at most.
+//!
+//! The time that is left is stored as the snapshot's name, such as `kept for another 1d 23h 0m`. Scheduled snapshots have no other names, and
+//! clients cannot rename them. Every format level can store a name, and every list of snapshots shows it.
+
+use crate::api::{BucketFeatures, Snapshot, SnapshotKind, SnapshotSchedule};
+
+/// In a list of snapshots to remove, this epoch ends all promises. No snapshot has the epoch 0, and earlier releases ignore it.
+pub(crate) const END_PROMISES: u64 = 0;
+
+const NAME_START: &str = "kept for another ";
+const MINUTES_PER_DAY: u64 = 24 * 60;
+
+/// The minutes for which a former schedule still keeps a snapshot; 0 if there is no promise.
+pub(super) fn minutes_left(snapshot: &Snapshot) -> u64 {
+    let parse = || {
+        let (days, rest) = snapshot.name.strip_prefix(NAME_START)?.split_once("d ")?;
+        let (hours, minutes) = rest.strip_suffix('m')?.split_once("h ")?;
+        let within_day = hours.parse::<u64>().ok()? * 60 + minutes.parse::<u64>().ok()?;
+        Some(days.parse::<u64>().ok()? * MINUTES_PER_DAY + within_day)
+    };
+    if snapshot.kind == SnapshotKind::Scheduled { parse().unwrap_or(0) } else { 0 }
+}
+
+fn set_minutes_left(snapshot: &mut Snapshot, minutes: u64) {
+    snapshot.name = match minutes {
+        0 => String::new(),
+        _ => format!("{NAME_START}{}d {}h {}m", minutes / MINUTES_PER_DAY, minutes / 60 % 24, minutes % 60),
+    };
+}
+
+fn scheduled_mut(features: &mut BucketFeatures) -> impl Iterator<Item = &mut Snapshot> {
+    features.snapshots.iter_mut().filter(|snapshot| snapshot.kind == SnapshotKind::Scheduled)
+}
+
+/// The snapshots that the schedule has completed, the oldest first.
+pub(super) fn scheduled(features: &BucketFeatures) -> Vec<&Snapshot> {
+    features.complete_snapshots().filter(|snapshot| snapshot.kind == SnapshotKind::Scheduled).collect()
+}
+
+/// Whether a jump of the clock may have caused the snapshot at `index`. A jump and its correction add two snapshots. In either direction,
+/// they are at or right after two dates in the wrong order.
+pub(super) fn is_near_jump(scheduled: &[&Snapshot], index: usize) -> bool {
+    let with_neighbours = &scheduled[index.saturating_sub(2)..scheduled.len().min(index + 2)];
+    !with_neighbours.is_sorted_by_key(|snapshot| snapshot.version)
+}
+
+fn unix_minute(snapshot: &Snapshot) -> u64 {
+    snapshot.unix_ms() / 60_000
+}
+
+/// Replaces the schedule, and records what the former schedule had promised if the new one may remove a snapshot earlier.
+pub(super) fn change_schedule(features: &mut BucketFeatures, new: Option<SnapshotSchedule>) {
+    match (std::mem::replace(&mut features.schedule, new), new) {
+        (Some(former), Some(new)) if new.every_seconds == former.every_seconds && new.keep >= former.keep => {
+        }
+        (Some(former), _) => record_promises(features, former),
+        (None, Some(new)) => resume(features, new),
+        (None, None) => {}
+    }
+}
+
+/// Gives each snapshot the time from the newest snapshot until `schedule` would remove it, unless it has a longer promise already.
+fn record_promises(features: &mut BucketFeatures, schedule: SnapshotSchedule) {
+    let every_seconds = schedule.every_seconds.max(1);
+    let complete = scheduled(features);
+    let newest_seconds = complete.last().map_or(0, |newest| newest.unix_ms() / 1000);
+    let counted_epochs: Vec<u64> = (0..complete.len())
+        .filter(|index| !is_near_jump(&complete, *index))
+        .map(|index| complete[index].epoch)
+        .collect();
+    for snapshot in scheduled_mut(features) {
+        let newer = counted_epochs.iter().filter(|epoch| **epoch > snapshot.epoch).count() as u64;
+        let periods_left = u64::from(schedule.keep).saturating_sub(newer);
+        let end_seconds = (newest_seconds / every_seconds + periods_left).saturating_mul(every_seconds);
+        let minutes = end_seconds.div_ceil(60).saturating_sub(newest_seconds / 60);
+        set_minutes_left(snapshot, minutes.max(minutes_left(snapshot)));
+    }
+}
+
+/// Prepares the snapshots of an ended schedule for the schedule `new`.
+fn resume(features: &mut BucketFeatures, new: SnapshotSchedule) {
+    let existing = scheduled(features);
+    if existing.iter().all(|snapshot| minutes_left(snapshot) == 0) {
+        // An earlier release has ended the former schedule, and recorded no promises. That schedule has kept at least these snapshots.
+        let gap_seconds = |pair: &[&Snapshot]| unix_minute(pair[1]).abs_diff(unix_minute(pair[0])) * 60;
+        let mut gaps: Vec<u64> = existing.windows(2).map(gap_seconds).collect();
+        gaps.sort_unstable();
+        let every_seconds = gaps.get(gaps.len() / 2).copied().unwrap_or(0).max(new.every_seconds);
+        let keep = u16::try_from(existing.len()).unwrap_or(u16::MAX);
+        record_promises(features, SnapshotSchedule { every_seconds, keep });
+    }
+    // The first new snapshot counts up to one period of the pause, which must not shorten the promises.
+    extend_promises(features, new.every_seconds.div_ceil(60));
+}
+
+/// Subtracts the time between the last scheduled snapshot and `new` from all promises, but at most one period of the schedule. Call this
+/// before `new` becomes complete in `features`.
+pub(super) fn count_down(features: &mut BucketFeatures, new: &Snapshot) {
+    let Some(schedule) = features.schedule else { return };
+    let Some(&last) = scheduled(features).last() else { return };
+    if new.kind != SnapshotKind::Scheduled || last.epoch >= new.epoch {
+        return;
+    }
+    let passed = unix_minute(new).saturating_sub(unix_minute(last)).min(schedule.every_seconds.div_ceil(60));
+    for snapshot in scheduled_mut(features) {
+        set_minutes_left(snapshot, minutes_left(snapshot).saturating_sub(passed));
+    }
+}
+
+/// Removes the snapshots with these epochs, and ends all promises if [`END_PROMISES`] is among them.
+pub(super) fn remove_snapshots(features: &mut BucketFeatures, epochs: &[u64]) {
+    let newest_minute = |features: &BucketFeatures| scheduled(features).pop().map_or(0, unix_minute);
+    let newest_before = newest_minute(features);
+    features.snapshots.retain(|snapshot| !epochs.contains(&snapshot.epoch));
+    // Promises count from the newest scheduled snapshot. If that snapshot is removed, the next one counts some time a second time.
+    let period = features.schedule.map_or(0, |schedule| schedule.every_seconds.div_ceil(60));
+    let counted_twice = newest_before.saturating_sub(newest_minute(features)).min(period);
+    extend_promises(features, counted_twice);
+    if epochs.contains(&END_PROMISES) {
+        scheduled_mut(features).for_each(|snapshot| set_minutes_left(snapshot, 0));
+    }
+}
+
+fn extend_promises(features: &mut BucketFeatures, minutes: u64) {
+    for snapshot in scheduled_mut(features).filter(|snapshot| minutes_left(snapshot) > 0) {
+        set_minutes_left(snapshot, minutes_left(snapshot).saturating_add(minutes));
+    }
+}

@@ -13,6 +13,7 @@ mod forks;
 mod gateway;
 pub mod get;
 mod invariants;
+pub mod lifecycle_preview;
 mod links;
 pub(crate) mod list;
 mod lock_clock_lag;

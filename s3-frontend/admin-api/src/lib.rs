@@ -20,7 +20,8 @@
 //! POST   buckets/etags?bucket=NAME ETags       -> 204: says what the ETags of new objects of a bucket are made of
 //! POST   buckets/deduplication?bucket=NAME bool -> 204: says whether equal parts of its objects are stored once
 //! GET    buckets/snapshots?bucket=NAME         -> Snapshots
-//! POST   buckets/snapshots?bucket=NAME SnapshotRequest -> see there
+//! POST   buckets/snapshots?bucket=NAME SnapshotRequest -> see there; a schedule may have &removeOlder=true
+//! POST   buckets/lifecycle-preview?bucket=NAME XML -> LifecyclePreview: what these lifecycle rules would remove
 //! GET    buckets/sharing                       -> SharingInfo: what copies and deduplication save, and what snapshots hold
 //! GET    buckets/default-encryption            -> bool: whether new objects of buckets without a default encryption are encrypted
 //! POST   buckets/default-encryption            -> 204: new objects of buckets without a default encryption are encrypted, too; DELETE ends that
@@ -81,6 +82,7 @@ mod bucket_rights;
 pub mod catalogs;
 mod event_targets;
 mod identity;
+mod lifecycle;
 mod measurements;
 mod migration;
 mod new_disks;
@@ -114,6 +116,7 @@ pub use identity::{
     PolicyHolder, PolicyInfo, PublicAccessBlock, Quota, RateLimits, RoleDefinition, SessionCredentials,
     Simulation, UserDefinition, UserInfo, UserUsage,
 };
+pub use lifecycle::{LIFECYCLE_PREVIEW_PATH, LifecyclePreview, LifecycleRemovals};
 pub use measurements::{
     BYTES_PARAMETER, CpuProfile, DISK_SPEED_PATH, DiskSpeed, FunctionTime, LogWarning, NETWORK_SPEED_PATH,
     NetworkSpeed, PROFILE_PATH, PROFILE_SECONDS, PROFILE_SECONDS_MAX, SECONDS_PARAMETER, ThreadTime,
@@ -148,8 +151,9 @@ pub use sites::{
     NewSite, OtherSite, SITE_CONFIRMATION_PATH, SITES_PATH, SiteAddress, SiteComparison, SiteRequest, Sites,
 };
 pub use snapshots::{
-    ChangedKey, DEDUPLICATION_PATH, ForkSource, KeyChange, SHARING_PATH, SNAPSHOTS_PATH, SharingInfo,
-    SnapshotChanges, SnapshotInfo, SnapshotKind, SnapshotRange, SnapshotRequest, SnapshotSchedule, Snapshots,
+    ChangedKey, DEDUPLICATION_PATH, ForkSource, KeyChange, REMOVE_OLDER_PARAMETER, SHARING_PATH,
+    SNAPSHOTS_PATH, SharingInfo, SnapshotChanges, SnapshotInfo, SnapshotKind, SnapshotRange, SnapshotRequest,
+    SnapshotSchedule, Snapshots,
 };
 pub use sso_keys::{OWN_PARAMETER, SSO_KEYS_PATH, SsoKeyRequest, SsoKeys, SsoPerson};
 pub use stalls::{STALLS_PATH, Stall, StallCause, StallKind, Stalls};

@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 
 /// GET: [`Snapshots`] of the bucket that the parameter `bucket` names. POST: a [`SnapshotRequest`] for it.
 pub const SNAPSHOTS_PATH: &str = "/buckets/admin/v1/buckets/snapshots";
+/// With the value `true`, a new schedule also removes the snapshots that former schedules had promised to keep.
+pub const REMOVE_OLDER_PARAMETER: &str = "removeOlder";
 /// POST: `true` or `false`, for the bucket that the parameter `bucket` names.
 pub const DEDUPLICATION_PATH: &str = "/buckets/admin/v1/buckets/deduplication";
 /// GET: [`SharingInfo`].
@@ -23,7 +25,7 @@ pub struct SnapshotInfo {
     pub bucket: String,
     /// Digits that name it. As a number, it is too large for some readers of JSON.
     pub version: String,
-    /// May be empty.
+    /// May be empty. A scheduled snapshot has a name only while a former schedule keeps it, and the name says for how long.
     pub name: String,
     pub kind: SnapshotKind,
     pub created_unix_ms: u64,
@@ -66,7 +68,7 @@ pub enum SnapshotRequest {
     Remove {
         snapshot: String,
     },
-    /// `null` ends the schedule.
+    /// `null` ends the schedule. Existing snapshots stay as long as their schedule had promised: see [`REMOVE_OLDER_PARAMETER`].
     Schedule(Option<SnapshotSchedule>),
     /// Changes nothing. The answer is [`SnapshotChanges`].
     Compare(SnapshotRange),

@@ -12,6 +12,7 @@ mod deployment;
 mod identities;
 pub(super) mod identity_change;
 mod job_reports;
+mod lifecycle_preview;
 mod limits;
 mod lost_partitions;
 mod measurements;
@@ -57,6 +58,7 @@ use buckets_admin_api::{
     ADMIT_PATH, DISPENSABLE_PATH, MIGRATED_VERSION_PATH, MIGRATIONS_PATH, NEW_DISK_SETTINGS_PATH, SITES_PATH,
 };
 use buckets_admin_api::{BUCKET_RIGHTS_PATH, FlushMode, SECRET_KEY_PATH, SSO_KEYS_PATH, ServerState};
+use buckets_admin_api::{LIFECYCLE_PREVIEW_PATH, REMOVE_OLDER_PARAMETER};
 use buckets_engine::api::ObjectError;
 use buckets_identity::{IdentityError, Problem};
 use buckets_policy::Action;
@@ -217,6 +219,9 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
         (Method::Post, SNAPSHOTS_PATH) => {
             let request = read_json(body, SMALL_XML_BYTES_MAX).await?;
             return snapshots::answer(&call.with_newest_caller()?, request).await;
+        }
+        (Method::Post, LIFECYCLE_PREVIEW_PATH) => {
+            to_json(&Box::pin(lifecycle_preview::answer(call, body)).await?)
         }
         (Method::Get, SHARING_PATH) => to_json(&snapshots::sharing(call).await?),
         (Method::Get, CATALOGS_PATH) => to_json(&catalogs::list(call).await?),
@@ -381,6 +386,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             | ETAGS_PATH
             | DEDUPLICATION_PATH
             | SNAPSHOTS_PATH
+            | LIFECYCLE_PREVIEW_PATH
             | SHARING_PATH
             | CATALOGS_PATH
             | CONTENTS_PATH
@@ -422,7 +428,10 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
 /// Refuses parameters that a POST or DELETE would ignore: their sender may expect a dry run, or a smaller change.
 fn refuse_unknown_parameters(call: &Call<'_>, path: &str) -> S3Result<()> {
     let known: &[&str] = match path {
-        BUCKETS_PATH | ETAGS_PATH | DEDUPLICATION_PATH | SNAPSHOTS_PATH | CATALOGS_PATH => &["bucket"],
+        BUCKETS_PATH | ETAGS_PATH | DEDUPLICATION_PATH | LIFECYCLE_PREVIEW_PATH | CATALOGS_PATH => {
+            &["bucket"]
+        }
+        SNAPSHOTS_PATH => &["bucket", REMOVE_OLDER_PARAMETER],
         COMPRESSION_PATH => &["bucket", buckets_admin_api::KEEP_PARAMETER],
         unfinished_buckets::PATH => &["bucket"],
         DISK_SPEED_PATH => &[BYTES_PARAMETER],
@@ -437,7 +446,7 @@ fn refuse_unknown_parameters(call: &Call<'_>, path: &str) -> S3Result<()> {
         if !known.contains(&name) && !name.starts_with("X-Amz-") {
             return Err(Code::InvalidRequest.with_message(format!("{path} has no parameter `{name}`.")));
         }
-        if name == DRY_RUN_PARAMETER && !matches!(value, "true" | "false") {
+        if [DRY_RUN_PARAMETER, REMOVE_OLDER_PARAMETER].contains(&name) && !matches!(value, "true" | "false") {
             let message = format!("{name} must be `true` or `false` (found `{value}`).");
             return Err(Code::InvalidRequest.with_message(message));
         }

@@ -7,8 +7,8 @@ use super::{AdminResult, check_deployment};
 use crate::sharing;
 use crate::usage_reports;
 use buckets_admin_api::{
-    ChangedKey, KeyChange, SharingInfo, SnapshotChanges, SnapshotRange, SnapshotRequest, SnapshotSchedule,
-    Snapshots,
+    ChangedKey, KeyChange, REMOVE_OLDER_PARAMETER, SharingInfo, SnapshotChanges, SnapshotRange,
+    SnapshotRequest, SnapshotSchedule, Snapshots,
 };
 use buckets_engine::api::{
     self, ACL, Created, Difference, EncryptionScheme, FeatureChange, ObjectInfo, ObjectLock, PutRequest,
@@ -94,6 +94,14 @@ pub(super) async fn answer(call: &Call<'_>, request: SnapshotRequest) -> AdminRe
         _ => managed_bucket(call, name, Action::ManageSnapshots).await?,
     };
     let info = &bucket.info;
+    let removes_older = call.query(REMOVE_OLDER_PARAMETER) == Some("true");
+    if removes_older {
+        if !matches!(request, SnapshotRequest::Schedule(Some(_))) {
+            let message = format!("{REMOVE_OLDER_PARAMETER} needs a schedule.");
+            return Err(Code::InvalidRequest.with_message(message).into());
+        }
+        check_removal_of_scheduled(call, &bucket).await?;
+    }
     Ok(match request {
         SnapshotRequest::Take { name } => {
             let snapshot = take_named(call, info, &name).await?;
@@ -112,9 +120,13 @@ pub(super) async fn answer(call: &Call<'_>, request: SnapshotRequest) -> AdminRe
             call.store
                 .change_settings(info, SettingsChange::Sharing(FeatureChange::Schedule(schedule)))
                 .await?;
+            if removes_older {
+                call.store.end_snapshot_promises(info).await?;
+            }
             tracing::info!(
                 by = call.caller_name(),
                 bucket = name,
+                removes_older,
                 every_seconds = schedule.map(|schedule| schedule.every_seconds),
                 keep = schedule.map(|schedule| schedule.keep),
                 "the schedule of snapshots was changed"
@@ -140,6 +152,21 @@ pub(super) async fn answer(call: &Call<'_>, request: SnapshotRequest) -> AdminRe
             }))
         }
     })
+}
+
+/// Fails if a policy keeps the caller from removing one of the bucket's scheduled snapshots.
+async fn check_removal_of_scheduled(call: &Call<'_>, bucket: &BucketAccess) -> S3Result<()> {
+    let Some(features) = &bucket.info.settings.sharing else { return Ok(()) };
+    for snapshot in
+        features.complete_snapshots().filter(|snapshot| snapshot.kind == api::SnapshotKind::Scheduled)
+    {
+        match check_removal(call, bucket, &snapshot.version.to_string()).await {
+            // The schedule has removed the snapshot meanwhile.
+            Err(error) if error.code == Code::NoSuchSnapshot => {}
+            checked => checked?,
+        }
+    }
+    Ok(())
 }
 
 /// Whether a header belongs to the object, and not to the replication of one write.

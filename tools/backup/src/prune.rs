@@ -18,6 +18,20 @@ pub(crate) fn outdated(own: &[Generation], now_unix_ms: u64, keep: Duration) -> 
     own.iter().filter(|generation| generation.unix_ms < kept_from).cloned().collect()
 }
 
+impl Repository {
+    /// The generations of a deployment that a whole run at `now_unix_ms` removes, the oldest first.
+    pub fn outdated_generations(
+        &self,
+        deployment: &str,
+        now_unix_ms: u64,
+        keep: Duration,
+    ) -> Result<Vec<Generation>> {
+        let mut own = self.snapshots()?.generations;
+        own.retain(|generation| generation.deployment == deployment && generation.state != State::Unfinished);
+        Ok(outdated(&own, now_unix_ms, keep))
+    }
+}
+
 /// Fails without removing a body if any snapshot or folder cannot be read.
 pub(crate) fn free_space(repository: &Repository) -> Result<()> {
     let (_, faults) = repository.with_readable_folders(&repository.snapshots()?.generations)?;

@@ -37,6 +37,7 @@ mod progress;
 mod rebalance;
 mod recover;
 mod remote;
+mod removal_notice;
 mod replace_command;
 mod replication;
 mod salvage;

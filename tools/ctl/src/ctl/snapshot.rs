@@ -2,13 +2,14 @@
 
 use super::identity::date;
 use super::progress::show_progress;
+use super::removal_notice::say;
 use super::table::Table;
 use super::{Confirmation, Consent, CtlError, Output, ServerArgs, bucket_name};
 use buckets_admin_api::{
-    ChangedKey, KeyChange, SnapshotChanges, SnapshotInfo, SnapshotKind, SnapshotRange, SnapshotRequest,
-    SnapshotSchedule,
+    ChangedKey, KeyChange, REMOVE_OLDER_PARAMETER, SNAPSHOTS_PATH, SnapshotChanges, SnapshotInfo,
+    SnapshotKind, SnapshotRange, SnapshotRequest, SnapshotSchedule,
 };
-use buckets_client::AdminClient;
+use buckets_client::{AdminClient, AdminClientError};
 use buckets_tools_node::text::age::duration;
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
@@ -88,6 +89,9 @@ pub(super) struct ScheduleArgs {
     /// End the schedule; its snapshots stay
     #[arg(long, conflicts_with_all = ["every", "keep"])]
     off: bool,
+    /// Remove the existing snapshots beyond --keep now. Without this, they stay as long as their schedule had promised
+    #[arg(long, requires = "keep", conflicts_with = "off")]
+    yes: bool,
 }
 
 fn seconds(text: &str) -> Result<u64, String> {
@@ -136,32 +140,73 @@ pub(super) fn run(command: SnapshotCommand, out: &mut Output<'_>) -> Result<Exit
                 writeln!(out, "{bucket}: snapshot {snapshot} removed")
             })
         }
-        SnapshotCommand::Schedule(ScheduleArgs {
-            bucket: BucketArgs { bucket, server },
-            every,
-            keep,
-            off,
-        }) => {
-            let client = server.connect()?;
-            let mut schedule =
-                every.zip(keep).map(|(every_seconds, keep)| SnapshotSchedule { every_seconds, keep });
-            match schedule.is_some() || off {
-                true => client.change_snapshots(&bucket, &SnapshotRequest::Schedule(schedule))?,
-                false => schedule = client.snapshots(&bucket)?.schedule,
-            }
-            out.show(&schedule, |out| match schedule {
-                Some(SnapshotSchedule { every_seconds, keep }) => {
-                    writeln!(
-                        out,
-                        "{bucket}: a snapshot every {}, of which {keep} are kept",
-                        duration(every_seconds)
-                    )
-                }
-                None => writeln!(out, "{bucket}: no snapshots are scheduled"),
-            })
-        }
+        SnapshotCommand::Schedule(args) => schedule(args, out),
         SnapshotCommand::Diff(range) => diff(range, out),
         SnapshotCommand::Restore { range, keep_added, consent } => restore(range, keep_added, &consent, out),
+    }
+}
+
+fn schedule(args: ScheduleArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let ScheduleArgs { bucket: BucketArgs { bucket, server }, every, keep, off, yes } = args;
+    let client = server.connect()?;
+    let mut schedule = every.zip(keep).map(|(every_seconds, keep)| SnapshotSchedule { every_seconds, keep });
+    match schedule {
+        Some(new) if yes => schedule_and_remove_older(&client, &bucket, new)?,
+        Some(new) => {
+            client.change_snapshots(&bucket, &SnapshotRequest::Schedule(schedule))?;
+            say_what_stays(&client, &bucket, new);
+        }
+        None if off => client.change_snapshots(&bucket, &SnapshotRequest::Schedule(None))?,
+        None => schedule = client.snapshots(&bucket)?.schedule,
+    }
+    out.show(&schedule, |out| match schedule {
+        Some(SnapshotSchedule { every_seconds, keep }) => {
+            writeln!(out, "{bucket}: a snapshot every {}, of which {keep} are kept", duration(every_seconds))
+        }
+        None => writeln!(out, "{bucket}: no snapshots are scheduled"),
+    })
+}
+
+/// The snapshots of a bucket that its schedules have taken, the oldest first.
+fn scheduled_snapshots(client: &AdminClient, bucket: &str) -> Result<Vec<SnapshotInfo>, AdminClientError> {
+    let mut snapshots = client.snapshots(bucket)?.snapshots;
+    snapshots.retain(|snapshot| snapshot.kind == SnapshotKind::Scheduled);
+    Ok(snapshots)
+}
+
+fn schedule_and_remove_older(
+    client: &AdminClient,
+    bucket: &str,
+    schedule: SnapshotSchedule,
+) -> Result<(), AdminClientError> {
+    let mut older = scheduled_snapshots(client, bucket)?;
+    // The server refuses a schedule that keeps none.
+    older.truncate(if schedule.keep == 0 { 0 } else { older.len().saturating_sub(schedule.keep.into()) });
+    for snapshot in older.iter().filter(|snapshot| snapshot.forks.is_empty()) {
+        say(&format!(
+            "{bucket}: this change removes snapshot {} of {}",
+            snapshot.version,
+            date(snapshot.created_unix_ms)
+        ));
+    }
+    let request = serde_json::json!(SnapshotRequest::Schedule(Some(schedule))).to_string();
+    let query = [("bucket", bucket), (REMOVE_OLDER_PARAMETER, "true")];
+    client.send("POST", SNAPSHOTS_PATH, &query, request.as_bytes()).map(drop)
+}
+
+/// After a change of the schedule, says how many snapshots a former schedule still keeps.
+pub(super) fn say_what_stays(client: &AdminClient, bucket: &str, schedule: SnapshotSchedule) {
+    // The schedule is set, so a failure of this request must not fail the command.
+    let Ok(snapshots) = scheduled_snapshots(client, bucket) else { return };
+    let promised = snapshots.iter().filter(|snapshot| !snapshot.name.is_empty()).count();
+    if promised > 0 {
+        say(&format!(
+            "{bucket}: existing snapshots stay as long as their schedule had promised ({promised} of them; `bucketsctl snapshot list \
+             {bucket}` shows how long). To keep only the newest {keep} now: bucketsctl snapshot schedule {bucket} --every {minutes}m \
+             --keep {keep} --yes",
+            keep = schedule.keep,
+            minutes = schedule.every_seconds.div_ceil(60),
+        ));
     }
 }
 

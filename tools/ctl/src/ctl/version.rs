@@ -3,8 +3,10 @@
 mod restore;
 
 use super::listing::{Listing, Page, Version};
+use super::removal_notice::{self, Pause};
 use super::table::Table;
 use super::{Confirmation, CtlError, Output, ServerArgs, bucket_name};
+use buckets_admin_api::LifecyclePreview;
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, element};
 use buckets_engine::lifecycle::{Expiration, Lifecycle, LifecycleRule, NoncurrentExpiration};
@@ -64,6 +66,11 @@ pub(super) struct KeepArgs {
     /// Keep all versions forever
     #[arg(long, conflicts_with_all = ["newest", "days"])]
     all: bool,
+    /// Change nothing, only say which versions would be removed
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    pause: Pause,
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -116,9 +123,9 @@ pub(super) fn run(command: VersionCommand, out: &mut Output<'_>) -> Result<Exit,
                 writeln!(out, "{bucket}/{key} was restored to version {version}")
             })
         }
-        VersionCommand::Keep(KeepArgs { bucket, newest, days, all, server }) => {
+        VersionCommand::Keep(KeepArgs { bucket, newest, days, all, dry_run, pause, server }) => {
             let kept = (!all).then(|| NoncurrentExpiration { days: days.unwrap_or(1), newer_kept: newest });
-            let lifecycle = keep(&server.connect()?, &bucket, kept)?;
+            let (lifecycle, removes) = keep(&server.connect()?, &bucket, kept, dry_run, pause)?;
             let shorter_rules = shorter_rules(&lifecycle, kept);
             let except = match shorter_rules.is_empty() {
                 true => String::new(),
@@ -128,9 +135,13 @@ pub(super) fn run(command: VersionCommand, out: &mut Output<'_>) -> Result<Exit,
                 ),
             };
             let days = kept.map(|kept| kept.days);
-            out.show(&KeptVersions { bucket: &bucket, newest, days, shorter_rules }, |out| {
-                writeln!(out, "{bucket} keeps {}{except}", describe(kept))
-            })
+            out.show(
+                &KeptVersions { bucket: &bucket, newest, days, shorter_rules, removes, is_dry_run: dry_run },
+                |out| {
+                    let keeps = if dry_run { "would keep" } else { "keeps" };
+                    writeln!(out, "{bucket} {keeps} {}{except}", describe(kept))
+                },
+            )
         }
     }
 }
@@ -180,6 +191,11 @@ struct KeptVersions<'a> {
     /// The ids of the lifecycle rules that remove old versions earlier.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     shorter_rules: Vec<&'a str>,
+    /// What the change removes, if the server has counted it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    removes: Option<LifecyclePreview>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_dry_run: bool,
 }
 
 fn describe(kept: Option<NoncurrentExpiration>) -> String {
@@ -197,12 +213,14 @@ fn describe(kept: Option<NoncurrentExpiration>) -> String {
 /// Id of the lifecycle rule that `version keep` writes. Other rules of the bucket are not changed.
 const KEEP_RULE: &str = "keep-versions";
 
-/// Returns the rules that the bucket has afterwards.
+/// Returns the rules that the bucket has afterwards, and what the change removes.
 fn keep(
     client: &AdminClient,
     bucket: &str,
     kept: Option<NoncurrentExpiration>,
-) -> Result<Lifecycle, CtlError> {
+    is_dry_run: bool,
+    pause: Pause,
+) -> Result<(Lifecycle, Option<LifecyclePreview>), CtlError> {
     let path = escape_path(&format!("/{bucket}"));
     let versioning = client.send("GET", &path, &[("versioning", "")], b"")?;
     if !String::from_utf8_lossy(&versioning).contains("<Status>") {
@@ -210,24 +228,37 @@ fn keep(
             "{bucket} does not keep old versions; enable versioning first: bucketsctl bucket versioning {bucket} on"
         )));
     }
-    let query = [("lifecycle", "")];
-    let present = match client.send("GET", &path, &query, b"") {
-        Ok(document) => buckets_s3::parse_lifecycle_xml(&document).map_err(CtlError::Answer)?,
-        Err(AdminClientError::Refused { code, .. }) if code == "NoSuchLifecycleConfiguration" => {
-            Lifecycle::default()
-        }
-        Err(error) => return Err(error.into()),
-    };
-    let changed = with_keep_rule(present.clone(), kept);
-    if changed == present {
-        return Ok(changed);
+    let mut present = lifecycle_of(client, &path)?;
+    let mut changed = with_keep_rule(present.clone(), kept);
+    let mut removes = None;
+    if changed != present && kept.is_some() {
+        let document = buckets_s3::write_lifecycle_xml(&changed);
+        removes = removal_notice::of_lifecycle(client, bucket, &document, pause.unless(is_dry_run));
+        // Somebody may have changed other rules during the count and the pause.
+        present = lifecycle_of(client, &path)?;
+        changed = with_keep_rule(present.clone(), kept);
     }
+    if changed == present || is_dry_run {
+        return Ok((changed, removes));
+    }
+    let query = [("lifecycle", "")];
     if changed.rules.is_empty() {
         client.send("DELETE", &path, &query, b"")?;
     } else {
         client.send("PUT", &path, &query, &buckets_s3::write_lifecycle_xml(&changed))?;
     }
-    Ok(changed)
+    Ok((changed, removes))
+}
+
+/// The rules of the bucket with this path.
+fn lifecycle_of(client: &AdminClient, path: &str) -> Result<Lifecycle, CtlError> {
+    match client.send("GET", path, &[("lifecycle", "")], b"") {
+        Ok(document) => buckets_s3::parse_lifecycle_xml(&document).map_err(CtlError::Answer),
+        Err(AdminClientError::Refused { code, .. }) if code == "NoSuchLifecycleConfiguration" => {
+            Ok(Lifecycle::default())
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// The ids of the rules that remove old versions which `kept` would keep.

@@ -4,6 +4,7 @@ use super::generation::{self, GenerationArgs};
 use super::target::{TargetArgs, tell};
 use super::{fetch, tell_left_out};
 use crate::ctl::identity::date;
+use crate::ctl::removal_notice::Pause;
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output, ServerArgs};
 use buckets_backup::{Access, BackupError, Generation, Job, Outcome, State, back_up};
@@ -27,6 +28,8 @@ pub(in crate::ctl) struct BackupArgs {
     /// Keep what is needed to restore any day of this time, such as 90d; `forever` removes nothing
     #[arg(long, value_name = "AGE", default_value = "30d", value_parser = keep)]
     keep: AgeLimit,
+    #[command(flatten)]
+    pause: Pause,
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -67,7 +70,7 @@ pub(in crate::ctl) fn run(args: BackupArgs, out: &mut Output<'_>) -> Result<Exit
 fn make(args: BackupArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     let client = &*Box::leak(Box::new(args.server.connect()?));
     // Before --init creates anything.
-    buckets_backup::buckets(client)?;
+    let listed = buckets_backup::buckets(client)?;
     let exported = RefCell::new(Backup::default());
     let export = || {
         let backup = fetch(client).map_err(|error| BackupError::Other(error.to_string()))?;
@@ -77,7 +80,22 @@ fn make(args: BackupArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     };
     let job = Job { client, keep: args.keep.0, export: &export, tell: &tell };
     let access = if args.init { Access::Create } else { Access::Write };
-    let outcome = args.target.with_backup(access, |repository| Ok(back_up(repository, &job)?))?;
+    let outcome = args.target.with_backup(access, |repository| {
+        if let Some(keep) = job.keep {
+            let outdated = repository.outdated_generations(&listed.deployment_id, listed.unix_ms, keep)?;
+            // A regular run removes one generation. More are the sign of a shorter --keep.
+            if let [oldest, .., newest] = &outdated[..] {
+                tell(&format!(
+                    "at its end, this run removes {} generations, from {} to {}; a longer --keep would keep them",
+                    outdated.len(),
+                    date(oldest.unix_ms),
+                    date(newest.unix_ms)
+                ));
+                args.pause.wait();
+            }
+        }
+        Ok(back_up(repository, &job)?)
+    })?;
     tell_left_out(&exported.borrow());
     let Outcome { generation, bytes_read, bytes_written, removed_generations, .. } = &outcome;
     let result = json!({

@@ -5,7 +5,8 @@ pub(super) mod wider;
 
 use super::export::{accounts, note, read, read_buckets, with_identities};
 use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, extensions, file, s3_settings, xml};
-use crate::ctl::{CtlError, Output, ServerArgs, write_json};
+use crate::ctl::removal_notice::{self, Pause};
+use crate::ctl::{CtlError, Output, ServerArgs, snapshot, write_json};
 use buckets_admin_api::{
     Compression, CreatedKey, Definition, ETags, IdentityRequest, KeyInfo, LimitHolder, PublicAccessBlock,
     Quota, RateLimits, SnapshotRequest, SnapshotSchedule,
@@ -28,6 +29,8 @@ pub(in crate::ctl) struct ApplyArgs {
     /// Only say what would change
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    pause: Pause,
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -140,7 +143,8 @@ pub(in crate::ctl) fn apply(args: ApplyArgs, out: &mut Output<'_>) -> Result<Exi
     let wanted = file::load(&args.file).map_err(CtlError::Other)?;
     let client = args.server.connect()?;
     let applied = Applied { is_dry_run: args.dry_run, ..Applied::default() };
-    let mut run = Run { out, client: &client, applied, wider: BTreeSet::new() };
+    let pause = args.pause.unless(args.dry_run);
+    let mut run = Run { out, client: &client, applied, wider: BTreeSet::new(), pause };
     let result = run.apply(&wanted);
     let Run { out, applied, .. } = run;
     // Also after an error: keys of new users are not shown again.
@@ -160,6 +164,7 @@ struct Run<'a, 'o> {
     applied: Applied,
     /// The planned changes that allow more.
     wider: BTreeSet<String>,
+    pause: Pause,
 }
 
 impl Run<'_, '_> {
@@ -234,9 +239,10 @@ impl Run<'_, '_> {
     fn change(&mut self, owner: &AdminClient, changes: Vec<Change>) -> Result<(), CtlError> {
         let is_dry_run = self.applied.is_dry_run;
         for Change { what, action } in changes {
+            self.say_what_is_removed(owner, &action);
             let key = match is_dry_run {
                 true => None,
-                false => perform(self.client, owner, action).map_err(|error| {
+                false => perform(self.client, owner, action.clone()).map_err(|error| {
                     let changed = match self.applied.changes.is_empty() {
                         true => "nothing was changed",
                         false => "what is listed above was changed",
@@ -259,8 +265,20 @@ impl Run<'_, '_> {
             }
             self.applied.changes.push(what);
             self.applied.keys.extend(key);
+            if !is_dry_run && let Action::ScheduleSnapshots { bucket, schedule } = &action {
+                snapshot::say_what_stays(self.client, bucket, *schedule);
+            }
         }
         Ok(())
+    }
+
+    fn say_what_is_removed(&self, owner: &AdminClient, action: &Action) {
+        let Action::SetBucket { name, setting, value } = action else { return };
+        if setting == "lifecycle" {
+            removal_notice::of_lifecycle(owner, name, &xml::to_xml(root_of(setting), value), self.pause);
+        } else if setting == "versioning" && value["Status"] == "Suspended" {
+            removal_notice::of_suspended_versioning(owner, name, self.pause);
+        }
     }
 }
 

@@ -5,6 +5,7 @@ mod history;
 use super::limit::{self, LimitArgs};
 use super::quota::{NewQuota, describe, describe_use};
 use super::{ServerArgs, date};
+use crate::ctl::removal_notice::{self, Pause};
 use crate::ctl::table::Table;
 use crate::ctl::{Confirmation, CtlError, Output, Switch, bucket_name};
 use buckets_admin_api::{
@@ -127,6 +128,8 @@ pub(in crate::ctl) struct VersioningArgs {
     /// Whether old versions are kept; `off` removes none
     #[arg(value_enum)]
     state: Option<Switch>,
+    #[command(flatten)]
+    pause: Pause,
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -412,8 +415,11 @@ pub(in crate::ctl) fn run(command: BucketCommand, out: &mut Output<'_>) -> Resul
             client.encrypt_by_default(state == Switch::On)?;
             out.show(&Confirmation::Changed("default-encryption"), |out| explain(out, state == Switch::On))
         }
-        BucketCommand::Versioning(VersioningArgs { name, state, server }) => {
+        BucketCommand::Versioning(VersioningArgs { name, state, pause, server }) => {
             let (client, path) = (server.connect()?, format!("/{}", escape_path(&name)));
+            if state == Some(Switch::Off) {
+                removal_notice::of_suspended_versioning(&client, &name, pause);
+            }
             if let Some(state) = state {
                 set_versioning(&client, &path, state)?;
             }

@@ -1,0 +1,126 @@
+//! Says what a change of a setting will remove, before the change is made.
+//!
+//! What must hold: a notice never waits for an answer and never makes a command fail, because scripts run these commands, too.
+
+use buckets_admin_api::{LIFECYCLE_PREVIEW_PATH, LifecyclePreview, LifecycleRemovals};
+use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, AdminClientError, element};
+use buckets_tools_node::text::escape;
+use buckets_tools_node::text::size::ByteSize;
+use std::io::{self, IsTerminal, Write};
+use std::time::Duration;
+
+/// The time that a person has to read a notice and press Ctrl-C.
+const PAUSE: Duration = Duration::from_secs(10);
+
+/// Whether a person gets time to cancel a removal.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(super) struct Pause {
+    /// Do not wait 10 seconds in a terminal before a change that removes data
+    #[arg(long)]
+    yes: bool,
+}
+
+impl Pause {
+    /// For a dry run, which removes nothing.
+    pub(super) fn unless(self, is_dry_run: bool) -> Pause {
+        Pause { yes: self.yes || is_dry_run }
+    }
+
+    /// Gives a person at a terminal the time to cancel.
+    pub(super) fn wait(self) {
+        if !self.yes && io::stdin().is_terminal() && io::stderr().is_terminal() {
+            say(&format!("going on in {} seconds; press Ctrl-C to cancel", PAUSE.as_secs()));
+            std::thread::sleep(PAUSE);
+        }
+    }
+}
+
+/// Writes a line to standard error, so that the output of a command stays as scripts expect it.
+pub(super) fn say(sentence: &str) {
+    let _ = writeln!(io::stderr(), "{}", escape::line(sentence));
+}
+
+/// Says what the lifecycle rules in `document` would remove from a bucket. Returns `None` if the server cannot count that.
+pub(super) fn of_lifecycle(
+    client: &AdminClient,
+    bucket: &str,
+    document: &[u8],
+    pause: Pause,
+) -> Option<LifecyclePreview> {
+    let answer = client.send("POST", LIFECYCLE_PREVIEW_PATH, &[("bucket", bucket)], document);
+    let parse =
+        |json: Vec<u8>| serde_json::from_slice(&json).map_err(|error| client.answer(error.to_string()));
+    let preview: LifecyclePreview = match answer.and_then(parse) {
+        Ok(preview) => preview,
+        // The bucket of a dry run may not exist yet. Invalid rules are refused when they are set.
+        Err(AdminClientError::Refused { code, .. }) if code == "NoSuchBucket" || code == "MalformedXML" => {
+            return None;
+        }
+        Err(error) => {
+            say(&format!(
+                "{bucket}: the new rules also apply to existing data, and what they remove cannot be counted: {error}"
+            ));
+            pause.wait();
+            return None;
+        }
+    };
+    let at_once = describe(&preview.at_once, preview.is_versioned);
+    if let Some(amount) = &at_once {
+        say(&format!("{bucket}: this change removes at once: {amount}"));
+    }
+    if let Some(amount) = describe(&preview.later, preview.is_versioned) {
+        say(&format!("{bucket}: this change removes later, when they are old enough: {amount}"));
+    }
+    if preview.is_partial {
+        say(&format!(
+            "{bucket}: only a part of this large bucket was counted, so the change may remove more"
+        ));
+    }
+    if at_once.is_some() || preview.is_partial {
+        pause.wait();
+    }
+    Some(preview)
+}
+
+/// `None` if nothing is removed.
+fn describe(removals: &LifecycleRemovals, is_versioned: bool) -> Option<String> {
+    let counts = [
+        (removals.objects, "object", if is_versioned { " (kept as old versions)" } else { "" }),
+        (removals.old_versions, "old version", ""),
+        (removals.uploads, "incomplete upload", ""),
+    ];
+    let mut parts = Vec::new();
+    for (count, noun, remark) in counts.into_iter().filter(|(count, ..)| *count > 0) {
+        parts.push(format!("{count} {noun}{}{remark}", if count == 1 { "" } else { "s" }));
+    }
+    if let Some(key) = &removals.example_key {
+        parts.push(format!("{} in all, for example of the key {key}", ByteSize(removals.bytes)));
+    }
+    (!parts.is_empty()).then(|| parts.join(", "))
+}
+
+/// Says which lifecycle rules will delete objects for good once the versioning of a bucket is suspended.
+pub(super) fn of_suspended_versioning(client: &AdminClient, bucket: &str, pause: Pause) {
+    let get = |setting| client.send("GET", &escape_path(&format!("/{bucket}")), &[(setting, "")], b"");
+    if get("versioning").is_ok_and(|document| element(&document, "Status").as_deref() != Some("Enabled")) {
+        return;
+    }
+    // Most buckets have no rules, and not everybody may read them.
+    let Ok(document) = get("lifecycle") else { return };
+    let rules = buckets_s3::parse_lifecycle_xml(&document).unwrap_or_default().rules;
+    let expiring: Vec<&str> = rules
+        .iter()
+        .filter(|rule| {
+            rule.is_enabled && rule.expiration.is_some_and(|when| when.days.is_some() || when.date.is_some())
+        })
+        .map(|rule| rule.id.as_str())
+        .collect();
+    if !expiring.is_empty() {
+        say(&format!(
+            "{bucket}: without versioning, these lifecycle rules delete objects for good, except those that were written with versioning: {}",
+            expiring.join(", ")
+        ));
+        pause.wait();
+    }
+}

@@ -13,6 +13,7 @@ import type {
   CpuProfile,
   CreatedKey,
   IdentityRequests,
+  LifecyclePreview,
   LiveRequests,
   LogWarning,
   NewRemote,
@@ -173,6 +174,17 @@ export const removeSnapshot = (bucket: string, snapshot: string) => askSnapshots
 
 export function scheduleSnapshots(bucket: string, schedule: SnapshotSchedule | null): Promise<void> {
   return askSnapshots(bucket, { schedule });
+}
+
+/** Sets the schedule, and lets it remove the snapshots that former schedules had promised to keep. */
+export function removeOlderSnapshots(bucket: string, schedule: SnapshotSchedule): Promise<void> {
+  const query = { bucket, removeOlder: "true" };
+  return call("buckets/snapshots", { method: "POST", query, body: JSON.stringify({ schedule }) });
+}
+
+/** Changes nothing. `rules` is a lifecycle configuration in S3's XML. */
+export function previewLifecycle(bucket: string, rules: string): Promise<LifecyclePreview> {
+  return call("buckets/lifecycle-preview", { method: "POST", query: { bucket }, body: rules });
 }
 
 /** Restores the next keys. */

@@ -474,15 +474,35 @@ export interface ForkSource {
   snapshot: string;
 }
 
+/** What new lifecycle rules remove earlier than the present rules. */
+export interface LifecyclePreview {
+  atOnce: LifecycleRemovals;
+  later: LifecycleRemovals;
+  isPartial: boolean;
+  isVersioned: boolean;
+}
+
+export interface LifecycleRemovals {
+  objects: number;
+  oldVersions: number;
+  uploads: number;
+  bytes: number;
+  exampleKey: string | null;
+}
+
 export interface Snapshots {
   /** The oldest first. */
   snapshots: SnapshotInfo[];
   schedule: SnapshotSchedule | null;
 }
 
+export type SnapshotKind = "manual" | "scheduled" | "of-fork" | "unknown";
+
 export interface SnapshotInfo {
   version: string;
+  /** A scheduled snapshot has a name only while a former schedule keeps it. */
   name: string;
+  kind: SnapshotKind;
   createdUnixMs: number;
   /** Of what was replaced or deleted after it and before the next one. */
   heldBytes: number;

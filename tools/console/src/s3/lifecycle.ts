@@ -88,9 +88,12 @@ function transitionNode({ isOfOldVersions, storageClass, afterDays, at, keptVers
   return [isOfOldVersions ? "NoncurrentVersionTransition" : "Transition", [...when, ["StorageClass", storageClass]]];
 }
 
+export function lifecycleDocument(rules: LifecycleRule[]): string {
+  return s3Document("LifecycleConfiguration", rules.map(nodeOf));
+}
+
 export function setLifecycle(bucket: string, rules: LifecycleRule[]): Promise<void> {
-  const body = s3Document("LifecycleConfiguration", rules.map(nodeOf));
-  return putDocument(bucket, "lifecycle", rules.length ? body : undefined);
+  return putDocument(bucket, "lifecycle", rules.length ? lifecycleDocument(rules) : undefined);
 }
 
 function nodeOf(rule: LifecycleRule): XmlNode {

@@ -22,6 +22,7 @@ import { TagsEditor } from "../../ui/tags_editor";
 import { useIsGateway } from "../buckets/bucket_kind";
 import { CompressionSetting } from "./compression_setting";
 import { DeduplicationSetting } from "./deduplication_setting";
+import { versioningWarning } from "./removal_warnings";
 import { Setting } from "./setting";
 import { UnfinishedUploads } from "./unfinished_uploads";
 
@@ -76,6 +77,7 @@ function VersioningSetting({ bucket }: { bucket: string }) {
       what="the versioning"
       load={getVersioning}
       save={(name, value) => setVersioning(name, value === "enabled")}
+      warn={versioningWarning}
     >
       {(value, set, saved) => (
         <Switch

@@ -4,6 +4,7 @@ import { Allowed } from "../../ui/allowed";
 import { BytesInput } from "../../ui/bytes_input";
 import { CountInput } from "../../ui/count_input";
 import { PairsEditor } from "../../ui/pairs_editor";
+import { lifecycleWarning } from "./removal_warnings";
 import { RuleList } from "./rule_list";
 import { Setting } from "./setting";
 import { Tiers } from "./tiers";
@@ -29,6 +30,7 @@ function Rules({ bucket }: { bucket: string }) {
       what="the lifecycle rules"
       load={getLifecycle}
       save={setLifecycle}
+      warn={lifecycleWarning}
       isValid={rules => rules.every(hasAction)}
     >
       {(rules, set) => (

@@ -15,17 +15,26 @@ interface SettingProps<T> {
   what: string;
   load: (bucket: string) => Promise<T>;
   save: (bucket: string, value: T) => Promise<void>;
+  /** Says what saving this value will remove, if anything. The user then has to confirm. */
+  warn?: (bucket: string, value: T) => Promise<string | undefined>;
   isValid?: (value: T) => boolean;
   children: (value: T, set: (value: T) => void, saved: T) => ReactNode;
 }
 
 /** A setting of a bucket that is loaded, edited and saved as a whole. */
 export function Setting<T>(props: SettingProps<T>) {
-  const { bucket, title, about, what, load, save, isValid = () => true, children } = props;
+  const { bucket, title, about, what, load, save, warn, isValid = () => true, children } = props;
   const saved = useQuery({ queryKey: ["setting", title, bucket], queryFn: () => load(bucket) });
   const draft = useDraft(saved.data);
+  const check = async () => checkUnchanged(draft.start, (await saved.refetch({ throwOnError: true })).data);
   const replace = async () => {
-    checkUnchanged(draft.start, (await saved.refetch({ throwOnError: true })).data);
+    await check();
+    const warning = await warn?.(bucket, draft.value as T);
+    if (warning) {
+      if (!confirm(`${warning}\n\nSave?`)) throw new Error("Nothing was changed.");
+      // The question may have been open for a long time.
+      await check();
+    }
     await save(bucket, draft.value as T);
   };
   return (

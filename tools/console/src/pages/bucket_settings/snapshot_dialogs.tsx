@@ -1,9 +1,10 @@
 import { Text, TextInput } from "@mantine/core";
 import { useState } from "react";
-import { removeSnapshot, restoreSnapshot, takeSnapshot } from "../../admin/client";
-import type { SnapshotInfo } from "../../admin/types";
+import { getSnapshots, removeOlderSnapshots, removeSnapshot, restoreSnapshot, takeSnapshot } from "../../admin/client";
+import type { SnapshotInfo, SnapshotSchedule } from "../../admin/types";
 import { forkBucket } from "../../s3/buckets";
 import { ActionModal } from "../../ui/action_modal";
+import { checkUnchanged } from "../../ui/draft";
 import { formatDate, plural } from "../../ui/format";
 import { useClosed } from "../../ui/use_closed";
 
@@ -77,6 +78,40 @@ export function RemoveSnapshot({ bucket, snapshot, onClose }: DialogProps) {
     >
       <Chosen snapshot={snapshot} />
       <Text size="sm">Objects that only this snapshot holds are gone for good.</Text>
+    </ActionModal>
+  );
+}
+
+interface RemoveOlderProps extends Omit<DialogProps, "snapshot"> {
+  schedule: SnapshotSchedule;
+  /** The scheduled snapshots, the oldest first. */
+  scheduled: SnapshotInfo[];
+}
+
+export function RemoveOlderSnapshots({ bucket, schedule, scheduled, onClose }: RemoveOlderProps) {
+  const older = scheduled.slice(0, -schedule.keep).filter(snapshot => snapshot.forks.length === 0);
+  const newest = older.at(-1);
+  const remove = async () => {
+    checkUnchanged(schedule, (await getSnapshots(bucket)).schedule);
+    await removeOlderSnapshots(bucket, schedule);
+  };
+  return (
+    <ActionModal
+      title={`Keep only the newest ${plural(schedule.keep, "scheduled snapshot")}?`}
+      action="Remove older snapshots"
+      isDangerous
+      onConfirm={remove}
+      onClose={onClose}
+    >
+      {newest && (
+        <Text size="sm" fw={500}>
+          This removes {plural(older.length, "snapshot")}, taken until {formatDate(new Date(newest.createdUnixMs))}.
+        </Text>
+      )}
+      <Text size="sm">
+        From now on, the present schedule alone decides which snapshots stay. Objects that only removed snapshots hold
+        are gone for good.
+      </Text>
     </ActionModal>
   );
 }

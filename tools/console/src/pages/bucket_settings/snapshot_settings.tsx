@@ -11,7 +11,7 @@ import { ErrorNotice } from "../../ui/error_notice";
 import { formatBytes, formatDate, formatDuration } from "../../ui/format";
 import { Section } from "../../ui/section";
 import { Setting } from "./setting";
-import { ForkSnapshot, RemoveSnapshot, RestoreSnapshot, TakeSnapshot } from "./snapshot_dialogs";
+import { ForkSnapshot, RemoveOlderSnapshots, RemoveSnapshot, RestoreSnapshot, TakeSnapshot } from "./snapshot_dialogs";
 
 const INTERVALS = new Map([
   [900, "15 minutes"],
@@ -26,6 +26,9 @@ const DIALOGS = { Restore: RestoreSnapshot, Fork: ForkSnapshot, Remove: RemoveSn
 export function SnapshotSettings({ bucket }: { bucket: string }) {
   const { data, error, refetch } = useQuery({ queryKey: ["snapshots", bucket], queryFn: () => getSnapshots(bucket) });
   const [isTaking, setTaking] = useState(false);
+  const [isRemovingOlder, setRemovingOlder] = useState(false);
+  const scheduled = data?.snapshots.filter(snapshot => snapshot.kind === "scheduled") ?? [];
+  const hasPromises = scheduled.some(snapshot => snapshot.name !== "");
   const take = (
     <Allowed to="ManageSnapshots">
       <Button onClick={() => setTaking(true)}>Take snapshot</Button>
@@ -57,6 +60,24 @@ export function SnapshotSettings({ bucket }: { bucket: string }) {
               </Table.Tbody>
             </Table>
           </Table.ScrollContainer>
+        )}
+        {data?.schedule && hasPromises && (
+          <Allowed to="ManageSnapshots">
+            <Group>
+              <Text size="sm">Some snapshots stay as long as a former schedule had promised.</Text>
+              <Button size="compact-sm" variant="default" onClick={() => setRemovingOlder(true)}>
+                Keep only the newest {data.schedule.keep}
+              </Button>
+            </Group>
+          </Allowed>
+        )}
+        {data?.schedule && isRemovingOlder && (
+          <RemoveOlderSnapshots
+            bucket={bucket}
+            schedule={data.schedule}
+            scheduled={scheduled}
+            onClose={() => setRemovingOlder(false)}
+          />
         )}
         {isTaking && <TakeSnapshot bucket={bucket} onClose={() => setTaking(false)} />}
       </Section>
@@ -108,7 +129,7 @@ function ScheduleSetting({ bucket }: { bucket: string }) {
     <Setting<SnapshotSchedule | null>
       bucket={bucket}
       title="Schedule"
-      about="Older scheduled snapshots are removed, unless they have forks."
+      about="Older scheduled snapshots are removed, unless they have forks. After a change, existing snapshots stay as long as their schedule had promised."
       what="the schedule"
       load={async name => (await getSnapshots(name)).schedule}
       save={scheduleSnapshots}

@@ -238,6 +238,18 @@ def test_generations_go_by_age_and_only_after_a_whole_run(tmp_path):
         assert [one["id"] for one in backup.generations()][:2] == [foreign, second]
         assert sum(file.stat().st_size for file in backup.target.rglob("*") if file.is_file()) < MIB
         assert "several deployments" in backup.restore(other, status=1).stderr
+
+
+def test_a_shorter_keep_first_says_which_generations_go(tmp_path):
+    backup = Backup(tmp_path)
+    with running(new_server()) as (node,):
+        backup.make(node, "--init")
+        backup.make(node)
+        assert "removes" not in backup.run(node).stderr
+        time.sleep(1.1)
+        done = backup.run(node, "--keep", "1s")
+        assert "at its end, this run removes 2 generations, from 20" in done.stderr
+        assert len(backup.generations()) == 2
     backup.restic("check", "--read-data")
 
 

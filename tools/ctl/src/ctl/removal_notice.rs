@@ -7,7 +7,7 @@ use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, element};
 use buckets_tools_node::text::escape;
 use buckets_tools_node::text::size::ByteSize;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 /// The time that a person has to read a notice and press Ctrl-C.
@@ -38,7 +38,7 @@ impl Pause {
 
 /// Writes a line to standard error, so that the output of a command stays as scripts expect it.
 pub(super) fn say(sentence: &str) {
-    let _ = writeln!(io::stderr(), "{}", escape::line(sentence));
+    escape::tell(format_args!("{}", escape::line(sentence)));
 }
 
 /// Says what the lifecycle rules in `document` would remove from a bucket. Returns `None` if the server cannot count that.

@@ -1,6 +1,6 @@
 //! What an open disk knows about the second copies of its small files, which `second_copies` writes.
 
-use buckets_env::Instant;
+use buckets_env::{FairLock, Instant};
 use std::cell::{Cell, RefCell};
 
 #[derive(Default)]
@@ -10,6 +10,10 @@ pub(crate) struct SecondCopies {
     pub(crate) are_compared: Cell<bool>,
     /// The flushed position and the size of the root group's tables when they were last copied.
     pub(crate) copied_root: Cell<Option<(u64, u64)>>,
+    /// The flushed position and the size of the chunk table when it was last copied; `None` while the table is too large for that.
+    pub(crate) copied_chunk_table: Cell<Option<(u64, u64)>>,
+    /// Held while the copies of the chunk table are written or removed.
+    pub(crate) chunk_table_lock: FairLock,
     /// When the last attempt has failed, and why.
     pub(crate) failure: RefCell<Option<(Instant, String)>>,
 }

@@ -118,6 +118,8 @@ pub(crate) const ROOT_COPY_FILE: &str = "root-copy";
 const WAL_DIR: &str = "wal";
 const SPACE_DIR: &str = "space";
 const CHUNK_TABLE: &str = "chunks";
+/// The name of the chunk table in the identity of its index, which is part of all its checksums.
+pub(crate) const CHUNK_TABLE_KEY: &[u8] = b"chunk table";
 const GROUPS_DIR: &str = "groups";
 
 /// Directory of one generation of the chunk table.
@@ -176,12 +178,13 @@ pub(crate) async fn clear_dir(env: &Env, dir: &Path) -> io::Result<()> {
 pub(crate) async fn remove_group_files(env: &Env, disk: &Path, group: GroupId) -> io::Result<()> {
     let found = group_generations(env, disk).await?;
     for generation in found.get(&group).into_iter().flatten() {
-        clear_group_dir(env, &group_dir(disk, group, *generation)).await?;
+        clear_index_dir(env, &group_dir(disk, group, *generation)).await?;
     }
     Ok(())
 }
 
-async fn clear_group_dir(env: &Env, dir: &Path) -> io::Result<()> {
+/// Removes the files of an index, and the second copies of its tables.
+pub(crate) async fn clear_index_dir(env: &Env, dir: &Path) -> io::Result<()> {
     clear_dir(env, &buckets_index::table_copies_dir(dir)).await?;
     clear_dir(env, dir).await
 }
@@ -267,12 +270,12 @@ async fn clear(env: &Env, path: &Path) -> io::Result<()> {
         clear_dir(env, &dir).await?;
     }
     for generation in chunk_table_generations(env, path).await? {
-        clear_dir(env, &chunk_table_dir(path, generation)).await?;
+        clear_index_dir(env, &chunk_table_dir(path, generation)).await?;
     }
     if names.iter().any(|name| name == GROUPS_DIR) {
         for (group, generations) in group_generations(env, path).await? {
             for generation in generations {
-                clear_group_dir(env, &group_dir(path, group, generation)).await?;
+                clear_index_dir(env, &group_dir(path, group, generation)).await?;
             }
         }
     }

@@ -11,7 +11,7 @@ use crate::damage::{Condition, Damage, DamagedFile, Loss};
 use crate::directories::DiskDirectories;
 use crate::disk::Disk;
 use crate::error::DiskOpenError;
-use crate::identity::{self, Identity};
+use crate::identity::{self, CHUNK_TABLE_KEY, Identity};
 use crate::limits::DiskOptions;
 use crate::log_contents::LogContents;
 use crate::read_again::read_again;
@@ -105,8 +105,6 @@ pub(crate) struct LockedDisk {
 /// An index, or why it is lost.
 type FoundIndex = Result<InspectedIndex, DamagedFile>;
 
-const CHUNK_TABLE_KEY: &[u8] = b"chunk table";
-
 impl LockedDisk {
     async fn lock(
         unpinned_env: &Env,
@@ -174,7 +172,7 @@ impl LockedDisk {
         let (mut indexes, groups_damage) = self.read_groups().await?;
         let stored_end =
             FoundEnd::read(&self.env, &metadata_dir, &metadata_names, self.identity.format.disk).await;
-        let mut harmless_faults = self.damaged_copies(&names, &stored_end, &indexes).await;
+        let mut harmless_faults = self.damaged_copies(&names, &stored_end, &table, &indexes).await;
         let mut log = self.read_log(&table, &indexes, &stored_end).await?;
         // It is created before the first record.
         if table_damage.is_none() && !table.exists() && (log.end.next_lsn > 1 || log.chunks.lost) {
@@ -250,11 +248,12 @@ impl LockedDisk {
         &self,
         names: &[String],
         stored_end: &FoundEnd,
+        chunk_table: &InspectedIndex,
         indexes: &BTreeMap<GroupId, FoundIndex>,
     ) -> Vec<String> {
         let mut faults = second_copies::faults(&self.env, &self.path, &self.identity, names).await;
         faults.extend(stored_end.faults.iter().map(|(path, what)| format!("{} {what}", path.display())));
-        let tables = indexes.values().flatten().flat_map(InspectedIndex::damaged_copies);
+        let tables = indexes.values().flatten().chain([chunk_table]).flat_map(InspectedIndex::damaged_copies);
         faults.extend(tables.map(|table| format!("{} is missing or damaged", table.display())));
         add(&self.counters.wal_damages, faults.len() as u64);
         faults

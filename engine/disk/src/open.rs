@@ -206,7 +206,7 @@ async fn open_index(inspected: InspectedIndex, indexes: &mut Vec<Index>) -> Resu
 
 async fn remove_old_chunk_tables(env: &Env, metadata_path: &Path) -> io::Result<()> {
     for generation in identity::chunk_table_generations(env, metadata_path).await?.iter().rev().skip(1) {
-        identity::clear_dir(env, &identity::chunk_table_dir(metadata_path, *generation)).await?;
+        identity::clear_index_dir(env, &identity::chunk_table_dir(metadata_path, *generation)).await?;
     }
     Ok(())
 }

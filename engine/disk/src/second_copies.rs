@@ -3,11 +3,11 @@
 //! What must hold:
 //! - `format.json` and the superblock never change. A copy of one counts only if it names the same disk as the other file.
 //! - The copy of `topology.json` is replaced or removed before that file is. So it is never the older one.
-//! - A disk that has any of these copies keeps all of them, and those of the tables of the root group.
+//! - A disk that has any of these copies keeps all of them, and those of the tables of the root group and of a small chunk table.
 //! - A missing copy is no damage: a crash or a full disk may have prevented it. It is written when that is possible.
 
 use crate::core::DiskCore;
-use crate::identity::{self, Identity, copy_of, system_dir};
+use crate::identity::{self, CHUNK_TABLE_KEY, Identity, copy_of, system_dir};
 use crate::removal::remove_durably;
 use crate::replica::{group_key, index_identity};
 use crate::superblock::SUPERBLOCK_FILE;
@@ -20,6 +20,9 @@ use std::path::{Path, PathBuf};
 
 /// After a failure, the copies are written again after so many intervals of the housekeeping.
 const RETRY_PERIOD: u32 = 120;
+/// The chunk table is stored twice while it has at most this many blocks, which are 4 MiB. The fewer blocks the table has, the larger is the
+/// share of all chunks that one bad block costs. A larger table is not copied, because each start reads both copies.
+const COPIED_CHUNK_TABLE_BLOCKS_MAX: u64 = 256;
 
 /// Whether the disk keeps copies. `names` are the files in its system directory.
 pub(crate) fn has_any(names: &[String]) -> bool {
@@ -104,16 +107,20 @@ pub(crate) async fn write_topology(core: &DiskCore, content: &[u8]) -> io::Resul
     identity::write_topology(env, &core.path, content).await
 }
 
-/// Writes the files that are missing or damaged, and copies new tables of the root group. Reads nothing while all is done.
+/// Writes the files that are missing or damaged, and copies new tables of the root group and of the chunk table. Reads nothing while all is done.
 pub(crate) async fn keep_up(core: &DiskCore) {
     let copies = &core.copies;
     let root = core.replica(GroupId::ROOT).map(|root| (root.progress().flushed, root.table_bytes()));
+    let chunk_table = small_chunk_table(core);
+    let have_tables_changed =
+        copies.copied_root.get() != root || copies.copied_chunk_table.get() != chunk_table;
     let is_due = match &*copies.failure.borrow() {
         Some((at, _)) => core.env.now().since(*at) >= core.options.housekeeping_interval * RETRY_PERIOD,
-        None => !copies.are_compared.get() || copies.copied_root.get() != root,
+        None => !copies.are_compared.get() || have_tables_changed,
     };
     if is_due {
         copies.copied_root.set(root);
+        copies.copied_chunk_table.set(chunk_table);
         write_missing(core).await;
     }
 }
@@ -125,7 +132,8 @@ pub(crate) async fn write_missing(core: &DiskCore) {
         return;
     }
     copies.are_compared.set(true);
-    let error = write_small_files(core).await.and(copy_root_tables(core).await).err();
+    let small_files = write_small_files(core).await;
+    let error = small_files.and(copy_root_tables(core).await).and(copy_chunk_table(core).await).err();
     if let Some(error) = &error
         && copies.failure.borrow().is_none()
     {
@@ -148,6 +156,24 @@ async fn write_small_files(core: &DiskCore) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// The flushed position and the size in bytes of the chunk table; `None` if the table is too large to be stored twice.
+fn small_chunk_table(core: &DiskCore) -> Option<(u64, u64)> {
+    let table = &core.chunks.inner.table;
+    let bytes = table.counters().table_bytes;
+    let bytes_max = COPIED_CHUNK_TABLE_BLOCKS_MAX * core.options.index.block_bytes as u64;
+    (bytes <= bytes_max).then(|| (table.flushed().index, bytes))
+}
+
+/// Copies the new files of a small chunk table, or removes the copies of a chunk table that has grown too large.
+async fn copy_chunk_table(core: &DiskCore) -> io::Result<()> {
+    let _one_at_a_time = core.copies.chunk_table_lock.lock().await;
+    let dir = core.chunks.inner.table.dir();
+    if small_chunk_table(core).is_none() {
+        return identity::clear_dir(&core.env, &buckets_index::table_copies_dir(dir)).await;
+    }
+    buckets_index::copy_tables(&core.env, dir, index_identity(core.uuid, CHUNK_TABLE_KEY)).await
 }
 
 async fn copy_root_tables(core: &DiskCore) -> io::Result<()> {

@@ -167,7 +167,29 @@ fn a_bad_block_of_a_partition_fails_only_its_objects() {
 fn a_bad_block_of_the_chunk_table_fails_only_its_objects() {
     for harm in HARMS {
         let (_simulation, node) = filled();
+        // A large chunk table has no second copy.
+        node.run(0, async |env| {
+            for copy in files_in(&node, "chunks.0.copy", "tbl") {
+                env.remove_file(&copy).await.unwrap();
+            }
+        });
         check_bad_sector(&node, &largest_table(&node, "chunks.0"), 1, harm);
+    }
+}
+
+/// A small chunk table has so few blocks that one of them may describe all chunks.
+#[test]
+fn a_bad_block_of_a_small_chunk_table_costs_nothing() {
+    for harm in HARMS {
+        let (_simulation, node) = filled();
+        for table in files_in(&node, "chunks.0", "tbl") {
+            BadSector::new(&node, &table, 0, harm);
+        }
+        run(&node, async |store| {
+            assert_eq!(failing_objects(store).await, [0u64; 0]);
+            assert_eq!(write_others(store, 20).await, 0);
+            assert_eq!(named_file(store).await, None);
+        });
     }
 }
 

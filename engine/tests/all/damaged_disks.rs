@@ -89,6 +89,10 @@ fn disks_that_all_lack_a_file_are_whole_when_it_is_put_back() {
         for layout in [layout(1, 0), layout(2, 2)] {
             for folder in ["chunks.0", "groups", "space"] {
                 let (_simulation, node) = filled(seed, layout);
+                // A single disk would take the second copy of its chunk table.
+                for copy in node.files(Path::new(&path(0)).join(".buckets.sys/chunks.0.copy")) {
+                    take_away(&node, copy);
+                }
                 let taken: Vec<_> =
                     (0..layout.disks()).map(|disk| take_away(&node, file_in(&node, disk, folder))).collect();
                 let cluster = run_for(&node, layout, 40);
@@ -224,11 +228,14 @@ fn the_operator_can_give_up_lost_chunks_but_no_replica() {
     assert!(give_up().is_err());
     put_back(&node, &taken);
 
+    // Otherwise the second copy would stand in for the damaged table.
+    take_away(&node, file_in(&node, 0, "chunks.0.copy"));
     assert!(node.disk(&disk).flip_byte(file_in(&node, 0, "chunks.0"), 100, 1));
     assert_eq!(examine().lost_chunks, Some(LostChunks::Some));
     give_up().unwrap();
     assert_eq!(examine().faults, [""; 0]);
 
+    take_away(&node, file_in(&node, 0, "chunks.0.copy"));
     take_away(&node, file_in(&node, 0, "chunks.0"));
     assert_eq!(examine().lost_chunks, Some(LostChunks::All));
     give_up().unwrap();

@@ -89,6 +89,30 @@ def test_a_damaged_file_is_named_until_it_is_mended(pattern, count):
         wait_until(lambda: info(node).returncode == 0, tell=lambda: info(node).stdout)
 
 
+def test_a_flipped_bit_in_a_small_chunk_table_costs_no_object():
+    """The whole table is one block."""
+    with Server("data") as node:
+        s3 = node.start().client(retries=3)
+        s3.create_bucket(Bucket="kept")
+        for name, body in OBJECTS.items():
+            s3.put_object(Bucket="kept", Key=name, Body=body)
+        node.terminate()
+        path, _ = flip(node, "chunks.0/*.tbl", b"C")
+        assert failing_keys(node.start()) == []
+
+        # If the node finds the damage while it runs, it advises a restart.
+        node.terminate()
+        node.start()
+        wait_until((path.parent.with_name("chunks.0.copy") / path.name).exists)
+        path, _ = flip(node, "chunks.0/*.tbl", b"C")
+        node.beside("scrub", "start")
+        advice = "restartthenode,whichthentakesthesecondcopy"
+        wait_until(lambda: advice in "".join(info(node).stdout.split()), tell=lambda: info(node).stdout)
+        node.terminate()
+        assert failing_keys(node.start()) == []
+        wait_until(lambda: info(node).returncode == 0, tell=lambda: info(node).stdout)
+
+
 def test_a_node_without_its_only_folder_is_not_ready():
     with Server("data") as node:
         node.start().store_encrypted()

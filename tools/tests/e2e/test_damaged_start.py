@@ -74,6 +74,8 @@ def test_a_missing_table_is_named_and_nothing_is_changed(index):
         folder = node.folders[0]
         table = newest_table(folder, index)
         table.rename(late := node.directory / "late")
+        # A large chunk table has no second copy.
+        shutil.rmtree(system(folder) / "chunks.0.copy")
         before = snapshot(folder)
         assert str(table) in try_to_start(node)
         assert str(table) in "".join(node.beside("info", check=False).split())
@@ -117,7 +119,7 @@ def test_a_stopped_folder_needs_neither_its_log_nor_the_first_copy_of_its_small_
         fill(node, end)
         small = [system(folder) / name for name in ("format.json", "topology.json", "superblock", "master.keys")]
         saved = [file.read_bytes() for file in small]
-        tables = list(system(folder).glob("groups/00000000.0/*.tbl"))
+        tables = [*system(folder).glob("groups/00000000.0/*.tbl"), *system(folder).glob("chunks.0/*.tbl")]
         assert tables
         for file in [*small, *tables, system(folder) / "checkpoint", *system(folder).glob("wal/*"), *system(folder).rglob("root-a")]:
             file.unlink() if harm == "missing" else file.write_bytes(b"?" * file.stat().st_size)

@@ -347,7 +347,7 @@ def test_packs_are_read_without_their_manifests(stopped):
 
 def test_packs_are_found_without_the_chunk_table_and_the_log(stopped):
     folder, bodies = stopped
-    with missing(*tables(folder, "chunks.0"), folder / ".buckets.sys/wal"):
+    with missing(*tables(folder, "chunks.0"), *folder.glob(".buckets.sys/chunks.0.copy/*"), folder / ".buckets.sys/wal"):
         assert Salvage(folder).share_of(bodies) > 0.9
 
 

@@ -66,7 +66,7 @@ impl SalvagedDisk {
         let generations = identity::chunk_table_generations(env, &metadata).await.unwrap_or_default();
         let table_dir = |generation| identity::chunk_table_dir(&metadata, generation);
         let newest = with_files(env, &generations, table_dir).await.pop();
-        let table = read_index(newest.unwrap_or_else(|| table_dir(0)), b"chunk table").await;
+        let table = read_index(newest.unwrap_or_else(|| table_dir(0)), identity::CHUNK_TABLE_KEY).await;
         let mut indexes = BTreeMap::new();
         for (group, generations) in identity::group_generations(env, &metadata).await.unwrap_or_default() {
             let dir = |generation| identity::group_dir(&metadata, group, generation);

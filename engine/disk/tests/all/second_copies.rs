@@ -5,7 +5,7 @@
 use crate::damage::{Shared, check, fill, readable_blocks};
 use crate::inspection::set_file;
 use crate::rig::{self, PATH, open, system};
-use buckets_disk::{Condition, Disk, FormatMode};
+use buckets_disk::{Condition, Disk, FormatMode, OWNER_BYTES_MAX};
 use buckets_env::sim::{SimNode, Simulation};
 use buckets_ring::format::BlockChecksum;
 use buckets_ring::topology::TopologyJson;
@@ -34,7 +34,11 @@ fn copies(node: &SimNode) -> Vec<PathBuf> {
 #[test]
 fn either_copy_of_a_file_is_named_and_mended() {
     let copies = copies(&closed(1).1);
-    assert_eq!(copies.len(), 5, "format, superblock, topology, checkpoint and a table: {copies:?}");
+    assert_eq!(
+        copies.len(),
+        6,
+        "format, superblock, topology, checkpoint and a table of two indexes: {copies:?}"
+    );
     let originals = copies.iter().map(|copy| PathBuf::from(copy.to_str().unwrap().replace(".copy", "")));
     for file in originals.chain(copies.clone()).chain([system("log-end")]) {
         for harm in ["missing", "empty", "flipped", "unreadable"] {
@@ -95,6 +99,35 @@ fn the_copy_of_the_topology_is_never_the_older_one() {
             return assert_eq!(generation("topology.json"), 2);
         }
     }
+}
+
+#[test]
+fn the_chunk_table_is_stored_twice_only_while_it_is_small() {
+    // The owner of an unconfirmed chunk is in the table, so each chunk takes a block of the table.
+    const OWNER: &[u8] = &[7; OWNER_BYTES_MAX];
+    const CONTENT: rig::Content = rig::Content { seed: 1, blocks: 1, block_bytes: 10, last_block_bytes: 10 };
+    let (_simulation, node, ..) = closed(1);
+    let tables = |dir: &str| {
+        let files = node.files(system(dir)).into_iter();
+        let tables = files.filter(|file| file.extension().is_some_and(|kind| kind == "tbl"));
+        Vec::from_iter(tables.map(|file| file.file_name().unwrap().to_owned()))
+    };
+    let before = tables("chunks.0");
+    node.run(0, async |env| {
+        let disk = open(&env).await;
+        let add_chunks = async |objects: std::ops::Range<u64>| {
+            for object in objects {
+                rig::write(&disk, rig::chunk(object, 9), &CONTENT, OWNER).await.unwrap();
+            }
+            env.sleep(Duration::from_secs(2)).await;
+        };
+        add_chunks(0..30).await;
+        assert_ne!(tables("chunks.0"), before);
+        assert_eq!(tables("chunks.0.copy"), tables("chunks.0"));
+        add_chunks(30..300).await;
+        assert!(tables("chunks.0.copy").is_empty());
+        assert_eq!(disk.second_copy_failure(), None);
+    });
 }
 
 #[test]

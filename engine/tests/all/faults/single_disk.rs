@@ -109,6 +109,14 @@ impl World {
         if self.below(3) == 0 {
             self.undo_bad_sectors();
         }
+        if self.seed % 4 != 3 {
+            // A large chunk table has no second copy, so its damage outlasts a start.
+            self.node.run(0, async |env| {
+                for copy in files_in(&self.node, "chunks.0.copy", "tbl") {
+                    env.remove_file(&copy).await.unwrap();
+                }
+            });
+        }
         self.damage_table();
         let cluster = self.start();
         if self.below(2) == 0 {

@@ -7,8 +7,8 @@ use crate::text::escape::shell_word;
 use buckets_admin_api::{Concern, FailingWork, ServerInfo, Severity};
 use buckets_engine::report::work;
 
-/// A single disk has second copies of the tables in it, and looks at them when it is opened.
-const ROOT_GROUP_DIR: &str = "/groups/00000000.0/";
+/// A single disk may have second copies of the tables whose paths contain one of these texts, and looks at the copies when it is opened.
+const COPIED_INDEXES: [&str; 2] = ["/groups/00000000.0/", "/.buckets.sys/chunks."];
 
 /// One of the files as the subject, and how many there are.
 pub(super) fn among(failing_work: &[FailingWork]) -> Option<&FailingWork> {
@@ -25,11 +25,10 @@ pub(super) fn of_files(info: &ServerInfo) -> Option<Concern> {
         1 => "; 1 more file is damaged".to_owned(),
         more => format!("; {} are damaged", count(more, "more file")),
     };
-    let from_copy = match path.contains(ROOT_GROUP_DIR) && path.ends_with(".tbl") {
-        true => {
-            "restart the node, which then takes the second copy if the file has one; if that does not help, "
-        }
-        false => "",
+    let from_copy = if COPIED_INDEXES.iter().any(|dir| path.contains(dir)) && path.ends_with(".tbl") {
+        "restart the node, which then takes the second copy if the file has one; if that does not help, "
+    } else {
+        ""
     };
     let detail = format!(
         "{path}{on_node} {error}{others}; requests that need this data fail, and nothing is given up; {from_copy}put the file back as it \

@@ -2,12 +2,17 @@
 //!
 //! What must hold: the checksum of a slice is that of a block with the slice's number in the highest byte of the block's number. So it depends
 //! on its position, too, and a block of one slice has the same checksum in both schemes.
+//!
+//! A *gap* is a slice whose bytes were already lost when its chunk was copied to this disk. Its stored checksum consists of [`GAP_BYTE`], so the
+//! slice never verifies, in any release. The mark lets a disk tell a gap from damage of its own.
 
 use crate::limits::{BLOCK_BYTES_MAX, CHUNK_BLOCKS_MAX, SLICE_BYTES};
 use buckets_ring::format::BlockChecksum;
 use buckets_stripe::checksum::{Checksum, ChunkIdentity, checksum};
 
 const SLICE_SHIFT: u32 = 24;
+/// Every byte of the stored checksum of a gap has this value.
+const GAP_BYTE: u8 = 0xff;
 /// The length of what [`ChecksumScheme::fold`] returns.
 pub(crate) const FOLDED_BYTES: usize = 16;
 
@@ -87,6 +92,31 @@ impl ChecksumScheme {
         !data.is_empty() && computed.all(|sum| stored.next() == Some(sum.as_bytes()))
     }
 
+    /// Whether the slices in `data`, from `first_slice` on, match the block's `stored` checksums wherever these do not mark a gap.
+    pub(crate) fn verifies_except_gaps(
+        self,
+        identity: &ChunkIdentity,
+        block: u32,
+        first_slice: u32,
+        data: &[u8],
+        stored: &[u8],
+    ) -> bool {
+        let mut stored = stored.chunks(self.kind.bytes()).skip(first_slice as usize);
+        let is_gap = |stored: &[u8]| stored.iter().all(|byte| *byte == GAP_BYTE);
+        self.compute(identity, block, first_slice, data)
+            .all(|sum| stored.next().is_some_and(|stored| stored == sum.as_bytes() || is_gap(stored)))
+    }
+
+    /// Marks gaps in the `checksums` of one block. Bit `i` of `gaps` is slice `i`. Without checksums for slices, the whole block becomes a gap.
+    pub(crate) fn mark_gaps(self, checksums: &mut [u8], gaps: u32) {
+        for (slice, checksum) in (0..u32::BITS).zip(checksums.chunks_mut(self.kind.bytes())) {
+            let is_gap = if self.has_slices { gaps >> slice & 1 == 1 } else { gaps != 0 };
+            if is_gap {
+                checksum.fill(GAP_BYTE);
+            }
+        }
+    }
+
     /// Makes one short checksum of those of a block, for lists of many blocks.
     pub(crate) fn fold(self, checksums: &[u8]) -> [u8; FOLDED_BYTES] {
         let mut folded = [0; FOLDED_BYTES];
@@ -143,6 +173,23 @@ mod tests {
             let second = &data[SLICE..2 * SLICE];
             assert_eq!(scheme.verifies_slices(&identity(), 7, 1, second, &stored), scheme.has_slices);
             assert!(!scheme.verifies_slices(&identity(), 7, 0, second, &stored));
+        }
+    }
+
+    #[test]
+    fn a_gap_never_verifies_and_hides_no_damage_of_other_slices() {
+        let data = vec![0; 2 * SLICE + 100];
+        let mut changed = data.clone();
+        changed[0] = 1;
+        for code in 1..=4 {
+            let scheme = ChecksumScheme::of_code(code).unwrap();
+            let mut stored = checksums(scheme, &data);
+            scheme.mark_gaps(&mut stored, 0b010);
+            assert!(!scheme.verifies(&identity(), 7, &data, &stored));
+            assert!(!scheme.verifies_slices(&identity(), 7, 1, &data[SLICE..2 * SLICE], &stored));
+            assert_eq!(scheme.verifies_slices(&identity(), 7, 0, &data[..SLICE], &stored), scheme.has_slices);
+            assert!(scheme.verifies_except_gaps(&identity(), 7, 0, &data, &stored));
+            assert_ne!(scheme.verifies_except_gaps(&identity(), 7, 0, &changed, &stored), scheme.has_slices);
         }
     }
 

@@ -15,6 +15,8 @@ pub struct ChecksummedBlocks {
     pub(super) data: AlignedBytes,
     pub(super) len: u32,
     pub(super) checksums: Vec<u8>,
+    /// The slices of the first block that are gaps. Bit `i` is slice `i`.
+    gaps: u32,
 }
 
 impl ChecksummedBlocks {
@@ -53,7 +55,16 @@ impl ChecksummedBlocks {
                 scheme.put(&identity, block, &padded[..len as usize], &mut checksums);
             }
         }
-        ChecksummedBlocks { scheme, identity, first, data, len, checksums }
+        ChecksummedBlocks { scheme, identity, first, data, len, checksums, gaps: 0 }
+    }
+
+    /// Marks slices of the first block as lost, so that reading them fails as it does for damage. Bit `i` of `gaps` is slice `i`.
+    #[must_use]
+    pub fn with_gaps(mut self, gaps: u32) -> ChecksummedBlocks {
+        if let Some(of_block) = self.checksums.get_mut(..self.scheme.bytes_for(self.len)) {
+            self.scheme.mark_gaps(of_block, gaps);
+        }
+        ChecksummedBlocks { gaps, ..self }
     }
 
     /// Computes the checksums again if they would not verify in this chunk. A disk that was added while the node runs may use another kind,
@@ -62,7 +73,7 @@ impl ChecksummedBlocks {
         if self.scheme == scheme && self.identity == identity {
             return self;
         }
-        ChecksummedBlocks::with(scheme, identity, self.first, self.data, self.len)
+        ChecksummedBlocks::with(scheme, identity, self.first, self.data, self.len).with_gaps(self.gaps)
     }
 }
 

@@ -32,6 +32,8 @@ pub struct ReadGrant {
     pub(super) pin: ReadPin,
     /// The verified blocks, if the disk has read them ahead.
     pub(super) read_ahead: Option<Vec<Block>>,
+    /// Set by scrubs and recovery, which only ask whether this disk has kept what was written to it, and use none of the bytes.
+    pub(super) accepts_gaps: bool,
 }
 
 /// Consecutive blocks that one read can get.
@@ -75,6 +77,9 @@ impl ReadGrant {
             row.scheme.verifies_slices(&self.identity, block, numbers.start, data, row.checksums_of(block))
         });
         if !is_intact {
+            if self.lacks_only_gaps(row, block, numbers.start, &padded, len) {
+                return Err(ChunkReadError::Damaged { block });
+            }
             return Err(self.note_damage(block, &extents));
         }
         Ok(slices_of(&self.count_read(padded, len), 0..numbers.end - numbers.start).collect())
@@ -194,9 +199,21 @@ impl ReadGrant {
 
     fn verify(&self, row: &Row, block: u32, padded: AlignedBytes) -> Result<Block, ChunkReadError> {
         if !row.verifies(&self.identity, block, &padded) {
-            return Err(self.note_damage(block, &row.extents_of(block, block + 1)));
+            if !self.lacks_only_gaps(row, block, 0, &padded, row.bytes_of(block)) {
+                return Err(self.note_damage(block, &row.extents_of(block, block + 1)));
+            }
+            if !self.accepts_gaps {
+                return Err(ChunkReadError::Damaged { block });
+            }
         }
         Ok(self.count_read(padded, row.bytes_of(block)))
+    }
+
+    /// Whether `len` bytes of a block fail to verify only because of gaps. A gap does not count as an error of this disk.
+    fn lacks_only_gaps(&self, row: &Row, block: u32, first_slice: u32, padded: &[u8], len: u32) -> bool {
+        without_padding(padded, len).is_some_and(|data| {
+            row.scheme.verifies_except_gaps(&self.identity, block, first_slice, data, row.checksums_of(block))
+        })
     }
 
     /// Counts that these units of a block do not verify.

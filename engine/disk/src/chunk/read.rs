@@ -104,7 +104,13 @@ impl Chunks {
         grant.read(&self.inner.env).await
     }
 
-    /// The same for scrubs: a chunk that was deleted meanwhile does not count as missing, and nothing is taken from what was read ahead.
+    /// Succeeds if this disk returns `count` blocks from block `first` on as they were written. Unlike [`Chunks::read`], it accepts gaps.
+    pub async fn verify(&self, chunk: ChunkId, first: u32, count: u32) -> Result<(), ChunkReadError> {
+        self.read_blocks(chunk, first, count).await.map(drop)
+    }
+
+    /// As [`Chunks::read`], for scrubs: a chunk that was deleted meanwhile does not count as missing, gaps are no error, and nothing is taken from what was
+    /// read ahead.
     pub(super) async fn read_blocks(
         &self,
         chunk: ChunkId,
@@ -113,7 +119,7 @@ impl Chunks {
     ) -> Result<Vec<Block>, ChunkReadError> {
         let _collect = CollectPins(self);
         let grant = self.locate(chunk, first, count).await?;
-        grant.read(&self.inner.env).await
+        ReadGrant { accepts_gaps: true, ..grant }.read(&self.inner.env).await
     }
 
     /// The first half of [`Chunks::read`]. Any core can do the rest.
@@ -154,7 +160,7 @@ impl Chunks {
 
     fn grant(&self, pin: ReadPin, rows: Vec<Row>, blocks: Range<u32>) -> ReadGrant {
         let (identity, space) = (self.identity(pin.chunk), self.inner.space.view());
-        ReadGrant { identity, space, rows, blocks, pin, read_ahead: None }
+        ReadGrant { identity, space, rows, blocks, pin, read_ahead: None, accepts_gaps: false }
     }
 
     /// The size of a finished chunk; `None` where it is not here, or has lost rows.
@@ -240,7 +246,7 @@ impl Chunks {
                 let step = (IO_BYTES_MAX / (units_of(row.block_bytes) as usize * 4096)).max(1) as u32;
                 let end = row.end_block().min(block + step);
                 let grant = self.grant(self.pin(chunk), vec![entry.row(number, 0)], block..end);
-                match grant.read(&self.inner.env).await {
+                match (ReadGrant { accepts_gaps: true, ..grant }).read(&self.inner.env).await {
                     Ok(_) | Err(ChunkReadError::Io { .. }) => {}
                     Err(_) => return false,
                 }

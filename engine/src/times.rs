@@ -279,6 +279,8 @@ pub(crate) const SECOND_LOOK_AFTER: Duration = Duration::from_millis(100);
 pub(crate) const COUNT_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long a verification waits for a remote store or a key service.
 pub(crate) const VERIFY_SERVICE_TIMEOUT: Duration = Duration::from_secs(4);
+/// One step of a verification reads damaged parts for at most this long. A page has three such steps, and must end within [`REQUEST_TIMEOUT`].
+pub(crate) const VERIFY_DAMAGE_TIME_MAX: Duration = Duration::from_secs(2);
 /// How long a replica may take to apply what another one has applied.
 pub(crate) const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const APPLY_CHECK_INTERVAL: Duration = Duration::from_millis(5);

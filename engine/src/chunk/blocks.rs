@@ -6,7 +6,7 @@
 
 use crate::core::Core;
 use crate::map::DiskIndex;
-use crate::net::message::{Block, Refusal, SliceRequest, request};
+use crate::net::message::{Block, GapRequest, Refusal, SliceRequest, TypedRequest, request};
 use crate::records::format_level::LEVEL_OF_SLICES;
 use crate::times;
 use buckets_disk::{ChecksummedBlocks, ChunkReadError, ChunkWriteError, ReadGrant};
@@ -39,7 +39,46 @@ pub(super) fn has_slices(core: &Core) -> bool {
 }
 
 /// Computes the checksums, and has the disk's core write the blocks.
-pub(super) async fn append(core: &Rc<Core>, append: request::ChunkAppend) -> Result<(), Refusal> {
+pub(super) fn append(
+    core: &Rc<Core>,
+    append: request::ChunkAppend,
+) -> impl Future<Output = Result<(), Refusal>> {
+    write(core, append, 0)
+}
+
+/// Sends a request about blocks with gaps to a disk of any node. A node of an older release declines it.
+pub(super) async fn ask_about_gaps(
+    core: &Rc<Core>,
+    disk: DiskIndex,
+    request: GapRequest,
+) -> Result<(), Refusal> {
+    let owner = core.map.core_of(disk).ok_or(Refusal::DiskFailed)?;
+    if owner.node == core.map.own {
+        return serve_gaps(core, request).await;
+    }
+    request::ChunkAppend::result_of(core.nodes.ask_about_gaps(owner, &request, times::REQUEST_TIMEOUT).await)
+}
+
+/// Writes or verifies blocks of which some slices may be lost, on a disk of this node.
+pub(crate) async fn serve_gaps(core: &Rc<Core>, request: GapRequest) -> Result<(), Refusal> {
+    if core.map.is_fenced() {
+        return Err(Refusal::Unreachable);
+    }
+    match request {
+        GapRequest::Append { disk, chunk, block, len, data, gaps } => {
+            write(core, request::ChunkAppend { disk, chunk, block, data, len, finish: None }, gaps).await
+        }
+        GapRequest::Verify { disk, chunk, block, count } => {
+            let verified = core.call(owner_of(core, disk)?, async move |core| {
+                core.own_disk(disk)?.chunks().verify(chunk, block, count).await.map_err(read_refusal)
+            });
+            // The disk may hang.
+            core.env.timeout(times::REQUEST_TIMEOUT, verified).await.ok_or(Refusal::Unknown)??
+        }
+    }
+}
+
+async fn write(core: &Rc<Core>, append: request::ChunkAppend, gaps: u32) -> Result<(), Refusal> {
     let request::ChunkAppend { disk, chunk, block, data, len, finish } = append;
     let owner = owner_of(core, disk)?;
     let identity = ChunkIdentity {
@@ -50,7 +89,7 @@ pub(super) async fn append(core: &Rc<Core>, append: request::ChunkAppend) -> Res
     };
     // This core keeps the last reference, so that the buffer returns to the pool that it came from.
     let checksummed = if has_slices(core) { ChecksummedBlocks::with_slices } else { ChecksummedBlocks::new };
-    let blocks = checksummed(core.map.block_checksum, identity, block, data.clone(), len);
+    let blocks = checksummed(core.map.block_checksum, identity, block, data.clone(), len).with_gaps(gaps);
     let written = core.call(owner, async move |core| {
         core.current.note_work();
         let disk = core.own_disk(disk)?;

@@ -4,6 +4,7 @@
 //! - Only the blocks that contain the range are read, unless one of them is missing, damaged or slow: then any K blocks
 //!   of the stripe are read to reconstruct it.
 //! - Of a range that is shorter than a block, only the slices are read ([`short`]), as long as all is well.
+//! - Before a read fails because of damage, it tries the [`Remains`] of the part: a former disk may have kept what the present disk lacks.
 //! - A slow disk is not waited for: after a short time other disks are read too, and the first K replies are used.
 //! - Returned blocks were verified by the core that read them, or reconstructed from such blocks.
 //! - While one window of stripes is sent, the next one is read; if few clients read, up to [`WINDOWS_AHEAD_MAX`], which may be those of
@@ -13,6 +14,7 @@
 
 mod short;
 
+use super::remains::{ReadErrors, Remains};
 use super::shared;
 use crate::api::{BodyBlock, ObjectError};
 use crate::body::block_reader::BlockStream;
@@ -332,6 +334,8 @@ pub(super) struct PartReader {
     client: ClientRead,
     /// The partition that had the chunks when that of the key did not.
     found_in: Cell<Option<u16>>,
+    /// Whether a disk has answered that a block is damaged.
+    has_met_damage: Cell<bool>,
 }
 
 impl PartReader {
@@ -354,6 +358,7 @@ impl PartReader {
             is_shared: false,
             client: ClientRead::BACKGROUND,
             found_in: Cell::new(None),
+            has_met_damage: Cell::new(false),
         })
     }
 
@@ -389,6 +394,32 @@ impl PartReader {
     }
 
     async fn read_window(&self, stripes: Range<u32>, range: &Range<u64>) -> Result<Window, ObjectError> {
+        match self.read_whole_blocks(stripes.clone(), range).await {
+            Err(error) if self.has_met_damage.get() => {
+                Box::pin(self.read_remains(stripes, range)).await.ok_or(error)
+            }
+            read => read,
+        }
+    }
+
+    /// The blocks that contain `range`, from whichever disks have their slices. Bytes outside the range must not be used.
+    async fn read_remains(&self, stripes: Range<u32>, range: &Range<u64>) -> Option<Window> {
+        let mut part = self.part.clone();
+        part.placement.partition = self.partition();
+        let remains = Remains::find(&self.core, &part, ReadErrors::MayPass).await.ok()?;
+        let mut window = Window::new();
+        for stripe in stripes {
+            let blocks = remains.read_range(stripe, range.clone()).await.ok()??;
+            window.extend(blocks.into_iter().map(|(number, block)| ((number, stripe), block)));
+        }
+        Some(window)
+    }
+
+    async fn read_whole_blocks(
+        &self,
+        stripes: Range<u32>,
+        range: &Range<u64>,
+    ) -> Result<Window, ObjectError> {
         let mut window = Window::new();
         let mut wanted = BTreeSet::new();
         for piece in self.pieces(stripes.clone(), range) {
@@ -697,7 +728,10 @@ impl PartReader {
         }
         match refusal {
             Refusal::ChunkMissing => count(&self.core.counters.chunks_missing, 1),
-            Refusal::ChunkDamaged => count(&self.core.counters.blocks_damaged, 1),
+            Refusal::ChunkDamaged => {
+                self.has_met_damage.set(true);
+                count(&self.core.counters.blocks_damaged, 1);
+            }
             _ => {}
         }
         let (object, disk) = (self.part.object, self.disk_of(number));

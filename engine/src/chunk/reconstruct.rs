@@ -6,14 +6,16 @@
 //! - While a core serves clients, the large parts that it only moves take turns: one write at a time, each followed by a pause. A request waits for
 //!   its disks several times in a row, each time behind whatever a move has queued or left unflushed there.
 
+use super::blocks::ask_about_gaps;
 use super::read::{PartReader, WINDOW_BYTES, Window};
+use super::remains::Remains;
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::core::backlog::Work;
 use crate::core::pace::{Class, Pacer};
 use crate::map::DiskIndex;
-use crate::net::message::{Block, ChunkId, Refusal, request};
-use crate::records::manifest::{Part, Placement};
+use crate::net::message::{Block, ChunkId, GapRequest, Refusal, request};
+use crate::records::manifest::Part;
 use crate::times;
 use buckets_env::{ALIGNMENT, AlignedBuf, AlignedBytes};
 use bytes::{BufMut, Bytes};
@@ -169,32 +171,55 @@ fn written(
     written
 }
 
-/// Copies a chunk from one disk to another. False if the first one does not have all blocks intact.
-pub(crate) async fn copy_chunk(
+/// Writes a chunk to `disk` from what is left of its part. With `allows_gaps`, lost slices are written as gaps. Returns false, and writes nothing, if
+/// a slice is in doubt, or is lost although gaps are not allowed.
+pub(crate) async fn copy_remains(
     core: &Rc<Core>,
-    part: &Part,
-    number: u8,
-    [from, to]: [DiskIndex; 2],
+    remains: &Remains<'_>,
+    (number, disk): (u8, DiskIndex),
+    allows_gaps: bool,
     owner: Bytes,
 ) -> Result<bool, Refusal> {
-    let reader = PartReader::new(core, part, None)?;
-    let chunk = ChunkId { object: part.object, number };
-    let stripes = reader.stripes(&(0..part.size));
-    for block in stripes.clone() {
-        let window = block..block + 1;
-        let _held = core.repair_memory(reader.bytes_of(&window)).await;
-        let read = request::ChunkRead { disk: from, chunk, block, count: 1 };
-        let Ok(mut blocks) = core.ask_disk(from, read).await else { return Ok(false) };
-        if !reader.fits(&window, &blocks) {
-            return Ok(false);
+    let chunk = ChunkId { object: remains.part.object, number };
+    let copy = async {
+        for stripe in remains.stripes() {
+            let _memory = core.repair_memory(remains.stripe_memory()).await;
+            let Some(block) = remains.read_stripe(stripe, 1 << number).await?.remove(&number) else {
+                return Ok(false);
+            };
+            let gaps = block.gaps;
+            if block.in_doubt != 0 || gaps != 0 && !allows_gaps {
+                return Ok(false);
+            }
+            let Block { data, len } = block.into_block();
+            Pacer::begin(core, Class::Repair).wait_to_write(len.into()).await;
+            if gaps == 0 {
+                core.ask_disk(
+                    disk,
+                    request::ChunkAppend { disk, chunk, block: stripe, len, data, finish: None },
+                )
+                .await?;
+            } else {
+                ask_about_gaps(
+                    core,
+                    disk,
+                    GapRequest::Append { disk, chunk, block: stripe, len, data, gaps },
+                )
+                .await?;
+            }
         }
-        let Some(Block { data, len }) = blocks.pop() else { return Ok(false) };
-        Pacer::begin(core, Class::Repair).wait_to_write(len.into()).await;
-        let finish = (block + 1 == stripes.end).then(|| owner.clone());
-        let append = request::ChunkAppend { disk: to, chunk, block, len, data: for_disk(data), finish };
-        core.ask_disk(to, append).await?;
+        core.ask_disk(disk, request::ChunkFinish { disk, chunk, blocks: remains.stripes().end, owner })
+            .await?;
+        Ok(true)
+    };
+    let copied = copy.await;
+    if copied == Err(Refusal::NoSpace) {
+        core.partitions.repairs.note_full(disk, core.env.now());
     }
-    Ok(true)
+    if copied != Ok(true) {
+        let _ = core.ask_disk(disk, request::ChunkAbort { disk, chunk }).await;
+    }
+    copied
 }
 
 /// Whether a disk has all blocks of a chunk intact. Reads them.
@@ -219,63 +244,6 @@ pub(crate) async fn is_intact(
         match core.within_disk_budgets([disk].into(), bytes, 0.0, read).await {
             Ok(blocks) if reader.fits(&window, &blocks) => {}
             _ => return Ok(false),
-        }
-    }
-    Ok(true)
-}
-
-/// Those of these chunks that can neither be copied nor reconstructed, because too few blocks are left. Bit `i` is chunk `i`. Fails if a disk does
-/// not answer.
-pub(crate) async fn find_unrepairable(core: &Rc<Core>, part: &Part, chunks: u32) -> Result<u32, Refusal> {
-    let reader = PartReader::new(core, part, None)?;
-    let mut unrepairable = 0;
-    for stripe in reader.stripes(&(0..part.size)) {
-        if unrepairable == chunks {
-            break;
-        }
-        let window = stripe..stripe + 1;
-        let _held = core.repair_memory(reader.bytes_of(&window)).await;
-        let (mut lost, mut left) = (0_u32, 0_u8);
-        for number in 0..part.placement.disks.len() as u8 {
-            match are_lost(core, &reader, part, number, &window).await? {
-                true => lost |= 1 << number,
-                false => left += 1,
-            }
-        }
-        if left < part.placement.k {
-            unrepairable |= lost & chunks;
-        }
-    }
-    Ok(unrepairable)
-}
-
-/// Whether all disks that may have these blocks of a chunk say that they are missing or damaged. A disk that fails to read them, or is out of
-/// service, may do so only for a while, unless it was given up. Fails if one does not answer that should.
-async fn are_lost(
-    core: &Rc<Core>,
-    reader: &PartReader,
-    part: &Part,
-    number: u8,
-    window: &Range<u32>,
-) -> Result<bool, Refusal> {
-    let Placement { partition, disks, .. } = &part.placement;
-    let Some(place) = core.map.place(*partition, disks[usize::from(number)]) else { return Ok(false) };
-    let former = place.moving.and_then(|moving| moving.from);
-    let chunk = ChunkId { object: part.object, number };
-    for disk in [Some(place.disk), former].into_iter().flatten() {
-        let read = request::ChunkRead { disk, chunk, block: window.start, count: window.end - window.start };
-        let is_lost = match core.ask_disk(disk, read).await {
-            Ok(blocks) => !reader.fits(window, &blocks),
-            Err(Refusal::ChunkMissing | Refusal::ChunkDamaged) => true,
-            _ if !core.map.is_readable(disk) => core.map.is_given_up(disk),
-            // A disk that is open but fails to read, perhaps even its chunk table, answers a question about no chunk.
-            Err(Refusal::DiskFailed) => {
-                core.ask_disk(disk, request::ChunkSizes { disk, chunks: Vec::new() }).await.map(|_| false)?
-            }
-            Err(refusal) => return Err(refusal),
-        };
-        if !is_lost {
-            return Ok(false);
         }
     }
     Ok(true)

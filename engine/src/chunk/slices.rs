@@ -119,16 +119,7 @@ impl Slices {
 
     async fn read_from_disk(self, core: Rc<Core>, client: ClientRead) -> Result<Vec<Block>, Refusal> {
         let Slices { disk, chunk, block, .. } = self;
-        let owner =
-            core.map.core_of(disk).filter(|_| core.map.is_readable(disk)).ok_or(Refusal::DiskFailed)?;
-        let (first, end) = (self.numbers.start, self.numbers.end);
-        let request = SliceRequest::Read { disk, chunk, block, first, end };
-        let read = match owner.node == core.map.own {
-            true => blocks::read_slices(&core, request).await?,
-            false => request::ChunkRead::result_of(
-                core.nodes.read_slices(owner, &request, times::REQUEST_TIMEOUT).await,
-            )?,
-        };
+        let read = read_uncached(&core, disk, chunk, block, self.numbers.clone()).await?;
         let mut cache = core.caches.blocks.borrow_mut();
         if let [whole] = &read[..]
             && whole.len == self.block_len
@@ -146,4 +137,23 @@ impl Slices {
         }
         Ok(read)
     }
+}
+
+/// Reads slices of a block from a disk of any node. The result is the whole block if its chunk has no checksums for slices.
+pub(super) async fn read_uncached(
+    core: &Rc<Core>,
+    disk: DiskIndex,
+    chunk: ChunkId,
+    block: u32,
+    slices: Range<u32>,
+) -> Result<Vec<Block>, Refusal> {
+    if !core.map.is_readable(disk) {
+        return Err(Refusal::DiskFailed);
+    }
+    let owner = core.map.core_of(disk).ok_or(Refusal::DiskFailed)?;
+    let request = SliceRequest::Read { disk, chunk, block, first: slices.start, end: slices.end };
+    if owner.node == core.map.own {
+        return blocks::read_slices(core, request).await;
+    }
+    request::ChunkRead::result_of(core.nodes.read_slices(owner, &request, times::REQUEST_TIMEOUT).await)
 }

@@ -30,6 +30,8 @@ struct Series {
     error: String,
     /// A part of the attempt that is under way has failed.
     has_failed_part: bool,
+    /// The last error will not pass by itself, so it is reported as soon as it is repeated.
+    is_certain: bool,
 }
 
 impl Series {
@@ -39,7 +41,8 @@ impl Series {
     }
 
     fn is_reported(&self) -> bool {
-        self.attempts > 1 && self.last.since(self.repeated_since) >= times::FAILURE_REPORTED_AFTER
+        let has_lasted = self.last.since(self.repeated_since) >= times::FAILURE_REPORTED_AFTER;
+        self.attempts > 1 && (has_lasted || self.is_certain)
     }
 
     fn add_attempt(&mut self, now: Instant) {
@@ -80,6 +83,20 @@ impl Failures {
         (series.error, series.has_failed_part) = (error.to_string(), true);
     }
 
+    /// Ends an attempt with an error that only an operator can end.
+    pub(crate) fn note_certain(
+        &self,
+        work: &'static str,
+        subject: &dyn Display,
+        error: &dyn Display,
+        now: Instant,
+    ) {
+        self.note_failed_part(work, subject, error);
+        self.0.borrow_mut().entry(work).or_default().entry(subject.to_string()).or_default().is_certain =
+            true;
+        self.end_attempt(work, subject, now);
+    }
+
     /// Forgets all failures of work for a subject, because another core does it now.
     pub(crate) fn forget(&self, subject: &dyn Display) {
         for of_work in self.0.borrow_mut().values_mut().filter(|of_work| !of_work.is_empty()) {
@@ -97,7 +114,8 @@ impl Failures {
                 report.entry((*work).to_owned()).or_default().add(FailingWork {
                     subjects: 1,
                     subject: subject.clone(),
-                    seconds: now.since(series.repeated_since).as_secs(),
+                    // `FailingWork::add` ignores the subject and the error of a failure that has lasted 0 seconds.
+                    seconds: now.since(series.repeated_since).as_secs().max(1),
                     error: series.error.clone(),
                 });
             }

@@ -10,6 +10,7 @@
 pub(crate) mod backlog;
 pub(crate) mod bad_chunks;
 pub(crate) mod block_cache;
+mod bucket_names;
 pub(crate) mod bucket_states;
 pub(crate) mod budget;
 pub(crate) mod budgets;

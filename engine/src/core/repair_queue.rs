@@ -9,6 +9,7 @@ mod order;
 use crate::map::DiskIndex;
 use crate::records::manifest::RepairWork;
 use crate::times;
+use buckets_disk::ChunkId;
 use buckets_env::{Instant, Notify, NotifyAll};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use order::Order;
@@ -19,8 +20,21 @@ use std::time::Duration;
 /// The time of parts that are held until [`RepairQueue::resume_moves`].
 const HELD: Instant = Instant(u64::MAX);
 
-/// Maximum number of unreadable parts that are reported.
-const UNREADABLE_REPORTED_MAX: usize = 10;
+/// Maximum number of unreadable objects that a core reports.
+pub(crate) const UNREADABLE_REPORTED_MAX: usize = 10;
+/// Maximum number of parts for which a core remembers an [`UnreadablePart`].
+const UNREADABLE_PARTS_MAX: usize = 256;
+
+/// What the last repair has found out about a part that cannot be repaired.
+#[derive(Clone, Default)]
+pub(crate) struct UnreadablePart {
+    /// Some of the objects that need the lost bytes: the bucket, and a description of the object and the problem.
+    pub(crate) objects: Vec<(BucketId, String)>,
+    /// The chunks of the part that former disks have kept.
+    pub(crate) strays: Vec<(ChunkId, DiskIndex)>,
+    /// The chunks on former disks that are themselves copies with gaps. They have nothing that the present disks lack.
+    pub(crate) spare: Vec<(ChunkId, DiskIndex)>,
+}
 
 /// A part with bad or missing chunks.
 pub(crate) type BadPart = (GroupId, ObjectId);
@@ -60,8 +74,10 @@ struct Queue {
     is_incomplete: bool,
     /// The number of parts repaired since the last scan began, less the attempts that put one off.
     progress: i64,
-    /// Some of the parts with too few chunks left: the bucket, and a description of the object and the problem.
-    unreadable: BTreeMap<BadPart, (BucketId, String)>,
+    /// Some of the parts with too few chunks left.
+    unreadable: BTreeMap<BadPart, UnreadablePart>,
+    /// The parts for which [`RepairQueue::retry_unreadable`] was called during their attempt.
+    changed_meanwhile: BTreeSet<BadPart>,
     /// When disks have refused a chunk because they are full.
     full_disks: BTreeMap<DiskIndex, Instant>,
 }
@@ -216,13 +232,37 @@ impl RepairQueue {
     pub(crate) fn unreadable(&self, groups: &[GroupId]) -> Vec<(BucketId, String)> {
         let queue = self.queue.borrow();
         let of_groups = queue.unreadable.iter().filter(|((group, _), _)| groups.contains(group));
-        of_groups.map(|(_, report)| report.clone()).collect()
+        of_groups.flat_map(|(_, part)| part.objects.iter().cloned()).take(UNREADABLE_REPORTED_MAX).collect()
     }
 
-    pub(crate) fn note_unreadable(&self, part: BadPart, bucket: BucketId, what: String) {
+    pub(crate) fn note_unreadable(&self, part: BadPart, found: UnreadablePart) {
         let unreadable = &mut self.queue.borrow_mut().unreadable;
-        if unreadable.len() < UNREADABLE_REPORTED_MAX || unreadable.contains_key(&part) {
-            unreadable.insert(part, (bucket, what));
+        if unreadable.len() < UNREADABLE_PARTS_MAX || unreadable.contains_key(&part) {
+            unreadable.insert(part, found);
+        }
+    }
+
+    /// What [`RepairQueue::note_unreadable`] was last told about a part.
+    pub(crate) fn unreadable_part(&self, part: BadPart) -> Option<UnreadablePart> {
+        self.queue.borrow().unreadable.get(&part).cloned()
+    }
+
+    /// Ends the pause of those `objects` that could not be repaired, because they were deleted or have a new disk.
+    pub(crate) fn retry_unreadable(&self, group: GroupId, objects: impl IntoIterator<Item = ObjectId>) {
+        let queue = &mut *self.queue.borrow_mut();
+        if queue.lost == 0 {
+            return;
+        }
+        for part in objects.into_iter().map(|object| (group, object)) {
+            match queue.parts.get(&part) {
+                Some(Queued { turn: Turn::Waiting(_), unreadable_attempts: 1.., .. }) => {
+                    queue.update(part, |queued| queued.turn = Turn::Waiting(Instant(0)));
+                }
+                Some(Queued { turn: Turn::Now | Turn::Again, unreadable_attempts: 1.., .. }) => {
+                    queue.changed_meanwhile.insert(part);
+                }
+                _ => {}
+            }
         }
     }
 
@@ -289,6 +329,7 @@ impl RepairQueue {
             self.note_readable(part);
         }
         let queue = &mut *self.queue.borrow_mut();
+        let has_changed = queue.changed_meanwhile.remove(&part);
         let Some(queued) = queue.remove(part) else { return };
         queue.progress += match next {
             None => 1,
@@ -297,6 +338,7 @@ impl RepairQueue {
         };
         let at = match (next, queued.turn) {
             (None | Some(HELD), Turn::Again) => Instant(0),
+            (Some(_), _) if has_changed => Instant(0),
             (Some(at), _) => at,
             (None, _) => return,
         };
@@ -534,10 +576,12 @@ mod tests {
     fn a_lost_part_is_reported_until_it_can_be_read() {
         let (queue, part, bucket) =
             (RepairQueue::new(QUEUED_PARTS_MAX), (GROUP, object(7)), BucketId::from_bytes([1; 16]));
+        let found =
+            UnreadablePart { objects: vec![(bucket, "1 of 2".to_owned())], ..UnreadablePart::default() };
         let reported = || (queue.lost(), queue.unreadable(&[GROUP]).len());
         queue.add(GROUP, [(part.1, work(3, 10))]);
         assert_eq!((queue.begin(Instant(50)), reported()), (Some(part), (0, 0)));
-        queue.note_unreadable(part, bucket, "1 of 2".to_owned());
+        queue.note_unreadable(part, found.clone());
         queue.end_unreadable(part, Instant(60));
         // The next attempts find out nothing.
         for at in [60, 70] {
@@ -549,7 +593,7 @@ mod tests {
         queue.note_readable(part);
         assert_eq!((queue.len(), reported()), (1, (0, 0)));
         // It was deleted.
-        queue.note_unreadable(part, bucket, "1 of 2".to_owned());
+        queue.note_unreadable(part, found.clone());
         queue.end_unreadable(part, Instant(90));
         assert_eq!((queue.begin(Instant(90)), reported()), (Some(part), (1, 1)));
         queue.end(part, None);

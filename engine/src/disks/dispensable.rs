@@ -159,18 +159,9 @@ async fn ask_voters(
     voters.sort_by_key(|voter| Some(*voter) != leader);
     let mut failure = Refusal::NotLeader;
     for replica in voters {
-        let Some(to) = core.map.core_of_replica(group, replica) else { continue };
         let request =
             PrivateRequest::CheckWithout { group, replica, gone: gone.to_vec(), from: from.clone() };
-        let answer = match to.node == core.map.own {
-            // The replica's disk may hang.
-            true => {
-                let answer = partition::serve_private(core, request);
-                core.env.timeout(times::REQUEST_TIMEOUT, answer).await.unwrap_or(Err(Refusal::Unknown))
-            }
-            false => core.nodes.send_private(to, &request, times::REQUEST_TIMEOUT).await,
-        };
-        match answer {
+        match partition::ask_replica(core, replica, request).await {
             Ok(Reply::NextPage(next)) => return Ok(next),
             Err(refusal @ Refusal::Object(ObjectError::Conflict(_) | ObjectError::Internal(_))) => {
                 return Err(refusal);

@@ -4,6 +4,7 @@ pub(crate) mod admission;
 pub(crate) mod background_flush;
 pub mod check;
 pub(crate) mod dispensable;
+pub(crate) mod kept_chunks;
 pub(crate) mod new_root;
 pub(crate) mod old_copy;
 pub(crate) mod pending_chunks;

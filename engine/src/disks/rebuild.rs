@@ -11,6 +11,7 @@
 
 use crate::core::Core;
 use crate::core::pace::Class;
+use crate::disks::kept_chunks;
 use crate::map::{DiskIndex, DiskState, PlaceMove};
 use crate::net::message::results::PendingRepairs;
 use crate::net::message::{EndedPhase, Refusal, partition_op, root_op};
@@ -280,7 +281,9 @@ async fn drop_moved(core: &Rc<Core>, index: DiskIndex, outgoing: &mut BTreeMap<(
             emptied.push(ended(&place));
         }
     }
-    end(core, emptied).await;
+    if kept_chunks::may_end_moves(core, index, emptied.len()).await {
+        end(core, emptied).await;
+    }
 }
 
 /// Ends moves from a drained disk that has failed and so cannot be emptied. `unavailable` says when that was first seen. A disk that is opened again

@@ -78,6 +78,8 @@ pub struct MappedDisk {
     pub(crate) openings: AtomicU64,
     /// How often any core has met damaged rows on it since its own core last looked.
     pub(crate) row_errors: AtomicU64,
+    /// The generation of the topology in which an operator has let the disk leave with its damaged chunks; otherwise 0.
+    pub(crate) loss_accepted_in: AtomicU64,
 }
 
 impl MappedDisk {

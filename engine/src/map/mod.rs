@@ -262,6 +262,7 @@ impl NodeMap {
                 is_nearly_full: AtomicBool::new(false),
                 openings: AtomicU64::new(0),
                 row_errors: AtomicU64::new(0),
+                loss_accepted_in: AtomicU64::new(0),
             });
             assert_eq!(index, usize::from(disk.number), "a topology numbers its disks without gaps");
             // Last, because other cores look up the disks of a node meanwhile.

@@ -17,7 +17,8 @@ use crate::health::slow_nodes::RoundTrips;
 use crate::health::wrong_clocks::Clocks;
 use crate::map::{CoreId, NodeIndex, NodeMap, NodeState};
 use crate::net::message::{
-    Answer, LinkRequest, NodeRequest, PrivateRequest, Refusal, Request, SliceRequest, TypedRequest,
+    Answer, GapRequest, LinkRequest, NodeRequest, PrivateRequest, Refusal, Request, SliceRequest,
+    TypedRequest,
 };
 use crate::net::process_gate::ProcessGate;
 use crate::net::wire::{self, Notice};
@@ -355,6 +356,14 @@ impl Nodes {
         let peer = self.peer(to, Traffic::Data).ok_or(Refusal::Unreachable)?;
         let answer = peer.request(self.count_sent(wire::encode_slice_request(request)), limit).await;
         wire::decode_answer(self.count_received(answer.map_err(refusal_of)?)).unwrap_or(Err(Refusal::Unknown))
+    }
+
+    /// Sends a request about blocks with gaps to the node of their disk.
+    pub(crate) async fn ask_about_gaps(&self, to: CoreId, request: &GapRequest, limit: Duration) -> Answer {
+        let to = self.partner_for(to, Traffic::Data).unwrap_or(to);
+        let peer = self.peer(to, Traffic::Data).ok_or(Refusal::Unreachable)?;
+        let answer = peer.request(self.count_sent(wire::encode_gap_request(request)), limit).await;
+        wire::decode_answer(answer.map_err(refusal_of)?).unwrap_or(Err(Refusal::Unknown))
     }
 
     /// The same for a request to a whole node.

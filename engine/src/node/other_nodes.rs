@@ -7,12 +7,12 @@
 
 use super::disk_credits::DiskCredits;
 use super::{addresses, links, pass_on, to_replicas};
-use crate::chunk::read_slices;
+use crate::chunk::{read_slices, serve_gaps};
 use crate::core::Core;
-use crate::disks::admission;
+use crate::disks::{admission, kept_chunks};
 use crate::map::{DiskIndex, NodeState};
 use crate::net::message::{
-    Answer, LinkRequest, NodeRequest, Reply, Request, SliceRequest, TypedRequest, request,
+    Answer, GapRequest, LinkRequest, NodeRequest, Reply, Request, SliceRequest, TypedRequest, request,
 };
 use crate::net::peers::{NetworkSetup, options_for_partners};
 use crate::net::wire::{self, AnyRequest, Notice};
@@ -102,6 +102,16 @@ impl Service for ServeNodes {
                     Some(core.nodes.count_sent(wire::encode_answer(&answer)))
                 });
             }
+            Ok(AnyRequest::Gaps(
+                request @ (GapRequest::Append { disk, .. } | GapRequest::Verify { disk, .. }),
+            )) => {
+                let Some(credit) = take_credit(Some(disk)) else { return decline() };
+                return Box::pin(async move {
+                    let _credit = credit;
+                    let answer = request::ChunkAppend::answer(serve_gaps(&core, request).await);
+                    Some(wire::encode_answer(&answer))
+                });
+            }
             Err(error) => {
                 tracing::error!(node = %from.node, %error, "another node sent a request that this version cannot read");
                 return decline();
@@ -163,6 +173,7 @@ async fn serve_for_node(core: &Rc<Core>, request: NodeRequest) -> Answer {
         NodeRequest::Announce { name, location, process, is_accepted } => {
             addresses::learn(core, &name, &location, process, is_accepted)
         }
+        NodeRequest::AcceptLoss { disk, generation } => kept_chunks::accept_loss(core, disk, generation),
         NodeRequest::GetFigures { query } => {
             let collect = core.hooks.figures.borrow().clone();
             let Some(collect) = collect else { return Ok(Reply::Document(None)) };

@@ -2,9 +2,9 @@
 
 use super::store::Store;
 use crate::api::ObjectError;
-use crate::disks::{admission, dispensable};
+use crate::disks::{admission, dispensable, kept_chunks};
 use crate::map::{DiskIndex, MappedNode, NodeState};
-use crate::net::message::NodeRequest;
+use crate::net::message::{NodeRequest, Refusal};
 use crate::placement::level_sets::missing_for_return;
 use crate::placement::{lost_root, rebalance, recovery};
 use crate::records::format_level::LOST_PARTITIONS;
@@ -83,6 +83,25 @@ impl Store {
                 Ok(())
             }
         }
+    }
+
+    /// Fails with `Conflict` and the names of some objects if they need damaged chunks that a disk has kept after their places moved away. Any other
+    /// error means that this is not known. A disk that still has places checks this itself before it leaves.
+    pub async fn check_kept_chunks(&self, disk: DiskIndex) -> Result<(), ObjectError> {
+        self.core.watch_all_nodes().await;
+        Ok(kept_chunks::check(&self.core, disk).await?)
+    }
+
+    /// Lets a disk that is being removed leave although objects need its damaged chunks. The disk's node forgets this when it is restarted.
+    pub async fn accept_loss_on(&self, disk: DiskIndex) -> Result<(), ObjectError> {
+        let core = &self.core;
+        let generation = core.map.generation();
+        if !kept_chunks::accept_loss(core, disk, generation) {
+            let node = core.map.core_of(disk).ok_or(Refusal::Unreachable)?.node;
+            let request = NodeRequest::AcceptLoss { disk, generation };
+            core.nodes.send_to_node(node, &request, times::REQUEST_TIMEOUT).await?;
+        }
+        Ok(())
     }
 
     /// Succeeds if every object is known to be readable without these disks, and without the others that are out of service. Fails with `Conflict`

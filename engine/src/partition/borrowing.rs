@@ -213,41 +213,93 @@ pub(super) async fn give_back(core: &Rc<Core>, parts: &[BodyPart], silent: &Sile
 pub(super) struct Behind {
     /// The parts with chunks.
     pub(super) stored: Vec<Part>,
+    /// The ranges of these parts that the body is known to need. A part is left out if the body borrows only some of its bytes.
+    pub(super) needed: Vec<(Part, Range<u64>)>,
     /// The borrowed parts on the way, each with the record of its lender.
     pub(super) borrowed: Vec<(Borrowed, Arc<Manifest>)>,
+}
+
+/// How much of a body on the way to the chunks is needed.
+#[derive(Clone, PartialEq, Eq)]
+enum Needed {
+    /// The whole body. `small_len` is its length in a pack, if it is in one.
+    All { small_len: u64 },
+    /// The body is a pack, of which this range is needed.
+    InPack(Range<u64>),
+    /// A range whose stored bytes are not known here.
+    Some,
+}
+
+impl Needed {
+    fn range_of(&self, part: &Part) -> Option<Range<u64>> {
+        match self {
+            Needed::All { .. } => Some(0..part.size),
+            Needed::InPack(range) => Some(range.start.min(part.size)..range.end.min(part.size)),
+            Needed::Some => None,
+        }
+    }
+}
+
+/// Whether each of these loans begins and ends at a boundary of the lender's parts.
+fn borrows_whole_parts(lender: &Manifest, loans: &[&Borrowed]) -> bool {
+    let starts = lender.parts_with_ranges().map(|(place, _)| place.start);
+    let boundaries: BTreeSet<u64> = starts.chain([0, lender.size]).collect();
+    loans
+        .iter()
+        .map(|loan| loan.range())
+        .all(|range| boundaries.contains(&range.start) && boundaries.contains(&range.end))
 }
 
 /// Follows a body that other records have to its chunks. `None` if a loan, a record or a range is missing on the way.
 pub(super) async fn chunks_behind(core: &Rc<Core>, body: &Body) -> Result<Option<Behind>, Refusal> {
     let mut behind = Behind::default();
-    let mut bodies = vec![body.clone()];
+    let mut bodies = vec![(body.clone(), Needed::All { small_len: 0 })];
     for _ in 0..LENDERS_MAX {
         let mut borrowed = Vec::new();
-        for body in std::mem::take(&mut bodies) {
-            let next = match body {
-                Body::Renamed(kept) => find_kept(core, &kept).await?,
-                Body::Packed(at) => find_pack(core, at.pack).await?,
-                Body::Chunked(parts) => {
+        let mut is_all_needed = true;
+        for (body, needed) in std::mem::take(&mut bodies) {
+            let next = match (body, needed) {
+                (Body::Renamed(kept), needed) => find_kept(core, &kept).await?.map(|kept| {
+                    let small_len = kept.small_len();
+                    (kept, if needed == Needed::Some { needed } else { Needed::All { small_len } })
+                }),
+                (Body::Packed(at), needed) => find_pack(core, at.pack).await?.map(|pack| match needed {
+                    Needed::All { small_len } => {
+                        (pack, Needed::InPack(at.offset.into()..u64::from(at.offset) + small_len))
+                    }
+                    _ => (pack, Needed::Some),
+                }),
+                (Body::Chunked(parts), needed) => {
+                    is_all_needed &= needed != Needed::Some;
                     for part in parts.all {
                         match part {
-                            BodyPart::Own(part) => behind.stored.push(part),
+                            BodyPart::Own(part) => {
+                                behind
+                                    .needed
+                                    .extend(needed.range_of(&part).map(|range| (part.clone(), range)));
+                                behind.stored.push(part);
+                            }
                             BodyPart::Borrowed(part) => borrowed.push(part),
                             BodyPart::Gap(_) => {}
                         }
                     }
                     continue;
                 }
-                Body::Inline | Body::Remote(_) | Body::Deleted => continue,
+                (Body::Inline | Body::Remote(_) | Body::Deleted, _) => continue,
             };
-            let Some(next) = next else { return Ok(None) };
-            bodies.push(next.body.clone());
+            let Some((next, needed)) = next else { return Ok(None) };
+            bodies.push((next.body.clone(), needed));
         }
         let found = stream::iter(by_lender(borrowed.iter()))
             .map(async |(lender, parts)| (lent_body(core, lender, &parts).await, parts));
         for (lent, parts) in found.buffer_unordered(LENDERS_AT_ONCE).collect::<Vec<_>>().await {
             let Some((lender, body)) = lent? else { return Ok(None) };
+            let is_whole = is_all_needed && borrows_whole_parts(&lender, &parts);
+            bodies.push((
+                body,
+                if is_whole { Needed::All { small_len: lender.small_len() } } else { Needed::Some },
+            ));
             behind.borrowed.extend(parts.into_iter().map(|part| (part.clone(), lender.clone())));
-            bodies.push(body);
         }
         if bodies.is_empty() {
             return Ok(Some(behind));

@@ -6,7 +6,9 @@
 //!   knows the generation, and that itself queues chunks which a writer with an older topology has put on the former disks.
 //! - A part that was placed before the last move of its partition ended is refused: its disks may have been emptied since.
 //! - The chunks of a moved place are removed from the former disk only when all new disks of the partition are
-//!   complete, and each chunk only after the new disk confirms that it has it. One that neither has whole may be lost, and then keeps no move from ending.
+//!   complete, and each chunk only after the new disk confirms that it has it.
+//! - The former disk keeps a chunk of which the new disk has got only a part ([`super::repair`]). The move ends all the same, but the former disk
+//!   does not leave the deployment ([`crate::disks::kept_chunks`]).
 //! - If the new disk is lost during a move, the place moves on to another disk. The topology marks that move, so that `bucketsctl info` and
 //!   `bucketsctl node drain` wait until its missing chunks are counted.
 
@@ -101,17 +103,6 @@ pub(crate) async fn have_writers_ended(core: &Rc<Core>, partition: u16, began: I
     true
 }
 
-/// Whether a repair has found that no disk has a chunk whole, and that too few others are left.
-async fn is_unrepairable(
-    core: &Rc<Core>,
-    lead: &Lead,
-    group: GroupId,
-    ChunkId { object, number }: ChunkId,
-) -> Result<bool, Refusal> {
-    let record = read_repair(core, lead, group, object).await?;
-    Ok(record.is_some_and(|record| record.unrepairable >> number & 1 == 1))
-}
-
 /// Removes the chunks of a place from its former disk, for one page of parts placed before a generation. The reply says
 /// where to continue.
 pub(super) async fn drop_moved(
@@ -146,12 +137,28 @@ pub(super) async fn drop_moved(
         {
             if refusal == Refusal::ChunkMissing {
                 core.report_bad_chunk(owner, part.object, chunk.number);
-                let is_gone = chunk_sizes(core, disk, vec![chunk]).await? == [None];
-                if is_gone || is_unrepairable(core, &lead, group, chunk).await? {
+                if core.ask_disk(disk, request::ChunkConfirm { disk, chunk }).await
+                    == Err(Refusal::ChunkMissing)
+                {
                     return Ok(());
                 }
             }
             return Err(refusal);
+        }
+        // The row is read after the confirmation, because a chunk with gaps is written only while its row exists.
+        if let Some(record) = read_repair(core, &lead, group, chunk.object).await? {
+            if record.unrepairable >> chunk.number & 1 == 1 {
+                // The former disk lists only confirmed chunks when it is asked whether it is empty.
+                let _ = core.ask_disk(disk, request::ChunkConfirm { disk, chunk }).await;
+                return Ok(());
+            }
+            let is_awaited = record.bad_chunks | if record.is_damaged { part.placement.missing } else { 0 };
+            if is_awaited >> chunk.number & 1 == 1
+                && core.ask_disk(disk, request::ChunkConfirm { disk, chunk }).await
+                    != Err(Refusal::ChunkMissing)
+            {
+                return Err(ObjectError::Unavailable("a moved chunk waits for its repair".into()).into());
+            }
         }
         let drop = request::ChunkDropMoved { disk, chunk, partition, place, since: before };
         match core.ask_disk(disk, drop).await {

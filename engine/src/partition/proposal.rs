@@ -261,14 +261,15 @@ impl Proposal {
             adds_all_events,
             released,
             garbage,
+            freed_parts,
             new_parts,
             inline_bytes,
             removes_damage,
             ..
         } = std::mem::replace(self, next);
         core.enforce(checked, &group)?;
-        for (pack, (version, bytes)) in released {
-            batch.put(rows::released(pack, version), encode_number(bytes));
+        for (pack, (version, bytes)) in &released {
+            batch.put(rows::released(*pack, *version), encode_number(*bytes));
         }
         // The age of a change in a feed must not come from a clock that is behind.
         let least_unix_ms = match events.iter().any(|event| event.feed.is_some()) {
@@ -353,6 +354,7 @@ impl Proposal {
             core.partitions.unpacked_bodies.add(group, inline_bytes);
         }
         core.partitions.garbage.add(group, term, garbage, core.env.now());
+        core.partitions.repairs.retry_unreadable(group, released.into_keys().chain(freed_parts));
         let bytes: u64 = repairs.iter().map(|(_, work)| work.bytes).sum();
         core.partitions.repairs.count_rows(group, bytes as i64);
         core.partitions.repairs.add(group, repairs);

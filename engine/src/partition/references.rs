@@ -33,6 +33,14 @@ pub(super) enum Found {
 }
 
 impl Found {
+    /// For describing a version with a small body, or such a body that is kept for loans.
+    pub(super) fn of_small_body(manifest: Manifest) -> Found {
+        if manifest.sharing.lending == Lending::OnlyLent {
+            return Found::Kept(Box::new(manifest), 0);
+        }
+        Found::OfVersion(Box::new(FoundVersion { manifest, is_current: false }), 0)
+    }
+
     pub(super) fn part(&self) -> &BodyPart {
         match self {
             Found::OfUpload(record) => &record.part,

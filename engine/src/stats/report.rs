@@ -148,6 +148,11 @@ pub mod work {
     pub const QUEUE_MOVES: &str = "queue the chunks that move to a disk";
     /// The last step of a move between disks.
     pub const DROP_MOVED: &str = "remove moved chunks";
+    /// Objects need damaged chunks that a disk has kept. The subject is the disk, and the error names some of the objects. It is reported at once.
+    pub const REMOVE_DISK: &str = "remove a disk that has the only remains of damaged objects";
+    /// Only objects that cannot be read are left of a change of the erasure code. The subject is a partition, and the error names some of the
+    /// objects. It is reported at once.
+    pub const RECODE_DAMAGED: &str = "give damaged objects the new erasure code";
     /// The way back of a live migration.
     pub const MIRROR: &str = "mirror changes to a former server";
     /// A clone of a node keeps connecting. The subject is the node.

@@ -9,17 +9,14 @@ use crate::map::{CoreId, DiskIndex, NodeIndex, NodeState};
 use crate::net::message::{Refusal, request};
 use crate::net::process_gate::refused_clones;
 use crate::partition::{add_waiting_copies, damaged_records, waiting_events};
-use crate::records::manifest::SHARED_PARTS;
 use crate::stats::counters::RefusedConnections;
 use crate::stats::report::{
     DiskLatency, FailingWork, FileSystem, KEY_ONLY_IN_MEMORY, Machine, NodeReport, work,
 };
-use crate::stats::verified::{CATALOGS_NAME, PACKS_NAME, SHARED_PARTS_NAME};
 use crate::times;
 use buckets_disk::Disk;
 use buckets_env::{DiskSpace, Instant};
 use buckets_meta::{GroupStatus, Role};
-use buckets_ring::id::BucketId;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -76,18 +73,7 @@ impl Core {
         let root = self.root.state.load();
         let unreadable = self.partitions.repairs.unreadable(&self.led_groups());
         for (bucket, what) in unreadable.into_iter().chain(damaged_records(self)) {
-            let mut buckets = root.buckets.iter();
-            let named = buckets.find(|(_, record)| record.info.id == bucket);
-            let name = match named {
-                Some((name, _)) => name.clone(),
-                None if bucket == BucketId::PACKS => PACKS_NAME.to_owned(),
-                None if bucket == BucketId::CATALOGS => CATALOGS_NAME.to_owned(),
-                None if [SHARED_PARTS, BucketId::CLASS_PARTS].contains(&bucket) => {
-                    SHARED_PARTS_NAME.to_owned()
-                }
-                None => bucket.to_string(),
-            };
-            report.unreadable.push(format!("{name}/{what}"));
+            report.unreadable.push(format!("{}/{what}", self.bucket_name(bucket)));
         }
         let buckets = root.buckets.values().map(|record| record.info.id);
         let mut replication = self.partitions.events.replicated.report(buckets, now);

@@ -538,9 +538,7 @@ fn unreadable_objects_are_named_by_their_present_keys() {
             names.sort_unstable();
             // The partition of the former key names it, too.
             let mut expected: Vec<String> = (0..LARGE).map(|number| format!("key-{number}")).collect();
-            if !are_damaged {
-                expected.push("renamed".to_owned());
-            }
+            expected.push("renamed".to_owned());
             expected.sort_unstable();
             assert_eq!(names, expected);
         });

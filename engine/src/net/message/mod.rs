@@ -20,7 +20,7 @@ mod typed;
 
 pub use buckets_disk::{Block, ChunkId};
 pub use partition_op::{LayerRows, PartitionOp, USAGES_MAX};
-pub(crate) use private::{LinkRequest, NodeRequest, PrivateRequest, SliceRequest};
+pub(crate) use private::{GapRequest, LinkRequest, NodeRequest, PrivateRequest, SliceRequest};
 pub use refound_step::RefoundStep;
 pub use reply::{
     Answer, DiskHeartbeat, Heartbeat, Leadership, LowerLayer, Refusal, Reply, RootRemains, SmallBody,

@@ -4,6 +4,7 @@
 
 use crate::map::{DiskIndex, NodeIndex};
 use buckets_disk::ChunkId;
+use buckets_env::AlignedBytes;
 use buckets_ring::id::{GroupId, ObjectId};
 use bytes::Bytes;
 
@@ -21,6 +22,15 @@ pub(crate) enum SliceRequest {
     Read { disk: DiskIndex, chunk: ChunkId, block: u32, first: u32, end: u32 },
 }
 
+/// A request to any core of the disk's node. The reply is that of [`super::Request::ChunkAppend`].
+#[derive(Clone, Debug)]
+pub(crate) enum GapRequest {
+    /// Appends one block of which some slices are lost, so that they stay unreadable. Bit `i` of `gaps` is slice `i`.
+    Append { disk: DiskIndex, chunk: ChunkId, block: u32, len: u32, data: AlignedBytes, gaps: u32 },
+    /// Succeeds if the disk returns these blocks as they were written, with or without gaps.
+    Verify { disk: DiskIndex, chunk: ChunkId, block: u32, count: u32 },
+}
+
 /// A request to a partition. The first three go to its leader, from the disk in whose order its parts are rebuilt or moved. Their reply is a
 /// bool: whether it was done.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +43,10 @@ pub(crate) enum PrivateRequest {
     EndRepairOrder { group: GroupId },
     /// Asks a replica whether the parts in one page of repair rows can be read without the disks that are `gone`. The reply says where to continue.
     CheckWithout { group: GroupId, replica: DiskIndex, gone: Vec<DiskIndex>, from: Bytes },
+    /// Asks the leader, on the disk `replica`, whether a part in one page of repair rows needs a damaged chunk that `disk` has kept. The reply says where to continue.
+    CheckKeptChunks { group: GroupId, replica: DiskIndex, disk: DiskIndex, from: Bytes },
+    /// Asks the leader, on the disk `replica`, whether any of these parts is known to have a damaged chunk. The reply is a bool.
+    IsAnyDamaged { group: GroupId, replica: DiskIndex, objects: Vec<ObjectId> },
 }
 
 impl PrivateRequest {
@@ -41,7 +55,9 @@ impl PrivateRequest {
             PrivateRequest::AwaitRepairRows { group }
             | PrivateRequest::RepairNext { group, .. }
             | PrivateRequest::EndRepairOrder { group }
-            | PrivateRequest::CheckWithout { group, .. } => group,
+            | PrivateRequest::CheckWithout { group, .. }
+            | PrivateRequest::CheckKeptChunks { group, .. }
+            | PrivateRequest::IsAnyDamaged { group, .. } => group,
         }
     }
 }
@@ -56,6 +72,8 @@ pub(crate) enum NodeRequest {
     Announce { name: String, location: String, process: u64, is_accepted: bool },
     /// The reply is not a bool, but a document: see [`crate::stats::figures`].
     GetFigures { query: String },
+    /// An operator lets `disk` leave although damaged objects need its chunks. The disk is being removed in the topology of this `generation`.
+    AcceptLoss { disk: DiskIndex, generation: u64 },
 }
 
 impl NodeRequest {

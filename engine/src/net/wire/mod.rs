@@ -26,7 +26,9 @@ mod tests;
 mod values;
 
 use crate::health::broken_links::LinkReport;
-use crate::net::message::{Answer, LinkRequest, NodeRequest, PrivateRequest, Request, SliceRequest};
+use crate::net::message::{
+    Answer, GapRequest, LinkRequest, NodeRequest, PrivateRequest, Request, SliceRequest,
+};
 use blocks::InPayload;
 use buckets_fields::{BadField, Fields};
 use buckets_meta::{GroupMessage, decode_list, encode_list};
@@ -113,6 +115,11 @@ pub(crate) enum AnyRequest {
     Node(NodeRequest),
     Private(PrivateRequest),
     Slices(SliceRequest),
+    Gaps(GapRequest),
+}
+
+pub(crate) fn encode_gap_request(request: &GapRequest) -> Message {
+    encode(kind::REQUEST, request)
 }
 
 pub(crate) fn encode_slice_request(request: &SliceRequest) -> Message {
@@ -132,6 +139,9 @@ pub(crate) fn decode_any_request(message: Message) -> Result<AnyRequest, BadFiel
     match message.head[..] {
         [_, _, links::COMPARE, ..] => decode(kind::REQUEST, message).map(AnyRequest::Links),
         [_, _, request::READ_SLICES, ..] => decode(kind::REQUEST, message).map(AnyRequest::Slices),
+        [_, _, request::APPEND_WITH_GAPS | request::VERIFY_WITH_GAPS, ..] => {
+            decode(kind::REQUEST, message).map(AnyRequest::Gaps)
+        }
         [_, _, request::FIRST_FOR_NODE..=u8::MAX, ..] => decode(kind::REQUEST, message).map(AnyRequest::Node),
         [_, _, request::FIRST_PRIVATE..request::FIRST_FOR_NODE, ..] => {
             decode(kind::REQUEST, message).map(AnyRequest::Private)

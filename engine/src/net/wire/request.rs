@@ -3,7 +3,8 @@
 use super::codec::{Codec, In, Out, Wire, get, put, wire};
 use super::values::Micros32;
 use crate::net::message::{
-    ClientRead, NodeRequest, PrivateRequest, ReadFrom, RefoundStep, Request, ScrubChange, SliceRequest,
+    ClientRead, GapRequest, NodeRequest, PrivateRequest, ReadFrom, RefoundStep, Request, ScrubChange,
+    SliceRequest,
 };
 use crate::stats::activity::TraceQuery;
 use buckets_fields::BadField;
@@ -58,6 +59,8 @@ wire! { enum PrivateRequest "request" {
     40 => RepairNext { group, objects },
     41 => EndRepairOrder { group },
     42 => CheckWithout { group, replica, gone, from },
+    43 => CheckKeptChunks { group, replica, disk, from },
+    44 => IsAnyDamaged { group, replica, objects },
 } }
 
 pub(super) const READ_SLICES: u8 = 51;
@@ -66,12 +69,21 @@ wire! { enum SliceRequest "request" {
     51 => Read { disk, chunk, block, first, end },
 } }
 
+pub(super) const APPEND_WITH_GAPS: u8 = 52;
+pub(super) const VERIFY_WITH_GAPS: u8 = 53;
+
+wire! { enum GapRequest "request" {
+    52 => Append { disk, chunk, block, len, data, gaps },
+    53 => Verify { disk, chunk, block, count },
+} }
+
 pub(super) const FIRST_FOR_NODE: u8 = 60;
 
 wire! { enum NodeRequest "request" {
     60 => AdmitEmptyDisks,
     61 => Announce { name, location, process, is_accepted },
     65 => GetFigures { query },
+    66 => AcceptLoss { disk, generation },
 } }
 
 wire! { enum RefoundStep "step in founding the root group" {

@@ -1102,6 +1102,8 @@ fn private_requests_survive_and_are_unknown_to_older_nodes() {
             gone: vec![514, 2],
             from: Bytes::from_static(b"r"),
         },
+        PrivateRequest::CheckKeptChunks { group, replica: 2, disk: 513, from: Bytes::from_static(b"r") },
+        PrivateRequest::IsAnyDamaged { group, replica: 513, objects: vec![OBJECT; 2] },
     ];
     check(&requests, encode_private, |message| match decode_any_request(message)? {
         AnyRequest::Private(request) => Ok(request),
@@ -1122,6 +1124,24 @@ fn requests_for_slices_survive() {
         AnyRequest::Slices(request) => Ok(request),
         _ => Err(BadField::Invalid("another kind of request")),
     });
+}
+
+#[test]
+fn blocks_with_gaps_survive_and_are_unknown_to_older_nodes() {
+    use crate::net::message::GapRequest::Append;
+    let chunk = ChunkId { object: OBJECT, number: 3 };
+    let data = buckets_env::AlignedBuf::padded_copy(&[7; 100]).freeze();
+    let request = Append { disk: 513, chunk, block: 70_000, len: 100, data: data.clone(), gaps: 0b101 };
+    let Ok(AnyRequest::Gaps(decoded)) = decode_any_request(super::encode_gap_request(&request)) else {
+        panic!("another kind of request");
+    };
+    let Append { disk: 513, chunk: sent_chunk, block: 70_000, len: 100, data: sent, gaps: 0b101 } = decoded
+    else {
+        panic!("{decoded:?}");
+    };
+    assert_eq!((sent_chunk, &sent[..]), (chunk, &data[..]));
+    let by_older_node = decode_request(super::encode_gap_request(&request)).map(drop);
+    assert_eq!(by_older_node, Err(BadField::Unknown { what: "request", number: 52 }));
 }
 
 #[test]

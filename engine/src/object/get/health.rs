@@ -5,7 +5,7 @@
 use super::find::Purpose;
 use super::{Segment, Source};
 use crate::api::{ObjectError, VersionId};
-use crate::chunk::{FoundChunks, Located, find_chunks, is_intact};
+use crate::chunk::{FoundChunks, Located, ReadErrors, Remains, find_chunks, is_intact};
 use crate::core::Core;
 use crate::map::DiskIndex;
 use crate::object::store::Store;
@@ -15,13 +15,14 @@ use crate::records::manifest::{ChunkOwner, Part};
 use buckets_ring::id::{BucketId, GroupId};
 use futures::future::LocalBoxFuture;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::rc::Rc;
 
 /// How a version is checked.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct HealthCheck {
-    /// Read the chunks, too. Packs are not read, because each holds many objects.
+    /// Read the chunks, too. Of a pack, only the bytes of the version are read.
     pub reads: bool,
     /// Have missing and damaged chunks repaired.
     pub repairs: bool,
@@ -82,10 +83,14 @@ impl Store {
             let group = core.map.group_for(found.bucket, key);
             let source = Source::of(core, found.manifest, found.body)?;
             let stored = StoredParts::of(core, source, found.info.size).await?;
-            let chunks = find_chunks(core, stored.parts.iter().map(|(part, _)| part)).await;
+            let chunks = find_chunks(core, stored.parts.iter().map(|(part, ..)| part)).await;
             let mut of_parts = Vec::new();
-            for ((part, owner), chunks) in stored.parts.iter().zip(chunks) {
-                of_parts.push(check_part(core, part, owner, chunks, check).await?);
+            for ((part, owner, range), chunks) in stored.parts.iter().zip(chunks) {
+                let mut health = check_part(core, part, owner, chunks, check).await?;
+                if check.reads {
+                    judge_by_bytes(core, part, owner, range.clone(), &mut health).await?;
+                }
+                of_parts.push(health);
             }
             let worst = of_parts.into_iter().max_by_key(Health::severity);
             Ok(worst.unwrap_or_else(|| self.health_of_replicas(group)))
@@ -104,7 +109,8 @@ impl Store {
 
 /// The parts with chunks that a body needs, also those of its pack and its lenders.
 struct StoredParts {
-    parts: Vec<(Part, Rc<ChunkOwner>)>,
+    /// Each with its owner, and the range of it that the body has.
+    parts: Vec<(Part, Rc<ChunkOwner>, Range<u64>)>,
     /// Keep the chunks from being removed.
     _readings: Vec<Reading>,
 }
@@ -120,11 +126,14 @@ impl StoredParts {
             readings.extend(reading);
             for segment in segments.into_iter().chain(small) {
                 match segment {
-                    Segment::Part(Located::Chunks(part, owner), _) => parts.push((part, owner)),
-                    Segment::Packed { pack, .. } => {
+                    Segment::Part(Located::Chunks(part, owner), _) => {
+                        let all = 0..part.size;
+                        parts.push((part, owner, all));
+                    }
+                    Segment::Packed { pack, stored, .. } => {
                         let name = pack.object.to_string();
                         let owner = Rc::new(ChunkOwner::of_version(BucketId::PACKS, &name, pack.object));
-                        parts.extend(pack.only_part().map(|part| (part.clone(), owner)));
+                        parts.extend(pack.only_part().map(|part| (part.clone(), owner, stored)));
                     }
                     Segment::Borrowed { .. } if depth >= LENDERS_MAX => return Err(too_many_lenders()),
                     Segment::Borrowed { lender, expected, range, .. } => {
@@ -176,4 +185,32 @@ async fn check_part(
         chunks.push((disk, state));
     }
     Ok(Health { needed: placement.k.into(), chunks })
+}
+
+/// Corrects a verdict about whole chunks by reading the bytes of the version. Chunks that are damaged in different blocks may still give all bytes,
+/// and the chunks of a pack were not read at all.
+async fn judge_by_bytes(
+    core: &Rc<Core>,
+    part: &Part,
+    owner: &ChunkOwner,
+    range: Range<u64>,
+    health: &mut Health,
+) -> Result<(), ObjectError> {
+    let is_doubtful = if owner.bucket == BucketId::PACKS {
+        health.is_readable() && range.end <= part.size
+    } else {
+        !health.is_readable() && health.count(ChunkState::Damaged) > 0
+    };
+    if !is_doubtful {
+        return Ok(());
+    }
+    let is_readable = Remains::find(core, part, ReadErrors::MayPass).await?.has_range(range).await?;
+    if is_readable {
+        // The damaged chunks stay visible, and their intact blocks stand in for the missing ones.
+        health.needed = health.needed.min(health.count(ChunkState::Present));
+    } else if owner.bucket == BucketId::PACKS {
+        let present = health.chunks.iter_mut().filter(|(_, state)| *state == ChunkState::Present);
+        present.for_each(|(_, state)| *state = ChunkState::Damaged);
+    }
+    Ok(())
 }

@@ -11,10 +11,11 @@
 //!   repaired twice at the same time.
 //! - While the core serves clients, parts that only move yield to them: few move at a time, with pauses. Parts that lack chunks do not.
 //! - Each row says how many chunks are lost, so that also a new leader repairs the most endangered parts first.
-//! - The row of a part that is lost says which chunks cannot be written. It stays, and the part is tried again: a disk may return.
-//! - A chunk is not lost as long as one of its disks fails to read, or does not answer: that disk may have the last copy, and must keep it.
+//! - The row of a part with more damage than its code tolerates stays, and the part is tried again: see [`damaged_parts`].
 //! - Each part counts against the throttle before it is written.
 
+mod damaged_parts;
+mod kept_chunks;
 pub(super) mod lost_chunks;
 pub(super) mod needed_chunks;
 pub(super) mod order;
@@ -25,14 +26,12 @@ pub(super) mod verify;
 mod without_disks;
 
 use super::damaged_rows::note_kept;
-use super::holders::{are_all_holders, are_holders_there};
 use super::moves::check_generation;
 use super::proposal::{Proposal, bytes_of, repair_work};
-use super::references::{self, Found, find, find_with_chunks};
+use super::references::{self, find_with_chunks};
 use super::scan::{read_page, read_repair};
 use super::version::KeyView;
-use crate::api::ObjectError;
-use crate::chunk::{chunk_sizes, copy_chunk, find_unrepairable, is_intact, reconstruct};
+use crate::chunk::{is_intact, reconstruct};
 use crate::core::Core;
 use crate::core::backlog::Work;
 use crate::core::pace::{Class, Pacer, pause_after_failure};
@@ -47,7 +46,6 @@ use buckets_index::WriteBatch;
 use buckets_ring::id::{GroupId, ObjectId};
 use buckets_ring::topology::Place;
 use bytes::Bytes;
-use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use futures::{FutureExt, select_biased};
 use std::collections::BTreeMap;
@@ -295,7 +293,11 @@ async fn repair(
     let found = find_with_chunks(core, &lead.view, group, &record.owner, object).await?;
     drop(latches);
     let Some((found, part)) = &found else {
-        return Ok(outcome_of(record_written(core, group, object, &record.owner, &[]).await?));
+        let left = record_written(core, group, object, &record.owner, &[]).await?;
+        if left.is_none() {
+            damaged_parts::drop_strays(core, group, object).await;
+        }
+        return Ok(outcome_of(left));
     };
     let wanted = part.placement.missing | record.bad_chunks;
     let work = repair_work(core, part, wanted, record.is_damaged);
@@ -370,11 +372,15 @@ async fn repair(
             }
             reconstructed
         }
-        Err(refusal) => match repair_some(core, group, found, part, &record.owner, lacking, refusal).await? {
+        Err(refusal) => {
+            let damaged = damaged_parts::DamagedPart { core, group, found, part, owner: &record.owner };
+            let repaired = Box::pin(damaged.repair(&lacking, refusal)).await?;
             // Chunks that their disks already have are recorded first, or their moves would never end.
-            none if none.is_empty() && written.is_empty() => return Ok(Outcome::Lost),
-            some => some,
-        },
+            if repaired.is_empty() && written.is_empty() {
+                return Ok(Outcome::Lost);
+            }
+            repaired
+        }
     };
     tracing::debug!(%group, %object, present = ?written, ?reconstructed, ?chunks, "repaired chunks of a part");
     written.extend(reconstructed);
@@ -399,90 +405,6 @@ async fn repair(
         }
     }
     Ok(outcome_of(left))
-}
-
-/// Writes some of the chunks that a part lacks, although too few others can be read to write all of them. Returns which; none: too few are left for
-/// any. Fails with `refusal` while that may change by itself.
-async fn repair_some(
-    core: &Rc<Core>,
-    group: GroupId,
-    found: &Found,
-    part: &Part,
-    owner: &ChunkOwner,
-    mut lacking: Vec<(u8, DiskIndex)>,
-    refusal: Refusal,
-) -> Result<Vec<u8>, Refusal> {
-    let Refusal::Object(ObjectError::Unavailable(why)) = &refusal else { return Err(refusal) };
-    let is_back_or_lost = |disk: DiskIndex| {
-        let mapped = core.map.disk(disk);
-        core.map.is_readable(disk) || mapped.is_lost() || mapped.is_removed()
-    };
-    // The part may have been removed while this waited for the throttle.
-    if !are_all_holders(core, part, is_back_or_lost)
-        || find(core, &core.lead(group)?.view, group, owner, part.object).await?.is_none()
-    {
-        return Err(refusal);
-    }
-    let what = format!("{}: {why}", found.describe(owner));
-    let strays = copy_strays(core, part, &lacking, owner.encode()).await?;
-    if !strays.is_empty() {
-        return Ok(strays);
-    }
-    if !are_holders_there(core, part) {
-        return Err(refusal);
-    }
-    let bits = bits_of(lacking.iter().map(|(chunk, _)| *chunk));
-    let unrepairable = find_unrepairable(core, part, bits).await?;
-    // A node that has just failed still counted as reachable before.
-    if !are_holders_there(core, part) {
-        return Err(refusal);
-    }
-    record_unrepairable(core, group, part.object, unrepairable).await?;
-    // The others can be written, but not together with these. If there are none of these, perhaps disks were only too busy to answer before.
-    lacking.retain(|(chunk, _)| unrepairable >> *chunk & 1 == 0);
-    let repaired = reconstruct(core, part, part.placement.missing, &lacking, owner.encode(), None).await;
-    // Enough can be read again, but the disks that lack chunks do not take them now.
-    if unrepairable == 0 && repaired.as_ref().is_ok_and(Vec::is_empty) {
-        return Err(refusal);
-    }
-    let repaired = repaired.unwrap_or_default();
-    if repaired.is_empty() {
-        core.partitions.repairs.note_unreadable((group, part.object), owner.bucket, what);
-    }
-    Ok(repaired)
-}
-
-/// The last resort: looks for the chunks on all disks. One that was declared lost while places moved to it may have returned with chunks that no
-/// other disk has. Returns those that are whole where they belong, or were copied there.
-async fn copy_strays(
-    core: &Rc<Core>,
-    part: &Part,
-    lacking: &[(u8, DiskIndex)],
-    owner: Bytes,
-) -> Result<Vec<u8>, Refusal> {
-    let readable = core.map.disks().map(|(disk, _)| disk).filter(|disk| core.map.is_readable(*disk));
-    let names: Vec<ChunkId> =
-        lacking.iter().map(|(number, _)| ChunkId { object: part.object, number: *number }).collect();
-    let found =
-        readable.map(async |disk| (disk, chunk_sizes(core, disk, names.clone()).await.unwrap_or_default()));
-    let (found, mut copied) = (join_all(found).await, Vec::new());
-    for (index, (number, to)) in lacking.iter().copied().enumerate() {
-        for (from, sizes) in &found {
-            let (from, is_there) = (*from, matches!(sizes.get(index), Some(Some(_))));
-            let is_whole = match from == to {
-                _ if !is_there => false,
-                true => is_intact(core, part, number, to).await?,
-                false => copy_chunk(core, part, number, [from, to], owner.clone()).await?,
-            };
-            if is_whole {
-                let disk = core.map.disk_name(from);
-                tracing::info!(object = %part.object, chunk = number, disk, "found a missing chunk on a disk that was lost");
-                copied.push(number);
-                break;
-            }
-        }
-    }
-    Ok(copied)
 }
 
 fn bits_of(chunks: impl Iterator<Item = u8>) -> u32 {
@@ -561,25 +483,6 @@ async fn record_written(
     proposal.commit(core, group, lead.term).await?;
     core.partitions.repairs.count_rows(group, added_bytes(before.as_ref(), work));
     Ok(left)
-}
-
-/// Records which chunks of a part cannot be written, so that neither moves nor rebuilds wait for them.
-async fn record_unrepairable(
-    core: &Rc<Core>,
-    group: GroupId,
-    object: ObjectId,
-    unrepairable: u32,
-) -> Result<(), Refusal> {
-    let _row_latch = core.partitions.latches.lock(group, rows::repair(object)).await;
-    let lead = core.lead(group)?;
-    if let Some(before) = read_repair(core, &lead, group, object).await?
-        && before.unrepairable != unrepairable
-    {
-        let mut batch = WriteBatch::new();
-        batch.put(rows::repair(object), RepairRecord { unrepairable, ..before }.encode());
-        core.propose(group, lead.term, batch).await?;
-    }
-    Ok(())
 }
 
 /// How many bytes more have to be written if a row requests this work instead; `None` if it is removed.

@@ -2,19 +2,54 @@
 //!
 //! What must hold: only the rows say what is repaired. An order only changes when that happens, and ends by itself unless it is renewed.
 
-use super::without_disks;
+use super::{kept_chunks, without_disks};
 use crate::core::Core;
+use crate::map::DiskIndex;
 use crate::net::message::{Answer, PrivateRequest, Refusal, Reply};
 use crate::partition::scan::read_repair;
 use crate::times;
 use buckets_ring::id::{GroupId, ObjectId};
 use std::rc::Rc;
 
+/// Sends a private request to the leader of a partition: first to the known leader, then to the other voters, which refuse unless they lead.
+/// `request` gets the disk of the replica that is asked.
+pub(crate) async fn ask_leader_privately(
+    core: &Rc<Core>,
+    group: GroupId,
+    request: impl Fn(DiskIndex) -> PrivateRequest,
+) -> Answer {
+    let leader = core.leading_core(group).map(|(_, disk)| disk);
+    let mut voters = core.map.possible_voters(group);
+    voters.retain(|voter| core.map.is_readable(*voter));
+    voters.sort_by_key(|voter| Some(*voter) != leader);
+    let mut failure = Refusal::NotLeader;
+    for replica in voters {
+        match ask_replica(core, replica, request(replica)).await {
+            Err(Refusal::NotLeader) => {}
+            answer @ (Ok(_) | Err(Refusal::Object(_))) => return answer,
+            Err(refusal) => failure = refusal,
+        }
+    }
+    Err(failure)
+}
+
+/// Sends a private request to the replica on a disk of any node.
+pub(crate) async fn ask_replica(core: &Rc<Core>, replica: DiskIndex, request: PrivateRequest) -> Answer {
+    let to = core.map.core_of_replica(request.group(), replica).ok_or(Refusal::NotLeader)?;
+    if to.node != core.map.own {
+        return core.nodes.send_private(to, &request, times::REQUEST_TIMEOUT).await;
+    }
+    // The replica's disk may hang.
+    core.env.timeout(times::REQUEST_TIMEOUT, serve_private(core, request)).await.ok_or(Refusal::Unknown)?
+}
+
 /// Serves a request on any core of the replica's node.
 pub(crate) async fn serve_private(core: &Rc<Core>, request: PrivateRequest) -> Answer {
     let group = request.group();
     let replica = match request {
-        PrivateRequest::CheckWithout { replica, .. } => Some(replica),
+        PrivateRequest::CheckWithout { replica, .. }
+        | PrivateRequest::CheckKeptChunks { replica, .. }
+        | PrivateRequest::IsAnyDamaged { replica, .. } => Some(replica),
         _ => core.leading_core(group).map(|(_, leader)| leader),
     };
     let there =
@@ -39,6 +74,12 @@ async fn serve_on_replica(core: &Rc<Core>, request: PrivateRequest) -> Answer {
         }
         PrivateRequest::CheckWithout { group, gone, from, .. } => {
             without_disks::check_page(core, group, &gone, from).await.map(Reply::NextPage)
+        }
+        PrivateRequest::CheckKeptChunks { group, disk, from, .. } => {
+            kept_chunks::check_page(core, group, disk, from).await.map(Reply::NextPage)
+        }
+        PrivateRequest::IsAnyDamaged { group, objects, .. } => {
+            kept_chunks::is_any_damaged(core, group, &objects).await.map(Reply::Bool)
         }
     }
 }

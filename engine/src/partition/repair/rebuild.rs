@@ -161,6 +161,7 @@ async fn add_repair_rows(
     let mut latches = Vec::with_capacity(found.len());
     let mut queued = Vec::with_capacity(found.len());
     let mut bytes = 0;
+    let objects: Vec<ObjectId> = found.keys().copied().collect();
     // In ascending order, as always when several latches are held.
     for (object, (owner, part, chunk)) in found {
         latches.push(core.partitions.latches.lock(group, rows::repair(object)).await);
@@ -192,5 +193,6 @@ async fn add_repair_rows(
     }
     core.partitions.repairs.count_rows(group, bytes);
     core.partitions.repairs.add(group, queued);
+    core.partitions.repairs.retry_unreadable(group, objects);
     Ok(())
 }

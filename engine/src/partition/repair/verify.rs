@@ -3,7 +3,7 @@
 //!
 //! What must hold:
 //! - The disks say which chunks they have; their data is not read. A chunk that was reported as damaged does not count as there until it is
-//!   repaired.
+//!   repaired. If too few chunks are left because of that, the bytes of each version are read before the version is called unreadable ([`damage`]).
 //! - A chunk that its writer has left out counts as being repaired only if its repair is queued. Otherwise nobody would write it.
 //! - A record that cannot be decoded is named, and all others are verified.
 //! - A chunk that is not there is looked for again with a fresh record: its object may have been deleted meanwhile, or
@@ -16,6 +16,7 @@
 //! - Uploads are read before versions, then what is kept of renamed versions, and garbage last, as chunks move between them. So every chunk
 //!   that a record has referred to before the verification is referred to when it is read, or removed by then.
 
+mod damage;
 mod readable;
 mod references_both_ways;
 
@@ -38,8 +39,10 @@ use crate::stats::verified::{BadPart, DamagedRecord, PlacedPart, Verified, Verif
 use crate::times;
 use buckets_ring::id::{BucketId, GroupId, ObjectId, UploadId};
 use bytes::Bytes;
+use damage::DamageCheck;
+use readable::Unreadable;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -97,6 +100,14 @@ struct Verify<'a> {
     group: GroupId,
     referenced_to: Option<ObjectId>,
     page: Verified,
+}
+
+/// A pack of which some bodies may be unreadable.
+struct SuspectPack {
+    /// `None` if the record of the pack is missing or damaged, or its partition does not answer.
+    part: Option<Part>,
+    /// `None` if enough chunks are on their disks, but another partition knows of damage in them.
+    shortage: Option<Shortage>,
 }
 
 impl Verify<'_> {
@@ -223,11 +234,29 @@ impl Verify<'_> {
 
     /// The chunks that this partition keeps for renamed objects and for loans.
     async fn kept(&mut self, from: Bytes) -> Result<(), Refusal> {
-        let (_, next) = self.parts(from).await?;
+        let (_, next) = self.parts(from.clone()).await?;
+        let packed = self.packed_bodies_kept(from..next.clone().unwrap_or(rows::all_kept().end)).await?;
+        self.packs_of(packed).await?;
         let has_loans = self.core.map.topology().level >= LEVEL_OF_SHARING;
         let then = if has_loans { RowKind::Loan } else { RowKind::Garbage };
         self.page.next = Some(VerifyFrom::row(next.unwrap_or(then.start())));
         Ok(())
+    }
+
+    /// The kept bodies in these rows that lie in packs, each with its pack. Only a snapshot or a copy may still need them.
+    async fn packed_bodies_kept(&self, rows: Range<Bytes>) -> Result<Vec<(ObjectId, ChunkOwner)>, Refusal> {
+        let mut scan = self.lead.view.scan(Bound::Included(rows.start), Bound::Excluded(rows.end));
+        let mut packed = Vec::new();
+        while let Some((row, record)) = next_row(self.core, self.group, &mut scan).await? {
+            if let Ok(Manifest { body: Body::Packed(at), object, .. }) = Manifest::decode(&record)
+                && let Some(bucket) = rows::parse_bucket(&row)
+                && let Some(Ok(key)) = rows::parse_kept(&row).map(String::from_utf8)
+            {
+                packed.push((at.pack, ChunkOwner::of_version(bucket, &key, object)));
+            }
+            self.core.env.yield_if_needed().await;
+        }
+        Ok(packed)
     }
 
     /// The chunks of one page of parts. Returns the number of parts, and where to continue.
@@ -268,40 +297,58 @@ impl Verify<'_> {
 
     /// Verifies that the packs can be read to which these versions refer.
     async fn packs_of(&mut self, packed: Vec<(ObjectId, ChunkOwner)>) -> Result<(), Refusal> {
-        let unreadable = self.unreadable_packs(packed.iter().map(|(pack, _)| *pack).collect()).await?;
-        if unreadable.is_empty() {
+        let suspects = self.suspect_packs(packed.iter().map(|(pack, _)| *pack).collect()).await?;
+        if suspects.is_empty() {
             return Ok(());
         }
         self.core.env.sleep(times::SECOND_LOOK_AFTER).await;
         let (core, group) = (self.core, self.group);
         let mut left = Vec::new();
-        for (_, owner) in packed.into_iter().filter(|(pack, _)| unreadable.contains_key(pack)) {
+        for (_, owner) in packed.into_iter().filter(|(pack, _)| suspects.contains_key(pack)) {
             let _latches = references::lock(core, group, &owner).await;
             let key = KeyView::of_owner(core, group, &self.lead.view, &owner);
             // Its body may have moved to another pack.
-            if let Some(version) = key.version_of_write(owner.version).await?
-                && let Body::Packed(PackedAt { pack, .. }) = version.manifest.body
+            let is_packed = |found: &Manifest| matches!(found.body, Body::Packed(_));
+            if let Some(version) = key.version_with_body(owner.version, is_packed).await?
+                && let Body::Packed(PackedAt { pack, offset }) = version.manifest.body
             {
-                let what = Found::OfVersion(Box::new(version), 0).describe(&owner);
-                left.push((pack, owner.bucket, what));
+                let range = u64::from(offset)..u64::from(offset) + version.manifest.small_len();
+                let what = Found::of_small_body(version.manifest).describe(&owner);
+                left.push((pack, range, owner.bucket, what));
             }
         }
-        let unreadable = self.unreadable_packs(left.iter().map(|(pack, _, _)| *pack).collect()).await?;
-        for (pack, bucket, what) in left {
-            if let Some(Shortage { needed, present, silent }) = unreadable.get(&pack).copied() {
-                self.page.bad_parts.push(BadPart { bucket, what, needed, present, silent });
-            }
+        let suspects = self.suspect_packs(left.iter().map(|(pack, ..)| *pack).collect()).await?;
+        let damage = DamageCheck::new(core);
+        for (pack, range, bucket, what) in left {
+            let Some(SuspectPack { part, shortage }) = suspects.get(&pack) else { continue };
+            let readable = part.as_ref().filter(|part| {
+                range.end <= part.size && shortage.is_none_or(|shortage| shortage.silent == 0)
+            });
+            let checked = match readable {
+                Some(part) => damage.check(part, range).await,
+                None => Err(Unreadable::missing(false)),
+            };
+            let Err(unreadable) = checked else { continue };
+            self.page.bad_parts.push(match *shortage {
+                Some(Shortage { needed, present, silent }) if !unreadable.is_in_doubt() => {
+                    BadPart { bucket, what, needed, present, silent }
+                }
+                _ => unreadable.of_object(bucket, what),
+            });
         }
         Ok(())
     }
 
-    /// Those of these packs that do not exist or have too few chunks.
-    async fn unreadable_packs(
+    /// Those of these packs that do not exist or have too few intact chunks, and the damaged ones of other partitions.
+    async fn suspect_packs(
         &self,
         packs: BTreeSet<ObjectId>,
-    ) -> Result<BTreeMap<ObjectId, Shortage>, Refusal> {
+    ) -> Result<BTreeMap<ObjectId, SuspectPack>, Refusal> {
         let (core, group) = (self.core, self.group);
-        let (mut parts, mut unreadable) = (Vec::new(), BTreeMap::new());
+        let without_part =
+            |silent| SuspectPack { part: None, shortage: Some(Shortage { needed: 1, present: 0, silent }) };
+        let mut parts = Vec::new();
+        let mut suspects = BTreeMap::new();
         for pack in packs {
             let name = pack.to_string();
             let key = KeyView::new(core, group, &self.lead.view, BucketId::PACKS, &name);
@@ -314,21 +361,26 @@ impl Verify<'_> {
                 // Its record cannot be decoded.
                 Err(refusal) if is_damage(&refusal) => None,
                 Err(_) if !is_own => {
-                    unreadable.insert(pack, Shortage { needed: 1, present: 0, silent: 1 });
+                    suspects.insert(pack, without_part(1));
                     continue;
                 }
                 found => found?,
             };
             match manifest.as_ref().and_then(Manifest::only_part) {
-                Some(part) => parts.push((pack, part.clone())),
-                _ => drop(unreadable.insert(pack, Shortage { needed: 1, present: 0, silent: 0 })),
+                Some(part) => parts.push((pack, part.clone(), is_own)),
+                _ => drop(suspects.insert(pack, without_part(0))),
             }
         }
-        let found = self.find_intact(parts.iter().map(|(_, part)| part)).await?;
-        for ((pack, part), chunks) in parts.iter().zip(found) {
-            unreadable.extend(chunks.shortage(part).map(|shortage| (*pack, shortage)));
+        let found = self.find_intact(parts.iter().map(|(_, part, _)| part)).await?;
+        for ((pack, part, is_own), chunks) in parts.into_iter().zip(found) {
+            let shortage = chunks.shortage(&part);
+            if shortage.is_some()
+                || !is_own && DamageCheck::new(core).is_any_reported([&part].into_iter()).await
+            {
+                suspects.insert(pack, SuspectPack { part: Some(part), shortage });
+            }
         }
-        Ok(unreadable)
+        Ok(suspects)
     }
 
     /// Compares the usage of a bucket with its versions in one snapshot.
@@ -396,21 +448,34 @@ impl Verify<'_> {
     async fn look_again(&mut self, suspects: Vec<(&ChunkOwner, ObjectId)>) -> Result<(), Refusal> {
         let (core, group) = (self.core, self.group);
         let lead = core.lead(group)?;
-        let mut left: Vec<(&ChunkOwner, Found, Part, u32)> = Vec::new();
+        let mut left: Vec<(&ChunkOwner, Found, Part, u32, bool)> = Vec::new();
         for (owner, object) in suspects {
             let _latches = references::lock(core, group, owner).await;
             if let Some((found, part)) =
                 references::find_with_chunks(core, &lead.view, group, owner, object).await?
             {
                 let repair = read_repair(core, &lead, group, object).await?;
+                let is_unrepairable = repair.as_ref().is_some_and(|record| record.unrepairable != 0);
                 let queued = repair.map_or(0, |record| record.bad_chunks | part.placement.missing);
-                left.push((owner, found, part, queued));
+                left.push((owner, found, part, queued, is_unrepairable));
             }
         }
-        let chunks = self.find_intact(left.iter().map(|(_, _, part, _)| part)).await?;
-        for ((owner, found, part, queued), chunks) in left.iter().zip(chunks) {
+        let chunks = self.find_intact(left.iter().map(|(_, _, part, ..)| part)).await?;
+        let damage = DamageCheck::new(core);
+        for ((owner, found, part, queued, is_unrepairable), mut chunks) in left.iter().zip(chunks) {
             let missing = chunks.lacking & !queued & !being_rebuilt(core, part);
             self.note(part, &chunks, missing);
+            if chunks.damaged != 0 && chunks.silent == 0 && chunks.shortage(part).is_some() {
+                // The versions in a pack are verified one by one. For a part that is too large to be read in time, its repair decides.
+                let may_be_readable = owner.bucket == BucketId::PACKS
+                    || match damage.check(part, 0..part.size).await {
+                        Ok(()) => true,
+                        Err(unreadable) => unreadable.is_in_doubt() && !is_unrepairable,
+                    };
+                if may_be_readable {
+                    chunks.present |= chunks.damaged;
+                }
+            }
             if missing == 0 && chunks.shortage(part).is_none() {
                 continue;
             }
@@ -448,8 +513,9 @@ impl Verify<'_> {
             match read_repair(self.core, &self.lead, self.group, part.object).await? {
                 None => chunks.lacking |= part.placement.missing,
                 Some(row) if row.is_damaged => {
-                    // Chunks whose places have moved are in the same row, and intact on their former disks.
-                    let damaged = row.bad_chunks & !self.core.map.left_behind(&part.placement);
+                    // Chunks whose places have moved are in the same row, and intact on their former disks, unless a repair has failed to read them.
+                    let damaged =
+                        row.bad_chunks & !self.core.map.left_behind(&part.placement) | row.unrepairable;
                     chunks.damaged = chunks.present & damaged;
                     chunks.present &= !damaged;
                 }

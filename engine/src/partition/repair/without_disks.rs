@@ -2,8 +2,9 @@
 //!
 //! What must hold:
 //! - Only parts with a repair row are examined. Every other part has a chunk at each of its places, so the topology answers for it.
-//! - A chunk counts only if a disk that stays says that it has it, and no reader has found it damaged.
-//! - A part that is recorded as lost needs no disk, unless a disk that was declared lost or is damaged may bring it back.
+//! - A chunk counts only if a disk that stays says that it has it, and no reader has found it damaged. An unrepairable chunk counts, because
+//!   no other disk can add to it, and its other slices are still needed.
+//! - A part that is recorded as lost, and has too few chunks even with these disks, needs no disk, unless a disk that was declared lost or is damaged may bring it back.
 //! - A record that cannot be decoded is an error, because its part may need any disk.
 
 use crate::api::ObjectError;
@@ -57,11 +58,11 @@ pub(super) async fn check_page(
     }
     let found = find_chunks(core, parts.iter().map(|(part, _)| part)).await;
     for ((part, record), chunks) in parts.iter().zip(found) {
-        let damaged = if record.is_damaged { record.bad_chunks } else { 0 };
+        let damaged = if record.is_damaged { record.bad_chunks & !record.unrepairable } else { 0 };
         let leaving =
             chunks_on(core, &part.placement, |disk| gone.contains(&disk) && core.map.is_readable(disk));
         let (left, needed) = ((chunks.present & !damaged & !leaving).count_ones(), part.placement.k);
-        let at_best = (chunks.present | chunks.silent) & !record.unrepairable | leaving;
+        let at_best = chunks.present | chunks.silent | leaving;
         let is_lost = record.unrepairable != 0
             && at_best.count_ones() < needed.into()
             && core.map.lost_disks().is_empty();

@@ -18,9 +18,11 @@
 
 mod cleaning;
 mod content;
+mod damaged;
 mod old_bodies;
 mod shared;
 
+pub(in crate::partition) use damaged::empty_damaged_pack;
 pub(in crate::partition) use shared::{leave_pack, take_released};
 
 use super::{check_disks, commit_copies};
@@ -74,12 +76,10 @@ pub(crate) fn pack_bodies(core: &Rc<Core>, after: Option<Duration>) {
     let pause = search_every.min(times::REWRITE_INTERVAL_MAX);
     let now = core.env.now();
     let mut rounds = Rounds { after, search_every, pause, waited: Duration::ZERO, last: now..now };
+    let mut cleaner = cleaning::Cleaner::default();
     core.work_every("pack", pause, async move |core| {
         rounds.run(core).await;
-        for group in core.led_groups() {
-            core.attempted(CLEANING, group, cleaning::clean_in(core, group, &mut rounds).await);
-            rounds.run_if_due(core).await;
-        }
+        cleaner.run(core, &mut rounds).await;
     });
 }
 

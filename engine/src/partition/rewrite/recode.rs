@@ -9,6 +9,7 @@
 //!   all parts are written again, while writers that have begun earlier may still add some. Then the topology refuses those
 //!   ([`check_placement`](crate::partition::proposal::check_placement)), the partition records that its leaders must know this topology, and passes go on until one
 //!   finds no part. So none can be left, whatever crashed meanwhile.
+//! - A part that cannot be read keeps the former code, and so keeps the former places of its partition. All other parts are written again.
 //! - No progress is recorded, because a part says itself how it is stored. Any leader goes on with what is left.
 
 use super::{check_disks, check_may_rewrite, rewrite_parts};
@@ -58,6 +59,8 @@ struct Progress {
     is_written: bool,
     /// Why the last pass could not write all objects.
     failure: Option<Refusal>,
+    /// Whether the last pass has left only parts that cannot be read.
+    is_only_damage_left: bool,
     /// When it was logged that some objects cannot be written.
     reported: Option<Instant>,
 }
@@ -87,8 +90,25 @@ pub(crate) fn recode_parts(core: &Rc<Core>) {
             }
             let advanced = advance(core, *group, *code, &mut all).await;
             core.attempted(work::RECODE, group, advanced);
+            report_damage(core, *group, all.get(group).is_some_and(|progress| progress.is_only_damage_left));
         }
     });
+}
+
+/// Lets `info` name the unreadable objects of a partition, if the change of the code waits for nothing else there.
+fn report_damage(core: &Core, group: GroupId, is_only_damage_left: bool) {
+    let unreadable =
+        if is_only_damage_left { core.partitions.repairs.unreadable(&[group]) } else { Vec::new() };
+    if unreadable.is_empty() {
+        return core.failures.end_attempt(work::RECODE_DAMAGED, &group, core.env.now());
+    }
+    let names = unreadable.into_iter().map(|(bucket, what)| format!("{}/{what}", core.bucket_name(bucket)));
+    core.failures.note_certain(
+        work::RECODE_DAMAGED,
+        &group,
+        &names.collect::<Vec<_>>().join("; "),
+        core.env.now(),
+    );
 }
 
 /// Makes progress with one phase, and ends it if nothing is left to do.
@@ -111,6 +131,7 @@ async fn advance(
             next_pass: now,
             is_written: false,
             failure: None,
+            is_only_damage_left: false,
             reported: None,
         };
         all.insert(group, begun);
@@ -124,11 +145,13 @@ async fn advance(
         let began = core.env.now();
         let pass = write_again(core, group, code).await;
         // A pass reads all records of the partition, so one that could not write all is not repeated at once.
-        if matches!(pass, Err(Refusal::NoSpace) | Ok(Pass { failed: 1.., .. })) {
+        if matches!(pass, Err(Refusal::NoSpace) | Ok(Pass { failed: 1.., .. } | Pass { unreadable: 1.., .. }))
+        {
             progress.next_pass = core.env.now().after(pause_after_failure(core.env.now().since(began)));
         }
         progress.failure = pass.as_ref().map_or_else(|refusal| Some(refusal.clone()), Pass::failure);
-        let Pass { found, failed, why } = pass?;
+        progress.is_only_damage_left = matches!(pass, Ok(Pass { failed: 0, unreadable: 1.., .. }));
+        let Pass { found, failed, unreadable, why } = pass?;
         if let Some(refusal) = why
             && progress
                 .reported
@@ -137,7 +160,7 @@ async fn advance(
             progress.reported = Some(core.env.now());
             tracing::warn!(%group, objects = failed, %refusal, "some objects cannot get the new erasure code yet");
         }
-        progress.is_written = if is_ending { found == 0 } else { failed == 0 };
+        progress.is_written = if is_ending { found == 0 } else { failed + unreadable == 0 };
         if !progress.is_written {
             return progress.failure.clone().map_or(Ok(()), Err);
         }
@@ -168,6 +191,8 @@ struct Pass {
     failed: u64,
     /// Why the first of them could not.
     why: Option<Refusal>,
+    /// Parts that were left out, because their repairs have found that they cannot be read.
+    unreadable: u64,
 }
 
 impl Pass {
@@ -193,6 +218,10 @@ async fn write_again(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Resul
         pass.failed += damaged.len() as u64;
         let mut of_records: Vec<(ChunkOwner, Vec<Part>)> = Vec::new();
         for (owner, part) in parts {
+            if core.partitions.repairs.unreadable_attempts((group, part.object)) > 0 {
+                pass.unreadable += 1;
+                continue;
+            }
             match of_records.last_mut() {
                 Some((last, parts)) if *last == owner && has_room(core, parts, &part) => parts.push(part),
                 _ => of_records.push((owner, vec![part])),

@@ -396,6 +396,7 @@ fn objects_are_reported_whose_chunks_a_disk_cannot_look_up() {
 }
 
 /// A lock may forbid for years to delete them. One of their chunks is there, but damaged, and no disk but its former one has it.
+/// That disk leaves once the operator accepts the loss.
 #[test]
 fn lost_objects_do_not_keep_moves_from_ending() {
     let plan = Plan { nodes: 6, cores: 1, disks_per_node: 1, coding: Coding::new(2, 2).unwrap() };
@@ -420,6 +421,15 @@ fn lost_objects_do_not_keep_moves_from_ending() {
         let store = nodes.store(&env, usize::from(disks[0]), 0).await;
         for moved in [disks[1], disks[3]] {
             store.change_topology(Change::RemoveDisks { disks: vec![moved] }).await.unwrap();
+            if moved == disks[3] {
+                env.sleep(Duration::from_secs(60)).await;
+                assert!(store.topology().moves().next().is_some(), "the only remains leave unasked");
+                let Err(ObjectError::Conflict(names)) = store.check_kept_chunks(moved).await else {
+                    panic!("no object is named");
+                };
+                assert!((0..4).all(|number| names.contains(&format!("{BUCKET}/k{number},"))), "{names}");
+                store.accept_loss_on(moved).await.unwrap();
+            }
             let began = env.now();
             while store.topology().moves().next().is_some() {
                 assert!(env.now().since(began) < Duration::from_secs(300), "the move does not end");

@@ -6,6 +6,7 @@ use super::watch::RepairProgress;
 use super::{CtlError, Output, describe, or_unknown, write_json};
 use buckets_admin_api::{Outcome, RecodedSet, ServerInfo, TopologyChange, TopologyMoves};
 use buckets_client::{AdminClient, AdminClientError};
+use buckets_engine::report::work;
 use buckets_ring::MemberState;
 use buckets_tools_node::text::age::duration;
 use buckets_tools_node::text::size::ByteSize;
@@ -19,6 +20,8 @@ use std::time::{Duration, Instant};
 pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(600);
 /// How often the remaining moves are queried.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// `--wait` ends with an error once only damaged objects have held a change up for this long. They may just have been replaced.
+const HELD_FOR: Duration = Duration::from_secs(12);
 /// What a node moves per second if there is no limit, for estimates: what a hard disk can write beside the requests of clients.
 const BYTES_PER_SECOND_ASSUMED: u64 = 100 << 20;
 
@@ -103,6 +106,13 @@ impl ChangeArgs {
         if out.is_json {
             write_json(out, moves)?;
             return Ok(Exit::Ok);
+        }
+        if let TopologyChange::RemoveDisks { accept_loss: true, .. } = change
+            && let Ok(info) = client.info()
+            && !info.unreadable.is_empty()
+        {
+            writeln!(out, "these objects cannot be read (`bucketsctl verify` names all):")?;
+            info.unreadable.iter().try_for_each(|object| writeln!(out, "  {object}"))?;
         }
         match (self.dry_run, self.wait) {
             (true, _) => writeln!(
@@ -250,6 +260,7 @@ fn estimate(moves: &TopologyMoves, info: &ServerInfo) -> Option<String> {
 pub(super) fn wait(client: &AdminClient, generation: u64, is_adding: bool) -> Result<ServerInfo, CtlError> {
     let mut progress = RepairProgress::default();
     let mut has_seen_splits = false;
+    let mut held_since = None;
     let info = loop {
         let answer = client.info();
         has_seen_splits |= is_adding && answer.as_ref().is_ok_and(|info| describe::splits(info).is_some());
@@ -259,6 +270,14 @@ pub(super) fn wait(client: &AdminClient, generation: u64, is_adding: bool) -> Re
             }
             Ok(info) if is_at_rest(&info) && !(has_seen_splits && is_refining(&info)) => break info,
             Ok(info) => {
+                match held_by_damage(&info) {
+                    None => held_since = None,
+                    Some(why) if held_since.get_or_insert_with(Instant::now).elapsed() >= HELD_FOR => {
+                        show_progress("");
+                        return Err(CtlError::Other(why));
+                    }
+                    Some(_) => {}
+                }
                 let rate = progress.add(Instant::now(), info.repairs);
                 let is_rebuilding = describe::is_rebuilding(&info);
                 let repairs =
@@ -281,6 +300,25 @@ pub(super) fn wait(client: &AdminClient, generation: u64, is_adding: bool) -> Re
     };
     show_progress("");
     Ok(info)
+}
+
+/// What `info` says about damaged objects, if nothing but these keeps a removal or a change of the erasure code from ending.
+fn held_by_damage(info: &ServerInfo) -> Option<String> {
+    let subjects = |work: &str| {
+        info.failing_work
+            .iter()
+            .filter(|failing| failing.work == work)
+            .map(|failing| failing.subjects)
+            .sum::<u64>()
+    };
+    let recoding: u64 = info.recoded.iter().map(|set| set.partitions).sum();
+    let is_held = subjects(work::REMOVE_DISK) > 0
+        || info.moves == 0 && (1..=subjects(work::RECODE_DAMAGED)).contains(&recoding);
+    let concerns =
+        info.attention.iter().filter(|concern| concern.title.ends_with("waits for damaged objects"));
+    let texts: Vec<String> =
+        concerns.map(|concern| format!("{}: {}", concern.title, concern.detail)).collect();
+    (is_held && !texts.is_empty()).then(|| texts.join("\n"))
 }
 
 /// Whether no data moves or waits to.

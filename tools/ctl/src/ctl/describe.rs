@@ -337,7 +337,7 @@ pub(super) fn write_unreadable(out: &mut dyn Write, objects: &[String]) -> io::R
     writeln!(
         out,
         "bring back the disks that have their chunks. Only if these disks are permanently lost, remove or replace them, delete these \
-         versions and abort these uploads"
+         versions and abort these uploads. If no disk is missing, sectors are damaged: upload the objects again, or delete them"
     )
 }
 

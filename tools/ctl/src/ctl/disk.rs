@@ -50,7 +50,7 @@ pub(super) struct ChosenDisks {
     /// Their numbers, UUIDs or endpoints, as `bucketsctl disk list --json` shows them
     #[arg(value_name = "DISK", required = true)]
     disks: Vec<String>,
-    /// If disks are lost: remove them even if some objects can then no longer be read
+    /// Remove the disks even if they are lost and objects can then no longer be read, or if they have the only remains of damaged objects
     #[arg(long)]
     accept_loss: bool,
     #[command(flatten)]

@@ -146,6 +146,12 @@ fn new_label(named: Option<String>, old: Option<String>) -> Option<String> {
 fn removal(info: &ServerInfo, node: &str, accept_loss: bool) -> Result<TopologyChange, CtlError> {
     let is_on_node = |disk: &&DiskInfo| disk.node.as_deref() == Some(node) && !disk.draining;
     let disks: Vec<u16> = info.disks().filter(is_on_node).map(|disk| disk.number).collect();
+    let draining: Vec<u16> =
+        info.disks().filter(|disk| disk.node.as_deref() == Some(node)).map(|disk| disk.number).collect();
+    if disks.is_empty() && !draining.is_empty() {
+        // The removal has begun, and damaged objects may hold it up.
+        return Ok(TopologyChange::RemoveDisks { disks: draining, accept_loss });
+    }
     let is_same = |set: &&SetInfo| {
         let of_set = set.disks.iter().filter(|disk| !disk.draining);
         !disks.is_empty() && of_set.map(|disk| disk.number).eq(disks.iter().copied())

@@ -179,7 +179,8 @@ fn write_objects(out: &mut dyn Write, report: &Report) -> io::Result<()> {
         "OBJECTS THAT CANNOT BE READ",
         report.unreadable_count,
         report.unreadable_objects.iter().map(show),
-        "bring back the disks that have their chunks (`bucketsctl disk list`) or the key or remote store that is named, or restore the objects from a backup",
+        "bring back the disks that have their chunks (`bucketsctl disk list`) or the key or remote store that is named, or restore the objects from a backup; \
+         if nothing is missing, their sectors are damaged, and uploading them again helps, too",
     )?;
     write_list(
         out,

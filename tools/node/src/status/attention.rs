@@ -476,11 +476,12 @@ fn of_repairs(info: &ServerInfo, can_repair: bool) -> Vec<Concern> {
     let mut found = Vec::new();
     if !info.unreadable.is_empty() {
         let detail = "bring back the disks that have their chunks, or the files that `bucketsctl disk check` names; if instead their \
-                      records are damaged, delete them; moves and changes of the erasure code may wait for them; `bucketsctl verify` names all";
+                      sectors or records are damaged, upload them again or delete them; the removal of a disk or a change of the erasure code may \
+                      wait for them; `bucketsctl verify` names all";
         found.push(concern(Severity::Critical, "some objects cannot be repaired", detail));
     }
     let lacking = info.repairs.map_or(0, |repairs| repairs.parts_lacking());
-    if lacking > 0 && can_repair {
+    if lacking > 0 && can_repair && info.unreadable.is_empty() {
         let lack = if lacking == 1 { "lacks" } else { "lack" };
         let title = format!("{} of objects {lack} chunks", count(lacking, "part"));
         found.push(concern(Severity::Note, title, "they are being repaired; you do not have to do anything"));

@@ -13,7 +13,7 @@ use crate::status::{
     attention, broken_links, changed_nodes, master_key, needed_disks, sftp, stop_check, workers,
 };
 use crate::text::age::duration;
-use crate::topology::{change, recode};
+use crate::topology::{change, kept_chunks, recode};
 use crate::volume::{FormerVolume, Volume};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use buckets_admin_api::{
@@ -398,6 +398,21 @@ impl NodeAdmin for StoreAdmin {
             let missing = numbers(|state| !state.is_in_service());
             change::check_given_up(&change, &self.store.topology(), &silent)
                 .map_err(ObjectError::Conflict)?;
+            let draining =
+                |disk: &u16| kept_chunks::is_being_emptied(&self.store.topology(), *disk, &missing);
+            let is_held = |disk: &u16| kept_chunks::has_copied_all(&self.store.topology(), *disk);
+            // The command is repeated for a removal that damaged objects may hold up.
+            if let TopologyChange::RemoveDisks { disks, accept_loss } = &change
+                && !disks.is_empty()
+                && disks.iter().all(draining)
+                && (*accept_loss || disks.iter().all(is_held))
+            {
+                if *accept_loss && !is_dry_run {
+                    kept_chunks::accept_loss(&self.store, disks).await?;
+                }
+                return Ok(change::moves_left(&self.store.topology(), &stored));
+            }
+            let accepts_loss = matches!(change, TopologyChange::RemoveDisks { accept_loss: true, .. });
             let given_up = change::given_up(&change, &self.store.topology(), &missing);
             match self.store.check_dispensable(&given_up).await {
                 Ok(()) => {}
@@ -422,7 +437,16 @@ impl NodeAdmin for StoreAdmin {
                 }
             };
             let before = self.store.topology();
-            let after = before.after(&change).map_err(|error| ObjectError::Conflict(error.to_string()))?;
+            let after = match before.after(&change) {
+                Ok(after) => after,
+                Err(error) => {
+                    return Err(kept_chunks::explain_refusal(&self.store, &missing, error.to_string()).await);
+                }
+            };
+            let leaving = kept_chunks::leaving_disks(&before, &after, &missing);
+            if !accepts_loss {
+                kept_chunks::check_emptied(&self.store, &after, &leaving).await?;
+            }
             recode::check_space(&before, &after, &spaces).map_err(ObjectError::Conflict)?;
             change::check_reserve(&change, &before, &after, &disk_usages(&before, &disks))
                 .map_err(ObjectError::Conflict)?;
@@ -443,6 +467,10 @@ impl NodeAdmin for StoreAdmin {
                 true => self.store.check_change(&change)?,
                 // The root group may have made other changes first, or found nothing to change.
                 false => moves.generation = self.store.change_topology(change).await?.generation,
+            }
+            if accepts_loss && !is_dry_run {
+                // If a node does not hear of this and its disk is needed, `info` asks for the command again.
+                let _ = kept_chunks::accept_loss(&self.store, &leaving).await;
             }
             Ok(moves)
         }

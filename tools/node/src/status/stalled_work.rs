@@ -143,6 +143,24 @@ pub(super) fn of_failing_work(info: &ServerInfo, failing: &FailingWork) -> Conce
         );
         return concern(Severity::Warning, format!("a clone of node {subject} is running"), detail);
     }
+    // `bucketsctl` finds the next two concerns by the end of their titles.
+    if work == work::REMOVE_DISK {
+        let number = info.disks().find(|disk| disk.draining && disk.endpoint.ends_with(subject.as_str()));
+        let disk = number.map_or_else(|| subject.clone(), |disk| disk.number.to_string());
+        let detail = format!(
+            "all other data has been moved, but these objects cannot be read: {error}. Upload them again, or delete them and the snapshots that have them; `bucketsctl verify` \
+             names all. To give up the bytes that cannot be read instead: bucketsctl disk remove {disk} --accept-loss"
+        );
+        return waits(format!("the removal of {subject} waits for damaged objects"), detail);
+    }
+    if work == work::RECODE_DAMAGED {
+        let revert = revert_recoding(info).map_or_else(String::new, |revert| format!("; {revert}"));
+        let detail = format!(
+            "these objects cannot be read, so they keep the old code: {error}. All others get the new code. Upload them again, or delete them and the snapshots that have them; \
+             `bucketsctl verify` names all{revert}"
+        );
+        return waits("the change of the erasure code waits for damaged objects", detail);
+    }
     let subjects = match (subject.as_str(), subjects.saturating_sub(1)) {
         ("", _) => String::new(),
         (subject, 0) => format!(" ({subject})"),

@@ -1,5 +1,6 @@
 //! What a change of the topology would move, and which failures it survives.
 
 pub mod change;
+pub(crate) mod kept_chunks;
 pub mod node_loss;
 pub mod recode;

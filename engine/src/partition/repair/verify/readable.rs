@@ -4,6 +4,7 @@
 //! - One page of a verification waits only once for a partition, a remote store or a key that does not answer.
 //! - A tool that verifies the disks of stopped nodes has neither master keys nor remote stores. It does not report them as missing.
 
+use super::damage::DamageCheck;
 use crate::api::{EncryptionScheme, ObjectError, RemoteId, RemoteListing, RemoteRequest};
 use crate::body::encryption::DataKey;
 use crate::chunk::{Shortage, find_chunks};
@@ -47,6 +48,19 @@ impl Unreadable {
         }
     }
 
+    /// A block of a part with `needed` data chunks is damaged in too many chunks.
+    pub(super) fn damaged(needed: u8) -> Unreadable {
+        Unreadable {
+            shortage: Shortage { needed, present: needed.saturating_sub(1), silent: 0 },
+            why: String::new(),
+        }
+    }
+
+    /// Whether the object may be readable after all, because something did not answer in time.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.shortage.silent > 0
+    }
+
     pub(super) fn replaced() -> Unreadable {
         Unreadable {
             why: ", whose body another object has replaced".to_owned(),
@@ -70,6 +84,7 @@ impl Unreadable {
 /// The checks of one page.
 pub(super) struct ReadCheck<'a> {
     core: &'a Rc<Core>,
+    damage: DamageCheck<'a>,
     silent_groups: Silent,
     silent_stores: RefCell<BTreeSet<RemoteId>>,
     silent_keys: RefCell<Vec<EncryptionScheme>>,
@@ -79,6 +94,7 @@ impl ReadCheck<'_> {
     pub(super) fn new(core: &Rc<Core>) -> ReadCheck<'_> {
         ReadCheck {
             core,
+            damage: DamageCheck::new(core),
             silent_groups: Silent::default(),
             silent_stores: RefCell::default(),
             silent_keys: RefCell::default(),
@@ -91,10 +107,17 @@ impl ReadCheck<'_> {
 
     /// Checks the data key of an object, and all that its body refers to.
     pub(super) async fn object(&self, owner: &ChunkOwner, object: &Manifest) -> Result<(), Unreadable> {
-        let Behind { stored, borrowed } = self.behind(&object.body).await?;
+        let Behind { stored, needed, borrowed } = self.behind(&object.body).await?;
         let found = find_chunks(self.core, stored.iter()).await;
         if let Some(shortage) = stored.iter().zip(found).find_map(|(part, chunks)| chunks.shortage(part)) {
             return Err(Unreadable { shortage, why: String::new() });
+        }
+        if self.damage.is_any_reported(needed.iter().map(|(part, _)| part)).await {
+            for (part, range) in needed {
+                if self.damage.is_any_reported([&part].into_iter()).await {
+                    self.damage.check(&part, range).await?;
+                }
+            }
         }
         let data_key = self.data_key(owner, object).await?;
         let checked =

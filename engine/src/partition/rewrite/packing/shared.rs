@@ -23,6 +23,7 @@ use crate::core::Core;
 use crate::core::pace::Class;
 use crate::net::message::results::PackUse;
 use crate::net::message::{Refusal, partition_op};
+use crate::partition::holders::are_holders_there;
 use crate::records::manifest::Manifest;
 use crate::records::rows;
 
@@ -107,9 +108,12 @@ pub(in crate::partition) async fn leave_pack(
         None => packer.may_be_needed(pack).await?,
         Some(Some(part)) => {
             let owner = Rc::new(owner_of(pack));
-            let has_any = packer.add_needed(&owner, part, read_directory(core, part, &owner).await?).await?;
+            let emptied = match read_directory(core, part, &owner).await {
+                Err(_) if are_holders_there(core, part) => packer.add_without_directory(&owner, part).await?,
+                entries => packer.add_needed(&owner, part, entries?).await?,
+            };
             packer.write().await?;
-            has_any
+            emptied.is_needed()
         }
         Some(None) => return Err(ObjectError::Internal("a pack does not have one part".into()).into()),
     };

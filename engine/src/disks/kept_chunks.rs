@@ -1,0 +1,114 @@
+//! Keeps a disk in the deployment while objects need damaged chunks that only this disk has.
+//!
+//! A move copies what can be read of a damaged chunk, and the former disk keeps the chunk: the error may pass, or a tool such as `ddrescue` may
+//! save the sector.
+//!
+//! What must hold:
+//! - The last move from a disk that is being removed ends only when no object needs such a chunk, or when the operator has accepted the loss.
+//!   A partition that does not answer confirms nothing.
+//! - An accepted loss removes no chunk, and still waits until everything readable is copied. The node remembers the acceptance only in memory, and only for the present removal, so a restart asks
+//!   the operator again.
+
+use crate::api::ObjectError;
+use crate::core::Core;
+use crate::map::DiskIndex;
+use crate::net::message::{PrivateRequest, Refusal, Reply, request};
+use crate::partition::ask_leader_privately;
+use crate::records::rows;
+use crate::stats::report::work;
+use buckets_ring::id::GroupId;
+use buckets_ring::topology::MemberState;
+use futures::{StreamExt, stream};
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+
+/// Partitions that are asked at the same time.
+const ASKED_AT_ONCE: usize = 16;
+/// The objects of at most this many partitions are named.
+const NAMED_PARTITIONS_MAX: usize = 10;
+
+/// Fails with `Conflict` and the names of some objects if they need damaged chunks that `disk` has kept. Any other error means that this is not
+/// known yet.
+pub(crate) async fn check(core: &Rc<Core>, disk: DiskIndex) -> Result<(), Refusal> {
+    // Usually the disk is empty, and no partition has to be asked.
+    if is_empty(core, disk).await {
+        return Ok(());
+    }
+    let answers = stream::iter(core.map.all_partitions()).map(|group| check_partition(core, group, disk));
+    let answers: Vec<Result<(), Refusal>> = answers.buffered(ASKED_AT_ONCE).collect().await;
+    if let Some(undecided) = answers.iter().find(|answer| is_undecided(answer)) {
+        return undecided.clone();
+    }
+    let names = answers.iter().filter_map(|answer| match answer {
+        Err(Refusal::Object(ObjectError::Conflict(names))) => Some(names.as_str()),
+        _ => None,
+    });
+    let names: Vec<&str> = names.take(NAMED_PARTITIONS_MAX).collect();
+    if !names.is_empty() {
+        return Err(ObjectError::Conflict(names.join("; ")).into());
+    }
+    answers.into_iter().collect()
+}
+
+/// Whether a repair may still copy readable bytes from the disk.
+fn is_undecided(answer: &Result<(), Refusal>) -> bool {
+    matches!(answer, Err(Refusal::Object(ObjectError::Unavailable(_))))
+}
+
+/// A disk does not list the chunks that wait for a confirmation, as any chunk may after a crash. Only its own core sees them. A disk of another
+/// core has no moves left, and each of its moves has confirmed the chunks that it left behind.
+async fn is_empty(core: &Rc<Core>, disk: DiskIndex) -> bool {
+    if core.own_disk(disk).is_ok_and(|own| !own.chunks().pending().is_empty()) {
+        return false;
+    }
+    let listed = core.ask_disk(disk, request::ListChunks { disk, after: None }).await;
+    listed.is_ok_and(|page| page.chunks.is_empty() && page.next.is_none())
+}
+
+async fn check_partition(core: &Rc<Core>, group: GroupId, disk: DiskIndex) -> Result<(), Refusal> {
+    let mut next = Some(rows::all_repairs().start);
+    while let Some(from) = next {
+        let request = |replica| PrivateRequest::CheckKeptChunks { group, replica, disk, from: from.clone() };
+        match ask_leader_privately(core, group, request).await? {
+            Reply::NextPage(following) => next = following,
+            _ => return Err(Refusal::Unknown),
+        }
+    }
+    Ok(())
+}
+
+/// Whether a disk of this core may end this number of moves that have emptied it. If not, `info` says why.
+pub(super) async fn may_end_moves(core: &Rc<Core>, disk: DiskIndex, emptied: usize) -> bool {
+    let topology = core.map.topology();
+    let accepted_in = &core.map.disk(disk).loss_accepted_in;
+    if topology.disk(disk).is_none_or(|disk| disk.state != MemberState::Draining) {
+        // The removal was reverted. An acceptance for a later generation has merely arrived before its topology.
+        let reverted = |generation| (generation <= topology.generation).then_some(0);
+        let _ = accepted_in.fetch_update(Ordering::Relaxed, Ordering::Relaxed, reverted);
+        return true;
+    }
+    let places = topology.partitions.iter().flat_map(|partition| partition.numbered_places());
+    if emptied == 0 || places.filter(|(_, place)| place.disks().any(|used| used == disk)).count() > emptied {
+        return true;
+    }
+    let name = core.map.disk_name(disk);
+    let mut checked = check(core, disk).await;
+    if accepted_in.load(Ordering::Relaxed) != 0
+        && !is_undecided(&checked)
+        && let Err(objects) = std::mem::replace(&mut checked, Ok(()))
+    {
+        tracing::warn!(disk = name, %objects, "the operator has accepted the loss of the damaged chunks that this disk has kept");
+    }
+    if let Err(Refusal::Object(ObjectError::Conflict(objects))) = checked {
+        core.failures.note_certain(work::REMOVE_DISK, &name, &objects, core.env.now());
+        return false;
+    }
+    core.failures.end_attempt(work::REMOVE_DISK, &name, core.env.now());
+    core.attempted("find out whether objects need a disk that is being removed", &name, checked).is_some()
+}
+
+/// Lets a disk of this node leave with its damaged chunks. Returns false if the disk is not on this node.
+pub(crate) fn accept_loss(core: &Core, disk: DiskIndex, generation: u64) -> bool {
+    let own = core.map.disks().find(|(index, mapped)| *index == disk && mapped.node == core.map.own);
+    own.inspect(|(_, mapped)| mapped.loss_accepted_in.store(generation, Ordering::Relaxed)).is_some()
+}

@@ -1,0 +1,112 @@
+//! Empties a pack of which some bytes are lost, whatever share of the pack is still needed.
+//!
+//! What must hold:
+//! - Every body that can be read moves to another pack. The other versions keep pointing to the damaged pack, so that they return if its sector does.
+//! - If the directory of the pack is lost, its bodies are found through the manifests. One such search runs at a time in a partition.
+
+use super::cleaning::{Directory, Emptied};
+use super::{CLASS, Packer};
+use crate::core::Core;
+use crate::net::message::Refusal;
+use crate::partition::references::{Versions, Walked};
+use crate::records::manifest::{Body, ChunkOwner, Manifest, PackEntry, PackedAt, Part};
+use crate::records::rows::{self, RowKind};
+use crate::times;
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use std::ops::{Bound, Range};
+use std::rc::Rc;
+
+/// Packs the readable bodies of a pack again, and removes the pack if no version needs it then. Returns some of the versions that cannot be read,
+/// each with its bucket and a description.
+pub(in crate::partition) async fn empty_damaged_pack(
+    core: &Rc<Core>,
+    group: GroupId,
+    pack: ObjectId,
+) -> Result<Vec<(BucketId, String)>, Refusal> {
+    let mut packer = Packer::begin(core, group, CLASS)?.ok_or(Refusal::Overloaded)?;
+    let mut emptied = Emptied::default();
+    // The first round moves the bodies. The second round removes the pack, or finds what other partitions could not move.
+    for _ in 0..2 {
+        emptied = packer.empty(pack, Directory::MayBeLost).await?;
+        packer.write().await?;
+        if !emptied.has_moved && !emptied.is_needed_elsewhere {
+            break;
+        }
+    }
+    if emptied.is_needed_elsewhere {
+        emptied
+            .unreadable
+            .push((BucketId::PACKS, format!("{pack}, whose objects `bucketsctl verify` names")));
+    }
+    Ok(emptied.unreadable)
+}
+
+impl Packer<'_> {
+    /// As [`Packer::add_needed`], for a pack whose directory cannot be read.
+    pub(super) async fn add_without_directory(
+        &mut self,
+        owner: &Rc<ChunkOwner>,
+        part: &Part,
+    ) -> Result<Emptied, Refusal> {
+        let latch = self.core.partitions.latches.lock(self.group, rows::all_released().start);
+        let latch = self.core.env.timeout(times::RETRY, latch).await.ok_or(Refusal::Overloaded)?;
+        let Search { entries, has_damaged_records } =
+            self.pacer.compute(self.search_bodies(owner.version)).await?;
+        drop(latch);
+        let emptied = self.add_needed(owner, part, entries).await?;
+        Ok(Emptied { is_needed_elsewhere: has_damaged_records, ..emptied })
+    }
+
+    /// Searches all records of the partition for bodies in this pack.
+    pub(super) async fn search_bodies(&self, pack: ObjectId) -> Result<Search, Refusal> {
+        let (core, group) = (self.core, self.group);
+        let failed = |error| core.index_refusal(group, &error);
+        let mut versions = Versions::of_partition(&self.lead.view, RowKind::Version.start());
+        let Range { start, end } = rows::all_kept();
+        let mut kept = self.lead.view.scan(Bound::Included(start), Bound::Excluded(end));
+        let mut found = Search::default();
+        while let Some((row, record)) = match versions.next().await.map_err(failed)? {
+            Some(Walked { row, record, .. }) => Some((row, record)),
+            None => kept.next().await.map_err(failed)?,
+        } {
+            match Manifest::decode(&record) {
+                Ok(manifest) => {
+                    if let Body::Packed(at) = manifest.body
+                        && at.pack == pack
+                    {
+                        let entry = entry_of(&row, &manifest, at);
+                        found.has_damaged_records |= entry.is_none();
+                        found.entries.extend(entry);
+                    }
+                }
+                Err(_) => found.has_damaged_records |= rows::parse_bucket(&row) != Some(BucketId::PACKS),
+            }
+            core.env.yield_if_needed().await;
+        }
+        Ok(found)
+    }
+}
+
+/// What the records of a partition say about a pack.
+#[derive(Default)]
+pub(super) struct Search {
+    /// The bodies in the pack, as its directory would list them.
+    pub(super) entries: Vec<PackEntry>,
+    /// Whether a record that cannot be decoded may refer to the pack, too.
+    pub(super) has_damaged_records: bool,
+}
+
+/// The entry in the directory of a pack for the version or the kept body in this row.
+fn entry_of(row: &[u8], manifest: &Manifest, at: PackedAt) -> Option<PackEntry> {
+    let key = match RowKind::of(row) {
+        Some(RowKind::KeptBody) => rows::parse_kept(row)?,
+        _ => rows::parse_version(row)?.0,
+    };
+    Some(PackEntry {
+        bucket: rows::parse_bucket(row)?,
+        key: String::from_utf8(key).ok()?,
+        version: manifest.object,
+        offset: at.offset,
+        len: u32::try_from(manifest.small_len()).ok()?,
+    })
+}

@@ -1,6 +1,7 @@
 """The only folder is on a real file system that another program fills, or that copies on write."""
 
 import contextlib
+import itertools
 import os
 import shutil
 import subprocess
@@ -80,6 +81,22 @@ def test_deletes_end_a_file_system_that_another_program_has_filled(kind):
             wait_until(lambda: wire.put(BUCKET, "new", data).status == 200, seconds=90)
         server.kill()
         read_all(server.start(), [*kept, "new"], data)
+
+
+def test_deleting_some_small_objects_of_each_pack_frees_their_space_on_a_full_disk():
+    data = body(60 * KIB, "thumbnail")
+    with server_on("ext4") as (server, _):
+        (server.directory / "node.toml").write_text('[limits]\npack_after = "2s"\n')
+        server.arguments += ["--config", str(server.directory / "node.toml")]
+        server.terminate()
+        with Wire(server.start()) as wire:
+            keys = list(itertools.takewhile(lambda key: wire.put(BUCKET, key, data).status == 200, map(str, itertools.count())))
+            deleted = keys[::4]
+            delete_all(wire, deleted)
+            for key in deleted[: len(deleted) // 2]:
+                wait_until(lambda key=key: wire.put(BUCKET, key, data).status == 200, seconds=120, tell=server.log_tail)
+        server.terminate()
+        read_all(server.start(), set(keys) - set(deleted), data)
 
 
 def test_a_catalog_refuses_commits_until_deletes_have_made_room():

@@ -13,6 +13,7 @@
 //! they have certainly recovered; disks with damaged content, permanently; and for an object, every disk that was
 //! affected while it was written, because its chunk may be missing there.
 
+mod damage;
 mod fault_tracker;
 mod plan;
 mod single_disk;

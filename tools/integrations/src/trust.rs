@@ -1,7 +1,7 @@
 //! The certificates that outgoing connections trust.
 //!
 //! What must hold:
-//! - The host name and the validity period of a server's certificate are always checked.
+//! - The host name and the validity period of a server's certificate are checked, unless the operator has switched verification off.
 //! - A new connection trusts what the files contained a few seconds ago at most, however old its client is.
 
 use crate::ca_files::{CaFile, CaSource, Certificates};
@@ -59,6 +59,54 @@ pub(crate) fn client_config(more: Option<CaFile>) -> Result<ClientConfig, Error>
     // A resumed session is not verified, so it would outlive the removal of its CA.
     config.resumption = Resumption::disabled();
     Ok(config)
+}
+
+/// Encrypts, but accepts any certificate. Only for an operator who has explicitly asked for that.
+pub(crate) fn unverified_client_config() -> Result<ClientConfig, Error> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier = Arc::new(AnyCertificate(provider.clone()));
+    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
+}
+
+/// Checks neither the certificate nor the handshake's signature. The signature proves nothing if any key is accepted, and checking it would
+/// refuse the X.509 version 1 certificates that old servers have made for themselves.
+#[derive(Debug)]
+struct AnyCertificate(Arc<CryptoProvider>);
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.signature_verification_algorithms.supported_schemes()
+    }
 }
 
 /// Also accepts a server whose own certificate was added and is marked as a CA. `openssl req -x509` makes such certificates.

@@ -1,14 +1,15 @@
-//! Tells deployments with the first defaults of `bucketsd server` from those with the second, so that an upgrade changes nothing.
+//! Tells which defaults of `bucketsd server` a deployment was created with, so that an upgrade changes nothing.
 //!
 //! With the first defaults, a node ignores everything in [`super::variables`]. Such a deployment may have had these variables for long, and
-//! following them now could lock out its clients or prevent its start.
+//! following them now could lock out its clients or prevent its start. The second defaults follow most variables. The third defaults also
+//! follow or refuse the remaining variables of identity providers and event targets.
 //!
 //! Invariant: only the first start marks a deployment. The mark reaches new disks with the key files, and new nodes with the cluster file.
 
 use super::environment::Environment;
 use super::error::ServerError;
 use super::first_start;
-use super::key_files::{self, DEFAULTS_FILE, DEFAULTS_MARK};
+use super::key_files::{self, DEFAULTS_FILE};
 use super::layout::Layout;
 use crate::cluster::CLUSTER_FILE;
 use crate::local_disks::{self, system_dir};
@@ -16,22 +17,23 @@ use buckets_ring::Endpoint;
 use buckets_s3::text_file;
 use std::collections::BTreeSet;
 
-/// With the value 2, an older deployment has the second defaults.
+/// With the value 2 or 3, an older deployment has the second or third defaults.
 pub(super) const VARIABLE: &str = "BUCKETS_SERVER_DEFAULTS";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The marks are lines of [`DEFAULTS_FILE`] and of the cluster file. They are comments, because earlier releases refuse unknown fields there.
+const SECOND_MARK: &str = "# Keep this line: server defaults 2";
+const THIRD_MARK: &str = "# Keep this line: server defaults 3";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Defaults {
     First,
     Second,
+    Third,
 }
 
 impl Defaults {
     pub(super) fn of(layout: &Layout, environment: &Environment<'_>) -> Result<Defaults, ServerError> {
-        match environment.of_process(VARIABLE).as_deref() {
-            Some("2") => return Ok(Defaults::Second),
-            None | Some("") => {}
-            Some(_) => return Err(ServerError::setting(VARIABLE, "its only value is 2")),
-        }
+        let chosen = Defaults::chosen(environment)?;
         // It is not known yet which node this is, so the paths of all nodes count.
         let mut paths = BTreeSet::new();
         let folders: Vec<Endpoint> = layout
@@ -41,23 +43,57 @@ impl Defaults {
             .filter(|folder| paths.insert(folder.path().to_owned()))
             .cloned()
             .collect();
-        let is_marked = || local_disks::ask_all(&folders, has_mark).contains(&Some(true));
-        Ok(if first_start::is_due(&folders) || is_marked() { Defaults::Second } else { Defaults::First })
+        if first_start::is_due(&folders) {
+            return Ok(chosen.unwrap_or(Defaults::Third));
+        }
+        let marked = local_disks::ask_all(&folders, marked_in_folder).into_iter().flatten();
+        Ok(marked.chain(chosen).max().unwrap_or(Defaults::First))
+    }
+
+    /// The defaults that [`VARIABLE`] asks for.
+    fn chosen(environment: &Environment<'_>) -> Result<Option<Defaults>, ServerError> {
+        match environment.of_process(VARIABLE).as_deref() {
+            Some("2") => Ok(Some(Defaults::Second)),
+            Some("3") => Ok(Some(Defaults::Third)),
+            None | Some("") => Ok(None),
+            Some(_) => Err(ServerError::setting(VARIABLE, "it must be 2 or 3")),
+        }
+    }
+
+    /// The defaults that the text of a cluster file or of [`DEFAULTS_FILE`] is marked with.
+    pub(super) fn marked_in(text: &str) -> Defaults {
+        if text.contains(THIRD_MARK) {
+            Defaults::Third
+        } else if text.contains(SECOND_MARK) {
+            Defaults::Second
+        } else {
+            Defaults::First
+        }
+    }
+
+    /// The lines that mark a new deployment. Earlier releases look only for [`SECOND_MARK`].
+    pub(super) fn mark(self) -> String {
+        if self == Defaults::Third {
+            format!("{SECOND_MARK}\n{THIRD_MARK}\n")
+        } else {
+            format!("{SECOND_MARK}\n")
+        }
+    }
+
+    /// Marks the folders if this start has formatted them.
+    pub(super) fn mark_if_new(self, folders: &[Endpoint]) -> Result<(), ServerError> {
+        if first_start::is_due(folders) {
+            key_files::store(folders, DEFAULTS_FILE, &self.mark())
+        } else {
+            Ok(())
+        }
     }
 }
 
-fn has_mark(folder: &Endpoint) -> bool {
+fn marked_in_folder(folder: &Endpoint) -> Defaults {
     let system = system_dir(folder);
-    system.join(DEFAULTS_FILE).exists()
-        || text_file::read(&system.join(CLUSTER_FILE))
-            .is_ok_and(|text| text.contains(DEFAULTS_MARK.trim_end()))
-}
-
-/// Marks the folders if this start has formatted them.
-pub(super) fn mark_if_new(folders: &[Endpoint]) -> Result<(), ServerError> {
-    if first_start::is_due(folders) {
-        key_files::store(folders, DEFAULTS_FILE, DEFAULTS_MARK)
-    } else {
-        Ok(())
-    }
+    let marked_in =
+        |name: &str| Defaults::marked_in(&text_file::read(&system.join(name)).unwrap_or_default());
+    let at_least = if system.join(DEFAULTS_FILE).exists() { Defaults::Second } else { Defaults::First };
+    at_least.max(marked_in(DEFAULTS_FILE)).max(marked_in(CLUSTER_FILE))
 }

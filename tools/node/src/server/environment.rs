@@ -2,6 +2,7 @@
 //!
 //! Invariants: an empty variable counts as not set. No error quotes a key or a line of a file.
 
+use super::defaults::Defaults;
 use super::error::ServerError;
 use crate::keys::credentials::{Credentials, CredentialsError};
 use buckets_s3::text_file;
@@ -36,6 +37,7 @@ pub struct Environment<'a> {
     presets: BTreeMap<&'static str, String>,
     /// The names that were asked for. Other variables have no effect.
     read: RefCell<BTreeSet<String>>,
+    defaults: Defaults,
 }
 
 impl<'a> Environment<'a> {
@@ -45,6 +47,7 @@ impl<'a> Environment<'a> {
             file: Variables::default(),
             presets: BTreeMap::new(),
             read: RefCell::default(),
+            defaults: Defaults::First,
         };
         environment.read_file()?;
         Ok(environment)
@@ -57,6 +60,7 @@ impl<'a> Environment<'a> {
             file: self.file.clone(),
             presets: BTreeMap::new(),
             read: RefCell::default(),
+            defaults: Defaults::First,
         };
         let secrets = top.join(SECRETS_DIR.trim_start_matches('/'));
         // In reverse, because the file of variables may have the keys.
@@ -70,6 +74,15 @@ impl<'a> Environment<'a> {
             }
         }
         Ok(environment)
+    }
+
+    pub(super) fn with_defaults(self, defaults: Defaults) -> Environment<'a> {
+        Environment { defaults, ..self }
+    }
+
+    /// Whether the deployment has the third defaults. An older one must start and behave as it did before the upgrade.
+    pub(super) fn is_new_deployment(&self) -> bool {
+        self.defaults >= Defaults::Third
     }
 
     /// Whether a variable has the value for which this file of [`PRESETS`] is, or names a file for it.

@@ -6,6 +6,7 @@
 //! - If one folder of the node is formatted and not marked, none is formatted: an empty one beside it may be a missing mount.
 //! - Other files in a folder are never changed.
 
+use super::defaults::Defaults;
 use super::error::ServerError;
 use super::key_files;
 use super::layout::Layout;
@@ -97,6 +98,7 @@ pub(super) fn format_node(
     node: &NodeAddress,
     fast_device: Option<&Path>,
     root: &Credentials,
+    defaults: Defaults,
 ) -> Result<(), ServerError> {
     let (folders, coding) = (layout.folders_of(Some(node)), layout.coding()?);
     let partitions = partitions(layout.pools.iter().flatten().count());
@@ -113,7 +115,7 @@ pub(super) fn format_node(
     // An interrupted start may have marked or formatted only some folders.
     record(id)?;
 
-    let text = compose(id, secret) + key_files::DEFAULTS_MARK;
+    let text = compose(id, secret) + &defaults.mark();
     let mut cluster = ClusterFile::parse(&path, &text)?;
     cluster.disk_sizes = DiskSizes::OnDemand;
     execute(plan_cluster(&ClusterFormatRequest { cluster: &cluster, node, force: false }), fast_device)?;

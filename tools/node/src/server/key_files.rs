@@ -23,10 +23,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-/// Marks a deployment with the second defaults. It has no key, but must reach new disks in the same way.
+/// Says which defaults a deployment was created with. The file has no key, but must reach new disks in the same way.
 pub(super) const DEFAULTS_FILE: &str = "defaults";
-/// The content of [`DEFAULTS_FILE`], and a line of the cluster file. It is a comment, because earlier releases refuse unknown fields there.
-pub(super) const DEFAULTS_MARK: &str = "# Keep this line: server defaults 2\n";
 
 const MASTER_KEYS_COPY: &str = "master.keys.copy";
 /// What a damaged [`MASTER_KEYS_FILE`] is renamed to.

@@ -109,7 +109,7 @@ impl Server {
                 (None, None)
             }
         };
-        defaults::mark_if_new(&folders)?;
+        self.defaults.mark_if_new(&folders)?;
         let disks = folders.iter().map(|folder| folder.path().to_owned()).collect();
         let mut settings = DiskSettings { disks, node: self.node.clone(), ..DiskSettings::default() };
         let mut moved = Addresses::new();
@@ -161,7 +161,13 @@ impl Server {
             RunningNodes { layout: &self.layout, own: node, root: &root, region: &config.region, trusted };
         loop {
             if first_start::is_due(folders) {
-                match first_start::format_node(&self.layout, node, config.fast_device.as_deref(), &root) {
+                match first_start::format_node(
+                    &self.layout,
+                    node,
+                    config.fast_device.as_deref(),
+                    &root,
+                    self.defaults,
+                ) {
                     Ok(()) | Err(ServerError::AlreadyFounded(_)) => {}
                     Err(error) => return Err(error),
                 }

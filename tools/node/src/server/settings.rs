@@ -28,6 +28,7 @@ pub struct Server {
     pub(crate) admits_empty_disks: bool,
     pub(crate) sftp: Option<SftpSection>,
     pub(super) layout: Layout,
+    pub(super) defaults: Defaults,
     /// A cluster file to use instead of the one in the folders.
     pub(super) cluster: Option<PathBuf>,
     pub(super) node: Option<String>,
@@ -48,14 +49,33 @@ impl Server {
         names: &[String],
     ) -> Result<(Server, NodeConfig), ServerError> {
         // The folders say which defaults count, and only the settings name the folders. No older deployment runs with settings that fail here.
+        let mut known = None;
         if let Ok((server, config)) =
             Server::with_defaults(Defaults::First, arguments.clone(), environment, names)
-            && Defaults::of(&server.layout, environment)? == Defaults::First
         {
-            return Ok((server, config));
+            match Defaults::of(&server.layout, environment)? {
+                Defaults::First => return Ok((server, config)),
+                later => known = Some(later),
+            }
         }
-        let environment = environment.with_presets(Path::new("/"))?;
-        Server::with_defaults(Defaults::Second, arguments, &environment, names).map_err(|error| {
+        let configure_with = |defaults| {
+            let environment = environment.with_presets(Path::new("/"))?.with_defaults(defaults);
+            Server::with_later_defaults(defaults, arguments.clone(), &environment, names)
+        };
+        let defaults = match known {
+            Some(defaults) => defaults,
+            None => Defaults::of(&configure_with(Defaults::Second)?.0.layout, environment)?,
+        };
+        configure_with(defaults.max(Defaults::Second))
+    }
+
+    fn with_later_defaults(
+        defaults: Defaults,
+        arguments: Vec<OsString>,
+        environment: &Environment<'_>,
+        names: &[String],
+    ) -> Result<(Server, NodeConfig), ServerError> {
+        Server::with_defaults(defaults, arguments, environment, names).map_err(|error| {
             // Such a line is the likely cause. An error about its value could quote a secret that follows on the line.
             match environment.unclear_lines().first() {
                 Some(line) if !matches!(&error, ServerError::Usage(usage) if !usage.use_stderr()) => {
@@ -74,7 +94,7 @@ impl Server {
     ) -> Result<(Server, NodeConfig), ServerError> {
         let mut args = ServerArgs::of(environment.words("MINIO_OPTS")?, arguments)?;
         let mut warnings = args.ignored.warnings.clone();
-        if defaults == Defaults::Second {
+        if defaults >= Defaults::Second {
             bitnami::add_flags(&mut args, environment)?;
         }
         if args.anonymous {
@@ -117,6 +137,7 @@ impl Server {
             admits_empty_disks,
             sftp,
             layout,
+            defaults,
             cluster,
             node,
             tls,
@@ -125,7 +146,7 @@ impl Server {
             unclear_lines: environment.unclear_lines(),
         };
         server.use_certificates(&args, environment, &mut config)?;
-        if defaults == Defaults::Second {
+        if defaults >= Defaults::Second {
             if let Some(folder) = certificates_folder(&args, environment) {
                 server.trusted = certificates::trusted(&folder)?;
             }

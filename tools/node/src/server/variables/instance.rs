@@ -1,6 +1,6 @@
 //! The variables of one target or provider. Their names have the form `PREFIX_KEY`, or `PREFIX_KEY_ID` if there are several.
 
-use crate::server::environment::Environment;
+use crate::server::environment::{Environment, parse_switch};
 use crate::server::error::ServerError;
 
 pub(super) struct Instance<'a> {
@@ -65,6 +65,30 @@ impl<'a> Instance<'a> {
 
     pub(super) fn is_off(&self, key: &str) -> Result<bool, ServerError> {
         Ok(self.environment.switch(&self.name(key))? == Some(false))
+    }
+
+    /// See [`Environment::is_new_deployment`].
+    pub(super) fn is_new_deployment(&self) -> bool {
+        self.environment.is_new_deployment()
+    }
+
+    /// For a protection that Buckets does not carry out. If `key` is set and not `off`, a new deployment is refused, and an older one is warned.
+    pub(super) fn refuse_if_new(
+        &self,
+        key: &str,
+        instead: &str,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), ServerError> {
+        if self.text(key).is_none_or(|value| parse_switch(&value) == Some(false)) {
+            return Ok(());
+        }
+        let what =
+            format!("it protects data or access, but Buckets does not support it; remove it, and {instead}");
+        if self.is_new_deployment() {
+            return Err(self.error(key, &what));
+        }
+        warnings.push(format!("{} is ignored: {what}", self.name(key)));
+        Ok(())
     }
 
     pub(super) fn error(&self, key: &str, what: &str) -> ServerError {

@@ -1,4 +1,4 @@
-//! Translates MinIO's variables for features into the node's configuration. Only deployments with the second defaults get here.
+//! Translates MinIO's variables for features into the node's configuration. Only deployments with the second or third defaults get here.
 //!
 //! Invariants:
 //! - A variable is read only if it is carried out, because the log names all others as ignored.

@@ -21,6 +21,7 @@ import "./pages/objects/text.test";
 import "./policy/check.test";
 import "./policy/describe.test";
 import "./policy/questions.test";
+import "./policy/statements.test";
 import "./admin/disk_tokens.test";
 import "./admin/disks.test";
 import "./admin/growth.test";

@@ -731,6 +731,32 @@ def test_policies_are_tried_while_they_are_typed(page, server, bucket):
     assert any("simulate" in body for body in sent) and not any("listUsers" in body for body in sent), sent
 
 
+def test_a_button_changes_only_its_own_statement_of_a_bucket_policy(page, server, s3, bucket):
+    denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{bucket}/private/*"}
+    s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Version": "2012-10-17", "Statement": [denial]}))
+    for key in ("index", "private/salaries"):
+        s3.put_object(Bucket=bucket, Key=key)
+    sign_in(page, server.access_key, server.secret_key)
+    page.get_by_role("heading", name="Overview").wait_for()
+    page.goto(f"{CONSOLE}#/buckets/{bucket}/settings")
+    page.locator("main").get_by_text("Access", exact=True).first.click()
+    everybody, save = (page.get_by_role("button", name=name) for name in ("Everybody may read", "Save"))
+    for is_public in (True, False):
+        everybody.click()
+        save.click()
+        expect(save).to_be_hidden()
+        expect(everybody).to_have_attribute("aria-pressed", str(is_public).lower())
+        assert [server.ask(f"/{bucket}/{key}")[0] for key in ("index", "private/salaries")] == [200 if is_public else 403, 403]
+    assert json.loads(s3.get_bucket_policy(Bucket=bucket)["Policy"])["Statement"] == [denial]
+
+    page.get_by_role("button", name="No policy").click()
+    page.get_by_role("dialog", name="Remove the whole policy?").get_by_role("button", name="Remove all statements").click()
+    save.click()
+    expect(save).to_be_hidden()
+    with refused(404):
+        s3.get_bucket_policy(Bucket=bucket)
+
+
 @pytest.mark.long
 def test_background_work_is_shown_and_started(page, server, s3, bucket):
     s3.put_object(Bucket=bucket, Key="old/a")

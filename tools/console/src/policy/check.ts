@@ -76,10 +76,10 @@ function syntaxProblem(text: string, error: unknown): string {
   return line ? `This is not valid JSON: look at line ${line}.` : "This is not valid JSON.";
 }
 
-function isRecord(value: unknown): value is Record<string, unknown> {
+export function isRecord(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-function listOf(value: unknown): unknown[] {
+export function listOf(value: unknown): unknown[] {
   return value === undefined ? [] : Array.isArray(value) ? value : [value];
 }

@@ -1,9 +1,12 @@
 import { Button, Group, Stack, Switch, Text, Title } from "@mantine/core";
+import { useState } from "react";
 import { isJson } from "../../policy/check";
 import { formatPolicy, PolicyEditor } from "../../policy/policy_editor";
 import { Simulation } from "../../policy/simulation";
+import { canChangeStatements, hasDenial, hasStatement, toggleStatement } from "../../policy/statements";
 import { getText, putDocument } from "../../s3/documents";
 import { getPublicBlock, setPublicBlock } from "../../s3/protection";
+import { ActionModal } from "../../ui/action_modal";
 import { Allowed } from "../../ui/allowed";
 import { Setting } from "./setting";
 
@@ -38,26 +41,7 @@ export function AccessSettings({ bucket }: { bucket: string }) {
         {(text, set) => (
           <>
             <PolicyEditor label="Bucket policy" text={text} kind={{ bucket }} onChange={set} />
-            <Group gap="xs">
-              <Text size="sm" c="dimmed">
-                Examples:
-              </Text>
-              {Object.entries(examplesFor(bucket)).map(([label, example]) => (
-                <Button
-                  key={label}
-                  size="compact-sm"
-                  variant="light"
-                  onClick={() => set(JSON.stringify(example, undefined, 2))}
-                >
-                  {label}
-                </Button>
-              ))}
-              {text.trim() && (
-                <Button size="compact-sm" variant="subtle" color="gray" onClick={() => set("")}>
-                  No policy
-                </Button>
-              )}
-            </Group>
+            <StatementButtons bucket={bucket} text={text} onChange={set} />
             <Allowed to="GetPolicy">
               <section>
                 <Title order={3} size="sm" mb={4}>
@@ -76,23 +60,78 @@ export function AccessSettings({ bucket }: { bucket: string }) {
   );
 }
 
+interface StatementButtonsProps {
+  bucket: string;
+  text: string;
+  onChange: (text: string) => void;
+}
+
+/** Each example adds or removes its own statement. Removing the whole policy needs a confirmation if that would drop a denial. */
+function StatementButtons({ bucket, text, onChange }: StatementButtonsProps) {
+  const [isAsking, setAsking] = useState(false);
+  return (
+    <Group gap="xs">
+      <Text size="sm" c="dimmed">
+        Add or remove a statement:
+      </Text>
+      {Object.entries(examplesFor(bucket)).map(([label, statement]) => {
+        const isPresent = hasStatement(text, statement);
+        return (
+          <Button
+            key={label}
+            size="compact-sm"
+            variant={isPresent ? "filled" : "light"}
+            aria-pressed={isPresent}
+            disabled={!canChangeStatements(text)}
+            onClick={() => onChange(toggleStatement(text, statement))}
+          >
+            {label}
+          </Button>
+        );
+      })}
+      {text.trim() && (
+        <Button
+          size="compact-sm"
+          variant="subtle"
+          color="gray"
+          onClick={() => (hasDenial(text) ? setAsking(true) : onChange(""))}
+        >
+          No policy
+        </Button>
+      )}
+      {isAsking && (
+        <ActionModal
+          title="Remove the whole policy?"
+          action="Remove all statements"
+          onConfirm={async () => onChange("")}
+          onClose={() => setAsking(false)}
+        >
+          <Text size="sm">
+            The policy denies some access. Without the policy, users and groups get that access if their own policies
+            allow it.
+          </Text>
+        </ActionModal>
+      )}
+    </Group>
+  );
+}
+
 function examplesFor(bucket: string) {
   const [all, objects] = [`arn:aws:s3:::${bucket}`, `arn:aws:s3:::${bucket}/*`];
-  const policy = (statement: object) => ({ Version: "2012-10-17", Statement: [statement] });
   return {
-    "Everybody may read": policy({ Effect: "Allow", Principal: "*", Action: "s3:GetObject", Resource: objects }),
-    "One user may read and list": policy({
+    "Everybody may read": { Effect: "Allow", Principal: "*", Action: "s3:GetObject", Resource: objects },
+    "One user may read and list": {
       Effect: "Allow",
       Principal: { AWS: "arn:aws:iam::000000000000:user/alice" },
       Action: ["s3:GetObject", "s3:ListBucket"],
       Resource: [all, objects],
-    }),
-    "Only from one network": policy({
+    },
+    "Only from one network": {
       Effect: "Deny",
       Principal: "*",
       Action: "s3:*",
       Resource: [all, objects],
       Condition: { NotIpAddress: { "aws:SourceIp": "10.0.0.0/8" } },
-    }),
+    },
   };
 }

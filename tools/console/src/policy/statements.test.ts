@@ -1,0 +1,26 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { canChangeStatements, hasStatement, toggleStatement } from "./statements";
+
+const READ = { Effect: "Allow", Principal: "*", Action: "s3:GetObject", Resource: "arn:aws:s3:::site/*" };
+const DENIAL = { ...READ, Effect: "Deny" };
+
+test("a statement is added and removed, and the rest of the policy stays", () => {
+  const added = toggleStatement(JSON.stringify({ Id: "ours", Statement: DENIAL }), READ);
+  assert.deepEqual(JSON.parse(added), { Id: "ours", Statement: [DENIAL, READ] });
+  assert.deepEqual(JSON.parse(toggleStatement(added, READ)), { Id: "ours", Statement: [DENIAL] });
+  assert.equal(toggleStatement(toggleStatement("", READ), READ), "");
+});
+
+test("a statement is recognized in another spelling, but not with a condition", () => {
+  const policy = (changes: object) => JSON.stringify({ Statement: [{ ...READ, ...changes }] });
+  assert.ok(hasStatement(policy({ Sid: "Public", Principal: { AWS: ["*"] }, Action: ["s3:GetObject"] }), READ));
+  assert.ok(!hasStatement(policy({ Condition: { Bool: { "aws:SecureTransport": "true" } } }), READ));
+});
+
+test("a text that is no policy is left alone", () => {
+  for (const text of ['{"Statement": [', "[]"]) {
+    assert.ok(!canChangeStatements(text));
+    assert.equal(toggleStatement(text, READ), text);
+  }
+});

@@ -55,6 +55,16 @@ def test_a_region_public_metrics_compression_and_presets_without_files():
         assert node.terminate() == 0 and node.has_on_disks(b"a.png" * 50) and not node.has_on_disks(b"a.log" * 50)
 
 
+def test_a_bucket_without_object_lock_says_so_in_the_words_of_minio():
+    with Server("disk1") as node:
+        node.start().store_encrypted()
+        s3 = node.client()
+        hold = {"LegalHold": {"Status": "ON"}}
+        for call, more in [(s3.get_object_legal_hold, {}), (s3.get_object_retention, {}), (s3.put_object_legal_hold, hold)]:
+            with pytest.raises(s3.exceptions.ClientError, match="InvalidRequest.*Bucket is missing ObjectLockConfiguration$"):
+                call(Bucket="kept", Key="object", **more)
+
+
 def test_auto_encryption_uses_a_key_that_is_not_on_the_disks():
     with Server("disk1", MINIO_KMS_SECRET_KEY=KEY, MINIO_KMS_AUTO_ENCRYPTION="on") as node:
         node.start().store_encrypted()

@@ -5,7 +5,7 @@
 use super::call::Call;
 use crate::protocol::http::head::{Framing, Method};
 use crate::protocol::s3::error::{CLOSER_CODE, Cause, Code, S3Error};
-use crate::protocol::s3::lock_headers::UNTIL;
+use crate::protocol::s3::lock_headers::{BUCKET_WITHOUT_LOCK, UNTIL};
 use crate::protocol::s3::route::Operation;
 
 /// Longest message in a header. Proxies refuse responses with long heads.
@@ -44,6 +44,8 @@ fn replace_message(call: &Call<'_>, error: &mut S3Error) {
             ACCESS_DENIED.into()
         }
         (Some(Cause::Denied), _) => format!("{ACCESS_DENIED} {}", error.message).into(),
+        // Terraform's provider for MinIO looks for the last word.
+        _ if error.message == BUCKET_WITHOUT_LOCK => "Bucket is missing ObjectLockConfiguration".into(),
         (_, code) if error.message != code.message() => return,
         (_, Code::AccessDenied) => ACCESS_DENIED.into(),
         (_, Code::InvalidAccessKeyId) => "The Access Key Id you provided does not exist in our records.".into(),

@@ -3,6 +3,9 @@
 use crate::protocol::date;
 use buckets_engine::api::{ObjectLock, RetentionMode};
 
+/// AWS's message for a request about the lock of an object in a bucket without object lock.
+pub(crate) const BUCKET_WITHOUT_LOCK: &str = "Bucket is missing Object Lock Configuration";
+
 pub(crate) const MODE: &str = "x-amz-object-lock-mode";
 pub(crate) const UNTIL: &str = "x-amz-object-lock-retain-until-date";
 pub(crate) const LEGAL_HOLD: &str = "x-amz-object-lock-legal-hold";

@@ -4,6 +4,7 @@ use crate::protocol::date;
 use crate::protocol::limits::PUT_BYTES_MAX;
 use crate::protocol::s3::checksum;
 use crate::protocol::s3::error::{Cause, Code, S3Error};
+use crate::protocol::s3::lock_headers::BUCKET_WITHOUT_LOCK;
 use buckets_engine::api::{BodyError, ObjectError, VersionId};
 
 impl From<ObjectError> for S3Error {
@@ -31,7 +32,7 @@ impl From<ObjectError> for S3Error {
                 Code::AccessDenied.with_message("Access Denied because object protected by object lock.").caused_by(Cause::Locked)
             }
             ObjectError::NoObjectLock => {
-                Code::InvalidRequest.with_message("Bucket is missing Object Lock Configuration")
+                Code::InvalidRequest.with_message(BUCKET_WITHOUT_LOCK)
             }
             ObjectError::InvalidBucketState(why) => Code::InvalidBucketState.with_message(why),
             ObjectError::DeleteMarker { version, .. } => S3Error::from(Code::NoSuchKey)

@@ -4,7 +4,9 @@ use crate::protocol::date;
 use crate::protocol::http::head::Head;
 use crate::protocol::limits::SMALL_XML_BYTES_MAX;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
-use crate::protocol::s3::lock_headers::{LEGAL_HOLD, MODE, UNTIL, hold_name, mode_name, mode_named};
+use crate::protocol::s3::lock_headers::{
+    BUCKET_WITHOUT_LOCK, LEGAL_HOLD, MODE, UNTIL, hold_name, mode_name, mode_named,
+};
 use crate::protocol::s3::object_error::error_of_object;
 use crate::protocol::s3::object_headers::bypasses_governance;
 use crate::protocol::s3::xml::reader::{self, MalformedXml};
@@ -106,7 +108,7 @@ pub(crate) async fn put_object_legal_hold(call: &Call<'_>, body: &mut RequestBod
 
 async fn lock_of_version(call: &Call<'_>) -> S3Result<ObjectLock> {
     if call.allowed_bucket()?.info.settings.lock.is_none() {
-        return Err(Code::InvalidRequest.with_message("Bucket is missing Object Lock Configuration"));
+        return Err(Code::InvalidRequest.with_message(BUCKET_WITHOUT_LOCK));
     }
     Ok(call.allowed_object().await?.lock)
 }

@@ -5,7 +5,6 @@ use crate::{notification_targets, sites};
 use buckets_engine::api::{ConfirmLead, Event, EventHandler, Notifications, SiteChange, site_of_queue};
 use buckets_ring::id::BucketId;
 use buckets_s3_core::protocol::date::parse_iso8601_millis;
-use buckets_s3_core::protocol::s3::notification::target_of;
 use buckets_s3_core::server::Shared;
 use buckets_s3_core::server::event_rules::Known;
 use buckets_s3_core::server::event_targets::Undelivered;
@@ -34,11 +33,11 @@ impl EventSender {
         let recipient = Recipient::Target { number: event.number };
         let mut notifications = Notifications::new();
         for rule in known.rules.rules.iter().filter(|_| details.target.is_none()) {
-            let target = target_of(&rule.arn).unwrap_or_default();
-            if notifications.iter().all(|(known, _)| known != target)
+            let target = notification_targets::names::of_stored_rule(&shared, &rule.arn).unwrap_or_default();
+            if notifications.iter().all(|(known, _)| *known != target)
                 && let Some(notification) = document(&shared.options, &known.bucket, rule, details, recipient)
             {
-                notifications.push((target.to_owned(), notification.to_string().into()));
+                notifications.push((target, notification.to_string().into()));
             }
         }
         if let Some(rules) = &known.rules.replication {

@@ -132,6 +132,13 @@ impl Services for AllServices {
         notification_targets::is_shared(shared, name)
     }
 
+    fn target_of_rule(&self, shared: &Shared, arn: &str, stored_arn: Option<&str>) -> Option<String> {
+        match stored_arn {
+            Some(stored_arn) => notification_targets::names::of_stored_rule(shared, stored_arn),
+            None => notification_targets::names::of_new_rule(shared, arn),
+        }
+    }
+
     fn fetch_from_site<'a>(
         &self,
         shared: &'a Shared,

@@ -189,9 +189,9 @@ impl EventsSection {
                 text,
                 self.tokens.get(name).map(String::as_str),
             )?;
-            let is_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
+            let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
             if name.is_empty() || !name.bytes().all(is_name) {
-                let what = "events.targets: a name has letters, digits, `-` and `_`";
+                let what = "events.targets: a name has letters, digits, `-`, `_` and `.`";
                 return Err(IntegrationsError(format!("{what} (found {name:?})")));
             }
             Ok((name.clone(), (target, TargetAddress::new(text.clone(), self.tokens.get(name).cloned()))))
@@ -321,7 +321,8 @@ mod tests {
             ("postgresql://user:secret@db/shop?table=events&sslmode=verify-full", Ok("Postgres")),
             ("postgres://db/shop?table=events", Err("expected a user")),
             ("postgres://user@db?table=events&password=secret", Err("no other parameters than table,")),
-            ("postgres://user@db?table=events&sslmode=prefer", Err("expected disable, require")),
+            ("postgres://user@db?table=events&sslmode=prefer", Ok("Postgres")),
+            ("postgres://user@db?table=events&sslmode=on", Err("expected disable, allow")),
             ("orders", Err("expected a URL")),
             ("https://orders.example.com/@team/hook", Ok("Webhook")),
             ("amqp://rabbit/vhost?routing_key=a@b", Ok("Amqp")),

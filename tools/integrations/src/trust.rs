@@ -8,11 +8,11 @@ use crate::ca_files::{CaFile, CaSource, Certificates};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, verify_server_name};
+use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use rustls_platform_verifier::Verifier;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -48,11 +48,28 @@ pub(crate) fn added_as_pem() -> Option<String> {
 
 /// Trusts the CAs of the machine, the added certificates, and `more`.
 pub(crate) fn client_config(more: Option<CaFile>) -> Result<ClientConfig, Error> {
+    verifying_config(more, HostName::Checked)
+}
+
+/// Like [`client_config`], but a certificate from one of the added CAs may be for any host. A certificate from a CA of the machine must
+/// still name the host, because anybody can get one for some host.
+pub(crate) fn client_config_for_any_host() -> Result<ClientConfig, Error> {
+    verifying_config(None, HostName::IgnoredForAddedCas)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum HostName {
+    Checked,
+    IgnoredForAddedCas,
+}
+
+fn verifying_config(more: Option<CaFile>, host_name: HostName) -> Result<ClientConfig, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     // The machine's CAs include this file, but would lack its certificates while it is half written.
     let of_machine = std::env::var_os("SSL_CERT_FILE").map(|path| CaFile::unread(path.into()));
     let cache = Cache { files: more.into_iter().chain(of_machine).collect(), trusted: None };
-    let verifier = Arc::new(RenewingVerifier { provider: provider.clone(), cache: Mutex::new(cache) });
+    let verifier =
+        Arc::new(RenewingVerifier { provider: provider.clone(), cache: Mutex::new(cache), host_name });
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     // `rustls` calls every verifier dangerous that is not its own.
     let mut config = builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
@@ -114,6 +131,7 @@ impl ServerCertVerifier for AnyCertificate {
 struct RenewingVerifier {
     provider: Arc<CryptoProvider>,
     cache: Mutex<Cache>,
+    host_name: HostName,
 }
 
 #[derive(Debug)]
@@ -154,13 +172,26 @@ impl ServerCertVerifier for RenewingVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let trusted = self.trusted()?;
+        if self.host_name == HostName::IgnoredForAddedCas {
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(trusted.added.iter().cloned());
+            let parsed = ParsedCertificate::try_from(certificate)?;
+            let algorithms = self.provider.signature_verification_algorithms.all;
+            if verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, algorithms)
+                .is_ok()
+            {
+                return Ok(ServerCertVerified::assertion());
+            }
+        }
         match trusted.verifier.verify_server_cert(certificate, intermediates, name, ocsp, now) {
             // webpki has checked the validity period before it returns this error.
             Err(Error::InvalidCertificate(CertificateError::Other(why)))
                 if format!("{why:?}").contains("CaUsedAsEndEntity")
                     && trusted.added.iter().any(|known| known[..] == certificate[..]) =>
             {
-                verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
+                if self.host_name == HostName::Checked {
+                    verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
+                }
                 Ok(ServerCertVerified::assertion())
             }
             verified => verified,

@@ -126,7 +126,7 @@ class Postgres(Unpacked):
         self.login = f"host=127.0.0.1 port={self.port} user=ann dbname=postgres"
 
     def keys(self, name: str) -> dict[str, str]:
-        return {"connection_string": f"{self.login} password='{PASSWORD}' sslmode={'require' if self.ca else 'disable'}", "table": name}
+        return {"connection_string": f"{self.login} password='{PASSWORD}' sslmode={'verify-full' if self.ca else 'disable'}", "table": name}
 
     @contextlib.contextmanager
     def run(self) -> Iterator[None]:

@@ -207,7 +207,7 @@ def test_variables_that_cannot_be_carried_out_do_not_prevent_the_start():
     host = f"127.0.0.1:{free_port()}"
     wrong = {
         "WEBHOOK_{}_SAME": {"ENDPOINT": f"http://{host}"},
-        "REDIS_{}_SAME": {"ADDRESS": host, "KEY": "events"},
+        "REDIS_{}_SAME": {"ADDRESS": host},
         "MQTT_{}_A": {"BROKER": f"ws://{host}", "TOPIC": "events"},
         "MQTT_{}_B": {"BROKER": f"tcp://{host}", "TOPIC": "events/#"},
         "POSTGRES_{}": {"CONNECTION_STRING": f"postgres://ann:hidden@{host}?sslrootcert=ca.pem", "TABLE": "events"},
@@ -216,7 +216,8 @@ def test_variables_that_cannot_be_carried_out_do_not_prevent_the_start():
     settings = {f"MINIO_NOTIFY_{name.format(key)}": value for name, keys in enabled.items() for key, value in keys.items()}
     with Server("data", **settings) as node:
         assert [target["arn"] for target in targets(node.start()).values()] == ["arn:minio:sqs::SAME:webhook"]
-        assert all(why in node.log() for why in ("the same ID", "WebSocket", "without +, #", "certs/CAs")) and "hidden" not in node.log()
+        assert all(why in node.log() for why in ("KEY_SAME: it is required", "WebSocket", "without +, #", "certs/CAs"))
+        assert "hidden" not in node.log()
 
 
 @pytest.mark.long

@@ -104,7 +104,7 @@ TARGETS = [
         "notify_webhook",
         carried_out={"ENABLE": "on", "ENDPOINT": f"https://{HOST}/hook", "AUTH_TOKEN": SECRET},
         harmless=QUEUE,
-        undecided="CLIENT_CERT CLIENT_KEY",
+        refused={"CLIENT_CERT": "own.crt", "CLIENT_KEY": "own.key"},
     ),
     Subsystem(
         "notify_kafka",
@@ -127,7 +127,7 @@ TARGETS = [
             "COMPRESSION_CODEC": "gzip",
             "COMPRESSION_LEVEL": "1",
         },
-        undecided="TLS_SKIP_VERIFY CLIENT_TLS_CERT CLIENT_TLS_KEY",
+        refused={"TLS_SKIP_VERIFY": "on", "CLIENT_TLS_CERT": "own.crt", "CLIENT_TLS_KEY": "own.key"},
     ),
     Subsystem(
         "notify_nats",
@@ -148,7 +148,10 @@ TARGETS = [
             "STREAMING_CLUSTER_ID": "main",
             "STREAMING_MAX_PUB_ACKS_IN_FLIGHT": "10",
         },
-        undecided="TLS_SKIP_VERIFY CERT_AUTHORITY CLIENT_CERT CLIENT_KEY STREAMING",
+        refused={
+            **dict.fromkeys(["TLS_SKIP_VERIFY", "TLS_HANDSHAKE_FIRST", "STREAMING"], "on"),
+            **dict.fromkeys(["CERT_AUTHORITY", "CLIENT_CERT", "CLIENT_KEY", "NKEY_SEED", "USER_CREDENTIALS"], "own.pem"),
+        },
     ),
     Subsystem(
         "notify_amqp",
@@ -260,6 +263,19 @@ def test_refused_variables_stop_the_first_start():
             node.variables = others | {name: value}
             why = node.refusal()
             assert f"{name}: " in why and SECRET not in why
+
+
+def test_an_older_deployment_starts_with_the_refused_variables_of_targets_and_warns():
+    used = {name: value for subsystem in TARGETS for name, value in subsystem.variables(subsystem.carried_out).items()}
+    refused = {name: value for subsystem in TARGETS for name, value in subsystem.variables(subsystem.refused).items()}
+    with Server("data", BUCKETS_SERVER_DEFAULTS="2", **used, **refused) as node:
+        assert set(re.findall(r"(MINIO_\w+) is ignored", node.start().log())) == set(refused)
+
+
+def test_files_in_the_url_of_amqp_stop_the_first_start():
+    keys = {"ENABLE": "on", "URL": f"amqps://{HOST}?certfile=own.crt", "EXCHANGE": "events"}
+    with Server("data", **{f"MINIO_NOTIFY_AMQP_{key}": value for key, value in keys.items()}) as node:
+        assert "MINIO_NOTIFY_AMQP_URL: " in node.refusal()
 
 
 @each(TARGETS)

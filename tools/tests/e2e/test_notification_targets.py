@@ -202,7 +202,6 @@ def test_each_refusal_says_what_to_do(node, hook):
         ("set it notify_webhook:x endpoint=file:///own", "https://"),
         ("set it notify_webhook:x auth_token=hidden", "endpoint: it is required"),
         (f"set it notify_webhook:FIXED endpoint={url}/other", "MINIO_NOTIFY_"),
-        (f"set it notify_kafka:FIXED brokers={host} topic=a", "its own name"),
         (f"set it notify_kafka:x brokers={host} topic=a tls=on tls_skip_verify=on", "always verified"),
         (f"set it notify_nats:x address={host} subject=a", "jetstream=on"),
         (f"set it notify_amqp:x url=amqp://{host} exchange={'x' * 256}", "255 bytes"),

@@ -30,6 +30,17 @@ pub struct TargetAddress {
 }
 
 impl TargetAddress {
+    /// With the value `true`, this parameter of a URL of PostgreSQL gives `sslmode=require` and `verify-ca` the meanings that they have in
+    /// libpq. Without the parameter, both verify the certificate fully. The name is that of node-postgres, which made the same change.
+    pub const LIBPQ_PARAMETER: &str = "uselibpqcompat";
+
+    /// The address of PostgreSQL with [`TargetAddress::LIBPQ_PARAMETER`].
+    pub fn with_libpq_modes(mut self) -> TargetAddress {
+        let separator = if self.url.contains('?') { '&' } else { '?' };
+        self.url += &format!("{separator}{}=true", TargetAddress::LIBPQ_PARAMETER);
+        self
+    }
+
     /// An address that is not checked yet.
     pub fn new(url: String, token: Option<String>) -> TargetAddress {
         TargetAddress { url, token }

@@ -82,8 +82,13 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
     match parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)? {
         NotificationTargetChange::Add { name, url, token, is_shared } => {
             let present = newest(call, &name).await?;
-            put(call, &name, present.as_ref(), &Settings::new(TargetAddress::new(url, token), is_shared))
-                .await
+            let mut settings = Settings::new(TargetAddress::new(url, token), is_shared);
+            // A URL without `sslmode` verifies the certificate.
+            settings.has_libpq_modes = settings.ssl_modes().is_some_and(|modes| !modes.is_empty());
+            if let Some(former) = present.as_ref().and_then(|present| present.settings(call)) {
+                settings.inherit_from(&former);
+            }
+            put(call, &name, present.as_ref(), &settings).await
         }
         NotificationTargetChange::Remove { name } => remove(call, &name).await,
         _ => invalid("This version does not know the change.".to_owned()),
@@ -158,7 +163,8 @@ async fn check(call: &Call<'_>, settings: &Settings) -> AdminResult<()> {
     let Some(targets) = &call.options.event_targets else {
         return conflict("this node cannot send events".to_owned());
     };
-    match call.env.called_back(TIMEOUT, |answer| targets.check(settings.address.clone(), answer)).await {
+    match call.env.called_back(TIMEOUT, |answer| targets.check(settings.address_for_delivery(), answer)).await
+    {
         Some(checked) => checked.or_else(invalid),
         None => Err(ObjectError::Unavailable("the threads for events are busy".to_owned()).into()),
     }

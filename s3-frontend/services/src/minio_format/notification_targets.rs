@@ -66,7 +66,9 @@ impl SourceTargets {
             };
             let named = |name: &str| here.iter().find(|target| target.name == name);
             let full_name = format!("{name}-{kind}");
-            let Some(target) = named(&full_name).or(named(name).filter(fits)) else {
+            // Targets of several kinds share this ID here, too.
+            let qualified = named(&format!("{name}.{kind}")).filter(|target| self.is_minio && fits(target));
+            let Some(target) = named(&full_name).or(qualified).or(named(name).filter(fits)) else {
                 missing.insert(format!(
                     "for {arn}, add a target `{full_name}` with `bucketsctl event target add`"
                 ));
@@ -99,11 +101,14 @@ mod tests {
             kind: kind.to_owned(),
             has_token: false,
         };
-        let here = [("a", "webhook"), ("a-kafka", "kafka"), ("b", "nats"), ("b-mqtt", "amqp")].map(target);
+        let here =
+            [("a", "webhook"), ("a-kafka", "kafka"), ("b", "nats"), ("b-mqtt", "amqp"), ("a.redis", "redis")]
+                .map(target);
         let all = ["arn:aws:sqs:r:1:a", "arn:aws:sns:r:1:a", "arn:aws:sqs:r:1:b"].map(str::to_owned);
         for (is_minio, arn, expected) in [
             (true, "arn:minio:sqs::a:webhook", Ok("arn:minio:sqs::a:webhook")),
             (true, "arn:minio:sqs::a:kafka", Ok("arn:minio:sqs::a-kafka:kafka")),
+            (true, "arn:minio:sqs::a:redis", Ok("arn:minio:sqs::a.redis:redis")),
             (true, "arn:minio:sqs::b:mqtt", Ok("arn:minio:sqs::b-mqtt:amqp")),
             (true, "arn:minio:sqs::b:webhook", Err("`b-webhook`")),
             (false, "arn:minio:sqs::b:webhook", Ok("arn:minio:sqs::b:webhook")),

@@ -11,19 +11,60 @@ const PARAMETERS: [&str; 3] = ["sslmode", "search_path", "application_name"];
 const MALFORMED: &str = "it must be a URL that begins with postgres://, or settings such as host=db user=ann";
 const UNKNOWN: &str = "it may set host, port, dbname, user, password, sslmode, search_path, application_name and connect_timeout; \
                        put a CA into certs/CAs";
+const NEEDS_NEW_DEFAULTS: &str = "this deployment needs BUCKETS_SERVER_DEFAULTS=3 for it";
+/// Settings that cannot change what is stored, or who can read it. Their names ignore case.
+const WITHOUT_EFFECT: [&str; 9] = [
+    "binary_parameters",
+    "client_encoding",
+    "datestyle",
+    "disable_prepared_binary_result",
+    "extra_float_digits",
+    "fallback_application_name",
+    "sslsni",
+    "statement_timeout",
+    "timezone",
+];
 
 type Settings = BTreeMap<String, String>;
 
 /// The URL, without the table.
 pub(super) fn to_url(text: &str) -> Result<String, &'static str> {
+    let mut settings = parse(text)?;
+    settings.retain(|name, _| !WITHOUT_EFFECT.contains(&name.to_ascii_lowercase().as_str()));
+    // MinIO's driver passes `database` on to the server, which knows it by that name.
+    if let Some(database) = settings.remove("database") {
+        let dbname = settings.insert("dbname".to_owned(), database.clone());
+        if dbname.is_some_and(|dbname| !dbname.is_empty() && dbname != database) {
+            return Err("it names two databases");
+        }
+    }
+    if settings.get("host").is_none_or(String::is_empty) {
+        settings.insert("host".to_owned(), "localhost".to_owned());
+    }
+    url_of(settings)
+}
+
+/// Like [`to_url`], but refuses what version 0.3.0 refused.
+pub(super) fn to_url_as_before(text: &str) -> Result<String, &'static str> {
+    to_url(text)?;
+    let settings = parse(text)?;
+    if settings.get("sslmode").is_some_and(|mode| mode == "allow" || mode == "prefer") {
+        return Err(NEEDS_NEW_DEFAULTS);
+    }
+    url_of(settings).map_err(|_| NEEDS_NEW_DEFAULTS)
+}
+
+fn parse(text: &str) -> Result<Settings, &'static str> {
     let is_url = text.starts_with("postgres://") || text.starts_with("postgresql://");
-    let mut settings = if is_url { of_url(text) } else { of_words(text) }.ok_or(MALFORMED)?;
+    if is_url { of_url(text) } else { of_words(text) }.ok_or(MALFORMED)
+}
+
+fn url_of(mut settings: Settings) -> Result<String, &'static str> {
     // All targets have the same limit.
     settings.remove("connect_timeout");
     let mut take = |name: &str| settings.remove(name).filter(|value| !value.is_empty());
-    let (Some(host), Some(user)) = (take("host"), take("user")) else {
-        return Err("it must name a host and a user");
-    };
+    let host = take("host").ok_or("it must name a host")?;
+    let user = take("user").ok_or("it must name a user")?;
     let is_of_host = |letter: char| letter.is_ascii_alphanumeric() || "-_.:".contains(letter);
     if !host.chars().all(is_of_host) {
         return Err("its host must be one name or IP address");
@@ -50,6 +91,10 @@ pub(super) fn to_url(text: &str) -> Result<String, &'static str> {
 
 fn of_url(text: &str) -> Option<Settings> {
     let url = UrlParts::of(text);
+    // Without a host, `UrlParts` drops the other parts, too.
+    if url.host.is_empty() {
+        return None;
+    }
     // A password with a slash that is not encoded would be shown as the database.
     if url.path.contains('@') || text.contains('#') {
         return None;
@@ -112,6 +157,8 @@ mod tests {
     fn both_forms_become_the_same_url() {
         for (text, expected) in [
             ("host=db user=ann", "postgres://ann:@db/"),
+            ("user=ann database=shop TimeZone=UTC", "postgres://ann:@localhost/shop"),
+            ("postgres://ann@db?database=shop", "postgres://ann:@db/shop"),
             (
                 r"host = ::1 port=5 user=a@b password='it\'s #1' dbname=a/b sslmode=disable connect_timeout=3",
                 "postgres://a%40b:it%27s%20%231@[::1]:5/a%2Fb?sslmode=disable",
@@ -135,7 +182,8 @@ mod tests {
             ("postgres://ann:1/2@db/shop", MALFORMED),
             ("host=db user=ann sslrootcert=ca.pem", UNKNOWN),
             ("host=db user=ann password=two words sslmode=disable", UNKNOWN),
-            ("host=db", "it must name a host and a user"),
+            ("host=db", "it must name a user"),
+            ("host=db user=ann dbname=a database=b", "it names two databases"),
             ("host=/run/postgresql user=ann", "its host must be one name or IP address"),
             ("host=db user=ann port=5/6", "its port must be a number"),
         ] {

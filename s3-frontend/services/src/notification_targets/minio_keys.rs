@@ -25,6 +25,11 @@ pub trait MinioKeys {
     fn is_on(&self, key: &str) -> Result<bool, Self::Error>;
     /// The error that says `what` about a key.
     fn error(&self, key: &str, what: &str) -> Self::Error;
+    /// Whether a connection string that version 0.3.0 refused must still be refused. Otherwise an upgrade would turn ignored variables into
+    /// a target, which hides a stored target of the same name.
+    fn keeps_former_spellings(&self) -> bool {
+        false
+    }
 }
 
 /// What receives events.
@@ -70,6 +75,15 @@ impl TargetKind {
             TargetKind::Mqtt => "mqtt",
             TargetKind::Postgres => "postgresql",
         }
+    }
+
+    pub(crate) fn named(name: &str) -> Option<TargetKind> {
+        TargetKind::ALL.iter().copied().find(|kind| kind.name() == name)
+    }
+
+    /// The name of a target of this kind whose ID another kind uses, too.
+    pub fn qualified_name(self, id: &str) -> String {
+        format!("{id}.{}", self.name())
     }
 
     /// Its name in `mc admin config`. Its variables begin with the same in capitals, after `MINIO_`.
@@ -168,7 +182,11 @@ impl TargetKind {
             TargetKind::Postgres => vec![
                 (
                     "connection_string",
-                    if url.host.is_empty() { String::new() } else { url.without(&["table", "format"]) },
+                    if url.host.is_empty() {
+                        String::new()
+                    } else {
+                        url.without(&["table", "format", TargetAddress::LIBPQ_PARAMETER])
+                    },
                 ),
                 ("table", value("table")),
                 ("format", value_or("format", DEFAULT_FORMAT)),
@@ -270,7 +288,12 @@ fn mqtt_url<K: MinioKeys>(keys: &K) -> Result<String, K::Error> {
 }
 
 fn postgres_url<K: MinioKeys>(keys: &K) -> Result<String, K::Error> {
-    let url = connection_string::to_url(&required(keys, "connection_string")?);
+    let text = required(keys, "connection_string")?;
+    let url = if keys.keeps_former_spellings() {
+        connection_string::to_url_as_before(&text)
+    } else {
+        connection_string::to_url(&text)
+    };
     let url = url.map_err(|what| keys.error("connection_string", what))?;
     let separator = if url.contains('?') { '&' } else { '?' };
     // Double quotes keep the capitals of the name.

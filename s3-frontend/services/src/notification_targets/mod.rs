@@ -6,6 +6,7 @@
 
 mod connection_string;
 pub(crate) mod minio_keys;
+pub(crate) mod names;
 pub(crate) mod stored;
 pub(crate) mod url;
 
@@ -66,7 +67,10 @@ pub(crate) fn summaries(shared: &Shared) -> Vec<EventTarget> {
 
 pub(crate) fn arn(shared: &Shared, target: &EventTarget) -> String {
     let region = if shared.options.accepts_any_region { "" } else { &shared.options.region };
-    format!("arn:minio:sqs:{region}:{}:{}", target.name, target.kind)
+    let short = names::minio_id(shared, &target.name);
+    // A target with the URL `discard:` has lost the kind that told it from the others with its ID.
+    let id = if target.name == format!("{short}.{}", target.kind) { short } else { &target.name };
+    format!("arn:minio:sqs:{region}:{id}:{}", target.kind)
 }
 
 /// The settings of a stored target, or why it gets no events.
@@ -84,12 +88,13 @@ pub(crate) fn usable(shared: &Shared, name: &str) -> Result<Settings, &'static s
 
 /// Returns when the target has acknowledged the document.
 pub(crate) async fn deliver(shared: &Shared, name: &str, document: String) -> Result<(), Undelivered> {
+    let name = names::current(shared, name);
     let later = |why: &str| ForNow(why.to_owned());
     let targets =
         shared.options.event_targets.as_ref().ok_or_else(|| later("this node cannot send events"))?;
     let stored = if targets.has(name) { None } else { Some(usable(shared, name).map_err(later)?) };
     let delivered = shared.env.called_back(TIMEOUT, |answer| match stored {
-        Some(settings) => targets.deliver_to(name, settings.address, document, answer),
+        Some(settings) => targets.deliver_to(name, settings.address_for_delivery(), document, answer),
         None => targets.deliver(name, document, answer),
     });
     delivered.await.ok_or_else(|| later("it does not answer"))?

@@ -3,6 +3,7 @@
 //! What must hold: all settings are encrypted together, and for one name. Any part of a URL may be a secret.
 
 use super::minio_keys::TargetKind;
+use super::url::UrlParts;
 use buckets_engine::api::{IdentityChange, ObjectError};
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::server::Shared;
@@ -37,11 +38,45 @@ pub(crate) struct Settings {
     /// Its events wait.
     pub(crate) is_off: bool,
     pub(crate) comment: Option<String>,
+    /// The name is `ID.KIND`, because a target of another kind had the ID. See [`super::names`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_qualified_name: bool,
+    /// PostgreSQL's `sslmode` has the meaning that it has in libpq. Earlier releases ignore this field, and verify every certificate.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_libpq_modes: bool,
 }
 
 impl Settings {
     pub(crate) fn new(address: TargetAddress, is_shared: bool) -> Settings {
-        Settings { address, is_shared, is_off: false, comment: None }
+        Settings {
+            address,
+            is_shared,
+            is_off: false,
+            comment: None,
+            has_qualified_name: false,
+            has_libpq_modes: false,
+        }
+    }
+
+    pub(crate) fn address_for_delivery(&self) -> TargetAddress {
+        let address = self.address.clone();
+        if self.has_libpq_modes { address.with_libpq_modes() } else { address }
+    }
+
+    /// The values of `sslmode` in the URL; `None` if the target is not PostgreSQL.
+    pub(crate) fn ssl_modes(&self) -> Option<Vec<String>> {
+        let is_postgres = TargetKind::of_url(&self.address.url) == Some(TargetKind::Postgres);
+        is_postgres.then(|| UrlParts::of(&self.address.url).values("sslmode"))
+    }
+
+    /// Takes over what a change of the `present` settings must not lose. An unchanged `sslmode` keeps its meaning, so that a set-up job which
+    /// runs again after an upgrade does not switch the verification of certificates off.
+    pub(crate) fn inherit_from(&mut self, present: &Settings) {
+        self.has_qualified_name |= present.has_qualified_name;
+        if self.ssl_modes().is_some() && self.ssl_modes() == present.ssl_modes() {
+            let in_url = UrlParts::of(&present.address.url).values(TargetAddress::LIBPQ_PARAMETER);
+            self.has_libpq_modes = present.has_libpq_modes || in_url == ["true"];
+        }
     }
 }
 

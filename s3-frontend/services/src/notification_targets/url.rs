@@ -1,5 +1,6 @@
 //! The parts of a target's URL, and what may be shown of them.
 
+use buckets_s3_core::server::event_targets::TargetAddress;
 use percent_encoding::percent_decode_str;
 
 /// Stands for a secret.
@@ -12,7 +13,10 @@ const SHOWN_PARAMETERS: [&str; 4] = ["hosts", "sasl", "exchange", "routing_key"]
 const SHOWN_BY_SCHEME: [(&str, &[&str]); 3] = [
     ("redis", &["key", "format"]),
     ("mqtt", &["topic", "qos"]),
-    ("postgres", &["table", "format", "sslmode", "search_path", "application_name"]),
+    (
+        "postgres",
+        &["table", "format", "sslmode", "search_path", "application_name", TargetAddress::LIBPQ_PARAMETER],
+    ),
 ];
 
 /// `SCHEME://USER@HOST/PATH?QUERY`. The parts are still percent-encoded.

@@ -10,13 +10,16 @@ use super::format::{Change, Format, entry};
 use super::notification::Notification;
 use super::stream::{self, Stream};
 use super::{TIMEOUT, host, parameter, user};
+use crate::trust;
 use crate::url::{decoded, required_parameter};
 use buckets_s3_core::server::Undelivered::{self, ForGood, ForNow};
+use buckets_s3_core::server::event_targets::TargetAddress;
 use futures::FutureExt;
 use futures::future::{RemoteHandle, try_join};
 use reqwest::Url;
 use std::error::Error as _;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Mutex;
@@ -27,18 +30,53 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Config, Error, NoTls};
 
 const PORT: u16 = 5432;
-const PARAMETERS: [&str; 5] = ["table", "format", "sslmode", "search_path", "application_name"];
+const PARAMETERS: [&str; 6] =
+    ["table", "format", "sslmode", "search_path", "application_name", TargetAddress::LIBPQ_PARAMETER];
 /// `SSLRequest`: its length and its code.
 const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 /// The server gives up before we do. Otherwise each try would leave a process there that waits for the same lock.
 const STATEMENT_TIMEOUT: Duration = TIMEOUT.saturating_sub(Duration::from_secs(2));
+
+/// How a connection is protected.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Transport {
+    Plain,
+    UnverifiedTls,
+    /// The certificate must come from a trusted CA, but may name another host.
+    TlsWithTrustedCa,
+    VerifiedTls,
+}
+
+/// The meaning of `sslmode`: <https://www.postgresql.org/docs/current/libpq-ssl.html#LIBPQ-SSL-PROTECTION>.
+fn transports(url: &Url) -> Result<&'static [Transport], String> {
+    let has_libpq_modes = match parameter(url, TargetAddress::LIBPQ_PARAMETER).as_deref() {
+        Some("true") => true,
+        None | Some("false") => false,
+        Some(_) => return Err(format!("{}: expected true or false", TargetAddress::LIBPQ_PARAMETER)),
+    };
+    Ok(match parameter(url, "sslmode").as_deref() {
+        Some("disable") => &[Transport::Plain],
+        Some("allow") => &[Transport::Plain, Transport::UnverifiedTls],
+        Some("prefer") => &[Transport::UnverifiedTls, Transport::Plain],
+        // The default of MinIO's driver is `require`.
+        None | Some("require") if has_libpq_modes => &[Transport::UnverifiedTls],
+        Some("verify-ca") if has_libpq_modes => &[Transport::TlsWithTrustedCa],
+        None | Some("require" | "verify-ca" | "verify-full") => &[Transport::VerifiedTls],
+        Some(_) => {
+            return Err(
+                "sslmode: expected disable, allow, prefer, require, verify-ca or verify-full".to_owned()
+            );
+        }
+    })
+}
 
 pub(super) struct Table {
     /// As SQL, with its quotes.
     name: String,
     format: Format,
     server: String,
-    has_tls: bool,
+    /// They are tried in this order.
+    transports: &'static [Transport],
     login: Config,
 }
 
@@ -53,30 +91,50 @@ impl Table {
         if url.query_pairs().any(|(name, _)| !PARAMETERS.contains(&&*name)) {
             return Err(format!("expected no other parameters than {}", PARAMETERS.join(", ")));
         }
-        let has_tls = match parameter(url, "sslmode").as_deref() {
-            None | Some("require" | "verify-ca" | "verify-full") => true,
-            Some("disable") => false,
-            Some(_) => return Err("sslmode: expected disable, require, verify-ca or verify-full".to_owned()),
-        };
         Ok(Table {
             name: quoted(&required_parameter(url, "table")?)?,
             format: Format::of(url)?,
             server: host(url, PORT)?,
-            has_tls,
+            transports: transports(url)?,
             login: login(url)?,
         })
     }
 
-    async fn open(&self) -> io::Result<Box<dyn Stream>> {
+    async fn open(&self, transport: Transport) -> io::Result<Box<dyn Stream>> {
         let mut plain = stream::open(&self.server, None).await?;
-        if !self.has_tls {
-            return Ok(plain);
-        }
+        let config = match transport {
+            Transport::Plain => return Ok(plain),
+            Transport::UnverifiedTls => trust::unverified_client_config(),
+            Transport::TlsWithTrustedCa => trust::client_config_for_any_host(),
+            Transport::VerifiedTls => trust::client_config(None),
+        };
+        let connector = Arc::new(config.map_err(io::Error::other)?).into();
         plain.write_all(&TLS_REQUEST).await?;
         if plain.read_u8().await? != b'S' {
             return Err(io::Error::other("the server has no TLS; to do without, set sslmode=disable"));
         }
-        stream::begin_tls(plain, &self.server, &stream::connector().map_err(io::Error::other)?).await
+        stream::begin_tls(plain, &self.server, &connector).await
+    }
+
+    async fn connect_with(&self, transport: Transport) -> Result<Connection, String> {
+        let stream = self.open(transport).await.map_err(|error| error.to_string())?;
+        let (client, task) = self.login.connect_raw(stream, NoTls).await.map_err(|error| reason(&error))?;
+        let (task, handle) = task.remote_handle();
+        tokio::spawn(task);
+        Ok(Connection { client: Mutex::new(client), _task: handle })
+    }
+
+    /// The first connection on which the server accepts the login.
+    async fn sign_in(&self) -> Result<(Connection, Transport), String> {
+        let mut failures = Vec::new();
+        for &transport in self.transports {
+            match self.connect_with(transport).await {
+                Ok(connection) => return Ok((connection, transport)),
+                Err(why) => failures.push(why),
+            }
+        }
+        failures.dedup();
+        Err(failures.join("; then "))
     }
 
     async fn create_if_missing(&self, client: &Client) -> Result<(), Error> {
@@ -184,12 +242,15 @@ impl Destination for Table {
     const TURN_TIMEOUT: Duration = Duration::from_secs(4);
 
     async fn connect(&self) -> Result<Connection, String> {
-        let stream = self.open().await.map_err(|error| error.to_string())?;
-        let (client, task) = self.login.connect_raw(stream, NoTls).await.map_err(|error| reason(&error))?;
-        let (task, handle) = task.remote_handle();
-        tokio::spawn(task);
-        self.create_if_missing(&client).await.map_err(|error| reason(&error))?;
-        Ok(Connection { client: Mutex::new(client), _task: handle })
+        let (mut connection, transport) = self.sign_in().await?;
+        self.create_if_missing(connection.client.get_mut()).await.map_err(|error| reason(&error))?;
+        if transport == Transport::UnverifiedTls {
+            tracing::warn!(
+                server = self.server,
+                "the certificate of PostgreSQL is not verified; to verify it, set sslmode=verify-full"
+            );
+        }
+        Ok(connection)
     }
 
     async fn publish(&self, connection: &Connection, document: String) -> Result<(), Undelivered> {

@@ -70,7 +70,11 @@ pub struct NotificationRule {
     pub(crate) id: String,
     /// The place in [`KINDS`].
     kind: usize,
+    /// Has the name of the target, as [`target_of`] reads it.
     pub arn: String,
+    /// The ARN that the client has sent and gets back, if `arn` differs from it. Earlier releases ignore this field, and still find the target.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    written_arn: Option<String>,
     events: Vec<String>,
     prefix: Option<String>,
     suffix: Option<String>,
@@ -107,6 +111,20 @@ fn unsupported_event(event: &str) -> S3Error {
 }
 
 impl NotificationRule {
+    /// The ARN as the client has sent it.
+    pub(crate) fn written_arn(&self) -> &str {
+        self.written_arn.as_deref().unwrap_or(&self.arn)
+    }
+
+    /// Makes the rule send its events to the target with this name.
+    fn bind_to(&mut self, name: &str) {
+        if target_of(&self.arn) != Some(name) {
+            let kind = self.arn.rsplit(':').next().unwrap_or_default();
+            let bound = format!("arn:minio:sqs::{name}:{kind}");
+            self.written_arn = Some(std::mem::replace(&mut self.arn, bound));
+        }
+    }
+
     /// For a client that listens. Clients ask for events that never happen here by default, so it is refused only if it would hear nothing.
     pub(crate) fn of_listener(
         events: Vec<String>,
@@ -199,11 +217,11 @@ impl NotificationRules {
         self.rules.is_empty() && !self.has_feed && self.replication.is_none()
     }
 
-    /// From the body of PutBucketNotificationConfiguration. `has_target`: whether there is a target of this name.
+    /// From the body of PutBucketNotificationConfiguration. `find_target` gives the name of the target that an ARN means.
     pub(crate) fn from_xml(
         document: &[u8],
         is_as_minio: bool,
-        has_target: impl Fn(&str) -> bool,
+        find_target: impl Fn(&str) -> Option<String>,
     ) -> S3Result<NotificationRules> {
         let (mut rules, mut rule, mut wrong) = (Vec::new(), NotificationRule::default(), None);
         let mut has_feed = false;
@@ -258,16 +276,17 @@ impl NotificationRules {
         if rules.len() > RULES_MAX {
             return Err(Code::MalformedXML.into());
         }
-        for rule in &rules {
+        for rule in &mut rules {
             if rule.events.is_empty() {
                 return Err(Code::MalformedXML.into());
             }
             rule.check_events(is_as_minio)?;
             rule.check_filters(is_as_minio)?;
-            if !target_of(&rule.arn).is_some_and(&has_target) {
+            let Some(target) = find_target(&rule.arn) else {
                 let message = "Unable to validate the following destination configurations";
                 return Err(S3Error::invalid_argument(message, KINDS[rule.kind].1, &rule.arn));
-            }
+            };
+            rule.bind_to(&target);
         }
         name_new_rules(&mut rules)?;
         Ok(NotificationRules { rules, has_feed, replication: None })
@@ -279,7 +298,7 @@ impl NotificationRules {
             let (element, target) = KINDS.get(rule.kind).copied().unwrap_or(KINDS[0]);
             xml.open(element);
             xml.text("Id", &rule.id);
-            xml.text(target, &rule.arn);
+            xml.text(target, rule.written_arn());
             rule.events.iter().for_each(|event| xml.text("Event", event));
             if rule.prefix.is_some() || rule.suffix.is_some() {
                 xml.open("Filter");
@@ -308,8 +327,10 @@ mod tests {
 
     fn read(rule: &str) -> Result<NotificationRules, Code> {
         let text = format!("<NotificationConfiguration xmlns='x'>{rule}</NotificationConfiguration>");
-        NotificationRules::from_xml(text.as_bytes(), false, |name| name == "orders")
-            .map_err(|error| error.code)
+        NotificationRules::from_xml(text.as_bytes(), false, |arn| {
+            (target_of(arn)? == "orders").then(|| "orders".to_owned())
+        })
+        .map_err(|error| error.code)
     }
 
     #[test]
@@ -332,7 +353,9 @@ mod tests {
         ] {
             assert_eq!(rule.name_of(event, key, false), expected.then(|| event.name()), "{event:?} {key}");
         }
-        let again = NotificationRules::from_xml(&rules.to_xml(false).into_bytes(), false, |_| true);
+        let again = NotificationRules::from_xml(&rules.to_xml(false).into_bytes(), false, |arn| {
+            target_of(arn).map(str::to_owned)
+        });
         assert_eq!(again.unwrap(), rules);
     }
 

@@ -43,8 +43,12 @@ pub(crate) async fn put_bucket_notification(
 pub(super) async fn set_bucket_notification(call: &Call<'_>, document: &[u8]) -> S3Result<Response> {
     // A target that is away can make the buckets that use it refuse writes, so not everybody may use each.
     let is_admin = call.check_deployment_admin().is_ok();
-    let new = NotificationRules::from_xml(document, call.options.is_as_minio(), |name| {
-        call.services.is_target_shared(call, name).is_some_and(|is_shared| is_admin || is_shared)
+    let (present, _) = present_rules(call).await?;
+    let new = NotificationRules::from_xml(document, call.options.is_as_minio(), |arn| {
+        let stored = present.rules.iter().find(|rule| rule.written_arn() == arn);
+        let name = call.services.target_of_rule(call, arn, stored.map(|rule| rule.arn.as_str()))?;
+        let is_shared = call.services.is_target_shared(call, &name)?;
+        (is_admin || is_shared).then_some(name)
     })?;
     change_rules(call, |rules| {
         let replication = rules.replication.take();

@@ -80,6 +80,12 @@ pub trait Services: Any {
         targets.has(name).then(|| targets.is_shared(name))
     }
 
+    /// The name of the target that a client means by `arn`. `stored_arn` is the ARN of the bucket's rule that was set with the same `arn`
+    /// before, if there is such a rule.
+    fn target_of_rule(&self, _shared: &Shared, arn: &str, stored_arn: Option<&str>) -> Option<String> {
+        crate::protocol::s3::notification::target_of(stored_arn.unwrap_or(arn)).map(str::to_owned)
+    }
+
     /// Asks the other sites for the object with this bucket and key. Returns whether one has sent it.
     fn fetch_from_site<'a>(
         &self,

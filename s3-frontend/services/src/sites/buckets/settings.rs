@@ -12,7 +12,7 @@ use buckets_engine::api::{
     ObjectError, RetentionMode, RetentionPeriod, SettingsChange, Versioning,
 };
 use buckets_s3_core::protocol::json::to_json;
-use buckets_s3_core::protocol::s3::notification::{NotificationRules, target_of};
+use buckets_s3_core::protocol::s3::notification::NotificationRules;
 use buckets_s3_core::server::Shared;
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -285,7 +285,7 @@ pub(crate) async fn check(shared: &Shared, field: &str, value: &Value) -> Result
         && let Some(name) = rules_of(value)?
             .rules
             .iter()
-            .map(|rule| target_of(&rule.arn).unwrap_or_default())
+            .map(|rule| notification_targets::names::of_stored_rule(shared, &rule.arn).unwrap_or_default())
             .find(|name| !notification_targets::exists(shared, name))
     {
         return Err(format!(

@@ -3,10 +3,15 @@
 use super::instance::Instance;
 use crate::audit::{AuditSection, AuditedRequests};
 use crate::config::NodeConfig;
-use crate::server::environment::Environment;
+use crate::server::environment::{Environment, parse_switch};
 use crate::server::error::ServerError;
 use buckets_integrations::{EventsSection, WhenFull, check_event_target};
 use buckets_s3::{MinioKeys, TargetKind};
+
+/// MinIO's subsystems for the kinds of targets that Buckets lacks.
+const MISSING_KINDS: [&str; 3] = ["notify_elasticsearch", "notify_mysql", "notify_nsq"];
+const USE_PASSWORD: &str = "sign in with a password or a token";
+const USE_CA_FOLDER: &str = "put the CA into certs/CAs";
 
 pub(super) fn apply(
     environment: &Environment<'_>,
@@ -17,7 +22,8 @@ pub(super) fn apply(
     for &kind in TargetKind::ALL {
         let prefix = format!("MINIO_{}", kind.subsystem().to_ascii_uppercase());
         for target in Instance::all(environment, names, &prefix, "ENABLE") {
-            match enable(config, kind, &target, warnings) {
+            let is_id_shared = kinds_with_id(environment, target.id()) > 1;
+            match enable(config, kind, &target, is_id_shared, warnings) {
                 Err(error) if is_optional(kind) => {
                     warnings.push(format!("{} is ignored: {error}", target.name("ENABLE")));
                 }
@@ -32,12 +38,30 @@ pub(super) fn apply(
                     target.error("ENABLE", "the audit log has another target already; remove one of them")
                 );
             }
+            for key in ["CLIENT_CERT", "CLIENT_KEY"] {
+                target.refuse_if_new(key, USE_PASSWORD, warnings)?;
+            }
             config.audit.log = Some(AuditedRequests::All);
             config.audit.webhook = Some(target.http_url("ENDPOINT")?);
             config.audit.token = target.secret("AUTH_TOKEN");
         }
     }
     Ok(())
+}
+
+/// How many kinds of targets are switched on with this ID. Targets that cannot be set up count, too: their rules must not reach another kind.
+fn kinds_with_id(environment: &Environment<'_>, id: Option<&str>) -> usize {
+    let suffix = id.map(|id| format!("_{id}")).unwrap_or_default();
+    let is_on = |subsystem: &String| {
+        let value = environment.peek(&format!("MINIO_{}_ENABLE{suffix}", subsystem.to_ascii_uppercase()));
+        value.is_some_and(|value| parse_switch(&value) == Some(true))
+    };
+    TargetKind::ALL
+        .iter()
+        .map(|kind| kind.subsystem())
+        .chain(MISSING_KINDS.map(str::to_owned))
+        .filter(is_on)
+        .count()
 }
 
 /// Earlier releases ignored the variables of these kinds, so a node must start whatever they say.
@@ -49,6 +73,7 @@ fn enable(
     config: &mut NodeConfig,
     kind: TargetKind,
     target: &Instance<'_>,
+    is_id_shared: bool,
     warnings: &mut Vec<String>,
 ) -> Result<(), ServerError> {
     if !target.is_on("ENABLE")? {
@@ -62,7 +87,8 @@ fn enable(
         ));
         return Ok(());
     }
-    add_target(&mut config.events, kind, target)?;
+    refuse_unsupported(kind, target, warnings)?;
+    add_target(&mut config.events, kind, target, is_id_shared, warnings)?;
     if config.path.is_none() {
         // MinIO never refuses a write because a target is down.
         config.events.when_full = WhenFull::Drop;
@@ -70,22 +96,95 @@ fn enable(
     Ok(())
 }
 
+/// Refuses a new deployment that sets a key which `mc admin config set` refuses, too. An older deployment gets a warning.
+fn refuse_unsupported(
+    kind: TargetKind,
+    target: &Instance<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<(), ServerError> {
+    let protections: &[(&str, &str)] = match kind {
+        TargetKind::Webhook => &[("CLIENT_CERT", USE_PASSWORD), ("CLIENT_KEY", USE_PASSWORD)],
+        TargetKind::Kafka => &[("CLIENT_TLS_CERT", USE_PASSWORD), ("CLIENT_TLS_KEY", USE_PASSWORD)],
+        TargetKind::Nats => &[
+            ("CERT_AUTHORITY", "put the CA into certs/CAs and switch TLS on"),
+            ("CLIENT_CERT", USE_PASSWORD),
+            ("CLIENT_KEY", USE_PASSWORD),
+            ("NKEY_SEED", USE_PASSWORD),
+            ("USER_CREDENTIALS", USE_PASSWORD),
+            ("TLS_HANDSHAKE_FIRST", "let the server greet before TLS begins"),
+        ],
+        _ => &[],
+    };
+    for (key, instead) in protections {
+        target.refuse_if_new(key, instead, warnings)?;
+    }
+    if kind == TargetKind::Amqp
+        && let Some(url) = target.text("URL")
+        && url
+            .split(['?', '&'])
+            .any(|part| ["cacertfile=", "certfile=", "keyfile="].iter().any(|name| part.starts_with(name)))
+    {
+        let what =
+            format!("Buckets reads no cacertfile, certfile or keyfile; {USE_CA_FOLDER}, and {USE_PASSWORD}");
+        if target.is_new_deployment() {
+            return Err(target.error("URL", &what));
+        }
+        warnings.push(format!("{}: {what}", target.name("URL")));
+    }
+    // An older deployment does not read the following keys, so its log names them as ignored.
+    if !target.is_new_deployment() {
+        return Ok(());
+    }
+    if matches!(kind, TargetKind::Kafka | TargetKind::Nats)
+        && target.is_on("TLS")?
+        && target.is_on("TLS_SKIP_VERIFY")?
+    {
+        let what = format!("certificates are always verified; remove it, and {USE_CA_FOLDER}");
+        return Err(target.error("TLS_SKIP_VERIFY", &what));
+    }
+    if kind == TargetKind::Nats && target.is_on("STREAMING")? {
+        return Err(
+            target.error("STREAMING", "NATS Streaming is not supported; remove it, and use JetStream alone")
+        );
+    }
+    Ok(())
+}
+
+/// `is_id_shared`: whether the variables have a target of another kind with the same ID.
 fn add_target(
     events: &mut EventsSection,
     kind: TargetKind,
     target: &Instance<'_>,
+    is_id_shared: bool,
+    warnings: &mut Vec<String>,
 ) -> Result<(), ServerError> {
     // In an ARN, a target without an ID is called `_`.
     let id = target.id().unwrap_or("_");
-    let address = kind.address(&Variables(target))?;
+    let mut address = kind.address(&Variables(target))?;
+    if kind == TargetKind::Postgres && target.is_new_deployment() {
+        address = address.with_libpq_modes();
+    }
     if is_optional(kind) {
         check_event_target(&address).map_err(|what| target.error("ENABLE", &what))?;
     }
-    if events.targets.contains_key(id) {
-        return Err(target.error("ENABLE", "another target has the same ID; give each its own"));
+    // In a new deployment, no target has a shared ID as its name. Otherwise an added kind could take the name, and the events, of another.
+    // In an older deployment, the first kind has always had the name, and keeps it.
+    let is_qualified = is_id_shared && (target.is_new_deployment() || events.targets.contains_key(id));
+    let name = if is_qualified { kind.qualified_name(id) } else { id.to_owned() };
+    if events.targets.contains_key(&name) {
+        return Err(
+            target.error("ENABLE", "a target in [events.targets] has the same name; give each its own")
+        );
     }
-    events.tokens.extend(address.token.map(|token| (id.to_owned(), token)));
-    events.targets.insert(id.to_owned(), address.url);
+    if is_qualified && !target.is_new_deployment() {
+        warnings.push(format!(
+            "{}: another target has the same ID, and rules from version 0.3.0 or before still send their events there; remove and add \
+             again the rules that mean this target",
+            target.name("ENABLE")
+        ));
+    }
+    events.tokens.extend(address.token.map(|token| (name.clone(), token)));
+    events.targets.insert(name, address.url);
     Ok(())
 }
 
@@ -113,5 +212,9 @@ impl MinioKeys for Variables<'_, '_> {
 
     fn error(&self, key: &str, what: &str) -> ServerError {
         self.0.error(&key.to_ascii_uppercase(), what)
+    }
+
+    fn keeps_former_spellings(&self) -> bool {
+        !self.0.is_new_deployment()
     }
 }

@@ -8,9 +8,9 @@ use super::line::{Entry, NO_NAME, SECRET_KEYS, shown};
 use crate::admin::minio::answer::{CONFIG_ERROR, MinioResult, Refusal};
 use crate::admin::notifications;
 use crate::notification_targets::minio_keys::{MinioKeys, TargetKind, on_or_off};
-use crate::notification_targets::stored::Settings;
+use crate::notification_targets::stored::{Settings, StoredTarget};
 use crate::notification_targets::url::{REDACTED, UrlParts};
-use crate::notification_targets::{is_configured, settings_of, summaries};
+use crate::notification_targets::{is_configured, names, settings_of, summaries};
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::event_targets::TargetAddress;
 use std::collections::BTreeMap;
@@ -74,7 +74,7 @@ pub(super) fn entries(call: &Call<'_>, kind: TargetKind) -> Vec<Entry> {
         let Some(settings) = settings_of(call, &target.name) else { continue };
         let mut keys = keys_of(kind, &settings);
         keys.push(("enable", on_or_off(!settings.is_off)));
-        match target.name.as_str() {
+        match names::minio_id(call, &target.name) {
             NO_NAME => entries[0].1 = keys,
             name => entries.push((format!("{subsystem}:{name}"), keys)),
         }
@@ -156,23 +156,31 @@ impl<'a> Keys<'a> {
     }
 }
 
+/// The name of the target with this kind and ID, and its record as the root group has it now.
+async fn newest(call: &Call<'_>, kind: TargetKind, id: &str) -> MinioResult<(String, Option<StoredTarget>)> {
+    // The name depends on the other targets, so their newest records are fetched first.
+    notifications::newest(call, id).await?;
+    let name = names::of_minio_id(call, id, kind);
+    let stored = StoredTarget::find(call, &name);
+    Ok((name, stored))
+}
+
 /// Adds a target, or changes some of its keys. As at MinIO, that switches it on, unless a key says otherwise.
 pub(super) async fn set(
     call: &Call<'_>,
     kind: TargetKind,
-    name: &str,
+    id: &str,
     pairs: &[(&str, &str)],
 ) -> MinioResult<()> {
-    let stored = notifications::newest(call, name).await?;
+    let (name, stored) = &newest(call, kind, id).await?;
     let present = settings_of(call, name);
     let mut keys = Keys::default();
     if let Some(present) = &present
         && let Some(present_kind) = TargetKind::of_url(&present.address.url)
     {
-        if present_kind != kind {
-            let other = present_kind.subsystem();
+        if present_kind != kind || name != id && names::minio_id(call, name) != id {
             return Err(CONFIG_ERROR
-                .with_message(format!("{other} has a target `{name}`. Give each target its own name.")));
+                .with_message(format!("Another target is called `{name}`. Give this target another name.")));
         }
         keys = Keys(keys_of(kind, present).into_iter().collect());
     }
@@ -194,8 +202,17 @@ pub(super) async fn set(
         }
         refuse_moved_secrets(kind, &present.address, &address, pairs)?;
     }
-    let is_shared = present.is_some_and(|present| present.is_shared);
-    let settings = Settings { address, is_shared, is_off, comment: keys.text("comment") };
+    let mut settings = Settings {
+        address,
+        is_shared: present.as_ref().is_some_and(|present| present.is_shared),
+        is_off,
+        comment: keys.text("comment"),
+        has_qualified_name: name != id,
+        has_libpq_modes: kind == TargetKind::Postgres,
+    };
+    if let Some(present) = &present {
+        settings.inherit_from(present);
+    }
     Ok(notifications::put(call, name, stored.as_ref(), &settings).await?)
 }
 
@@ -222,15 +239,15 @@ fn refuse_moved_secrets(
 }
 
 /// Clears some keys of a target. Without any, it removes the target.
-pub(super) async fn reset(call: &Call<'_>, kind: TargetKind, name: &str, keys: &[&str]) -> MinioResult<()> {
-    let stored = notifications::newest(call, name).await?;
+pub(super) async fn reset(call: &Call<'_>, kind: TargetKind, id: &str, keys: &[&str]) -> MinioResult<()> {
+    let (name, stored) = &newest(call, kind, id).await?;
     let present = settings_of(call, name);
     let exists = match &present {
         Some(present) => TargetKind::of_url(&present.address.url).is_none_or(|found| found == kind),
         None => stored.is_some(),
     };
-    if !exists {
-        return if name == NO_NAME { Ok(()) } else { Err(no_such_target(&kind.subsystem(), name)) };
+    if !exists || name != id && names::minio_id(call, name) != id {
+        return if id == NO_NAME { Ok(()) } else { Err(no_such_target(&kind.subsystem(), id)) };
     }
     if keys.is_empty() {
         return Ok(notifications::remove(call, name).await?);
@@ -238,5 +255,5 @@ pub(super) async fn reset(call: &Call<'_>, kind: TargetKind, name: &str, keys: &
     let enable = on_or_off(present.is_some_and(|present| !present.is_off));
     let mut pairs = vec![("enable", enable.as_str())];
     pairs.extend(keys.iter().map(|key| (*key, "")));
-    set(call, kind, name, &pairs).await
+    set(call, kind, id, &pairs).await
 }

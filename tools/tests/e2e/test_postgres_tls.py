@@ -1,0 +1,75 @@
+"""PostgreSQL's `sslmode` means what it means in libpq, and targets from before that keep verifying certificates."""
+
+import pytest
+
+from bucketsd import wait_until
+from certificates import Authority
+from event_stores import PASSWORD, Postgres
+from server_command import Server
+from test_event_stores import notifying, set_target, variables
+from test_notification_targets import targets
+from test_server_targets import trust
+
+# The empty mode is left out of the connection string.
+MODES = ["disable", "allow", "prefer", "", "require", "verify-ca", "verify-full"]
+
+
+def keys_of(store, modes, database="database"):
+    """A target for each mode. MinIO's driver takes `database` for `dbname`."""
+    login = f"{store.login.replace('dbname', database)} password='{PASSWORD}'"
+    keys = {mode or "default": login + (f" sslmode={mode}" if mode else "") for mode in modes}
+    return {name: {"connection_string": text, "table": name} for name, text in keys.items()}
+
+
+def reached(node, store, names):
+    """The targets that get an event, once each of the others has failed."""
+    notifying(node.client(), store, names).put_object(Bucket="bucket", Key="key")
+
+    def outcome():
+        failed = {name for name, target in targets(node).items() if target["failure"]}
+        delivered = node.metric("buckets_events_delivered_total")
+        return delivered + len(failed) == len(names) and [set(names) - failed]
+
+    return wait_until(outcome, tell=node.log_tail)[0]
+
+
+@pytest.mark.parametrize(
+    ("certificate", "expected"),
+    [
+        ("none", {"disable", "allow", "prefer"}),
+        ("of an unknown CA", {"allow", "prefer", "default", "require"}),
+        ("for another host", {"allow", "prefer", "default", "require", "verify-ca"}),
+    ],
+)
+def test_each_mode_accepts_what_libpq_accepts(tmp_path, certificate, expected):
+    authority = Authority(tmp_path)
+    store = Postgres(tmp_path, None if certificate == "none" else authority)
+    if certificate != "none":
+        authority.issue(store.package, "DNS:other.test")
+        (store.directory / "data/pg_hba.conf").write_text("hostssl all all 127.0.0.1/32 scram-sha-256\n")
+    keys = keys_of(store, MODES)
+    with store.run(), Server("data", **variables(store, keys)) as node:
+        trust(node, authority.pem if certificate == "for another host" else Authority(tmp_path, "other").pem)
+        assert reached(node.start(), store, keys) == expected
+        assert ("is not verified" in node.log()) == (certificate != "none")
+
+
+def test_the_variables_of_an_older_deployment_keep_verifying_but_an_added_target_does_not(tmp_path):
+    store = Postgres(tmp_path, Authority(tmp_path))
+    former = keys_of(store, ["", "require", "verify-ca"], "dbname")
+    with store.run(), Server("data", BUCKETS_SERVER_DEFAULTS="2", **variables(store, former | keys_of(store, ["prefer"]))) as node:
+        assert set(targets(node.start())) == set(former) and "BUCKETS_SERVER_DEFAULTS=3" in node.log()
+        set_target(node, store, "added", keys_of(store, ["require"])["require"])
+        assert reached(node, store, [*former, "added"]) == {"added"}
+
+
+def test_a_stored_target_keeps_verifying_until_its_mode_changes(tmp_path):
+    store = Postgres(tmp_path, Authority(tmp_path))
+    with store.run(), Server("data") as node:
+        # Without `sslmode`, this command stores the same record as version 0.3.0.
+        url = f"postgres://ann@127.0.0.1:{store.port}/postgres?table=events"
+        node.start().control("event", "target", "add", "kept", "--url", url, check=True)
+        set_target(node, store, "kept", keys_of(store, [""])["default"])
+        assert reached(node, store, ["kept"]) == set() and "UnknownIssuer" in targets(node)["kept"]["failure"]
+        set_target(node, store, "kept", keys_of(store, ["require"])["require"])
+        wait_until(lambda: store.namespace("require"), tell=node.log_tail)

@@ -3,7 +3,9 @@
 //! What must hold: a caller has all of its policies, or is refused. Parsing does not yield, so their lengths are added up before it begins.
 
 mod of_person;
+mod unknown_groups;
 
+use crate::claim_rules::ConfiguredProviders;
 use crate::error::IdentityError;
 use crate::names::{DEFAULT_ACCOUNT, canonical_id, role_arn, user_arn};
 use crate::permissions::Holder;
@@ -118,7 +120,7 @@ pub enum CallerError {
     /// There is no such key, or its user or role is gone.
     #[error("the access key does not exist")]
     Unknown,
-    /// The key or its user is disabled.
+    /// The key or its user is disabled, or the identity provider of its owner is not configured.
     #[error("the access key or its user is disabled")]
     Disabled,
     /// A policy cannot be read, so nobody knows what it denies.
@@ -184,6 +186,16 @@ impl Caller {
 
     /// The holder of a stored access key, and its encrypted secret key.
     pub fn of_key(records: &Records, access_key: &str) -> Result<(Caller, Vec<u8>), CallerError> {
+        Caller::of_key_with_providers(records, access_key, None)
+    }
+
+    /// As [`Caller::of_key`]. With `providers`, the key of a person gets the rights that these give today.
+    #[doc(hidden)]
+    pub fn of_key_with_providers(
+        records: &Records,
+        access_key: &str,
+        providers: Option<&ConfiguredProviders>,
+    ) -> Result<(Caller, Vec<u8>), CallerError> {
         let key: AccessKey = get(records, access_key).ok_or(CallerError::Unknown)?;
         if key.is_disabled {
             return Err(CallerError::Disabled);
@@ -193,7 +205,7 @@ impl Caller {
             check_not_denied::<Account>(records, &key.account)?;
         }
         let mut caller = match (person::owner_of(&key), &key.user) {
-            (Some(id), _) => Caller::of_person(records, id, access_key, &key)?,
+            (Some(id), _) => Caller::of_person(records, id, access_key, &key, providers)?,
             (None, None) => Caller::root(&key.account, access_key).limited_to(&key)?,
             (None, Some((name, id))) => {
                 Caller::of_user(records, &key.account, name, Some(id), access_key)?.limited_to(&key)?

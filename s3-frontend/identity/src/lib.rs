@@ -17,6 +17,8 @@ mod access_key;
 mod account;
 mod account_limit;
 mod caller;
+#[doc(hidden)]
+pub mod claim_rules;
 pub mod directory;
 mod edit;
 mod error;

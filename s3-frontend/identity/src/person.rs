@@ -3,10 +3,12 @@
 //! What must hold:
 //! - A person is a DN, or the subject of an issuer for one of its clients, and never a name. Clients can have different claims, so the
 //!   sign-in with one does not change the keys that were created with another.
-//! - The record has what the provider has said, not what follows from it here. So a key may do what the same sign-in could do now.
+//! - The record has what the provider has said, not what follows from it here. So a key may do what the same sign-in could do now:
+//!   see [`crate::claim_rules`].
 //! - The record of such a key names a user without a name. No user can be taken for its owner, also not by an earlier release.
 //! - A person's record is never removed: another site may add a key at the same time, and a revocation has to outlast sessions.
 
+use crate::claim_rules::TokenFacts;
 use crate::directory::{is_dn, normalized_dn};
 use crate::names::DEFAULT_ACCOUNT;
 use crate::record::{AccessKey, Record, Records, get, list_from, row};
@@ -35,7 +37,8 @@ pub struct Profile {
     pub policies: Vec<String>,
     pub groups: Vec<String>,
     pub claims: Vec<(String, String)>,
-    /// Further condition keys, as for [`crate::Caller::with_claims`]. The `groups` need not be among them.
+    /// Further condition keys, as for [`crate::Caller::with_claims`]. The `groups` need not be among them. For OpenID Connect,
+    /// they include the [`TokenFacts`].
     pub conditions: Vec<(String, String)>,
     /// When the token was issued (`iat`); 0 if that is not known.
     pub issued_unix_seconds: u64,
@@ -122,6 +125,16 @@ impl Profile {
     /// Whether they could sign in.
     pub fn has_permissions(&self, records: &Records) -> bool {
         self.permissions(records).is_some()
+    }
+
+    /// Whether version 0.3.0 has stored this profile of OpenID Connect, so that it does not say where its policies have come from.
+    pub fn lacks_facts(&self) -> bool {
+        self.provider != DIRECTORY && !self.is_emptied() && TokenFacts::find(&self.conditions).is_none()
+    }
+
+    /// Whether this profile of OpenID Connect has come from [`Profile::without_rights`]. All others have their audience among the conditions.
+    pub(crate) fn is_emptied(&self) -> bool {
+        self.conditions.is_empty()
     }
 
     /// The same person, who may do nothing.

@@ -1,5 +1,6 @@
 //! Sign-ins: an identity provider says who somebody is.
 
+use crate::claim_rules::ConfiguredProviders;
 use crate::directory::{DirectoryEntry, EntryKind, group_for, is_dn};
 use crate::policy::policy_text;
 use crate::record::{Group, OpenIdProvider, Permissions, Records, get_of_account};
@@ -49,6 +50,7 @@ pub struct SignedIn {
     pub claims: Vec<(String, String)>,
     /// The texts, numbers and booleans in the token, by the names of their claims: trust policies can ask for them. A claim with several comes
     /// once for each. `jwt:groups` is not from the token: it has groups that conditions may trust, but that make nobody a member here.
+    /// Nor is `token-facts`, which is stored with sessions and keys.
     pub token_claims: Vec<(String, String)>,
 }
 
@@ -106,6 +108,20 @@ pub type SignInResult = Result<SignedIn, SignInError>;
 pub trait IdentityProviders: Debug + Send + Sync {
     /// Asks the provider. `answer` is called later, on any thread.
     fn sign_in(&self, credentials: Credentials, answer: Box<dyn FnOnce(SignInResult) + Send>);
+    /// As [`IdentityProviders::sign_in`], with an access token with which an OpenID Connect provider can be asked for further claims.
+    fn sign_in_with_access_token(
+        &self,
+        credentials: Credentials,
+        _access_token: Option<String>,
+        answer: Box<dyn FnOnce(SignInResult) + Send>,
+    ) {
+        self.sign_in(credentials, answer);
+    }
+    /// The settings from which sessions and lasting keys get their rights. With `None`, they keep the rights of their sign-in.
+    #[doc(hidden)]
+    fn configured(&self) -> Option<ConfiguredProviders> {
+        None
+    }
     /// How people can sign in with a browser.
     fn methods(&self) -> SignInMethods;
     /// The providers of a kind: `openid` or `ldap`.

@@ -4,11 +4,11 @@
 //! What must hold:
 //! - A denial for a group reaches all of its members, whether or not the group exists here.
 //! - A provider may spell a group in several ways, such as by name and by DN. A further spelling gives no access.
-//! - A session may have room for only some groups. A condition on the provider's key that depends on the others gives no access.
-//!   `aws:groups` is never in doubt, because a session lists all of its groups that exist here.
+//! - A session may have room for only some groups. A condition that depends on the others gives no access, nor does one on groups
+//!   that a token has left out.
 
 use crate::condition::Condition;
-use crate::groups::{LOCAL, are_incomplete, known_groups};
+use crate::groups::{LOCAL, are_incomplete, is_ruled_out, known_groups};
 use crate::key::{ConditionKey, KeyName};
 use crate::request::Request;
 use std::sync::LazyLock;
@@ -28,12 +28,12 @@ pub(crate) fn holds(condition: &Condition, request: &Request<'_>, is_denial: boo
         _ => &[],
     };
     let is_present = |key: &&ConditionKey| request.value(key, 0).is_some();
-    let mut keys = std::iter::once(&condition.key).chain(further.iter().filter(is_present));
+    let may_have_values = |key: &&ConditionKey| is_present(key) || is_local && are_incomplete(key, request);
+    let mut keys = std::iter::once(&condition.key).chain(further.iter().filter(may_have_values));
     let holds_for = |key: &ConditionKey| {
         let holds = condition.holds_for(key, request, is_denial);
-        let is_certain = is_local
-            || is_present(&key) && condition.is_final(holds)
-            || !is_in_doubt(condition, key, request);
+        let is_certain =
+            is_present(&key) && condition.is_final(holds) || !is_in_doubt(condition, key, request);
         if is_certain { holds } else { is_denial }
     };
     if is_denial { keys.any(holds_for) } else { keys.all(holds_for) }
@@ -42,10 +42,12 @@ pub(crate) fn holds(condition: &Condition, request: &Request<'_>, is_denial: boo
 fn is_in_doubt(condition: &Condition, key: &ConditionKey, request: &Request<'_>) -> bool {
     let is_known =
         |name: &str| known_groups(key, request).any(|known| request.effort.step() && known == name);
+    // Without the filter, a denial for a group of this deployment would hit everybody who has very many groups at a provider.
+    let is_absent = |name: &str| condition.key.name == KeyName::AwsGroups && is_ruled_out(name, request);
     let is_decided = || {
         condition.asks_for_membership()
             && (condition.is_not || !condition.if_exists)
-            && condition.texts().all(|name| name.is_some_and(is_known))
+            && condition.texts().all(|name| name.is_some_and(|name| is_known(name) || is_absent(name)))
     };
     are_incomplete(key, request) && !is_decided()
 }

@@ -249,7 +249,7 @@ impl Request<'_> {
 }
 
 impl<'a> Principal<'a> {
-    fn own_key(self, key: &ConditionKey, nth: usize) -> Option<Value<'a>> {
+    pub(crate) fn own_key(self, key: &ConditionKey, nth: usize) -> Option<Value<'a>> {
         let Principal::Identity(identity) = self else { return None };
         let mut values = identity.keys.iter().filter(|(known, _)| known.is_same(key));
         values.nth(nth).map(|(_, value)| Value::Text(value))

@@ -207,9 +207,10 @@ impl Statement {
             {
                 return !self.is_allow;
             }
-            match condition.key.is_of_groups() {
-                true => group_conditions::holds(condition, request, !self.is_allow),
-                false => condition.holds(request, !self.is_allow),
+            if condition.key.is_of_groups() || groups::are_incomplete(&condition.key, request) {
+                group_conditions::holds(condition, request, !self.is_allow)
+            } else {
+                condition.holds(request, !self.is_allow)
             }
         };
         self.resources.as_ref().is_none_or(is_about) && self.conditions.iter().all(holds)

@@ -20,6 +20,7 @@ mod url;
 mod vault;
 mod webhook;
 
+use buckets_identity::claim_rules::ConfiguredProviders;
 use buckets_identity::directory::EntryKind;
 use buckets_identity::{
     AuthorizationRequest, Credentials, IdentityProviders, LookupResult, ProviderSettings, SignInError,
@@ -67,6 +68,7 @@ pub struct Integrations {
     openid: Arc<[Provider]>,
     registered: Arc<RegisteredProviders>,
     ldap: Option<Arc<Directory>>,
+    accepts_other_sessions: bool,
 }
 
 impl Integrations {
@@ -79,7 +81,29 @@ impl Integrations {
         let openid: Arc<[Provider]> = openid.iter().map(Provider::new).collect::<Result<_, _>>()?;
         let ldap = ldap.map(Directory::new).transpose()?.map(Arc::new);
         // Anybody can try to sign in, so that gets only one thread.
-        Ok(Integrations { runtime: start_thread("sign-ins")?, openid, registered: Arc::default(), ldap })
+        Ok(Integrations {
+            runtime: start_thread("sign-ins")?,
+            openid,
+            registered: Arc::default(),
+            ldap,
+            accepts_other_sessions: false,
+        })
+    }
+
+    /// Lets the OpenID Connect providers with these names be asked for the claims that their tokens lack.
+    pub fn with_user_info(mut self, names: &[String]) -> Integrations {
+        let Some(providers) = Arc::get_mut(&mut self.openid) else {
+            unreachable!("the providers are shared only by sign-ins, and none has begun")
+        };
+        for provider in providers {
+            provider.asks_user_info = names.contains(&provider.settings().name);
+        }
+        self
+    }
+
+    /// Whether sessions stay valid whose provider is not configured here.
+    pub fn accepting_other_sessions(self, accepts_other_sessions: bool) -> Integrations {
+        Integrations { accepts_other_sessions, ..self }
     }
 
     fn answer<T: Send + 'static>(
@@ -168,6 +192,23 @@ fn start_pool(name: &str) -> Result<Handle, IntegrationsError> {
 
 impl IdentityProviders for Integrations {
     fn sign_in(&self, credentials: Credentials, answer: Box<dyn FnOnce(SignInResult) + Send>) {
+        self.sign_in_with_access_token(credentials, None, answer);
+    }
+
+    fn configured(&self) -> Option<ConfiguredProviders> {
+        let mut configured = ConfiguredProviders::default();
+        configured.has_directory = self.ldap.is_some();
+        configured.openid = self.openid.iter().map(Provider::client).collect();
+        configured.accepts_other_sessions = self.accepts_other_sessions;
+        Some(configured)
+    }
+
+    fn sign_in_with_access_token(
+        &self,
+        credentials: Credentials,
+        access_token: Option<String>,
+        answer: Box<dyn FnOnce(SignInResult) + Send>,
+    ) {
         let (providers, directory) = (self.openid.clone(), self.ldap.clone());
         let known = self.registered.clone();
         let work = async move {
@@ -180,11 +221,9 @@ impl IdentityProviders for Integrations {
                         None => openid::issuer_of(&providers, &token)?,
                     };
                     // Only those that may have to wait for the provider need a place. Otherwise anybody could keep out valid tokens while it hangs.
-                    let _sign_in = match provider.knows_key_of(&token).await {
-                        true => None,
-                        false => Some(provider.sign_ins.begin()?),
-                    };
-                    provider.verify(&token).await
+                    let may_wait = provider.asks_user_info || !provider.knows_key_of(&token).await;
+                    let _sign_in = may_wait.then(|| provider.sign_ins.begin()).transpose()?;
+                    provider.verify(&token, access_token.as_deref()).await
                 }
                 Credentials::AuthorizationCode { provider, issuer, code, verifier, redirect_uri } => {
                     let provider = openid::named(&providers, &provider)?;

@@ -3,9 +3,12 @@
 //!
 //! What must hold: a token is only valid for the provider that it names as its issuer, with that provider's keys.
 
+mod user_info;
+
 use crate::http::{self, causes};
 use crate::token::{Claims, KeySet, Token, TokenError};
 use crate::{IntegrationsError, SignIns, path_text, read_secret};
+use buckets_identity::claim_rules::{ClaimRules, ClaimSources, FACTS, OpenIdClient, TokenFacts, scalars};
 use buckets_identity::{
     AuthorizationRequest, CLAIMS, OpenIdProvider, ProviderSettings, SignInError, SignInResult, SignedIn,
 };
@@ -92,6 +95,17 @@ impl OpenIdSection {
         }
     }
 
+    fn claim_rules(&self) -> ClaimRules {
+        let sources = ClaimSources {
+            policy_claim: self.policy_claim.clone(),
+            group_claim: self.group_claim.clone(),
+            // At MinIO, the claim `groups` can always fulfil the conditions of a grant.
+            trusts_groups: self.group_claim == "groups" || self.minio.is_some(),
+        };
+        let role_policies = self.minio.as_ref().map(|minio| minio.role_policies.clone());
+        ClaimRules { sources, role_policies: role_policies.unwrap_or_default() }
+    }
+
     /// The URL by which nodes reach the provider.
     fn internal_url(&self) -> &str {
         let url = self.discovery_url.as_deref().and_then(|url| url.split_once("/.well-known/"));
@@ -127,7 +141,7 @@ impl OpenIdSection {
             keys_url,
             ca_file,
             token_file,
-            minio: _,
+            minio,
         } = self;
         let settings = vec![
             ("issuer", issuer.clone()),
@@ -141,6 +155,7 @@ impl OpenIdSection {
             ("keys_url", keys_url.clone().unwrap_or_default()),
             ("ca_file", path_text(ca_file)),
             ("token_file", path_text(token_file)),
+            ("role_policy", minio.as_ref().map(|minio| minio.role_policies.join(",")).unwrap_or_default()),
         ];
         ProviderSettings { name: name.clone(), settings }
     }
@@ -293,6 +308,8 @@ pub(crate) struct Provider {
     /// When it was read, and what it said.
     discovery: Mutex<Option<(Instant, Discovery)>>,
     pub(crate) sign_ins: SignIns,
+    /// Whether the provider's UserInfo endpoint is asked for the claims that a token lacks.
+    pub(crate) asks_user_info: bool,
 }
 
 /// The part of the discovery document that is used.
@@ -304,6 +321,8 @@ struct Discovery {
     authorization_endpoint: Option<String>,
     /// Where a code becomes a token.
     token_endpoint: Option<String>,
+    /// Where an access token gives further claims.
+    userinfo_endpoint: Option<String>,
     /// How it wants to get the client's secret there.
     token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
@@ -312,6 +331,7 @@ struct Discovery {
 #[derive(Deserialize)]
 struct Tokens {
     id_token: Option<String>,
+    access_token: Option<String>,
     error: Option<String>,
     error_description: Option<String>,
 }
@@ -347,7 +367,17 @@ impl Provider {
             asked: Mutex::new(None),
             discovery: Mutex::new(None),
             sign_ins: SignIns::default(),
+            asks_user_info: false,
         })
+    }
+
+    pub(crate) fn client(&self) -> OpenIdClient {
+        let mut names = vec![self.name.clone()];
+        if self.settings.may_have_two_names() {
+            // Keys have the internal name if they were created before the operator set the public one.
+            names.extend(self.settings.internal_url().split_once("://").map(|(_, name)| name.to_owned()));
+        }
+        OpenIdClient { names, audience: self.settings.audience.clone(), rules: self.settings.claim_rules() }
     }
 
     fn is_named(&self, issuer: &str) -> bool {
@@ -372,16 +402,22 @@ impl Provider {
     }
 
     /// Who has the token.
-    pub(crate) async fn verify(&self, token: &str) -> SignInResult {
+    pub(crate) async fn verify(&self, token: &str, access_token: Option<&str>) -> SignInResult {
         let token = Token::parse(token)?;
         let keys = self.key(token.key_id()).await?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        self.holder_of(&token.verify(&keys, now.as_secs_f64())?)
+        let mut claims = token.verify(&keys, now.as_secs_f64())?;
+        let holder = self.holder_of(&claims)?;
+        if !self.asks_user_info {
+            return Ok(holder);
+        }
+        self.add_user_info(&mut claims, access_token).await?;
+        self.holder_of(&claims)
     }
 
     /// Who has a token with these claims.
     fn holder_of(&self, claims: &Claims) -> SignInResult {
-        let OpenIdSection { audience, policy_claim, group_claim, .. } = &self.settings;
+        let audience = &self.settings.audience;
         if !self.is_issuer(claims) {
             return Err(SignInError::Rejected("the token is from another identity provider".to_owned()));
         }
@@ -402,23 +438,23 @@ impl Provider {
         let token_claims = token_claims.filter(|(name, _)| !name.eq_ignore_ascii_case("oaud"));
         let token_claims =
             token_claims.chain(texts(claims.get("aud")).map(|text| ("oaud".to_owned(), text.to_owned())));
-        // Whether the claim `groups` can fulfil the conditions of a grant, as it always can at MinIO. No token can say so by itself.
-        let is_trusted = group_claim == "groups" || self.settings.minio.is_some();
-        let groups = claims.get("groups").filter(|_| is_trusted);
-        let groups = groups.into_iter().flat_map(scalars).map(|group| ("jwt:groups".to_owned(), group));
-        let token_claims = token_claims.filter(|(name, _)| name != "jwt:groups").chain(groups);
-        // A provider that may name no policies could still send a claim without a name.
-        let names_in = |claim: &String| names(claims.get(claim).filter(|_| !claim.is_empty()));
-        let mut policies = names_in(policy_claim);
-        policies.extend(self.settings.minio.iter().flat_map(|minio| minio.role_policies.clone()));
+        let rules = self.settings.claim_rules();
+        let mut token_claims: Vec<_> = token_claims.collect();
+        // Only the node may say which groups are trusted, and what the facts of a token are.
+        token_claims.retain(|(name, _)| name != "jwt:groups" && name != FACTS);
+        if rules.sources.trusts_groups {
+            let groups = claims.get("groups").into_iter().flat_map(scalars);
+            token_claims.extend(groups.map(|group| ("jwt:groups".to_owned(), group)));
+        }
+        token_claims.push(TokenFacts::new(claims, &rules.sources).to_pair());
         Ok(SignedIn {
             provider: self.name.clone(),
             subject: subject.to_owned(),
             audience: audience.clone(),
-            policies,
-            groups: names_in(group_claim),
+            policies: rules.policies(claims),
+            groups: rules.groups(claims),
             claims: CLAIMS.iter().flat_map(said).collect(),
-            token_claims: token_claims.collect(),
+            token_claims,
         })
     }
 
@@ -495,7 +531,7 @@ impl Provider {
         let answer = request.form(&form).send().await.map_err(failed)?;
         let tokens: Tokens = http::read_json(answer).await.map_err(SignInError::Unavailable)?;
         match tokens.id_token {
-            Some(token) => self.verify(&token).await,
+            Some(token) => self.verify(&token, tokens.access_token.as_deref()).await,
             None => {
                 let why = tokens.error_description.or(tokens.error);
                 let why = why.unwrap_or_else(|| "it gave no token; does `scopes` contain openid?".to_owned());
@@ -668,27 +704,6 @@ fn texts(claim: Option<&Value>) -> impl Iterator<Item = &str> {
     values.unwrap_or_default().iter().filter_map(Value::as_str)
 }
 
-/// The texts, numbers and booleans in a claim, as texts.
-fn scalars(claim: &Value) -> impl Iterator<Item = String> {
-    let values = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
-    values.iter().filter_map(|value| match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
-        _ => None,
-    })
-}
-
-/// The names in a claim: a list, or text with commas. Keycloak writes groups as paths, with a slash before.
-fn names(claim: Option<&Value>) -> Vec<String> {
-    let names: Vec<&str> = match claim {
-        Some(Value::String(text)) => text.split(',').collect(),
-        Some(Value::Array(names)) => names.iter().filter_map(Value::as_str).collect(),
-        _ => Vec::new(),
-    };
-    let names = names.into_iter().map(|name| name.trim().trim_start_matches('/'));
-    names.filter(|name| !name.is_empty()).map(str::to_owned).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -696,13 +711,6 @@ mod tests {
     use serde_json::json;
     use std::io::{Read, Write};
     use std::net::TcpListener;
-
-    #[test]
-    fn claims_are_lists_or_text() {
-        assert_eq!(names(Some(&json!("readonly, /team"))), ["readonly", "team"]);
-        assert_eq!(names(Some(&json!(["/team/a", 7, ""]))), ["team/a"]);
-        assert!(names(Some(&json!(7))).is_empty() && names(None).is_empty());
-    }
 
     fn section(issuer: &str) -> OpenIdSection {
         OpenIdSection::new(issuer, "")
@@ -781,7 +789,7 @@ mod tests {
         let sign_in = async |issuer: Value| {
             let claims =
                 json!({ "iss": issuer, "aud": "", "sub": "anna", "ref": "main", "exp": 4_000_000_000_u64 });
-            provider.verify(&token_of(&claims)).await
+            provider.verify(&token_of(&claims), None).await
         };
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {

@@ -71,12 +71,20 @@ OPENID = Subsystem(
         "CLIENT_ID": "buckets",
         "CLIENT_SECRET": SECRET,
         "CLAIM_NAME": "groups",
+        "CLAIM_PREFIX": "store-",
+        "CLAIM_USERINFO": "on",
         "SCOPES": "openid,groups",
         "DISPLAY_NAME": "Staff",
     },
-    alternatives={"CLAIM_NAME": "", "ROLE_POLICY": "readonly"},
-    harmless={"COMMENT": "text"},
-    undecided="CLAIM_PREFIX CLAIM_USERINFO VENDOR KEYCLOAK_REALM KEYCLOAK_ADMIN_URL REDIRECT_URI REDIRECT_URI_DYNAMIC",
+    alternatives={"CLAIM_NAME": "", "CLAIM_PREFIX": "", "ROLE_POLICY": "readonly"},
+    harmless={
+        "COMMENT": "text",
+        "REDIRECT_URI": f"https://{HOST}/oauth_callback",
+        "REDIRECT_URI_DYNAMIC": "on",
+        "KEYCLOAK_REALM": "main",
+        "KEYCLOAK_ADMIN_URL": f"https://{HOST}/admin",
+    },
+    refused={"VENDOR": "keycloak"},
 )
 
 
@@ -182,7 +190,11 @@ TARGETS = [
 SUBSYSTEMS = [OPENID, LDAP, *TARGETS]
 
 # Buckets lacks these subsystems with all their keys. A provider stops the start with this variable.
-MISSING_PROVIDERS = {"identity_plugin": ("URL", f"https://{HOST}"), "identity_tls": ("ENABLE", "on")}
+MISSING_PROVIDERS = {
+    "identity_plugin": ("URL", f"https://{HOST}"),
+    "identity_tls": ("ENABLE", "on"),
+    "policy_plugin": ("URL", f"https://{HOST}"),
+}
 # A node starts without such a target, and says so.
 MISSING_TARGETS = ["notify_elasticsearch", "notify_mysql", "notify_nsq"]
 
@@ -199,6 +211,9 @@ def set_with_mc(node, subsystem, keys, works=True):
 def check_values_in_force(node, subsystem, keys):
     in_force = shown(node, subsystem.entry)
     assert SECRET not in str(in_force)
+    if keys.get("CLAIM_PREFIX"):
+        # A node shows the whole name of the claim.
+        keys = keys | {"CLAIM_NAME": keys["CLAIM_PREFIX"] + keys["CLAIM_NAME"], "CLAIM_PREFIX": ""}
     for key, value in keys.items():
         if value and key != "ENABLE" and SECRET not in value:
             assert in_force.get(key.lower()) == value, (subsystem.name, key, in_force)
@@ -222,7 +237,7 @@ def test_the_table_has_each_setting_of_minio(tmp_path):
 
     with running([program("minio"), "server", tmp_path / "data", "--address", f"127.0.0.1:{port}"], port, env=environment):
         subprocess.run([program("mc"), "ready", "it"], env=environment, capture_output=True, timeout=60, check=True)
-        names = {name for name in keys() if name.startswith(("identity_", "notify_"))}
+        names = {name for name in keys() if name.startswith(("identity_", "notify_", "policy_"))}
         assert names == {*(subsystem.name for subsystem in SUBSYSTEMS), *MISSING_PROVIDERS, *MISSING_TARGETS}
         for subsystem in SUBSYSTEMS:
             rows = {*subsystem.carried_out, *subsystem.alternatives, *subsystem.harmless, *subsystem.refused, *subsystem.undecided.split()}
@@ -288,4 +303,4 @@ def test_mc_treats_the_keys_of_a_target_like_its_variables(node, subsystem):
 
 @pytest.mark.parametrize("name", [OPENID.name, LDAP.name, *MISSING_PROVIDERS, *MISSING_TARGETS])
 def test_mc_cannot_set_the_other_subsystems(node, name):
-    assert re.search("[Uu]se (MINIO_|notify_|access keys)", mc(node, f"admin config set it {name} enable=on", works=False))
+    assert re.search("[Uu]se (MINIO_|notify_|access keys)|as policies", mc(node, f"admin config set it {name} enable=on", works=False))

@@ -149,9 +149,13 @@ def test_people_and_their_administrator_use_bucketsctl(providers, tmp_path):
         copy = store_of(restored, tmp_path)
         restored.beside("restore", tmp_path / "backup", "--passphrase-file", passphrase)
         restored.client().put_object(Bucket="bucket", Key="key")
+        assert [copy.may(*keys) for keys in (of_ldap, of_openid)] == ["InvalidAccessKeyId"] * 2
+        assert "identity provider is not configured: 2" in restored.beside("info", check=False)
+        restored.terminate()
+        restored.variables = providers.ldap | providers.openid
+        restored.start()
         assert [copy.may(*keys) for keys in (of_ldap, of_openid)] == ["write", "read"]
         assert json.loads(restored.beside("key", "sso", "status", "--json"))["lapseSeconds"] == 30 * 86400
-        assert "LDAP users are not checked" in restored.beside("info", check=False)
 
         people = json.loads(node.beside("key", "sso", "status", "--json"))["people"]
         assert [person["knownAs"] for person in people] == ["anna", "anna"] and people[1]["name"] == ANNA

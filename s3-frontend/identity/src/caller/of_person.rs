@@ -1,13 +1,15 @@
-//! The holders of the lasting access keys of people whom an identity provider knows.
+//! The holders of the sessions and lasting access keys of people whom an identity provider knows.
 //!
-//! What must hold: such a key has the policies and condition keys of a session that has room for all groups.
+//! What must hold: such a key has the policies and condition keys of a session that has room for all groups. Both follow today's
+//! configuration of their provider.
 
 use super::{Caller, CallerError, check_not_denied, groups_key, parse};
+use crate::claim_rules::{ConfiguredProviders, TokenFacts};
 use crate::directory::{is_dn, normalized_dn};
 use crate::names::DEFAULT_ACCOUNT;
 use crate::person::{DIRECTORY, Person, Profile};
 use crate::record::{AccessKey, Records, get};
-use crate::session::SessionOf;
+use crate::session::{Session, SessionOf};
 use buckets_policy::{PolicyKind, UNTRUSTED_GROUPS};
 use std::collections::BTreeSet;
 
@@ -20,6 +22,7 @@ impl Caller {
         id: &str,
         access_key: &str,
         key: &AccessKey,
+        providers: Option<&ConfiguredProviders>,
     ) -> Result<Caller, CallerError> {
         let person: Person = get(records, id).ok_or(CallerError::Unknown)?;
         // Another site may not have known of the revocation yet.
@@ -27,20 +30,63 @@ impl Caller {
             return Err(CallerError::Unknown);
         }
         check_not_denied::<Person>(records, id)?;
-        let permissions = person.profile.permissions(records);
-        let has_none = permissions.is_none();
-        let Profile { provider, subject, claims, .. } = person.profile.clone();
-        let nobody =
-            SessionOf::Federated { provider, subject, policies: Vec::new(), groups: Vec::new(), claims };
-        let mut caller =
-            Caller::of_signed_in(records, DEFAULT_ACCOUNT, access_key, &permissions.unwrap_or(nobody))?;
-        if has_none {
-            caller.limits.push(vec![parse(NOTHING, "of people without permissions", PolicyKind::Session)?]);
-        }
+        let profile = match providers {
+            Some(providers) => providers.apply(&person.profile).ok_or(CallerError::Disabled)?,
+            None => person.profile.clone(),
+        };
+        let mut caller = Caller::of_profile(records, &profile, |of| {
+            Caller::of_signed_in(records, DEFAULT_ACCOUNT, access_key, &of)
+        })?;
         caller = caller.limited_to(key)?;
         caller.expires_unix_ms = key.expires_unix_ms.into_iter().chain(person.lapses_unix_ms(records)).min();
         caller.key_expires_unix_ms = caller.expires_unix_ms;
-        Ok(caller.with_conditions_of(&person.profile))
+        Ok(caller)
+    }
+
+    /// As [`Caller::of_session`] and [`Caller::with_claims`]. With `providers`, the session of a sign-in without a role gets the rights that
+    /// these give today.
+    #[doc(hidden)]
+    pub fn of_session_with_providers(
+        records: &Records,
+        session: &Session,
+        root_key: &str,
+        claims: Vec<(String, String)>,
+        providers: Option<&ConfiguredProviders>,
+    ) -> Result<Caller, CallerError> {
+        if let Some(providers) = providers
+            && let Some(former) = profile_of(&session.of, &claims)
+        {
+            match providers.apply(&former) {
+                None if !providers.accepts_other_sessions => return Err(CallerError::Disabled),
+                Some(today) if today != former => {
+                    return Caller::of_profile(records, &today, |of| {
+                        Caller::of_session(records, &Session { of, ..session.clone() }, root_key)
+                    });
+                }
+                _ => {}
+            }
+        }
+        Caller::of_session(records, session, root_key)?
+            .with_claims(claims)
+            .with_denials_of_unknown_groups(records)
+    }
+
+    /// Somebody with the rights and condition keys of a profile. `load` makes the caller that has the given policies and groups.
+    fn of_profile(
+        records: &Records,
+        profile: &Profile,
+        load: impl FnOnce(SessionOf) -> Result<Caller, CallerError>,
+    ) -> Result<Caller, CallerError> {
+        let permissions = profile.permissions(records);
+        let has_none = permissions.is_none();
+        let Profile { provider, subject, claims, .. } = profile.clone();
+        let nobody =
+            SessionOf::Federated { provider, subject, policies: Vec::new(), groups: Vec::new(), claims };
+        let mut caller = load(permissions.unwrap_or(nobody))?;
+        if has_none {
+            caller.limits.push(vec![parse(NOTHING, "of people without permissions", PolicyKind::Session)?]);
+        }
+        caller.with_conditions_of(profile).with_denials_of_unknown_groups(records)
     }
 
     /// Adds the condition keys of a profile. The groups that exist here are left out: they count only while they are enabled.
@@ -73,23 +119,26 @@ impl Caller {
     /// What the session or key of somebody whom an identity provider knows says of them. `None` for everybody else, also for their roles.
     #[doc(hidden)]
     pub fn profile(&self) -> Option<Profile> {
-        let SessionOf::Federated { provider, subject, policies, groups, claims } = &self.lineage.of else {
-            return None;
-        };
-        let conditions = &self.lineage.claims;
-        let audience = conditions.iter().find(|(key, _)| key.strip_suffix(":aud") == Some(provider));
-        let profile = Profile {
-            provider: provider.clone(),
-            subject: subject.clone(),
-            audience: audience.map(|(_, audience)| audience.clone()).unwrap_or_default(),
-            policies: policies.clone(),
-            groups: groups.iter().map(|(name, _)| name.clone()).collect(),
-            claims: claims.clone(),
-            conditions: conditions.clone(),
-            issued_unix_seconds: 0,
-        };
-        // The tokens of earlier releases lack the audience.
-        let is_known = if provider == DIRECTORY { profile.dn().is_some() } else { audience.is_some() };
-        is_known.then_some(profile)
+        profile_of(&self.lineage.of, &self.lineage.claims)
     }
+}
+
+fn profile_of(of: &SessionOf, conditions: &[(String, String)]) -> Option<Profile> {
+    let SessionOf::Federated { provider, subject, policies, groups, claims } = of else {
+        return None;
+    };
+    let audience = conditions.iter().find(|(key, _)| key.strip_suffix(":aud") == Some(provider));
+    let profile = Profile {
+        provider: provider.clone(),
+        subject: subject.clone(),
+        audience: audience.map(|(_, audience)| audience.clone()).unwrap_or_default(),
+        policies: policies.clone(),
+        groups: groups.iter().map(|(name, _)| name.clone()).collect(),
+        claims: claims.clone(),
+        conditions: conditions.to_vec(),
+        issued_unix_seconds: TokenFacts::find(conditions).map_or(0, |facts| facts.issued_unix_seconds),
+    };
+    // The tokens of earlier releases lack the audience.
+    let is_known = if provider == DIRECTORY { profile.dn().is_some() } else { audience.is_some() };
+    is_known.then_some(profile)
 }

@@ -2,12 +2,15 @@
 //!
 //! What must hold: a token has all groups that the provider names, or says for which groups it still tells the truth.
 
+use buckets_identity::claim_rules::{FACTS, TokenFacts};
 use buckets_identity::directory::{is_dn, normalized_dn};
 use buckets_identity::{
     Caller, DEFAULT_ACCOUNT, Group, Records, Session, SessionOf, SignedIn, list_of_account,
     openid_provider_arn,
 };
-use buckets_policy::{KNOWN_GROUPS_SUFFIX, SESSION_CLAIMS, UNTRUSTED_GROUPS};
+use buckets_policy::{
+    GROUPS_FILTER, KNOWN_GROUPS_SUFFIX, SESSION_CLAIMS, UNKNOWN_MEMBERSHIPS, UNTRUSTED_GROUPS, groups_filter,
+};
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::limits::SESSION_TOKEN_BYTES_MAX;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,8 +29,12 @@ const SYNTAX_BYTES: usize = r#"["",""],"#.len();
 /// What the trust policy of a role in this account can ask for.
 pub(super) fn for_trust(who: &SignedIn, account: &str) -> Claims {
     let mut claims = who.claims.clone();
-    claims.extend(of_provider(who, account, |_| true));
+    claims.extend(of_provider(who, account, |claim| claim != FACTS));
     claims.extend(groups(who).iter().map(as_claim));
+    claims.extend(doubts(who));
+    for claim in facts(who).map(|facts| facts.elsewhere).unwrap_or_default() {
+        claims.push((format!("{}:{claim}{KNOWN_GROUPS_SUFFIX}", who.provider), String::new()));
+    }
     claims
 }
 
@@ -44,11 +51,23 @@ pub(super) fn for_keys(who: &SignedIn) -> Claims {
     let mut claims = of_provider(who, DEFAULT_ACCOUNT, |claim| SESSION_CLAIMS.contains(&claim));
     let giving: BTreeSet<&String> = who.groups.iter().collect();
     claims.extend(groups(who).iter().filter(|(group, _)| !giving.contains(group)).map(as_claim));
+    claims.extend(doubts(who));
+    claims.extend(facts(who).as_ref().map(TokenFacts::to_pair));
+    claims
+}
+
+/// What the token of a session carries. The facts for a later lasting key get the room that the groups leave.
+pub(super) fn for_token(who: &SignedIn, session: &Session, holder: &Caller, records: &Records) -> Claims {
+    let mut claims = with_fitting_groups(who, session, holder, records);
+    if matches!(session.of, SessionOf::Federated { .. }) {
+        let room = JSON_BYTES_MAX.saturating_sub(to_json(session).len() + bytes(&claims));
+        claims.extend(facts(who).map(|facts| facts.within(room).to_pair()));
+    }
     claims
 }
 
 /// As [`all`], but if the groups do not fit into a token, only with those that the policies of the holder name or that exist here.
-pub(super) fn for_token(who: &SignedIn, session: &Session, holder: &Caller, records: &Records) -> Claims {
+fn with_fitting_groups(who: &SignedIn, session: &Session, holder: &Caller, records: &Records) -> Claims {
     let mut room = JSON_BYTES_MAX.saturating_sub(to_json(session).len());
     let policies = holder.policies(None);
     let named: BTreeSet<_> = policies.named_groups().collect();
@@ -61,6 +80,7 @@ pub(super) fn for_token(who: &SignedIn, session: &Session, holder: &Caller, reco
             }
         }
     }
+    let filter = groups_filter(groups.keys().map(String::as_str));
     let groups = further_groups(groups, session);
     let all = with_groups(who, session, &groups);
     if groups.is_empty() || bytes(&all) <= room {
@@ -68,8 +88,14 @@ pub(super) fn for_token(who: &SignedIn, session: &Session, holder: &Caller, reco
     }
     let known_key = format!("{}{KNOWN_GROUPS_SUFFIX}", groups_key(who));
     let mut claims = without_groups(who, session);
+    if !doubts(who).is_empty() {
+        // The provider has left out groups itself, so the session cannot tell of any group that its holder is not a member.
+        claims.extend(groups.iter().filter(|(name, _)| named.contains(name.as_str())).map(as_claim));
+        return claims;
+    }
     // The key has to be there even if the policies name no group.
     claims.push((known_key.clone(), String::new()));
+    claims.push((GROUPS_FILTER.to_owned(), filter));
     room = room.saturating_sub(bytes(&claims));
     let local = list_of_account::<Group>(records, &session.account).map(|(name, _)| name);
     let (own, others): (Vec<_>, Vec<_>) =
@@ -103,10 +129,22 @@ fn with_groups(who: &SignedIn, session: &Session, groups: &Groups) -> Claims {
 
 fn without_groups(who: &SignedIn, session: &Session) -> Claims {
     let mut claims = of_provider(who, &session.account, |claim| SESSION_CLAIMS.contains(&claim));
+    claims.extend(doubts(who));
     if !matches!(session.of, SessionOf::Federated { .. }) {
         claims.extend(who.claims.iter().cloned());
+        // The session of a role is a member of no group here.
+        claims.retain(|(key, _)| key != UNKNOWN_MEMBERSHIPS);
     }
     claims
+}
+
+fn facts(who: &SignedIn) -> Option<TokenFacts> {
+    TokenFacts::find(&who.token_claims)
+}
+
+/// The condition keys that say that the provider's token has left out groups.
+fn doubts(who: &SignedIn) -> Claims {
+    facts(who).map(|facts| facts.doubts()).unwrap_or_default()
 }
 
 /// The keys `PROVIDER:CLAIM` of a token, and `aws:FederatedProvider`.

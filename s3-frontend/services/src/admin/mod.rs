@@ -247,7 +247,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             let mut info = info?;
             info.attention.extend(secrets::concern_of_access_keys(call));
             info.attention.extend(backup::concern(call));
-            info.attention.extend(people::concern(call));
+            info.attention.extend(people::concerns(call).await);
             let info =
                 job_reports::with_jobs(call, with_sites(call, with_remotes(info, remotes), sites)).await;
             let flush =

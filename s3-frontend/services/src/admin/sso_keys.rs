@@ -18,6 +18,7 @@ use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::request_body::RequestBody;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// A key from MinIO has a policy, groups and claims.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
@@ -129,6 +130,10 @@ async fn revoke(call: &Call<'_>, name: &str) -> AdminResult<Vec<String>> {
     };
     for person in named(call, &call.access.callers.records(), name).await.iter().filter(is_late) {
         removed.extend(change(call, |edit| edit.revoke_person(&person.id)).await?);
+    }
+    if people.iter().any(|person| person.profile.dn().is_none()) {
+        // Tokens tell their age in whole seconds, so the revocation covers all of this second. A token from after the answer must be newer.
+        call.env.sleep(Duration::from_millis(1000 - call.env.unix_millis() % 1000)).await;
     }
     Ok(removed)
 }

@@ -313,8 +313,12 @@ fn run_node(
     let audit = config.audit.start(&map.own_node().name)?;
     let spans =
         config.telemetry.as_ref().map(|telemetry| telemetry.start(&map.own_node().name)).transpose()?;
-    let identity_providers: Arc<dyn IdentityProviders> =
-        Arc::new(Integrations::start(&config.openid, config.ldap.as_ref())?);
+    let user_info_providers = server.map(|server| server.user_info_providers.as_slice()).unwrap_or_default();
+    let is_gateway = config.cluster.as_ref().is_some_and(|cluster| cluster.node.is_none());
+    let integrations = Integrations::start(&config.openid, config.ldap.as_ref())?
+        .with_user_info(user_info_providers)
+        .accepting_other_sessions(is_gateway && joining.is_none());
+    let identity_providers: Arc<dyn IdentityProviders> = Arc::new(integrations);
     // From here on, signals no longer kill the process.
     let mut signals = Signals::new([SIGTERM, SIGINT]).map_err(DaemonError::Core)?;
     is_starting.store(false, Ordering::SeqCst);
@@ -329,7 +333,7 @@ fn run_node(
         identity_providers: Some(identity_providers),
         process: Some(Arc::new(Signalled {
             signals: signals.handle(),
-            settings: shown_settings::of(&config),
+            settings: shown_settings::of(&config, user_info_providers),
             default_key_name: shown_settings::default_key_name(&config),
         })),
         event_targets,

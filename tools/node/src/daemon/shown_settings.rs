@@ -11,7 +11,7 @@ use std::time::Duration;
 /// A subsystem, and its keys and values.
 pub(crate) type Entry = (String, Vec<(&'static str, String)>);
 
-pub(crate) fn of(config: &NodeConfig) -> Vec<Entry> {
+pub(crate) fn of(config: &NodeConfig, user_info_providers: &[String]) -> Vec<Entry> {
     let region = if config.accepts_any_region { "" } else { config.region.as_str() };
     let mut all = vec![
         entry("site", &[("region", region)]),
@@ -48,7 +48,9 @@ pub(crate) fn of(config: &NodeConfig) -> Vec<Entry> {
         let is_on = config.audit.log != Some(AuditedRequests::Off);
         all.push(entry("audit_webhook", &[("enable", switch(is_on)), ("endpoint", url)]));
     }
-    all.extend(config.openid.iter().map(openid));
+    all.extend(
+        config.openid.iter().map(|provider| openid(provider, user_info_providers.contains(&provider.name))),
+    );
     all.extend(config.ldap.iter().map(ldap));
     all
 }
@@ -63,7 +65,7 @@ pub(super) fn default_key_name(config: &NodeConfig) -> Option<String> {
     }
 }
 
-fn openid(provider: &OpenIdSection) -> Entry {
+fn openid(provider: &OpenIdSection, asks_user_info: bool) -> Entry {
     let name = format!("identity_openid:{}", provider.name.replace(char::is_whitespace, "_"));
     let below_issuer = format!("{}/.well-known/openid-configuration", provider.issuer.trim_end_matches('/'));
     let role_policy = provider.minio.as_ref().map(|minio| minio.role_policies.join(",")).unwrap_or_default();
@@ -75,6 +77,7 @@ fn openid(provider: &OpenIdSection) -> Entry {
             ("config_url", provider.discovery_url.as_deref().unwrap_or(&below_issuer)),
             ("client_id", &provider.audience),
             ("claim_name", &provider.policy_claim),
+            ("claim_userinfo", switch(asks_user_info)),
             ("role_policy", &role_policy),
             ("scopes", &provider.scopes.replace(' ', ",")),
         ],

@@ -27,6 +27,8 @@ pub struct Server {
     pub(crate) flush: Option<FlushMode>,
     pub(crate) admits_empty_disks: bool,
     pub(crate) sftp: Option<SftpSection>,
+    /// The names of the OpenID Connect providers that are asked for the claims that their tokens lack.
+    pub(crate) user_info_providers: Vec<String>,
     pub(super) layout: Layout,
     pub(super) defaults: Defaults,
     /// A cluster file to use instead of the one in the folders.
@@ -136,6 +138,7 @@ impl Server {
             flush,
             admits_empty_disks,
             sftp,
+            user_info_providers: Vec::new(),
             layout,
             defaults,
             cluster,
@@ -151,7 +154,8 @@ impl Server {
                 server.trusted = certificates::trusted(&folder)?;
             }
             bitnami::check(environment, &server.layout, &config)?;
-            variables::apply(environment, names, &args, &mut config, &mut server.warnings)?;
+            server.user_info_providers =
+                variables::apply(environment, names, &args, &mut config, &mut server.warnings)?;
         }
         server.warnings.extend(unused_variables::warnings(environment, names, defaults));
         Ok((server, config))

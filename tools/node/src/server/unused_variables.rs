@@ -59,6 +59,14 @@ const REPLACEMENTS: &[(&[&str], &str)] = &[
         &["IDENTITY_LDAP_TLS_SKIP", "NOTIFY_KAFKA_TLS_SKIP", "NOTIFY_NATS_TLS_SKIP", "NOTIFY_NATS_CERT_AUTH"],
         "certificates are always verified; put the CA into certs/CAs",
     ),
+    (
+        &["IDENTITY_OPENID_KEYCLOAK"],
+        "it has a meaning only with MINIO_IDENTITY_OPENID_VENDOR, which is not supported",
+    ),
+    (
+        &["IDENTITY_PLUGIN", "IDENTITY_TLS", "POLICY_PLUGIN", "POLICY_OPA", "IAM_OPA"],
+        "its feature is not enabled, and is not supported",
+    ),
     (&["IDENTITY_OPENID"], "its provider is not enabled, or [openid] has no such setting"),
     (&["IDENTITY_LDAP"], "the directory is not enabled, or [ldap] has no such setting"),
     (

@@ -15,10 +15,14 @@ const LEAVE_OUT: &str = "BUCKETS_MINIO_LEAVE_OUT";
 /// MinIO's root user if no variable names one.
 const DEFAULT_ROOT: &str = "minioadmin";
 /// Beginnings of further variables that protect data or access, and that the node carries out.
-const PROTECTING: [&str; 4] = [
+const PROTECTING: [&str; 8] = [
     "MINIO_AUDIT_WEBHOOK_ENABLE",
     "MINIO_IDENTITY_LDAP_SERVER_ADDR",
+    "MINIO_IDENTITY_OPENID_CLAIM_NAME",
+    "MINIO_IDENTITY_OPENID_CLAIM_PREFIX",
+    "MINIO_IDENTITY_OPENID_CLAIM_USERINFO",
     "MINIO_IDENTITY_OPENID_CONFIG_URL",
+    "MINIO_IDENTITY_OPENID_ROLE_POLICY",
     "MINIO_STORAGE_CLASS_STANDARD",
 ];
 
@@ -124,7 +128,8 @@ fn of_setting(setting: &str, environment: &Environment<'_>) -> Option<Loss> {
         return None;
     }
     let mut protecting = PROTECTING.into_iter().chain(ACCESS_SETTINGS.map(|(_, name)| name));
-    let advice = match refused::replacement(&variable) {
+    let is_vendor = variable.starts_with("MINIO_IDENTITY_OPENID_VENDOR");
+    let advice = match refused::replacement(&variable).or(is_vendor.then_some(refused::INSTEAD_OF_VENDOR)) {
         Some(instead) => format!("which Buckets does not support; reset it with MinIO, and {instead}"),
         None if protecting.any(|start| variable.starts_with(start)) => {
             format!("which is not imported; set {variable}, and keep it set")

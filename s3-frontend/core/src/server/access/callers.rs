@@ -15,6 +15,7 @@ use arc_swap::ArcSwap;
 use buckets_admin_api::Quota;
 use buckets_engine::api::{AccountId, IdentityRecords};
 use buckets_engine::object::store::Store;
+use buckets_identity::claim_rules::ConfiguredProviders;
 use buckets_identity::sites::denial_record;
 use buckets_identity::{
     AccessKey, Account, Caller, CallerError, DEFAULT_ACCOUNT, Holders, PublicAccessBlock, SessionKey,
@@ -29,6 +30,7 @@ use std::sync::Arc;
 pub struct Callers {
     store: Store,
     root_key: Arc<ArcSwap<RootKey>>,
+    providers: Option<ConfiguredProviders>,
     known: RefCell<Known>,
     parsing: ParsingLimit,
     /// Of lines about records that cannot be read: anybody who knows such an access key can cause them.
@@ -71,14 +73,25 @@ struct Signer {
 }
 
 impl Callers {
-    pub(super) fn new(store: Store, root_key: Arc<ArcSwap<RootKey>>) -> Callers {
+    pub(super) fn new(
+        store: Store,
+        root_key: Arc<ArcSwap<RootKey>>,
+        providers: Option<ConfiguredProviders>,
+    ) -> Callers {
         Callers {
             store,
             root_key,
+            providers,
             known: RefCell::default(),
             parsing: ParsingLimit::default(),
             unreadable: LogLimit::default(),
         }
+    }
+
+    /// The settings from which the sessions and keys of people get their rights. They change only with a restart.
+    #[doc(hidden)]
+    pub fn providers(&self) -> Option<&ConfiguredProviders> {
+        self.providers.as_ref()
     }
 
     /// The newest records.
@@ -215,7 +228,7 @@ impl Callers {
         let mut known = self.known.borrow_mut();
         if !known.of_keys.contains_key(access_key) {
             let key = get::<AccessKey>(&known.records, access_key).ok_or_else(|| unknown(access_key))?;
-            let load = || Caller::of_key(&known.records, access_key);
+            let load = || Caller::of_key_with_providers(&known.records, access_key, self.providers());
             let (loaded, parsed_bytes) = self.parsing.run(&key.account, self.store.env().now(), load)?;
             let (caller, sealed) = loaded.map_err(|error| self.refusal(access_key, &error))?;
             let caller = Rc::new(caller);
@@ -254,7 +267,15 @@ impl Callers {
             return Ok((caller.clone(), session.secret_key));
         }
         let claims = session_key.claims(token).ok_or(Code::InvalidToken)?;
-        let load = || Ok(Caller::of_session(&known.records, &session, &root.access_key)?.with_claims(claims));
+        let load = || {
+            Caller::of_session_with_providers(
+                &known.records,
+                &session,
+                &root.access_key,
+                claims,
+                self.providers(),
+            )
+        };
         let (caller, parsed_bytes) = self.parsing.run(&session.account, self.store.env().now(), load)?;
         let caller = Rc::new(caller.map_err(|error| self.refusal(access_key, &error))?);
         self.parsing.keep(&caller, parsed_bytes);

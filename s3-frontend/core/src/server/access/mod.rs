@@ -12,6 +12,7 @@ use super::options::Options;
 use super::telemetry::log_limit::LogLimit;
 use bucket::BucketAccessCache;
 use buckets_engine::object::store::Store;
+use buckets_identity::claim_rules::ConfiguredProviders;
 use callers::Callers;
 use usage::UsageCache;
 
@@ -24,8 +25,12 @@ pub struct Access {
 
 impl Access {
     pub(crate) fn new(store: &Store, options: &Options) -> Access {
+        let providers = match &options.identity_providers {
+            Some(providers) => providers.configured(),
+            None => Some(ConfiguredProviders::default()),
+        };
         Access {
-            callers: Callers::new(store.clone(), options.root_key.clone()),
+            callers: Callers::new(store.clone(), options.root_key.clone(), providers),
             buckets: BucketAccessCache::new(store.clone(), options.minio.compression.clone()),
             usages: UsageCache::new(store.clone()),
             refused_sign_ins: LogLimit::default(),

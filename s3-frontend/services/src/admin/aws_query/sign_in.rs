@@ -41,7 +41,7 @@ pub(super) async fn perform(
     if action == LDAP_IDENTITY {
         let [user, password] =
             ["LDAPUsername", "LDAPPassword"].map(|name| parameters.required(name).map(str::to_owned));
-        let who = sign_in(call, Credentials::LdapPassword { user: user?, password: password? }).await?;
+        let who = sign_in(call, Credentials::LdapPassword { user: user?, password: password? }, None).await?;
         // Nobody asks the directory again, so only its end takes a session from somebody who was removed there.
         let session = session_of_policies(call, &who, parameters, seconds.min(ROLE_SECONDS_MAX))?;
         issue(call, &who, &session, &[Action::AssumeRoleWithLDAPIdentity], &mut xml).await?;
@@ -51,7 +51,8 @@ pub(super) async fn perform(
         CLIENT_GRANTS => &[Action::AssumeRoleWithWebIdentity, Action::AssumeRoleWithClientGrants],
         _ => &[Action::AssumeRoleWithWebIdentity],
     };
-    let who = sign_in(call, web_identity(call, action, parameters)?).await?;
+    let access_token = parameters.text("WebIdentityAccessToken").map(str::to_owned);
+    let who = sign_in(call, web_identity(call, action, parameters)?, access_token).await?;
     let holder = match session_of_role(call, &who, actions, parameters, seconds)? {
         // Only the trust policy decides who may assume a role.
         Some(session) => issue(call, &who, &session, &[], &mut xml).await?,
@@ -85,7 +86,10 @@ async fn issue(
     let seconds =
         u32::try_from((session.expires_unix_ms - session.issued_unix_ms) / 1000).unwrap_or(u32::MAX);
     let claims = claims::for_token(who, session, &holder, &records);
-    let holder = holder.with_claims(claims);
+    let load =
+        || Caller::of_session_with_providers(&records, session, &root_key.access_key, claims.clone(), None);
+    let holder = call.access.callers.within_limit(&session.account, load)?;
+    let holder = holder.map_err(|error| QueryError::denied(format!("The session is refused: {error}.")))?;
     for &action in actions {
         if holder.policies(None).identity.iter().any(|policy| policy.limits_sign_in(action)) {
             check_not_denied(call, &holder, action, &keys_of_session(seconds))?;
@@ -117,12 +121,13 @@ fn web_identity(call: &Call<'_>, action: &str, parameters: &Parameters) -> Query
     })
 }
 
-async fn sign_in(call: &Call<'_>, given: Credentials) -> QueryResult<SignedIn> {
+async fn sign_in(call: &Call<'_>, given: Credentials, access_token: Option<String>) -> QueryResult<SignedIn> {
     let is_token = !matches!(given, Credentials::LdapPassword { .. });
     let result = match &call.options.identity_providers {
         None => Err(SignInError::NotConfigured),
         Some(providers) => {
-            let answer = call.env.called_back(PROVIDER_TIMEOUT, |answer| providers.sign_in(given, answer));
+            let ask = |answer| providers.sign_in_with_access_token(given, access_token, answer);
+            let answer = call.env.called_back(PROVIDER_TIMEOUT, ask);
             answer.await.unwrap_or_else(|| Err(SignInError::Unavailable("it does not answer".to_owned())))
         }
     };

@@ -67,7 +67,10 @@ impl KeyInfo {
                 Caller::of_holder(&call.access.callers.records(), &key.account, Holder::User(&name)).ok()
             }
             Owner::Person(_) => {
-                Caller::of_key(&call.access.callers.records(), access_key).ok().map(|(caller, _)| caller)
+                let callers = &call.access.callers;
+                let found =
+                    Caller::of_key_with_providers(&callers.records(), access_key, callers.providers());
+                found.ok().map(|(caller, _)| caller)
             }
         };
         let mut info = KeyInfo::new(call, access_key, key);

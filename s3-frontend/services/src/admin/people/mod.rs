@@ -68,23 +68,47 @@ fn has_directory(shared: &Shared) -> bool {
     shared.options.identity_providers.as_ref().is_some_and(|providers| providers.methods().ldap)
 }
 
-/// For `info`. A check that fails is reported like all background work.
-pub(super) fn concern(call: &Call<'_>) -> Option<Concern> {
-    if has_directory(call) {
-        return None;
-    }
+/// For `info`. A check of the directory that fails is reported like all background work.
+pub(super) async fn concerns(call: &Call<'_>) -> Vec<Concern> {
+    let Some(providers) = call.access.callers.providers() else { return Vec::new() };
+    let mut without_provider = 0;
+    let mut without_facts = 0;
     let records = call.access.callers.records();
-    let has_keys = person::of_directory(&records).any(|person| !person.keys.is_empty());
-    has_keys.then(|| Concern {
-        severity: Severity::Warning,
-        title: "the access keys of LDAP users are not checked".to_owned(),
-        detail: "this node has no directory, so the keys of removed users go on working; configure LDAP on every node, or revoke the keys"
-            .to_owned(),
+    for (_, person) in list::<Person>(&records) {
+        if !providers.has_provider_of(&person.profile) {
+            without_provider += person.keys.len();
+        } else if person.profile.lacks_facts() {
+            without_facts += person.keys.len();
+        }
+        call.env.yield_if_needed().await;
+    }
+    let concern = |severity, title: String, detail: &str| Concern {
+        severity,
+        title,
+        detail: detail.to_owned(),
         command: Some("bucketsctl key sso status".to_owned()),
         node: None,
         disk: None,
         is_job: false,
-    })
+    };
+    let mut concerns = Vec::new();
+    if without_provider > 0 {
+        concerns.push(concern(
+            Severity::Warning,
+            format!("access keys whose identity provider is not configured: {without_provider}"),
+            "this node refuses these keys until their LDAP directory or OpenID Connect client is configured again; configure it on every \
+             node, or revoke the keys",
+        ));
+    }
+    if without_facts > 0 {
+        concerns.push(concern(
+            Severity::Note,
+            format!("access keys whose owners have not signed in since version 0.3.0: {without_facts}"),
+            "if ROLE_POLICY is not set, their stored policies count as the policy claim, even if ROLE_POLICY once gave them; ask the \
+             owners to sign in with OpenID Connect, or revoke the keys",
+        ));
+    }
+    concerns
 }
 
 /// In Prometheus' text format.

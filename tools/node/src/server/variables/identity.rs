@@ -1,29 +1,16 @@
-//! The variables for sign-in with OpenID Connect and LDAP.
+//! The variables for sign-in with LDAP.
 
 use super::instance::Instance;
 use crate::config::NodeConfig;
 use crate::server::environment::Environment;
 use crate::server::error::ServerError;
-use buckets_integrations::{LdapSection, MinioOpenId, OpenIdSection};
+use buckets_integrations::LdapSection;
 
 pub(super) fn apply(
     environment: &Environment<'_>,
     names: &[String],
     config: &mut NodeConfig,
-    warnings: &mut Vec<String>,
 ) -> Result<(), ServerError> {
-    for provider in Instance::all(environment, names, "MINIO_IDENTITY_OPENID", "CONFIG_URL") {
-        if provider.is_off("ENABLE")? {
-            continue;
-        }
-        let section = openid(&provider)?;
-        if section.discovery_url.as_ref().is_some_and(|url| url.starts_with("http://")) {
-            let name = provider.name("CONFIG_URL");
-            warnings
-                .push(format!("{name} has no TLS: anybody who can change the network traffic can sign in"));
-        }
-        config.openid.push(section);
-    }
     for directory in Instance::all(environment, names, "MINIO_IDENTITY_LDAP", "SERVER_ADDR") {
         if directory.is_off("ENABLE")? {
             continue;
@@ -33,33 +20,6 @@ pub(super) fn apply(
         }
     }
     Ok(())
-}
-
-fn openid(provider: &Instance<'_>) -> Result<OpenIdSection, ServerError> {
-    let url = provider.http_url("CONFIG_URL")?;
-    let issuer = url.split_once("/.well-known/").map_or(url.as_str(), |(issuer, _)| issuer);
-    let mut section = OpenIdSection::new(issuer, &provider.required("CLIENT_ID")?);
-    // MinIO has no such variable, because it accepts any issuer.
-    if provider.text("ISSUER").is_some() {
-        section.issuer = provider.http_url("ISSUER")?;
-    }
-    section.name =
-        provider.text("DISPLAY_NAME").unwrap_or_else(|| provider.id().unwrap_or_default().to_owned());
-    section.discovery_url = Some(url);
-    for scope in provider.list("SCOPES").iter().filter(|scope| *scope != "openid") {
-        section.scopes = format!("{} {scope}", section.scopes);
-    }
-    // At MinIO, the groups in a token grant nothing.
-    section.group_claim.clear();
-    let role_policies = provider.list("ROLE_POLICY");
-    if role_policies.is_empty() {
-        let claim = provider.text("CLAIM_NAME").unwrap_or(section.policy_claim);
-        section.policy_claim = provider.text("CLAIM_PREFIX").unwrap_or_default() + &claim;
-    } else {
-        section.policy_claim.clear();
-    }
-    section.minio = Some(MinioOpenId { client_secret: provider.secret("CLIENT_SECRET"), role_policies });
-    Ok(section)
 }
 
 fn ldap(directory: &Instance<'_>) -> Result<LdapSection, ServerError> {

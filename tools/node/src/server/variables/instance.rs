@@ -26,6 +26,10 @@ impl<'a> Instance<'a> {
             .collect()
     }
 
+    pub(super) fn without_id(environment: &'a Environment<'a>, prefix: &'a str) -> Instance<'a> {
+        Instance { environment, prefix, suffix: "" }
+    }
+
     pub(super) fn id(&self) -> Option<&str> {
         self.suffix.strip_prefix('_')
     }

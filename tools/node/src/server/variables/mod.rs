@@ -11,6 +11,7 @@ mod duration;
 mod identity;
 mod instance;
 mod objects;
+mod openid;
 pub(super) mod refused;
 mod targets;
 
@@ -20,14 +21,14 @@ use crate::server::environment::Environment;
 use crate::server::error::ServerError;
 use buckets_s3::server::{MetricsAccess, MinioOptions};
 
-/// `names`: all variables of the process.
+/// `names`: all variables of the process. Returns the names of the OpenID Connect providers that are asked for user information.
 pub(super) fn apply(
     environment: &Environment<'_>,
     names: &[String],
     args: &ServerArgs,
     config: &mut NodeConfig,
     warnings: &mut Vec<String>,
-) -> Result<(), ServerError> {
+) -> Result<Vec<String>, ServerError> {
     let mut names: Vec<String> = names.iter().chain(environment.names_in_file()).cloned().collect();
     names.sort();
     names.dedup();
@@ -42,7 +43,8 @@ pub(super) fn apply(
     browsers::apply(environment, config, warnings)?;
     objects::apply(environment, config, warnings)?;
     targets::apply(environment, &names, config, warnings)?;
-    identity::apply(environment, &names, config, warnings)
+    identity::apply(environment, &names, config)?;
+    openid::apply(environment, &names, config, warnings)
 }
 
 fn metrics_access(environment: &Environment<'_>) -> Result<MetricsAccess, ServerError> {

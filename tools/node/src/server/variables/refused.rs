@@ -21,6 +21,10 @@ const REFUSED: &[(&[&str], &str)] = &[
     (&["WORM"], "create buckets with object lock"),
 ];
 
+/// With `MINIO_IDENTITY_OPENID_VENDOR`, MinIO asks the provider for people who have left, and removes their keys.
+pub(in crate::server) const INSTEAD_OF_VENDOR: &str =
+    "end the keys of people who have left with `bucketsctl key sso lapse` or `revoke`";
+
 /// What to do instead, if this variable is refused.
 pub(in crate::server) fn replacement(name: &str) -> Option<&'static str> {
     let rest = name.strip_prefix("MINIO_")?;

@@ -56,7 +56,7 @@ pub(super) const SUBSYSTEMS: &[Subsystem] = &[
     with_variables("audit_webhook", "enable endpoint auth_token", "see [audit] in the file of --config"),
     with_variables(
         "identity_openid",
-        "enable config_url client_id client_secret claim_name claim_prefix role_policy scopes display_name",
+        "enable config_url client_id client_secret claim_name claim_prefix claim_userinfo role_policy scopes display_name",
         "see [openid] in the file of --config",
     ),
     with_variables(

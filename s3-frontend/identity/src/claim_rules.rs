@@ -1,0 +1,348 @@
+//! How the configuration turns the claims of an OpenID Connect token into policies and groups.
+//!
+//! What must hold:
+//! - A sign-in, its session and a lasting key use the same [`ClaimRules`]: those that the node has today.
+//! - A claim that is unknown never counts as empty. Unknown groups give no access, and every denial for a group applies.
+
+use crate::person::{DIRECTORY, Profile};
+use buckets_policy::{KNOWN_GROUPS_SUFFIX, UNKNOWN_MEMBERSHIPS, UNTRUSTED_GROUPS};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use std::collections::BTreeSet;
+
+/// The name under which [`TokenFacts`] travel beside condition keys. It has no colon, so no policy can name it.
+pub const FACTS: &str = "token-facts";
+/// The room for the values of claims in [`TokenFacts`]. A session token carries them with every request.
+pub const CLAIMS_BYTES_MAX: usize = 768;
+
+const GROUPS_CLAIM: &str = "groups";
+const GROUPS_KEY: &str = "jwt:groups";
+/// The claims that describe a token and not its holder.
+const PROTOCOL_CLAIMS: [&str; 8] =
+    ["at_hash", "aud", "azp", "c_hash", "iss", "jti", "nonce", "session_state"];
+
+/// The identity providers in the configuration of a node.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ConfiguredProviders {
+    pub has_directory: bool,
+    pub openid: Vec<OpenIdClient>,
+    /// Whether sessions of providers that this node lacks stay valid. A gateway may serve people who sign in only at other nodes.
+    pub accepts_other_sessions: bool,
+}
+
+/// One section `[[openid]]`.
+#[derive(Clone, Debug)]
+pub struct OpenIdClient {
+    /// The values of [`Profile::provider`] that mean this provider.
+    pub names: Vec<String>,
+    pub audience: String,
+    pub rules: ClaimRules,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClaimRules {
+    pub sources: ClaimSources,
+    /// The policies of everybody who signs in.
+    pub role_policies: Vec<String>,
+}
+
+/// Which claims give rights. An empty name switches a claim off.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ClaimSources {
+    pub policy_claim: String,
+    pub group_claim: String,
+    /// Whether the claim `groups` can fulfil the conditions of a grant.
+    pub trusts_groups: bool,
+}
+
+/// What a token has said, as far as other [`ClaimRules`] may need it later.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct TokenFacts {
+    /// The claim `iat`, or else `nbf`; 0 if the token has neither.
+    pub issued_unix_seconds: u64,
+    /// Where the policies and groups beside these facts have come from.
+    #[serde(flatten)]
+    sources: ClaimSources,
+    /// The claims that are texts or lists.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    claims: Map<String, Value>,
+    /// Whether there was no room for some claims.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_partial: bool,
+    /// The claims whose values the token says are elsewhere.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub elsewhere: BTreeSet<String>,
+}
+
+impl ConfiguredProviders {
+    /// The rules for tokens of the provider and client of a profile.
+    fn rules_for(&self, profile: &Profile) -> Option<&ClaimRules> {
+        let of_audience = || self.openid.iter().filter(|client| client.audience == profile.audience);
+        // As at a sign-in, the last of several equal sections counts.
+        let by_main_name = of_audience().rfind(|client| client.names.first() == Some(&profile.provider));
+        let client =
+            by_main_name.or_else(|| of_audience().rfind(|client| client.names.contains(&profile.provider)));
+        client.map(|client| &client.rules)
+    }
+
+    pub fn has_provider_of(&self, profile: &Profile) -> bool {
+        if profile.provider == DIRECTORY { self.has_directory } else { self.rules_for(profile).is_some() }
+    }
+
+    /// The profile that the same sign-in would give today; `None` if its provider is not configured.
+    pub fn apply(&self, profile: &Profile) -> Option<Profile> {
+        if profile.provider == DIRECTORY {
+            return self.has_directory.then(|| profile.clone());
+        }
+        Some(self.rules_for(profile)?.apply(profile.clone()))
+    }
+}
+
+impl ClaimRules {
+    pub fn policies(&self, claims: &Map<String, Value>) -> Vec<String> {
+        [names_in(claims, &self.sources.policy_claim), self.role_policies.clone()].concat()
+    }
+
+    /// The groups that make the holder a member of the groups of the same names here.
+    pub fn groups(&self, claims: &Map<String, Value>) -> Vec<String> {
+        names_in(claims, &self.sources.group_claim)
+    }
+
+    fn apply(&self, mut profile: Profile) -> Profile {
+        if profile.is_emptied() {
+            return profile;
+        }
+        let Some(mut facts) = TokenFacts::find(&profile.conditions) else {
+            return self.apply_without_facts(profile);
+        };
+        let today = &self.sources;
+        // The facts may lack a large claim, but the profile has its names if the claim was in use.
+        if today.policy_claim != facts.sources.policy_claim || today.policy_claim.is_empty() {
+            profile.policies = self.policies(&facts.claims);
+        }
+        let has_other_groups = today.group_claim != facts.sources.group_claim
+            || today.trusts_groups != facts.sources.trusts_groups;
+        facts.sources = today.clone();
+        if has_other_groups {
+            profile.groups = self.groups(&facts.claims);
+            profile.conditions.retain(|(key, _)| !key.starts_with(GROUPS_KEY));
+            let listed = facts.claims.get(GROUPS_CLAIM).into_iter().flat_map(scalars);
+            let listed = listed.filter(|group| !profile.groups.contains(group));
+            profile.conditions.extend(listed.map(|group| (today.key_of_groups().to_owned(), group)));
+            let is_unknown = |claim: &str| {
+                facts.elsewhere.contains(claim) || facts.is_partial && !facts.claims.contains_key(claim)
+            };
+            profile.conditions.extend(today.doubts(is_unknown));
+        }
+        profile.conditions.retain(|(key, _)| key != FACTS);
+        profile.conditions.push(facts.to_pair());
+        profile
+    }
+
+    /// For a profile of version 0.3.0, which does not say where its policies and groups have come from.
+    fn apply_without_facts(&self, mut profile: Profile) -> Profile {
+        if !self.role_policies.is_empty() || self.sources.policy_claim.is_empty() {
+            profile.policies.clone_from(&self.role_policies);
+        }
+        if self.sources.group_claim.is_empty() {
+            // Denials for the groups still apply.
+            let key = self.sources.key_of_groups();
+            for (name, _) in profile.conditions.iter_mut().filter(|(name, _)| name == GROUPS_KEY) {
+                key.clone_into(name);
+            }
+            profile.conditions.extend(profile.groups.drain(..).map(|group| (key.to_owned(), group)));
+        }
+        profile
+    }
+}
+
+impl ClaimSources {
+    /// The condition key for the values of the claim `groups`.
+    fn key_of_groups(&self) -> &'static str {
+        if self.trusts_groups { GROUPS_KEY } else { UNTRUSTED_GROUPS }
+    }
+
+    /// The condition keys that tell policies which kinds of groups are unknown.
+    fn doubts(&self, is_unknown: impl Fn(&str) -> bool) -> Vec<(String, String)> {
+        let lacks_memberships = !self.group_claim.is_empty() && is_unknown(&self.group_claim);
+        let mut doubts = Vec::new();
+        if lacks_memberships || is_unknown(GROUPS_CLAIM) {
+            doubts.push((format!("{GROUPS_KEY}{KNOWN_GROUPS_SUFFIX}"), String::new()));
+        }
+        if lacks_memberships {
+            doubts.push((UNKNOWN_MEMBERSHIPS.to_owned(), String::new()));
+        }
+        doubts
+    }
+}
+
+impl TokenFacts {
+    pub fn new(claims: &Map<String, Value>, sources: &ClaimSources) -> TokenFacts {
+        // OpenID Connect Core 5.6.2. In the implicit flow, Microsoft Entra ID sends `hasgroups` instead.
+        let distributed = claims.get("_claim_names").and_then(Value::as_object);
+        let mut elsewhere: BTreeSet<String> = distributed.into_iter().flat_map(Map::keys).cloned().collect();
+        if claims.get("hasgroups").is_some_and(|value| scalars(value).any(|text| text == "true")) {
+            elsewhere.insert(GROUPS_CLAIM.to_owned());
+        }
+        let issued = claims.get("iat").or_else(|| claims.get("nbf")).and_then(Value::as_f64);
+        let has_names = |(name, value): &(&String, &Value)| {
+            (value.is_string() || value.is_array()) && !PROTOCOL_CLAIMS.contains(&name.as_str())
+        };
+        let kept = claims.iter().filter(has_names).map(|(name, value)| (name.clone(), value.clone()));
+        let facts = TokenFacts {
+            issued_unix_seconds: issued.unwrap_or_default() as u64,
+            sources: sources.clone(),
+            claims: kept.collect(),
+            is_partial: false,
+            elsewhere,
+        };
+        facts.within(CLAIMS_BYTES_MAX)
+    }
+
+    /// The facts among these condition keys or claims.
+    pub fn find(pairs: &[(String, String)]) -> Option<TokenFacts> {
+        serde_json::from_str(&pairs.iter().find(|(key, _)| key == FACTS)?.1).ok()
+    }
+
+    pub fn to_pair(&self) -> (String, String) {
+        let Ok(text) = serde_json::to_string(self) else { unreachable!("all keys of the maps are texts") };
+        (FACTS.to_owned(), text)
+    }
+
+    /// Leaves out the longest claims until the others take at most `room` bytes.
+    pub fn within(mut self, mut room: usize) -> TokenFacts {
+        // The facts are JSON inside of JSON, so their quotes are escaped.
+        let bytes =
+            |name: &str, value: &Value| name.len() + 6 + Value::from(value.to_string()).to_string().len();
+        let mut claims: Vec<(String, Value)> = std::mem::take(&mut self.claims).into_iter().collect();
+        claims.sort_by_cached_key(|(name, value)| bytes(name, value));
+        for (name, value) in claims {
+            let Some(left) = room.checked_sub(bytes(&name, &value)) else {
+                self.is_partial = true;
+                break;
+            };
+            room = left;
+            self.claims.insert(name, value);
+        }
+        self
+    }
+
+    /// The condition keys that tell policies which kinds of groups the token has left out. Empty if it has left out none.
+    pub fn doubts(&self) -> Vec<(String, String)> {
+        self.sources.doubts(|claim| self.elsewhere.contains(claim))
+    }
+}
+
+/// The texts, numbers and booleans in a claim, as texts.
+pub fn scalars(claim: &Value) -> impl Iterator<Item = String> {
+    let values = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
+    values.iter().filter_map(|value| match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
+        _ => None,
+    })
+}
+
+/// The names in a claim: a list, or text with commas. Keycloak writes groups as paths, with a slash before.
+fn names_in(claims: &Map<String, Value>, claim: &str) -> Vec<String> {
+    // A provider that may name no policies could still send a claim without a name.
+    if claim.is_empty() {
+        return Vec::new();
+    }
+    let names: Vec<&str> = match claims.get(claim) {
+        Some(Value::String(text)) => text.split(',').collect(),
+        Some(Value::Array(names)) => names.iter().filter_map(Value::as_str).collect(),
+        _ => Vec::new(),
+    };
+    let names = names.into_iter().map(|name| name.trim().trim_start_matches('/'));
+    names.filter(|name| !name.is_empty()).map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn rules(policy_claim: &str, group_claim: &str, role_policies: &[&str]) -> ClaimRules {
+        let sources = ClaimSources {
+            policy_claim: policy_claim.to_owned(),
+            group_claim: group_claim.to_owned(),
+            trusts_groups: group_claim == GROUPS_CLAIM,
+        };
+        ClaimRules { sources, role_policies: role_policies.iter().map(|name| (*name).to_owned()).collect() }
+    }
+
+    fn signed_in(rules: &ClaimRules, claims: &Value) -> Profile {
+        let claims = claims.as_object().unwrap();
+        Profile {
+            policies: rules.policies(claims),
+            groups: rules.groups(claims),
+            conditions: vec![TokenFacts::new(claims, &rules.sources).to_pair()],
+            ..Profile::default()
+        }
+    }
+
+    #[test]
+    fn claims_are_lists_or_text() {
+        let claims =
+            json!({ "text": "readonly, /team", "list": ["/team/a", 7, ""], "number": 7, "": "admin" });
+        let names = |claim| names_in(claims.as_object().unwrap(), claim);
+        assert_eq!(names("text"), ["readonly", "team"]);
+        assert_eq!(names("list"), ["team/a"]);
+        assert!(["number", "missing", ""].into_iter().all(|claim| names(claim).is_empty()));
+    }
+
+    #[test]
+    fn a_stored_profile_gets_the_rights_of_a_new_sign_in() {
+        let claims = json!({ "policy": "a,b", "roles": ["c,d"], "groups": ["e"] });
+        let all = [
+            rules("policy", "groups", &[]),
+            rules("roles", "roles", &[]),
+            rules("", "", &["f"]),
+            rules("", "", &[]),
+        ];
+        for before in &all {
+            for today in &all {
+                let stored = today.apply(signed_in(before, &claims));
+                let new = signed_in(today, &claims);
+                assert_eq!((stored.policies, stored.groups), (new.policies, new.groups));
+            }
+        }
+    }
+
+    #[test]
+    fn a_claim_without_room_is_unknown() {
+        let claims = json!({ "policy": "a", "roles": vec!["a-long-name-of-a-group"; 100] });
+        let lacks_memberships =
+            |profile: &Profile| profile.conditions.iter().any(|(key, _)| key == UNKNOWN_MEMBERSHIPS);
+        let by_roles = rules("policy", "roles", &[]);
+        let changed = by_roles.apply(signed_in(&rules("policy", "", &[]), &claims));
+        assert!(changed.groups.is_empty() && lacks_memberships(&changed));
+        let unchanged = by_roles.apply(signed_in(&by_roles, &claims));
+        assert!(unchanged.groups.len() == 100 && !lacks_memberships(&unchanged));
+    }
+
+    #[test]
+    fn a_profile_without_facts_gets_the_role_policy_or_else_its_stored_policies() {
+        let stored = Profile {
+            policies: vec!["stored".to_owned()],
+            groups: vec!["staff".to_owned()],
+            conditions: vec![("id.example.com:aud".to_owned(), "store".to_owned())],
+            ..Profile::default()
+        };
+        assert_eq!(rules("policy", "groups", &[]).apply(stored.clone()), stored);
+        assert_eq!(rules("", "", &["role"]).apply(stored.clone()).policies, ["role"]);
+        let without_claims = rules("", "", &[]).apply(stored);
+        assert!(without_claims.policies.is_empty() && without_claims.groups.is_empty());
+        assert!(without_claims.conditions.contains(&(UNTRUSTED_GROUPS.to_owned(), "staff".to_owned())));
+    }
+
+    #[test]
+    fn a_profile_that_was_too_large_gets_no_role_policy() {
+        let today = rules("", "", &["f"]);
+        assert!(today.apply(signed_in(&today, &json!({})).without_rights()).policies.is_empty());
+    }
+}

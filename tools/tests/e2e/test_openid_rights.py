@@ -8,6 +8,7 @@ from botocore.exceptions import ClientError
 
 from programs import Service
 from server_command import Server
+from test_minio_volume import STATIC_KEY, mc, minio, node_on
 from test_openid_tokens import RSA, published, sign_in, token
 from test_provider_groups import client, exchange
 from test_sso_keys import control, pair
@@ -21,7 +22,7 @@ class Provider(Service):
 
     def do_GET(self):
         own = f"http://{self.headers['host']}"
-        discovery = {"issuer": own, "jwks_uri": f"{own}/keys", "userinfo_endpoint": f"{own}/userinfo"}
+        discovery = {"issuer": own, "jwks_uri": f"{own}/keys", "userinfo_endpoint": f"{own}/userinfo", "token_endpoint": f"{own}/token"}
         body = json.dumps({"keys": [published("RS256", RSA)]} if self.path == "/keys" else discovery)
         if self.path == "/userinfo":
             body = self.headers["authorization"].removeprefix("Bearer ")
@@ -200,3 +201,18 @@ def test_an_unsupported_protection_stops_only_a_new_deployment(issuer, name, val
         start(node)
         restart(node, variables(issuer) | {name: value})
         assert f"{name} is ignored: it protects data or access" in node.log()
+
+
+def test_settings_that_minio_has_stored_stop_the_start_on_its_drives(issuer, tmp_path):
+    stored = {"config_url": f"{issuer}/.well-known/openid-configuration", "client_id": "buckets", "role_policy": "readonly"}
+    stored |= {"client_secret": "any", "claim_userinfo": "on"}
+    stored |= {"vendor": "keycloak", "keycloak_realm": "main", "keycloak_admin_url": f"{issuer}/admin"}
+    with minio(tmp_path, MINIO_KMS_SECRET_KEY=STATIC_KEY) as theirs:
+        pairs = " ".join(f"{key}={value}" for key, value in stored.items())
+        mc(theirs.meta.endpoint_url, tmp_path, f"admin config set m identity_openid {pairs}")
+    with node_on(tmp_path, MINIO_KMS_SECRET_KEY=STATIC_KEY, **variables(issuer)) as node:
+        why = node.refusal()
+        assert all(f"set MINIO_IDENTITY_OPENID_{key}" in why for key in ("ROLE_POLICY", "CLAIM_USERINFO")) and "key sso lapse" in why
+        node.variables |= variables(issuer, ROLE_POLICY="readonly", CLAIM_USERINFO="on")
+        node.variables["BUCKETS_MINIO_LEAVE_OUT"] = "identity_openid.vendor"
+        node.start()

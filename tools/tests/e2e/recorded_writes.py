@@ -47,6 +47,7 @@ class Write:
     began: float
     acknowledged: float
     change: Callable[[tuple], tuple]
+    kind: str
 
 
 class RecordedWrites:
@@ -67,7 +68,7 @@ class RecordedWrites:
 
     @contextlib.contextmanager
     def writing(self, kind, changes):
-        writes = {path: Write(time.monotonic(), math.inf, change) for path, change in changes.items()}
+        writes = {path: Write(time.monotonic(), math.inf, change, kind) for path, change in changes.items()}
         for path, write in writes.items():
             self.history[path].append(write)
         yield
@@ -193,18 +194,26 @@ class RecordedWrites:
                 return f"listed wrongly: {path} answers {current}"
             return None
 
+        def fault_of(path):
+            try:
+                return check_key(path)
+            except ConnectionError as error:
+                return f"unreadable: {error}"
+
         with Wire(node) as wire:
             # New chunks must not get the space of old ones.
             for number in range(8):
                 patiently(wire, "PUT", f"/{PLAIN}/new/{number}", body=POOL[: 100 * KIB])
             listed = list_versions(wire)
-            faults = []
-            for path in self.history:
-                try:
-                    faults.append(check_key(path))
-                except ConnectionError as error:
-                    faults.append(f"unreadable: {error}")
-            return [fault for fault in faults if fault]
+            faults = {path: fault_of(path) for path in self.history}
+            # The node ends an interrupted rename in the background, possibly between the listing and the read.
+            if renamed := [path for path, fault in faults.items() if fault and self.was_being_renamed(path, moment)]:
+                listed = list_versions(wire)
+                faults |= {path: fault_of(path) for path in renamed}
+            return [fault for fault in faults.values() if fault]
+
+    def was_being_renamed(self, path, moment):
+        return any(write.kind == "rename" and write.began < moment <= write.acknowledged for write in self.history[path])
 
 
 def patiently(wire, *arguments, **options):

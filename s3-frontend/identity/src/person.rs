@@ -110,7 +110,10 @@ impl Profile {
     pub fn is_called(&self, name: &str) -> bool {
         match self.dn() {
             Some(dn) if is_dn(name) => id_of_dn(name) == id_of_dn(&dn),
-            Some(_) => self.subject.eq_ignore_ascii_case(name),
+            Some(_) => {
+                self.subject.eq_ignore_ascii_case(name)
+                    || self.claim("ldap:username").is_some_and(|typed| typed.eq_ignore_ascii_case(name))
+            }
             None => self.name() == name,
         }
     }

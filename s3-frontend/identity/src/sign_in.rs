@@ -1,7 +1,7 @@
 //! Sign-ins: an identity provider says who somebody is.
 
 use crate::claim_rules::ConfiguredProviders;
-use crate::directory::{DirectoryEntry, EntryKind, group_for, is_dn};
+use crate::directory::{DirectoryEntry, DirectoryPass, EntryKind, group_for, is_dn};
 use crate::policy::policy_text;
 use crate::record::{Group, OpenIdProvider, Permissions, Records, get_of_account};
 use crate::session::SessionOf;
@@ -149,6 +149,10 @@ pub trait IdentityProviders: Debug + Send + Sync {
         answer: Box<dyn FnOnce(Result<Option<SignedIn>, SignInError>) + Send>,
     ) {
         answer(Err(SignInError::NotConfigured));
+    }
+    /// Starts asking about known users. With `None`, [`IdentityProviders::describe_user`] is asked for each DN instead.
+    fn start_directory_pass(&self) -> Option<Box<dyn DirectoryPass>> {
+        None
     }
     /// What a sign-in would say of the holder of a token with these claims, which the caller trusts. `answer` is called later, on any thread.
     fn describe_claims(&self, _claims: Map<String, Value>, answer: Box<dyn FnOnce(SignInResult) + Send>) {

@@ -8,6 +8,7 @@ use crate::network::Network;
 use crate::operator::{Comparison, Operator, Order, SetOperator};
 use crate::pattern::{Pattern, Syntax, any_match};
 use crate::request::{ANONYMOUS, Request};
+use crate::typed_name;
 use crate::value::{Value, parse_date, parse_flag, parse_number};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -194,7 +195,9 @@ impl Condition {
         if let Values::Missing(expected) = &self.values {
             return expected.contains(&false);
         }
+        let match_denies = is_denial != self.is_not;
         let holds_for = |value| match self.values.match_with(value, request) {
+            Some(false) if match_denies && self.matches_other_spelling(key, value, request) => !self.is_not,
             Some(is_match) => is_match != self.is_not,
             None => self.is_not && is_denial,
         };
@@ -211,6 +214,23 @@ impl Condition {
         let is_any_enough =
             self.set == Some(SetOperator::Any) || self.set.is_none() && !self.is_not && is_list;
         if is_any_enough { values.any(holds_for) } else { values.all(holds_for) }
+    }
+
+    /// Whether the `value` of `key` would match if the sender had typed their name differently. See [`typed_name`].
+    fn matches_other_spelling(&self, key: &ConditionKey, value: Value<'_>, request: &Request<'_>) -> bool {
+        if !typed_name::is_user_name(key) {
+            let matches = |request: &Request<'_>| self.values.match_with(value, request) == Some(true);
+            return self.variables().any(typed_name::is_user_name)
+                && typed_name::matches_some_spelling(request, matches);
+        }
+        let (Values::Texts(patterns) | Values::TextsIgnoringCase(patterns)) = &self.values else {
+            return false;
+        };
+        typed_name::spellings(request).any(|name| {
+            patterns
+                .iter()
+                .any(|pattern| pattern.matches_ignoring_case(name.as_bytes(), request) == Some(true))
+        })
     }
 
     /// Whether S3 counts it as a limit to certain requesters, which makes a bucket policy not public: fixed values of certain keys.

@@ -62,6 +62,7 @@ mod resource;
 mod size;
 mod statement;
 mod translation_mark;
+mod typed_name;
 mod value;
 mod wildcard;
 
@@ -81,4 +82,5 @@ pub use network::Network;
 pub use request::{Context, Effort, Identity, IdentityKind, Principal, Request, Resource};
 pub use size::{check_managed_policy_size, policy_chars};
 pub use statement::PolicyKind;
+pub use typed_name::DIRECTORY_NAMES;
 pub use value::Value;

@@ -94,6 +94,22 @@ impl Pattern {
             let after = text.strip_prefix(start.as_bytes());
             return Some(after.is_some_and(|after| after.is_empty() || !rest.is_empty()));
         }
+        let ignores_case =
+            |part: &Part| matches!(part, Part::Variable(key, _) if request.context.ignores_case_of(key));
+        self.matches_by_parts(text, request, ignores_case)
+    }
+
+    /// As [`Pattern::matches`], but upper and lower case are the same.
+    pub(crate) fn matches_ignoring_case(&self, text: &[u8], request: &Request<'_>) -> Option<bool> {
+        self.matches_by_parts(text, request, |_| true)
+    }
+
+    fn matches_by_parts<'p>(
+        &'p self,
+        text: &[u8],
+        request: &'p Request<'_>,
+        ignores_case: impl Fn(&Part) -> bool,
+    ) -> Option<bool> {
         let effort = Some(request.effort);
         // Once, not at each step: the value of a variable may be long.
         let value = |part: &'p Part| match part {
@@ -104,10 +120,10 @@ impl Pattern {
         // Few patterns have several, and only those need memory.
         if let (first, None) = (variables.next(), variables.next()) {
             let value = first.and_then(value);
-            return match_parts(self.parts(), |part| (part, value.as_deref()), text, effort);
+            return match_parts(self.parts(), |part| (part, value.as_deref()), ignores_case, text, effort);
         }
         let parts: Vec<_> = self.parts().iter().map(|part| (part, value(part))).collect();
-        match_parts(&parts, |(part, value)| (*part, value.as_deref()), text, effort)
+        match_parts(&parts, |(part, value)| (*part, value.as_deref()), ignores_case, text, effort)
     }
 
     /// Whether every text with this prefix matches. In doubt it does not. `None` as in [`Pattern::matches`].
@@ -123,7 +139,7 @@ impl Pattern {
 
     /// Whether the whole text matches, whatever the request says.
     pub(crate) fn accepts(&self, text: &str) -> bool {
-        match_parts(self.parts(), |part| (part, None), text.as_bytes(), None) == Some(true)
+        match_parts(self.parts(), |part| (part, None), |_| false, text.as_bytes(), None) == Some(true)
     }
 
     /// Whether the text is the same but for upper and lower case. Wildcards have no meaning here. `None` as in [`Pattern::matches`].
@@ -177,11 +193,15 @@ impl Pattern {
 fn match_parts<'a, T>(
     parts: &'a [T],
     with_value: impl Fn(&'a T) -> (&'a Part, Option<&'a str>),
+    ignores_case: impl Fn(&Part) -> bool,
     text: &[u8],
     effort: Option<&Effort>,
 ) -> Option<bool> {
     let is_unresolved = Cell::new(false);
-    let take = |text: &str, rest: &[u8]| {
+    let take = |part: &Part, text: &str, rest: &[u8]| {
+        if ignores_case(part) {
+            return take_ignoring_case(text, rest, effort);
+        }
         if let Some(effort) = effort {
             effort.spend(text.len().min(rest.len()) / COMPARED_BYTES_PER_STEP);
         }
@@ -189,17 +209,34 @@ fn match_parts<'a, T>(
     };
     let is_match = wildcard::matches(parts, text, |part, rest| match with_value(part) {
         _ if effort.is_some_and(|effort| !effort.step()) => Step::Stop,
-        (Part::Text(text), _) => take(text, rest),
+        (part @ Part::Text(text), _) => take(part, text, rest),
         (Part::Any, _) => Step::Star,
         (Part::One, _) if rest.is_empty() => Step::Fail,
         (Part::One, _) => Step::Take(char_len(rest)),
-        (Part::Variable(..), Some(value)) => take(value, rest),
+        (part @ Part::Variable(..), Some(value)) => take(part, value, rest),
         (Part::Variable(..), None) => {
             is_unresolved.set(true);
             Step::Fail
         }
     });
     (is_match || !is_unresolved.get()).then_some(is_match)
+}
+
+/// Takes `text` from the start of `rest`, in upper or lower case.
+fn take_ignoring_case(text: &str, rest: &[u8], effort: Option<&Effort>) -> Step {
+    let mut taken = 0;
+    for expected in text.chars() {
+        let rest = &rest[taken..];
+        if rest.is_empty() || effort.is_some_and(|effort| !effort.step()) {
+            return Step::Fail;
+        }
+        let found = rest.get(..char_len(rest)).and_then(|bytes| str::from_utf8(bytes).ok()?.chars().next());
+        match found {
+            Some(found) if found.to_lowercase().eq(expected.to_lowercase()) => taken += found.len_utf8(),
+            _ => return Step::Fail,
+        }
+    }
+    Step::Take(taken)
 }
 
 /// What is between the braces: `aws:username`, `aws:username, 'nobody'`.

@@ -99,6 +99,11 @@ pub trait Context {
     fn chosen_value(&self, _: &ConditionKey) -> Option<usize> {
         None
     }
+
+    /// Whether a variable for this key matches its value in upper and lower case.
+    fn ignores_case_of(&self, _: &ConditionKey) -> bool {
+        false
+    }
 }
 
 /// The same keys, with a choice of what one variable stands for.

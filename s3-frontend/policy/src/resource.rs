@@ -6,6 +6,7 @@ use crate::error::{PolicyError, Problem};
 use crate::key::{ConditionKey, KeyName};
 use crate::pattern::{Pattern, Syntax, any_match};
 use crate::request::{Request, Resource, S3_ARN_START};
+use crate::typed_name;
 
 /// What a statement is about.
 #[derive(Clone, Debug, PartialEq)]
@@ -189,9 +190,24 @@ impl ResourcePattern {
         (is_valid && !has_early_variable).then_some(ResourcePattern { arn, text, is_s3 })
     }
 
+    /// As [`ResourcePattern::matches_as_typed`]. A match that takes access away also counts for other spellings of `${ldap:username}`.
+    fn matches(&self, s3_arn: Option<&[u8]>, request: &Request<'_>, match_denies: bool) -> Option<bool> {
+        let matches = |request: &Request<'_>| self.matches_as_typed(s3_arn, request, match_denies);
+        let is_match = matches(request)?;
+        if is_match || !match_denies || !self.arn.resource().uses(&[KeyName::Other]) {
+            return Some(is_match);
+        }
+        Some(typed_name::matches_some_spelling(request, |request| matches(request) == Some(true)))
+    }
+
     /// `match_denies`: whether a match takes access away. Only then do wildcards before the last part of the ARN match colons, as they always
     /// do at AWS, and only then is one object enough for [`Resource::AllObjects`].
-    fn matches(&self, s3_arn: Option<&[u8]>, request: &Request<'_>, match_denies: bool) -> Option<bool> {
+    fn matches_as_typed(
+        &self,
+        s3_arn: Option<&[u8]>,
+        request: &Request<'_>,
+        match_denies: bool,
+    ) -> Option<bool> {
         let text = self.text.as_ref().filter(|_| match_denies);
         match (s3_arn, request.resource) {
             // In AWS's examples `arn:aws:s3:::*` also allows to list the buckets. But it must not allow to change what the account blocks.

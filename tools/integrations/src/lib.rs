@@ -21,7 +21,7 @@ mod vault;
 mod webhook;
 
 use buckets_identity::claim_rules::ConfiguredProviders;
-use buckets_identity::directory::EntryKind;
+use buckets_identity::directory::{DirectoryPass, EntryKind};
 use buckets_identity::{
     AuthorizationRequest, Credentials, IdentityProviders, LookupResult, ProviderSettings, SignInError,
     SignInMethods, SignInResult, SignedIn,
@@ -29,8 +29,8 @@ use buckets_identity::{
 use ca_files::CaFile;
 pub use events::{EventsSection, WhenFull, check_event_target};
 use futures::FutureExt;
-use ldap::Directory;
-pub use ldap::LdapSection;
+use ldap::{Directory, Pass};
+pub use ldap::{LdapOptions, LdapSection};
 pub use openid::{MinioOpenId, OpenIdSection};
 use openid::{Provider, RegisteredProviders};
 pub use remotes::RemoteClients;
@@ -79,7 +79,8 @@ impl Integrations {
     ) -> Result<Integrations, IntegrationsError> {
         openid::check_names(openid)?;
         let openid: Arc<[Provider]> = openid.iter().map(Provider::new).collect::<Result<_, _>>()?;
-        let ldap = ldap.map(Directory::new).transpose()?.map(Arc::new);
+        let ldap =
+            ldap.map(|section| Directory::new(section, LdapOptions::default())).transpose()?.map(Arc::new);
         // Anybody can try to sign in, so that gets only one thread.
         Ok(Integrations {
             runtime: start_thread("sign-ins")?,
@@ -106,12 +107,29 @@ impl Integrations {
         Integrations { accepts_other_sessions, ..self }
     }
 
+    /// Sets the directory, with what MinIO's variables say beyond its section.
+    pub fn with_directory(
+        self,
+        section: &LdapSection,
+        options: LdapOptions,
+    ) -> Result<Integrations, IntegrationsError> {
+        Ok(Integrations { ldap: Some(Arc::new(Directory::new(section, options)?)), ..self })
+    }
+
     fn answer<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, SignInError>> + Send + 'static,
         answer: Box<dyn FnOnce(Result<T, SignInError>) + Send>,
     ) {
-        self.runtime.spawn(async move {
+        Integrations::answer_on(&self.runtime, work, answer);
+    }
+
+    fn answer_on<T: Send + 'static>(
+        runtime: &Handle,
+        work: impl Future<Output = Result<T, SignInError>> + Send + 'static,
+        answer: Box<dyn FnOnce(Result<T, SignInError>) + Send>,
+    ) {
+        runtime.spawn(async move {
             // It reads tokens and names that anybody can send.
             let work = buckets_env::panics::contain(work).map(|result| {
                 result.unwrap_or_else(|panic| {
@@ -127,6 +145,23 @@ impl Integrations {
             let silent = |_| Err(SignInError::Unavailable("it does not answer".to_owned()));
             answer(result.unwrap_or_else(silent));
         });
+    }
+}
+
+/// Runs the questions of a [`Pass`] on the thread for sign-ins.
+struct PassOnThread {
+    runtime: Handle,
+    pass: Arc<Pass>,
+}
+
+impl DirectoryPass for PassOnThread {
+    fn describe_again(
+        &self,
+        known: SignedIn,
+        answer: Box<dyn FnOnce(Result<Option<SignedIn>, SignInError>) + Send>,
+    ) {
+        let pass = self.pass.clone();
+        Integrations::answer_on(&self.runtime, async move { pass.describe_again(&known).await }, answer);
     }
 }
 
@@ -263,6 +298,11 @@ impl IdentityProviders for Integrations {
         self.answer(work, answer);
     }
 
+    fn start_directory_pass(&self) -> Option<Box<dyn DirectoryPass>> {
+        let pass = Arc::new(Pass::new(self.ldap.clone()?));
+        Some(Box::new(PassOnThread { runtime: self.runtime.clone(), pass }))
+    }
+
     fn describe_claims(&self, claims: token::Claims, answer: Box<dyn FnOnce(SignInResult) + Send>) {
         let providers = self.openid.clone();
         self.answer(async move { openid::describe(&providers, &claims).await }, answer);
@@ -277,7 +317,7 @@ impl IdentityProviders for Integrations {
     fn settings(&self, kind: &str) -> Vec<ProviderSettings> {
         let of_ldap = |directory: &Arc<Directory>| ProviderSettings {
             name: String::new(),
-            settings: directory.settings().shown(),
+            settings: directory.shown(),
         };
         match kind {
             "openid" => self.openid.iter().map(|provider| provider.settings().shown()).collect(),

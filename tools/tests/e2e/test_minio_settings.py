@@ -101,9 +101,9 @@ LDAP = Subsystem(
         "GROUP_SEARCH_BASE_DN": "ou=groups,dc=org",
         "GROUP_SEARCH_FILTER": "(member=%d)",
     },
-    alternatives={"SERVER_INSECURE": "", "SERVER_STARTTLS": "on"},
-    harmless={"COMMENT": "text"},
-    undecided="SRV_RECORD_NAME USER_DN_ATTRIBUTES TLS_SKIP_VERIFY",
+    alternatives={"SERVER_INSECURE": "", "SERVER_STARTTLS": "on", "TLS_SKIP_VERIFY": "on"},
+    harmless={"COMMENT": "text", "USER_DN_ATTRIBUTES": "mail,sshPublicKey"},
+    refused={"SRV_RECORD_NAME": "ldaps"},
 )
 
 

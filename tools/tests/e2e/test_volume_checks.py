@@ -7,12 +7,14 @@ import subprocess
 
 import pytest
 
-from bucketsd import ACCESS_KEY, BINARIES, SECRET_KEY, clean_environment, run
+from bucketsd import ACCESS_KEY, BINARIES, SECRET_KEY, clean_environment, free_port, run
 from errors import refused
 from other_stores import run_minio
 from programs import program
 from test_migrate_disks import SSE_S3, STATIC_KEY, mc
 from test_minio_volume import FOUR, attention, body, listed, minio, node_on, stop_minio, wait_converted
+from test_sso_keys import directory as ldap_directory
+from test_sso_keys import ldap_variables
 
 LEAVE_OUT, KEY = "BUCKETS_MINIO_LEAVE_OUT", "MINIO_KMS_SECRET_KEY"
 WRONG_KEY = "my-key:" + base64.b64encode(bytes(32)).decode()
@@ -66,6 +68,20 @@ def test_encrypted_settings_are_checked_before_the_users_are_imported(tmp_path):
         for key, reason in [(WRONG_KEY, "is not the key"), (STATIC_KEY, "api cors_allow_origin")]:
             node.variables[KEY] = key
             assert reason in node.refusal()
+
+
+@pytest.mark.long
+def test_the_stored_groups_of_a_directory_are_not_left_out_silently(tmp_path):
+    port = free_port()
+    settings = {name.removeprefix("MINIO_IDENTITY_LDAP_"): value for name, value in ldap_variables(port).items()}
+    with ldap_directory(tmp_path / "ldap", port), minio(tmp_path) as theirs:
+        pairs = " ".join(f"{key.lower()}={value}" for key, value in settings.items())
+        mc(theirs.meta.endpoint_url, tmp_path, f"idp ldap add m {pairs}")
+    without_groups = {f"MINIO_IDENTITY_LDAP_{key}": value for key, value in settings.items() if "GROUP" not in key}
+    with node_on(tmp_path, **without_groups) as node:
+        assert "set MINIO_IDENTITY_LDAP_GROUP_SEARCH_FILTER" in refusal(node, tmp_path)
+        node.variables |= ldap_variables(port)
+        node.start()
 
 
 @pytest.mark.long

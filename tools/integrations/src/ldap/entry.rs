@@ -2,24 +2,32 @@
 
 use ldap3::ResultEntry;
 use ldap3::asn1::StructureTag;
+use std::collections::BTreeSet;
 
 /// The attribute of POSIX accounts and groups with the number of the (primary) group.
 pub(super) const GROUP_NUMBER: &str = "gidNumber";
 
+#[derive(Default)]
 pub(super) struct Entry {
     pub(super) dn: String,
-    /// The values of the attribute that was asked for.
-    pub(super) names: Vec<String>,
+    /// The values of the first attribute that was asked for and that the entry has.
+    names: Vec<String>,
+    /// The values of all attributes that were asked for, except for [`GROUP_NUMBER`].
+    pub(super) all_names: BTreeSet<String>,
+    /// The value with which the DN begins.
+    pub(super) name_in_dn: Option<String>,
     pub(super) group_number: Option<String>,
 }
 
 impl Entry {
     /// `None` for what is no entry, such as a referral. `ldap3` has a function for this, but it panics where a server breaks the protocol.
-    pub(super) fn of(found: ResultEntry) -> Option<Entry> {
+    pub(super) fn of(found: ResultEntry, asked_for: &[&str]) -> Option<Entry> {
         const SEARCH_RESULT_ENTRY: u64 = 4;
         let text = |tag: StructureTag| String::from_utf8(tag.expect_primitive()?).ok();
         let mut parts = found.0.match_id(SEARCH_RESULT_ENTRY)?.expect_constructed()?.into_iter();
-        let mut entry = Entry { dn: text(parts.next()?)?, names: Vec::new(), group_number: None };
+        let dn = text(parts.next()?)?;
+        let mut entry = Entry { name_in_dn: first_values(&dn).into_iter().next(), dn, ..Entry::default() };
+        let mut rank_of_names = usize::MAX;
         for attribute in parts.next()?.expect_constructed()? {
             let mut parts = attribute.expect_constructed()?.into_iter();
             let description = text(parts.next()?)?;
@@ -27,8 +35,15 @@ impl Entry {
             // The server may call the other attribute by another of its names, and add translations such as `cn;lang-de`.
             if description.eq_ignore_ascii_case(GROUP_NUMBER) {
                 entry.group_number = values.next();
-            } else if entry.names.is_empty() && !description.contains(';') {
-                entry.names = values.collect();
+            } else if !description.contains(';') {
+                let values: Vec<String> = values.collect();
+                entry.all_names.extend(values.iter().cloned());
+                let rank = asked_for.iter().position(|name| name.eq_ignore_ascii_case(&description));
+                let rank = rank.unwrap_or(asked_for.len());
+                if rank < rank_of_names && !values.is_empty() {
+                    rank_of_names = rank;
+                    entry.names = values;
+                }
             }
         }
         Some(entry)
@@ -88,7 +103,7 @@ mod tests {
         ] {
             for names in [["anna", other], [other, "anna"]] {
                 let entry =
-                    Entry { dn: dn.to_owned(), names: names.map(str::to_owned).into(), group_number: None };
+                    Entry { dn: dn.to_owned(), names: names.map(str::to_owned).into(), ..Entry::default() };
                 assert_eq!(entry.name().unwrap(), name, "{dn}");
             }
         }

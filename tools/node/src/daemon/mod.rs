@@ -242,7 +242,7 @@ fn run_node(
         }
     }
     let sftp = sftp.map(sftp::prepare).transpose()?;
-    let Prepared { fetched, moved } =
+    let Prepared { fetched, moved, ldap: ldap_options } =
         server.map(|server| server.prepare(&mut config)).transpose()?.unwrap_or_default();
     let certificates = Certificates::load(&config)?;
     let empty = empty_start::prepare(
@@ -315,9 +315,12 @@ fn run_node(
         config.telemetry.as_ref().map(|telemetry| telemetry.start(&map.own_node().name)).transpose()?;
     let user_info_providers = server.map(|server| server.user_info_providers.as_slice()).unwrap_or_default();
     let is_gateway = config.cluster.as_ref().is_some_and(|cluster| cluster.node.is_none());
-    let integrations = Integrations::start(&config.openid, config.ldap.as_ref())?
+    let mut integrations = Integrations::start(&config.openid, None)?
         .with_user_info(user_info_providers)
         .accepting_other_sessions(is_gateway && joining.is_none());
+    if let Some(section) = &config.ldap {
+        integrations = integrations.with_directory(section, ldap_options)?;
+    }
     let identity_providers: Arc<dyn IdentityProviders> = Arc::new(integrations);
     // From here on, signals no longer kill the process.
     let mut signals = Signals::new([SIGTERM, SIGINT]).map_err(DaemonError::Core)?;
@@ -333,7 +336,7 @@ fn run_node(
         identity_providers: Some(identity_providers),
         process: Some(Arc::new(Signalled {
             signals: signals.handle(),
-            settings: shown_settings::of(&config, user_info_providers),
+            settings: shown_settings::of(&config, user_info_providers, ldap_options),
             default_key_name: shown_settings::default_key_name(&config),
         })),
         event_targets,

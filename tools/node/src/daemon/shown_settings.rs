@@ -5,13 +5,17 @@
 use crate::audit::AuditedRequests;
 use crate::config::NodeConfig;
 use crate::keys::master_keys::KeySource;
-use buckets_integrations::{LdapSection, OpenIdSection};
+use buckets_integrations::{LdapOptions, LdapSection, OpenIdSection};
 use std::time::Duration;
 
 /// A subsystem, and its keys and values.
 pub(crate) type Entry = (String, Vec<(&'static str, String)>);
 
-pub(crate) fn of(config: &NodeConfig, user_info_providers: &[String]) -> Vec<Entry> {
+pub(crate) fn of(
+    config: &NodeConfig,
+    user_info_providers: &[String],
+    ldap_options: LdapOptions,
+) -> Vec<Entry> {
     let region = if config.accepts_any_region { "" } else { config.region.as_str() };
     let mut all = vec![
         entry("site", &[("region", region)]),
@@ -51,7 +55,7 @@ pub(crate) fn of(config: &NodeConfig, user_info_providers: &[String]) -> Vec<Ent
     all.extend(
         config.openid.iter().map(|provider| openid(provider, user_info_providers.contains(&provider.name))),
     );
-    all.extend(config.ldap.iter().map(ldap));
+    all.extend(config.ldap.iter().map(|directory| ldap(directory, ldap_options)));
     all
 }
 
@@ -84,7 +88,7 @@ fn openid(provider: &OpenIdSection, asks_user_info: bool) -> Entry {
     )
 }
 
-fn ldap(directory: &LdapSection) -> Entry {
+fn ldap(directory: &LdapSection, options: LdapOptions) -> Entry {
     let (scheme, address) = directory.url.split_once("://").unwrap_or_default();
     let by_name = format!("({}=%s)", directory.user_name);
     let member = if directory.group_member.eq_ignore_ascii_case("memberUid") { "%s" } else { "%d" };
@@ -99,6 +103,7 @@ fn ldap(directory: &LdapSection) -> Entry {
             ("server_addr", address.rsplit('@').next().unwrap_or_default()),
             ("server_insecure", switch(scheme == "ldap" && !directory.start_tls)),
             ("server_starttls", switch(directory.start_tls)),
+            ("tls_skip_verify", switch(options.skips_verification)),
             ("lookup_bind_dn", directory.bind_dn.as_deref().unwrap_or_default()),
             ("user_dn_search_base_dn", &directory.users),
             ("user_dn_search_filter", directory.user_filter.as_deref().unwrap_or(&by_name)),

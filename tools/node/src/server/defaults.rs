@@ -61,7 +61,7 @@ impl Defaults {
     }
 
     /// The defaults that the text of a cluster file or of [`DEFAULTS_FILE`] is marked with.
-    pub(super) fn marked_in(text: &str) -> Defaults {
+    fn marked_in(text: &str) -> Defaults {
         if text.contains(THIRD_MARK) {
             Defaults::Third
         } else if text.contains(SECOND_MARK) {
@@ -88,6 +88,11 @@ impl Defaults {
             Ok(())
         }
     }
+}
+
+/// Whether the deployment with this cluster file lacks the third defaults.
+pub(super) fn is_older_cluster(cluster_text: &str) -> bool {
+    Defaults::marked_in(cluster_text) < Defaults::Third && std::env::var(VARIABLE).as_deref() != Ok("3")
 }
 
 fn marked_in_folder(folder: &Endpoint) -> Defaults {

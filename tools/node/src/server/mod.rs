@@ -45,6 +45,7 @@ use crate::keys::master_keys::{KeySource, MASTER_KEYS_FILE};
 use crate::local_disks::{self, system_dir};
 use buckets_admin_api::FlushMode;
 use buckets_engine::format::DiskSizes;
+use buckets_integrations::LdapOptions;
 use buckets_ring::Endpoint;
 use buckets_ring::assembly::Assembly;
 use buckets_ring::endpoint::NodeAddress;
@@ -61,6 +62,7 @@ pub(crate) struct Prepared {
     pub(crate) fetched: Option<Fetched>,
     /// The nodes that have moved, according to the URLs.
     pub(crate) moved: Addresses,
+    pub(crate) ldap: LdapOptions,
 }
 
 impl Server {
@@ -132,7 +134,13 @@ impl Server {
             cluster.file.disk_sizes = DiskSizes::OnDemand;
         }
         config.tls = tls_files(self.tls.clone(), config.cluster.as_ref())?;
-        Ok(Prepared { fetched, moved })
+        let mut ldap = self.ldap;
+        // Empty folders look like a new deployment, but this node must treat users as the other nodes do.
+        if fetched.as_ref().is_some_and(|fetched| defaults::is_older_cluster(&fetched.text)) {
+            ldap.uses_typed_names = false;
+            ldap.skips_verification = false;
+        }
+        Ok(Prepared { fetched, moved, ldap })
     }
 
     /// They prevent only the first start. Later, clients may depend on the literal value.

@@ -13,6 +13,7 @@ use crate::keys::credentials::{ACCESS_KEY_VARIABLE, Credentials, SECRET_KEY_VARI
 use crate::keys::https::CertificateFiles;
 use crate::keys::tls::TlsSection;
 use buckets_admin_api::FlushMode;
+use buckets_integrations::LdapOptions;
 use buckets_s3::server::Compatibility;
 use buckets_sftp::SftpSection;
 use std::ffi::OsString;
@@ -31,6 +32,7 @@ pub struct Server {
     pub(crate) user_info_providers: Vec<String>,
     pub(super) layout: Layout,
     pub(super) defaults: Defaults,
+    pub(super) ldap: LdapOptions,
     /// A cluster file to use instead of the one in the folders.
     pub(super) cluster: Option<PathBuf>,
     pub(super) node: Option<String>,
@@ -141,6 +143,7 @@ impl Server {
             user_info_providers: Vec::new(),
             layout,
             defaults,
+            ldap: LdapOptions::default(),
             cluster,
             node,
             tls,
@@ -154,7 +157,7 @@ impl Server {
                 server.trusted = certificates::trusted(&folder)?;
             }
             bitnami::check(environment, &server.layout, &config)?;
-            server.user_info_providers =
+            (server.user_info_providers, server.ldap) =
                 variables::apply(environment, names, &args, &mut config, &mut server.warnings)?;
         }
         server.warnings.extend(unused_variables::warnings(environment, names, defaults));

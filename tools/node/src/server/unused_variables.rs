@@ -56,7 +56,7 @@ const REPLACEMENTS: &[(&[&str], &str)] = &[
         "register the console's address with /buckets/console/ at the provider; see docs/reference/sso.md",
     ),
     (
-        &["IDENTITY_LDAP_TLS_SKIP", "NOTIFY_KAFKA_TLS_SKIP", "NOTIFY_NATS_TLS_SKIP", "NOTIFY_NATS_CERT_AUTH"],
+        &["NOTIFY_KAFKA_TLS_SKIP", "NOTIFY_NATS_TLS_SKIP", "NOTIFY_NATS_CERT_AUTH"],
         "certificates are always verified; put the CA into certs/CAs",
     ),
     (
@@ -68,6 +68,11 @@ const REPLACEMENTS: &[(&[&str], &str)] = &[
         "its feature is not enabled, and is not supported",
     ),
     (&["IDENTITY_OPENID"], "its provider is not enabled, or [openid] has no such setting"),
+    (
+        &["IDENTITY_LDAP_TLS_SKIP"],
+        "the directory is not enabled, or this deployment needs BUCKETS_SERVER_DEFAULTS=3 for it",
+    ),
+    (&["IDENTITY_LDAP_USER_DN_ATTRIBUTES"], "users of the directory sign in to SFTP with their passwords"),
     (&["IDENTITY_LDAP"], "the directory is not enabled, or [ldap] has no such setting"),
     (
         &[

@@ -59,6 +59,7 @@ pub(super) fn of_first_start(
     let mut losses = Vec::from_iter(of_drives(drives, folders)?);
     losses.extend(of_buckets(drives)?);
     losses.extend(of_key_and_settings(drives, environment));
+    losses.extend(of_split_directory(drives, environment));
     if !has_root {
         losses.extend(of_default_root(drives));
     }
@@ -138,6 +139,30 @@ fn of_setting(setting: &str, environment: &Environment<'_>) -> Option<Loss> {
     };
     let what = format!("MinIO protects data or access with `{setting}` of `mc admin config`, {advice}");
     Some(loss(&setting.replace(' ', "."), what))
+}
+
+/// MinIO combines the variables of a directory with its stored settings. Without the groups, their denials would not apply. Without the
+/// other two settings, passwords would be sent unencrypted or to another host.
+fn of_split_directory(drives: &Drives, environment: &Environment<'_>) -> Vec<Loss> {
+    if environment.peek("MINIO_IDENTITY_LDAP_SERVER_ADDR").is_none() {
+        return Vec::new();
+    }
+    let stored = drives.configured().unwrap_or_default();
+    let loss_of = |key: &str| {
+        let setting = format!("identity_ldap {key}");
+        let variable = variable_of(&setting);
+        let advice = match key {
+            "srv_record_name" => {
+                "which Buckets does not support; reset it with MinIO, and name a server in SERVER_ADDR"
+                    .to_owned()
+            }
+            _ => format!("which is not imported; set {variable}, and keep it set"),
+        };
+        let what = format!("MinIO protects data or access with `{setting}` of `mc admin config`, {advice}");
+        let is_lost = stored.contains(&setting) && environment.peek(&variable).is_none();
+        is_lost.then(|| loss(&setting.replace(' ', "."), what))
+    };
+    ["group_search_filter", "server_starttls", "srv_record_name"].into_iter().filter_map(loss_of).collect()
 }
 
 /// The drives do not say who root was. Without variables, the node would generate another one.

@@ -3,7 +3,8 @@
 //! What must hold: nothing that came from such a key, from a limited session or from a role makes one. A user of the directory gets one only
 //! while the directory confirms her.
 
-use super::directory_check::describe;
+use super::directory_check::{describe, describe_again, start_pass};
+use super::sign_in::with_names_of_keys;
 use super::{check_level, sender};
 use crate::admin::identity_change::{ChangeError, change, with_newest_records};
 use buckets_admin_api::CreatedKey;
@@ -73,13 +74,13 @@ where
     authorize(call, recipient)?;
     check_level(call)?;
     let profile = match recipient {
-        Recipient::InDirectory(name) => find(call, name).await?,
+        Recipient::InDirectory(name) => found(describe(call, name).await, name)?,
         Recipient::Sender => {
             let message = "Name the user of the directory who gets the access key.";
             let own = call.caller.as_ref().and_then(|caller| caller.profile());
             let own = own.ok_or_else(|| refusal(Problem::InvalidInput, message.to_owned()))?;
             match own.claim("ldap:user") {
-                Some(dn) => find(call, dn).await?,
+                Some(dn) => found(describe_again(call, start_pass(call).as_deref(), &own).await, dn)?,
                 None => own,
             }
         }
@@ -102,6 +103,7 @@ where
             return Err(IdentityError { problem: Problem::NoSuchEntity, message });
         }
         if profile.dn().is_some() {
+            let profile = with_names_of_keys(profile.clone(), edit.records());
             edit.update_person(&profile)?;
         }
         let (access_key, secret_key) = edit.create_key_of_person(&profile, new.clone())?;
@@ -112,8 +114,8 @@ where
     Ok(CreatedKey { account: DEFAULT_ACCOUNT.to_owned(), user: Some(profile.name()), access_key, secret_key })
 }
 
-async fn find(call: &Call<'_>, name: &str) -> Result<Profile, ChangeError> {
-    let found = describe(call, name).await.map_err(ChangeError::Store)?;
+fn found(answer: Result<Option<Profile>, ObjectError>, name: &str) -> Result<Profile, ChangeError> {
+    let found = answer.map_err(ChangeError::Store)?;
     found.ok_or_else(|| refusal(Problem::NoSuchEntity, format!("The directory has no user {name}.")))
 }
 

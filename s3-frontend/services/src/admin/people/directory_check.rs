@@ -6,8 +6,9 @@ use super::has_directory;
 use super::sign_in::profile_of;
 use buckets_engine::api::{IdentityChange, ObjectError};
 use buckets_engine::core::Next;
+use buckets_identity::directory::DirectoryPass;
 use buckets_identity::person::{self, Person, Profile};
-use buckets_identity::{Edit, RecordChange, SignInError, get};
+use buckets_identity::{Edit, RecordChange, SignInError, SignedIn, get};
 use buckets_s3_core::server::Shared;
 use buckets_s3_core::server::console::sign_in::PROVIDER_TIMEOUT;
 use std::rc::Rc;
@@ -36,25 +37,26 @@ pub(crate) fn start(shared: &Rc<Shared>) {
 async fn check_all(shared: &Shared) -> Result<(), ObjectError> {
     let mut result = Ok(());
     let records = shared.access.callers.records();
+    let pass = start_pass(shared);
     for person in person::of_directory(&records) {
         shared.env.yield_if_needed().await;
         if shared.draining.get() || !shared.store.leads_root() {
             break;
         }
         if !person.keys.is_empty() {
-            result = check(shared, &person.id).await.and(result);
+            result = check(shared, pass.as_deref(), &person.id).await.and(result);
         }
     }
     result
 }
 
-async fn check(shared: &Shared, id: &str) -> Result<(), ObjectError> {
+async fn check(shared: &Shared, pass: Option<&dyn DirectoryPass>, id: &str) -> Result<(), ObjectError> {
     // From before the question, so that the answer replaces nothing that is newer.
     let records = shared.access.callers.records();
     let Some(person) = get::<Person>(&records, id) else { return Ok(()) };
     let Some(dn) = person.profile.claim("ldap:user") else { return Ok(()) };
     // A directory may answer for an alias with another entry.
-    let found = describe(shared, dn).await?.filter(|profile| profile.id() == id);
+    let found = describe_again(shared, pass, &person.profile).await?.filter(|profile| profile.id() == id);
     let random = || shared.env.random_u64();
     let seal = |name: &str, secret: &str| shared.store.encrypt_secret(name, secret);
     let mut edit = Edit::new(&records, shared.env.unix_millis(), &random, &seal, "");
@@ -79,22 +81,53 @@ async fn check(shared: &Shared, id: &str) -> Result<(), ObjectError> {
     match found {
         Some(_) => tracing::info!(dn, "access keys got their user's present groups from the directory"),
         None => {
-            tracing::warn!(dn, "access keys were disabled, because the directory no longer has their user")
+            tracing::warn!(
+                dn,
+                "access keys were disabled, because the directory no longer has their user, or the user filter no longer matches"
+            )
         }
     }
     Ok(())
 }
 
+pub(super) fn start_pass(shared: &Shared) -> Option<Box<dyn DirectoryPass>> {
+    shared.options.identity_providers.as_ref()?.start_directory_pass()
+}
+
+/// The present profile of a known user; `None` if the directory has answered that the user is gone.
+pub(super) async fn describe_again(
+    shared: &Shared,
+    pass: Option<&dyn DirectoryPass>,
+    known: &Profile,
+) -> Result<Option<Profile>, ObjectError> {
+    let dn = known.claim("ldap:user").unwrap_or_default();
+    let Some(pass) = pass else { return describe(shared, dn).await };
+    let Profile { provider, subject, claims, .. } = known.clone();
+    let known = SignedIn { provider, subject, claims, ..SignedIn::default() };
+    profile_in(
+        shared.env.called_back(PROVIDER_TIMEOUT, |answer| pass.describe_again(known, answer)).await,
+        dn,
+    )
+}
+
 /// The user with this DN or name; `None` if the directory has answered that there is none.
 pub(super) async fn describe(shared: &Shared, name: &str) -> Result<Option<Profile>, ObjectError> {
-    let found = match &shared.options.identity_providers {
-        None => Err(SignInError::NotConfigured),
+    let answer = match &shared.options.identity_providers {
+        None => Some(Err(SignInError::NotConfigured)),
         Some(providers) => {
             let ask = |answer| providers.describe_user(name.to_owned(), answer);
-            let answer = shared.env.called_back(PROVIDER_TIMEOUT, ask).await;
-            answer.unwrap_or_else(|| Err(SignInError::Unavailable("it does not answer".to_owned())))
+            shared.env.called_back(PROVIDER_TIMEOUT, ask).await
         }
     };
+    profile_in(answer, name)
+}
+
+/// `answer` is `None` after a timeout.
+fn profile_in(
+    answer: Option<Result<Option<SignedIn>, SignInError>>,
+    name: &str,
+) -> Result<Option<Profile>, ObjectError> {
+    let found = answer.unwrap_or_else(|| Err(SignInError::Unavailable("it does not answer".to_owned())));
     // `mc` would repeat a request with the status 503 for minutes, and then drop the message.
     let failed = |error| ObjectError::Conflict(format!("the lookup of {name} failed: {error}"));
     Ok(found.map_err(failed)?.map(profile_of))

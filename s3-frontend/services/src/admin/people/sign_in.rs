@@ -2,8 +2,9 @@
 
 use crate::admin::claims;
 use crate::admin::identity_change::{ChangeError, change};
+use buckets_identity::directory::{DIRECTORY_NAMES, TYPED_NAME};
 use buckets_identity::person::{Person, Profile};
-use buckets_identity::{SignedIn, get};
+use buckets_identity::{Records, SignedIn, get};
 use buckets_s3_core::server::call::Call;
 
 pub(super) fn profile_of(who: SignedIn) -> Profile {
@@ -14,10 +15,34 @@ pub(super) fn profile_of(who: SignedIn) -> Profile {
     Profile { provider, subject, audience, policies, groups, claims, conditions, issued_unix_seconds }
 }
 
+/// Keeps the typed name that the keys of a user of the directory already have. Otherwise a sign-in with another spelling would move the
+/// keys to another home folder. The periodic check finds out if the kept name is no longer the user's.
+pub(super) fn with_names_of_keys(mut profile: Profile, records: &Records) -> Profile {
+    let Some(Person { profile: stored, keys, .. }) = get(records, &profile.id()) else { return profile };
+    if keys.is_empty() {
+        return profile;
+    }
+    let is_typed_in_policies = profile.claim(DIRECTORY_NAMES).is_some();
+    if let Some(typed) = stored.claim(TYPED_NAME) {
+        match profile.claims.iter_mut().find(|(key, _)| key == TYPED_NAME) {
+            Some((_, name)) => typed.clone_into(name),
+            None => profile.claims.push((TYPED_NAME.to_owned(), typed.to_owned())),
+        }
+    }
+    if is_typed_in_policies
+        && let Some(kept) = stored.claim("ldap:username")
+        && let Some((_, name)) = profile.claims.iter_mut().find(|(key, _)| key == "ldap:username")
+        && (stored.claim(TYPED_NAME).is_some() || name.to_lowercase() == kept.to_lowercase())
+    {
+        kept.clone_into(name);
+    }
+    profile
+}
+
 /// Also for somebody who is refused afterwards: they have lost their permissions. The sign-in goes on if this fails, because refusing it
 /// would take nothing from the keys.
 pub(in crate::admin) async fn update_keys(call: &Call<'_>, who: &SignedIn) {
-    let profile = profile_of(who.clone());
+    let profile = with_names_of_keys(profile_of(who.clone()), &call.access.callers.records());
     let Some(person) = get::<Person>(&call.access.callers.records(), &profile.id()) else { return };
     // Only the keys of OpenID Connect depend on the time of the last sign-in.
     if profile.dn().is_some() && person.profile == profile {

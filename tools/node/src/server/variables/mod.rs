@@ -8,8 +8,8 @@
 pub(super) mod bitnami;
 mod browsers;
 mod duration;
-mod identity;
 mod instance;
+mod ldap;
 mod objects;
 mod openid;
 pub(super) mod refused;
@@ -19,16 +19,18 @@ use super::args::ServerArgs;
 use crate::config::NodeConfig;
 use crate::server::environment::Environment;
 use crate::server::error::ServerError;
+use buckets_integrations::LdapOptions;
 use buckets_s3::server::{MetricsAccess, MinioOptions};
 
-/// `names`: all variables of the process. Returns the names of the OpenID Connect providers that are asked for user information.
+/// `names`: all variables of the process. Returns what `config` has no fields for: the names of the OpenID Connect providers that are
+/// asked for user information, and the options of the directory.
 pub(super) fn apply(
     environment: &Environment<'_>,
     names: &[String],
     args: &ServerArgs,
     config: &mut NodeConfig,
     warnings: &mut Vec<String>,
-) -> Result<Vec<String>, ServerError> {
+) -> Result<(Vec<String>, LdapOptions), ServerError> {
     let mut names: Vec<String> = names.iter().chain(environment.names_in_file()).cloned().collect();
     names.sort();
     names.dedup();
@@ -43,8 +45,8 @@ pub(super) fn apply(
     browsers::apply(environment, config, warnings)?;
     objects::apply(environment, config, warnings)?;
     targets::apply(environment, &names, config, warnings)?;
-    identity::apply(environment, &names, config)?;
-    openid::apply(environment, &names, config, warnings)
+    let ldap_options = ldap::apply(environment, &names, config, warnings)?;
+    Ok((openid::apply(environment, &names, config, warnings)?, ldap_options))
 }
 
 fn metrics_access(environment: &Environment<'_>) -> Result<MetricsAccess, ServerError> {

@@ -62,7 +62,7 @@ pub(super) const SUBSYSTEMS: &[Subsystem] = &[
     with_variables(
         "identity_ldap",
         "enable server_addr server_insecure server_starttls lookup_bind_dn lookup_bind_password user_dn_search_base_dn \
-         user_dn_search_filter group_search_base_dn group_search_filter",
+         user_dn_search_filter group_search_base_dn group_search_filter tls_skip_verify",
         "see [ldap] in the file of --config",
     ),
     other("scanner", "start the nodes with --scrub-every and --scrub-rate-max"),

@@ -1,0 +1,77 @@
+//! Keeps the node from locking its own account: many directories lock an account after a few wrong passwords.
+
+use std::time::{Duration, Instant};
+
+/// The pauses after consecutive refusals; the last one repeats. Active Directory usually forgets failures after 30 minutes.
+const PAUSES: [Duration; 4] = [
+    Duration::from_secs(10),
+    Duration::from_secs(2 * 60),
+    Duration::from_secs(10 * 60),
+    Duration::from_secs(32 * 60),
+];
+
+/// The password of the lookup account that the directory has refused last, if no bind has succeeded since.
+#[derive(Default)]
+pub(super) struct RefusedBinds(Option<Refused>);
+
+struct Refused {
+    password: String,
+    count: usize,
+    retry_at: Instant,
+}
+
+/// Leaves out the password.
+impl std::fmt::Debug for RefusedBinds {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("RefusedBinds").finish_non_exhaustive()
+    }
+}
+
+impl RefusedBinds {
+    /// Asks to try a password. The error is the time until a refused password may be tried again.
+    pub(super) fn begin(&mut self, password: &str, now: Instant) -> Result<(), Duration> {
+        match &mut self.0 {
+            Some(refused) if refused.password == password => {
+                if now < refused.retry_at {
+                    return Err(refused.retry_at - now);
+                }
+                // Only one of several concurrent sign-ins may try.
+                refused.retry_at = now + PAUSES[0];
+            }
+            _ => self.0 = None,
+        }
+        Ok(())
+    }
+
+    pub(super) fn note_refusal(&mut self, password: String, now: Instant) {
+        let count = self.0.as_ref().map_or(0, |refused| refused.count);
+        let retry_at = now + PAUSES[count.min(PAUSES.len() - 1)];
+        self.0 = Some(Refused { password, count: count + 1, retry_at });
+    }
+
+    pub(super) fn note_success(&mut self) {
+        self.0 = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_password_is_tried_ever_more_rarely_and_a_new_one_at_once() {
+        let start = Instant::now();
+        let mut binds = RefusedBinds::default();
+        let mut attempts = Vec::new();
+        for second in 0..3600 {
+            let now = start + Duration::from_secs(second);
+            if binds.begin("old", now).is_ok() {
+                assert!(attempts.is_empty() || binds.begin("old", now).is_err());
+                binds.note_refusal("old".to_owned(), now);
+                attempts.push(second);
+            }
+        }
+        assert_eq!(attempts, [0, 10, 130, 730, 2650]);
+        assert!(binds.begin("new", start + Duration::from_secs(3600)).is_ok());
+    }
+}

@@ -85,7 +85,7 @@ def test_a_rule_for_a_missing_kind_reaches_no_other_target(receivers):
 
 
 @pytest.mark.parametrize("is_added_with_mc", [False, True])
-def test_a_second_kind_takes_no_events_of_existing_rules(receivers, is_added_with_mc):
+def test_a_second_kind_takes_the_events_of_existing_rules_only_if_it_comes_with_variables(receivers, is_added_with_mc):
     older = {"BUCKETS_SERVER_DEFAULTS": "2", **receivers.webhook_variables}
     with Server("data", **older) as node:
         # While the ID is unique, the kind in the ARN does not matter.
@@ -94,12 +94,28 @@ def test_a_second_kind_takes_no_events_of_existing_rules(receivers, is_added_wit
             set_target(node, receivers.redis, "PRIMARY", receivers.redis_keys)
         else:
             restart(node, older | receivers.redis_variables)
-            assert "remove and add again the rules" in node.log()
         set_rules(node, "bucket", REDIS)
-        assert receivers.of_upload(node, "bucket", "before") == [WEBHOOK]
+        assert receivers.of_upload(node, "bucket", "before") == [WEBHOOK if is_added_with_mc else REDIS]
         set_rules(node, "bucket")
         set_rules(node, "bucket", REDIS)
         assert receivers.of_upload(node, "bucket", "after") == [REDIS]
+
+
+@pytest.mark.parametrize("is_added_with_mc", [False, True])
+def test_variables_for_another_kind_take_no_events_of_a_rule(receivers, is_added_with_mc):
+    before = {} if is_added_with_mc else {"BUCKETS_SERVER_DEFAULTS": "2", **receivers.redis_variables}
+    with Server("data", **before) as node:
+        node.start()
+        if is_added_with_mc:
+            set_target(node, receivers.redis, "PRIMARY", receivers.redis_keys)
+        set_rules(node, "listed", REDIS)
+        restart(node, before | receivers.webhook_variables)
+        set_rules(node, "listed", REDIS)
+        set_rules(node, "hooked", WEBHOOK)
+        assert receivers.of_upload(node, "listed", "with-both") == [REDIS]
+        assert receivers.of_upload(node, "hooked", "to-the-new-kind") == [WEBHOOK]
+        restart(node, before)
+        assert receivers.of_upload(node, "listed", "alone") == [REDIS]
 
 
 def test_mc_sets_shows_and_removes_each_kind_alone(receivers):

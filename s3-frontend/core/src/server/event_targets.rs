@@ -31,7 +31,7 @@ pub struct TargetAddress {
 
 impl TargetAddress {
     /// With the value `true`, this parameter of a URL of PostgreSQL gives `sslmode=require` and `verify-ca` the meanings that they have in
-    /// libpq. Without the parameter, both verify the certificate fully. The name is that of node-postgres, which made the same change.
+    /// libpq. Without the parameter, both verify the certificate fully. The client library node-postgres has a parameter with this name and meaning.
     pub const LIBPQ_PARAMETER: &str = "uselibpqcompat";
 
     /// The address of PostgreSQL with [`TargetAddress::LIBPQ_PARAMETER`].

@@ -11,7 +11,7 @@ const PARAMETERS: [&str; 3] = ["sslmode", "search_path", "application_name"];
 const MALFORMED: &str = "it must be a URL that begins with postgres://, or settings such as host=db user=ann";
 const UNKNOWN: &str = "it may set host, port, dbname, user, password, sslmode, search_path, application_name and connect_timeout; \
                        put a CA into certs/CAs";
-const NEEDS_NEW_DEFAULTS: &str = "this deployment needs BUCKETS_SERVER_DEFAULTS=3 for it";
+const NEEDS_NEW_DEFAULTS: &str = "this deployment needs BUCKETS_SERVER_DEFAULTS=3 for sslmode=allow or prefer, for a missing host, and for settings such as database";
 /// Settings that cannot change what is stored, or who can read it. Their names ignore case.
 const WITHOUT_EFFECT: [&str; 9] = [
     "binary_parameters",

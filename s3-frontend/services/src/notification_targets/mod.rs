@@ -1,7 +1,7 @@
 //! The targets of notifications: those of the node's configuration, and those that the deployment stores.
 //!
 //! What must hold:
-//! - The configuration wins if both have a name.
+//! - The configuration wins if both have a name, except for rules whose ARN has the kind of the stored target ([`names`]).
 //! - The events of a target that is missing, unreadable or switched off wait. Only the URL `discard:` gives them up.
 
 mod connection_string;
@@ -29,13 +29,16 @@ pub(crate) fn exists(shared: &Shared, name: &str) -> bool {
     is_configured(shared, name) || StoredTarget::find(shared, name).is_some()
 }
 
+/// The stored target that rules and waiting events mean by this name.
+fn find_stored(shared: &Shared, name: &str) -> Option<StoredTarget> {
+    StoredTarget::find(shared, name).or_else(|| names::hidden_stored(shared, name))
+}
+
 /// Whether all accounts may use a target; `None` if it does not exist.
 pub(crate) fn is_shared(shared: &Shared, name: &str) -> Option<bool> {
     match &shared.options.event_targets {
         Some(targets) if targets.has(name) => Some(targets.is_shared(name)),
-        _ => Some(
-            StoredTarget::find(shared, name)?.settings(shared).is_some_and(|settings| settings.is_shared),
-        ),
+        _ => Some(find_stored(shared, name)?.settings(shared).is_some_and(|settings| settings.is_shared)),
     }
 }
 
@@ -75,7 +78,7 @@ pub(crate) fn arn(shared: &Shared, target: &EventTarget) -> String {
 
 /// The settings of a stored target, or why it gets no events.
 pub(crate) fn usable(shared: &Shared, name: &str) -> Result<Settings, &'static str> {
-    let target = StoredTarget::find(shared, name)
+    let target = find_stored(shared, name)
         .ok_or("this node does not know it; `bucketsctl event target add` adds it")?;
     match target.settings(shared) {
         None => Err("this node cannot decrypt it; add it again"),

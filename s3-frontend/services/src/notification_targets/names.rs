@@ -1,10 +1,12 @@
 //! At MinIO, a target is an ID and a kind, so targets of different kinds can share an ID. Here a target is a name, which is its ID where that
 //! is unique, and otherwise a *qualified name* such as `PRIMARY.postgresql`.
 //!
-//! What must hold: a rule is bound to a name when it is set. A target that is added later never takes the events of an existing target.
+//! What must hold: a rule is bound to a name when it is set, and a stored target that is added later takes none of its events. A target of the
+//! variables can take over a name at any start, so the kind in the rule's ARN decides between that target and another with the same ID.
 
 use super::minio_keys::TargetKind;
-use super::{exists, is_configured, settings_of};
+use super::stored::StoredTarget;
+use super::{exists, is_configured, is_shared, settings_of};
 use buckets_s3_core::protocol::s3::notification::target_of;
 use buckets_s3_core::server::Shared;
 
@@ -57,19 +59,32 @@ pub(crate) fn of_new_rule(shared: &Shared, arn: &str) -> Option<String> {
 /// The name of the target for a stored rule. A target of the variables gets a qualified name when a second kind begins to use its ID.
 pub(crate) fn of_stored_rule(shared: &Shared, arn: &str) -> Option<String> {
     let name = target_of(arn)?;
-    if !exists(shared, name)
-        && let Some(qualified) = kind_in_arn(arn).map(|kind| kind.qualified_name(name))
-        && is_configured(shared, &qualified)
+    if let Some(kind) = kind_in_arn(arn)
+        && kind_of_target(shared, name) != Some(kind)
+        && let qualified = kind.qualified_name(name)
+        && (is_configured(shared, &qualified) || hidden_stored(shared, &qualified).is_some())
+        // Any account may have added a rule for a shared target, with any kind in its ARN.
+        && (is_shared(shared, name) != Some(true) || is_shared(shared, &qualified) == Some(true))
     {
         return Some(qualified);
     }
     Some(current(shared, name).to_owned())
 }
 
-/// A target of the variables loses its qualified name when no other kind uses its ID any more. Rules and waiting events still have that name.
+/// The stored target that a qualified name means, if the node's configuration has given that target's own name to a target of another kind.
+pub(super) fn hidden_stored(shared: &Shared, name: &str) -> Option<StoredTarget> {
+    let (id, kind) = name.rsplit_once('.')?;
+    let kind = TargetKind::named(kind)?;
+    if exists(shared, name) || !is_configured(shared, id) || kind_of_target(shared, id) == Some(kind) {
+        return None;
+    }
+    let stored = StoredTarget::find(shared, id)?;
+    (TargetKind::of_url(&stored.settings(shared)?.address.url) == Some(kind)).then_some(stored)
+}
+
+/// A target loses its qualified name when no other kind uses its ID any more. Rules and waiting events still have that name.
 pub(super) fn current<'a>(shared: &Shared, name: &'a str) -> &'a str {
     if let Some((id, kind)) = name.rsplit_once('.')
-        && is_configured(shared, id)
         && !exists(shared, name)
         && kind_of_target(shared, id).is_some_and(|present| present.name() == kind)
     {

@@ -88,7 +88,7 @@ fn enable(
         return Ok(());
     }
     refuse_unsupported(kind, target, warnings)?;
-    add_target(&mut config.events, kind, target, is_id_shared, warnings)?;
+    add_target(&mut config.events, kind, target, is_id_shared)?;
     if config.path.is_none() {
         // MinIO never refuses a write because a target is down.
         config.events.when_full = WhenFull::Drop;
@@ -156,7 +156,6 @@ fn add_target(
     kind: TargetKind,
     target: &Instance<'_>,
     is_id_shared: bool,
-    warnings: &mut Vec<String>,
 ) -> Result<(), ServerError> {
     // In an ARN, a target without an ID is called `_`.
     let id = target.id().unwrap_or("_");
@@ -175,13 +174,6 @@ fn add_target(
         return Err(
             target.error("ENABLE", "a target in [events.targets] has the same name; give each its own")
         );
-    }
-    if is_qualified && !target.is_new_deployment() {
-        warnings.push(format!(
-            "{}: another target has the same ID, and rules from version 0.3.0 or before still send their events there; remove and add \
-             again the rules that mean this target",
-            target.name("ENABLE")
-        ));
     }
     events.tokens.extend(address.token.map(|token| (name.clone(), token)));
     events.targets.insert(name, address.url);

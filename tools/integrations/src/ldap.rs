@@ -21,8 +21,9 @@ use refused_binds::RefusedBinds;
 use rustls::ClientConfig;
 pub use settings::{LdapOptions, LdapSection};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::Mutex;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// LDAP's code for a wrong password.
@@ -125,7 +126,7 @@ impl Directory {
             None => self.user_by_dn(&mut ldap, name, &self.settings.filter_for_any_user()).await?,
         };
         let Some(user) = found else {
-            return self.check_visible(&mut ldap, name).await.map(|()| None);
+            return self.visible_user_bases(&mut ldap).await.map(|_| None);
         };
         let hidden = || {
             SignInError::Unavailable(format!("it does not show the {} of {name}", self.settings.user_name))
@@ -150,7 +151,7 @@ impl Directory {
             None => self.settings.filter_for_any_user(),
         };
         let Some(user) = self.user_by_dn(ldap, dn, &filter).await? else {
-            return self.check_visible(ldap, dn).await.map(|()| None);
+            return self.visible_user_bases(ldap).await.map(|_| None);
         };
         // An entry may lose the attribute with its name, and still match the filter. Its groups must be followed all the same.
         let former = Names { in_directory: &known.subject, typed, in_policies: &known.subject };
@@ -168,7 +169,11 @@ impl Directory {
     /// `None` unless exactly one entry matches.
     async fn user_by_name(&self, ldap: &mut Ldap, name: &str) -> Result<Option<Entry>, SignInError> {
         let filter = self.settings.filter_for_user(name.trim());
-        Ok(only(search(ldap, &self.user_bases, &filter, &self.user_attributes).await?))
+        let bases = match &self.user_bases[..] {
+            [_] => self.user_bases.clone(),
+            _ => self.visible_user_bases(ldap).await?,
+        };
+        Ok(only(search(ldap, &bases, &filter, &self.user_attributes).await?))
     }
 
     async fn user_by_dn(
@@ -183,15 +188,22 @@ impl Directory {
         read(ldap, dn, filter, &self.user_attributes).await
     }
 
-    /// Fails if the directory hides the base of the user with this DN or name. It would then deny having any user there.
-    async fn check_visible(&self, ldap: &mut Ldap, name: &str) -> Result<(), SignInError> {
-        let own_base = self.user_bases.iter().find(|base| is_dn(name) && is_below(name, base));
-        for base in own_base.map_or(&self.user_bases[..], std::slice::from_ref) {
-            if !base.is_empty() && read(ldap, base, ANY_ENTRY, &["1.1"]).await?.is_none() {
-                return Err(SignInError::Unavailable(format!("it does not show {base}")));
+    /// The bases of users that the directory shows. A base that it does not show was deleted, with its users. Fails if it shows none: the lookup
+    /// account may then have lost its rights, and the directory would deny having any user.
+    async fn visible_user_bases(&self, ldap: &mut Ldap) -> Result<Vec<String>, SignInError> {
+        let mut visible = Vec::new();
+        for base in &self.user_bases {
+            if base.is_empty() || read(ldap, base, ANY_ENTRY, &["1.1"]).await?.is_some() {
+                visible.push(base.clone());
             }
         }
-        Ok(())
+        if visible.is_empty() {
+            return Err(SignInError::Unavailable(format!(
+                "it does not show {}",
+                self.user_bases.join(" or ")
+            )));
+        }
+        Ok(visible)
     }
 
     /// `None` if the entry has no name.
@@ -266,18 +278,20 @@ impl Directory {
     }
 
     async fn bind_for_lookups(&self, ldap: &mut Ldap, dn: &str) -> Result<(), SignInError> {
-        let refused_binds = || self.refused_binds.lock().unwrap_or_else(PoisonError::into_inner);
+        // One bind at a time. Otherwise concurrent sign-ins would all try a password that the directory has just begun to refuse.
+        let mut refused_binds = self.refused_binds.lock().await;
         let password = self.settings.bind_password().map_err(SignInError::Unavailable)?;
-        refused_binds().begin(&password, Instant::now()).map_err(|pause| {
+        refused_binds.begin(&password, Instant::now()).map_err(|pause| {
             SignInError::Unavailable(format!(
                 "it has refused the password of the lookup account; the same password is tried again in {} seconds",
                 pause.as_secs() + 1
             ))
         })?;
-        let bound = ldap.simple_bind(dn, &password).await.map_err(unavailable)?;
+        let bound =
+            ldap.with_timeout(CONNECT_TIMEOUT).simple_bind(dn, &password).await.map_err(unavailable)?;
         match bound.rc {
-            0 => refused_binds().note_success(),
-            INVALID_CREDENTIALS => refused_binds().note_refusal(password, Instant::now()),
+            0 => refused_binds.note_success(),
+            INVALID_CREDENTIALS => refused_binds.note_refusal(password, Instant::now()),
             _ => {}
         }
         let refused = |error| SignInError::Unavailable(format!("it has refused the lookup account: {error}"));

@@ -1,5 +1,6 @@
 """MinIO's variables for LDAP have MinIO's meaning, and the periodic check applies the whole user filter, with a real OpenLDAP."""
 
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -35,7 +36,7 @@ def staff(*names):
 
 
 @contextlib.contextmanager
-def directory(folder, port, *entries, scheme="ldap", lookup_password="secret"):
+def directory(folder, port, *entries, scheme="ldap", lookup_password="secret", units=("north", "south", "west", "groups")):
     """Yields the path of its log. Its certificate is self-signed, and for another host."""
     if not (SLAPD / "usr/sbin/slapd").exists():
         pytest.skip("there is no slapd")
@@ -47,7 +48,7 @@ def directory(folder, port, *entries, scheme="ldap", lookup_password="secret"):
     lines += ["database mdb", "suffix dc=org", f"directory {folder}", f"rootdn {LOOKUP}", f"rootpw {lookup_password}"]
     (folder / "slapd.conf").write_text("\n".join(lines) + "\n")
     top = [["dn: dc=org", "objectClass: dcObject", "objectClass: organization", "dc: org", "o: example"]]
-    top += [[f"dn: ou={unit},dc=org", "objectClass: organizationalUnit", f"ou: {unit}"] for unit in ("north", "south", "west", "groups")]
+    top += [[f"dn: ou={unit},dc=org", "objectClass: organizationalUnit", f"ou: {unit}"] for unit in units]
     (folder / "entries").write_text("".join("\n".join(entry) + "\n\n" for entry in [*top, *entries]))
     libraries = ":".join(map(str, [*SLAPD.glob("usr/lib/*-linux-gnu"), SLAPD / "usr/lib/ldap"]))
     slapd, environment = SLAPD / "usr/sbin/slapd", {**os.environ, "LD_LIBRARY_PATH": libraries}
@@ -218,3 +219,31 @@ def test_a_changed_password_of_the_lookup_account_is_not_tried_for_each_user(tmp
             # On a busy machine, the first pause may end before the last sign-in.
             assert log.read_text().count("err=49") <= 2
             assert store.may("key-of-user0") == "write"
+
+
+def test_concurrent_sign_ins_try_a_refused_password_once(tmp_path):
+    port = free_port()
+    with Server("data", **variables(port)) as node, directory(tmp_path / "ldap", port, lookup_password="new") as log:
+        node.start()
+        with concurrent.futures.ThreadPoolExecutor(6) as pool:
+            assert all("lookup account" in answer for answer in pool.map(lambda _: sign_in(node, "ann"), range(6)))
+        assert log.read_text().count("err=49") == 1
+
+
+def test_keys_end_with_their_base_and_not_with_a_name_of_a_later_sign_in(tmp_path):
+    port = free_port()
+    staff_of_both = group("staff", "cn=ann,ou=north", "cn=ben,ou=south")
+    before = [person("ann", "uid: ann", "mail: ann@example.org"), person("ben", "uid: ben", office="south"), staff_of_both]
+    after = [person("ann", "uid: ann", "mail: new@example.org"), staff_of_both]
+    settings = variables(port, "(|(uid=%s)(mail=%s))", USER_DN_SEARCH_BASE_DN="ou=north,dc=org;ou=south,dc=org")
+    with Server("data", **settings) as node:
+        with directory(tmp_path / "before", port, *before):
+            store = store_of(node, tmp_path).fill()
+            store.mc("idp ldap policy attach s readwrite --group", dn("staff", "groups"))
+            for name, office in [("ann", "north"), ("ben", "south")]:
+                store.mc(f"idp ldap accesskey create s {dn(name, office)} --access-key key-of-{name} --secret-key {SECRET}")
+            session(node, "ann@example.org")
+        with directory(tmp_path / "after", port, *after, units=("north", "groups")):
+            wait_until(lambda: store.may("key-of-ben") == "InvalidAccessKeyId", 150, node.log_tail)
+            session(node, "ann")
+            assert store.may("key-of-ann") == "write"

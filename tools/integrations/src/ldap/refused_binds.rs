@@ -35,7 +35,7 @@ impl RefusedBinds {
                 if now < refused.retry_at {
                     return Err(refused.retry_at - now);
                 }
-                // Only one of several concurrent sign-ins may try.
+                // The attempt counts even if the directory does not answer it.
                 refused.retry_at = now + PAUSES[0];
             }
             _ => self.0 = None,

@@ -23,16 +23,21 @@ pub(super) fn with_names_of_keys(mut profile: Profile, records: &Records) -> Pro
         return profile;
     }
     let is_typed_in_policies = profile.claim(DIRECTORY_NAMES).is_some();
+    let kept_name = stored.claim("ldap:username");
     if let Some(typed) = stored.claim(TYPED_NAME) {
         match profile.claims.iter_mut().find(|(key, _)| key == TYPED_NAME) {
             Some((_, name)) => typed.clone_into(name),
             None => profile.claims.push((TYPED_NAME.to_owned(), typed.to_owned())),
         }
+    } else {
+        // The keys were created without a typed name. If they took on a mail address, they would be disabled when that address changes.
+        let is_kept_name =
+            |typed: &str| kept_name.is_some_and(|kept| kept.to_lowercase() == typed.to_lowercase());
+        profile.claims.retain(|(key, typed)| key != TYPED_NAME || is_kept_name(typed));
     }
     if is_typed_in_policies
-        && let Some(kept) = stored.claim("ldap:username")
+        && let Some(kept) = kept_name
         && let Some((_, name)) = profile.claims.iter_mut().find(|(key, _)| key == "ldap:username")
-        && (stored.claim(TYPED_NAME).is_some() || name.to_lowercase() == kept.to_lowercase())
     {
         kept.clone_into(name);
     }

@@ -38,6 +38,12 @@ class Field:
     comment: str
 
 
+def name_in_file(name: str, kind: str, attributes: str) -> tuple[str, str]:
+    """The name and the type of a field as users write them. A field that serde renames and reads with a function of its own is an optional text."""
+    renamed = re.search(r'rename = "(\w+)", deserialize_with', attributes)
+    return (renamed[1], "Option<String>") if renamed else (name, kind)
+
+
 def read_structs() -> dict[str, list[Field]]:
     """The fields of all public structs, without those that serde skips."""
     field = re.compile(r"((?:    ///.*\n)*)((?:    #\[.*\n)*)    pub (\w+): (.+),")
@@ -45,7 +51,7 @@ def read_structs() -> dict[str, list[Field]]:
     for path in sorted(path for folder in SOURCES for path in (REPOSITORY / folder).rglob("*.rs")):
         for struct, body in re.findall(r"^pub struct (\w+) \{\n(.*?)^\}", path.read_text(), re.MULTILINE | re.DOTALL):
             structs[struct] = [
-                Field(name, kind, " ".join(comment.replace("    ///", "").split()))
+                Field(*name_in_file(name, kind, attributes), " ".join(comment.replace("    ///", "").split()))
                 for comment, attributes, name, kind in field.findall(body)
                 if "serde(skip)" not in attributes
             ]

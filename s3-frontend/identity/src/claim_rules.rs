@@ -63,7 +63,7 @@ pub struct ClaimSources {
 pub struct TokenFacts {
     /// The claim `iat`, or else `nbf`; 0 if the token has neither.
     pub issued_unix_seconds: u64,
-    /// Where the policies and groups beside these facts have come from.
+    /// The claims from which the profile that stores these facts has got its policies and groups.
     #[serde(flatten)]
     sources: ClaimSources,
     /// The claims that are texts or lists.

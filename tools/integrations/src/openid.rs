@@ -63,8 +63,20 @@ pub struct OpenIdSection {
     pub ca_file: Option<PathBuf>,
     /// A bearer token, if the provider shows the document and the keys only with one. Example: `"openid.token"`.
     pub token_file: Option<PathBuf>,
-    #[serde(skip)]
+    /// The policies of everybody who signs in, with commas. The section then means what MinIO's variables with `ROLE_POLICY` mean: claims give no
+    /// policies or groups, the provider may use http, and the issuer in its discovery document counts, too. Example: `"readonly"`.
+    #[serde(default, rename = "role_policy", deserialize_with = "deserialize_role_policy")]
     pub minio: Option<MinioOpenId>,
+}
+
+/// Gateways follow none of MinIO's variables, so this setting is their only way to give people the rights that the other nodes give.
+fn deserialize_role_policy<'de, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<MinioOpenId>, D::Error> {
+    let names = String::deserialize(deserializer)?;
+    let names = names.split(',').map(str::trim).filter(|name| !name.is_empty());
+    let role_policies: Vec<String> = names.map(str::to_owned).collect();
+    Ok((!role_policies.is_empty()).then_some(MinioOpenId { client_secret: None, role_policies }))
 }
 
 /// A provider from MinIO's variables. These need not name an issuer, so the one in the discovery document counts, too. They may name a URL with http.
@@ -96,14 +108,16 @@ impl OpenIdSection {
     }
 
     fn claim_rules(&self) -> ClaimRules {
+        let role_policies = self.minio.as_ref().map(|minio| minio.role_policies.clone()).unwrap_or_default();
+        let unless_role =
+            |claim: &str| if role_policies.is_empty() { claim.to_owned() } else { String::new() };
         let sources = ClaimSources {
-            policy_claim: self.policy_claim.clone(),
-            group_claim: self.group_claim.clone(),
+            policy_claim: unless_role(&self.policy_claim),
+            group_claim: unless_role(&self.group_claim),
             // At MinIO, the claim `groups` can always fulfil the conditions of a grant.
             trusts_groups: self.group_claim == "groups" || self.minio.is_some(),
         };
-        let role_policies = self.minio.as_ref().map(|minio| minio.role_policies.clone());
-        ClaimRules { sources, role_policies: role_policies.unwrap_or_default() }
+        ClaimRules { sources, role_policies }
     }
 
     /// The URL by which nodes reach the provider.

@@ -102,6 +102,8 @@ def test_sessions_and_keys_follow_the_settings_of_their_provider(issuer):
             (variables(issuer), "", "read"),
             (variables(issuer, CLAIM_NAME="roles"), "", "write"),
             ({}, section(issuer, 'policy_claim = ""\ngroup_claim = ""\n'), "AccessDenied"),
+            # The group in the token would allow writes, but claims do not count beside a role policy.
+            ({}, section(issuer, 'role_policy = "readonly"\npolicy_claim = "roles"\n'), "read"),
             (variables(issuer, ROLE_POLICY="readwrite", CLIENT_ID="other"), "", "InvalidAccessKeyId"),
             ({}, "", "InvalidAccessKeyId"),
             ({}, section(issuer), "write"),

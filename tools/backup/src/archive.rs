@@ -7,7 +7,7 @@
 //! - What was read is stored as an unfinished snapshot at least every few minutes, unless one file takes longer. The next run continues there.
 
 use crate::error::{Result, fail};
-use crate::generation::{Contents, Generation, State, snapshot_of};
+use crate::generation::{Contents, Generation, State, Succession, snapshot_of};
 use crate::list::timestamp;
 use crate::locked;
 use crate::repository::Repository;
@@ -183,15 +183,17 @@ pub(crate) fn finish(
     tree: TreeId,
     unix_ms: u64,
     contents: &Contents,
+    succession: &Succession,
 ) -> Result<Generation> {
     let state = if contents.problems == 0 { State::Whole } else { State::Incomplete };
-    let snapshot = SnapshotFile {
+    let mut snapshot = SnapshotFile {
         tree,
         time: timestamp(unix_ms).to_zoned(rustic_core::jiff::tz::TimeZone::system()),
         description: serde_json::to_string(contents).ok(),
         id: SnapshotId::default(),
         ..snapshot_of(deployment, state)
     };
+    succession.record_in(&mut snapshot);
     repository.save(snapshot)
 }
 

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 const OUR_TAG: &str = "buckets";
 const DEPLOYMENT_TAG: &str = "deployment=";
+const ORDER_TAG: &str = "order=";
 /// As many as restic shows.
 const SHORT_ID_CHARS: usize = 8;
 /// How far the clock of a server may be ahead of this machine's.
@@ -73,6 +74,32 @@ pub struct Generation {
     pub(crate) tree: TreeId,
     #[serde(skip)]
     pub(crate) snapshot: SnapshotId,
+    /// See [`Generation::order`]. Release 0.3.0 did not record it.
+    #[serde(skip)]
+    pub(crate) recorded_order: Option<u64>,
+}
+
+/// What a new generation records about its place among the earlier ones.
+pub(crate) struct Succession {
+    predecessor: Option<SnapshotId>,
+    order: u64,
+}
+
+impl Succession {
+    /// `earlier`: the generations of all deployments, the oldest first.
+    pub(crate) fn after(earlier: &[Generation], now_unix_ms: u64) -> Succession {
+        let last = earlier.iter().rfind(|generation| generation.state != State::Unfinished);
+        Succession {
+            predecessor: last.map(|last| last.snapshot),
+            order: last.map_or(0, |last| last.order().saturating_add(1)).max(now_unix_ms),
+        }
+    }
+
+    /// Uses tags, because restic drops the fields that it does not know when it rewrites a snapshot.
+    pub(crate) fn record_in(&self, snapshot: &mut SnapshotFile) {
+        snapshot.parent = self.predecessor;
+        snapshot.tags.add(format!("{ORDER_TAG}{}", self.order));
+    }
 }
 
 /// The file [`MANIFEST_FILE`].
@@ -114,7 +141,14 @@ impl Generation {
             contents: contents.unwrap_or_default(),
             tree: snapshot.tree,
             snapshot: id,
+            recorded_order: tags.iter().find_map(|tag| tag.strip_prefix(ORDER_TAG)?.parse().ok()),
         })
+    }
+
+    /// A number that grows from each generation to the next, whatever the clock does. It is the generation's time unless the clock has fallen
+    /// back, so generations without a recorded order fit in by their times.
+    pub(crate) fn order(&self) -> u64 {
+        self.recorded_order.unwrap_or(self.unix_ms)
     }
 
     pub fn short_id(&self) -> &str {
@@ -146,11 +180,12 @@ impl Generation {
         }
         let id = last.short_id();
         // One unreadable object makes all later generations incomplete, for months if nobody looks.
-        if finished.clone().any(|generation| generation.unix_ms > last.unix_ms) {
+        if finished.clone().any(|generation| generation.order() > last.order()) {
             return fail(format!("the last whole generation, {id}, is older than an incomplete one; {HELP}"));
         }
         let now_unix_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
-        if last.unix_ms > now_unix_ms + CLOCK_SKEW_MS_MAX && finished.count() > 1 {
+        let is_in_future = last.unix_ms > now_unix_ms + CLOCK_SKEW_MS_MAX;
+        if is_in_future && last.recorded_order.is_none() && finished.count() > 1 {
             return fail(format!(
                 "the date of generation {id} is in the future, so it may not be the last one; {HELP}"
             ));

@@ -1,8 +1,10 @@
 //! Removes generations by their age, and the bodies that only they have.
 //!
-//! What must hold: the state of any moment within the chosen time can be restored as the last whole generation before it had it. So a
-//! generation goes only when a later whole one is that old. Neither many runs, nor a long pause, nor a clock that jumps ahead once removes the
-//! last good one.
+//! What must hold:
+//! - The state of any moment within the chosen time can be restored as the last whole generation before it had it. So a generation goes only
+//!   when a later whole one is that old, and many runs cannot push out the last good one.
+//! - A clock that jumps does not make the history look old. An age is the sum of the pauses between the runs since, and a pause that is much
+//!   longer than the one before it counts only in part.
 
 use crate::error::{Result, fail};
 use crate::generation::{Generation, State};
@@ -10,12 +12,33 @@ use crate::repository::Repository;
 use rustic_core::PruneOptions;
 use std::time::Duration;
 
-/// `own`: the generations of one deployment.
+/// A pause between two runs counts in full up to the longest of these: an hour, a quarter of the period, and twice the pause before it.
+const TRUSTED_PAUSE_MS: u64 = 3_600_000;
+const TRUSTED_PARTS_OF_PERIOD: u64 = 4;
+const TRUSTED_PAUSE_GROWTH: u64 = 2;
+
+/// How many of the first generations in `own` come before a whole one that is `keep` old.
+fn count_outdated(own: &[Generation], now_unix_ms: u64, keep: Duration) -> usize {
+    let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
+    let pause_after =
+        |at: usize| own.get(at + 1).map_or(now_unix_ms, |next| next.unix_ms).saturating_sub(own[at].unix_ms);
+    let mut age_ms = 0_u64;
+    for at in (1..own.len()).rev() {
+        let usual_ms = pause_after(at - 1).saturating_mul(TRUSTED_PAUSE_GROWTH);
+        let trusted_ms = usual_ms.max(TRUSTED_PAUSE_MS).max(keep_ms / TRUSTED_PARTS_OF_PERIOD);
+        age_ms = age_ms.saturating_add(pause_after(at).min(trusted_ms));
+        // A clock that went ahead and back again has added a pause that never was, which the date of an earlier generation shows.
+        let age_by_date_ms = now_unix_ms.saturating_sub(own[at].unix_ms);
+        if own[at].state == State::Whole && age_ms.min(age_by_date_ms) >= keep_ms {
+            return at;
+        }
+    }
+    0
+}
+
+/// `own`: the generations that one deployment has finished before the run at `now_unix_ms`, the oldest first.
 pub(crate) fn outdated(own: &[Generation], now_unix_ms: u64, keep: Duration) -> Vec<Generation> {
-    let limit = now_unix_ms.saturating_sub(u64::try_from(keep.as_millis()).unwrap_or(u64::MAX));
-    let old = own.iter().filter(|generation| generation.state == State::Whole && generation.unix_ms <= limit);
-    let kept_from = old.map(|generation| generation.unix_ms).max().unwrap_or(0);
-    own.iter().filter(|generation| generation.unix_ms < kept_from).cloned().collect()
+    own[..count_outdated(own, now_unix_ms, keep)].to_vec()
 }
 
 impl Repository {
@@ -67,11 +90,27 @@ mod tests {
 
     #[test]
     fn a_generation_goes_when_a_later_whole_one_is_old_enough() {
-        assert_eq!(removed(&[2, 3, 4, 6, 36], 36), [2, 3, 4]);
-        assert_eq!(removed(&[2, 3, 5, 36], 36), [0; 0]);
-        // After a long pause or a jump of the clock, however many runs follow.
-        assert_eq!(removed(&[2, 4, 900, 900, 900], 900), [2]);
-        // After a clock that was ahead.
-        assert_eq!(removed(&[2, 900, 20], 20), [0; 0]);
+        assert_eq!(removed(&[2, 3, 4, 6, 10, 18, 30], 36), [2, 3, 4]);
+        assert_eq!(removed(&[2, 3, 5, 10, 18, 30], 36), [0; 0]);
+        // Runs that are rarer than the period.
+        assert_eq!(removed(&[100, 200, 300, 360], 400), [100, 200, 300]);
+    }
+
+    #[test]
+    fn a_clock_that_jumps_removes_no_history() {
+        // Ahead, however many runs follow.
+        assert_eq!(removed(&[2, 4, 6], 900), [0; 0]);
+        assert_eq!(removed(&[2, 4, 6, 900, 900, 902], 904), [0; 0]);
+        // Ahead, and right again.
+        assert_eq!(removed(&[2, 4, 900, 20], 22), [0; 0]);
+        // Back, and right again.
+        assert_eq!(removed(&[500, 502, 504, 2], 506), [0; 0]);
+        assert_eq!(removed(&[500, 502, 504, 2, 4, 510], 512), [0; 0]);
+    }
+
+    #[test]
+    fn generations_from_before_a_jump_go_when_the_period_has_passed_since() {
+        assert_eq!(removed(&[2, 4, 900, 906, 912, 918], 924), [2]);
+        assert_eq!(removed(&[900, 902, 2, 8, 14, 20, 26], 32), [900, 902]);
     }
 }

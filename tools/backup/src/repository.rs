@@ -81,7 +81,7 @@ impl Repository {
                 Err(error) => all.unreadable.push(error.to_string()),
             }
         }
-        all.generations.sort_by_key(|generation| generation.unix_ms);
+        all.generations.sort_by_key(Generation::order);
         Ok(all)
     }
 

@@ -10,7 +10,7 @@ use crate::archive::{self, Archive, Content, File, in_tree_order};
 use crate::batch::{self, Batch, has_file, state_of};
 use crate::error::{Result, fail};
 use crate::generation::{
-    Contents, EXPORT_FILE, FORMAT, Generation, LISTS_FOLDER, MANIFEST_FILE, Manifest, State,
+    Contents, EXPORT_FILE, FORMAT, Generation, LISTS_FOLDER, MANIFEST_FILE, Manifest, State, Succession,
 };
 use crate::list::{BodyState, Listed};
 use crate::repository::Repository;
@@ -67,6 +67,14 @@ pub fn back_up(repository: &Repository, job: &Job<'_>) -> Result<Outcome> {
         );
     }
     snapshots.unreadable.iter().for_each(|why| (job.tell)(why));
+    let last = snapshots.generations.iter().rfind(|one| one.state != State::Unfinished);
+    if let Some(last) = last.filter(|last| last.unix_ms > before.unix_ms) {
+        (job.tell)(&format!(
+            "the server's clock is behind the date of generation {}, so check the clock; the new generation still counts as the last one",
+            last.short_id()
+        ));
+    }
+    let succession = Succession::after(&snapshots.generations, before.unix_ms);
     repository.repair_index(job.tell)?;
     let source = Source::new(job.client, repository.progress.clone());
     let mut bytes_read = 0;
@@ -94,7 +102,14 @@ pub fn back_up(repository: &Repository, job: &Job<'_>) -> Result<Outcome> {
         match pass.archive.tree() {
             Ok(tree) => {
                 tell_of_buckets(&after, &manifest, job.tell);
-                break archive::finish(repository, &deployment, tree, before.unix_ms, &contents)?;
+                break archive::finish(
+                    repository,
+                    &deployment,
+                    tree,
+                    before.unix_ms,
+                    &contents,
+                    &succession,
+                )?;
             }
             Err(error) if !earlier.is_empty() && repository.backend.check_written().is_ok() => {
                 (job.tell)(&format!(
@@ -131,7 +146,7 @@ fn parents(repository: &Repository, deployment: &str) -> Result<Vec<Generation>>
     let last = |of: &[Generation], state| of.iter().rfind(|one| one.state == state).cloned();
     let whole = last(&own, State::Whole).or_else(|| last(&others, State::Whole));
     let incomplete = last(&own, State::Incomplete)
-        .filter(|one| whole.as_ref().is_none_or(|whole| whole.unix_ms < one.unix_ms));
+        .filter(|one| whole.as_ref().is_none_or(|whole| whole.order() < one.order()));
     own.retain(|one| one.state == State::Unfinished);
     Ok(own.into_iter().chain(whole).chain(incomplete).collect())
 }
@@ -171,7 +186,8 @@ fn record(job: &Job<'_>, generation: &Generation) {
 /// Removes the unfinished snapshots, and after a whole run the outdated generations. Returns the number of these.
 fn tidy(repository: &Repository, new: &Generation, keep: Option<Duration>) -> Result<usize> {
     let own = repository.snapshots()?.generations.into_iter().filter(|one| one.deployment == new.deployment);
-    let (unfinished, finished): (Vec<_>, Vec<_>) = own.partition(|one| one.state == State::Unfinished);
+    let earlier = own.filter(|one| one.id != new.id);
+    let (unfinished, finished): (Vec<_>, Vec<_>) = earlier.partition(|one| one.state == State::Unfinished);
     repository.remove(&unfinished)?;
     let Some(keep) = keep.filter(|_| new.state == State::Whole) else { return Ok(0) };
     let outdated = prune::outdated(&finished, new.unix_ms, keep);

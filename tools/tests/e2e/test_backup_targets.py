@@ -131,8 +131,10 @@ def test_a_damaged_folder_is_named(source, backup):
 
 
 def test_a_generation_that_may_not_be_the_last_must_be_named(source, backup, tmp_path):
-    later = backup.make(source)["generation"]["id"]
-    # As if the clocks had been ahead when the generations were made.
+    backup.make(source)
+    # As if release 0.3.0, which records no order, had made the generations while the clocks were ahead.
+    backup.restic("tag", "--set", f"buckets,whole,deployment={backup.generations()[0]['deployment']}")
+    later = backup.generations()[-1]["id"]
     early = Backup(tmp_path, **wrong_clock(-86400))
     assert "is in the future" in early.restore(source, "--only", "photos", status=1).stderr
     backup.restic("tag", "--remove", "whole", "--add", "incomplete", later)

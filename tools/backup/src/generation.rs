@@ -6,10 +6,13 @@ use rustic_core::jiff::Timestamp;
 use rustic_core::repofile::{SnapshotFile, SnapshotId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 const OUR_TAG: &str = "buckets";
 const DEPLOYMENT_TAG: &str = "deployment=";
 const ORDER_TAG: &str = "order=";
+const KEEP_TAG: &str = "keep=";
+const FOREVER: &str = "forever";
 /// As many as restic shows.
 const SHORT_ID_CHARS: usize = 8;
 /// How far the clock of a server may be ahead of this machine's.
@@ -43,6 +46,28 @@ impl State {
     }
 }
 
+/// How long a generation is kept. A longer period is the greater one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Period {
+    Seconds(u64),
+    Forever,
+}
+
+impl Period {
+    pub(crate) fn of(keep: Option<Duration>) -> Period {
+        keep.map_or(Period::Forever, |keep| Period::Seconds(keep.as_secs().max(1)))
+    }
+
+    fn parse(text: &str) -> Option<Period> {
+        if text == FOREVER {
+            return Some(Period::Forever);
+        }
+        text.strip_suffix('s')?.parse().ok().map(Period::Seconds)
+    }
+}
+
 /// What a generation has, and what it lacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -68,6 +93,8 @@ pub struct Generation {
     pub unix_ms: u64,
     pub deployment: String,
     pub state: State,
+    /// `None` for a generation of release 0.3.0, and for its successors until a run is given a period.
+    pub keep: Option<Period>,
     #[serde(flatten)]
     pub contents: Contents,
     #[serde(skip)]
@@ -83,15 +110,17 @@ pub struct Generation {
 pub(crate) struct Succession {
     predecessor: Option<SnapshotId>,
     order: u64,
+    period: Option<Period>,
 }
 
 impl Succession {
     /// `earlier`: the generations of all deployments, the oldest first.
-    pub(crate) fn after(earlier: &[Generation], now_unix_ms: u64) -> Succession {
+    pub(crate) fn after(earlier: &[Generation], now_unix_ms: u64, period: Option<Period>) -> Succession {
         let last = earlier.iter().rfind(|generation| generation.state != State::Unfinished);
         Succession {
             predecessor: last.map(|last| last.snapshot),
             order: last.map_or(0, |last| last.order().saturating_add(1)).max(now_unix_ms),
+            period,
         }
     }
 
@@ -99,6 +128,11 @@ impl Succession {
     pub(crate) fn record_in(&self, snapshot: &mut SnapshotFile) {
         snapshot.parent = self.predecessor;
         snapshot.tags.add(format!("{ORDER_TAG}{}", self.order));
+        match self.period {
+            Some(Period::Seconds(seconds)) => snapshot.tags.add(format!("{KEEP_TAG}{seconds}s")),
+            Some(Period::Forever) => snapshot.tags.add(format!("{KEEP_TAG}{FOREVER}")),
+            None => {}
+        }
     }
 }
 
@@ -138,6 +172,7 @@ impl Generation {
             unix_ms: u64::try_from(snapshot.time.timestamp().as_millisecond()).unwrap_or(0),
             deployment: tags.iter().find_map(|tag| tag.strip_prefix(DEPLOYMENT_TAG))?.to_owned(),
             state: states.into_iter().find(|state| tags.contains(state.name()))?,
+            keep: tags.iter().find_map(|tag| Period::parse(tag.strip_prefix(KEEP_TAG)?)),
             contents: contents.unwrap_or_default(),
             tree: snapshot.tree,
             snapshot: id,

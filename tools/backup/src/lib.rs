@@ -33,12 +33,12 @@ mod source;
 
 pub use backend::{Access, BucketTarget, Target};
 pub use error::BackupError;
-pub use generation::{Contents, Generation, State};
+pub use generation::{Contents, Generation, Period, State};
 pub use passphrase::{composed, unicode_forms};
 pub use progress::{Figures, Progress};
 pub use repository::Repository;
 pub use restore::{Restore, Restored, Selection};
-pub use run::{Job, Outcome, back_up};
+pub use run::{Job, Outcome, back_up, back_up_with_recorded_periods};
 pub use source::buckets;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

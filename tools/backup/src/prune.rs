@@ -5,11 +5,13 @@
 //!   when a later whole one is that old, and many runs cannot push out the last good one.
 //! - A clock that jumps does not make the history look old. An age is the sum of the pauses between the runs since, and a pause that is much
 //!   longer than the one before it counts only in part.
+//! - A run that is given no period removes nothing that earlier runs were told to keep.
 
 use crate::error::{Result, fail};
-use crate::generation::{Generation, State};
-use crate::repository::Repository;
+use crate::generation::{Generation, Period, State};
+use crate::repository::{Repository, Snapshots};
 use rustic_core::PruneOptions;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A pause between two runs counts in full up to the longest of these: an hour, a quarter of the period, and twice the pause before it.
@@ -36,9 +38,53 @@ fn count_outdated(own: &[Generation], now_unix_ms: u64, keep: Duration) -> usize
     0
 }
 
-/// `own`: the generations that one deployment has finished before the run at `now_unix_ms`, the oldest first.
-pub(crate) fn outdated(own: &[Generation], now_unix_ms: u64, keep: Duration) -> Vec<Generation> {
-    own[..count_outdated(own, now_unix_ms, keep)].to_vec()
+/// Decides which generations a run removes, and which period the new generation records.
+#[derive(Clone, Copy)]
+pub(crate) enum Retention {
+    /// The run was given this period, which applies to all generations of the deployment.
+    Given(Period),
+    /// The run has the period of its predecessor. A generation that has recorded a longer period, or none, is kept accordingly.
+    Inherited(Option<Period>),
+}
+
+impl Retention {
+    /// A deployment without a generation, such as a restored one, follows the last generation of any deployment. `first` is the period for
+    /// a backup that has no generation at all.
+    pub(crate) fn inherited(snapshots: &Snapshots, deployment: &str, first: Period) -> Retention {
+        let mut finished = snapshots.generations.iter().filter(|one| one.state != State::Unfinished);
+        let own = finished.clone().rfind(|one| one.deployment == deployment);
+        Retention::Inherited(match own.or_else(|| finished.next_back()) {
+            Some(predecessor) => predecessor.keep,
+            None if snapshots.unreadable.is_empty() => Some(first),
+            None => None,
+        })
+    }
+
+    pub(crate) fn period(self) -> Option<Period> {
+        match self {
+            Retention::Given(period) => Some(period),
+            Retention::Inherited(period) => period,
+        }
+    }
+
+    /// `own`: the generations that one deployment has finished before the run at `now_unix_ms`, the oldest first.
+    pub(crate) fn outdated(self, own: &[Generation], now_unix_ms: u64) -> Vec<Generation> {
+        let mut counts_by_period = BTreeMap::new();
+        let mut outdated = Vec::new();
+        for (at, generation) in own.iter().enumerate() {
+            let period = match (self, generation.keep) {
+                (Retention::Given(given), _) => given,
+                (Retention::Inherited(Some(inherited)), Some(recorded)) => inherited.max(recorded),
+                (Retention::Inherited(_), _) => Period::Forever,
+            };
+            let Period::Seconds(seconds) = period else { continue };
+            let count = || count_outdated(own, now_unix_ms, Duration::from_secs(seconds));
+            if at < *counts_by_period.entry(seconds).or_insert_with(count) {
+                outdated.push(generation.clone());
+            }
+        }
+        outdated
+    }
 }
 
 impl Repository {
@@ -49,10 +95,26 @@ impl Repository {
         now_unix_ms: u64,
         keep: Duration,
     ) -> Result<Vec<Generation>> {
-        let mut own = self.snapshots()?.generations;
-        own.retain(|generation| generation.deployment == deployment && generation.state != State::Unfinished);
-        Ok(outdated(&own, now_unix_ms, keep))
+        let retention = Retention::Given(Period::of(Some(keep)));
+        Ok(retention.outdated(&finished_by(self.snapshots()?, deployment), now_unix_ms))
     }
+
+    /// As [`Repository::outdated_generations`], for a run of [`back_up_with_recorded_periods`](crate::back_up_with_recorded_periods).
+    pub fn outdated_by_recorded_periods(
+        &self,
+        deployment: &str,
+        now_unix_ms: u64,
+    ) -> Result<Vec<Generation>> {
+        let snapshots = self.snapshots()?;
+        let retention = Retention::inherited(&snapshots, deployment, Period::Forever);
+        Ok(retention.outdated(&finished_by(snapshots, deployment), now_unix_ms))
+    }
+}
+
+fn finished_by(snapshots: Snapshots, deployment: &str) -> Vec<Generation> {
+    let mut own = snapshots.generations;
+    own.retain(|generation| generation.deployment == deployment && generation.state != State::Unfinished);
+    own
 }
 
 /// Fails without removing a body if any snapshot or folder cannot be read.
@@ -84,7 +146,7 @@ mod tests {
             Generation { unix_ms: day * DAY, ..made }
         };
         let own: Vec<_> = days.iter().map(generation).collect();
-        let outdated = outdated(&own, today * DAY, Duration::from_millis(30 * DAY));
+        let outdated = Retention::Given(Period::Seconds(30 * DAY / 1000)).outdated(&own, today * DAY);
         outdated.iter().map(|generation| generation.unix_ms / DAY).collect()
     }
 

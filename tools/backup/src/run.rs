@@ -10,9 +10,11 @@ use crate::archive::{self, Archive, Content, File, in_tree_order};
 use crate::batch::{self, Batch, has_file, state_of};
 use crate::error::{Result, fail};
 use crate::generation::{
-    Contents, EXPORT_FILE, FORMAT, Generation, LISTS_FOLDER, MANIFEST_FILE, Manifest, State, Succession,
+    Contents, EXPORT_FILE, FORMAT, Generation, LISTS_FOLDER, MANIFEST_FILE, Manifest, Period, State,
+    Succession,
 };
 use crate::list::{BodyState, Listed};
+use crate::prune::Retention;
 use crate::repository::Repository;
 use crate::source::{Body, Bucket, Failure, Source, buckets};
 use crate::{locked, prune};
@@ -54,7 +56,18 @@ pub struct Outcome {
     pub has_failed_to_prune: bool,
 }
 
+/// Adds a generation, and applies `job.keep` to all generations of the deployment.
 pub fn back_up(repository: &Repository, job: &Job<'_>) -> Result<Outcome> {
+    run(repository, job, true)
+}
+
+/// Adds a generation with the period of its predecessor, and keeps each earlier one at least for its own period. `job.keep` is only used for
+/// the first generation of a backup.
+pub fn back_up_with_recorded_periods(repository: &Repository, job: &Job<'_>) -> Result<Outcome> {
+    run(repository, job, false)
+}
+
+fn run(repository: &Repository, job: &Job<'_>, is_period_given: bool) -> Result<Outcome> {
     let mut before = buckets(job.client)?;
     let deployment = before.deployment_id.clone();
     repository.backend.check_outside(job.client, &before)?;
@@ -74,7 +87,12 @@ pub fn back_up(repository: &Repository, job: &Job<'_>) -> Result<Outcome> {
             last.short_id()
         ));
     }
-    let succession = Succession::after(&snapshots.generations, before.unix_ms);
+    let retention = if is_period_given {
+        Retention::Given(Period::of(job.keep))
+    } else {
+        Retention::inherited(&snapshots, &deployment, Period::of(job.keep))
+    };
+    let succession = Succession::after(&snapshots.generations, before.unix_ms, retention.period());
     repository.repair_index(job.tell)?;
     let source = Source::new(job.client, repository.progress.clone());
     let mut bytes_read = 0;
@@ -124,7 +142,7 @@ pub fn back_up(repository: &Repository, job: &Job<'_>) -> Result<Outcome> {
     if generation.state == State::Whole {
         record(job, &generation);
     }
-    let tidied = tidy(repository, &generation, job.keep);
+    let tidied = tidy(repository, &generation, retention, job.tell);
     if let Err(error) = &tidied {
         (job.tell)(&format!(
             "the generation is stored, but the space of outdated ones is not freed: {error}"
@@ -184,13 +202,26 @@ fn record(job: &Job<'_>, generation: &Generation) {
 }
 
 /// Removes the unfinished snapshots, and after a whole run the outdated generations. Returns the number of these.
-fn tidy(repository: &Repository, new: &Generation, keep: Option<Duration>) -> Result<usize> {
+fn tidy(
+    repository: &Repository,
+    new: &Generation,
+    retention: Retention,
+    tell: &dyn Fn(&str),
+) -> Result<usize> {
     let own = repository.snapshots()?.generations.into_iter().filter(|one| one.deployment == new.deployment);
     let earlier = own.filter(|one| one.id != new.id);
     let (unfinished, finished): (Vec<_>, Vec<_>) = earlier.partition(|one| one.state == State::Unfinished);
     repository.remove(&unfinished)?;
-    let Some(keep) = keep.filter(|_| new.state == State::Whole) else { return Ok(0) };
-    let outdated = prune::outdated(&finished, new.unix_ms, keep);
+    if new.state != State::Whole {
+        return Ok(0);
+    }
+    let without_period = finished.iter().filter(|one| one.keep.is_none()).count();
+    if without_period > 0 && matches!(retention, Retention::Inherited(_)) {
+        tell(&format!(
+            "generations that do not record how long they are kept: {without_period}; only a run with --keep removes them"
+        ));
+    }
+    let outdated = retention.outdated(&finished, new.unix_ms);
     if !outdated.is_empty() {
         repository.progress.begin("removing outdated generations", 0);
         repository.remove(&outdated)?;

@@ -37,3 +37,25 @@ def test_a_clock_that_jumps_hides_and_removes_no_generation(tmp_path):
         assert made[-1][:8] in backup.restore(new).stdout
         node.start()
         assert backup.make(node, "--keep", "30d")["removedGenerations"] == 0
+
+
+def test_a_run_without_keep_removes_nothing_that_earlier_runs_were_told_to_keep(tmp_path):
+    backup = Backup(tmp_path)
+    with running(new_server()) as (node,):
+        assert backup.make(node, "--init")["generation"]["keep"] == {"seconds": 30 * DAY}
+        kept = backup.make(node, "--keep", "forever")["generation"]["id"]
+        assert backup.make(node)["generation"]["keep"] == "forever"
+        backup.restic("forget", *(one for one in ids(backup) if one != kept))
+        backup.make(node, "--keep", "1s")
+        # From here on, the period is one second. The first generation stays because of its own period.
+        time.sleep(1.1)
+        backup.make(node)
+        time.sleep(1.1)
+        assert backup.make(node)["removedGenerations"] == 1 and ids(backup)[0] == kept
+
+        # Release 0.3.0 records no period.
+        backup.restic("tag", "--remove", "keep=forever,keep=1s")
+        time.sleep(1.1)
+        assert "only a run with --keep removes them" in backup.run(node).stderr
+        assert [one["keep"] for one in backup.generations()] == [None] * 4
+        assert backup.make(node, "--keep", "1s")["removedGenerations"] >= 2

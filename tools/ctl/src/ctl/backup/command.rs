@@ -7,13 +7,19 @@ use crate::ctl::identity::date;
 use crate::ctl::removal_notice::Pause;
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output, ServerArgs};
-use buckets_backup::{Access, BackupError, Generation, Job, Outcome, State, back_up};
+use buckets_backup::{
+    Access, BackupError, Generation, Job, Outcome, Period, State, back_up, back_up_with_recorded_periods,
+};
 use buckets_s3::backup_format::Backup;
-use buckets_tools_node::text::age::AgeLimit;
+use buckets_tools_node::text::age::{AgeLimit, duration};
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
 use serde_json::json;
 use std::cell::RefCell;
+use std::time::Duration;
+
+/// The period of a new backup whose first run has no `--keep`.
+const FIRST_PERIOD: Duration = Duration::from_secs(30 * 86_400);
 
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -25,9 +31,9 @@ pub(in crate::ctl) struct BackupArgs {
     /// Begin a new backup if the target has none. Without this, a disk that is not mounted is noticed
     #[arg(long)]
     init: bool,
-    /// Keep what is needed to restore any day of this time, such as 90d; `forever` removes nothing
-    #[arg(long, value_name = "AGE", default_value = "30d", value_parser = keep)]
-    keep: AgeLimit,
+    /// Keep what is needed to restore any day of this time, such as 90d; `forever` removes nothing [default: as in the last run, at first 30d]
+    #[arg(long, value_name = "AGE", value_parser = keep)]
+    keep: Option<AgeLimit>,
     #[command(flatten)]
     pause: Pause,
     #[command(flatten)]
@@ -78,23 +84,33 @@ fn make(args: BackupArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
         exported.replace(backup);
         Ok(text.into_bytes())
     };
-    let job = Job { client, keep: args.keep.0, export: &export, tell: &tell };
+    let keep = args.keep.map_or(Some(FIRST_PERIOD), |given| given.0);
+    let job = Job { client, keep, export: &export, tell: &tell };
     let access = if args.init { Access::Create } else { Access::Write };
     let outcome = args.target.with_backup(access, |repository| {
-        if let Some(keep) = job.keep {
-            let outdated = repository.outdated_generations(&listed.deployment_id, listed.unix_ms, keep)?;
-            // A regular run removes one generation. More are the sign of a shorter --keep.
-            if let [oldest, .., newest] = &outdated[..] {
-                tell(&format!(
-                    "at its end, this run removes {} generations, from {} to {}; a longer --keep would keep them",
-                    outdated.len(),
-                    date(oldest.unix_ms),
-                    date(newest.unix_ms)
-                ));
-                args.pause.wait();
+        let deployment = &listed.deployment_id;
+        let outdated = match args.keep {
+            Some(AgeLimit(Some(keep))) => {
+                repository.outdated_generations(deployment, listed.unix_ms, keep)?
             }
+            Some(AgeLimit(None)) => Vec::new(),
+            None => repository.outdated_by_recorded_periods(deployment, listed.unix_ms)?,
+        };
+        // A regular run removes one generation. More are the sign of a shorter --keep.
+        if let [oldest, .., newest] = &outdated[..] {
+            tell(&format!(
+                "at its end, this run removes {} generations, from {} to {}; a longer --keep would keep them",
+                outdated.len(),
+                date(oldest.unix_ms),
+                date(newest.unix_ms)
+            ));
+            args.pause.wait();
         }
-        Ok(back_up(repository, &job)?)
+        if args.keep.is_some() {
+            Ok(back_up(repository, &job)?)
+        } else {
+            Ok(back_up_with_recorded_periods(repository, &job)?)
+        }
     })?;
     tell_left_out(&exported.borrow());
     let Outcome { generation, bytes_read, bytes_written, removed_generations, .. } = &outcome;
@@ -150,8 +166,16 @@ fn list(target: &TargetArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
         all.into_iter().partition(|one| one.state == State::Unfinished);
     let result = json!({ "generations": generations, "hasUnfinishedRun": !unfinished.is_empty(), "unreadable": unreadable });
     out.show(&result, |out| {
-        let mut table =
-            Table::new(&["GENERATION", "BEGUN", "STATE", ">BUCKETS", ">VERSIONS", ">SIZE", "DEPLOYMENT"]);
+        let mut table = Table::new(&[
+            "GENERATION",
+            "BEGUN",
+            "STATE",
+            ">BUCKETS",
+            ">VERSIONS",
+            ">SIZE",
+            "DEPLOYMENT",
+            "KEEP",
+        ]);
         for one in &generations {
             table.row(vec![
                 one.short_id().to_owned(),
@@ -161,6 +185,11 @@ fn list(target: &TargetArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
                 one.contents.versions.to_string(),
                 ByteSize(one.contents.bytes).to_string(),
                 one.deployment.clone(),
+                match one.keep {
+                    Some(Period::Seconds(seconds)) => duration(seconds),
+                    Some(_) => "forever".to_owned(),
+                    None => "-".to_owned(),
+                },
             ]);
         }
         table.write(out)?;

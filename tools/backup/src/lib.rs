@@ -15,6 +15,7 @@ mod archive;
 mod backend;
 mod batch;
 mod check;
+mod cipher;
 mod error;
 #[cfg(feature = "fuzz")]
 #[doc(hidden)]

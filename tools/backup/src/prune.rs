@@ -123,7 +123,7 @@ pub(crate) fn free_space(repository: &Repository) -> Result<()> {
     if let Some(fault) = faults.into_iter().next() {
         return fail(fault);
     }
-    // The lock keeps other runs out, so nothing has to wait for them.
+    // The exclusive lock keeps other programs out, so nothing has to wait for them.
     let mut options = PruneOptions::default();
     options.instant_delete = true;
     let open = repository.reopen()?;

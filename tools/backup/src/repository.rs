@@ -1,6 +1,7 @@
 //! Opens or creates the restic repository in a target, and reads and writes its snapshots.
 
-use crate::backend::{Access, Backend, Target};
+use crate::backend::{Access, Backend, LockKind, Target};
+use crate::cipher::Cipher;
 use crate::error::{BackupError, Result, fail};
 use crate::generation::Generation;
 use crate::passphrase::{composed, unicode_forms};
@@ -55,7 +56,21 @@ impl Repository {
         } else {
             create(&backend, progress, passphrase)?
         };
-        Ok(Repository { backend, progress: progress.clone(), key })
+        let repository = Repository { backend, progress: progress.clone(), key };
+        match access {
+            Access::List => {}
+            Access::Read => repository.lock_for_restic(LockKind::Reading)?,
+            Access::Write | Access::Create => repository.lock_for_restic(LockKind::Adding)?,
+        }
+        Ok(repository)
+    }
+
+    pub(crate) fn cipher(&self) -> Cipher {
+        Cipher::new(&self.key)
+    }
+
+    pub(crate) fn lock_for_restic(&self, kind: LockKind) -> Result<()> {
+        self.backend.lock_for_restic(self.cipher(), kind)
     }
 
     /// The repository as it is now, without its index.

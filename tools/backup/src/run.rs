@@ -7,6 +7,7 @@
 //! - A bucket's catalog is read before its objects are listed, so it names no file that was written too late for the listing.
 
 use crate::archive::{self, Archive, Content, File, in_tree_order};
+use crate::backend::LockKind;
 use crate::batch::{self, Batch, has_file, state_of};
 use crate::error::{Result, fail};
 use crate::generation::{
@@ -224,6 +225,7 @@ fn tidy(
     let outdated = retention.outdated(&finished, new.unix_ms);
     if !outdated.is_empty() {
         repository.progress.begin("removing outdated generations", 0);
+        repository.lock_for_restic(LockKind::Exclusive)?;
         repository.remove(&outdated)?;
         prune::free_space(repository)?;
     }

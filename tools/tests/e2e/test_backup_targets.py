@@ -5,13 +5,15 @@ import fcntl
 import json
 import os
 import shutil
+import signal
 import subprocess
+import time
 import unicodedata
 
 import pytest
 
 from bodies import KIB, MIB, body
-from bucketsd import wait_until, wrong_clock
+from bucketsd import clean_environment, wait_until, wrong_clock
 from generations import PASSPHRASE, Backup, new_server, running
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount")
@@ -209,3 +211,47 @@ def test_a_bucket_of_another_store_holds_a_backup(source, tmp_path):
         assert_restores(backup, source)
         assert "no damage" in backup.check()
         backup.restic("check", "--read-data")
+
+
+def stop_with_lock(backup, process):
+    """Pauses a program as soon as it has stored its lock."""
+    while not any(len(lock.name) == 64 for lock in (backup.target / "locks").iterdir()):
+        assert process.poll() is None
+        time.sleep(0.001)
+    process.send_signal(signal.SIGSTOP)
+
+
+def start_restic(backup, *arguments):
+    command = ["restic", "--no-cache", "--repo", backup.target, "--password-file", backup.passphrase, *arguments]
+    return subprocess.Popen(command, env=clean_environment(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+
+@contextlib.contextmanager
+def paused(backup, process):
+    with process:
+        try:
+            stop_with_lock(backup, process)
+            yield
+        finally:
+            process.kill()
+
+
+def test_a_run_respects_the_locks_of_restic(source, backup):
+    backup.make(source)
+    time.sleep(1.1)
+    with paused(backup, start_restic(backup, "dump", "latest", "/objects/photos/cat")):
+        assert "restic is using" in backup.run(source, "--keep", "1s", status=3).stderr
+    assert len(backup.generations()) == 3
+    backup.restic("unlock")
+    with paused(backup, start_restic(backup, "prune")):
+        assert "restic is using" in backup.run(source, status=1).stderr
+        assert "restic is using" in backup.run(None, command=["check"], status=1).stderr
+    # The lock of the killed restic is stale.
+    assert backup.make(source, "--keep", "1s")["removedGenerations"] >= 1
+
+
+def test_restic_respects_the_lock_of_a_run(source, backup):
+    with paused(backup, backup.spawn(source)):
+        assert "already locked" in start_restic(backup, "prune").communicate(timeout=60)[0]
+    backup.make(source)
+    assert not list((backup.target / "locks").iterdir())

@@ -2,7 +2,7 @@
 
 use super::lease::Lease;
 use super::objects::Objects;
-use super::{Access, Files};
+use super::{Access, Files, restic_lock};
 use crate::locked;
 use buckets_client::AdminClient;
 use bytes::Bytes;
@@ -28,7 +28,11 @@ impl BucketTarget {
         BucketTarget { objects: Arc::new(objects), lease: Mutex::default(), windows: Mutex::default() }
     }
 
-    fn check_lease(&self) -> Result<(), String> {
+    fn check_lease(&self, path: &str) -> Result<(), String> {
+        // Readers have no lease, but they store a lock for restic.
+        if path.starts_with(restic_lock::FOLDER) {
+            return Ok(());
+        }
         locked(&self.lease).as_ref().map_or_else(|| Err("the backup is not locked".to_owned()), Lease::check)
     }
 
@@ -54,7 +58,7 @@ impl Files for BucketTarget {
         self.objects.name()
     }
 
-    /// Readers take no lock, so that they need no right to write.
+    /// Readers take no lease, so that they need no right to write.
     fn lock(&self, access: Access) -> Result<(), String> {
         if matches!(access, Access::Write | Access::Create) {
             *locked(&self.lease) = Some(Lease::take(self.objects.clone())?);
@@ -95,12 +99,12 @@ impl Files for BucketTarget {
     }
 
     fn write(&self, path: &str, content: &[Bytes]) -> Result<(), String> {
-        self.check_lease()?;
+        self.check_lease(path)?;
         self.objects.put(path, &content.concat())
     }
 
     fn remove(&self, path: &str) -> Result<(), String> {
-        self.check_lease()?;
+        self.check_lease(path)?;
         self.objects.delete(path)
     }
 

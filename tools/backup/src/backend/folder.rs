@@ -2,7 +2,7 @@
 //!
 //! What must hold: only `--init` creates the folder itself. So if its disk is unplugged, nothing is written to the disk below the mount point.
 
-use super::{Access, Files, too_large};
+use super::{Access, Files, OPTIONAL_FOLDERS, too_large};
 use crate::locked;
 use bytes::Bytes;
 use std::fs::{self, DirBuilder, File, TryLockError};
@@ -146,6 +146,10 @@ impl Files for FolderTarget {
         Ok(())
     }
 
+    fn lock_excludes_readers(&self) -> bool {
+        locked(&self.lock).is_some()
+    }
+
     fn size(&self, path: &str) -> Result<Option<u64>, String> {
         match fs::metadata(self.root.join(path)) {
             Ok(about) => Ok(Some(about.len())),
@@ -156,9 +160,13 @@ impl Files for FolderTarget {
 
     fn list(&self, folder: &str) -> Result<Vec<(String, u64)>, String> {
         let mut found = Vec::new();
-        add_files(&self.root.join(folder), 1, &mut found)
-            .map_err(|error| self.explain("read", folder, &error))?;
-        Ok(found)
+        match add_files(&self.root.join(folder), 1, &mut found) {
+            Ok(()) => Ok(found),
+            Err(error) if error.kind() == ErrorKind::NotFound && OPTIONAL_FOLDERS.contains(&folder) => {
+                Ok(found)
+            }
+            Err(error) => Err(self.explain("read", folder, &error)),
+        }
     }
 
     fn read(&self, path: &str, bytes_max: u64) -> Result<Bytes, String> {

@@ -23,14 +23,14 @@ const LAPSES_AFTER: Duration = Duration::from_secs(10 * 60);
 const HOLDER_BYTES_MAX: u64 = 4096;
 
 #[derive(Serialize, Deserialize)]
-struct Holder {
+pub(super) struct Holder {
     /// The start of the kernel, and the namespace in which `pid` counts.
     machine: Option<String>,
     pid: i32,
 }
 
 impl Holder {
-    fn own() -> Holder {
+    pub(super) fn own() -> Holder {
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
         let namespace = std::fs::read_link("/proc/self/ns/pid").ok();
         let machine =
@@ -39,7 +39,7 @@ impl Holder {
     }
 
     /// Only a process of the same machine can know that.
-    fn has_ended(&self) -> bool {
+    pub(super) fn has_ended(&self) -> bool {
         let pid = Some(self.pid).filter(|pid| *pid > 0).and_then(Pid::from_raw);
         self.machine.is_some()
             && self.machine == Holder::own().machine

@@ -8,22 +8,28 @@ mod bucket;
 mod folder;
 mod lease;
 mod objects;
+mod restic_lock;
 
 pub use bucket::BucketTarget;
+pub(crate) use restic_lock::LockKind;
 
+use crate::cipher::Cipher;
 use crate::error::{BackupError, Result, fail};
 use crate::locked;
 use buckets_admin_api::backup::{self as api, BucketPage};
 use buckets_client::{AdminClient, AdminClientError};
 use bytes::Bytes;
 use folder::FolderTarget;
+use restic_lock::ResticLock;
 use rustic_core::{BytesList, ErrorKind, FileType, Id, ReadBackend, RusticError, RusticResult, WriteBackend};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex, OnceLock};
 
 const CONFIG_FILE: &str = "config";
+/// A repository may lack these folders, which then count as empty.
+const OPTIONAL_FOLDERS: &[&str] = &[restic_lock::FOLDER];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -47,6 +53,10 @@ trait Files: Send + Sync {
     fn name(&self) -> String;
     /// Keeps out other commands until it is dropped.
     fn lock(&self, access: Access) -> Result<(), String>;
+    /// Whether `lock` also keeps readers and writers apart, and ends with the process that holds it.
+    fn lock_excludes_readers(&self) -> bool {
+        false
+    }
     /// `None` if there is no such file.
     fn size(&self, path: &str) -> Result<Option<u64>, String>;
     /// The names and sizes of the files in a folder and its subfolders.
@@ -63,7 +73,9 @@ trait Files: Send + Sync {
 }
 
 pub(crate) struct Backend {
-    files: Box<dyn Files>,
+    /// Declared before `files`, so that it is released before their lock.
+    restic_lock: OnceLock<ResticLock>,
+    files: Arc<dyn Files>,
     state: Mutex<BackendState>,
 }
 
@@ -119,11 +131,21 @@ impl Backend {
             Target::Folder(path) => Box::new(FolderTarget::new(path)),
             Target::Bucket(bucket) => bucket,
         };
-        Backend { files, state: Mutex::default() }
+        Backend { restic_lock: OnceLock::new(), files: files.into(), state: Mutex::default() }
     }
 
     pub(crate) fn lock(&self, access: Access) -> Result<()> {
         self.files.lock(access).map_err(BackupError::Other)
+    }
+
+    /// Takes a lock that restic sees, or changes its kind. The lock is held until the back end is dropped.
+    pub(crate) fn lock_for_restic(&self, cipher: Cipher, kind: LockKind) -> Result<()> {
+        if let Some(lock) = self.restic_lock.get() {
+            return lock.change_to(kind).map_err(BackupError::Other);
+        }
+        let lock = ResticLock::take(self.files.clone(), cipher, kind).map_err(BackupError::Other)?;
+        self.restic_lock.get_or_init(|| lock);
+        Ok(())
     }
 
     /// Gives an error of the library the words of its cause.
@@ -211,7 +233,11 @@ impl Backend {
 
     fn change(&self, change: impl FnOnce() -> Result<(), String>) -> RusticResult<()> {
         let earlier = locked(&self.state).failed_write.clone();
-        earlier.map_or_else(change, Err).map_err(|why| {
+        let change_under_lock = || {
+            self.restic_lock.get().map_or(Ok(()), ResticLock::check)?;
+            change()
+        };
+        earlier.map_or_else(change_under_lock, Err).map_err(|why| {
             locked(&self.state).failed_write.get_or_insert_with(|| why.clone());
             for_library(why)
         })

@@ -1,0 +1,238 @@
+//! The lock files of restic's format, by which restic and `bucketsctl backup` notice each other.
+//!
+//! What must hold:
+//! - A command stores its own lock first, and then looks for others. So of two commands that start together, at least one sees the other.
+//! - Nothing works beside an exclusive lock, and packs are only removed under one.
+//! - A command stops changing the repository before restic may take its lock for stale.
+
+use super::Files;
+use super::lease::Holder;
+use crate::cipher::{Cipher, name_of};
+use crate::locked;
+use rustic_core::Id;
+use rustic_core::jiff::Timestamp;
+use rustix::io::Errno;
+use rustix::process::{Pid, test_kill_process};
+use serde::{Deserialize, Serialize};
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::{Duration, SystemTime};
+
+pub(super) const FOLDER: &str = "locks";
+const RENEW_EVERY: Duration = Duration::from_secs(2 * 60);
+/// The holder begins no change later than this after its last renewal.
+const VALID_FOR: Duration = Duration::from_secs(20 * 60);
+/// Restic's format sets this time.
+const STALE_AFTER_SECONDS: i64 = 30 * 60;
+const LOCK_BYTES_MAX: usize = 64 << 10;
+/// The first byte of a file whose JSON is compressed.
+const COMPRESSED: u8 = 2;
+/// A lock that is renewed changes its name, so a listed lock may be gone when it is read.
+const LISTINGS_MAX: usize = 3;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LockKind {
+    /// Shared, and left out if it cannot be written: a backup can be restored from a full or read-only target.
+    Reading,
+    /// Shared, as that of `restic backup`.
+    Adding,
+    Exclusive,
+}
+
+#[derive(Serialize, Deserialize)]
+struct LockFile {
+    time: String,
+    #[serde(default)]
+    exclusive: bool,
+    #[serde(default)]
+    hostname: String,
+    #[serde(default)]
+    username: String,
+    #[serde(default)]
+    pid: i32,
+    /// Only the locks of `bucketsctl` have this field.
+    #[serde(default)]
+    buckets: Option<Holder>,
+}
+
+fn hostname() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+impl LockFile {
+    fn decode(stored: &[u8], cipher: &Cipher) -> Option<LockFile> {
+        let plain = cipher.decrypt(stored)?;
+        if let Some(compressed) = plain.strip_prefix(&[COMPRESSED]) {
+            return serde_json::from_slice(&zstd::bulk::decompress(compressed, LOCK_BYTES_MAX).ok()?).ok();
+        }
+        serde_json::from_slice(&plain).ok()
+    }
+
+    fn is_stale(&self) -> bool {
+        let age_seconds =
+            self.time.parse::<Timestamp>().map(|time| Timestamp::now().as_second() - time.as_second());
+        if age_seconds.is_ok_and(|age| age > STALE_AFTER_SECONDS) {
+            return true;
+        }
+        if let Some(holder) = &self.buckets {
+            return holder.has_ended();
+        }
+        let pid = Pid::from_raw(self.pid.max(0));
+        self.hostname == hostname() && pid.is_some_and(|pid| test_kill_process(pid) == Err(Errno::SRCH))
+    }
+}
+
+/// What a lock shares with the thread that renews it.
+struct Held {
+    files: Arc<dyn Files>,
+    cipher: Cipher,
+    kind: LockKind,
+    /// The name of the lock file, if one is stored.
+    name: Option<String>,
+    /// By the wall clock, which also runs while the machine sleeps.
+    renewed_at: SystemTime,
+}
+
+impl Held {
+    /// Stores a new lock file, and then removes the former one.
+    fn renew(&mut self) -> Result<(), String> {
+        let began = SystemTime::now();
+        let lock = LockFile {
+            time: Timestamp::now().to_string(),
+            exclusive: self.kind == LockKind::Exclusive,
+            hostname: hostname(),
+            username: "bucketsctl".to_owned(),
+            pid: std::process::id() as i32,
+            buckets: Some(Holder::own()),
+        };
+        let stored = self.cipher.encrypt(serde_json::json!(lock).to_string().as_bytes())?;
+        let name = name_of(&stored);
+        self.files.write(&format!("{FOLDER}/{name}"), &[stored.into()])?;
+        self.release();
+        self.name = Some(name);
+        // A lock that has lapsed stays lapsed, because another program may have worked meanwhile.
+        if self.is_valid() {
+            self.renewed_at = began;
+        }
+        Ok(())
+    }
+
+    fn release(&mut self) {
+        if let Some(name) = self.name.take() {
+            // A lock that cannot be removed becomes stale.
+            let _ = self.files.remove(&format!("{FOLDER}/{name}"));
+        }
+    }
+
+    fn is_valid(&self) -> bool {
+        !self.renewed_at.elapsed().is_ok_and(|age| age >= VALID_FOR)
+    }
+
+    /// Fails if another program has a lock that conflicts with this one.
+    fn check_others(&self) -> Result<(), String> {
+        let mut unread = Ok(());
+        for _ in 0..LISTINGS_MAX {
+            unread = Ok(());
+            for (name, size) in self.files.list(FOLDER)? {
+                // Restic leaves empty and temporary files when it is interrupted.
+                if size == 0 || name.parse::<Id>().is_err() || self.name.as_ref() == Some(&name) {
+                    continue;
+                }
+                let path = format!("{FOLDER}/{name}");
+                let stored = self.files.read(&path, LOCK_BYTES_MAX as u64);
+                match stored.ok().and_then(|stored| LockFile::decode(&stored, &self.cipher)) {
+                    Some(other) => self.check_other(&path, &other)?,
+                    None => {
+                        unread = Err(format!(
+                            "the lock {}/{path} cannot be read; remove it if no other program is using the backup",
+                            self.files.name()
+                        ));
+                    }
+                }
+            }
+            if unread.is_ok() {
+                break;
+            }
+        }
+        if self.kind == LockKind::Reading { Ok(()) } else { unread }
+    }
+
+    fn check_other(&self, path: &str, other: &LockFile) -> Result<(), String> {
+        let is_ours = other.buckets.is_some();
+        let is_either_writing = self.kind != LockKind::Reading || other.exclusive;
+        // The lock of a folder would have refused this command if that `bucketsctl` were still running.
+        let has_ended = is_ours && is_either_writing && self.files.lock_excludes_readers();
+        if has_ended || other.is_stale() {
+            if is_ours {
+                // Restic would refuse to work beside the lock. If the removal fails, `restic unlock` is left.
+                let _ = self.files.remove(path);
+            }
+            return Ok(());
+        }
+        if !other.exclusive && self.kind != LockKind::Exclusive {
+            return Ok(());
+        }
+        Err(format!(
+            "{} is using {}, as process {} on {}; wait until it has ended, or for {} minutes if it was killed",
+            if is_ours { "another `bucketsctl backup`" } else { "restic" },
+            self.files.name(),
+            other.pid,
+            other.hostname,
+            STALE_AFTER_SECONDS / 60
+        ))
+    }
+}
+
+pub(super) struct ResticLock {
+    held: Arc<Mutex<Held>>,
+    /// The thread ends when the sender is dropped.
+    renewal: Option<(Sender<()>, JoinHandle<()>)>,
+}
+
+impl ResticLock {
+    pub(super) fn take(files: Arc<dyn Files>, cipher: Cipher, kind: LockKind) -> Result<ResticLock, String> {
+        let held =
+            Arc::new(Mutex::new(Held { files, cipher, kind, name: None, renewed_at: SystemTime::now() }));
+        let mut lock = ResticLock { held: held.clone(), renewal: None };
+        lock.change_to(kind)?;
+        let (stop, stopped) = channel();
+        let thread = std::thread::spawn(move || {
+            while stopped.recv_timeout(RENEW_EVERY) == Err(RecvTimeoutError::Timeout) {
+                // If renewals keep failing, `check` stops the command.
+                let _ = locked(&held).renew();
+            }
+        });
+        lock.renewal = Some((stop, thread));
+        Ok(lock)
+    }
+
+    pub(super) fn change_to(&self, kind: LockKind) -> Result<(), String> {
+        let mut held = locked(&self.held);
+        held.kind = kind;
+        let stored = held.renew();
+        if kind != LockKind::Reading {
+            stored?;
+        }
+        held.check_others()
+    }
+
+    /// Fails if other programs may have taken the lock for stale.
+    pub(super) fn check(&self) -> Result<(), String> {
+        let held = locked(&self.held);
+        if held.is_valid() {
+            return Ok(());
+        }
+        Err(format!("the lock on {} could not be renewed in time; run the command again", held.files.name()))
+    }
+}
+
+impl Drop for ResticLock {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.renewal.take() {
+            drop(stop);
+            let _ = thread.join();
+        }
+        locked(&self.held).release();
+    }
+}

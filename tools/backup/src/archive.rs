@@ -5,6 +5,7 @@
 //! - A file is taken from an earlier generation only if the id of its content is the same. The library compares size, modification time and
 //!   change time, so the change time holds 61 bits of that id.
 //! - What was read is stored as an unfinished snapshot at least every few minutes, unless one file takes longer. The next run continues there.
+//!   A target that only allows appending gets no such snapshots. There, the next run reads the bodies again, and finds them stored.
 
 use crate::error::{Result, fail};
 use crate::generation::{Contents, Generation, State, Succession, snapshot_of};
@@ -138,7 +139,9 @@ impl<'a> Archive<'a> {
             options.parent_opts.force = self.parents.is_empty();
             options.parent_opts.parents.clone_from(&self.parents);
             let snapshot = snapshot_of(self.deployment, State::Unfinished);
-            let stored = self.indexed()?.archive(&options, &segment, snapshot, &[PathBuf::from("/")]);
+            let indexed = self.indexed()?;
+            let store = || indexed.archive(&options, &segment, snapshot, &[PathBuf::from("/")]);
+            let stored = self.repository.backend.with_checkpoint(store);
             let mut tally = std::mem::take(&mut *locked(&segment.tally));
             let stored = self.repository.explain(stored)?;
             self.repository.backend.check_written()?;

@@ -96,7 +96,7 @@ impl Repository {
         keep: Duration,
     ) -> Result<Vec<Generation>> {
         let retention = Retention::Given(Period::of(Some(keep)));
-        Ok(retention.outdated(&finished_by(self.snapshots()?, deployment), now_unix_ms))
+        Ok(retention.outdated(&self.removable(self.snapshots()?, deployment), now_unix_ms))
     }
 
     /// As [`Repository::outdated_generations`], for a run of [`back_up_with_recorded_periods`](crate::back_up_with_recorded_periods).
@@ -107,14 +107,18 @@ impl Repository {
     ) -> Result<Vec<Generation>> {
         let snapshots = self.snapshots()?;
         let retention = Retention::inherited(&snapshots, deployment, Period::Forever);
-        Ok(retention.outdated(&finished_by(snapshots, deployment), now_unix_ms))
+        Ok(retention.outdated(&self.removable(snapshots, deployment), now_unix_ms))
     }
-}
 
-fn finished_by(snapshots: Snapshots, deployment: &str) -> Vec<Generation> {
-    let mut own = snapshots.generations;
-    own.retain(|generation| generation.deployment == deployment && generation.state != State::Unfinished);
-    own
+    /// The finished generations of a deployment, unless nothing can be removed from the target.
+    fn removable(&self, snapshots: Snapshots, deployment: &str) -> Vec<Generation> {
+        if self.backend.is_append_only() {
+            return Vec::new();
+        }
+        let mut own = snapshots.generations;
+        own.retain(|generation| generation.deployment == deployment && generation.state != State::Unfinished);
+        own
+    }
 }
 
 /// Fails without removing a body if any snapshot or folder cannot be read.

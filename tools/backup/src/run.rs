@@ -166,7 +166,9 @@ fn parents(repository: &Repository, deployment: &str) -> Result<Vec<Generation>>
     let whole = last(&own, State::Whole).or_else(|| last(&others, State::Whole));
     let incomplete = last(&own, State::Incomplete)
         .filter(|one| whole.as_ref().is_none_or(|whole| whole.order() < one.order()));
-    own.retain(|one| one.state == State::Unfinished);
+    // Unfinished snapshots are joined into a new one, which an append-only target would keep forever.
+    let can_continue = !repository.backend.is_append_only();
+    own.retain(|one| can_continue && one.state == State::Unfinished);
     Ok(own.into_iter().chain(whole).chain(incomplete).collect())
 }
 
@@ -223,6 +225,13 @@ fn tidy(
         ));
     }
     let outdated = retention.outdated(&finished, new.unix_ms);
+    if !outdated.is_empty() && repository.backend.is_append_only() {
+        tell(&format!(
+            "outdated generations that stay, because the key of the target may not delete: {}; a run with a key that may delete removes them",
+            outdated.len()
+        ));
+        return Ok(0);
+    }
     if !outdated.is_empty() {
         repository.progress.begin("removing outdated generations", 0);
         repository.lock_for_restic(LockKind::Exclusive)?;

@@ -4,6 +4,7 @@ import contextlib
 import fcntl
 import json
 import os
+import pathlib
 import shutil
 import signal
 import subprocess
@@ -255,3 +256,34 @@ def test_restic_respects_the_lock_of_a_run(source, backup):
         assert "already locked" in start_restic(backup, "prune").communicate(timeout=60)[0]
     backup.make(source)
     assert not list((backup.target / "locks").iterdir())
+
+
+def test_the_append_only_key_of_the_manual_stores_generations_and_removes_nothing(source, tmp_path):
+    manual = (pathlib.Path(__file__).parents[3] / "docs/reference/backup.md").read_text()
+    (tmp_path / "policy").write_text(manual.split("```json")[1].split("```")[0])
+    with running(new_server()) as (store,):
+        s3 = store.client()
+        s3.create_bucket(Bucket="vault")
+        s3.put_bucket_versioning(Bucket="vault", VersioningConfiguration={"Status": "Enabled"})
+        store.beside("policy", "put", "append", tmp_path / "policy")
+        user = json.loads(store.beside("user", "add", "daily", "--policy", "append", "--json"))
+        target = f"{store.endpoint}/vault/daily"
+        daily = Backup(tmp_path, target, AWS_ACCESS_KEY_ID=user["accessKey"], AWS_SECRET_ACCESS_KEY=user["secretKey"])
+
+        def count(folder):
+            return s3.list_objects_v2(Bucket="vault", Prefix=f"daily/{folder}/")["KeyCount"]
+
+        daily.make(source, "--init")
+        # A run has to replace the indexes that name lost packs.
+        for pack in s3.list_objects_v2(Bucket="vault", Prefix="daily/data/")["Contents"]:
+            s3.delete_object(Bucket="vault", Key=pack["Key"])
+        daily.make(source)
+        time.sleep(1.1)
+        told = daily.run(source, "--keep", "1s").stderr
+        assert "may not delete: 1" in told and "this run removes" not in told
+        assert (count("snapshots"), count("locks")) == (3, 0)
+        assert_restores(daily, source)
+
+        owner = Backup(tmp_path, target, AWS_ACCESS_KEY_ID=store.access_key, AWS_SECRET_ACCESS_KEY=store.secret_key)
+        assert owner.make(source, "--keep", "1s")["removedGenerations"] >= 1
+        assert count("buckets.locks") == 0 and "no damage" in daily.check()

@@ -108,6 +108,10 @@ impl Files for BucketTarget {
         self.objects.delete(path)
     }
 
+    fn may_remove(&self, unused_path: &str) -> Result<bool, String> {
+        self.objects.may_delete(unused_path)
+    }
+
     fn own_object(&self) -> Option<(String, String)> {
         let key = format!("{}{}", self.objects.prefix, locked(&self.lease).as_ref()?.path());
         Some((self.objects.bucket.clone(), key))

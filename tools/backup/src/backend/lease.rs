@@ -27,6 +27,9 @@ pub(super) struct Holder {
     /// The start of the kernel, and the namespace in which `pid` counts.
     machine: Option<String>,
     pid: i32,
+    /// Set at the end of a run whose key may not delete the lease.
+    #[serde(default)]
+    is_released: bool,
 }
 
 impl Holder {
@@ -35,7 +38,7 @@ impl Holder {
         let namespace = std::fs::read_link("/proc/self/ns/pid").ok();
         let machine =
             boot.zip(namespace).map(|(boot, namespace)| format!("{} {}", boot.trim(), namespace.display()));
-        Holder { machine, pid: std::process::id() as i32 }
+        Holder { machine, pid: std::process::id() as i32, is_released: false }
     }
 
     /// Only a process of the same machine can know that.
@@ -99,20 +102,24 @@ impl Lease {
                 objects.name()
             ));
         };
+        let mut may_delete = true;
         for other in all.iter().filter(|lease| lease.name() != own_name) {
             let path = format!("{FOLDER}/{}", other.name());
             let age =
                 other.last_modified.parse::<Timestamp>().map_or(0, |at| now.as_second() - at.as_second());
             let holder =
                 || serde_json::from_slice::<Holder>(&objects.get(&path, HOLDER_BYTES_MAX).ok()?).ok();
-            if age < LAPSES_AFTER.as_secs() as i64 && !holder().is_some_and(|holder| holder.has_ended()) {
+            if age < LAPSES_AFTER.as_secs() as i64
+                && !holder().is_some_and(|holder| holder.is_released || holder.has_ended())
+            {
                 return Err(format!(
                     "another `bucketsctl backup` is using {}; wait until it has ended, or for {} minutes if it was killed",
                     objects.name(),
                     LAPSES_AFTER.as_secs() / 60
                 ));
             }
-            objects.delete(&path)?;
+            // A lease that has ended keeps nobody out, so a key that may only append can leave it.
+            may_delete = may_delete && objects.delete(&path).is_ok();
         }
         Ok(())
     }
@@ -138,7 +145,10 @@ impl Drop for Lease {
             drop(stop);
             let _ = thread.join();
         }
-        // Otherwise it lapses.
-        let _ = self.objects.delete(&self.path);
+        if self.objects.delete(&self.path).is_err() && self.objects.may_delete(&self.path) == Ok(false) {
+            let released = serde_json::json!(Holder { is_released: true, ..Holder::own() }).to_string();
+            // If this fails too, the lease lapses.
+            let _ = self.objects.put(&self.path, released.as_bytes());
+        }
     }
 }

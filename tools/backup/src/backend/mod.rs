@@ -66,6 +66,10 @@ trait Files: Send + Sync {
     /// The file is durable afterwards, and is never seen in part.
     fn write(&self, path: &str, content: &[Bytes]) -> Result<(), String>;
     fn remove(&self, path: &str) -> Result<(), String>;
+    /// Whether files like the one at this path, which does not exist, may be removed.
+    fn may_remove(&self, _unused_path: &str) -> Result<bool, String> {
+        Ok(true)
+    }
     /// The bucket and the key of an object that only the holder of the lock has written.
     fn own_object(&self) -> Option<(String, String)> {
         None
@@ -84,7 +88,10 @@ struct BackendState {
     failed_write: Option<String>,
     bytes_written: u64,
     last_snapshot: Option<Id>,
-    damaged_indexes: BTreeSet<Id>,
+    /// Files that the library does not see: damaged indexes, and the files that it has removed from a target that only allows appending.
+    hidden: BTreeSet<Id>,
+    is_append_only: bool,
+    drops_snapshots: bool,
 }
 
 fn path_of(kind: FileType, id: &Id) -> String {
@@ -135,7 +142,27 @@ impl Backend {
     }
 
     pub(crate) fn lock(&self, access: Access) -> Result<()> {
-        self.files.lock(access).map_err(BackupError::Other)
+        self.files.lock(access).map_err(BackupError::Other)?;
+        if matches!(access, Access::Write | Access::Create) {
+            let unused_path = path_of(FileType::Snapshot, &Id::default());
+            let may_remove = self.files.may_remove(&unused_path).map_err(BackupError::Other)?;
+            locked(&self.state).is_append_only = !may_remove;
+        }
+        Ok(())
+    }
+
+    /// Whether the key of the target may add files but not remove them.
+    pub(crate) fn is_append_only(&self) -> bool {
+        locked(&self.state).is_append_only
+    }
+
+    /// Runs a step of the library that ends with an unfinished snapshot. That snapshot is not stored if it could never be removed.
+    pub(crate) fn with_checkpoint<T>(&self, step: impl FnOnce() -> T) -> T {
+        let is_append_only = self.is_append_only();
+        locked(&self.state).drops_snapshots = is_append_only;
+        let result = step();
+        locked(&self.state).drops_snapshots = false;
+        result
     }
 
     /// Takes a lock that restic sees, or changes its kind. The lock is held until the back end is dropped.
@@ -188,7 +215,7 @@ impl Backend {
         let mut faults = Vec::new();
         for id in self.explain(self.list(FileType::Index))? {
             if let Err(why) = self.read_checked(FileType::Index, &id) {
-                locked(&self.state).damaged_indexes.insert(id);
+                locked(&self.state).hidden.insert(id);
                 faults.push(why);
             }
         }
@@ -256,7 +283,7 @@ impl ReadBackend for Backend {
             return Ok(size.map(|size| (Id::default(), size_of(size))).into_iter().collect());
         }
         let all = self.files.list(kind.dirname()).map_err(for_library)?;
-        let hidden = &locked(&self.state).damaged_indexes;
+        let hidden = &locked(&self.state).hidden;
         let with_ids =
             all.into_iter().filter_map(|(name, size)| Some((name.parse::<Id>().ok()?, size_of(size))));
         Ok(with_ids.filter(|(id, _)| !hidden.contains(id)).collect())
@@ -284,6 +311,9 @@ impl ReadBackend for Backend {
 
 impl WriteBackend for Backend {
     fn write_bytes(&self, kind: FileType, id: &Id, _: bool, content: BytesList) -> RusticResult<()> {
+        if kind == FileType::Snapshot && locked(&self.state).drops_snapshots {
+            return Ok(());
+        }
         self.change(|| self.files.write(&path_of(kind, id), content.slice()))?;
         let mut state = locked(&self.state);
         state.bytes_written += content.size() as u64;
@@ -294,6 +324,10 @@ impl WriteBackend for Backend {
     }
 
     fn remove(&self, kind: FileType, id: &Id, _: bool) -> RusticResult<()> {
+        if self.is_append_only() {
+            locked(&self.state).hidden.insert(*id);
+            return Ok(());
+        }
         self.change(|| self.files.remove(&path_of(kind, id)))
     }
 }

@@ -131,6 +131,16 @@ impl Objects {
         }
     }
 
+    /// Whether the key may delete at `path`, where there must be no object.
+    pub(super) fn may_delete(&self, path: &str) -> Result<bool, String> {
+        let request = S3Request { method: "DELETE", path: &self.path_of(path), ..S3Request::default() };
+        match self.ask(&request, LISTING_BYTES_MAX) {
+            Ok(_) | Err(AdminClientError::Refused { status: 404, .. }) => Ok(true),
+            Err(AdminClientError::Refused { status: 403 | 405, .. }) => Ok(false),
+            Err(error) => Err(format!("{}/{path} cannot be removed: {error}", self.name())),
+        }
+    }
+
     pub(super) fn list_page(
         &self,
         prefix: &str,

@@ -30,7 +30,7 @@ pub(crate) const FORMAT: u32 = 1;
 pub enum State {
     /// Each listing and each body was read.
     Whole,
-    /// Some were not. The rest can be restored.
+    /// Some were not, or a repair has found that the backup has lost some. The rest can be restored.
     Incomplete,
     /// It has only bodies, from a run that has not ended. The next run continues with them.
     Unfinished,

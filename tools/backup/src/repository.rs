@@ -3,7 +3,7 @@
 use crate::backend::{Access, Backend, LockKind, Target};
 use crate::cipher::Cipher;
 use crate::error::{BackupError, Result, fail};
-use crate::generation::Generation;
+use crate::generation::{Generation, State};
 use crate::passphrase::{composed, unicode_forms};
 use crate::progress::{LibraryProgress, Progress};
 use rustic_core::repofile::{Chunker, MasterKey, SnapshotFile, SnapshotId};
@@ -96,6 +96,12 @@ impl Repository {
                 Err(error) => all.unreadable.push(error.to_string()),
             }
         }
+        let marked = self.backend.marked_generations()?;
+        for generation in &mut all.generations {
+            if generation.state == State::Whole && marked.contains(&generation.id) {
+                generation.state = State::Incomplete;
+            }
+        }
         all.generations.sort_by_key(Generation::order);
         Ok(all)
     }
@@ -124,7 +130,10 @@ impl Repository {
     /// Makes the index name the packs that exist. So a run uses what an interrupted one has written, and copies again what is lost.
     pub(crate) fn repair_index(&self, tell: &dyn Fn(&str)) -> Result<()> {
         let open = self.reopen()?;
-        let repair = || self.explain(open.repair_index(&RepairIndexOptions::default(), false));
+        let repair = || {
+            self.salvage_truncated_packs(tell)?;
+            self.explain(open.repair_index(&RepairIndexOptions::default(), false))
+        };
         let Err(error) = repair() else { return Ok(()) };
         let damaged = self.backend.hide_damaged_indexes()?;
         if damaged.is_empty() {

@@ -215,6 +215,7 @@ fn tidy(
     let earlier = own.filter(|one| one.id != new.id);
     let (unfinished, finished): (Vec<_>, Vec<_>) = earlier.partition(|one| one.state == State::Unfinished);
     repository.remove(&unfinished)?;
+    repository.unmark_healed_generations()?;
     if new.state != State::Whole {
         return Ok(0);
     }

@@ -287,3 +287,51 @@ def test_the_append_only_key_of_the_manual_stores_generations_and_removes_nothin
         owner = Backup(tmp_path, target, AWS_ACCESS_KEY_ID=store.access_key, AWS_SECRET_ACCESS_KEY=store.secret_key)
         assert owner.make(source, "--keep", "1s")["removedGenerations"] >= 1
         assert count("buckets.locks") == 0 and "no damage" in daily.check()
+
+
+def follow_advice_of_check(backup, node, repair_status):
+    assert "`bucketsctl backup repair`" in backup.check(status=4)
+    backup.run(None, command=["repair"], status=repair_status)
+    return backup.make(node)
+
+
+def largest_pack(backup):
+    return max(backup.target.glob("data/*/*"), key=lambda pack: pack.stat().st_size)
+
+
+def test_a_repair_and_a_run_mend_the_older_generations(source, backup):
+    flip(largest_pack(backup))
+    for index in (backup.target / "index").iterdir():
+        flip(index)
+    assert follow_advice_of_check(backup, source, repair_status=4)["bytesRead"] == 300 * KIB
+    assert [one["state"] for one in backup.generations()] == ["whole", "whole"]
+    assert "no damage" in backup.check()
+    backup.restic("check", "--read-data")
+    assert_restores(backup, source, "--generation", backup.generations()[0]["id"])
+
+
+@pytest.mark.parametrize("damage", ["flipped", "truncated"])
+def test_a_damaged_pack_loses_only_its_damaged_blocks(tmp_path, damage):
+    backup = Backup(tmp_path)
+    with running(new_server()) as (node,):
+        s3 = node.client()
+        s3.create_bucket(Bucket="mail")
+        for number in range(11):
+            s3.put_object(Bucket="mail", Key=f"letter{number}", Body=body(20 * KIB, number))
+        first = backup.make(node, "--init")["generation"]["id"]
+        for number in range(11):
+            s3.delete_object(Bucket="mail", Key=f"letter{number}")
+        pack = largest_pack(backup)
+        if damage == "flipped":
+            flip(pack)
+        else:
+            os.truncate(pack, pack.stat().st_size - 10 * KIB)
+            assert "were intact and are kept" in backup.run(node).stderr
+        follow_advice_of_check(backup, node, repair_status=4)
+        report = backup.check(status=4)
+        assert f"generation {first[:8]} has lost: 1 (objects/mail/letter" in report and "no file needs a repair" in report
+        assert backup.generations()[0]["state"] == "incomplete"
+        backup.restore(node, "--only", "mail", "--generation", first, "--accept-loss", status=4)
+        assert s3.list_objects_v2(Bucket="mail")["KeyCount"] == 10
+        backup.restic("forget", first)
+        assert "no damage" in backup.check()

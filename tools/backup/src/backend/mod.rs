@@ -5,12 +5,14 @@
 //! - A file that is read whole is compared with its name, which is its hash, so that an error can name it.
 
 mod bucket;
+mod damage;
 mod folder;
 mod lease;
 mod objects;
 mod restic_lock;
 
 pub use bucket::BucketTarget;
+pub(crate) use damage::Condition;
 pub(crate) use restic_lock::LockKind;
 
 use crate::cipher::Cipher;
@@ -29,7 +31,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 const CONFIG_FILE: &str = "config";
 /// A repository may lack these folders, which then count as empty.
-const OPTIONAL_FOLDERS: &[&str] = &[restic_lock::FOLDER];
+const OPTIONAL_FOLDERS: &[&str] = &[restic_lock::FOLDER, damage::MARKS_FOLDER];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -1,4 +1,4 @@
-//! `bucketsctl backup`, and its commands `list` and `check`.
+//! `bucketsctl backup`, and its commands `list`, `check` and `repair`.
 
 use super::generation::{self, GenerationArgs};
 use super::target::{TargetArgs, tell};
@@ -8,10 +8,12 @@ use crate::ctl::removal_notice::Pause;
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output, ServerArgs};
 use buckets_backup::{
-    Access, BackupError, Generation, Job, Outcome, Period, State, back_up, back_up_with_recorded_periods,
+    Access, BackupError, Findings, Generation, Job, Outcome, Period, Repaired, State, back_up,
+    back_up_with_recorded_periods,
 };
 use buckets_s3::backup_format::Backup;
 use buckets_tools_node::text::age::{AgeLimit, duration};
+use buckets_tools_node::text::escape;
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
 use serde_json::json;
@@ -48,6 +50,10 @@ enum BackupCommand {
     ///
     /// The exit code is 4 if something is damaged or missing.
     Check(TargetArgs),
+    /// Keep what is intact in the damaged files of a backup, so that the next run can store the rest again
+    ///
+    /// The exit code is 4 if generations lack files afterwards, or if a file cannot be read.
+    Repair(TargetArgs),
     /// Fill a new deployment from a generation, or restore one bucket or prefix
     ///
     /// It removes and replaces no object, and can be repeated. The exit code is 3 if keys have other content now, and 4 if the generation lacks
@@ -69,6 +75,7 @@ pub(in crate::ctl) fn run(args: BackupArgs, out: &mut Output<'_>) -> Result<Exit
         None => make(args, out),
         Some(BackupCommand::List(target)) => list(&target, out),
         Some(BackupCommand::Check(target)) => check(&target, out),
+        Some(BackupCommand::Repair(target)) => repair(&target, out),
         Some(BackupCommand::Restore(args)) => generation::restore(*args, out),
     }
 }
@@ -201,18 +208,46 @@ fn list(target: &TargetArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     Ok(if unreadable.is_empty() { Exit::Ok } else { Exit::AtRisk })
 }
 
+const AFTER_LOSSES: &str = "run `bucketsctl backup`: it copies again what the deployment still has. A generation that lacks files after \
+                            that stays incomplete, and `bucketsctl backup restore` with --generation and --accept-loss restores the rest of it";
+
 fn check(target: &TargetArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
-    let (faults, generations) = target.with_backup(Access::Read, |repository| Ok(repository.check()?))?;
-    out.show(&json!({ "generations": generations, "faults": faults }), |out| {
-        faults.iter().try_for_each(|fault| writeln!(out, "{fault}"))?;
+    let findings = target.with_backup(Access::Read, |repository| Ok(repository.examine()?))?;
+    let Findings { faults, generations, needs_repair, .. } = &findings;
+    out.show(&json!(findings), |out| {
+        faults.iter().try_for_each(|fault| writeln!(out, "{}", escape::line(fault)))?;
         if faults.is_empty() {
-            return writeln!(out, "no damage: each byte of each generation ({generations}) was verified");
+            writeln!(out, "no damage: each byte of each generation ({generations}) was verified")
+        } else if *needs_repair {
+            writeln!(
+                out,
+                "the backup is damaged. Leave its files where they are, and run `bucketsctl backup repair`, which keeps all that is intact. \
+                 Then run `bucketsctl backup`"
+            )
+        } else {
+            writeln!(out, "no file needs a repair. Unless you have done so since the repair, {AFTER_LOSSES}")
         }
-        writeln!(
-            out,
-            "the backup is damaged. Move the named files elsewhere, and run `bucketsctl backup`: it copies \
-             again what the deployment still has"
-        )
     })?;
     Ok(if faults.is_empty() { Exit::Ok } else { Exit::AtRisk })
+}
+
+fn repair(target: &TargetArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let report = target.with_backup(Access::Write, |repository| Ok(repository.repair(&tell)?))?;
+    let Repaired { repaired, unreadable, losses, .. } = &report;
+    out.show(&json!(report), |out| {
+        for sentence in repaired.iter().chain(unreadable).chain(losses) {
+            writeln!(out, "{}", escape::line(sentence))?;
+        }
+        if !unreadable.is_empty() {
+            writeln!(
+                out,
+                "repeat this command. If the same files still cannot be read, move them out of the target, and repeat it once more"
+            )
+        } else if !losses.is_empty() {
+            writeln!(out, "now {AFTER_LOSSES}")
+        } else {
+            writeln!(out, "each generation that `bucketsctl backup list` shows has all its files")
+        }
+    })?;
+    Ok(if unreadable.is_empty() && losses.is_empty() { Exit::Ok } else { Exit::AtRisk })
 }

@@ -7,6 +7,7 @@
 //! - What was read is stored as an unfinished snapshot at least every few minutes, unless one file takes longer. The next run continues there.
 //!   A target that only allows appending gets no such snapshots. There, the next run reads the bodies again, and finds them stored.
 
+use crate::cipher::random_bytes;
 use crate::error::{Result, fail};
 use crate::generation::{Contents, Generation, State, Succession, snapshot_of};
 use crate::list::timestamp;
@@ -30,6 +31,9 @@ const CHECKPOINT_MAX: Duration = Duration::from_secs(300);
 /// The library only finds bodies that were stored before it read its index. Reading that again may take one part in so many of the time.
 const INDEX_TIME_SHARE: u32 = 20;
 
+/// The library cuts files into blocks of this size.
+const BLOCK_BYTES: usize = 1 << 20;
+
 pub(crate) struct File {
     pub(crate) path: String,
     pub(crate) size: u64,
@@ -48,6 +52,19 @@ impl File {
     pub(crate) fn of_bytes(path: String, bytes: Vec<u8>) -> File {
         let (size, content_id) = (bytes.len() as u64, xxh3_128(&bytes));
         File { path, size, modified_unix_ms: None, content_id, content: Content::Bytes(bytes.into()) }
+    }
+
+    /// A file that no restore can do without. Random white space around the JSON keeps it from sharing a block with the same file of another
+    /// generation, so that one damaged block cannot end all generations.
+    pub(crate) fn of_unshared_json(path: String, json: Vec<u8>) -> File {
+        let random = random_bytes();
+        // Spaces at the start move the boundaries of all blocks.
+        let indent =
+            if json.len() > BLOCK_BYTES / 2 { u16::from_le_bytes([random[0], random[1]]) } else { 0 };
+        let mut bytes = vec![b' '; indent.into()];
+        bytes.extend(json);
+        bytes.extend(random.map(|byte| b" \t\r\n"[usize::from(byte % 4)]));
+        File::of_bytes(path, bytes)
     }
 }
 

@@ -31,6 +31,7 @@ impl Repository {
     pub fn examine(&self) -> Result<Findings> {
         self.progress.begin("checking", 0);
         let Snapshots { generations, unreadable: mut faults, .. } = self.snapshots()?;
+        faults.extend(self.backend.damaged_config_and_keys(&self.cipher())?);
         faults.extend(self.backend.hide_damaged_indexes()?);
         let (readable, unreadable) = self.with_readable_folders(&generations)?;
         let mut options = CheckOptions::default();

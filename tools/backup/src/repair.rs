@@ -34,9 +34,11 @@ impl Repository {
             return fail("a repair removes damaged files, so it needs a key that may delete");
         }
         self.lock_for_restic(LockKind::Exclusive)?;
+        self.backend.renew_spares(&self.cipher(), tell)?;
         self.backend.hide_damaged_indexes()?;
         self.repair_index(tell)?;
-        let mut report = Repaired::default();
+        let unreadable = self.backend.damaged_config_and_keys(&self.cipher())?;
+        let mut report = Repaired { unreadable, ..Repaired::default() };
         let packs = self.explain(self.backend.list_with_size(FileType::Pack))?;
         self.progress.begin("repairing", packs.iter().map(|(_, size)| u64::from(*size)).sum());
         let mut faulty = Vec::new();

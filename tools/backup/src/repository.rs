@@ -154,9 +154,15 @@ fn unlock(backend: &Arc<Backend>, progress: &Progress, passphrase: &str) -> Resu
         ));
     }
     for form in unicode_forms(passphrase) {
-        match library(backend, progress).and_then(|closed| closed.open(&Credentials::password(form))) {
+        let credentials = Credentials::password(form);
+        let open = || library(backend, progress).and_then(|closed| closed.open(&credentials));
+        match open() {
+            Ok(opened) => return Ok(opened.key()),
             Err(error) if error.is_incorrect_password() => {}
-            opened => return Ok(backend.explain(opened)?.key()),
+            Err(error) => {
+                backend.use_spare_config();
+                return Ok(backend.explain(open().map_err(|_| error))?.key());
+            }
         }
     }
     Err(BackupError::Other(format!("the passphrase is wrong for {}", backend.location())))

@@ -94,6 +94,7 @@ fn run(repository: &Repository, job: &Job<'_>, is_period_given: bool) -> Result<
         Retention::inherited(&snapshots, &deployment, Period::of(job.keep))
     };
     let succession = Succession::after(&snapshots.generations, before.unix_ms, retention.period());
+    repository.backend.renew_spares(&repository.cipher(), job.tell)?;
     repository.repair_index(job.tell)?;
     let source = Source::new(job.client, repository.progress.clone());
     let mut bytes_read = 0;
@@ -427,8 +428,11 @@ impl Pass<'_> {
 
     fn add_last_files(&mut self, export: Vec<u8>, manifest: &Manifest) -> Result<()> {
         let mut files = vec![
-            File::of_bytes(EXPORT_FILE.to_owned(), export),
-            File::of_bytes(MANIFEST_FILE.to_owned(), serde_json::json!(manifest).to_string().into_bytes()),
+            File::of_unshared_json(EXPORT_FILE.to_owned(), export),
+            File::of_unshared_json(
+                MANIFEST_FILE.to_owned(),
+                serde_json::json!(manifest).to_string().into_bytes(),
+            ),
         ];
         files.append(&mut self.lists);
         self.archive.add(files.into_iter()).map(drop)

@@ -335,3 +335,23 @@ def test_a_damaged_pack_loses_only_its_damaged_blocks(tmp_path, damage):
         assert s3.list_objects_v2(Bucket="mail")["KeyCount"] == 10
         backup.restic("forget", first)
         assert "no damage" in backup.check()
+
+
+def test_generations_do_not_share_the_files_that_each_restore_needs(source, backup):
+    backup.make(source)
+    blocks = []
+    for generation in backup.generations():
+        tree = json.loads(backup.restic("cat", "snapshot", generation["id"]))["tree"]
+        blocks += [block for node in json.loads(backup.restic("cat", "blob", tree))["nodes"] for block in node.get("content") or []]
+    assert len(set(blocks)) == len(blocks) == 4
+
+
+def test_a_damaged_config_or_key_is_replaced_by_its_spare(source, backup):
+    damaged = [backup.target / "config", *(backup.target / "keys").iterdir()]
+    for file in damaged:
+        flip(file)
+    assert_restores(backup, source)
+    report = backup.check(status=4)
+    assert all(f"{file} is damaged" in report for file in damaged)
+    backup.run(None, command=["repair"])
+    backup.restic("check")

@@ -10,6 +10,7 @@ mod folder;
 mod lease;
 mod objects;
 mod restic_lock;
+mod spares;
 
 pub use bucket::BucketTarget;
 pub(crate) use damage::Condition;
@@ -31,7 +32,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 const CONFIG_FILE: &str = "config";
 /// A repository may lack these folders, which then count as empty.
-const OPTIONAL_FOLDERS: &[&str] = &[restic_lock::FOLDER, damage::MARKS_FOLDER];
+const OPTIONAL_FOLDERS: &[&str] = &[restic_lock::FOLDER, damage::MARKS_FOLDER, spares::FOLDER];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -93,6 +94,7 @@ struct BackendState {
     /// Files that the library does not see: damaged indexes, and the files that it has removed from a target that only allows appending.
     hidden: BTreeSet<Id>,
     is_append_only: bool,
+    reads_spare_config: bool,
     drops_snapshots: bool,
 }
 
@@ -292,7 +294,7 @@ impl ReadBackend for Backend {
     }
 
     fn read_full(&self, kind: FileType, id: &Id) -> RusticResult<Bytes> {
-        self.read_checked(kind, id).map_err(for_library)
+        self.read_or_take_spare(kind, id).map_err(for_library)
     }
 
     fn read_partial(

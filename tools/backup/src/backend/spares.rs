@@ -1,0 +1,95 @@
+//! Keeps a second copy of the file `config` and of each key file. Without these small files, no generation can be opened.
+//!
+//! What must hold:
+//! - A spare is only written from a file that was verified.
+//! - The spare of a key is only used while that key exists, and is removed after it. So a passphrase that was replaced stays invalid.
+
+use super::{Backend, CONFIG_FILE, bytes_max, path_of};
+use crate::cipher::{Cipher, name_of};
+use crate::error::{BackupError, Result};
+use crate::locked;
+use bytes::Bytes;
+use rustic_core::{FileType, Id};
+
+pub(super) const FOLDER: &str = "buckets.spares";
+
+/// A file and its spare.
+struct Pair {
+    paths: [String; 2],
+    /// The bytes of each that is intact.
+    intact: [Option<Bytes>; 2],
+}
+
+fn spare_path(kind: FileType, id: &Id) -> String {
+    let path = path_of(kind, id);
+    format!("{FOLDER}/{}", path.rsplit('/').next().unwrap_or_default())
+}
+
+impl Backend {
+    pub(super) fn read_or_take_spare(&self, kind: FileType, id: &Id) -> Result<Bytes, String> {
+        let read_spare = || self.files.read(&spare_path(kind, id), bytes_max(kind));
+        match kind {
+            FileType::Config if locked(&self.state).reads_spare_config => read_spare(),
+            FileType::Key => self.read_checked(kind, id).or_else(|why| {
+                read_spare().ok().filter(|spare| name_of(spare) == id.to_hex().as_str()).ok_or(why)
+            }),
+            _ => self.read_checked(kind, id),
+        }
+    }
+
+    /// From now on, the library gets the spare of `config`. Only the library can tell that the file is damaged, because it has no hash.
+    pub(crate) fn use_spare_config(&self) {
+        locked(&self.state).reads_spare_config = true;
+    }
+
+    fn pairs(&self, cipher: &Cipher) -> Result<Vec<Pair>> {
+        let pair = |kind, id: &Id| {
+            let is_intact = |bytes: &Bytes| match kind {
+                FileType::Config => cipher.decrypt(bytes).is_some(),
+                _ => name_of(bytes) == id.to_hex().as_str(),
+            };
+            let paths = [path_of(kind, id), spare_path(kind, id)];
+            let intact =
+                paths.each_ref().map(|path| self.files.read(path, bytes_max(kind)).ok().filter(is_intact));
+            Pair { paths, intact }
+        };
+        let mut pairs = vec![pair(FileType::Config, &Id::default())];
+        pairs.extend(self.all_files(FileType::Key)?.iter().map(|id| pair(FileType::Key, id)));
+        Ok(pairs)
+    }
+
+    /// A sentence about each of these files that is damaged. A missing or damaged spare is no fault: the next run writes it.
+    pub(crate) fn damaged_config_and_keys(&self, cipher: &Cipher) -> Result<Vec<String>> {
+        let damaged = self.pairs(cipher)?.into_iter().filter(|pair| pair.intact[0].is_none());
+        Ok(damaged.map(|pair| format!("{}/{} is damaged", self.files.name(), pair.paths[0])).collect())
+    }
+
+    /// Writes the spares that are missing or outdated, and replaces damaged files by their spares.
+    pub(crate) fn renew_spares(&self, cipher: &Cipher, tell: &dyn Fn(&str)) -> Result<()> {
+        let write = |path: &str, bytes: &Bytes| {
+            self.explain(self.change(|| self.files.write(path, std::slice::from_ref(bytes))))
+        };
+        let pairs = self.pairs(cipher)?;
+        for Pair { paths: [path, spare_path], intact } in &pairs {
+            match intact {
+                [Some(bytes), spare] if spare.as_ref() != Some(bytes) => write(spare_path, bytes)?,
+                [None, Some(spare)] => {
+                    write(path, spare)?;
+                    tell(&format!(
+                        "{}/{path} was damaged, and is replaced by its spare copy",
+                        self.files.name()
+                    ));
+                }
+                _ => {}
+            }
+        }
+        for (name, _) in self.files.list(FOLDER).map_err(BackupError::Other)? {
+            let path = format!("{FOLDER}/{name}");
+            let is_of_removed_key = name != CONFIG_FILE && pairs.iter().all(|pair| pair.paths[1] != path);
+            if is_of_removed_key && !self.is_append_only() {
+                self.explain(self.change(|| self.files.remove(&path)))?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,6 +1,7 @@
 //! Repeats requests, without letting each of many objects that cannot be served take all the pauses.
 
 use crate::locked;
+use buckets_client::s3::refusal;
 use buckets_client::{AdminClientError, retry};
 use std::cell::Cell;
 use std::sync::Mutex;
@@ -53,9 +54,7 @@ fn is_broken(error: &AdminClientError) -> bool {
 
 fn is_busy(error: &AdminClientError) -> bool {
     match error {
-        AdminClientError::Refused { status, code, .. } => {
-            matches!(status, 429 | 500 | 502..=504) || code == "RequestTimeout"
-        }
+        AdminClientError::Refused { status, code, .. } => refusal::is_transient(*status, code),
         _ => false,
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Invariant: the parts cover the body in order, and the last request lists each with the ETag that the server gave it.
 
+use buckets_client::s3::PartList;
 use buckets_client::sigv4::escape;
 use std::ops::Range;
 
@@ -21,18 +22,18 @@ pub(crate) struct Upload {
     part_bytes: u64,
     /// Escaped for a query; `None` until the server has created the upload.
     id: Option<String>,
-    /// The XML element of each part that the server has stored.
-    parts: Vec<String>,
+    /// The parts that the server has stored.
+    parts: PartList,
 }
 
 impl Upload {
     pub(crate) fn new(body_bytes: u64, part_bytes: u64) -> Upload {
         assert!(part_bytes > 0);
-        Upload { body_bytes, part_bytes, id: None, parts: Vec::new() }
+        Upload { body_bytes, part_bytes, id: None, parts: PartList::default() }
     }
 
     pub(crate) fn step(&self) -> Step {
-        let start = self.parts.len() as u64 * self.part_bytes;
+        let start = self.parts.count() as u64 * self.part_bytes;
         if self.id.is_none() {
             Step::Create
         } else if start < self.body_bytes {
@@ -47,7 +48,7 @@ impl Upload {
         let id = self.id.as_deref().unwrap_or_default();
         match self.step() {
             Step::Create => "uploads=".to_owned(),
-            Step::Part(_) => format!("partNumber={}&uploadId={id}", self.parts.len() + 1),
+            Step::Part(_) => format!("partNumber={}&uploadId={id}", self.parts.count() + 1),
             Step::Complete => format!("uploadId={id}"),
         }
     }
@@ -57,18 +58,11 @@ impl Upload {
     }
 
     pub(crate) fn stored(&mut self, etag: &str, crc32: Option<&str>) {
-        let number = self.parts.len() + 1;
-        let checksum = crc32.map(|crc| format!("<ChecksumCRC32>{crc}</ChecksumCRC32>")).unwrap_or_default();
-        self.parts
-            .push(format!("<Part><ETag>{etag}</ETag><PartNumber>{number}</PartNumber>{checksum}</Part>"));
+        self.parts.push_with_checksum(etag, crc32.map(|value| ("ChecksumCRC32", value)));
     }
 
     /// The body of the last request.
     pub(crate) fn document(&self) -> String {
-        let namespace = "http://s3.amazonaws.com/doc/2006-03-01/";
-        format!(
-            "<CompleteMultipartUpload xmlns=\"{namespace}\">{}</CompleteMultipartUpload>",
-            self.parts.concat()
-        )
+        self.parts.document()
     }
 }

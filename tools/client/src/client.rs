@@ -5,7 +5,8 @@ mod redirect;
 
 use crate::connection::{Connection, Response};
 use crate::credentials::Credentials;
-use crate::error::{AdminClientError, s3_error};
+use crate::error::AdminClientError;
+use crate::s3::refusal::{is_late_error, s3_error};
 use crate::sigv4;
 use crate::stream::{self, ClientStream, TlsConfig};
 use crate::trust::Trust;
@@ -203,11 +204,10 @@ impl AdminClient {
     ) -> Result<Vec<u8>, AdminClientError> {
         let client = AdminClient { answer_timeout: COPY_TIMEOUT, ..self.clone() };
         let answer = client.send_with(method, path, query, headers, body)?;
-        // The server sends status 200 before it has finished, so that an error may follow.
-        match answer.windows(7).any(|bytes| bytes == b"<Error>") {
-            true => Err(self.refusal(200, &answer)),
-            false => Ok(answer),
+        if is_late_error(&answer) {
+            return Err(self.refusal(200, &answer));
         }
+        Ok(answer)
     }
 
     /// The head of a request, with its signature.

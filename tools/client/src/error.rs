@@ -1,6 +1,6 @@
 //! Why a request has failed, and what a server says about it.
 
-use buckets_admin_api::AdminError;
+use crate::s3::refusal;
 use std::io;
 
 #[derive(Debug, thiserror::Error)]
@@ -47,30 +47,8 @@ impl AdminClientError {
     /// Whether the same request may succeed later. Nobody knows whether a write has taken effect.
     pub fn is_temporary(&self) -> bool {
         match self {
-            AdminClientError::Refused { status, code, .. } => {
-                matches!(*status, 409 | 429 | 500 | 502..) || code == "RequestTimeout"
-            }
+            AdminClientError::Refused { status, code, .. } => refusal::may_succeed_later(*status, code),
             _ => true,
         }
     }
-}
-
-/// Code and message of an S3 error in XML, which is the answer to a wrong signature. Missing elements get defaults.
-pub(crate) fn s3_error(body: &[u8]) -> AdminError {
-    let reason = match body {
-        [] => "the server gave no reason",
-        _ if body.starts_with(b"This port speaks HTTPS") => "this port speaks HTTPS: use an https:// URL",
-        _ => "this is not the answer of an S3 server; check the address",
-    };
-    AdminError {
-        code: element(body, "Code").unwrap_or_else(|| "UnknownError".to_owned()),
-        message: element(body, "Message").unwrap_or_else(|| reason.to_owned()),
-    }
-}
-
-/// The text of the first element with this name, which has no elements inside.
-pub fn element(document: &[u8], name: &str) -> Option<String> {
-    let text = String::from_utf8_lossy(document);
-    let (_, rest) = text.split_once(&format!("<{name}>"))?;
-    rest.split_once(&format!("</{name}>")).map(|(content, _)| content.to_owned())
 }

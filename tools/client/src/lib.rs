@@ -1,8 +1,9 @@
 //! The client of S3 servers and of the admin API, for `bucketsctl` and `bucketsbench`.
 //!
-//! From the bottom: [`sigv4`] signs requests and [`parser`] reads responses, both without I/O. [`stream`] is a socket with or without
-//! TLS, and [`Connection`] blocks on it. [`AdminClient`] signs for one server and follows its redirects. [`S3Connection`] sends many
-//! requests on one connection, and streams their bodies.
+//! From the bottom: [`sigv4`] signs requests, [`parser`] reads responses, and [`s3`] knows S3's documents and errors, all without I/O.
+//! [`stream`] is a socket with or without TLS, and [`Connection`] blocks on it.
+//! [`AdminClient`] signs for one server and follows its redirects. [`S3Connection`] sends many requests
+//! on one connection, and streams their bodies.
 //!
 //! What must hold:
 //! - A truncated response is an error.
@@ -18,6 +19,7 @@ mod credentials;
 mod error;
 pub mod parser;
 mod retry;
+pub mod s3;
 mod s3_connection;
 pub mod sigv4;
 pub mod stream;
@@ -27,7 +29,8 @@ pub use client::{AdminClient, S3Request};
 pub use connection::{Connection, Response};
 pub use content_type::content_type;
 pub use credentials::Credentials;
-pub use error::{AdminClientError, element};
+pub use error::AdminClientError;
 pub use retry::retry;
+pub use s3::element;
 pub use s3_connection::{BodyBlocks, S3Connection};
 pub use trust::Trust;

@@ -5,11 +5,11 @@ use crate::locked;
 use crate::patience::Patience;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use buckets_client::s3::listing::{self, Entry, Marker};
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, BodyBlocks, S3Connection, S3Request};
 use bytes::Bytes;
 use md5::{Digest, Md5};
-use serde::Deserialize;
 use std::sync::{Arc, Mutex};
 
 const LISTING_BYTES_MAX: u64 = 16 << 20;
@@ -24,21 +24,22 @@ pub(super) struct Objects {
     patience: Mutex<Option<Arc<Patience>>>,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
 pub(super) struct Page {
-    #[serde(default)]
     pub(super) contents: Vec<Object>,
-    is_truncated: bool,
-    next_continuation_token: Option<String>,
+    /// `None` for the last page.
+    next: Option<Marker>,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
 pub(super) struct Object {
     pub(super) key: String,
     pub(super) size: u64,
     pub(super) last_modified: String,
+}
+
+impl From<Entry> for Object {
+    fn from(entry: Entry) -> Object {
+        Object { key: entry.key, size: entry.size.unwrap_or_default(), last_modified: entry.last_modified }
+    }
 }
 
 impl Object {
@@ -144,37 +145,32 @@ impl Objects {
     pub(super) fn list_page(
         &self,
         prefix: &str,
-        token: Option<&str>,
+        after: Option<&Marker>,
         max_keys: &str,
     ) -> Result<Page, String> {
         let failed = |why: &dyn std::fmt::Display| format!("{} cannot be listed: {why}", self.name());
         let mut query = vec![("list-type", "2"), ("prefix", prefix), ("max-keys", max_keys)];
-        query.extend(token.map(|token| ("continuation-token", token)));
+        query.extend(after.iter().flat_map(|marker| marker.query(false)));
         let path = escape_path(&format!("/{}", self.bucket));
         let request = S3Request { method: "GET", path: &path, query: &query, ..S3Request::default() };
         let answer = self.ask(&request, LISTING_BYTES_MAX).map_err(|error| failed(&error))?;
         let answer = answer.ok_or_else(|| failed(&"its answer is too long"))?;
-        quick_xml::de::from_reader(&answer[..])
-            .map_err(|error| failed(&format!("its answer is no listing ({error})")))
+        let page = listing::Page::read_after(&answer, after)
+            .map_err(|why| failed(&format!("its answer is no listing ({why})")))?;
+        Ok(Page { contents: page.entries.into_iter().map(Object::from).collect(), next: page.next })
     }
 
     pub(super) fn list(&self, folder: &str) -> Result<Vec<Object>, String> {
         let prefix = format!("{}{folder}/", self.prefix);
         let mut all = Vec::new();
-        let mut token = None;
+        let mut after = None;
         loop {
-            let page = self.list_page(&prefix, token.as_deref(), "1000")?;
+            let page = self.list_page(&prefix, after.as_ref(), "1000")?;
             all.extend(page.contents);
-            if !page.is_truncated {
+            if page.next.is_none() {
                 return Ok(all);
             }
-            if page.next_continuation_token.is_none() || page.next_continuation_token == token {
-                return Err(format!(
-                    "{} cannot be listed: it does not say where its listing continues",
-                    self.name()
-                ));
-            }
-            token = page.next_continuation_token;
+            after = page.next;
         }
     }
 }

@@ -1,23 +1,20 @@
 //! Follows an S3 server that says that a bucket is in another region, or at another host.
-//! <https://docs.aws.amazon.com/AmazonS3/latest/userguide/UsingRouting.html>
 //!
 //! What must hold:
-//! - A request stays one for the same bucket and key, and is signed again for its new place.
-//! - A request over HTTPS is never repeated over HTTP.
+//! - A request is signed again for its new place.
 //! - Temporary redirects are not remembered.
 
 use super::{AdminClient, HTTPS_PORT};
 use crate::connection::Response;
-use crate::error::{AdminClientError, element};
+use crate::error::AdminClientError;
+use crate::s3::redirect::{Route, bucket_of, key_of};
 use crate::stream::tls_config;
-use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 const REDIRECTS_MAX: usize = 5;
 const HTTP_PORT: u16 = 80;
-const AWS_DOMAINS: [&str; 2] = [".amazonaws.com", ".amazonaws.com.cn"];
 
 /// What the clones of a client have learned.
 #[derive(Debug)]
@@ -91,78 +88,31 @@ impl Place {
         path: &str,
         ca: Option<&Path>,
     ) -> Result<Option<Place>, AdminClientError> {
-        let (client, status) = (&self.client, response.status);
-        let is_redirect = matches!(status, 301 | 302 | 307 | 308);
-        if !is_redirect && status != 400 {
+        let client = &self.client;
+        let status = response.status;
+        let current = Route {
+            is_https: client.tls.is_some(),
+            authority: client.authority.clone(),
+            region: client.region.clone(),
+            is_virtual_host: self.is_virtual_host,
+        };
+        let next = current.after(status, |name| response.header(name), &response.body, path);
+        let Some(Route { is_https, authority, region, is_virtual_host }) =
+            next.map_err(|how| client.not_followed(status, &how))?
+        else {
             return Ok(None);
-        }
-        let said = |name| element(&response.body, name).filter(|text| !text.is_empty());
-        let is_name = |name: &String| name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
-        let region = response.header("x-amz-bucket-region").map(str::to_owned).or_else(|| said("Region"));
-        let region =
-            region.filter(|region| !region.is_empty() && is_name(region) && *region != client.region);
-        let (is_https, bucket) = (client.tls.is_some(), bucket_of(path));
-        let of_aws = region.as_ref().and_then(|region| aws_host(&client.authority, &client.region, region));
-        let (to_https, authority, is_virtual_host) = match (response.header("location"), of_aws) {
-            (Some(location), _) if is_redirect => {
-                // Its query may have a signature.
-                let location = location.split('?').next().unwrap_or_default();
-                let found = parse_location(location, path);
-                found.ok_or_else(|| client.not_followed(status, &format!("to another path, {location}")))?
-            }
-            (_, Some(host)) => (is_https, host, false),
-            // The address that the user gave may serve all regions. If it does not, it redirects again.
-            _ if region.is_some() => (is_https, client.authority.clone(), self.is_virtual_host),
-            _ => match said("Endpoint").filter(|_| is_redirect) {
-                Some(host) => (is_https, host.clone(), host.starts_with(&format!("{bucket}."))),
-                None => return Ok(None),
-            },
         };
-        let tls = match (&client.tls, to_https) {
-            (None, false) => None,
-            (None, true) => Some(tls_config(ca).map_err(AdminClientError::Ca)?),
-            (Some(config), true) => Some(config.clone()),
-            (Some(_), false) => return Err(client.not_followed(status, "from HTTPS to HTTP")),
+        let tls = match &client.tls {
+            None if is_https => Some(tls_config(ca).map_err(AdminClientError::Ca)?),
+            tls => tls.clone(),
         };
-        let address = super::address(&authority, Some(if to_https { HTTPS_PORT } else { HTTP_PORT }));
+        let address = super::address(&authority, Some(if is_https { HTTPS_PORT } else { HTTP_PORT }));
         let address = address.ok_or_else(|| client.not_followed(status, &format!("to {authority:?}")))?;
-        let region = region.unwrap_or_else(|| client.region.clone());
         Ok(Some(Place {
             client: AdminClient { authority, address, tls, region, ..client.clone() },
             is_virtual_host,
         }))
     }
-}
-
-fn bucket_of(path: &str) -> &str {
-    path.split('/').nth(1).unwrap_or_default()
-}
-
-/// A path without its bucket.
-fn key_of(path: &str) -> &str {
-    path.get(1 + bucket_of(path).len()..).filter(|key| !key.is_empty()).unwrap_or("/")
-}
-
-/// Whether a URL is for HTTPS, its host, and whether that names the bucket. `None` unless it is a URL of `path`.
-fn parse_location(url: &str, path: &str) -> Option<(bool, String, bool)> {
-    let (scheme, rest) = url.split_once("://").filter(|(scheme, _)| matches!(*scheme, "http" | "https"))?;
-    let (host, found) = rest.find('/').map_or((rest, "/"), |at| rest.split_at(at));
-    let is = |path: &str| percent_decode_str(found).eq(percent_decode_str(path));
-    let is_virtual_host = host.starts_with(&format!("{}.", bucket_of(path))) && is(key_of(path));
-    let is_same = is_virtual_host || is(path) || key_of(path) == "/" && is(&format!("{path}/"));
-    is_same.then(|| (scheme == "https", host.to_owned(), is_virtual_host))
-}
-
-/// The endpoint of AWS for another region; `None` if `authority` is none of AWS. It takes the bucket in the path: no certificate is valid for
-/// the host of a bucket with dots.
-fn aws_host(authority: &str, old_region: &str, region: &str) -> Option<String> {
-    let (host, port) = authority.find(':').map_or((authority, ""), |at| authority.split_at(at));
-    let domain = AWS_DOMAINS.into_iter().find(|domain| host.ends_with(domain))?;
-    // Such as `s3-fips` and `s3.dualstack`.
-    let service = host.strip_suffix(&format!(".{old_region}{domain}"));
-    let service =
-        service.filter(|service| matches!(*service, "s3-fips" | "s3.dualstack" | "s3-fips.dualstack"));
-    Some(format!("{}.{region}{domain}{port}", service.unwrap_or("s3")))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 use super::history::{History, Page, Seen, Value, check_page};
 use super::meter::{Action, Meter};
+use buckets_client::s3::PartList;
 use buckets_client::{AdminClient, AdminClientError, Response, S3Connection, S3Request, element, retry};
 use buckets_tools_node::content::{Body, Content, Random, SizeRange};
 use serde::{Deserialize, Serialize};
@@ -321,7 +322,7 @@ impl<'a> Client<'a> {
             Err(error) => return self.note_error(node, &error),
         };
         self.workload.meter.succeeded(self.number, Action::Prepare, 0, began);
-        let mut document = "<CompleteMultipartUpload>".to_owned();
+        let mut parts = PartList::default();
         for (part, (from, to)) in [("1", (0, PART_BYTES)), ("2", (PART_BYTES, body.size))] {
             let data = bytes(&self.workload.content, body, from, to);
             let query = [("partNumber", part), ("uploadId", &upload)];
@@ -331,10 +332,9 @@ impl<'a> Client<'a> {
                 let _ = client.send("DELETE", path, &[("uploadId", &upload)], b"");
                 return;
             };
-            let etag = answer.header("etag").unwrap_or_default();
-            document.push_str(&format!("<Part><PartNumber>{part}</PartNumber><ETag>{etag}</ETag></Part>"));
+            parts.push(answer.header("etag").unwrap_or_default());
         }
-        document.push_str("</CompleteMultipartUpload>");
+        let document = parts.document();
         self.write(number, Value::Object(body), |own| {
             let began = Instant::now();
             own.asked = node;

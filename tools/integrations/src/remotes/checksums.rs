@@ -37,6 +37,7 @@ pub(super) fn listed_type(object: &Element) -> Option<(ChecksumAlgorithm, Checks
     Some((algorithm, kinds.find(|kind| object.text_of("ChecksumType") == Some(kind_name(*kind)))?))
 }
 
-pub(super) fn to_element(checksum: &Checksum) -> String {
-    format!("<{0}>{1}</{0}>", names(checksum.algorithm).element, encode(&checksum.value))
+/// The name and the text of the XML element for a checksum.
+pub(super) fn to_element(checksum: &Checksum) -> (&'static str, String) {
+    (names(checksum.algorithm).element, encode(&checksum.value))
 }

@@ -2,6 +2,7 @@
 //!
 //! What must hold: a key is missing only if the store says so by name. A bare 404 may be about the bucket, or come from a proxy.
 
+use buckets_client::s3::refusal;
 use buckets_engine::api::{ObjectError, RemoteReply};
 use std::error::Error;
 
@@ -133,9 +134,7 @@ impl Failure {
     /// Whether the same request may succeed in a moment.
     pub(super) fn is_transient(&self) -> bool {
         match self {
-            Failure::Refused(status, code) => {
-                matches!(status, 408 | 429 | 500 | 502..=504) || code == "RequestTimeout"
-            }
+            Failure::Refused(status, code) => refusal::is_transient(*status, code),
             failure => matches!(failure, Failure::Connection(_)),
         }
     }
@@ -181,15 +180,12 @@ fn meaning(status: u16, code: &str) -> ObjectError {
         (_, "NoSuchBucket" | "ContainerNotFound" | "ContainerBeingDeleted" | "ContainerDisabled") => {
             "its bucket does not exist"
         }
-        (507, _) => "it is full",
-        _ if code.contains("Quota") || code.contains("StorageFull") => "it is full",
+        _ if refusal::is_full(status, code) => "it is full",
         (429, _) | (_, "SlowDown" | "SlowDownRead" | "SlowDownWrite" | "ServerBusy") => {
             "it throttles requests"
         }
         (_, "RequestTimeTooSkewed") => "its clock and that of this node differ",
-        (300..=399, _) | (_, "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException") => {
-            "its bucket is in another region or at another endpoint"
-        }
+        _ if refusal::is_elsewhere(status, code) => "its bucket is in another region or at another endpoint",
         (401 | 403, _)
         | (_, "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired" | "InvalidAuthenticationInfo") => {
             "it refuses the keys"

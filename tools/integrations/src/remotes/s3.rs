@@ -14,6 +14,7 @@ use super::xml::Element;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use buckets_admin_api::{RemoteKeys, RemoteLocation};
+use buckets_client::s3::PartList;
 use buckets_engine::api::{
     ObjectError, ObjectLock, RemoteCondition, RemoteListing, RemoteObject, RemoteReply, RemoteRequest,
     RemoteWrite, RemoteWritten, Retention, RetentionMode, S3Request, STORAGE_CLASS, TAGGING,
@@ -383,17 +384,13 @@ impl S3 {
         upload: &str,
         parts: &[RemoteWritten],
     ) -> Result<RemoteWritten, Failure> {
-        let part = |(number, part): (usize, &RemoteWritten)| {
-            format!(
-                "<Part><PartNumber>{number}</PartNumber><ETag>\"{}\"</ETag>{}</Part>",
-                quick_xml::escape::escape(&part.token),
-                part.checksum.as_ref().map(checksums::to_element).unwrap_or_default()
-            )
-        };
-        let parts: String = (1..).zip(parts).map(part).collect();
-        let body = format!(
-            "<CompleteMultipartUpload xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">{parts}</CompleteMultipartUpload>"
-        );
+        let mut list = PartList::default();
+        for part in parts {
+            let checksum = part.checksum.as_ref().map(checksums::to_element);
+            let checksum = checksum.as_ref().map(|(name, value)| (*name, value.as_str()));
+            list.push_with_checksum(&format!("\"{}\"", part.token), checksum);
+        }
+        let body = list.document();
         let condition = condition_of(&write.condition);
         let headers: Vec<_> = condition.iter().map(|(name, value)| (*name, &**value)).collect();
         let completed =

@@ -4,6 +4,7 @@ use super::exchange::{Client, Request, Response, invalid};
 use crate::failure::{Failure, Outcome};
 use crate::path::Object;
 use buckets_client::content_type;
+use buckets_client::s3::PartList;
 use buckets_s3_core::outgoing::escape_path;
 use buckets_s3_core::protocol::date::parse_http_date;
 use buckets_s3_core::server::local_clients::NO_REDIRECT;
@@ -165,11 +166,7 @@ impl Client {
         etags: &[String],
         if_exists: IfExists,
     ) -> Outcome<()> {
-        let mut document = "<CompleteMultipartUpload>".to_owned();
-        for (index, etag) in etags.iter().enumerate() {
-            document += &format!("<Part><PartNumber>{}</PartNumber><ETag>{etag}</ETag></Part>", index + 1);
-        }
-        document += "</CompleteMultipartUpload>";
+        let document = etags.iter().collect::<PartList>().document();
         let path = object.to_string();
         let query = [("uploadId", id)];
         let request = Request {

@@ -7,6 +7,7 @@ use super::refused;
 use super::remote::{Remote, content_md5, with_retries};
 use crate::ctl::CtlError;
 use crate::ctl::progress::show_progress;
+use buckets_client::s3::PartList;
 use buckets_client::{AdminClientError, Response, S3Connection, S3Request, content_type, element};
 use buckets_tools_node::text::size::ByteSize;
 use serde_json::json;
@@ -97,7 +98,7 @@ impl<'a> Uploader<'a> {
         mut read: impl FnMut(u64) -> Result<Vec<u8>, CtlError>,
     ) -> Result<(), CtlError> {
         let part_bytes = size.div_ceil(PARTS_MAX).next_multiple_of(PART_BYTES);
-        let mut parts = String::new();
+        let mut parts = PartList::default();
         for index in 0..size.div_ceil(part_bytes) {
             let sent = index * part_bytes;
             show_progress(&format!("{} of {} to {path}", ByteSize(sent), ByteSize(size)));
@@ -106,10 +107,9 @@ impl<'a> Uploader<'a> {
             let query = [("partNumber", number.as_str()), ("uploadId", id)];
             let answer =
                 self.send(&S3Request { method: "PUT", path, query: &query, headers: &[], body: &body })?;
-            let etag = answer.header("etag").unwrap_or_default();
-            parts.push_str(&format!("<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>"));
+            parts.push(answer.header("etag").unwrap_or_default());
         }
-        let document = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
+        let document = parts.document();
         with_retries(|| {
             self.remote.client.send_long("POST", path, &[("uploadId", id)], &[], document.as_bytes())
         })?;

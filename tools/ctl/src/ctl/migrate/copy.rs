@@ -11,6 +11,7 @@ use crate::ctl::copy_headers::{Headers, RETENTION, borrowed, is_metadata, retain
 use crate::ctl::listing::Version;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use buckets_client::s3::PartList;
 use buckets_client::{AdminClientError, BodyBlocks, Response, S3Connection, S3Request, element};
 use buckets_engine::api::{ChecksumAlgorithm, MIGRATED_FROM};
 use buckets_engine::digest::ChecksumHasher;
@@ -250,11 +251,7 @@ impl<'a> Migration<'a> {
         id: &str,
         etags: &[String],
     ) -> Result<String, AdminClientError> {
-        let part = |(at, etag): (usize, &String)| {
-            format!("<Part><PartNumber>{}</PartNumber><ETag>{etag}</ETag></Part>", at + 1)
-        };
-        let parts: String = etags.iter().enumerate().map(part).collect();
-        let document = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
+        let document = etags.iter().collect::<PartList>().document();
         let headers = [original.condition()];
         let (query, headers) = ([("uploadId", id)], borrowed(&headers));
         self.retry(|| {

@@ -1,6 +1,7 @@
 //! Makes an old version of an object the current one, by copying it on the server.
 
 use crate::ctl::copy_headers::{Headers, RETENTION, borrowed, is_metadata, retained_until, tagging};
+use buckets_client::s3::{PartList, unescaped_element};
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, Response, S3Connection, S3Request, element};
 use time::{Duration, OffsetDateTime};
@@ -98,10 +99,8 @@ fn copy_in_parts(
     let id = element(&created.body, "UploadId");
     let id = id.ok_or_else(|| client.answer("it does not name the new upload".to_owned()))?;
     let query = [("uploadId", id.as_str())];
-    let copied = copy_parts(client, original, found, &id).and_then(|parts| {
-        let document = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
-        client.send_long("POST", path, &query, &[], document.as_bytes())
-    });
+    let copied = copy_parts(client, original, found, &id)
+        .and_then(|parts| client.send_long("POST", path, &query, &[], parts.document().as_bytes()));
     if copied.is_err() {
         // If that fails, the server removes the parts later.
         drop(client.send("DELETE", path, &query, b""));
@@ -142,8 +141,9 @@ fn copy_parts(
     original: &Original<'_>,
     found: &Response,
     id: &str,
-) -> Result<String, AdminClientError> {
-    let (mut parts, mut start) = (String::new(), 0);
+) -> Result<PartList, AdminClientError> {
+    let mut parts = PartList::default();
+    let mut start = 0;
     for (end, number) in ends_of_parts(client, original, found)?.into_iter().zip(1u32..) {
         let (range, number) = (format!("bytes={start}-{}", end - 1), number.to_string());
         start = end;
@@ -154,9 +154,9 @@ fn copy_parts(
         ];
         let query = [("partNumber", number.as_str()), ("uploadId", id)];
         let copied = client.send_long("PUT", original.path, &query, &headers, b"")?;
-        let etag = element(&copied, "ETag");
+        let etag = unescaped_element(&copied, "ETag");
         let etag = etag.ok_or_else(|| client.answer("it does not name the ETag of a part".to_owned()))?;
-        parts += &format!("<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>");
+        parts.push(&etag);
     }
     Ok(parts)
 }
@@ -195,6 +195,6 @@ mod tests {
         has(3, "\r\nx-amz-copy-source: /b/k?versionId=v\r\n");
         has(3, "\r\nx-amz-copy-source-range: bytes=0-1073741823\r\n");
         has(8, "\r\nx-amz-copy-source-range: bytes=5368709120-5368709120\r\n");
-        has(9, "<Part><PartNumber>6</PartNumber><ETag>&quot;p&quot;</ETag></Part></CompleteMultipartUpload>");
+        has(9, "<Part><PartNumber>6</PartNumber><ETag>\"p\"</ETag></Part></CompleteMultipartUpload>");
     }
 }

@@ -1,0 +1,79 @@
+//! Reads single elements of S3's answers, and writes the body of CompleteMultipartUpload.
+
+use quick_xml::escape::{partial_escape, unescape};
+
+/// The text of the first element with this name, which has no elements inside.
+pub fn element(document: &[u8], name: &str) -> Option<String> {
+    let text = String::from_utf8_lossy(document);
+    let (_, rest) = text.split_once(&format!("<{name}>"))?;
+    rest.split_once(&format!("</{name}>")).map(|(content, _)| content.to_owned())
+}
+
+/// Like [`element`], with references such as `&quot;` replaced by their characters.
+pub fn unescaped_element(document: &[u8], name: &str) -> Option<String> {
+    Some(unescape(&element(document, name)?).ok()?.into_owned())
+}
+
+/// The parts of a multipart upload, which are numbered from 1 in the order in which they are added.
+#[derive(Debug, Default)]
+pub struct PartList {
+    /// The XML element of each part.
+    elements: Vec<String>,
+}
+
+impl PartList {
+    /// `etag` is unescaped and has its quotes, as in a header.
+    pub fn push(&mut self, etag: &str) {
+        self.push_with_checksum(etag, None);
+    }
+
+    /// `checksum` is the name of its element, such as `ChecksumCRC32`, and its value in Base64.
+    pub fn push_with_checksum(&mut self, etag: &str, checksum: Option<(&str, &str)>) {
+        let number = self.count() + 1;
+        let etag = partial_escape(etag);
+        let checksum = checksum.map(|(name, value)| format!("<{name}>{}</{name}>", partial_escape(value)));
+        let checksum = checksum.unwrap_or_default();
+        self.elements
+            .push(format!("<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag>{checksum}</Part>"));
+    }
+
+    pub fn count(&self) -> usize {
+        self.elements.len()
+    }
+
+    /// The body of CompleteMultipartUpload.
+    pub fn document(&self) -> String {
+        let namespace = "http://s3.amazonaws.com/doc/2006-03-01/";
+        let parts = self.elements.concat();
+        format!("<CompleteMultipartUpload xmlns=\"{namespace}\">{parts}</CompleteMultipartUpload>")
+    }
+}
+
+impl<Etag: AsRef<str>> FromIterator<Etag> for PartList {
+    fn from_iter<Etags: IntoIterator<Item = Etag>>(etags: Etags) -> PartList {
+        let mut parts = PartList::default();
+        for etag in etags {
+            parts.push(etag.as_ref());
+        }
+        parts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_are_numbered_and_their_etags_are_escaped_once() {
+        let copied = unescaped_element(b"<Result><ETag>&#34;a&amp;b&quot;</ETag></Result>", "ETag");
+        let mut parts: PartList = copied.into_iter().collect();
+        parts.push_with_checksum("\"c\"", Some(("ChecksumCRC32", "AAAAAA==")));
+        assert_eq!(
+            parts.document(),
+            "<CompleteMultipartUpload xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\
+             <Part><PartNumber>1</PartNumber><ETag>\"a&amp;b\"</ETag></Part>\
+             <Part><PartNumber>2</PartNumber><ETag>\"c\"</ETag><ChecksumCRC32>AAAAAA==</ChecksumCRC32></Part>\
+             </CompleteMultipartUpload>"
+        );
+    }
+}

@@ -1,0 +1,95 @@
+//! Decides where a request goes after a server has said that its bucket is in another region, or at another host.
+//! <https://docs.aws.amazon.com/AmazonS3/latest/userguide/UsingRouting.html>
+//!
+//! What must hold:
+//! - A request stays one for the same bucket and key.
+//! - A request over HTTPS is never repeated over HTTP.
+
+use super::document::element;
+use percent_encoding::percent_decode_str;
+
+const AWS_DOMAINS: [&str; 2] = [".amazonaws.com", ".amazonaws.com.cn"];
+
+/// Where the requests for a bucket are sent, and the region for which they are signed.
+pub(crate) struct Route {
+    pub(crate) is_https: bool,
+    /// `host` or `host:port`
+    pub(crate) authority: String,
+    pub(crate) region: String,
+    /// The host names the bucket, and the path only the key.
+    pub(crate) is_virtual_host: bool,
+}
+
+impl Route {
+    /// Where a response sends the request for `path`; `None` if the response is final.
+    /// An error completes the sentence "the request is redirected".
+    pub(crate) fn after<'a>(
+        &self,
+        status: u16,
+        header: impl Fn(&str) -> Option<&'a str>,
+        body: &[u8],
+        path: &str,
+    ) -> Result<Option<Route>, String> {
+        let is_redirect = matches!(status, 301 | 302 | 307 | 308);
+        if !is_redirect && status != 400 {
+            return Ok(None);
+        }
+        let said = |name| element(body, name).filter(|text| !text.is_empty());
+        let is_name = |name: &String| name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
+        let region = header("x-amz-bucket-region").map(str::to_owned).or_else(|| said("Region"));
+        let region = region.filter(|region| !region.is_empty() && is_name(region) && *region != self.region);
+        let of_aws = region.as_ref().and_then(|region| aws_host(&self.authority, &self.region, region));
+        let (is_https, authority, is_virtual_host) = match (header("location"), of_aws) {
+            (Some(location), _) if is_redirect => {
+                // The query of the location may have a signature.
+                let location = location.split('?').next().unwrap_or_default();
+                parse_location(location, path).ok_or_else(|| format!("to another path, {location}"))?
+            }
+            (_, Some(host)) => (self.is_https, host, false),
+            // The address that the user gave may serve all regions. If it does not, it redirects again.
+            _ if region.is_some() => (self.is_https, self.authority.clone(), self.is_virtual_host),
+            _ => match said("Endpoint") {
+                Some(host) if is_redirect => {
+                    (self.is_https, host.clone(), host.starts_with(&format!("{}.", bucket_of(path))))
+                }
+                _ => return Ok(None),
+            },
+        };
+        if self.is_https && !is_https {
+            return Err("from HTTPS to HTTP".to_owned());
+        }
+        let region = region.unwrap_or_else(|| self.region.clone());
+        Ok(Some(Route { is_https, authority, region, is_virtual_host }))
+    }
+}
+
+pub(crate) fn bucket_of(path: &str) -> &str {
+    path.split('/').nth(1).unwrap_or_default()
+}
+
+/// A path without its bucket.
+pub(crate) fn key_of(path: &str) -> &str {
+    path.get(1 + bucket_of(path).len()..).filter(|key| !key.is_empty()).unwrap_or("/")
+}
+
+/// Whether a URL is for HTTPS, its host, and whether that names the bucket. `None` unless it is a URL of `path`.
+fn parse_location(url: &str, path: &str) -> Option<(bool, String, bool)> {
+    let (scheme, rest) = url.split_once("://").filter(|(scheme, _)| matches!(*scheme, "http" | "https"))?;
+    let (host, found) = rest.find('/').map_or((rest, "/"), |at| rest.split_at(at));
+    let is = |path: &str| percent_decode_str(found).eq(percent_decode_str(path));
+    let is_virtual_host = host.starts_with(&format!("{}.", bucket_of(path))) && is(key_of(path));
+    let is_same = is_virtual_host || is(path) || key_of(path) == "/" && is(&format!("{path}/"));
+    is_same.then(|| (scheme == "https", host.to_owned(), is_virtual_host))
+}
+
+/// The endpoint of AWS for another region; `None` if `authority` is none of AWS. It takes the bucket in the path: no certificate is valid for
+/// the host of a bucket with dots.
+fn aws_host(authority: &str, old_region: &str, region: &str) -> Option<String> {
+    let (host, port) = authority.find(':').map_or((authority, ""), |at| authority.split_at(at));
+    let domain = AWS_DOMAINS.into_iter().find(|domain| host.ends_with(domain))?;
+    // Such as `s3-fips` and `s3.dualstack`.
+    let service = host.strip_suffix(&format!(".{old_region}{domain}"));
+    let service =
+        service.filter(|service| matches!(*service, "s3-fips" | "s3.dualstack" | "s3-fips.dualstack"));
+    Some(format!("{}.{region}{domain}{port}", service.unwrap_or("s3")))
+}

@@ -6,6 +6,7 @@ use crate::patience::Patience;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_client::s3::listing::{self, Entry, Marker};
+use buckets_client::s3::refusal;
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, BodyBlocks, S3Connection, S3Request};
 use bytes::Bytes;
@@ -45,6 +46,16 @@ impl From<Entry> for Object {
 impl Object {
     pub(super) fn name(&self) -> &str {
         self.key.rsplit('/').next().unwrap_or_default()
+    }
+}
+
+/// The error, and what the operator can do about it.
+fn with_advice(error: &AdminClientError) -> String {
+    match error {
+        AdminClientError::Refused { status, code, .. } if refusal::is_elsewhere(*status, code) => {
+            format!("{error}; check the address of the store, and name its region with --remote-region")
+        }
+        _ => error.to_string(),
     }
 }
 
@@ -93,8 +104,9 @@ impl Objects {
     fn read(&self, path: &str, headers: &[(&str, &str)], bytes_max: u64) -> Result<Bytes, String> {
         let name = || format!("{}/{path}", self.name());
         let request = S3Request { method: "GET", path: &self.path_of(path), headers, ..S3Request::default() };
-        let answer =
-            self.ask(&request, bytes_max).map_err(|error| format!("{} cannot be read: {error}", name()))?;
+        let answer = self
+            .ask(&request, bytes_max)
+            .map_err(|error| format!("{} cannot be read: {}", name(), with_advice(&error)))?;
         answer.ok_or_else(|| too_large(&name(), bytes_max))
     }
 
@@ -118,7 +130,9 @@ impl Objects {
         let request =
             S3Request { method: "PUT", path: &self.path_of(path), headers, body, ..S3Request::default() };
         let stored = self.ask(&request, LISTING_BYTES_MAX);
-        stored.map(drop).map_err(|error| format!("{}/{path} cannot be written: {error}", self.name()))
+        stored
+            .map(drop)
+            .map_err(|error| format!("{}/{path} cannot be written: {}", self.name(), with_advice(&error)))
     }
 
     pub(super) fn delete(&self, path: &str) -> Result<(), String> {
@@ -126,9 +140,9 @@ impl Objects {
         match self.ask(&request, LISTING_BYTES_MAX) {
             // Google's answer to a repeated request.
             Err(AdminClientError::Refused { code, .. }) if code == "NoSuchKey" => Ok(()),
-            removed => removed
-                .map(drop)
-                .map_err(|error| format!("{}/{path} cannot be removed: {error}", self.name())),
+            removed => removed.map(drop).map_err(|error| {
+                format!("{}/{path} cannot be removed: {}", self.name(), with_advice(&error))
+            }),
         }
     }
 
@@ -153,7 +167,7 @@ impl Objects {
         query.extend(after.iter().flat_map(|marker| marker.query(false)));
         let path = escape_path(&format!("/{}", self.bucket));
         let request = S3Request { method: "GET", path: &path, query: &query, ..S3Request::default() };
-        let answer = self.ask(&request, LISTING_BYTES_MAX).map_err(|error| failed(&error))?;
+        let answer = self.ask(&request, LISTING_BYTES_MAX).map_err(|error| failed(&with_advice(&error)))?;
         let answer = answer.ok_or_else(|| failed(&"its answer is too long"))?;
         let page = listing::Page::read_after(&answer, after)
             .map_err(|why| failed(&format!("its answer is no listing ({why})")))?;

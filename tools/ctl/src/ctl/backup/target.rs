@@ -31,7 +31,7 @@ pub(super) struct TargetArgs {
     /// File with its secret key [default: the variable AWS_SECRET_ACCESS_KEY]
     #[arg(long, value_name = "FILE", requires = "remote_access_key", help_heading = STORE)]
     remote_secret_file: Option<PathBuf>,
-    /// Its region [default: the variable AWS_DEFAULT_REGION, or us-east-1]
+    /// Its region [default: the region that the store names, AWS_DEFAULT_REGION, AWS_REGION, or us-east-1]
     #[arg(long, value_name = "NAME", help_heading = STORE)]
     remote_region: Option<String>,
     /// PEM file with its CA [default: the CAs that this machine trusts]
@@ -86,9 +86,11 @@ impl TargetArgs {
             },
         };
         let region = self.remote_region.clone().or_else(|| variable("AWS_DEFAULT_REGION"));
+        let region = region.or_else(|| variable("AWS_REGION"));
         let region = region.as_deref().unwrap_or("us-east-1");
         let client = AdminClient::with_ca(&endpoint, credentials, region, self.remote_ca.as_deref())?;
-        let client = Box::leak(Box::new(client.with_session_token(token)));
+        let client = client.with_session_token(token).following_redirects(self.remote_ca.as_deref());
+        let client = Box::leak(Box::new(client));
         Ok(Target::Bucket(Box::new(BucketTarget::new(client, bucket, folder))))
     }
 }

@@ -1,0 +1,60 @@
+"""`bucketsctl backup` with a target in an S3 store that has its own region, quota and keys."""
+
+import pytest
+
+from bodies import KIB, body
+from generations import Backup, new_server, running
+from relay import Relay, error
+
+REGION = "eu-central-1"
+
+
+@pytest.fixture(scope="module")
+def source():
+    with running(new_server()) as (node,):
+        node.client().create_bucket(Bucket="photos")
+        node.client().put_object(Bucket="photos", Key="cat", Body=body(300 * KIB, "cat"))
+        yield node
+
+
+@pytest.fixture(scope="module")
+def store():
+    server = new_server()
+    server.access_key, server.secret_key = "store-key", "store-password"
+    server.variables["MINIO_SITE_REGION"] = REGION
+    with running(server) as (node,):
+        yield node
+
+
+def new_backup(store, folder, bucket, endpoint=None, **variables):
+    store.beside("bucket", "create", bucket)
+    keys = {"AWS_ACCESS_KEY_ID": store.access_key, "AWS_SECRET_ACCESS_KEY": store.secret_key}
+    return Backup(folder, f"{endpoint or store.endpoint}/{bucket}", **keys, **variables)
+
+
+def assert_restores(backup, node):
+    node.client().delete_object(Bucket="photos", Key="cat")
+    backup.restore(node, "--only", "photos/cat")
+    assert node.client().get_object(Bucket="photos", Key="cat")["Body"].read() == body(300 * KIB, "cat")
+
+
+def test_the_region_that_the_store_names_is_used(source, store, tmp_path):
+    backup = new_backup(store, tmp_path, "named", AWS_DEFAULT_REGION="us-west-2")
+    backup.make(source, "--init")
+    assert_restores(backup, source)
+
+
+class HidingItsRegion(Relay):
+    def respond(self, body):
+        if f"/{REGION}/" not in self.headers["authorization"]:
+            return error(400, "AuthorizationHeaderMalformed")
+        return super().respond(body)
+
+
+def test_a_region_that_the_store_does_not_name_is_asked_for(source, store, tmp_path):
+    with HidingItsRegion.before(store.endpoint) as endpoint:
+        backup = new_backup(store, tmp_path, "hidden", endpoint)
+        assert "--remote-region" in backup.run(source, "--init", status=1).stderr
+        backup.make(source, "--init", "--remote-region", REGION)
+        backup.variables["AWS_REGION"] = REGION
+        assert len(backup.generations()) == 1

@@ -56,6 +56,10 @@ impl<S: Read> Connection<S> {
         Connection { stream, buffer: vec![0; BUFFER_BYTES], unread: 0..0, parser: ResponseParser::default() }
     }
 
+    pub(crate) fn stream(&self) -> &S {
+        &self.stream
+    }
+
     /// Whether the last response was read to its end, and another request may follow.
     pub(crate) fn is_ready(&self) -> bool {
         self.parser.done() && self.unread.is_empty() && self.parser.head().is_none_or(|head| !head.close)

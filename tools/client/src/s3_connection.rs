@@ -3,7 +3,7 @@
 //! What must hold:
 //! - Bodies are not part of the signature, so that the client spends little on them.
 //! - A request is only sent on a connection whose last response was read to its end. Otherwise, or if the server closes the connection
-//!   or sends a request elsewhere, the next request opens a new one.
+//!   or sends a request elsewhere, or if the connection was idle for long, the next request opens a new one.
 
 use crate::client::{AdminClient, Payload, S3Request};
 use crate::connection::{Connection, Response};
@@ -11,10 +11,13 @@ use crate::error::AdminClientError;
 use crate::stream::ClientStream;
 use buckets_s3_core::transcoding::{Negotiation, decompress_document};
 use std::io;
+use std::time::{Duration, Instant};
 
 /// Shorter bodies are sent together with the head.
 const SHORT_BODY_BYTES_MAX: usize = 256 << 10;
 const ERROR_BYTES_MAX: usize = 1 << 20;
+/// A connection is not used again this long after its last response began: firewalls drop idle connections without telling either end.
+const IDLE_MAX: Duration = Duration::from_secs(15);
 
 /// A body that is being read.
 pub trait BodyBlocks {
@@ -27,8 +30,23 @@ pub trait BodyBlocks {
 
 pub struct S3Connection<'a> {
     client: &'a AdminClient,
-    /// With the address that it leads to.
-    open: Option<(String, Connection<ClientStream>)>,
+    open: Option<OpenConnection>,
+}
+
+struct OpenConnection {
+    /// `host:port`
+    address: String,
+    connection: Connection<ClientStream>,
+    answered_at: Instant,
+}
+
+impl OpenConnection {
+    fn can_send_to(&self, address: &str) -> bool {
+        self.address == address
+            && self.connection.is_ready()
+            && self.answered_at.elapsed() < IDLE_MAX
+            && self.connection.stream().is_silent()
+    }
 }
 
 impl<'a> S3Connection<'a> {
@@ -134,21 +152,20 @@ impl<'a> S3Connection<'a> {
         client: &AdminClient,
         send: impl FnOnce(&mut Connection<ClientStream>) -> Result<Response, AdminClientError>,
     ) -> Result<Response, AdminClientError> {
-        let usable =
-            self.open.take().filter(|(address, open)| address == client.address() && open.is_ready());
-        let (address, mut connection) = match usable {
-            Some(usable) => usable,
-            None => (client.address().to_owned(), client.connect()?),
+        let mut connection = match self.open.take().filter(|open| open.can_send_to(client.address())) {
+            Some(open) => open.connection,
+            None => client.connect()?,
         };
         let answer = send(&mut connection)?;
-        self.open = Some((address, connection));
+        let address = client.address().to_owned();
+        self.open = Some(OpenConnection { address, connection, answered_at: Instant::now() });
         Ok(answer)
     }
 
     /// The connection of the response that [`S3Connection::begin`] has returned.
     fn reading(&mut self) -> &mut Connection<ClientStream> {
-        let Some((_, connection)) = &mut self.open else { unreachable!("a body is read after its head") };
-        connection
+        let Some(open) = &mut self.open else { unreachable!("a body is read after its head") };
+        &mut open.connection
     }
 }
 
@@ -185,5 +202,68 @@ fn send_and_begin(
                 decompress_document(refusal.header("content-encoding"), &body, ERROR_BYTES_MAX as u64);
             Ok(Response { body: document.unwrap_or(body), ..refusal })
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::credentials::Credentials;
+    use std::io::{Read, Write};
+    use std::net::TcpListener;
+
+    const EMPTY: &str = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
+
+    fn client_of(listener: &TcpListener) -> AdminClient {
+        let credentials = Credentials { access_key: "key".to_owned(), secret_key: "secret".to_owned() };
+        AdminClient::new(&listener.local_addr().unwrap().to_string(), credentials, "us-east-1").unwrap()
+    }
+
+    /// Reads the head of a request, and sends `response`.
+    fn answer(stream: &mut (impl Read + Write), response: &str) {
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") {
+            let mut byte = [0];
+            stream.read_exact(&mut byte).unwrap();
+            head.extend(byte);
+        }
+        stream.write_all(response.as_bytes()).unwrap();
+    }
+
+    #[test]
+    fn a_connection_is_used_again_until_the_server_closes_it() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = client_of(&listener);
+        std::thread::spawn(move || {
+            for requests in [2, 1] {
+                let mut socket = listener.accept().unwrap().0;
+                for _ in 0..requests {
+                    answer(&mut socket, EMPTY);
+                }
+            }
+        });
+        let mut connection = S3Connection::new(&client);
+        for _ in 0..2 {
+            connection.send("GET", "/b/k", b"").unwrap();
+        }
+        // Waits until the server has closed the connection.
+        assert_eq!(connection.reading().stream().socket().peek(&mut [0]).unwrap(), 0);
+        connection.send("GET", "/b/k", b"").unwrap();
+    }
+
+    #[test]
+    fn a_connection_that_was_idle_for_long_is_replaced() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = client_of(&listener);
+        std::thread::spawn(move || {
+            // The first connection stays open, but answers no second request.
+            let mut dropped = listener.accept().unwrap().0;
+            answer(&mut dropped, EMPTY);
+            answer(&mut listener.accept().unwrap().0, EMPTY);
+        });
+        let mut connection = S3Connection::new(&client);
+        connection.send("GET", "/b/k", b"").unwrap();
+        connection.open.as_mut().unwrap().answered_at -= IDLE_MAX;
+        connection.send("GET", "/b/k", b"").unwrap();
     }
 }

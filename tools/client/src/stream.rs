@@ -39,6 +39,14 @@ impl ClientStream {
         Ok(())
     }
 
+    /// Whether the server has neither closed the connection nor sent anything. Only for a blocking socket; the call does not wait.
+    pub(crate) fn is_silent(&self) -> bool {
+        let socket = self.socket();
+        let peeked = socket.set_nonblocking(true).and_then(|()| socket.peek(&mut [0]));
+        socket.set_nonblocking(false).is_ok()
+            && peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    }
+
     pub fn socket(&self) -> &TcpStream {
         match self {
             ClientStream::Plain(stream) => stream,

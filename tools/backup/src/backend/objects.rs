@@ -83,7 +83,12 @@ impl Objects {
     fn ask(&self, request: &S3Request<'_>, bytes_max: u64) -> Result<Option<Bytes>, AdminClientError> {
         let attempt = || {
             let mut connection = locked(&self.idle).pop().unwrap_or_else(|| S3Connection::new(self.client));
-            let length = connection.begin(request)?.length;
+            let begun = connection.begin(request);
+            // Whatever has broken this connection has probably broken the idle ones, too. Each of them would use up one attempt.
+            if begun.as_ref().is_err_and(|error| !matches!(error, AdminClientError::Refused { .. })) {
+                locked(&self.idle).clear();
+            }
+            let length = begun?.length;
             let mut body = Vec::with_capacity(if length <= bytes_max { length as usize } else { 0 });
             while length.max(body.len() as u64) <= bytes_max {
                 let block = connection.next_block()?;
@@ -186,5 +191,42 @@ impl Objects {
             }
             after = page.next;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_client::Credentials;
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::{TcpListener, TcpStream};
+
+    /// Like a load balancer that has forgotten the connection, and closes it only when the second request arrives.
+    fn answer_only_once(mut socket: &TcpStream) {
+        let mut lines = BufReader::new(socket).lines().map_while(Result::ok);
+        assert!(lines.any(|line| line.is_empty()));
+        socket.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nbody").unwrap();
+        lines.next();
+    }
+
+    #[test]
+    fn more_broken_connections_than_attempts_do_not_fail_a_request() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = listener.local_addr().unwrap().to_string();
+        std::thread::spawn(move || {
+            for socket in listener.incoming() {
+                std::thread::spawn(move || answer_only_once(&socket.unwrap()));
+            }
+        });
+        let credentials = Credentials { access_key: "key".to_owned(), secret_key: "secret".to_owned() };
+        let client = &*Box::leak(Box::new(AdminClient::new(&endpoint, credentials, "us-east-1").unwrap()));
+        let objects = Objects::new(client, "vault", "");
+        objects.get("config", 4).unwrap();
+        for _ in 0..24 {
+            let mut connection = S3Connection::new(client);
+            connection.send("GET", "/vault/config", b"").unwrap();
+            locked(&objects.idle).push(connection);
+        }
+        assert_eq!(objects.get("config", 4).unwrap(), "body");
     }
 }

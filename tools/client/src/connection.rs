@@ -3,6 +3,7 @@
 //! What must hold: a response that is truncated or malformed is an error of the kind `InvalidData`.
 
 use crate::parser::{HEAD_BYTES_MAX, Malformed, Next, ResponseParser};
+use crate::stream::is_closed_by_peer;
 use std::io::{self, Read, Write};
 use std::ops::Range;
 
@@ -41,8 +42,19 @@ pub struct Connection<S> {
 impl<S: Read + Write> Connection<S> {
     /// Sends a whole request, and returns the response whatever its status is, with at most `bytes_max` in its body.
     pub fn exchange(&mut self, request: &[u8], bytes_max: usize) -> io::Result<Response> {
-        self.send(request)?;
-        self.response(request.starts_with(b"HEAD "), bytes_max)
+        match self.send(request) {
+            Ok(()) => self.response(request.starts_with(b"HEAD "), bytes_max),
+            Err(error) => self.early_refusal(error, bytes_max),
+        }
+    }
+
+    /// The refusal that explains why a request could not be sent to its end, or else `send_error`.
+    /// A server may refuse a request before it has the whole body, and close the connection.
+    pub(crate) fn early_refusal(&mut self, send_error: io::Error, bytes_max: usize) -> io::Result<Response> {
+        if !is_closed_by_peer(&send_error) {
+            return Err(send_error);
+        }
+        self.response(false, bytes_max).ok().filter(|response| response.status >= 300).ok_or(send_error)
     }
 
     /// Sends a part of a request.

@@ -187,22 +187,22 @@ fn send_and_begin(
     mut head: Vec<u8>,
     body: &[u8],
 ) -> io::Result<Response> {
-    if body.len() < SHORT_BODY_BYTES_MAX {
+    let sent = if body.len() < SHORT_BODY_BYTES_MAX {
         head.extend_from_slice(body);
-        connection.send(&head)?;
+        connection.send(&head)
     } else {
-        connection.send(&head)?;
-        connection.send(body)?;
-    }
-    match connection.head(head.starts_with(b"HEAD "))? {
-        answer if answer.status < 300 => Ok(answer),
-        refusal => {
-            let body = connection.body(ERROR_BYTES_MAX)?;
-            let document =
-                decompress_document(refusal.header("content-encoding"), &body, ERROR_BYTES_MAX as u64);
-            Ok(Response { body: document.unwrap_or(body), ..refusal })
-        }
-    }
+        connection.send(&head).and_then(|()| connection.send(body))
+    };
+    let refusal = match sent {
+        Ok(()) => match connection.head(head.starts_with(b"HEAD "))? {
+            answer if answer.status < 300 => return Ok(answer),
+            refusal => Response { body: connection.body(ERROR_BYTES_MAX)?, ..refusal },
+        },
+        Err(error) => connection.early_refusal(error, ERROR_BYTES_MAX)?,
+    };
+    let document =
+        decompress_document(refusal.header("content-encoding"), &refusal.body, ERROR_BYTES_MAX as u64);
+    Ok(Response { body: document.unwrap_or(refusal.body), ..refusal })
 }
 
 #[cfg(test)]
@@ -265,5 +265,48 @@ mod tests {
         connection.send("GET", "/b/k", b"").unwrap();
         connection.open.as_mut().unwrap().answered_at -= IDLE_MAX;
         connection.send("GET", "/b/k", b"").unwrap();
+    }
+
+    /// The error of a PUT that is too large for the buffers of the sockets. The server answers its head, and closes the connection.
+    fn error_of_early_answer(response: &'static str, is_https: bool) -> AdminClientError {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        let mut client = client_of(&listener);
+        if is_https {
+            client = client.pinned_to(made.cert.der()).unwrap();
+        }
+        let certificate = made.cert.pem();
+        let key = made.signing_key.serialize_pem();
+        let served = buckets_tls::ServedCertificates::new(&[(certificate.as_bytes(), key.as_bytes())]);
+        let tls = rustls::ServerConnection::new(served.unwrap().config()).unwrap();
+        std::thread::spawn(move || {
+            let mut socket = listener.accept().unwrap().0;
+            // Closing discards what the socket has not sent yet.
+            socket.set_nodelay(true).unwrap();
+            if is_https {
+                answer(&mut rustls::StreamOwned::new(tls, socket), response);
+            } else {
+                answer(&mut socket, response);
+            }
+        });
+        S3Connection::new(&client).send("PUT", "/b/k", &vec![0; 64 << 20]).unwrap_err()
+    }
+
+    #[test]
+    fn a_refusal_that_arrives_before_the_body_is_sent_is_the_error() {
+        let full =
+            "HTTP/1.1 403 Forbidden\r\ncontent-length: 41\r\n\r\n<Error><Code>QuotaExceeded</Code></Error>";
+        for is_https in [false, true] {
+            let error = error_of_early_answer(full, is_https);
+            assert!(error.to_string().contains("403 QuotaExceeded"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_body_that_was_not_sent_to_its_end_is_no_success() {
+        for is_https in [false, true] {
+            let error = error_of_early_answer(EMPTY, is_https);
+            assert!(matches!(error, AdminClientError::Exchange { .. }), "{error}");
+        }
     }
 }

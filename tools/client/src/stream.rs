@@ -59,8 +59,32 @@ impl Read for ClientStream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
             ClientStream::Plain(stream) => stream.read(buffer),
-            ClientStream::Tls(stream) => stream.read(buffer),
+            // `rustls` sends what is left to send before it reads. If that fails, the server's last words may still have arrived.
+            ClientStream::Tls(stream) => match stream.read(buffer) {
+                Err(error) if is_closed_by_peer(&error) && stream.conn.wants_write() => {
+                    read_without_sending(stream, buffer).ok().filter(|count| *count > 0).ok_or(error)
+                }
+                read => read,
+            },
         }
+    }
+}
+
+pub(crate) fn is_closed_by_peer(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset)
+}
+
+fn read_without_sending(
+    stream: &mut StreamOwned<ClientConnection, TcpStream>,
+    buffer: &mut [u8],
+) -> io::Result<usize> {
+    loop {
+        match stream.conn.reader().read(buffer) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            read => return read,
+        }
+        stream.conn.read_tls(&mut stream.sock)?;
+        stream.conn.process_new_packets().map_err(io::Error::other)?;
     }
 }
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from bodies import KIB, body
+from bodies import KIB, MIB, body
 from generations import Backup, new_server, running
 from relay import Relay, error
 
@@ -58,3 +58,19 @@ def test_a_region_that_the_store_does_not_name_is_asked_for(source, store, tmp_p
         backup.make(source, "--init", "--remote-region", REGION)
         backup.variables["AWS_REGION"] = REGION
         assert len(backup.generations()) == 1
+
+
+def test_a_full_store_says_so_and_takes_the_backup_with_a_higher_quota(source, store, tmp_path):
+    backup = new_backup(store, tmp_path, "small")
+    backup.make(source, "--init")
+    store.beside("bucket", "quota", "small", "--size", "1MiB")
+    source.client().put_object(Bucket="photos", Key="film", Body=body(24 * MIB, "film"))
+    try:
+        said = backup.run(source, status=1).stderr
+        assert "QuotaExceeded" in said and "raise its quota" in said, said
+        assert_restores(backup, source)
+        store.beside("bucket", "quota", "small", "--size", "1GiB")
+        backup.make(source)
+        assert "each generation (2)" in backup.check()
+    finally:
+        source.client().delete_object(Bucket="photos", Key="film")

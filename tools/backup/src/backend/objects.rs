@@ -55,6 +55,11 @@ fn with_advice(error: &AdminClientError) -> String {
         AdminClientError::Refused { status, code, .. } if refusal::is_elsewhere(*status, code) => {
             format!("{error}; check the address of the store, and name its region with --remote-region")
         }
+        AdminClientError::Refused { status, code, .. } if refusal::is_full(*status, code) => {
+            format!(
+                "{error}; the store is full, and its earlier generations are whole: raise its quota, or free some space there"
+            )
+        }
         _ => error.to_string(),
     }
 }

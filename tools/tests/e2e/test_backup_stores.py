@@ -3,6 +3,7 @@
 import pytest
 
 from bodies import KIB, MIB, body
+from bucketsd import run
 from generations import Backup, new_server, running
 from relay import Relay, error
 
@@ -74,3 +75,34 @@ def test_a_full_store_says_so_and_takes_the_backup_with_a_higher_quota(source, s
         assert "each generation (2)" in backup.check()
     finally:
         source.client().delete_object(Bucket="photos", Key="film")
+
+
+def test_the_store_and_the_deployment_each_get_their_own_keys(source, store, tmp_path):
+    backup = new_backup(store, tmp_path, "keys")
+
+    def in_container(variables, *more, command=()):
+        return run("bucketsctl", *backup.arguments(command, more), environment=source.environment() | variables)
+
+    assert "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY" in in_container({}, "--init").stderr
+    done = in_container(backup.variables, "--init")
+    assert done.returncode == 0, done
+    source.client().delete_object(Bucket="photos", Key="cat")
+    done = in_container(backup.variables | {"AWS_ENDPOINT_URL": store.endpoint}, "--only", "photos/cat", command=["restore"])
+    assert done.returncode == 0, done
+    assert source.client().head_object(Bucket="photos", Key="cat")["ContentLength"] == 300 * KIB
+
+    # An error is about the keys of the deployment.
+    wrong = backup.variables | {"MINIO_ROOT_PASSWORD": "a wrong password"}
+    assert "MINIO_ROOT_USER" in in_container(wrong, "--endpoint", source.endpoint).stderr
+    missing = backup.variables | {"MINIO_ROOT_USER": "", "MINIO_ROOT_PASSWORD": ""}
+    assert "set BUCKETS_ROOT_ACCESS_KEY" in in_container(missing, "--endpoint", source.endpoint).stderr
+
+
+def test_one_pair_of_keys_can_serve_the_store_and_the_deployment(source, tmp_path):
+    with running(new_server()) as (store,):
+        assert (store.access_key, store.secret_key) == (source.access_key, source.secret_key)
+        backup = new_backup(store, tmp_path, "shared", HOME=str(tmp_path), XDG_CONFIG_HOME="")
+        of_another_server = {"MINIO_ROOT_USER": "another", "MINIO_ROOT_PASSWORD": "another-password", "MINIO_ADDRESS": f":{store.port}"}
+        for name in ("BUCKETS_ENDPOINT", "AWS_ENDPOINT_URL"):
+            variables = backup.variables | of_another_server | {name: source.endpoint}
+            run("bucketsctl", *backup.arguments((), ["--init"]), environment=variables, check=True)

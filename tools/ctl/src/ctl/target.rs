@@ -1,7 +1,7 @@
 //! What a command is for: a running server, or the disks of this machine.
 
 use super::CtlError;
-use buckets_client::AdminClient;
+use buckets_client::{AdminClient, AdminClientError};
 use buckets_ring::Endpoint;
 use buckets_ring::endpoint::NodeAddress;
 use buckets_tools_node::cluster::ClusterFile;
@@ -139,6 +139,25 @@ impl ServerArgs {
         self.access.connect(self.config.as_deref(), None)
     }
 
+    /// The client for a command that also uses the S3 store at `store_url`, whose keys are in the `AWS_` variables.
+    /// These keys count for the server only if it accepts no others, or if `AWS_ENDPOINT_URL` says that they are meant for it.
+    pub(super) fn connect_beside_store(self, store_url: &str) -> Result<AdminClient, CtlError> {
+        let names_server = |url: String| !url.is_empty() && url.trim_end_matches('/') != store_url;
+        if self.access.endpoint.is_none() && variable("AWS_ENDPOINT_URL").is_some_and(names_server) {
+            return self.connect();
+        }
+        let without_aws = |name: &str| if name.starts_with("AWS_") { None } else { variable(name) };
+        let own = self.access.clone().client(self.config.as_deref(), None, without_aws);
+        let Ok(shared) = self.connect() else { return own };
+        let is_refused = |client: &AdminClient| {
+            matches!(client.topology(), Err(AdminClientError::Refused { status: 400 | 403, .. }))
+        };
+        let prefers_own = own.as_ref().is_ok_and(|own| {
+            own.credentials() == shared.credentials() || own.url() != shared.url() || !is_refused(own)
+        });
+        if prefers_own || is_refused(&shared) { own } else { Ok(shared) }
+    }
+
     /// The words of the flags that were given, without --endpoint. They also work in another directory.
     pub(super) fn flags(&self) -> Vec<String> {
         let AccessArgs { ca, credentials, region, endpoint: _ } = &self.access;
@@ -152,7 +171,7 @@ impl ServerArgs {
 }
 
 /// Like [`ServerArgs`], without the configuration file.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(super) struct AccessArgs {
     /// URL of the server, with http or https; any node will do [default: http://127.0.0.1:9000, or `listen` of --config]
     #[arg(long, value_name = "URL", env = "BUCKETS_ENDPOINT", help_heading = SERVER)]

@@ -81,7 +81,7 @@ pub(in crate::ctl) fn run(args: BackupArgs, out: &mut Output<'_>) -> Result<Exit
 }
 
 fn make(args: BackupArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
-    let client = &*Box::leak(Box::new(args.server.connect()?));
+    let client = &*Box::leak(Box::new(args.target.connect_to_deployment(args.server)?));
     // Before --init creates anything.
     let listed = buckets_backup::buckets(client)?;
     let exported = RefCell::new(Backup::default());

@@ -61,7 +61,7 @@ struct Restoring<'a> {
 }
 
 pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
-    let client = args.server.connect()?;
+    let client = args.target.connect_to_deployment(args.server)?;
     let (generation, report) = args.target.with_backup(Access::Read, |repository| {
         let (all, unreadable) = repository.generations()?;
         unreadable.iter().for_each(|why| tell(why));

@@ -5,7 +5,7 @@
 use super::{check_new_passphrase, files, other};
 use crate::ctl::progress::{pace, seconds_left, show_progress};
 use crate::ctl::target::variable;
-use crate::ctl::{CtlError, read_text};
+use crate::ctl::{CtlError, ServerArgs, read_text};
 use buckets_backup::{Access, BucketTarget, Figures, Progress, Repository, Target};
 use buckets_client::{AdminClient, Credentials};
 use buckets_tools_node::text::escape;
@@ -40,6 +40,17 @@ pub(super) struct TargetArgs {
 }
 
 impl TargetArgs {
+    /// The client of the deployment that is backed up or restored.
+    pub(super) fn connect_to_deployment(&self, server: ServerArgs) -> Result<AdminClient, CtlError> {
+        let target = self.target.as_deref().map(Path::to_string_lossy).unwrap_or_default();
+        match Url::parse(&target) {
+            Ok(Some(store)) if self.remote_access_key.is_none() => {
+                server.connect_beside_store(&store.endpoint)
+            }
+            _ => server.connect(),
+        }
+    }
+
     /// Opens the backup, and shows the progress of `work` with it.
     pub(super) fn with_backup<T>(
         &self,

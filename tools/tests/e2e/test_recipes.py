@@ -102,9 +102,10 @@ def test_objects_get_a_new_key_and_keep_everything_else(node, client):
     s3.create_bucket(Bucket="photos", ObjectLockEnabledForBucket=True, ObjectOwnership="BucketOwnerPreferred")
     keys = write_objects(s3, "photos", ObjectLockMode="GOVERNANCE", ObjectLockRetainUntilDate=FAR, ObjectLockLegalHoldStatus="ON")
     before = [seen(s3, "photos", key) for key in keys]
-    node.control("master-key", "replace-deployment-key", "--yes", check=True)
-    commands = next(commands for _, commands in commands_of("docs/reference/encryption.md") if "photos" in commands)
-    for runs in (1, 2):
+    said = node.control("master-key", "replace-deployment-key", "--yes", check=True).stdout
+    printed = "\n".join(line.replace("BUCKET", "photos") for line in said.splitlines() if line.startswith(" "))
+    documented = next(commands for _, commands in commands_of("docs/reference/encryption.md") if "photos" in commands)
+    for runs, commands in enumerate((printed, documented), 1):
         shared = node.metric("buckets_bytes_copied_by_reference_total")
         client.run(commands)
         assert [seen(s3, "photos", key) for key in keys] == before

@@ -94,9 +94,15 @@ fn write_replaced(out: &mut dyn Write, replaced: &ReplacedDeploymentKey) -> io::
         out,
         "former keys still protect all existing versions, also if they are renamed or appended to, and the uploads that have begun"
     )?;
-    writeln!(out, "to give objects the new key, copy them and delete their former versions:")?;
-    writeln!(out, "      aws s3 cp s3://BUCKET/ s3://BUCKET/ --recursive --sse AES256")?;
-    writeln!(out, "      bucketsctl batch move BUCKET/ --to OTHER-BUCKET/")?;
+    writeln!(
+        out,
+        "to give the objects of a bucket the new key, run this in the source of Buckets, and then delete their former versions:"
+    )?;
+    writeln!(out, "      python3 docs/examples/python/encrypt_again.py BUCKET")?;
+    writeln!(
+        out,
+        "the script keeps their metadata, tags and locks; see \"Replace the deployment key\" in docs/reference/encryption.md"
+    )?;
     writeln!(
         out,
         "this key does not protect SSE-C, keys in a key service ([kms]), secret keys of users or sessions: they are unchanged"

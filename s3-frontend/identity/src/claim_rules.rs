@@ -4,7 +4,6 @@
 //! - A sign-in, its session and a lasting key use the same [`ClaimRules`]: those that the node has today.
 //! - A claim that is unknown never counts as empty. Unknown groups give no access, and every denial for a group applies.
 
-use crate::person::{DIRECTORY, Profile};
 use buckets_policy::{KNOWN_GROUPS_SUFFIX, UNKNOWN_MEMBERSHIPS, UNTRUSTED_GROUPS};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -15,8 +14,8 @@ pub const FACTS: &str = "token-facts";
 /// The room for the values of claims in [`TokenFacts`]. A session token carries them with every request.
 pub const CLAIMS_BYTES_MAX: usize = 768;
 
-const GROUPS_CLAIM: &str = "groups";
-const GROUPS_KEY: &str = "jwt:groups";
+pub(crate) const GROUPS_CLAIM: &str = "groups";
+pub(crate) const GROUPS_KEY: &str = "jwt:groups";
 /// The claims that describe a token and not its holder.
 const PROTOCOL_CLAIMS: [&str; 8] =
     ["at_hash", "aud", "azp", "c_hash", "iss", "jti", "nonce", "session_state"];
@@ -34,7 +33,7 @@ pub struct ConfiguredProviders {
 /// One section `[[openid]]`.
 #[derive(Clone, Debug)]
 pub struct OpenIdClient {
-    /// The values of [`Profile::provider`] that mean this provider.
+    /// The values of [`crate::person::Profile::provider`] that mean this provider.
     pub names: Vec<String>,
     pub audience: String,
     pub rules: ClaimRules,
@@ -65,40 +64,16 @@ pub struct TokenFacts {
     pub issued_unix_seconds: u64,
     /// The claims from which the profile that stores these facts has got its policies and groups.
     #[serde(flatten)]
-    sources: ClaimSources,
+    pub(crate) sources: ClaimSources,
     /// The claims that are texts or lists.
     #[serde(skip_serializing_if = "Map::is_empty")]
-    claims: Map<String, Value>,
+    pub(crate) claims: Map<String, Value>,
     /// Whether there was no room for some claims.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    is_partial: bool,
+    pub(crate) is_partial: bool,
     /// The claims whose values the token says are elsewhere.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub elsewhere: BTreeSet<String>,
-}
-
-impl ConfiguredProviders {
-    /// The rules for tokens of the provider and client of a profile.
-    fn rules_for(&self, profile: &Profile) -> Option<&ClaimRules> {
-        let of_audience = || self.openid.iter().filter(|client| client.audience == profile.audience);
-        // As at a sign-in, the last of several equal sections counts.
-        let by_main_name = of_audience().rfind(|client| client.names.first() == Some(&profile.provider));
-        let client =
-            by_main_name.or_else(|| of_audience().rfind(|client| client.names.contains(&profile.provider)));
-        client.map(|client| &client.rules)
-    }
-
-    pub fn has_provider_of(&self, profile: &Profile) -> bool {
-        if profile.provider == DIRECTORY { self.has_directory } else { self.rules_for(profile).is_some() }
-    }
-
-    /// The profile that the same sign-in would give today; `None` if its provider is not configured.
-    pub fn apply(&self, profile: &Profile) -> Option<Profile> {
-        if profile.provider == DIRECTORY {
-            return self.has_directory.then(|| profile.clone());
-        }
-        Some(self.rules_for(profile)?.apply(profile.clone()))
-    }
 }
 
 impl ClaimRules {
@@ -110,63 +85,16 @@ impl ClaimRules {
     pub fn groups(&self, claims: &Map<String, Value>) -> Vec<String> {
         names_in(claims, &self.sources.group_claim)
     }
-
-    fn apply(&self, mut profile: Profile) -> Profile {
-        if profile.is_emptied() {
-            return profile;
-        }
-        let Some(mut facts) = TokenFacts::find(&profile.conditions) else {
-            return self.apply_without_facts(profile);
-        };
-        let today = &self.sources;
-        // The facts may lack a large claim, but the profile has its names if the claim was in use.
-        if today.policy_claim != facts.sources.policy_claim || today.policy_claim.is_empty() {
-            profile.policies = self.policies(&facts.claims);
-        }
-        let has_other_groups = today.group_claim != facts.sources.group_claim
-            || today.trusts_groups != facts.sources.trusts_groups;
-        facts.sources = today.clone();
-        if has_other_groups {
-            profile.groups = self.groups(&facts.claims);
-            profile.conditions.retain(|(key, _)| !key.starts_with(GROUPS_KEY));
-            let listed = facts.claims.get(GROUPS_CLAIM).into_iter().flat_map(scalars);
-            let listed = listed.filter(|group| !profile.groups.contains(group));
-            profile.conditions.extend(listed.map(|group| (today.key_of_groups().to_owned(), group)));
-            let is_unknown = |claim: &str| {
-                facts.elsewhere.contains(claim) || facts.is_partial && !facts.claims.contains_key(claim)
-            };
-            profile.conditions.extend(today.doubts(is_unknown));
-        }
-        profile.conditions.retain(|(key, _)| key != FACTS);
-        profile.conditions.push(facts.to_pair());
-        profile
-    }
-
-    /// For a profile of version 0.3.0, which does not say where its policies and groups have come from.
-    fn apply_without_facts(&self, mut profile: Profile) -> Profile {
-        if !self.role_policies.is_empty() || self.sources.policy_claim.is_empty() {
-            profile.policies.clone_from(&self.role_policies);
-        }
-        if self.sources.group_claim.is_empty() {
-            // Denials for the groups still apply.
-            let key = self.sources.key_of_groups();
-            for (name, _) in profile.conditions.iter_mut().filter(|(name, _)| name == GROUPS_KEY) {
-                key.clone_into(name);
-            }
-            profile.conditions.extend(profile.groups.drain(..).map(|group| (key.to_owned(), group)));
-        }
-        profile
-    }
 }
 
 impl ClaimSources {
     /// The condition key for the values of the claim `groups`.
-    fn key_of_groups(&self) -> &'static str {
+    pub(crate) fn key_of_groups(&self) -> &'static str {
         if self.trusts_groups { GROUPS_KEY } else { UNTRUSTED_GROUPS }
     }
 
     /// The condition keys that tell policies which kinds of groups are unknown.
-    fn doubts(&self, is_unknown: impl Fn(&str) -> bool) -> Vec<(String, String)> {
+    pub(crate) fn doubts(&self, is_unknown: impl Fn(&str) -> bool) -> Vec<(String, String)> {
         let lacks_memberships = !self.group_claim.is_empty() && is_unknown(&self.group_claim);
         let mut doubts = Vec::new();
         if lacks_memberships || is_unknown(GROUPS_CLAIM) {
@@ -264,6 +192,7 @@ fn names_in(claims: &Map<String, Value>, claim: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::person::Profile;
     use serde_json::json;
 
     fn rules(policy_claim: &str, group_claim: &str, role_policies: &[&str]) -> ClaimRules {

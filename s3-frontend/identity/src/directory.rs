@@ -4,22 +4,10 @@
 //! sites like those of any group.
 
 use crate::record::{Group, Record, Records, get_of_account, other_spelling};
-use crate::sign_in::{SignInError, SignedIn};
 pub use buckets_policy::DIRECTORY_NAMES;
 
 /// The claim with the name that a user has typed to sign in. The directory is asked again with this name.
 pub const TYPED_NAME: &str = "ldap:username/typed";
-
-/// Questions about several users that share one connection to the directory. Dropping the pass closes the connection.
-pub trait DirectoryPass {
-    /// What a sign-in would say now of a user of whom the directory has said `known` before. `None` only if the directory has answered that
-    /// the user's DN is gone or no longer matches the filter. `answer` is called later, on any thread.
-    fn describe_again(
-        &self,
-        known: SignedIn,
-        answer: Box<dyn FnOnce(Result<Option<SignedIn>, SignInError>) + Send>,
-    );
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

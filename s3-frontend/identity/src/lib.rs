@@ -31,6 +31,7 @@ mod permissions;
 pub mod person;
 mod person_changes;
 mod policy;
+mod present_rights;
 mod record;
 mod renewal;
 mod resource_policy;
@@ -64,7 +65,7 @@ pub use record::{
 pub use renewal::keys_to_renew;
 pub use session::{Session, SessionKey, SessionOf, SessionPolicies};
 pub use sign_in::{
-    AuthorizationRequest, Credentials, IdentityProviders, LookupResult, ProviderSettings, SignInError,
-    SignInMethods, SignInResult, SignedIn,
+    AuthorizationRequest, Credentials, DirectoryPass, IdentityProviders, LookupResult, ProviderSettings,
+    SignInError, SignInMethods, SignInResult, SignedIn,
 };
 pub use tags::{TAGS_MAX, Tagged};

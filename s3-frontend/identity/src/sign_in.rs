@@ -1,7 +1,7 @@
 //! Sign-ins: an identity provider says who somebody is.
 
 use crate::claim_rules::ConfiguredProviders;
-use crate::directory::{DirectoryEntry, DirectoryPass, EntryKind, group_for, is_dn};
+use crate::directory::{DirectoryEntry, EntryKind, group_for, is_dn};
 use crate::policy::policy_text;
 use crate::record::{Group, OpenIdProvider, Permissions, Records, get_of_account};
 use crate::session::SessionOf;
@@ -158,6 +158,17 @@ pub trait IdentityProviders: Debug + Send + Sync {
     fn describe_claims(&self, _claims: Map<String, Value>, answer: Box<dyn FnOnce(SignInResult) + Send>) {
         answer(Err(SignInError::NotConfigured));
     }
+}
+
+/// Questions about several users that share one connection to the directory. Dropping the pass closes the connection.
+pub trait DirectoryPass {
+    /// What a sign-in would say now of a user of whom the directory has said `known` before. `None` only if the directory has answered that
+    /// the user's DN is gone or no longer matches the filter. `answer` is called later, on any thread.
+    fn describe_again(
+        &self,
+        known: SignedIn,
+        answer: Box<dyn FnOnce(Result<Option<SignedIn>, SignInError>) + Send>,
+    );
 }
 
 /// `None`: the directory has no such entry.

@@ -20,8 +20,9 @@ mod url;
 mod vault;
 mod webhook;
 
+use buckets_identity::DirectoryPass;
 use buckets_identity::claim_rules::ConfiguredProviders;
-use buckets_identity::directory::{DirectoryPass, EntryKind};
+use buckets_identity::directory::EntryKind;
 use buckets_identity::{
     AuthorizationRequest, Credentials, IdentityProviders, LookupResult, ProviderSettings, SignInError,
     SignInMethods, SignInResult, SignedIn,

@@ -78,7 +78,7 @@ pub(super) async fn check_page(
     Ok(next)
 }
 
-/// Those of `chunks` that `disk` has although their places are on other disks. Bit `i` is chunk `i`.
+/// Returns the `chunks` that `disk` has although their places are on other disks. Bit `i` is chunk `i`.
 async fn kept_on(core: &Rc<Core>, part: &Part, chunks: u32, disk: DiskIndex) -> Result<u32, Refusal> {
     let mut kept = 0;
     for number in (0..part.placement.disks.len() as u8).filter(|number| chunks >> number & 1 == 1) {

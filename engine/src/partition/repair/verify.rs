@@ -19,6 +19,7 @@
 mod damage;
 mod readable;
 mod references_both_ways;
+mod unreadable;
 
 use super::replicas;
 use crate::api::{ObjectError, Order, Usage};
@@ -40,11 +41,11 @@ use crate::times;
 use buckets_ring::id::{BucketId, GroupId, ObjectId, UploadId};
 use bytes::Bytes;
 use damage::DamageCheck;
-use readable::Unreadable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 use std::rc::Rc;
 use std::sync::Arc;
+use unreadable::Unreadable;
 
 const PAGE_PARTS_MAX: usize = 512;
 

@@ -19,7 +19,7 @@ impl Pass {
         Pass { directory, connection: Mutex::new(None) }
     }
 
-    /// See [`buckets_identity::directory::DirectoryPass::describe_again`].
+    /// See [`buckets_identity::DirectoryPass::describe_again`].
     pub(crate) async fn describe_again(&self, known: &SignedIn) -> Result<Option<SignedIn>, SignInError> {
         let mut connection = self.connection.lock().await;
         let connected = match connection.take() {

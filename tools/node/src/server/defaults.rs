@@ -6,6 +6,7 @@
 //!
 //! Invariant: only the first start marks a deployment. The mark reaches new disks with the key files, and new nodes with the cluster file.
 
+use super::defaults_mark::{Defaults, VARIABLE};
 use super::environment::Environment;
 use super::error::ServerError;
 use super::first_start;
@@ -16,20 +17,6 @@ use crate::local_disks::{self, system_dir};
 use buckets_ring::Endpoint;
 use buckets_s3::text_file;
 use std::collections::BTreeSet;
-
-/// With the value 2 or 3, an older deployment has the second or third defaults.
-pub(super) const VARIABLE: &str = "BUCKETS_SERVER_DEFAULTS";
-
-/// The marks are lines of [`DEFAULTS_FILE`] and of the cluster file. They are comments, because earlier releases refuse unknown fields there.
-const SECOND_MARK: &str = "# Keep this line: server defaults 2";
-const THIRD_MARK: &str = "# Keep this line: server defaults 3";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Defaults {
-    First,
-    Second,
-    Third,
-}
 
 impl Defaults {
     pub(super) fn of(layout: &Layout, environment: &Environment<'_>) -> Result<Defaults, ServerError> {
@@ -57,26 +44,6 @@ impl Defaults {
             Some("3") => Ok(Some(Defaults::Third)),
             None | Some("") => Ok(None),
             Some(_) => Err(ServerError::setting(VARIABLE, "it must be 2 or 3")),
-        }
-    }
-
-    /// The defaults that the text of a cluster file or of [`DEFAULTS_FILE`] is marked with.
-    fn marked_in(text: &str) -> Defaults {
-        if text.contains(THIRD_MARK) {
-            Defaults::Third
-        } else if text.contains(SECOND_MARK) {
-            Defaults::Second
-        } else {
-            Defaults::First
-        }
-    }
-
-    /// The lines that mark a new deployment. Earlier releases look only for [`SECOND_MARK`].
-    pub(super) fn mark(self) -> String {
-        if self == Defaults::Third {
-            format!("{SECOND_MARK}\n{THIRD_MARK}\n")
-        } else {
-            format!("{SECOND_MARK}\n")
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariants: an empty variable counts as not set. No error quotes a key or a line of a file.
 
-use super::defaults::Defaults;
+use super::defaults_mark::Defaults;
 use super::error::ServerError;
 use crate::keys::credentials::{Credentials, CredentialsError};
 use buckets_s3::text_file;

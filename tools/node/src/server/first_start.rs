@@ -6,7 +6,7 @@
 //! - If one folder of the node is formatted and not marked, none is formatted: an empty one beside it may be a missing mount.
 //! - Other files in a folder are never changed.
 
-use super::defaults::Defaults;
+use super::defaults_mark::Defaults;
 use super::error::ServerError;
 use super::key_files;
 use super::layout::Layout;

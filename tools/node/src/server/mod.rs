@@ -9,6 +9,7 @@ mod args;
 mod certificates;
 mod cluster_domain;
 mod defaults;
+mod defaults_mark;
 mod environment;
 mod error;
 mod first_start;

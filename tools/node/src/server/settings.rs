@@ -1,7 +1,7 @@
 //! Combines the flags, MinIO's variables and the configuration file, in this order of precedence. Writes nothing.
 
 use super::args::ServerArgs;
-use super::defaults::Defaults;
+use super::defaults_mark::Defaults;
 use super::environment::{Environment, FILE_VARIABLE};
 use super::error::ServerError;
 use super::layout::Layout;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a warning never contains the value, which may be a secret.
 
-use super::defaults::{self, Defaults};
+use super::defaults_mark::{self, Defaults};
 use super::environment::Environment;
 use std::collections::BTreeSet;
 
@@ -141,7 +141,10 @@ pub(super) fn warnings(environment: &Environment<'_>, names: &[String], defaults
             return None;
         }
         if defaults == Defaults::First && OF_SECOND_DEFAULTS.iter().any(|start| rest.starts_with(start)) {
-            return Some(format!("{name} is ignored: this deployment needs {}=2 for it", defaults::VARIABLE));
+            return Some(format!(
+                "{name} is ignored: this deployment needs {}=2 for it",
+                defaults_mark::VARIABLE
+            ));
         }
         let known =
             REPLACEMENTS.iter().find(|(starts, _)| starts.iter().any(|start| rest.starts_with(start)));
@@ -153,7 +156,7 @@ pub(super) fn warnings(environment: &Environment<'_>, names: &[String], defaults
         warnings.push(format!(
             "this deployment keeps the defaults that it was created with: no CORS without a bucket's rule, no presets of MinIO's image, and \
              certs/CAs only between nodes; {}=2 changes that, see \"Older deployments\" in docs/reference/minio-variables.md",
-            defaults::VARIABLE
+            defaults_mark::VARIABLE
         ));
     }
     warnings

@@ -4,7 +4,7 @@
 //! - Only parts that are known to lack chunks, or to have damaged ones, are read. They are read from the disks, not from a cache.
 //! - One page of a verification reads for a limited time. A range that was not read in that time is in doubt, and never counts as lost.
 
-use super::readable::Unreadable;
+use super::unreadable::Unreadable;
 use crate::chunk::{ReadErrors, Remains};
 use crate::core::Core;
 use crate::net::message::{PrivateRequest, Reply};

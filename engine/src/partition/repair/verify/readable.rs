@@ -5,9 +5,10 @@
 //! - A tool that verifies the disks of stopped nodes has neither master keys nor remote stores. It does not report them as missing.
 
 use super::damage::DamageCheck;
+use super::unreadable::Unreadable;
 use crate::api::{EncryptionScheme, ObjectError, RemoteId, RemoteListing, RemoteRequest};
 use crate::body::encryption::DataKey;
-use crate::chunk::{Shortage, find_chunks};
+use crate::chunk::find_chunks;
 use crate::core::Core;
 use crate::core::remotes::Remote;
 use crate::partition::borrowing::{Behind, Silent, chunks_behind};
@@ -18,9 +19,8 @@ use crate::records::manifest::{
     piece_prefix,
 };
 use crate::records::packages;
-use crate::stats::verified::BadPart;
 use crate::times;
-use buckets_ring::id::{BucketId, ObjectId};
+use buckets_ring::id::ObjectId;
 use futures::{StreamExt, TryStreamExt, stream};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,55 +31,6 @@ use std::rc::Rc;
 const PIECES_AT_ONCE: usize = 8;
 /// As in S3.
 const LISTED_PIECES_MAX: usize = 1000;
-
-/// Why an object cannot be read.
-pub(super) struct Unreadable {
-    shortage: Shortage,
-    /// Follows the name of the object. Empty if the numbers of chunks say it all.
-    why: String,
-}
-
-impl Unreadable {
-    /// `is_silent`: what does not answer may still have it.
-    pub(super) fn missing(is_silent: bool) -> Unreadable {
-        Unreadable {
-            shortage: Shortage { needed: 1, present: 0, silent: is_silent.into() },
-            why: String::new(),
-        }
-    }
-
-    /// A block of a part with `needed` data chunks is damaged in too many chunks.
-    pub(super) fn damaged(needed: u8) -> Unreadable {
-        Unreadable {
-            shortage: Shortage { needed, present: needed.saturating_sub(1), silent: 0 },
-            why: String::new(),
-        }
-    }
-
-    /// Whether the object may be readable after all, because something did not answer in time.
-    pub(super) fn is_in_doubt(&self) -> bool {
-        self.shortage.silent > 0
-    }
-
-    pub(super) fn replaced() -> Unreadable {
-        Unreadable {
-            why: ", whose body another object has replaced".to_owned(),
-            ..Unreadable::missing(false)
-        }
-    }
-
-    /// `error` is `None` after a timeout.
-    fn failed(what: &str, error: Option<ObjectError>) -> Unreadable {
-        let is_silent = matches!(error, None | Some(ObjectError::Unavailable(_) | ObjectError::SlowDown));
-        let error = error.map_or_else(|| "no answer".to_owned(), |error| error.to_string());
-        Unreadable { why: format!(", whose {what} ({error})"), ..Unreadable::missing(is_silent) }
-    }
-
-    pub(super) fn of_object(self, bucket: BucketId, name: String) -> BadPart {
-        let Shortage { needed, present, silent } = self.shortage;
-        BadPart { bucket, what: name + &self.why, needed, present, silent }
-    }
-}
 
 /// The checks of one page.
 pub(super) struct ReadCheck<'a> {
@@ -110,7 +61,7 @@ impl ReadCheck<'_> {
         let Behind { stored, needed, borrowed } = self.behind(&object.body).await?;
         let found = find_chunks(self.core, stored.iter()).await;
         if let Some(shortage) = stored.iter().zip(found).find_map(|(part, chunks)| chunks.shortage(part)) {
-            return Err(Unreadable { shortage, why: String::new() });
+            return Err(Unreadable::lacking(shortage));
         }
         if self.damage.is_any_reported(needed.iter().map(|(part, _)| part)).await {
             for (part, range) in needed {

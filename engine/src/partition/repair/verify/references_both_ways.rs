@@ -1,6 +1,7 @@
 //! Verifies that each borrowed body has its loans and its chunks, and that each loan has its borrower.
 
-use super::readable::{ReadCheck, Unreadable};
+use super::readable::ReadCheck;
+use super::unreadable::Unreadable;
 use super::{Verify, damaged_record};
 use crate::api::Epoch;
 use crate::net::message::Refusal;

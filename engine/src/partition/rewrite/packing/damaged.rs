@@ -59,7 +59,8 @@ impl Packer<'_> {
 
     /// Searches all records of the partition for bodies in this pack.
     pub(super) async fn search_bodies(&self, pack: ObjectId) -> Result<Search, Refusal> {
-        let (core, group) = (self.core, self.group);
+        let core = self.core;
+        let group = self.group;
         let failed = |error| core.index_refusal(group, &error);
         let mut versions = Versions::of_partition(&self.lead.view, RowKind::Version.start());
         let Range { start, end } = rows::all_kept();

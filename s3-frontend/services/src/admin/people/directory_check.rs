@@ -6,7 +6,7 @@ use super::has_directory;
 use super::sign_in::profile_of;
 use buckets_engine::api::{IdentityChange, ObjectError};
 use buckets_engine::core::Next;
-use buckets_identity::directory::DirectoryPass;
+use buckets_identity::DirectoryPass;
 use buckets_identity::person::{self, Person, Profile};
 use buckets_identity::{Edit, RecordChange, SignInError, SignedIn, get};
 use buckets_s3_core::server::Shared;

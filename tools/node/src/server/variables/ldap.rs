@@ -2,7 +2,7 @@
 
 use super::instance::Instance;
 use crate::config::NodeConfig;
-use crate::server::defaults;
+use crate::server::defaults_mark;
 use crate::server::environment::Environment;
 use crate::server::error::ServerError;
 use buckets_integrations::{LdapOptions, LdapSection};
@@ -41,7 +41,7 @@ fn options(
         warnings.push(format!(
             "ldap:username is the name in the directory, because this deployment keeps the defaults that it was created with; with {}=3, \
              it is the name that people type, as at MinIO",
-            defaults::VARIABLE
+            defaults_mark::VARIABLE
         ));
         return Ok(options);
     }

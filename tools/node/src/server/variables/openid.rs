@@ -3,7 +3,7 @@
 use super::instance::Instance;
 use super::refused::INSTEAD_OF_VENDOR;
 use crate::config::NodeConfig;
-use crate::server::defaults;
+use crate::server::defaults_mark;
 use crate::server::environment::Environment;
 use crate::server::error::ServerError;
 use buckets_integrations::{MinioOpenId, OpenIdSection};
@@ -46,7 +46,8 @@ fn asks_user_info(provider: &Instance<'_>, warnings: &mut Vec<String>) -> Result
     }
     if provider.is_on(KEY).unwrap_or(true) {
         let name = provider.name(KEY);
-        warnings.push(format!("{name} is ignored: this deployment needs {}=3 for it", defaults::VARIABLE));
+        warnings
+            .push(format!("{name} is ignored: this deployment needs {}=3 for it", defaults_mark::VARIABLE));
     }
     Ok(false)
 }

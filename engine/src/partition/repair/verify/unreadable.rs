@@ -1,0 +1,60 @@
+//! The reasons for which a verification calls an object unreadable.
+
+use crate::api::ObjectError;
+use crate::chunk::Shortage;
+use crate::stats::verified::BadPart;
+use buckets_ring::id::BucketId;
+
+/// Why an object cannot be read.
+pub(super) struct Unreadable {
+    shortage: Shortage,
+    /// Follows the name of the object. Empty if the numbers of chunks say it all.
+    why: String,
+}
+
+impl Unreadable {
+    /// `is_silent`: what does not answer may still have it.
+    pub(super) fn missing(is_silent: bool) -> Unreadable {
+        Unreadable {
+            shortage: Shortage { needed: 1, present: 0, silent: is_silent.into() },
+            why: String::new(),
+        }
+    }
+
+    /// Too few chunks of a part are on their disks.
+    pub(super) fn lacking(shortage: Shortage) -> Unreadable {
+        Unreadable { shortage, why: String::new() }
+    }
+
+    /// A block of a part with `needed` data chunks is damaged in too many chunks.
+    pub(super) fn damaged(needed: u8) -> Unreadable {
+        Unreadable {
+            shortage: Shortage { needed, present: needed.saturating_sub(1), silent: 0 },
+            why: String::new(),
+        }
+    }
+
+    /// Whether the object may be readable after all, because something did not answer in time.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.shortage.silent > 0
+    }
+
+    pub(super) fn replaced() -> Unreadable {
+        Unreadable {
+            why: ", whose body another object has replaced".to_owned(),
+            ..Unreadable::missing(false)
+        }
+    }
+
+    /// `error` is `None` after a timeout.
+    pub(super) fn failed(what: &str, error: Option<ObjectError>) -> Unreadable {
+        let is_silent = matches!(error, None | Some(ObjectError::Unavailable(_) | ObjectError::SlowDown));
+        let error = error.map_or_else(|| "no answer".to_owned(), |error| error.to_string());
+        Unreadable { why: format!(", whose {what} ({error})"), ..Unreadable::missing(is_silent) }
+    }
+
+    pub(super) fn of_object(self, bucket: BucketId, name: String) -> BadPart {
+        let Shortage { needed, present, silent } = self.shortage;
+        BadPart { bucket, what: name + &self.why, needed, present, silent }
+    }
+}

@@ -77,12 +77,19 @@ pub(crate) struct RunCursor {
     data: Option<BlockIter>,
     /// See [`RunCursor::without`].
     lost: Rc<[LostPart]>,
+    /// See [`RunCursor::intact`].
+    skips_damage: bool,
 }
 
 impl RunCursor {
     /// For reads of a part of the rows, through the cache.
     pub(crate) fn cached(tables: Rc<[Rc<Table>]>) -> RunCursor {
         RunCursor::new(tables, Blocks::start(false))
+    }
+
+    /// As [`RunCursor::cached`], but leaves out the rows of blocks that are damaged or cannot be read.
+    pub(crate) fn intact(tables: Rc<[Rc<Table>]>) -> RunCursor {
+        RunCursor { skips_damage: true, ..RunCursor::cached(tables) }
     }
 
     /// For reads of all rows, past the cache.
@@ -104,6 +111,7 @@ impl RunCursor {
             blocks,
             data: None,
             lost: Rc::default(),
+            skips_damage: false,
         }
     }
 
@@ -166,7 +174,17 @@ impl RunCursor {
             };
             let block = match &mut self.blocks {
                 Blocks::Cached { partition, index, pending, ahead } => {
-                    next_cached(&table, partition, index, pending, ahead).await?
+                    match next_cached(&table, partition, index, pending, ahead).await {
+                        Err(error) if self.skips_damage && error.is_lost(true) => {
+                            // Without a pending data block, the lost block is the index block of the partition.
+                            if pending.take().is_none() {
+                                *index = None;
+                                *partition += 1;
+                            }
+                            continue;
+                        }
+                        block => block?,
+                    }
                 }
                 Blocks::Streaming { next_page, chunk, chunk_page } => {
                     if let Some(lost) = self.lost.iter().find(|lost| lost.pages.start == *next_page) {
@@ -228,12 +246,22 @@ impl RunCursor {
         };
         let partition = table.partition_at(target);
         if let Some(place) = table.partitions().get(partition).map(|partition| partition.index) {
-            let index = table.block(place, BlockKind::Index).await?;
+            let index = match table.block(place, BlockKind::Index).await {
+                Err(error) if self.skips_damage && error.is_lost(true) => {
+                    return self.load_from(partition + 1, None).await;
+                }
+                index => index?,
+            };
             let mut index = BlockIter::new(index);
             let found = index.seek(target).map_err(|malformed| table.malformed(place, malformed))?;
             let pending = if found { Some(table.data_place(index.value(), place)?) } else { None };
             if let Some(data) = pending {
-                let block = table.block(data, BlockKind::Data).await?;
+                let block = match table.block(data, BlockKind::Data).await {
+                    Err(error) if self.skips_damage && error.is_lost(true) => {
+                        return self.load_from(partition, Some(index)).await;
+                    }
+                    block => block?,
+                };
                 self.blocks =
                     Blocks::Cached { partition, index: Some(index), pending: None, ahead: Ahead::default() };
                 self.set_block(block);
@@ -246,6 +274,14 @@ impl RunCursor {
         // All rows of that block are before the target, so the first row of the next block is the one.
         self.state = State::NeedsBlock;
         self.load().await
+    }
+
+    /// Continues with the data block after the one that `index` is at, or else with the first data block of the partition.
+    async fn load_from(&mut self, partition: usize, index: Option<BlockIter>) -> Result<(), IndexError> {
+        self.blocks = Blocks::Cached { partition, index, pending: None, ahead: Ahead::default() };
+        self.state = State::NeedsBlock;
+        // Boxed, so that the futures of ordinary scans do not grow.
+        Box::pin(self.load()).await
     }
 
     fn set_block(&mut self, block: Block) {

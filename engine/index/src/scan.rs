@@ -16,6 +16,8 @@ use std::rc::Rc;
 /// Tombstones that a scan skips before it yields to other tasks. So many in a row are a long run, and are counted for the source of the last one.
 const TOMBSTONES_PER_SLICE: usize = 64;
 
+type NewCursor = fn(Rc<[Rc<Table>]>) -> RunCursor;
+
 /// Walks rows in key order. After an error the next call tries the same row again. It keeps memory and files in use, so drop it soon.
 pub struct Scan {
     index: Index,
@@ -27,23 +29,33 @@ pub struct Scan {
 impl Index {
     /// The rows between two bounds, in key order, as they are now.
     pub fn scan(&self, start: Bound<Bytes>, end: Bound<Bytes>) -> Scan {
+        self.scan_all_runs(RunCursor::cached, start, end)
+    }
+
+    /// As [`Index::scan`], but goes on behind blocks that are damaged or cannot be read. Such a block may have replaced or deleted a row that
+    /// this scan returns, so confirm each row with [`Index::get`].
+    pub fn scan_intact(&self, start: Bound<Bytes>, end: Bound<Bytes>) -> Scan {
+        self.scan_all_runs(RunCursor::intact, start, end)
+    }
+
+    fn scan_all_runs(&self, new_cursor: NewCursor, start: Bound<Bytes>, end: Bound<Bytes>) -> Scan {
         let view = self.state.view.borrow();
         let level0 = view.levels.level0().iter().map(|table| Rc::from([table.clone()]));
         let deeper = view.levels.deeper().iter().filter(|level| !level.is_empty());
-        self.scan_runs(level0.chain(deeper.cloned()), start, end)
+        self.scan_runs(level0.chain(deeper.cloned()).map(new_cursor), start, end)
     }
 
     /// Of these rows those whose last change is in a memtable or in the newest table. Reads nothing else.
     pub fn scan_newest(&self, start: Bound<Bytes>, end: Bound<Bytes>) -> Scan {
         let view = self.state.view.borrow();
         let newest = view.levels.level0().first().map(|table| Rc::from([table.clone()]));
-        self.scan_runs(newest.into_iter(), start, end)
+        self.scan_runs(newest.into_iter().map(RunCursor::cached), start, end)
     }
 
     /// Scans the memtables and these runs, which come newest first.
     fn scan_runs(
         &self,
-        runs: impl Iterator<Item = Rc<[Rc<Table>]>>,
+        runs: impl Iterator<Item = RunCursor>,
         start: Bound<Bytes>,
         end: Bound<Bytes>,
     ) -> Scan {
@@ -68,7 +80,7 @@ impl Index {
             Bound::Included(key) => Some(after(key)),
             Bound::Excluded(key) => Some(key.to_vec()),
         };
-        let runs = runs.map(|run| Source::Run(Box::new(RunCursor::cached(run).before(end.as_deref()))));
+        let runs = runs.map(|run| Source::Run(Box::new(run.before(end.as_deref()))));
         let sources = memtables.chain(runs).collect();
         let merge = Merge::new(sources, start, end);
         Scan { index: self.clone(), pin, position: state.applied.get(), merge }

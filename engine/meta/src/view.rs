@@ -73,6 +73,11 @@ impl View {
         ViewScan { rows: self.index.scan_newest(start.clone(), end.clone()), ..self.scan(start, end) }
     }
 
+    /// As [`View::scan`], but only the rows of [`Index::scan_intact`].
+    pub fn scan_intact(&self, start: Bound<Bytes>, end: Bound<Bytes>) -> ViewScan {
+        ViewScan { rows: self.index.scan_intact(start.clone(), end.clone()), ..self.scan(start, end) }
+    }
+
     /// All rows from a key on, undecided ones as they are in the index, and whether there may be undecided ones.
     pub fn scan_shown(&self, start: Bytes) -> (ViewScan, bool) {
         self.scan_shown_to(start, Bound::Unbounded)

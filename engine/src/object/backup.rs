@@ -24,6 +24,18 @@ const LOOK_UPS_AT_ONCE: usize = 32;
 /// How often the newest version of a key may be replaced while it is looked for.
 const ATTEMPTS_MAX: usize = 10;
 
+/// The first byte of each entry of an encoded page.
+const END_OF_VERSIONS: u8 = 0;
+const READABLE_VERSION: u8 = 1;
+const UNREADABLE_VERSION: u8 = 2;
+
+/// What a page does about damaged rows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnDamage {
+    Fail,
+    GoOn,
+}
+
 /// A version or a delete marker in a [`VersionPage`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -32,8 +44,10 @@ pub struct BackupVersion {
     pub key: String,
     /// The id by which clients know it.
     pub id: VersionId,
-    /// `None` if it is encrypted with a key of its writer (SSE-C).
+    /// `None` if it is encrypted with a key of its writer (SSE-C), or is `unreadable`.
     pub described: Option<SiteVersion>,
+    /// Why its record cannot be read. Only [`Store::intact_backup_page`] lists such versions.
+    pub unreadable: Option<String>,
 }
 
 /// Versions in the order of their keys, the newest of a key first.
@@ -52,7 +66,12 @@ impl BackupVersion {
             key: key.to_owned(),
             id: manifest.version(),
             described: SiteVersion::of(manifest).ok(),
+            unreadable: None,
         }
+    }
+
+    fn of_unreadable(key: &str, id: VersionId, error: &ObjectError) -> BackupVersion {
+        BackupVersion { key: key.to_owned(), id, described: None, unreadable: Some(error.to_string()) }
     }
 
     fn of_marker(listed: &ObjectSummary, version: ListedVersion) -> BackupVersion {
@@ -65,8 +84,11 @@ impl BackupVersion {
     }
 
     fn put(&self, out: &mut Vec<u8>) {
-        out.put_bool(true);
+        out.push(if self.unreadable.is_some() { UNREADABLE_VERSION } else { READABLE_VERSION });
         put_position(out, &self.key, self.id);
+        if let Some(why) = &self.unreadable {
+            return out.put_text(why);
+        }
         out.put_optional(self.described.as_ref(), |out, described| out.put_bytes_of(&described.encode()));
     }
 
@@ -89,7 +111,7 @@ fn get_position(fields: &mut Fields<'_>) -> Result<(String, VersionId), BadField
 }
 
 fn end_page(mut out: Vec<u8>, next: Option<(String, VersionId)>) -> Vec<u8> {
-    out.put_bool(false);
+    out.push(END_OF_VERSIONS);
     out.put_optional(next, |out, (key, id)| put_position(out, &key, id));
     out
 }
@@ -99,12 +121,27 @@ impl VersionPage {
     pub fn decode(bytes: &[u8]) -> Option<VersionPage> {
         let read = |fields: &mut Fields<'_>| {
             let mut versions = Vec::new();
-            while fields.bool()? {
+            loop {
+                let is_readable = match fields.u8()? {
+                    END_OF_VERSIONS => break,
+                    READABLE_VERSION => true,
+                    UNREADABLE_VERSION => false,
+                    _ => return Err(BadField::Invalid("kind of version")),
+                };
                 let (key, id) = get_position(fields)?;
+                if !is_readable {
+                    versions.push(BackupVersion {
+                        key,
+                        id,
+                        described: None,
+                        unreadable: Some(fields.text()?),
+                    });
+                    continue;
+                }
                 let described = fields.optional(|fields| {
                     SiteVersion::decode(fields.bytes()?).ok_or(BadField::Invalid("version"))
                 })?;
-                versions.push(BackupVersion { key, id, described });
+                versions.push(BackupVersion { key, id, described, unreadable: None });
             }
             let next = fields.optional(get_position)?;
             fields.end().map(|()| VersionPage { versions, next })
@@ -124,6 +161,25 @@ impl Store {
         bucket: &'a BucketInfo,
         after: Option<(String, VersionId)>,
     ) -> LocalBoxFuture<'a, Result<Vec<u8>, ObjectError>> {
+        self.encode_page(bucket, after, OnDamage::Fail)
+    }
+
+    /// As [`Store::backup_page`], but goes on behind damaged rows. It may lack versions without saying so, and names those that it finds but
+    /// cannot read.
+    pub fn intact_backup_page<'a>(
+        &'a self,
+        bucket: &'a BucketInfo,
+        after: Option<(String, VersionId)>,
+    ) -> LocalBoxFuture<'a, Result<Vec<u8>, ObjectError>> {
+        self.encode_page(bucket, after, OnDamage::GoOn)
+    }
+
+    fn encode_page<'a>(
+        &'a self,
+        bucket: &'a BucketInfo,
+        after: Option<(String, VersionId)>,
+        on_damage: OnDamage,
+    ) -> LocalBoxFuture<'a, Result<Vec<u8>, ObjectError>> {
         // Boxed, so that it is compiled and optimised in this crate.
         async move {
             if bucket.settings.migration_source_with_keys().is_some() || bucket.settings.gateway().is_some() {
@@ -139,10 +195,15 @@ impl Store {
                 ..ListRequest::default()
             };
             let store = self.only(bucket.id);
-            let page = store.list(&bucket.name, request).await?;
+            // The listing of a fork also needs the rows of the buckets below it.
+            let page = if on_damage == OnDamage::GoOn && bucket.settings.lower().is_empty() {
+                store.list_intact(bucket.id, &request).await?
+            } else {
+                store.list(&bucket.name, request).await?
+            };
             let listed: Vec<_> = page.entries.iter().filter_map(listed_version).collect();
             let mut found = stream::iter(&listed)
-                .map(|(object, version)| store.describe_listed(bucket, object, *version))
+                .map(|(object, version)| store.describe(bucket, object, *version, on_damage))
                 .buffered(LOOK_UPS_AT_ONCE);
             let (mut out, mut previous) = (Vec::new(), None);
             for (object, version) in &listed {
@@ -169,6 +230,34 @@ impl Store {
             Ok(end_page(out, next))
         }
         .boxed_local()
+    }
+
+    /// As [`Store::describe_listed`]. With [`OnDamage::GoOn`], an error concerns only this version.
+    async fn describe(
+        &self,
+        bucket: &BucketInfo,
+        listed: &ObjectSummary,
+        version: ListedVersion,
+        on_damage: OnDamage,
+    ) -> Result<Option<BackupVersion>, ObjectError> {
+        if on_damage == OnDamage::Fail {
+            return self.describe_listed(bucket, listed, version).await;
+        }
+        let confirmed = async {
+            // A damaged row may have a newer version or a delete marker. Then a restore must not make this version the current one.
+            if version.is_latest {
+                match self.find(&bucket.name, &listed.key, None, Purpose::Metadata).await {
+                    Ok(_) | Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            self.describe_listed(bucket, listed, version).await
+        };
+        match Box::pin(confirmed).await {
+            Err(ObjectError::NoSuchBucket) => Err(ObjectError::NoSuchBucket),
+            Err(error) => Ok(Some(BackupVersion::of_unreadable(&listed.key, version.id(), &error))),
+            described => described,
+        }
     }
 
     /// `None` if it was removed since the listing.

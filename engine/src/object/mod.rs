@@ -16,6 +16,7 @@ mod invariants;
 pub mod lifecycle_preview;
 mod links;
 pub(crate) mod list;
+mod list_intact;
 mod lock_clock_lag;
 mod lone_put;
 mod lost_partitions;

@@ -409,6 +409,14 @@ impl Versions {
         Versions::new(view, start, end(RowKind::Object), end(RowKind::Version))
     }
 
+    /// As [`Versions::of_bucket`], with the rows of [`View::scan_intact`].
+    pub(super) fn intact_of_bucket(view: &View, bucket: BucketId, start: Bytes) -> Versions {
+        let end = |kind: RowKind| Bound::Excluded(kind.in_bucket(bucket).end);
+        let current = view.scan_intact(Bound::Included(rows::object_at(&start)), end(RowKind::Object));
+        let others = view.scan_intact(Bound::Included(start.clone()), end(RowKind::Version));
+        Versions { current, others, next: [None, None], start }
+    }
+
     /// Over the whole partition, starting at the row `start`.
     pub(super) fn of_partition(view: &View, start: Bytes) -> Versions {
         let end = |kind: RowKind| Bound::Excluded(kind.end());

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 pub const PATH_START: &str = "/buckets/admin/v1/backup/";
 /// GET, with [`AFTER`]: [`BucketPage`].
 pub const BUCKETS_PATH: &str = "/buckets/admin/v1/backup/buckets";
-/// GET, with [`BUCKET`], [`BUCKET_ID`] and perhaps [`AFTER`] and [`VERSION`]: a page of versions in the engine's encoding.
+/// GET, with [`BUCKET`], [`BUCKET_ID`] and perhaps [`AFTER`], [`VERSION`] and [`SKIP_DAMAGE`]: a page of versions in the engine's encoding.
 pub const VERSIONS_PATH: &str = "/buckets/admin/v1/backup/versions";
 /// GET, with [`BUCKET`], [`BUCKET_ID`], [`KEY`], [`VERSION`], [`CONTENT`] and perhaps [`OFFSET`]: the body, or `NoSuchVersion`.
 pub const BODY_PATH: &str = "/buckets/admin/v1/backup/body";
@@ -33,6 +33,8 @@ pub const VERSION: &str = "version";
 pub const CONTENT: &str = "content";
 /// SHA-256, in Base64. So the signature covers the tags, the ACL and the lock, although it does not cover the body.
 pub const DESCRIPTION_HASH: &str = "descriptionHash";
+/// With any value, a listing of versions goes on behind damaged metadata, and may lack versions.
+pub const SKIP_DAMAGE: &str = "skipDamage";
 pub const OFFSET: &str = "offset";
 /// The number of a part; [`WHOLE`]; or [`NO_BODY`], which completes a version whose parts were sent.
 pub const PART: &str = "part";

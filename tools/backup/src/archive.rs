@@ -13,6 +13,7 @@ use crate::generation::{Contents, Generation, State, Succession, snapshot_of};
 use crate::list::timestamp;
 use crate::locked;
 use crate::repository::Repository;
+use crate::restore::files::FileReader;
 use crate::source::{Body, Failure};
 use bytes::{Buf, Bytes};
 use rustic_core::jiff::Timestamp;
@@ -46,6 +47,8 @@ pub(crate) enum Content {
     Bytes(Bytes),
     /// With the number by which a failure is reported.
     Body(usize, Box<Body>),
+    /// A body that an earlier generation has, with the same kind of number.
+    Earlier(usize, FileReader),
 }
 
 impl File {
@@ -292,11 +295,13 @@ struct Reader {
 
 impl Read for Reader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let (number, body) = match &mut self.content {
+        let (number, read) = match &mut self.content {
             Content::Bytes(bytes) => return bytes.reader().read(buffer),
-            Content::Body(number, body) => (*number, body),
+            Content::Body(number, body) => (*number, body.read(buffer)),
+            Content::Earlier(number, file) => {
+                (*number, file.read(buffer).map_err(|error| Failure::Unreadable(error.to_string())))
+            }
         };
-        let read = body.read(buffer);
         let mut tally = locked(&self.tally);
         tally.has_read = true;
         read.map_err(|failure| {

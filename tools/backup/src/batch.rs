@@ -27,7 +27,7 @@ const VERSION_BYTES: usize = 800;
 #[derive(Default)]
 pub(crate) struct Batch {
     pub(crate) versions: Vec<Listed>,
-    /// The buckets whose listings have broken off, and why.
+    /// The buckets whose listings may lack versions, and why.
     pub(crate) unlisted: Vec<(Arc<Bucket>, String)>,
 }
 
@@ -36,14 +36,17 @@ pub(crate) fn list(source: &Source, buckets: &[Arc<Bucket>], take: impl Fn(Batch
     let mut cutter = Cutter::new();
     for bucket in buckets {
         let mut after = None;
+        let mut skips_damage = false;
         cutter.last_key = None;
         loop {
-            let page = match source.page(bucket, after.as_ref()) {
+            let page = match source.page(bucket, after.as_ref(), skips_damage) {
                 Ok(page) => page,
                 Err(Failure::Gone) => break,
+                Err(Failure::Unreadable(_)) if skips_damage => break,
                 Err(Failure::Unreadable(why)) => {
                     cutter.batch.unlisted.push((bucket.clone(), why));
-                    break;
+                    skips_damage = true;
+                    continue;
                 }
                 Err(Failure::Fatal(error)) => return Err(error),
             };
@@ -118,7 +121,7 @@ impl Cutter {
 pub(crate) fn state_of(version: &BackupVersion) -> BodyState {
     match version.described {
         Some(_) => BodyState::Copied,
-        None => BodyState::Missing(CUSTOMER_KEY.to_owned()),
+        None => BodyState::Missing(version.unreadable.as_deref().unwrap_or(CUSTOMER_KEY).to_owned()),
     }
 }
 

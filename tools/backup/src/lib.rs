@@ -16,6 +16,7 @@ mod backend;
 mod batch;
 mod check;
 mod cipher;
+mod earlier;
 mod error;
 #[cfg(feature = "fuzz")]
 #[doc(hidden)]

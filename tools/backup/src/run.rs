@@ -9,6 +9,7 @@
 use crate::archive::{self, Archive, Content, File, in_tree_order};
 use crate::backend::LockKind;
 use crate::batch::{self, Batch, has_file, state_of};
+use crate::earlier::EarlierBodies;
 use crate::error::{Result, fail};
 use crate::generation::{
     Contents, EXPORT_FILE, FORMAT, Generation, LISTS_FOLDER, MANIFEST_FILE, Manifest, Period, State,
@@ -105,8 +106,17 @@ fn run(repository: &Repository, job: &Job<'_>, is_period_given: bool) -> Result<
         repository.progress.begin("copying", 0);
         let earlier = if trusts_earlier { parents(repository, &deployment)? } else { Vec::new() };
         let archive = Archive::new(repository, &deployment, &earlier)?;
-        let mut pass =
-            Pass { source: &source, archive, job, found: BTreeMap::new(), batches: 0, lists: Vec::new() };
+        let mut pass = Pass {
+            source: &source,
+            archive,
+            job,
+            repository,
+            earlier: &earlier,
+            earlier_bodies: None,
+            found: BTreeMap::new(),
+            batches: 0,
+            lists: Vec::new(),
+        };
         pass.copy_catalogs(&before)?;
         pass.copy_objects(&before, repository)?;
         bytes_read += repository.progress.figures().bytes;
@@ -248,6 +258,10 @@ struct Pass<'a> {
     source: &'a Arc<Source>,
     archive: Archive<'a>,
     job: &'a Job<'a>,
+    repository: &'a Repository,
+    earlier: &'a [Generation],
+    /// `None` until a body cannot be read.
+    earlier_bodies: Option<EarlierBodies<'a>>,
     /// By bucket.
     found: BTreeMap<String, Found>,
     batches: usize,
@@ -309,6 +323,7 @@ impl Pass<'_> {
         files.sort_unstable_by(|a, b| in_tree_order(&a.path, &b.path));
         let failures = self.archive.add(files.into_iter())?;
         note_failures(&mut versions, failures)?;
+        self.copy_from_earlier(&mut versions)?;
         self.copy_successors(&mut versions)?;
         for (bucket, why) in unlisted {
             (self.job.tell)(&format!(
@@ -323,6 +338,41 @@ impl Pass<'_> {
         self.lists = list_files(self.batches, &versions).or_else(|error| fail(error.to_string()))?;
         self.batches += 1;
         Ok(())
+    }
+
+    /// Takes the bodies that the deployment could not read from earlier generations, if these have them.
+    fn copy_from_earlier(&mut self, versions: &mut [Listed]) -> Result<()> {
+        if self.earlier.is_empty() {
+            return Ok(());
+        }
+        let mut files = Vec::new();
+        for (number, listed) in versions.iter_mut().enumerate() {
+            let (BodyState::Missing(why), Some(path), Some(described)) =
+                (&listed.state, &listed.file, &listed.version.described)
+            else {
+                continue;
+            };
+            let bodies = match &mut self.earlier_bodies {
+                Some(bodies) => bodies,
+                unopened => unopened.insert(EarlierBodies::open(self.repository, self.earlier)?),
+            };
+            let Some(reader) = bodies.find(&listed.bucket.name, described) else { continue };
+            (self.job.tell)(&format!(
+                "taken from an earlier generation: {}/{}, version {}, which the deployment cannot read: {why}",
+                listed.bucket.name, listed.version.key, listed.version.id
+            ));
+            files.push(File {
+                path: path.clone(),
+                size: described.size(),
+                modified_unix_ms: Some(described.info().modified_unix_ms),
+                content_id: described.content_id(),
+                content: Content::Earlier(number, reader),
+            });
+            listed.state = BodyState::Copied;
+        }
+        files.sort_unstable_by(|a, b| in_tree_order(&a.path, &b.path));
+        let failures = self.archive.add(files.into_iter())?;
+        note_failures(versions, failures)
     }
 
     /// Replaces each newest version that was gone by the one that its key has now.
@@ -377,7 +427,7 @@ impl Pass<'_> {
     fn count(&mut self, listed: &Listed) {
         let name = &listed.bucket.name;
         let contents = &mut self.found.entry(name.clone()).or_default().contents;
-        let BackupVersion { key, id, described, .. } = &listed.version;
+        let BackupVersion { key, id, described, unreadable, .. } = &listed.version;
         match &listed.state {
             BodyState::Gone => {}
             BodyState::Copied => {
@@ -385,7 +435,8 @@ impl Pass<'_> {
                 contents.bytes += described.as_ref().map_or(0, |described| described.size());
             }
             BodyState::Missing(why) => {
-                *if described.is_some() { &mut contents.problems } else { &mut contents.left_out } += 1;
+                let is_problem = described.is_some() || unreadable.is_some();
+                *if is_problem { &mut contents.problems } else { &mut contents.left_out } += 1;
                 (self.job.tell)(&format!("missing: {name}/{key}, version {id}: {why}"));
             }
         }

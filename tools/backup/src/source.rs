@@ -118,16 +118,21 @@ impl Source {
         serde_json::from_slice(&answer).map_err(|error| Failure::Unreadable(error.to_string()))
     }
 
+    /// With `skips_damage`, the page may lack versions.
     pub(crate) fn page(
         &self,
         bucket: &Bucket,
         after: Option<&(String, VersionId)>,
+        skips_damage: bool,
     ) -> Result<VersionPage, Failure> {
         let marker = after.map(|(key, version)| (key, version.marker_text()));
-        let query = match &marker {
+        let mut query = match &marker {
             Some((key, version)) => vec![(api::AFTER, key.as_str()), (api::VERSION, version.as_str())],
             None => Vec::new(),
         };
+        if skips_damage {
+            query.push((api::SKIP_DAMAGE, "true"));
+        }
         let (answer, page) =
             self.get(api::VERSIONS_PATH, bucket, &query, |answer, length| self.read_page(answer, length))?;
         self.finish(answer);

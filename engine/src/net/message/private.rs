@@ -2,10 +2,11 @@
 //!
 //! What must hold: an older node declines them, so their senders can do without.
 
+use crate::api::VersionId;
 use crate::map::{DiskIndex, NodeIndex};
 use buckets_disk::ChunkId;
 use buckets_env::AlignedBytes;
-use buckets_ring::id::{GroupId, ObjectId};
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
 
 /// A request to core 0 of a node. The reply is a [`crate::health::broken_links::LinkReport`].
@@ -47,6 +48,15 @@ pub(crate) enum PrivateRequest {
     CheckKeptChunks { group: GroupId, replica: DiskIndex, disk: DiskIndex, from: Bytes },
     /// Asks the leader, on the disk `replica`, whether any of these parts is known to have a damaged chunk. The reply is a bool.
     IsAnyDamaged { group: GroupId, replica: DiskIndex, objects: Vec<ObjectId> },
+    /// Asks the leader, on the disk `replica`, for the next versions of a bucket whose rows are not damaged. The reply is that of a listing.
+    ListIntact {
+        group: GroupId,
+        replica: DiskIndex,
+        bucket: BucketId,
+        after: Option<String>,
+        after_version: Option<VersionId>,
+        max_keys: usize,
+    },
 }
 
 impl PrivateRequest {
@@ -57,7 +67,8 @@ impl PrivateRequest {
             | PrivateRequest::EndRepairOrder { group }
             | PrivateRequest::CheckWithout { group, .. }
             | PrivateRequest::CheckKeptChunks { group, .. }
-            | PrivateRequest::IsAnyDamaged { group, .. } => group,
+            | PrivateRequest::IsAnyDamaged { group, .. }
+            | PrivateRequest::ListIntact { group, .. } => group,
         }
     }
 }

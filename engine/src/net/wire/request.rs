@@ -61,6 +61,7 @@ wire! { enum PrivateRequest "request" {
     42 => CheckWithout { group, replica, gone, from },
     43 => CheckKeptChunks { group, replica, disk, from },
     44 => IsAnyDamaged { group, replica, objects },
+    45 => ListIntact { group, replica, bucket, after, after_version, max_keys },
 } }
 
 pub(super) const READ_SLICES: u8 = 51;

@@ -1104,6 +1104,14 @@ fn private_requests_survive_and_are_unknown_to_older_nodes() {
         },
         PrivateRequest::CheckKeptChunks { group, replica: 2, disk: 513, from: Bytes::from_static(b"r") },
         PrivateRequest::IsAnyDamaged { group, replica: 513, objects: vec![OBJECT; 2] },
+        PrivateRequest::ListIntact {
+            group,
+            replica: 513,
+            bucket: BUCKET,
+            after: Some("cat".to_owned()),
+            after_version: Some(VersionId::Id { object: OBJECT, order: 3 }),
+            max_keys: 70,
+        },
     ];
     check(&requests, encode_private, |message| match decode_any_request(message)? {
         AnyRequest::Private(request) => Ok(request),

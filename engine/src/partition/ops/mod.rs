@@ -8,6 +8,7 @@ pub(super) mod forks;
 pub(super) mod get;
 pub(super) mod header_change;
 pub(super) mod list;
+pub(super) mod list_intact;
 pub(super) mod list_layer;
 pub(super) mod list_together;
 pub(super) mod loans;

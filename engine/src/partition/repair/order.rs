@@ -5,7 +5,8 @@
 use super::{kept_chunks, without_disks};
 use crate::core::Core;
 use crate::map::DiskIndex;
-use crate::net::message::{Answer, PrivateRequest, Refusal, Reply};
+use crate::net::message::{Answer, PrivateRequest, Refusal, Reply, TypedRequest, partition_op};
+use crate::partition::ops::list_intact;
 use crate::partition::scan::read_repair;
 use crate::times;
 use buckets_ring::id::{GroupId, ObjectId};
@@ -49,7 +50,8 @@ pub(crate) async fn serve_private(core: &Rc<Core>, request: PrivateRequest) -> A
     let replica = match request {
         PrivateRequest::CheckWithout { replica, .. }
         | PrivateRequest::CheckKeptChunks { replica, .. }
-        | PrivateRequest::IsAnyDamaged { replica, .. } => Some(replica),
+        | PrivateRequest::IsAnyDamaged { replica, .. }
+        | PrivateRequest::ListIntact { replica, .. } => Some(replica),
         _ => core.leading_core(group).map(|(_, leader)| leader),
     };
     let there =
@@ -80,6 +82,10 @@ async fn serve_on_replica(core: &Rc<Core>, request: PrivateRequest) -> Answer {
         }
         PrivateRequest::IsAnyDamaged { group, objects, .. } => {
             kept_chunks::is_any_damaged(core, group, &objects).await.map(Reply::Bool)
+        }
+        PrivateRequest::ListIntact { group, bucket, after, after_version, max_keys, .. } => {
+            let after = after.map(|key| (key, after_version));
+            partition_op::List::answer(Box::pin(list_intact::run(core, group, bucket, after, max_keys)).await)
         }
     }
 }

@@ -2,27 +2,30 @@
 
 use crate::error::{BackupError, Result, fail};
 use crate::repository::Repository;
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use rustic_core::repofile::{BlobType, Node};
 use rustic_core::{DataId, IndexedFullStatus, TreeId};
 use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::sync::Arc;
 
 /// Several times all identities that a deployment can have.
 const DOCUMENT_BYTES_MAX: u64 = 4 << 30;
 
-pub(super) struct Files<'a> {
-    pub(super) repository: &'a Repository,
-    indexed: rustic_core::Repository<IndexedFullStatus>,
+pub(crate) struct Files<'a> {
+    pub(crate) repository: &'a Repository,
+    indexed: Arc<rustic_core::Repository<IndexedFullStatus>>,
 }
 
 impl<'a> Files<'a> {
-    pub(super) fn open(repository: &'a Repository) -> Result<Files<'a>> {
+    pub(crate) fn open(repository: &'a Repository) -> Result<Files<'a>> {
         // This also finds the packs that a damaged or missing file of the index has named.
-        Ok(Files { repository, indexed: repository.explain(repository.reopen()?.to_indexed_checked())? })
+        let indexed = Arc::new(repository.explain(repository.reopen()?.to_indexed_checked())?);
+        Ok(Files { repository, indexed })
     }
 
     /// The entries of a tree, or of a folder in it. There are none if it lacks that folder.
-    pub(super) fn children(&self, tree: TreeId, folder: Option<&str>) -> Result<Vec<Node>> {
+    pub(crate) fn children(&self, tree: TreeId, folder: Option<&str>) -> Result<Vec<Node>> {
         let nodes = self.repository.explain(self.indexed.get_tree(&tree))?.nodes;
         let Some(name) = folder else { return Ok(nodes) };
         let subtree = nodes.iter().find(|node| node.name == name).and_then(|node| node.subtree);
@@ -30,7 +33,7 @@ impl<'a> Files<'a> {
     }
 
     /// The blocks of a file, and the length of each.
-    pub(super) fn blocks(&self, file: &Node) -> Result<Vec<(DataId, u64)>> {
+    pub(crate) fn blocks(&self, file: &Node) -> Result<Vec<(DataId, u64)>> {
         let with_length = |id: &DataId| match self.indexed.get_index_entry(id) {
             Ok(entry) => Ok((*id, u64::from(entry.data_length()))),
             Err(_) => fail("the backup has lost a file with some of its bytes"),
@@ -38,11 +41,17 @@ impl<'a> Files<'a> {
         file.content.iter().flatten().map(with_length).collect()
     }
 
-    pub(super) fn block(&self, id: &DataId) -> Result<Bytes> {
+    pub(crate) fn block(&self, id: &DataId) -> Result<Bytes> {
         self.repository.explain(self.indexed.cat_blob(BlobType::Data, id.to_hex().as_str()))
     }
 
-    pub(super) fn read(&self, file: &Node) -> Result<Vec<u8>> {
+    /// A reader that borrows nothing, as the library needs it for a new generation.
+    pub(crate) fn reader(&self, file: &Node) -> FileReader {
+        let blocks = file.content.clone().unwrap_or_default().into_iter();
+        FileReader { indexed: self.indexed.clone(), blocks, block: Bytes::new() }
+    }
+
+    pub(crate) fn read(&self, file: &Node) -> Result<Vec<u8>> {
         let blocks = self.blocks(file)?;
         if blocks.iter().map(|(_, length)| length).sum::<u64>() > DOCUMENT_BYTES_MAX {
             return fail(format!("{} has more than {DOCUMENT_BYTES_MAX} bytes", file.name));
@@ -55,19 +64,38 @@ impl<'a> Files<'a> {
     }
 }
 
+pub(crate) struct FileReader {
+    indexed: Arc<rustic_core::Repository<IndexedFullStatus>>,
+    blocks: std::vec::IntoIter<DataId>,
+    /// What is left of the last block.
+    block: Bytes,
+}
+
+impl Read for FileReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.block.is_empty()
+            && let Some(id) = self.blocks.next()
+        {
+            let block = self.indexed.cat_blob(BlobType::Data, id.to_hex().as_str());
+            self.block = block.map_err(|_| io::Error::other("the backup cannot read its own copy either"))?;
+        }
+        (&mut self.block).reader().read(buffer)
+    }
+}
+
 /// Keeps the folders of the last path in each top folder, because the next paths are close to these.
-pub(super) struct Folders<'a> {
+pub(crate) struct Folders<'a> {
     files: &'a Files<'a>,
     root: TreeId,
     open: BTreeMap<String, Vec<(TreeId, Vec<Node>)>>,
 }
 
 impl<'a> Folders<'a> {
-    pub(super) fn new(files: &'a Files<'a>, root: TreeId) -> Folders<'a> {
+    pub(crate) fn new(files: &'a Files<'a>, root: TreeId) -> Folders<'a> {
         Folders { files, root, open: BTreeMap::new() }
     }
 
-    pub(super) fn file(&mut self, path: &str) -> Result<Node> {
+    pub(crate) fn file(&mut self, path: &str) -> Result<Node> {
         let lacks = || BackupError::Other(format!("the generation has no file {path}"));
         let open = self.open.entry(path.split('/').next().unwrap_or_default().to_owned()).or_default();
         let mut tree = Some(self.root);

@@ -5,7 +5,7 @@
 //!   the current object.
 //! - Each version of the selection is stored, or is counted and named.
 
-mod files;
+pub(crate) mod files;
 mod send;
 
 use crate::error::{BackupError, Result, fail};

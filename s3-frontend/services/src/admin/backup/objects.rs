@@ -104,7 +104,10 @@ async fn versions(call: &Call<'_>) -> AdminResult<Response> {
         Some(key) => Some((key.to_owned(), parameter(call, api::VERSION, VersionId::parse)?)),
         None => None,
     };
-    let page = call.store.backup_page(&bucket, after).await?;
+    let page = match call.query(api::SKIP_DAMAGE) {
+        Some(_) => call.store.intact_backup_page(&bucket, after).await?,
+        None => call.store.backup_page(&bucket, after).await?,
+    };
     Ok(Response::document(call.start_response(200), BYTES, page))
 }
 

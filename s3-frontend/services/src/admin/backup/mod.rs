@@ -13,6 +13,7 @@ pub mod format;
 mod last;
 pub(super) mod objects;
 mod one_bucket;
+mod outside;
 mod records;
 mod restore;
 

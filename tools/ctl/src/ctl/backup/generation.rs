@@ -31,6 +31,9 @@ pub(super) struct GenerationArgs {
     /// With --only: restore although the access to the bucket differs. Otherwise: replace the users and settings of a deployment that is not new
     #[arg(long)]
     force: bool,
+    /// Restore into a new deployment that touches nothing outside itself: it gets no tiers, targets, gateway buckets, or rules for lifecycle, replication and events
+    #[arg(long, conflicts_with = "force")]
+    trial: bool,
     /// Finish although some objects cannot be read or stored
     #[arg(long)]
     accept_loss: bool,
@@ -74,10 +77,16 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
         let open = &Restore::open(repository, generation, &tell)?;
         let export: Backup = serde_json::from_slice(&open.export()?)
             .or_else(|_| other("the generation was written by a later release"))?;
+        let mut export = without_buckets(export, &args.skip)?;
+        if args.trial {
+            check_fit_for_trial(&client, &export)?;
+            export = export.for_trial();
+            tell("this is a trial: tiers, targets, gateway buckets, and the rules for lifecycle, replication and events are left out");
+        }
         let restoring = Restoring { open, client, force: args.force, accept_loss: args.accept_loss };
         let report = match &args.only {
             Some(only) => restoring.one_bucket(export, only)?,
-            None => restoring.deployment(without_buckets(export, &args.skip)?)?,
+            None => restoring.deployment(export)?,
         };
         Ok((generation.clone(), report))
     })?;
@@ -111,6 +120,30 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
     })
 }
 
+/// Fails if the deployment itself would carry restored objects outside.
+fn check_fit_for_trial(client: &AdminClient, export: &Backup) -> Result<(), CtlError> {
+    const ADVICE: &str = "start an empty server for the trial";
+    if buckets_backup::buckets(client)?.deployment_id == export.source.deployment {
+        return other(format!("this deployment has made the backup; {ADVICE}"));
+    }
+    match client.remotes()?.remotes.first() {
+        Some(remote) => {
+            other(format!("this deployment writes to the outside store {}; {ADVICE}", remote.name))
+        }
+        None => Ok(()),
+    }
+}
+
+fn tell_outside_stores(export: &Backup) {
+    let stores = export.outside_stores();
+    if !stores.is_empty() {
+        tell(&format!(
+            "the restored deployment will write to {}; if the original one is still in use, restore into an empty server with --trial instead",
+            stores.join(", ")
+        ));
+    }
+}
+
 impl Restoring<'_> {
     fn deployment(self, export: Backup) -> Result<Report, CtlError> {
         export.buckets.iter().try_for_each(|bucket| self.check_settled(&bucket.name))?;
@@ -126,6 +159,7 @@ impl Restoring<'_> {
         if stage == Stage::Finished {
             return Ok(Report::default());
         }
+        tell_outside_stores(&export);
         if stage < Stage::Prepared {
             run(Stage::Prepared).restore(&export)?;
         }
@@ -145,14 +179,20 @@ impl Restoring<'_> {
         Ok(Report { objects, changed: true, ..Report::default() })
     }
 
-    fn one_bucket(self, export: Backup, only: &str) -> Result<Report, CtlError> {
+    fn one_bucket(self, mut export: Backup, only: &str) -> Result<Report, CtlError> {
         let (name, prefix) = only.split_once('/').unwrap_or((only, ""));
-        let Some(bucket) = export.buckets.into_iter().find(|bucket| bucket.name == name) else {
+        export.records.clear();
+        export.buckets.retain(|bucket| bucket.name == name);
+        let Some(bucket) = export.buckets.first().cloned() else {
             return other(format!("the generation has no bucket {name}"));
         };
         self.check_settled(name)?;
-        let mut request = BucketRequest { source: export.source, bucket, force: self.force, finishes: None };
+        let source = export.source.clone();
+        let mut request = BucketRequest { source, bucket, force: self.force, finishes: None };
         let PreparedBucket { id, is_new, differing, has_lifecycle } = self.send(&request)?;
+        if is_new {
+            tell_outside_stores(&export);
+        }
         if has_lifecycle {
             tell(&format!(
                 "the bucket {name} has lifecycle rules, and restored objects keep their age; change the rules that would remove them again, \

@@ -20,6 +20,8 @@ pub const VERSION_PATH: &str = "/buckets/admin/v1/backup/version";
 pub const BUCKET_PATH: &str = "/buckets/admin/v1/backup/bucket";
 /// GET, with [`BUCKET`] and [`BUCKET_ID`]: its Iceberg catalog as a string, which is empty if it has no names.
 pub const CATALOG_PATH: &str = "/buckets/admin/v1/backup/catalog";
+/// POST: a [`LaterKeysRequest`], which is encrypted with the sender's secret key. The answer is [`LaterKeys`].
+pub const LATER_KEYS_PATH: &str = "/buckets/admin/v1/backup/later-keys";
 /// POST: a [`LastBackup`].
 pub const LAST_PATH: &str = "/buckets/admin/v1/backup/last";
 
@@ -91,4 +93,33 @@ pub struct LastBackup {
     pub unix_ms: u64,
     /// Versions that no backup can have, because they are encrypted with keys of their writers (SSE-C).
     pub left_out: u64,
+}
+
+/// Asks for the enabled access keys of all accounts that a backup lacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct LaterKeysRequest {
+    /// The access keys that the backup has.
+    pub known: Vec<String>,
+    /// Whether the others are disabled, except for the key that has signed this request.
+    pub disables: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct LaterKeys {
+    pub keys: Vec<LaterKey>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct LaterKey {
+    pub access_key: String,
+    /// Whom it belongs to, for people.
+    pub owner: String,
+    /// Whether this request has disabled it.
+    pub is_disabled: bool,
 }

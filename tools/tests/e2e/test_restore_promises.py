@@ -58,3 +58,26 @@ def test_a_trial_gets_no_outside_store_and_a_real_restore_names_them(tmp_path):
         assert "outside store" in backup.restore(real, "--trial", status=1).stderr
         wait_for_keys(remote, "photos", ["cat"])
         assert not events
+
+
+def test_keys_that_the_backup_lacks_are_named_and_can_be_disabled(tmp_path):
+    backup = Backup(tmp_path)
+    with running(new_server()) as (node,):
+        old = new_keys(node, "billing")
+        backup.make(node, "--init")
+        additions = [("key", "add", "--user", "billing"), ("key", "add"), ("account", "add", "tenant")]
+        later = [new_keys(node, "intruder"), *(keys_in(ask(node, *addition)) for addition in additions)]
+
+        done = backup.restore(node, "--force", "--json")
+        assert {key["accessKey"] for key in json.loads(done.stdout)["laterKeys"]} == {keys[0] for keys in later}
+        assert "--disable-later-keys" in done.stderr
+        for keys in later:
+            assert keys[0] in done.stderr
+            node.client(*keys).list_buckets()
+
+        backup.restore(node, "--force", "--disable-later-keys")
+        node.client(*old).list_buckets()
+        for keys in later:
+            with refused(403):
+                node.client(*keys).list_buckets()
+        assert "is not in the backup" not in backup.restore(node, "--force").stderr

@@ -11,6 +11,7 @@ mod buckets;
 #[doc(hidden)]
 pub mod format;
 mod last;
+mod later_keys;
 pub(super) mod objects;
 mod one_bucket;
 mod outside;

@@ -4,10 +4,10 @@
 //! when no object is left that another run could restore.
 
 use super::target::{TargetArgs, tell};
-use super::{Run, other, post_encrypted, tell_left_out, without_buckets};
+use super::{Run, later_keys, other, post_encrypted, tell_left_out, without_buckets};
 use crate::ctl::identity::date;
 use crate::ctl::{CtlError, Output, ServerArgs};
-use buckets_admin_api::backup::BUCKET_PATH;
+use buckets_admin_api::backup::{BUCKET_PATH, LaterKey};
 use buckets_backup::{Access, Generation, Restore, Restored, Selection};
 use buckets_client::AdminClient;
 use buckets_s3::backup_format::{Backup, BucketRequest, PreparedBucket, Stage, Step};
@@ -28,9 +28,12 @@ pub(super) struct GenerationArgs {
     /// Leave out this bucket; can be repeated
     #[arg(long, value_name = "BUCKET", conflicts_with = "only")]
     skip: Vec<String>,
-    /// With --only: restore although the access to the bucket differs. Otherwise: replace the users and settings of a deployment that is not new
+    /// With --only: restore although the access to the bucket differs. Otherwise: overwrite the users and settings of a deployment that is not new; those that the backup lacks stay
     #[arg(long)]
     force: bool,
+    /// Disable all access keys that the backup lacks, such as those that an intruder has added
+    #[arg(long, conflicts_with = "only")]
+    disable_later_keys: bool,
     /// Restore into a new deployment that touches nothing outside itself: it gets no tiers, targets, gateway buckets, or rules for lifecycle, replication and events
     #[arg(long, conflicts_with = "force")]
     trial: bool,
@@ -50,6 +53,8 @@ struct Report {
     changed: bool,
     /// Of a bucket that existed.
     differing_settings: Vec<String>,
+    /// The access keys that were enabled, and that the backup lacks.
+    later_keys: Vec<LaterKey>,
     /// Whether delete markers or later versions may hide restored ones.
     #[serde(skip)]
     is_merged: bool,
@@ -61,6 +66,7 @@ struct Restoring<'a> {
     client: AdminClient,
     force: bool,
     accept_loss: bool,
+    disable_later_keys: bool,
 }
 
 pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
@@ -83,7 +89,7 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
             export = export.for_trial();
             tell("this is a trial: tiers, targets, gateway buckets, and the rules for lifecycle, replication and events are left out");
         }
-        let restoring = Restoring { open, client, force: args.force, accept_loss: args.accept_loss };
+        let restoring = Restoring { open, client, force: args.force, accept_loss: args.accept_loss, disable_later_keys: args.disable_later_keys };
         let report = match &args.only {
             Some(only) => restoring.one_bucket(export, only)?,
             None => restoring.deployment(export)?,
@@ -95,7 +101,8 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
     result["generation"] = serde_json::json!(generation);
     out.show(&result, |out| {
         if !report.changed {
-            return writeln!(out, "the deployment was restored from this generation before, so nothing has changed");
+            let what = if report.later_keys.is_empty() { "nothing" } else { "nothing else" };
+            return writeln!(out, "the deployment was restored from this generation before, so {what} has changed");
         }
         let (id, begun) = (generation.short_id(), date(generation.unix_ms));
         writeln!(out, "restored from generation {id} of {begun}: versions: {versions}, size: {}", ByteSize(bytes))?;
@@ -149,20 +156,26 @@ impl Restoring<'_> {
         export.buckets.iter().try_for_each(|bucket| self.check_settled(&bucket.name))?;
         if !self.force && buckets_backup::buckets(&self.client)?.deployment_id == export.source.deployment {
             return other(
-                "this deployment is not new: it has made this backup; restore one bucket with --only BUCKET, or add --force to also replace \
-                 all users and settings by those of the backup",
+                "this deployment is not new: it has made this backup; restore one bucket with --only BUCKET, or add --force to also put \
+                 the users and settings of the backup in place of the present ones",
             );
         }
         tell_left_out(&export);
         let run = |goal| Run { client: self.client.clone(), source: export.source.clone(), goal };
         let stage = run(Stage::Prepared).step(Step::Begin { force: self.force })?;
         if stage == Stage::Finished {
-            return Ok(Report::default());
+            let mut report = Report::default();
+            if self.disable_later_keys {
+                report.later_keys = later_keys::review(&self.client, &export, true)?;
+            }
+            return Ok(report);
         }
         tell_outside_stores(&export);
         if stage < Stage::Prepared {
             run(Stage::Prepared).restore(&export)?;
         }
+        // Before the objects arrive, so that an intruder cannot read or delete them again.
+        let later_keys = later_keys::review(&self.client, &export, self.disable_later_keys)?;
         // A bucket that has got the name since it was prepared may be another account's.
         let mut buckets = std::collections::BTreeMap::new();
         for bucket in export.buckets.iter().filter(|bucket| bucket.gateway.is_none()) {
@@ -176,7 +189,7 @@ impl Restoring<'_> {
         }
         let objects = self.objects(&Selection { buckets, prefix: "" })?;
         run(Stage::Finished).restore(&export)?;
-        Ok(Report { objects, changed: true, ..Report::default() })
+        Ok(Report { objects, changed: true, later_keys, ..Report::default() })
     }
 
     fn one_bucket(self, mut export: Backup, only: &str) -> Result<Report, CtlError> {
@@ -210,7 +223,7 @@ impl Restoring<'_> {
             ));
         }
         let is_merged = !is_new && request.bucket.has_versions();
-        Ok(Report { objects, changed: true, differing_settings: differing, is_merged })
+        Ok(Report { objects, changed: true, differing_settings: differing, is_merged, ..Report::default() })
     }
 
     fn send(&self, request: &BucketRequest) -> Result<PreparedBucket, CtlError> {

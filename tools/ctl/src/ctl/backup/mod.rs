@@ -5,6 +5,7 @@
 mod command;
 mod files;
 mod generation;
+mod later_keys;
 mod target;
 
 pub(super) use command::{BackupArgs, run};
@@ -49,6 +50,9 @@ pub(super) struct RestoreArgs {
     /// Begin anew, even in a deployment with objects; this brings back keys and rights that were removed since the backup
     #[arg(long, conflicts_with = "finish")]
     force: bool,
+    /// Disable all access keys that the backup lacks, such as those that an intruder has added
+    #[arg(long, conflicts_with = "abandon")]
+    disable_later_keys: bool,
     /// Give up an unfinished restore whose backup is lost; what waits for --finish stays off
     #[arg(long, conflicts_with_all = ["file", "passphrase_file", "finish", "skip", "force"])]
     abandon: bool,
@@ -190,9 +194,12 @@ pub(super) fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, C
         show_progress("");
         done?;
     }
+    if before < Stage::Prepared || args.disable_later_keys {
+        later_keys::review(&run.client, &backup, args.disable_later_keys)?;
+    }
     let stage = before.max(goal);
     out.show(&json!({ "stage": stage, "changed": before < goal, "gatewayBuckets": gateways }), |out| {
-        if before >= goal {
+        if before >= goal && !args.disable_later_keys {
             writeln!(out, "this was done before, so nothing has changed")?;
         }
         if stage == Stage::Finished {

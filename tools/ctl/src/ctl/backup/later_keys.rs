@@ -1,0 +1,41 @@
+//! Tells of the access keys that a restored deployment has beyond those of its backup.
+
+use super::post_encrypted;
+use super::target::tell;
+use crate::ctl::CtlError;
+use buckets_admin_api::backup::{LATER_KEYS_PATH, LaterKey, LaterKeys, LaterKeysRequest};
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_identity::access_key_record;
+use buckets_s3::backup_format::Backup;
+
+/// Names each enabled key that the backup lacks. With `disables`, the server disables these keys first.
+pub(super) fn review(
+    client: &AdminClient,
+    backup: &Backup,
+    disables: bool,
+) -> Result<Vec<LaterKey>, CtlError> {
+    let prefix = access_key_record("");
+    let known = backup.records.iter().filter_map(|record| record.name.strip_prefix(&prefix));
+    let mut request = LaterKeysRequest::default();
+    request.known = known.map(str::to_owned).collect();
+    request.disables = disables;
+    let later: LaterKeys = match post_encrypted(client, LATER_KEYS_PATH, &request) {
+        Err(CtlError::Client(AdminClientError::Refused { status: 405, .. })) if !disables => {
+            tell("access keys that the backup lacks stay valid, and this node's release cannot name them");
+            return Ok(Vec::new());
+        }
+        answer => answer?,
+    };
+    for LaterKey { access_key, owner, is_disabled, .. } in &later.keys {
+        let fate = match (is_disabled, disables) {
+            (true, _) => "is disabled now",
+            (false, true) => "stays valid, because this command uses it",
+            (false, false) => "stays valid",
+        };
+        tell(&format!("the access key {access_key} of {owner} is not in the backup, and {fate}"));
+    }
+    if !disables && !later.keys.is_empty() {
+        tell("to disable all these keys, repeat the command with --disable-later-keys");
+    }
+    Ok(later.keys)
+}

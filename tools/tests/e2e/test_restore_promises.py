@@ -81,3 +81,17 @@ def test_keys_that_the_backup_lacks_are_named_and_can_be_disabled(tmp_path):
             with refused(403):
                 node.client(*keys).list_buckets()
         assert "is not in the backup" not in backup.restore(node, "--force").stderr
+
+
+def test_a_repeated_restore_names_the_buckets_that_were_skipped(tmp_path):
+    backup = Backup(tmp_path)
+    with running(new_server(), new_server()) as (old, new):
+        versioned("photos", old)
+        old.client().put_object(Bucket="photos", Key="cat", Body=b"cat")
+        backup.make(old, "--init")
+        for _ in range(2):
+            backup.restore(new, "--skip", "photos")
+        assert "--only photos" in backup.restore(new, status=3).stderr
+        backup.restore(new, "--only", "photos")
+        wait_for_keys(new, "photos", ["cat"])
+        assert "nothing has changed" in backup.restore(new).stdout

@@ -14,6 +14,7 @@ use buckets_s3::backup_format::{Backup, BucketRequest, PreparedBucket, Stage, St
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
 use serde::Serialize;
+use std::collections::BTreeSet;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct GenerationArgs {
@@ -53,6 +54,8 @@ struct Report {
     changed: bool,
     /// Of a bucket that existed.
     differing_settings: Vec<String>,
+    /// The buckets of the generation that the deployment lacks, although it was restored from this generation before.
+    absent_buckets: Vec<String>,
     /// The access keys that were enabled, and that the backup lacks.
     later_keys: Vec<LaterKey>,
     /// Whether delete markers or later versions may hide restored ones.
@@ -102,7 +105,7 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
     out.show(&result, |out| {
         if !report.changed {
             let what = if report.later_keys.is_empty() { "nothing" } else { "nothing else" };
-            return writeln!(out, "the deployment was restored from this generation before, so {what} has changed");
+            return writeln!(out, "the deployment was restored from this generation before, so {what} has changed; --only BUCKET restores what a bucket lacks");
         }
         let (id, begun) = (generation.short_id(), date(generation.unix_ms));
         writeln!(out, "restored from generation {id} of {begun}: versions: {versions}, size: {}", ByteSize(bytes))?;
@@ -121,7 +124,7 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
         Ok(())
     })?;
     Ok(match (missing + failed, displaced) {
-        (0, 0) => Exit::Ok,
+        (0, 0) if report.absent_buckets.is_empty() => Exit::Ok,
         (0, _) => Exit::Degraded,
         _ => Exit::AtRisk,
     })
@@ -164,7 +167,8 @@ impl Restoring<'_> {
         let run = |goal| Run { client: self.client.clone(), source: export.source.clone(), goal };
         let stage = run(Stage::Prepared).step(Step::Begin { force: self.force })?;
         if stage == Stage::Finished {
-            let mut report = Report::default();
+            let mut report =
+                Report { absent_buckets: self.tell_absent_buckets(&export)?, ..Report::default() };
             if self.disable_later_keys {
                 report.later_keys = later_keys::review(&self.client, &export, true)?;
             }
@@ -224,6 +228,25 @@ impl Restoring<'_> {
         }
         let is_merged = !is_new && request.bucket.has_versions();
         Ok(Report { objects, changed: true, differing_settings: differing, is_merged, ..Report::default() })
+    }
+
+    /// A finished restore is not repeated, because that would bring back buckets and keys that were removed on purpose.
+    fn tell_absent_buckets(&self, export: &Backup) -> Result<Vec<String>, CtlError> {
+        let present = buckets_backup::buckets(&self.client)?.buckets;
+        let present: BTreeSet<String> = present.into_iter().map(|bucket| bucket.name).collect();
+        let mut absent = Vec::new();
+        for bucket in export.buckets.iter().filter(|bucket| !present.contains(&bucket.name)) {
+            let name = &bucket.name;
+            let advice = match bucket.gateway {
+                Some(_) => "add it again with `bucketsctl gateway add`".to_owned(),
+                None => format!("restore it with --only {name}"),
+            };
+            tell(&format!(
+                "not restored: the bucket {name}, which was skipped or has been removed since; {advice}"
+            ));
+            absent.push(name.clone());
+        }
+        Ok(absent)
     }
 
     fn send(&self, request: &BucketRequest) -> Result<PreparedBucket, CtlError> {

@@ -95,3 +95,15 @@ def test_a_repeated_restore_names_the_buckets_that_were_skipped(tmp_path):
         backup.restore(new, "--only", "photos")
         wait_for_keys(new, "photos", ["cat"])
         assert "nothing has changed" in backup.restore(new).stdout
+
+
+def test_a_restore_says_first_how_much_space_copies_and_forks_need(tmp_path):
+    backup = Backup(tmp_path)
+    with running(new_server(), new_server()) as (old, new):
+        s3 = old.client()
+        s3.create_bucket(Bucket="models")
+        s3.put_object(Bucket="models", Key="base", Body=body(MIB, "base"))
+        s3.copy_object(Bucket="models", Key="copy", CopySource="models/base")
+        old.beside("bucket", "fork", "models", "fork")
+        backup.make(old, "--init")
+        assert "needs up to 4" in backup.restore(new).stderr

@@ -81,6 +81,11 @@ impl<'a> Restore<'a> {
         self.files.read(&Folders::new(&self.files, self.generation.tree).file(EXPORT_FILE)?)
     }
 
+    /// The size of all its versions. Copies and forks count in full.
+    pub fn bytes(&self) -> u64 {
+        self.generation.contents.bytes
+    }
+
     /// The buckets whose access may not fit their objects.
     pub fn unsettled_buckets(&self) -> &[String] {
         &self.manifest.unsettled

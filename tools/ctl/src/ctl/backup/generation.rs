@@ -175,6 +175,10 @@ impl Restoring<'_> {
             return Ok(report);
         }
         tell_outside_stores(&export);
+        tell(&format!(
+            "the restore needs up to {} plus parity, because copies, forks and objects from tiers are each written in full",
+            ByteSize(self.open.bytes())
+        ));
         if stage < Stage::Prepared {
             run(Stage::Prepared).restore(&export)?;
         }

@@ -65,7 +65,7 @@ impl BackupVersion {
         BackupVersion {
             key: key.to_owned(),
             id: manifest.version(),
-            described: SiteVersion::of(manifest).ok(),
+            described: SiteVersion::for_backup(manifest).ok(),
             unreadable: None,
         }
     }
@@ -78,6 +78,7 @@ impl BackupVersion {
         let marker = Manifest {
             order: version.order,
             is_null: version.is_null,
+            headers: listed.headers.clone(),
             ..Manifest::delete_marker(version.object, listed.modified_unix_ms)
         };
         BackupVersion::of(&listed.key, &marker)
@@ -139,7 +140,7 @@ impl VersionPage {
                     continue;
                 }
                 let described = fields.optional(|fields| {
-                    SiteVersion::decode(fields.bytes()?).ok_or(BadField::Invalid("version"))
+                    SiteVersion::decode_from_backup(fields.bytes()?).ok_or(BadField::Invalid("version"))
                 })?;
                 versions.push(BackupVersion { key, id, described, unreadable: None });
             }
@@ -191,6 +192,8 @@ impl Store {
                 after,
                 after_version,
                 versions: true,
+                // Only a listing has the headers of a delete marker, which name its copies.
+                with_metadata: true,
                 max_keys: PAGE_VERSIONS,
                 ..ListRequest::default()
             };

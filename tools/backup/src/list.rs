@@ -61,7 +61,7 @@ impl Line {
             return Err(format!("the generation lacks it: {why}"));
         }
         let bytes = self.entry.as_ref().and_then(|text| STANDARD.decode(text).ok());
-        let version = bytes.and_then(|bytes| SiteVersion::decode(&bytes));
+        let version = bytes.and_then(|bytes| SiteVersion::decode_from_backup(&bytes));
         version.ok_or_else(|| "this release cannot read its description".to_owned())
     }
 }

@@ -2,8 +2,6 @@
 
 import json
 
-import pytest
-
 from bodies import KIB, MIB, body
 from bucketsd import wait_until
 from errors import refused
@@ -107,3 +105,33 @@ def test_a_restore_says_first_how_much_space_copies_and_forks_need(tmp_path):
         old.beside("bucket", "fork", "models", "fork")
         backup.make(old, "--init")
         assert "needs up to 4" in backup.restore(new).stderr
+
+
+def history(node):
+    listing = node.client().list_object_versions(Bucket="photos")
+    return [[entry["Key"] for entry in listing.get(kind, [])] for kind in ("Versions", "DeleteMarkers")]
+
+
+def test_restored_versions_know_their_replicas(tmp_path):
+    backup = Backup(tmp_path)
+    with running(new_server(), new_server(), new_server()) as (replica, old, new):
+        for node in (replica, old):
+            node.client().create_bucket(Bucket="photos", ObjectLockEnabledForBucket=True)
+        replicate(old, replica, tmp_path)
+        s3 = old.client()
+        s3.put_object(Bucket="photos", Key="deleted", Body=b"deleted")
+        s3.delete_object(Bucket="photos", Key="deleted")
+        s3.put_object(Bucket="photos", Key="locked", Body=b"locked", ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=in_days(1))
+        wait_until(lambda: history(replica) == history(old) and s3.head_object(Bucket="photos", Key="locked")["ReplicationStatus"] == "COMPLETED")
+        replica.stop()
+        s3.put_object(Bucket="photos", Key="waiting", Body=b"waiting")
+        backup.make(old, "--init")
+        old.kill()
+        replica.spawn().wait_ready()
+
+        assert "bucketsctl batch replicate photos" in backup.restore(new).stderr
+        until = in_days(9)
+        new.client().put_object_retention(Bucket="photos", Key="locked", Retention={"Mode": "COMPLIANCE", "RetainUntilDate": until})
+        wait_until(lambda: replica.client().head_object(Bucket="photos", Key="locked")["ObjectLockRetainUntilDate"] == until)
+        new.control("batch", "replicate", "photos", check=True)
+        assert history(replica) == history(new) == [["deleted", "locked", "waiting"], ["deleted"]]

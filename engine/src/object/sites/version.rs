@@ -2,7 +2,7 @@
 
 use crate::api::{
     BucketInfo, ChecksumKind, ChecksumRequest, Encryption, EncryptionScheme, ObjectError, ObjectHeaders,
-    ObjectInfo, REPLICATION_TO, VersionId, Versioning,
+    ObjectInfo, REPLICATION_PENDING, REPLICATION_TO, VersionId, Versioning,
 };
 use crate::records::manifest::{Body, FormerPart, Manifest, ManifestExtensions, SealedKey};
 use buckets_fields::{BadField, Fields, PutFields};
@@ -50,6 +50,17 @@ impl SiteVersion {
             ..*stored
         };
         Ok(SiteVersion { manifest, parts })
+    }
+
+    /// As [`SiteVersion::of`], but it still names its copies at replication targets. A copy that is pending is left out, because its entry in the
+    /// queue is in no backup.
+    pub(crate) fn for_backup(stored: &Manifest) -> Result<SiteVersion, ObjectError> {
+        let mut version = SiteVersion::of(stored)?;
+        let is_settled_copy = |(name, status): &&(String, String)| {
+            name.starts_with(REPLICATION_TO) && status != REPLICATION_PENDING
+        };
+        version.manifest.headers.extend(stored.headers.iter().filter(is_settled_copy).cloned());
+        Ok(version)
     }
 
     /// The length of its body.
@@ -173,6 +184,18 @@ impl SiteVersion {
 
     /// `None` unless it is what [`SiteVersion::encode`] writes.
     pub fn decode(bytes: &[u8]) -> Option<SiteVersion> {
+        SiteVersion::decode_with(bytes, SiteVersion::of)
+    }
+
+    /// As [`SiteVersion::decode`], but the version keeps what it says about its copies at replication targets.
+    pub fn decode_from_backup(bytes: &[u8]) -> Option<SiteVersion> {
+        SiteVersion::decode_with(bytes, SiteVersion::for_backup)
+    }
+
+    fn decode_with(
+        bytes: &[u8],
+        describe: fn(&Manifest) -> Result<SiteVersion, ObjectError>,
+    ) -> Option<SiteVersion> {
         let read = |fields: &mut Fields<'_>| {
             let manifest = Manifest::decode(fields.bytes()?)?;
             let parts = fields.list(|fields| Ok((fields.u64()?, fields.short()?.to_vec())))?;
@@ -186,7 +209,7 @@ impl SiteVersion {
             && (manifest.body == Body::Inline || manifest.body == Body::Deleted && manifest.size == 0)
             && manifest.order().timestamp().is_valid();
         // Without what must not come from elsewhere.
-        let manifest = SiteVersion::of(&Some(manifest).filter(|_| is_valid)?).ok()?.manifest;
+        let manifest = describe(&Some(manifest).filter(|_| is_valid)?).ok()?.manifest;
         Some(SiteVersion { manifest, parts })
     }
 }

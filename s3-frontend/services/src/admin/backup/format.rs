@@ -64,6 +64,10 @@ pub struct Bucket {
 }
 
 impl Bucket {
+    pub fn is_replicated(&self) -> bool {
+        self.replication.is_some()
+    }
+
     /// Whether versioning is enabled or suspended.
     pub fn has_versions(&self) -> bool {
         self.settings.contains_key(short_field(Short::Versioning))

@@ -4,8 +4,7 @@
 //! - Only the root user of the default account exports and restores. Nobody else can act as every identity.
 //! - Secrets travel encrypted, also without TLS, and get into no error or log.
 //! - Identities keep their unique ids, so policies and quotas mean the same users as before.
-//! - A backup names no body in a tier and no copy at a target. Deleting there needs such a record, so a restored deployment deletes only what
-//!   it has written itself.
+//! - A backup names no body in a tier. Deleting there needs such a record, so a restored deployment deletes only what it has written itself.
 
 mod buckets;
 #[doc(hidden)]

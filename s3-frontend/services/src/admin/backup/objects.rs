@@ -188,7 +188,7 @@ async fn read_description(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Resu
     if digest(&SHA256, &description).as_ref() != hash {
         return Err(invalid(api::DESCRIPTION_HASH));
     }
-    SiteVersion::decode(&description).ok_or_else(|| {
+    SiteVersion::decode_from_backup(&description).ok_or_else(|| {
         Code::InvalidRequest.with_message("This release cannot read the description of the version.")
     })
 }

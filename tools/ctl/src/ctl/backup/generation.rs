@@ -154,6 +154,15 @@ fn tell_outside_stores(export: &Backup) {
     }
 }
 
+fn tell_of_replication(export: &Backup) {
+    for bucket in export.buckets.iter().filter(|bucket| bucket.is_replicated()) {
+        tell(&format!(
+            "restored versions that the replica lacks are not copied by themselves; run `bucketsctl batch replicate {}`",
+            bucket.name
+        ));
+    }
+}
+
 impl Restoring<'_> {
     fn deployment(self, export: Backup) -> Result<Report, CtlError> {
         export.buckets.iter().try_for_each(|bucket| self.check_settled(&bucket.name))?;
@@ -197,6 +206,7 @@ impl Restoring<'_> {
         }
         let objects = self.objects(&Selection { buckets, prefix: "" })?;
         run(Stage::Finished).restore(&export)?;
+        tell_of_replication(&export);
         Ok(Report { objects, changed: true, later_keys, ..Report::default() })
     }
 
@@ -230,6 +240,7 @@ impl Restoring<'_> {
                 "the generation has no key that begins with {prefix} in the bucket {name}"
             ));
         }
+        tell_of_replication(&export);
         let is_merged = !is_new && request.bucket.has_versions();
         Ok(Report { objects, changed: true, differing_settings: differing, is_merged, ..Report::default() })
     }

@@ -1,5 +1,6 @@
 //! What the front end needs to keep a bucket equal at several sites: it reads what this site has, and merges what another one sends.
 
+mod mend;
 mod receive;
 mod start;
 mod version;

@@ -40,6 +40,8 @@ pub const SKIP_DAMAGE: &str = "skipDamage";
 pub const OFFSET: &str = "offset";
 /// The number of a part; [`WHOLE`]; or [`NO_BODY`], which completes a version whose parts were sent.
 pub const PART: &str = "part";
+/// With any value, the bytes replace those of the part with this number, which is damaged. The description is that of the whole version.
+pub const MEND: &str = "mend";
 pub const WHOLE: &str = "whole";
 pub const NO_BODY: &str = "none";
 
@@ -81,6 +83,9 @@ pub struct RestoredVersion {
     pub lacking: Vec<u16>,
     /// Whether the key has other content in its place, which stays.
     pub is_displaced: bool,
+    /// The numbers of the parts that the deployment has but cannot read. They must be sent with [`MEND`].
+    #[serde(default)]
+    pub damaged: Vec<u16>,
 }
 
 /// The last whole generation that `bucketsctl backup` has made.

@@ -2,8 +2,13 @@
 
 import json
 
-from bodies import KIB, body
-from generations import Backup, new_server, running
+import pytest
+
+from bodies import KIB, MIB, body
+from bucketsd import wait_until
+from damage import flip
+from errors import refused
+from generations import Backup, assert_same, in_days, new_server, running, seen, upload
 from only_copy import exchange, signed
 from test_replication_targets import versioned
 
@@ -13,7 +18,7 @@ TABLES = ".buckets.sys/groups/*/*.tbl"
 
 def damage(node, pattern, *needles):
     """Restarts the node with one flipped bit wherever its files have these bytes."""
-    node.stop()
+    node.terminate()
     for needle in needles:
         flips = 0
         for path in (node.directory / "data").glob(pattern):
@@ -23,7 +28,7 @@ def damage(node, pattern, *needles):
                     file.seek(at)
                     file.write(bytes([content[at] ^ 1]))
                     flips += 1
-        assert flips > 0
+        assert flips > 0, needles.index(needle)
     node.spawn().wait_ready()
 
 
@@ -63,7 +68,7 @@ def test_a_backup_goes_on_behind_damaged_metadata_and_revives_nothing(tmp_path):
 
 def test_a_damaged_body_stays_in_whole_generations_when_its_key_changes(tmp_path):
     backup = Backup(tmp_path)
-    bodies = {key: body(300 * KIB, key) for key in ("replaced", "deleted", "renamed")}
+    bodies = {key: body(2 * MIB, key) for key in ("replaced", "deleted", "renamed")}
     with running(new_server(), new_server()) as (old, new):
         versioned("photos", old)
         s3 = old.client()
@@ -83,3 +88,61 @@ def test_a_damaged_body_stays_in_whole_generations_when_its_key_changes(tmp_path
         assert read(new, "plain", "new name") == bodies["renamed"]
         for key, version in ids.items():
             assert read(new, "photos", key, VersionId=version) == bodies[key]
+
+
+def test_a_restore_mends_unreadable_versions_in_place(tmp_path):
+    backup = Backup(tmp_path)
+    bodies = {key: body(size, key) for key, size in [("locked", 300 * KIB), ("small", 130 * KIB), ("original", 2 * MIB), ("renamed", 2 * MIB)]}
+    with running(new_server()) as (node,):
+        s3 = node.client()
+        s3.create_bucket(Bucket="ledger", ObjectLockEnabledForBucket=True)
+        s3.create_bucket(Bucket="plain")
+        s3.put_object(Bucket="ledger", Key="locked", Body=bodies["locked"], ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=in_days(5))
+        for key in ("small", "original", "renamed"):
+            s3.put_object(Bucket="plain", Key=key, Body=bodies[key], Tagging="a=b")
+        s3.rename_object(Bucket="plain", Key="new name", RenameSource="renamed")
+        s3.put_object(Bucket="plain", Key="intact", Body=body(MIB, "intact"))
+        upload(s3, "plain", "parts", [5 * MIB, 100 * KIB])
+        backup.make(node, "--init")
+        # The backup lacks this copy, which borrows the bytes of its original.
+        s3.copy_object(Bucket="ledger", Key="copy", CopySource="plain/original")
+        expected = seen(node)
+        damage(node, CHUNKS, *(data[5000:5032] for data in [*bodies.values(), body(100 * KIB, "parts 2")]))
+        with refused(503):
+            read(node, "ledger", "locked")
+
+        for bucket, mended in [("ledger", 1), ("plain", 4), ("plain", 0)]:
+            assert json.loads(backup.restore(node, "--only", bucket, "--json").stdout)["mended"] == mended
+        node.kill()
+        node.spawn().wait_ready()
+        assert_same(seen(node), expected)
+        node.control("verify", check=True)
+
+
+@pytest.mark.long
+def test_a_restore_mends_packed_encrypted_and_compressed_bodies(tmp_path):
+    backup = Backup(tmp_path)
+    with running(new_server()) as (node,):
+        s3 = node.client()
+        s3.create_bucket(Bucket="plain")
+        node.beside("bucket", "compression", "plain", "on", "--suffix", ".log")
+        small = {f"small/{number}": body(7 * KIB, number) for number in range(2000)}
+        list(exchange(node, [signed(node, "PUT", f"/plain/{key}", data=data) for key, data in small.items()]))
+        bodies = {"AES256": body(MIB, "sealed"), "aws:kms": body(MIB, "kms"), "text.log": body(MIB, "text").hex().encode()}
+        for key, data in bodies.items():
+            s3.put_object(Bucket="plain", Key=key, Body=data, **({"ServerSideEncryption": key} if key in ("AES256", "aws:kms") else {}))
+        upload(s3, "plain", "sealed parts", [5 * MIB, 200 * KIB], ServerSideEncryption="AES256")
+        bodies["sealed parts"] = read(node, "plain", "sealed parts")
+        wait_until(lambda: node.metric("buckets_bodies_packed_total") > 100)
+        backup.make(node, "--init")
+        node.terminate()
+        flip(node.directory / "data", seed=1, share=0.02, only=lambda path: path.suffix == ".space")
+        node.spawn().wait_ready()
+
+        told = backup.restore(node, "--only", "plain").stderr
+        for key in ("small/", "AES256", "aws:kms", "text.log", "sealed parts"):
+            assert f"mended: plain/{key}" in told
+        answers = exchange(node, [signed(node, "GET", f"/plain/{key}") for key in small])
+        assert {path.removeprefix("/plain/"): data for path, _, data in answers} == small
+        for key, data in bodies.items():
+            assert read(node, "plain", key) == data, key

@@ -38,7 +38,7 @@ def test_a_trial_gets_no_outside_store_and_a_real_restore_names_them(tmp_path):
 
         assert "will write to" not in backup.restore(trial, "--trial").stderr
         assert "not new" in backup.restore(trial, status=1).stderr
-        trial.stop()
+        trial.terminate()
         trial.spawn().wait_ready()
         s3 = trial.client()
         s3.delete_object(Bucket="photos", Key="cat")
@@ -123,7 +123,7 @@ def test_restored_versions_know_their_replicas(tmp_path):
         s3.delete_object(Bucket="photos", Key="deleted")
         s3.put_object(Bucket="photos", Key="locked", Body=b"locked", ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=in_days(1))
         wait_until(lambda: history(replica) == history(old) and s3.head_object(Bucket="photos", Key="locked")["ReplicationStatus"] == "COMPLETED")
-        replica.stop()
+        replica.terminate()
         s3.put_object(Bucket="photos", Key="waiting", Body=b"waiting")
         backup.make(old, "--init")
         old.kill()

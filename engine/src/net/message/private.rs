@@ -4,6 +4,7 @@
 
 use crate::api::VersionId;
 use crate::map::{DiskIndex, NodeIndex};
+use crate::records::manifest::{ChunkOwner, PartRecord};
 use buckets_disk::ChunkId;
 use buckets_env::AlignedBytes;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
@@ -57,6 +58,15 @@ pub(crate) enum PrivateRequest {
         after_version: Option<VersionId>,
         max_keys: usize,
     },
+    /// Asks the leader, on the disk `replica`, to replace the part or the place in the pack with the id `former` by a part from a backup. The
+    /// reply is a bool: whether the record of `owner` has the new part now.
+    MendPart {
+        group: GroupId,
+        replica: DiskIndex,
+        owner: ChunkOwner,
+        former: ObjectId,
+        part: Box<PartRecord>,
+    },
 }
 
 impl PrivateRequest {
@@ -68,7 +78,8 @@ impl PrivateRequest {
             | PrivateRequest::CheckWithout { group, .. }
             | PrivateRequest::CheckKeptChunks { group, .. }
             | PrivateRequest::IsAnyDamaged { group, .. }
-            | PrivateRequest::ListIntact { group, .. } => group,
+            | PrivateRequest::ListIntact { group, .. }
+            | PrivateRequest::MendPart { group, .. } => group,
         }
     }
 }

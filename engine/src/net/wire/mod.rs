@@ -105,10 +105,6 @@ pub fn decode_request(message: Message) -> Result<Request, BadField> {
 }
 
 /// A request of any kind.
-#[expect(
-    clippy::large_enum_variant,
-    reason = "nearly all are public, and a box would cost each an allocation"
-)]
 pub(crate) enum AnyRequest {
     Public(Request),
     Links(LinkRequest),

@@ -62,6 +62,7 @@ wire! { enum PrivateRequest "request" {
     43 => CheckKeptChunks { group, replica, disk, from },
     44 => IsAnyDamaged { group, replica, objects },
     45 => ListIntact { group, replica, bucket, after, after_version, max_keys },
+    46 => MendPart { group, replica, owner, former, part },
 } }
 
 pub(super) const READ_SLICES: u8 = 51;

@@ -1112,6 +1112,13 @@ fn private_requests_survive_and_are_unknown_to_older_nodes() {
             after_version: Some(VersionId::Id { object: OBJECT, order: 3 }),
             max_keys: 70,
         },
+        PrivateRequest::MendPart {
+            group,
+            replica: 2,
+            owner: owner(),
+            former: OBJECT,
+            part: Box::new(part_record()),
+        },
     ];
     check(&requests, encode_private, |message| match decode_any_request(message)? {
         AnyRequest::Private(request) => Ok(request),

@@ -7,6 +7,7 @@ use crate::core::Core;
 use crate::map::DiskIndex;
 use crate::net::message::{Answer, PrivateRequest, Refusal, Reply, TypedRequest, partition_op};
 use crate::partition::ops::list_intact;
+use crate::partition::rewrite::mending;
 use crate::partition::scan::read_repair;
 use crate::times;
 use buckets_ring::id::{GroupId, ObjectId};
@@ -51,7 +52,8 @@ pub(crate) async fn serve_private(core: &Rc<Core>, request: PrivateRequest) -> A
         PrivateRequest::CheckWithout { replica, .. }
         | PrivateRequest::CheckKeptChunks { replica, .. }
         | PrivateRequest::IsAnyDamaged { replica, .. }
-        | PrivateRequest::ListIntact { replica, .. } => Some(replica),
+        | PrivateRequest::ListIntact { replica, .. }
+        | PrivateRequest::MendPart { replica, .. } => Some(replica),
         _ => core.leading_core(group).map(|(_, leader)| leader),
     };
     let there =
@@ -82,6 +84,9 @@ async fn serve_on_replica(core: &Rc<Core>, request: PrivateRequest) -> Answer {
         }
         PrivateRequest::IsAnyDamaged { group, objects, .. } => {
             kept_chunks::is_any_damaged(core, group, &objects).await.map(Reply::Bool)
+        }
+        PrivateRequest::MendPart { group, owner, former, part, .. } => {
+            Box::pin(mending::replace(core, group, &owner, former, part.part)).await.map(Reply::Bool)
         }
         PrivateRequest::ListIntact { group, bucket, after, after_version, max_keys, .. } => {
             let after = after.map(|key| (key, after_version));

@@ -9,6 +9,7 @@
 
 pub(super) mod deduplication;
 pub(super) mod joining;
+pub(super) mod mending;
 pub(super) mod packing;
 pub(super) mod recode;
 pub(super) mod relocation;

@@ -43,6 +43,8 @@ pub struct Restored {
     /// The versions that the deployment has now, or had before.
     pub versions: u64,
     pub bytes: u64,
+    /// Those of these versions that the deployment had but could not read. It can read them now.
+    pub mended: u64,
     /// Their keys have other content, which stays.
     pub displaced: u64,
     /// The versions and listings that the generation has never had, and the older versions of such keys.
@@ -242,6 +244,14 @@ impl Run<'_> {
                 (None, Ok(version), Ok(file)) => {
                     match sender.send(&line, &self.selection.buckets[&line.bucket], &version, file.as_ref()) {
                         Ok(Sent::Stored) => Ok(version.size()),
+                        Ok(Sent::Mended) => {
+                            locked(&self.sum).mended += 1;
+                            (self.tell)(&format!(
+                                "mended: {}/{}, version {}",
+                                line.bucket, line.key, line.version_id
+                            ));
+                            Ok(version.size())
+                        }
                         // The deployment keeps this copy like the catalog that it has.
                         Ok(Sent::Displaced) if line.key == COPY_KEY => Ok(0),
                         Ok(Sent::Displaced) => {

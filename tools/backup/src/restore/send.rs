@@ -22,6 +22,8 @@ const ROUNDS_MAX: usize = 3;
 pub(super) enum Sent {
     /// Now or before.
     Stored,
+    /// The deployment had it, but could not read it.
+    Mended,
     Displaced,
 }
 
@@ -34,6 +36,10 @@ pub(super) struct Sender<'a> {
 /// A fault of the backup, which no repetition mends.
 fn unreadable(why: impl ToString) -> AdminClientError {
     AdminClientError::Unsuitable(why.to_string())
+}
+
+fn no_such_part() -> AdminClientError {
+    unreadable("the deployment asks for a part that it lacks")
 }
 
 impl Sender<'_> {
@@ -49,22 +55,36 @@ impl Sender<'_> {
         if blocks.iter().map(|(_, length)| length).sum::<u64>() != size {
             return Err(unreadable("its file has another size than the list says"));
         }
+        let place = [(api::BUCKET, line.bucket.as_str()), (api::BUCKET_ID, bucket_id), (api::KEY, &line.key)];
+        let answer = self.store(&place, version, &blocks)?;
+        if answer.is_displaced {
+            return Ok(Sent::Displaced);
+        }
+        for number in &answer.damaged {
+            let (range, _) = version.part(*number).ok_or_else(no_such_part)?;
+            let number = number.to_string();
+            let query = [&place[..], &[(api::PART, number.as_str()), (api::MEND, "true")]].concat();
+            self.put(&query, version, &blocks, &range)?;
+        }
+        Ok(if answer.damaged.is_empty() { Sent::Stored } else { Sent::Mended })
+    }
+
+    /// Sends what the deployment lacks of a version, and returns the last answer. `place` has the parameters with the bucket and the key.
+    fn store(
+        &mut self,
+        place: &[(&str, &str)],
+        version: &SiteVersion,
+        blocks: &[(DataId, u64)],
+    ) -> Result<RestoredVersion, AdminClientError> {
+        let size = version.size();
         let progress = &self.files.repository.progress;
         let mut put = |part: &str, described: &SiteVersion, range: Range<u64>| {
-            let query = [
-                (api::BUCKET, line.bucket.as_str()),
-                (api::BUCKET_ID, bucket_id),
-                (api::KEY, &line.key),
-                (api::PART, part),
-            ];
-            let answer = self.put(&query, described, &blocks, &range)?;
+            let answer = self.put(&[place, &[(api::PART, part)]].concat(), described, blocks, &range)?;
             progress.add_bytes(range.end - range.start);
             Ok::<_, AdminClientError>(answer)
         };
-        let outcome =
-            |answer: RestoredVersion| if answer.is_displaced { Sent::Displaced } else { Sent::Stored };
         if !version.is_delete_marker() && !version.has_parts() && size <= SHORT_BYTES_MAX {
-            return put(api::WHOLE, version, 0..size).map(outcome);
+            return put(api::WHOLE, version, 0..size);
         }
         for round in 0..=ROUNDS_MAX {
             let answer = put(api::NO_BODY, version, 0..0)?;
@@ -72,15 +92,13 @@ impl Sender<'_> {
                 if round == 0 {
                     progress.add_bytes(size);
                 }
-                return Ok(outcome(answer));
+                return Ok(answer);
             }
             if !version.has_parts() {
-                return put(api::WHOLE, version, 0..size).map(outcome);
+                return put(api::WHOLE, version, 0..size);
             }
             for number in answer.lacking.into_iter().filter(|_| round < ROUNDS_MAX) {
-                let (range, part) = version
-                    .part(number)
-                    .ok_or_else(|| unreadable("the deployment asks for a part that it lacks"))?;
+                let (range, part) = version.part(number).ok_or_else(no_such_part)?;
                 put(&number.to_string(), &part, range)?;
             }
         }

@@ -159,15 +159,30 @@ async fn restore(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Res
     });
     let access = call.access.buckets.get(&bucket.name).await?;
     let restorer = call.store.restorer(&bucket, access.compression.as_deref(), key);
+    let mut answer = RestoredVersion::default();
+    if matches!(part, api::NO_BODY | api::WHOLE) {
+        // Before the version is stored, so that a new one is not read back.
+        answer.damaged = Box::pin(restorer.damaged_parts(&version)).await?;
+    }
     let stored = match part {
         api::NO_BODY => restorer.described(&version).await,
         api::WHOLE => Box::pin(restorer.whole(&version, body)).await.map(|()| Vec::new()),
         number => {
             let number = number.parse().map_err(|_| invalid(api::PART))?;
+            if call.query(api::MEND).is_some() {
+                Box::pin(restorer.mend(number, &version, body)).await?;
+                tracing::info!(
+                    by = call.caller_name(),
+                    bucket = bucket.name,
+                    key,
+                    number,
+                    "a restore has mended a part of an object"
+                );
+                return Ok(answer);
+            }
             Box::pin(restorer.part(number, &version, body)).await.map(|()| Vec::new())
         }
     };
-    let mut answer = RestoredVersion::default();
     match stored {
         Err(ObjectError::Conflict(_)) => answer.is_displaced = true,
         stored => answer.lacking = stored?,

@@ -99,7 +99,7 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
         };
         Ok((generation.clone(), report))
     })?;
-    let Restored { versions, bytes, displaced, missing, failed, .. } = report.objects;
+    let Restored { versions, bytes, mended, displaced, missing, failed, .. } = report.objects;
     let mut result = serde_json::json!(report);
     result["generation"] = serde_json::json!(generation);
     out.show(&result, |out| {
@@ -109,6 +109,9 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
         }
         let (id, begun) = (generation.short_id(), date(generation.unix_ms));
         writeln!(out, "restored from generation {id} of {begun}: versions: {versions}, size: {}", ByteSize(bytes))?;
+        if mended > 0 {
+            writeln!(out, "versions that were unreadable and are mended: {mended}")?;
+        }
         if displaced > 0 {
             writeln!(out, "not restored, because their keys have other content now: {displaced}; to get them, move that content away, delete its versions, and restore them with --only")?;
         }

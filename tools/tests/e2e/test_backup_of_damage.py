@@ -92,12 +92,16 @@ def test_a_damaged_body_stays_in_whole_generations_when_its_key_changes(tmp_path
 
 def test_a_restore_mends_unreadable_versions_in_place(tmp_path):
     backup = Backup(tmp_path)
-    bodies = {key: body(size, key) for key, size in [("locked", 300 * KIB), ("small", 130 * KIB), ("original", 2 * MIB), ("renamed", 2 * MIB)]}
+    bodies = {
+        key: body(size, key) for key, size in [("locked", 300 * KIB), ("small", 130 * KIB), ("original", 2 * MIB), ("renamed", 2 * MIB)]
+    }
     with running(new_server()) as (node,):
         s3 = node.client()
         s3.create_bucket(Bucket="ledger", ObjectLockEnabledForBucket=True)
         s3.create_bucket(Bucket="plain")
-        s3.put_object(Bucket="ledger", Key="locked", Body=bodies["locked"], ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=in_days(5))
+        s3.put_object(
+            Bucket="ledger", Key="locked", Body=bodies["locked"], ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=in_days(5)
+        )
         for key in ("small", "original", "renamed"):
             s3.put_object(Bucket="plain", Key=key, Body=bodies[key], Tagging="a=b")
         s3.rename_object(Bucket="plain", Key="new name", RenameSource="renamed")

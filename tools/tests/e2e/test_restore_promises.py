@@ -51,7 +51,13 @@ def test_a_trial_gets_no_outside_store_and_a_real_restore_names_them(tmp_path):
             s3.get_bucket_replication(Bucket="photos")
 
         told = backup.restore(real).stderr
-        for store in (f"tier {tier.name}", "replication target other", "event targets of the bucket photos", "gateway bucket far", "--trial"):
+        for store in (
+            f"tier {tier.name}",
+            "replication target other",
+            "event targets of the bucket photos",
+            "gateway bucket far",
+            "--trial",
+        ):
             assert store in told
         assert "outside store" in backup.restore(real, "--trial", status=1).stderr
         wait_for_keys(remote, "photos", ["cat"])
@@ -122,7 +128,9 @@ def test_restored_versions_know_their_replicas(tmp_path):
         s3.put_object(Bucket="photos", Key="deleted", Body=b"deleted")
         s3.delete_object(Bucket="photos", Key="deleted")
         s3.put_object(Bucket="photos", Key="locked", Body=b"locked", ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=in_days(1))
-        wait_until(lambda: history(replica) == history(old) and s3.head_object(Bucket="photos", Key="locked")["ReplicationStatus"] == "COMPLETED")
+        wait_until(
+            lambda: history(replica) == history(old) and s3.head_object(Bucket="photos", Key="locked")["ReplicationStatus"] == "COMPLETED"
+        )
         replica.terminate()
         s3.put_object(Bucket="photos", Key="waiting", Body=b"waiting")
         backup.make(old, "--init")

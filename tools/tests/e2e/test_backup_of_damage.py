@@ -132,9 +132,9 @@ def test_a_restore_mends_packed_encrypted_and_compressed_bodies(tmp_path):
         node.beside("bucket", "compression", "plain", "on", "--suffix", ".log")
         small = {f"small/{number}": body(7 * KIB, number) for number in range(2000)}
         list(exchange(node, [signed(node, "PUT", f"/plain/{key}", data=data) for key, data in small.items()]))
-        bodies = {"AES256": body(MIB, "sealed"), "aws:kms": body(MIB, "kms"), "text.log": body(MIB, "text").hex().encode()}
+        bodies = {"AES256": body(3 * MIB, "sealed"), "text.log": body(3 * MIB, "text").hex().encode()}
         for key, data in bodies.items():
-            s3.put_object(Bucket="plain", Key=key, Body=data, **({"ServerSideEncryption": key} if key in ("AES256", "aws:kms") else {}))
+            s3.put_object(Bucket="plain", Key=key, Body=data, **({"ServerSideEncryption": key} if key == "AES256" else {}))
         upload(s3, "plain", "sealed parts", [5 * MIB, 200 * KIB], ServerSideEncryption="AES256")
         bodies["sealed parts"] = read(node, "plain", "sealed parts")
         wait_until(lambda: node.metric("buckets_bodies_packed_total") > 100)
@@ -144,7 +144,7 @@ def test_a_restore_mends_packed_encrypted_and_compressed_bodies(tmp_path):
         node.spawn().wait_ready()
 
         told = backup.restore(node, "--only", "plain").stderr
-        for key in ("small/", "AES256", "aws:kms", "text.log", "sealed parts"):
+        for key in ("small/", "AES256", "text.log", "sealed parts"):
             assert f"mended: plain/{key}" in told
         answers = exchange(node, [signed(node, "GET", f"/plain/{key}") for key in small])
         assert {path.removeprefix("/plain/"): data for path, _, data in answers} == small

@@ -43,6 +43,7 @@ LEFT_OUT = {
     "verify --offline": "needs stopped nodes; test_verify.py has them",
     "disk check": "needs a stopped node; test_damaged_start.py has one",
     "bucketsctl salvage": "needs a stopped node; test_salvage.py has one",
+    "disk add /mnt/new --disks /mnt/old": "needs a single folder with a bad sector; test_bad_sectors.py has one",
     "node name node1": "needs a node without a cluster file; test_growing.py has one",
 }
 # What only the long run has time for.

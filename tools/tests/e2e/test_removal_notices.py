@@ -76,6 +76,8 @@ def test_a_person_at_a_terminal_has_time_to_cancel(server, s3, versioned):
     ours, theirs = os.openpty()
     keys = {"BUCKETS_ROOT_ACCESS_KEY": server.access_key, "BUCKETS_ROOT_SECRET_KEY": server.secret_key}
     command = [BINARIES / "bucketsctl", "version", "keep", versioned, "--days", "1", "--endpoint", server.endpoint]
+    # A test suite that a shell has started in the background ignores SIGINT, and its children would inherit that.
+    command = ["env", "--default-signal=INT", *command]
     with subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs, env=clean_environment() | keys) as process:
         os.close(theirs)
         shown = b""

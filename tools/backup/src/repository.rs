@@ -37,6 +37,12 @@ fn library(backend: &Arc<Backend>, progress: &Progress) -> RusticResult<rustic_c
     rustic_core::Repository::new_with_progress(&options, &backends, LibraryProgress(progress.clone()))
 }
 
+impl Drop for Repository {
+    fn drop(&mut self) {
+        self.backend.unlock_for_restic();
+    }
+}
+
 impl Repository {
     pub fn open(target: Target, passphrase: &str, access: Access, progress: &Progress) -> Result<Repository> {
         progress.begin("opening the backup", 0);

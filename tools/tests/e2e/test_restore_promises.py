@@ -36,6 +36,7 @@ def test_a_trial_gets_no_outside_store_and_a_real_restore_names_them(tmp_path):
         backup.make(live, "--init")
         assert "has made the backup" in backup.restore(live, "--trial", status=1).stderr
 
+        assert "cannot be used with" in backup.restore(trial, "--trial", "--only", "photos", status=2).stderr
         assert "will write to" not in backup.restore(trial, "--trial").stderr
         assert "not new" in backup.restore(trial, status=1).stderr
         trial.terminate()

@@ -7,7 +7,7 @@ use crate::locked;
 use bytes::Bytes;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
@@ -85,6 +85,10 @@ impl FolderTarget {
             create_folder(folder)?;
         }
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(unfinished)?;
+        if folder.ends_with("locks") {
+            // The owner of the backup must be able to see that a lock is stale which root has left behind. Locks are encrypted.
+            file.set_permissions(fs::Permissions::from_mode(0o644))?;
+        }
         content.iter().try_for_each(|bytes| file.write_all(bytes))?;
         file.sync_all()?;
         fs::rename(unfinished, path)?;

@@ -169,7 +169,7 @@ impl Backend {
         result
     }
 
-    /// Takes a lock that restic sees, or changes its kind. The lock is held until the back end is dropped.
+    /// Takes a lock that restic sees, or changes its kind. The lock is held until [`Backend::unlock_for_restic`].
     pub(crate) fn lock_for_restic(&self, cipher: Cipher, kind: LockKind) -> Result<()> {
         if let Some(lock) = self.restic_lock.get() {
             return lock.change_to(kind).map_err(BackupError::Other);
@@ -177,6 +177,13 @@ impl Backend {
         let lock = ResticLock::take(self.files.clone(), cipher, kind).map_err(BackupError::Other)?;
         self.restic_lock.get_or_init(|| lock);
         Ok(())
+    }
+
+    /// After a failure, threads of the library may keep the back end until the process exits, so dropping the back end does not suffice.
+    pub(crate) fn unlock_for_restic(&self) {
+        if let Some(lock) = self.restic_lock.get() {
+            lock.end();
+        }
     }
 
     /// Gives an error of the library the words of its cause.

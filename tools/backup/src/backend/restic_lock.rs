@@ -92,11 +92,16 @@ struct Held {
     name: Option<String>,
     /// By the wall clock, which also runs while the machine sleeps.
     renewed_at: SystemTime,
+    /// Set when the command has ended. The lock is then neither valid nor stored again.
+    has_ended: bool,
 }
 
 impl Held {
     /// Stores a new lock file, and then removes the former one.
     fn renew(&mut self) -> Result<(), String> {
+        if self.has_ended {
+            return Ok(());
+        }
         let began = SystemTime::now();
         let lock = LockFile {
             time: Timestamp::now().to_string(),
@@ -126,7 +131,7 @@ impl Held {
     }
 
     fn is_valid(&self) -> bool {
-        !self.renewed_at.elapsed().is_ok_and(|age| age >= VALID_FOR)
+        !self.has_ended && !self.renewed_at.elapsed().is_ok_and(|age| age >= VALID_FOR)
     }
 
     /// Fails if another program has a lock that conflicts with this one.
@@ -192,8 +197,14 @@ pub(super) struct ResticLock {
 
 impl ResticLock {
     pub(super) fn take(files: Arc<dyn Files>, cipher: Cipher, kind: LockKind) -> Result<ResticLock, String> {
-        let held =
-            Arc::new(Mutex::new(Held { files, cipher, kind, name: None, renewed_at: SystemTime::now() }));
+        let held = Arc::new(Mutex::new(Held {
+            files,
+            cipher,
+            kind,
+            name: None,
+            renewed_at: SystemTime::now(),
+            has_ended: false,
+        }));
         let mut lock = ResticLock { held: held.clone(), renewal: None };
         lock.change_to(kind)?;
         let (stop, stopped) = channel();
@@ -215,6 +226,13 @@ impl ResticLock {
             stored?;
         }
         held.check_others()
+    }
+
+    /// Removes the lock file for good. Later changes of the repository are refused.
+    pub(super) fn end(&self) {
+        let mut held = locked(&self.held);
+        held.has_ended = true;
+        held.release();
     }
 
     /// Fails if other programs may have taken the lock for stale.

@@ -257,7 +257,10 @@ impl Run<'_> {
                         Ok(Sent::Displaced) => {
                             Err((Lack::Displaced, "its key has other content now, which stays".to_owned()))
                         }
-                        Err(error) if ends_all(&error) => return Err(BackupError::Server(error)),
+                        Err(error) | Ok(Sent::Unmended(error)) if ends_all(&error) => {
+                            return Err(BackupError::Server(error));
+                        }
+                        Ok(Sent::Unmended(error)) => Err((Lack::Unmended, error.to_string())),
                         Err(error) => Err((Lack::Failed, error.to_string())),
                     }
                 }
@@ -273,10 +276,10 @@ impl Run<'_> {
                     *match lack {
                         Lack::Displaced => &mut sum.displaced,
                         Lack::Missing => &mut sum.missing,
-                        Lack::Failed => &mut sum.failed,
+                        Lack::Failed | Lack::Unmended => &mut sum.failed,
                     } += 1;
-                    // Where other content stays, the deployment itself keeps older versions behind it.
-                    if is_first && lack != Lack::Displaced {
+                    // Where other content or a damaged version stays, the deployment itself keeps older versions behind it.
+                    if is_first && !matches!(lack, Lack::Displaced | Lack::Unmended) {
                         held_back = Some(lack);
                     }
                     (self.tell)(&format!(
@@ -296,4 +299,5 @@ enum Lack {
     Displaced,
     Missing,
     Failed,
+    Unmended,
 }

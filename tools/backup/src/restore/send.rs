@@ -24,6 +24,8 @@ pub(super) enum Sent {
     Stored,
     /// The deployment had it, but could not read it.
     Mended,
+    /// The deployment has the version, but cannot read it, and has refused the bytes of the backup.
+    Unmended(AdminClientError),
     Displaced,
 }
 
@@ -64,7 +66,9 @@ impl Sender<'_> {
             let (range, _) = version.part(*number).ok_or_else(no_such_part)?;
             let number = number.to_string();
             let query = [&place[..], &[(api::PART, number.as_str()), (api::MEND, "true")]].concat();
-            self.put(&query, version, &blocks, &range)?;
+            if let Err(error) = self.put(&query, version, &blocks, &range) {
+                return Ok(Sent::Unmended(error));
+            }
         }
         Ok(if answer.damaged.is_empty() { Sent::Stored } else { Sent::Mended })
     }

@@ -36,7 +36,7 @@ pub(super) struct GenerationArgs {
     #[arg(long, conflicts_with = "only")]
     disable_later_keys: bool,
     /// Restore into a new deployment that touches nothing outside itself: it gets no tiers, targets, gateway buckets, or rules for lifecycle, replication and events
-    #[arg(long, conflicts_with = "force")]
+    #[arg(long, conflicts_with_all = ["force", "only"])]
     trial: bool,
     /// Finish although some objects cannot be read or stored
     #[arg(long)]

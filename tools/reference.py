@@ -39,7 +39,7 @@ class Field:
 
 
 def name_in_file(name: str, kind: str, attributes: str) -> tuple[str, str]:
-    """The name and the type of a field as users write them. A field that serde renames and reads with a function of its own is an optional text."""
+    """The name and the type of a field as users write them. A renamed field with its own parser is an optional text."""
     renamed = re.search(r'rename = "(\w+)", deserialize_with', attributes)
     return (renamed[1], "Option<String>") if renamed else (name, kind)
 

@@ -24,7 +24,7 @@ use std::ops::Range;
 
 /// The unit in which bytes are lost.
 const SLICE_BYTES: usize = 32 << 10;
-/// So many bytes are compared with one read. Only if that read fails, each slice is read by itself.
+/// The number of bytes that one read fetches for the comparison. Only if that read fails is each slice read by itself.
 const WINDOW_BYTES: u64 = 2 << 20;
 /// A read of a damaged slice takes about a second, because it is repeated.
 const SLICES_AT_ONCE: usize = 64;

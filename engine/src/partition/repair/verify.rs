@@ -340,7 +340,7 @@ impl Verify<'_> {
         Ok(())
     }
 
-    /// Those of these packs that do not exist or have too few intact chunks, and the damaged ones of other partitions.
+    /// Returns the `packs` that do not exist or have too few intact chunks, and the packs that another partition knows to be damaged.
     async fn suspect_packs(
         &self,
         packs: BTreeSet<ObjectId>,

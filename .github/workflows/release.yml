@@ -1,4 +1,4 @@
-# A tag such as v0.3.0 makes a draft release with the files of deploy/release.sh, and pushes the image to the registry of this repository.
+# A tag such as v0.4.0 makes a draft release with the files of deploy/release.sh, and pushes the image to the registry of this repository.
 # A manual run only keeps the files as an artifact.
 name: release
 

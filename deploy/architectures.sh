@@ -22,6 +22,9 @@ architecture_of() {
     esac
 }
 
+# glibc_needed_by PROGRAM: prints the newest version of glibc whose symbols the program uses.
+glibc_needed_by() { readelf --version-info "$1" | sed -n 's/.*Name: GLIBC_\(2\.[0-9.]*\).*/\1/p' | sort -V | tail -n 1; }
+
 # The words in front of a program of this architecture that make it run here.
 emulator_of() { is_native "$1" || echo "qemu-$(cpu_of "$1") -L /usr/$(cpu_of "$1")-linux-gnu"; }
 

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes a tarball, a Debian package and an OCI image for each architecture, and SHA256SUMS.
+# Makes a tarball, a Python wheel, a Debian package and an OCI image for each architecture, and SHA256SUMS.
 #
 #   deploy/release.sh [--out FOLDER] [--arch amd64|arm64] [--profile dist|release] [--pgo] [--binaries FOLDER]
 #
@@ -7,15 +7,17 @@
 #   --arch      only this architecture; default: both
 #   --profile   Cargo's profile; default: dist
 #   --pgo       profile-guided optimization, for the architecture of this machine
-#   --binaries  packs the bucketsd in this folder, which must be built from this source
+#   --binaries  packs the bucketsd in this folder, which must be built from this source, and may need a newer glibc
 #
-# Prints the folder. Needs Debian, Rust and, for packages that are missing, root or sudo.
+# Prints the folder. Needs Debian, Rust, micromamba and, for packages that are missing, root or sudo.
 set -eu
 repository="$(cd "$(dirname "$0")/.." && pwd)"
 # shellcheck source=tools/build-packages.sh
 . "$repository/tools/build-packages.sh"
 # shellcheck source=deploy/architectures.sh
 . "$repository/deploy/architectures.sh"
+# shellcheck source=deploy/old-glibc.sh
+. "$repository/deploy/old-glibc.sh"
 
 out='' architectures='' profile='' pgo='' binaries=''
 while [ $# -gt 0 ]; do
@@ -60,21 +62,24 @@ build() (
     # shellcheck disable=SC2086 # one word per package
     install_packages $BUILD_PACKAGES
     find_cargo
-    # This variable makes Cargo build the libraries in C again, and all that uses them. So ./run.sh and the tests could share nothing.
+    # Each new value of this variable makes Cargo build the libraries in C again, and all that uses them.
     if [ "$profile" = release ]; then unset SOURCE_DATE_EPOCH; fi
-    if ! is_native "$1"; then
-        prepare_cross_build "$1"
-        build_programs_with "$profile" "$(triple_of "$1")" >&2
-        echo "$target/$(triple_of "$1")/$profile"
-    elif [ -n "$pgo" ]; then
-        deploy/build-optimized.sh
+    # With a folder of its own, this build and that of ./run.sh do not replace each other's files.
+    export CARGO_TARGET_DIR="$target/portable"
+    if ! is_native "$1"; then prepare_cross_build "$1"; fi
+    use_old_glibc "$1" "$CARGO_TARGET_DIR/glibc"
+    if is_native "$1" && [ -n "$pgo" ]; then
+        built="$(deploy/build-optimized.sh)"
     else
-        build_programs_with "$profile" >&2
-        echo "$target/$profile"
+        build_programs_with "$profile" "$(triple_of "$1")" >&2
+        built="$CARGO_TARGET_DIR/$(triple_of "$1")/$profile"
     fi
+    needed="$(glibc_needed_by "$built/bucketsd")"
+    dpkg --compare-versions "$needed" le "$OLDEST_GLIBC" || die "$built/bucketsd needs glibc $needed, which is newer than $OLDEST_GLIBC"
+    echo "$built"
 )
 
-# make_tarball PROGRAMS NAME
+# make_tarball PROGRAMS NAME: also leaves the files in the folder NAME, from which the wheel is made.
 make_tarball() {
     install_programs "$1/bucketsd" "$work/$2/bin"
     install -m 0644 -t "$work/$2" LICENSE README.md deploy/node.toml deploy/backup.env
@@ -98,7 +103,7 @@ make_image() {
     own_buildah rmi --all 2>/dev/null
 }
 
-install_packages binutils buildah
+install_packages binutils buildah python3-wheel
 build_console >&2
 for architecture in ${architectures:-amd64 arm64}; do
     install_cross_tools "$architecture"
@@ -107,8 +112,9 @@ for architecture in ${architectures:-amd64 arm64}; do
     package="$(deploy/debian/build.sh --binaries "$programs" --out "$work/made")"
     version="$(dpkg-deb --field "$package" Version | tr '~' -)"
     make_tarball "$programs" "buckets-$version-linux-$architecture"
+    deploy/wheel/build.sh "$work/buckets-$version-linux-$architecture" "$version" "$work/made"
     make_image "$programs" "buckets-$version-linux-$architecture" "$architecture" "$version"
     mv "$work"/made/* "$out"
 done
-(cd "$out" && sha256sum buckets_*.deb buckets-*.tar.gz buckets-*.oci.tar >SHA256SUMS)
+(cd "$out" && sha256sum buckets_*.deb buckets-*.tar.gz bucketsd-*.whl buckets-*.oci.tar >SHA256SUMS)
 echo "$out"

@@ -88,7 +88,7 @@ for script in postinst prerm postrm; do put 0755 "$here/$script" "DEBIAN/$script
 printf '/etc/%s\n' buckets/node.toml buckets/backup.env logrotate.d/buckets needrestart/conf.d/buckets.conf | put 0644 - DEBIAN/conffiles
 (cd "$root" && find usr -type f -exec md5sum {} +) | LC_ALL=C sort -k 2 | put 0644 - DEBIAN/md5sums
 # The programs need the C library whose newest symbols they use, and nothing else.
-libc="$(grep -aoh 'GLIBC_2\.[0-9]*' "$root/usr/bin/bucketsd" | sort -uV | tail -1 | cut -d _ -f 2)"
+libc="$(glibc_needed_by "$root/usr/bin/bucketsd")"
 sed -e "s/@VERSION@/$version/" -e "s/@ARCHITECTURE@/$architecture/" -e "s/@LIBC@/$libc/" \
     -e "s/@MAINTAINER@/$maintainer/" -e "s/@SIZE@/$(du -sk --apparent-size "$root" | cut -f 1)/" "$here/control" |
     put 0644 - DEBIAN/control

@@ -12,6 +12,7 @@ pub(crate) const STATUSES: &[(u16, &str)] = &[
     (100, "Continue"),
     (200, "OK"),
     (201, "Created"),
+    (202, "Accepted"),
     (204, "No Content"),
     (206, "Partial Content"),
     (301, "Moved Permanently"),
@@ -21,9 +22,11 @@ pub(crate) const STATUSES: &[(u16, &str)] = &[
     (307, "Temporary Redirect"),
     (308, "Permanent Redirect"),
     (400, "Bad Request"),
+    (401, "Unauthorized"),
     (403, "Forbidden"),
     (404, "Not Found"),
     (405, "Method Not Allowed"),
+    (406, "Not Acceptable"),
     (408, "Request Timeout"),
     (409, "Conflict"),
     (410, "Gone"),
@@ -31,6 +34,7 @@ pub(crate) const STATUSES: &[(u16, &str)] = &[
     (412, "Precondition Failed"),
     (413, "Content Too Large"),
     (416, "Range Not Satisfiable"),
+    (422, "Unprocessable Content"),
     (426, "Upgrade Required"),
     (431, "Request Header Fields Too Large"),
     (500, "Internal Server Error"),
@@ -171,6 +175,12 @@ mod tests {
             "HTTP/1.1 206 Partial Content\r\nServer: Buckets\r\nDate: Sun, 06 Nov 1994 08:49:37 GMT\r\n\
              ETag: \"abc\"\r\nContent-Length: 10\r\nx-amz-meta-a: b\r\n\r\n"
         );
+    }
+
+    #[test]
+    fn the_statuses_of_restores_and_catalogs_are_known() {
+        let reasons = [202, 401, 406, 422].map(reason);
+        assert_eq!(reasons, ["Accepted", "Unauthorized", "Not Acceptable", "Unprocessable Content"]);
     }
 
     #[test]

@@ -28,8 +28,10 @@ use buckets_engine::api::{BodySource, Created, Deletion, ListPage, ListRequest, 
 use buckets_engine::object::get::ObjectReader;
 use buckets_engine::timings::Timings;
 use buckets_ring::id::BucketId;
+use futures::future::poll_immediate;
 use std::cell::Cell;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::time::Duration;
 
 /// An internal request on behalf of a caller, in the form in which a client would send it.
@@ -295,14 +297,25 @@ impl<'a> AsCaller<'a> {
             Origin::Job(shared, job) => {
                 let find =
                     || shared.access.callers.find(job.access_key, Some(job.token), shared.env.unix_millis());
-                _permit = JobPermit::wait(shared, &find()?.0, resource.bucket(), job.goes_on).await?;
+                let mut caller = find()?.0;
+                let waiting_caller = caller.clone();
+                let mut waiting =
+                    pin!(JobPermit::wait(shared, &waiting_caller, resource.bucket(), job.goes_on));
+                _permit = match poll_immediate(&mut waiting).await {
+                    Some(permit) => permit?,
+                    None => {
+                        let permit = waiting.await?;
+                        // The caller is looked up again, because it may have lost a permission during the wait.
+                        caller = find()?.0;
+                        permit
+                    }
+                };
                 request_id = format!("{:016X}", shared.next_request_number());
                 context = context_of_job(shared, job, &request_id, &buffer);
                 let place = SignaturePlace::Header;
                 let scheme = SignatureScheme::Version4;
                 Call {
-                    // The caller is looked up again, because it may have lost a permission during the wait.
-                    caller: Some(find()?.0),
+                    caller: Some(caller),
                     signature: Some(SignatureInfo { place, scheme, age_ms: Some(0) }),
                     ..Call::new(shared, head, target, operation, resource, &context, &state)
                 }

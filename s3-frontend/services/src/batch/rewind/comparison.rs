@@ -11,7 +11,6 @@ use buckets_s3_core::protocol::s3::error::S3Result;
 use buckets_s3_core::protocol::s3::object_headers::{REDIRECT_LOCATION, RESTORED_FOR, header_of};
 use buckets_s3_core::server::access::widening::{TagPolicies, acl_allows_more};
 use buckets_s3_core::server::call::Call;
-use buckets_s3_core::server::op::as_caller::AsCaller;
 use buckets_s3_core::server::op::copy_object::is_ever_copied;
 use std::ops::Range;
 
@@ -36,23 +35,16 @@ pub(super) fn restored_for(current_unix_ms: Range<u64>, size: u64) -> (String, S
     (RESTORED_FOR.to_owned(), format!("{} {} {size}", current_unix_ms.start, current_unix_ms.end))
 }
 
-impl Rewinder<'_> {
-    /// Whether an earlier rewind has written the version `newest` as the right one for this rewind's time. The
-    /// history cannot show that once a lifecycle rule has removed the former version.
-    pub(super) async fn is_restored_already(&self, key: &str, newest: Version) -> S3Result<bool> {
-        if newest.listed.is_delete_marker {
-            return Ok(false);
-        }
-        let head = async |_: AsCaller<'_>| {
-            Ok(self.store.head(self.bucket, key, Some(newest.listed.marker())).await?)
-        };
-        let object = self.job.repeat(head).await?;
-        let mark = header_of(&object.headers, RESTORED_FOR).unwrap_or_default();
-        let numbers: Vec<u64> = mark.split(' ').filter_map(|number| number.parse().ok()).collect();
-        let [from, until, size] = numbers[..] else { return Ok(false) };
-        Ok((from..until).contains(&self.settings.at_unix_ms) && size == object.size)
-    }
+/// Whether an earlier rewind has written `object` as the right version for the time `at_unix_ms`. The history
+/// cannot show that once a lifecycle rule has removed the former version.
+pub(super) fn is_restored_already(object: &ObjectInfo, at_unix_ms: u64) -> bool {
+    let mark = header_of(&object.headers, RESTORED_FOR).unwrap_or_default();
+    let numbers: Vec<u64> = mark.split(' ').filter_map(|number| number.parse().ok()).collect();
+    let [from, until, size] = numbers[..] else { return false };
+    (from..until).contains(&at_unix_ms) && size == object.size
+}
 
+impl Rewinder<'_> {
     /// Whether `current` is already what a restore of the version `former` would write. `source` is the
     /// metadata of `former`.
     pub(super) async fn is_same(

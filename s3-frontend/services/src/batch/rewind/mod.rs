@@ -19,8 +19,8 @@ use super::objects::Item;
 use crate::restored_settings::check_restored_settings;
 use buckets_admin_api::{Rewind, RewindChanges};
 use buckets_engine::api::{
-    BucketInfo, ChecksumRequest, Created, Deletion, ETagDigest, ETagKind, ObjectInfo, ObjectLock, PutRequest,
-    STORAGE_CLASS, UploadSettings, Versioning, WriteCondition,
+    BucketInfo, ChecksumRequest, Created, Deletion, ETagDigest, ETagKind, ObjectError, ObjectInfo,
+    ObjectLock, PutRequest, STORAGE_CLASS, UploadSettings, Versioning, WriteCondition,
 };
 use buckets_engine::object::expiry_forecast::ExpiryForecast;
 use buckets_engine::object::get::ObjectReader;
@@ -34,10 +34,10 @@ use buckets_s3_core::protocol::s3::tags::Tags;
 use buckets_s3_core::server::access::widening::TagPolicies;
 use buckets_s3_core::server::authorize::Subject;
 use buckets_s3_core::server::call::{Call, NewValues};
-use buckets_s3_core::server::op::as_caller::InnerRequest;
+use buckets_s3_core::server::op::as_caller::{AsCaller, InnerRequest};
 use buckets_s3_core::server::op::bucket_replication::add_targets;
 use buckets_s3_core::server::op::put_object::new_object;
-use comparison::{is_restored, restored_for};
+use comparison::{is_restored, is_restored_already, restored_for};
 use history::{History, Version};
 use serde_json::json;
 use std::cell::OnceCell;
@@ -129,14 +129,19 @@ impl<'a> Rewinder<'a> {
         let key = item.key.as_str();
         let history = self.history(item).await?;
         let newest = history.newest.ok_or(Code::NoSuchKey)?;
-        if history.former.is_some_and(|former| former.listed == newest.listed)
-            || self.is_restored_already(key, newest).await?
-        {
+        if history.former.is_some_and(|former| former.listed == newest.listed) {
+            return Ok(());
+        }
+        let current = self.current(key).await?;
+        if current.as_ref().is_some_and(|current| is_restored_already(current, self.settings.at_unix_ms)) {
             return Ok(());
         }
         match history.former {
             Some(former) if !former.listed.is_delete_marker => {
-                let Some(needed) = self.examine(key, &history, former, newest).await? else { return Ok(()) };
+                let Some(needed) = self.examine(key, &history, former, newest, current.as_ref()).await?
+                else {
+                    return Ok(());
+                };
                 changes.wider_access = u64::from(needed.is_wider);
                 if needed.is_wider && !self.settings.allow_wider_access {
                     changes.expiring_if_wider = history.expiry.at_once + history.expiry.later;
@@ -173,24 +178,35 @@ impl<'a> Rewinder<'a> {
         if expiring > 0 && !self.settings.allow_expiry { Err(skip(EXPIRES)) } else { Ok(()) }
     }
 
-    /// Compares the version `former` with the key's present state. Returns `None` if they are the same.
+    /// Returns the metadata of the key's current version, or `None` if a delete marker hides the key.
+    async fn current(&self, key: &str) -> S3Result<Option<ObjectInfo>> {
+        let head = async |_: AsCaller<'_>| match self.store.head(self.bucket, key, None).await {
+            Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => Ok(None),
+            found => Ok(Some(found?)),
+        };
+        self.job.repeat(head).await
+    }
+
+    /// Compares the version `former` with `current`, the key's current version if it has one. Returns `None` if
+    /// they are the same.
     async fn examine(
         &self,
         key: &str,
         history: &History,
         former: Version,
         newest: Version,
+        current: Option<&ObjectInfo>,
     ) -> S3Result<Option<Restoration>> {
         let examine = async |call: &Call<'_>| {
             let source = self.store.head(self.bucket, key, Some(former.listed.marker())).await?;
             self.check_readable(call, former, &source).await?;
-            let current = look(call, self.bucket, key).await?;
-            if let Some(current) = &current
+            if let Some(current) = current
                 && self.is_same(call, former, &source, current).await?
             {
                 return Ok(None);
             }
             self.job.check_age(newest.modified_unix_ms)?;
+            let hidden;
             let (condition, newest_object) = match (current, history.newest_object) {
                 (Some(current), _) if current.seen.object == newest.listed.object => {
                     (WriteCondition::IfUnchanged(current.seen), current)
@@ -198,11 +214,12 @@ impl<'a> Rewinder<'a> {
                 (None, Some(object)) if newest.listed.is_delete_marker => {
                     let condition =
                         WriteCondition::IfNewest { etag: None, newest: Some(newest.listed.object) };
-                    (condition, self.store.head(self.bucket, key, Some(object.listed.marker())).await?)
+                    hidden = self.store.head(self.bucket, key, Some(object.listed.marker())).await?;
+                    (condition, &hidden)
                 }
                 _ => return Err(Code::PreconditionFailed.into()),
             };
-            let is_wider = self.allows_more(call, &source, &newest_object).await?;
+            let is_wider = self.allows_more(call, &source, newest_object).await?;
             Ok(Some(Restoration { source, condition, is_wider }))
         };
         let examined = self.job.request(Operation::GetObject, self.job.object(key), &[], examine).await;

@@ -7,7 +7,7 @@
 //! - A target is stored only after it has responded. Its location never changes, because the rules and
 //!   versions that name the target refer to that remote bucket.
 
-use super::remotes::parse_with_keys;
+use super::remotes::{if_storable, parse_with_keys};
 use super::{AdminResult, check_deployment, missing};
 use crate::replication::stored_targets::{StoredTarget, TargetAsWritten};
 use crate::replication::target::RemoteObject;
@@ -200,8 +200,8 @@ pub(super) async fn add(
     if named.is_empty() {
         named = present.as_ref().map(StoredTarget::source_buckets).unwrap_or_default();
     }
-    let as_written =
-        as_written.or_else(|| present.as_ref().filter(|present| present.location == location)?.as_written());
+    let as_written = if_storable(call, as_written)
+        .or_else(|| present.as_ref().filter(|present| present.location == location)?.as_written());
     StoredTarget::put(call, name, (&location, &keys), source_bucket, named, as_written, present.as_ref())
         .await?;
     tracing::info!(by = call.caller_name(), name, %location, "a target of replication was stored");

@@ -78,21 +78,39 @@ codegen_units() {
     echo $((units >= 16 ? 16 : units >= 6 ? 8 : 1))
 }
 
-# Cargo's option for that. It goes by the size of the memory, not by what is free: each other number builds our crates again.
-codegen_option() {
-    mib=$(awk '$1 == "MemTotal:" { print int($2 / 1024) }' /proc/meminfo)
-    limit=$(cat /sys/fs/cgroup/memory.max 2>/dev/null || echo max)
-    if [ "$limit" != max ] && [ $((limit >> 20)) -lt "$mib" ]; then mib=$((limit >> 20)); fi
-    echo "--config=profile.release.codegen-units=$(codegen_units "$(nproc)" "$mib")"
+# memory_mib FIELD [ROOT]: that field of /proc/meminfo, or the memory limit of this process's control groups if it is lower. A container
+# sees the memory of the whole machine in /proc/meminfo. ROOT is put in front of each path.
+memory_mib() {
+    {
+        awk -v field="$1:" '$1 == field { printf "%.0f\n", $2 * 1024 }' "${2:-}/proc/meminfo"
+        sed -n 's/^[0-9]*:\(memory\)\{0,1\}://p' "${2:-}/proc/self/cgroup" | while read -r group; do
+            while :; do
+                cat "${2:-}/sys/fs/cgroup$group/memory.max" "${2:-}/sys/fs/cgroup/memory$group/memory.limit_in_bytes" || true
+                [ -n "$group" ] || break
+                group="${group%/*}"
+            done
+        done
+    } 2>/dev/null | awk '/^[0-9]/ && (least == "" || $1 + 0 < least) { least = $1 + 0 } END { print int(least / 1048576) }'
 }
+
+# Cargo's option for that. It goes by the size of the memory, not by what is free: each other number builds our crates again.
+codegen_option() { echo "--config=profile.release.codegen-units=$(codegen_units "$(nproc)" "$(memory_mib MemTotal)")"; }
 
 # build_programs_with PROFILE [TARGET]: builds bucketsd, and links the names of the other two programs to it.
 build_programs_with() {
     built="${CARGO_TARGET_DIR:-target}/${2:+$2/}$1"
+    available=$(memory_mib MemAvailable)
     # The largest crates take 2 to 3 GB of memory each, and would be compiled at the same time.
-    at_once=$(awk '$1 == "MemAvailable:" && $2 < 8e6 { print ($2 < 5e6 ? 1 : 2) }' /proc/meminfo)
-    # The compiler's allocator, jemalloc, asks for huge pages, which spares it most page faults.
-    MALLOC_CONF=thp:always,metadata_thp:always \
+    at_once=
+    # The compiler's allocator, jemalloc, asks for huge pages, which spares it most page faults but takes more memory.
+    allocation=thp:always,metadata_thp:always
+    if [ "$available" -lt 6500 ]; then
+        at_once=1
+        allocation=thp:never,dirty_decay_ms:1000,muzzy_decay_ms:0
+    elif [ "$available" -lt 9000 ]; then
+        at_once=2
+    fi
+    MALLOC_CONF=$allocation \
         cargo build --locked --profile "$1" "$(codegen_option)" ${2:+--target "$2"} ${at_once:+--jobs "$at_once"} \
             --package buckets-programs --bin bucketsd &&
         ln -sf bucketsd "$built/bucketsctl" && ln -sf bucketsd "$built/bucketsbench"

@@ -35,3 +35,23 @@ def test_the_manual_and_the_chart_name_the_image_of_this_release():
 def test_a_build_uses_many_cpus_only_if_it_has_the_memory(cpus, mib, units):
     script = f". tools/build-packages.sh; codegen_units {cpus} {mib}"
     assert int(subprocess.check_output(["sh", "-ec", script], cwd=REPOSITORY)) == units
+
+
+@pytest.mark.parametrize(
+    ("groups", "limits", "mib"),
+    [
+        ("0::/", {"memory.max": "max"}, 8000),
+        ("0::/", {"memory.max": 4 << 30}, 4096),
+        ("0::/user.slice/shell", {"user.slice/memory.max": 3 << 30, "user.slice/shell/memory.max": "max"}, 3072),
+        ("5:cpu:/other\n4:memory:/own", {"memory/own/memory.limit_in_bytes": 2 << 30, "memory/other/memory.limit_in_bytes": 1}, 2048),
+        ("4:memory:/of/the/host", {"memory/memory.limit_in_bytes": 1 << 30}, 1024),
+        ("4:memory:/", {"memory/memory.limit_in_bytes": (1 << 63) - 4096}, 8000),
+    ],
+)
+def test_a_build_sees_the_memory_limit_of_its_container(groups, limits, mib, tmp_path):
+    files = {"proc/meminfo": "MemTotal:  8192000 kB", "proc/self/cgroup": groups}
+    for name, text in (files | {f"sys/fs/cgroup/{name}": limit for name, limit in limits.items()}).items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+    script = '. tools/build-packages.sh; memory_mib MemTotal "$0"'
+    assert int(subprocess.check_output(["sh", "-euc", script, tmp_path], cwd=REPOSITORY)) == mib

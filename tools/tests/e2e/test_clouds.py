@@ -1,15 +1,21 @@
 """Gateway buckets and tiers in front of MinIO, Azurite and fake-gcs-server."""
 
+import base64
 import gzip
 import json
+import shlex
 
+import minio.crypto
 import pytest
 
 import clouds
 from bodies import KIB, MIB, assert_same, body
 from bucketsd import Bucketsd, wait_until
 from errors import refused
+from real_mc import Mc
 from test_gateways import listing, read, upload
+from test_tiers import set_rule
+from wire import Wire
 
 pytestmark = pytest.mark.long
 
@@ -183,3 +189,38 @@ def test_objects_move_to_a_tier_and_leave_it_when_they_are_deleted(server, s3, c
         s3.delete_object(Bucket=bucket, Key=key)
     wait_until(lambda: not cloud.listed(prefix), 180, lambda: cloud.listed(prefix))
     wait_until(lambda: server.control("tier", "remove", tier).returncode == 0, tell=server.log_tail)
+
+
+def test_keys_that_minio_clients_give_a_tier_work_and_stay_secret(server, s3, cloud, bucket, tmp_path):
+    if cloud.name == "s3":
+        pytest.skip("test_minio_read_back.py has the keys of S3")
+    endpoint, secret = cloud.location[-1], cloud.keys[-1].read_text()
+    (tmp_path / "wrong.json").write_text("{}")
+    if cloud.name == "azure":
+        field, key_field, stored = "Azure", "AccountKey", {"AccountName": clouds.ACCOUNT, "AccountKey": secret}
+        right, wrong = ["--account-key", secret], ["--account-key", base64.b64encode(b"another key").decode()]
+    else:
+        field, key_field, stored = "GCS", "Creds", {"Creds": base64.urlsafe_b64encode(secret.encode()).decode()}
+        right, wrong = ["--credentials-file", str(cloud.keys[-1])], ["--credentials-file", "wrong.json"]
+    name = f"OF-{cloud.name.upper()}"
+    stored |= {"Endpoint": endpoint, "Bucket": clouds.BUCKET, "Prefix": bucket}
+    mc = Mc(tmp_path, it=f"http://{server.access_key}:{server.secret_key}@{server.host}:{server.port}")
+    with Wire(server) as wire:
+        # The request of Terraform's provider. `mc` cannot name an endpoint for Google.
+        tier = json.dumps({"Version": "v1", "Type": cloud.name, "Name": name, field: stored}).encode()
+        added = wire.request("PUT", "/minio/admin/v3/tier", body=minio.crypto.encrypt(tier, server.secret_key))
+        assert added.status == 204, added
+        (listed,) = [tier for tier in json.loads(wire.request("GET", "/minio/admin/v3/tier").body) if tier["Name"] == name]
+    assert listed["Type"] == cloud.name
+    assert {name: value for name, value in listed[field].items() if value} == stored | {key_field: "REDACTED"}
+
+    assert mc.run(shlex.join(["ilm", "tier", "update", "it", name, *wrong]))[0] == 1
+    mc.piped("ilm", "tier", "check", "it", name)
+    mc.piped("ilm", "tier", "update", "it", name, *right)
+    s3.put_object(Bucket=bucket, Key="large", Body=LARGE)
+    set_rule(s3, bucket, Transitions=[{"Days": 0, "StorageClass": name}])
+    wait_until(lambda: s3.head_object(Bucket=bucket, Key="large").get("StorageClass") == name, 120)
+    assert cloud.listed(bucket)
+    assert server.terminate() == 0
+    assert_same(read(server.start().client(), bucket, "large"), LARGE)
+    assert stored[key_field] not in server.log_path.read_text()

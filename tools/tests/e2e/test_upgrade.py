@@ -12,6 +12,7 @@ import time
 import pytest
 
 import bucketsd
+import generations
 import old_disks
 from bodies import MIB, body
 from bucketsd import BINARIES, REPOSITORY, TARGET, wait_until
@@ -204,6 +205,30 @@ def test_the_last_release_and_this_build_share_bodies_and_fail_no_request(monkey
         clients.check()
         assert not any(clients.failed.values()), clients.failed
         deployment.nodes[0].control("verify", check=True)
+
+
+@pytest.mark.seconds(3600)
+def test_a_backup_of_the_last_release_restores_and_is_continued(monkeypatch, tmp_path):
+    backup = generations.Backup(tmp_path)
+    with monkeypatch.context() as old:
+        old.setattr(bucketsd, "BINARIES", binaries_of(RELEASE_COMMIT, "BUCKETS_RELEASE_BINARIES"))
+        with generations.running(generations.new_server()) as (node,):
+            assert node.info()["level"] == OLD_LEVEL
+            tenant = generations.fill(node)
+            backup.make(node, "--init")
+            expected = [generations.seen(node), generations.seen(node, *tenant)]
+
+    backup.check()
+    with generations.running(generations.new_server()) as (node,):
+        assert node.info()["level"] > OLD_LEVEL
+        backup.restore(node)
+        assert node.terminate() == 0
+        generations.assert_same(generations.seen(node.start()), expected[0])
+        generations.assert_same(generations.seen(node, *tenant), expected[1])
+        node.control("verify", check=True)
+        backup.make(node)
+    assert len(backup.generations()) == 2
+    backup.check()
 
 
 @pytest.mark.seconds(3600)

@@ -261,6 +261,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_service_principal_is_shown_without_its_secret() {
+        let principal = json!({ "TenantID": "tenant", "ClientID": "client", "ClientSecret": "hidden" });
+        let new = json!({ "Name": "COLD", "Type": "azure", "Azure": { "SPAuth": principal } });
+        let new: NewTier = serde_json::from_value(new).unwrap();
+        let update: TierKeys = serde_json::from_value(json!({ "azSP": principal })).unwrap();
+        for keys in [new.store.keys, update] {
+            let keys = keys.for_service(RemoteService::Azure).unwrap();
+            assert!(
+                matches!(&keys, RemoteKeys::ServicePrincipal { client_secret, .. } if client_secret == "hidden")
+            );
+            let mut shown = json!({});
+            add_keys(&mut shown, keys);
+            let expected = json!({ "TenantID": "tenant", "ClientID": "client", "ClientSecret": "REDACTED" });
+            assert_eq!(shown, json!({ "SPAuth": expected }));
+        }
+    }
+
+    #[test]
     fn the_key_file_of_google_is_read_in_both_encodings() {
         let json = "{\"key\":\"???>>>\"}".to_owned();
         let new = json!({ "Name": "COLD", "Type": "gcs", "GCS": { "Bucket": "b", "Creds": URL_SAFE.encode(&json) } });

@@ -15,7 +15,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:
-      # The programs need the C library of this distribution, or a later one.
+      # The image of Buckets gets the packages of this distribution.
       image: rust:1.95-bookworm
       # buildah mounts file systems, and the training load uses io_uring.
       options: --privileged
@@ -28,6 +28,11 @@ jobs:
       - name: Check that the tag names the version in Cargo.toml
         if: github.ref_type == 'tag'
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - name: Install micromamba, which downloads the C library that the programs are linked against
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: deploy/release.sh --pgo --out packages
       - uses: actions/upload-artifact@v4
         with:

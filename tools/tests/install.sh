@@ -241,12 +241,12 @@ install_testcontainers() {
 # What builds the packages of both architectures, and runs the image. Before the tests: only one installation runs at a time.
 install_release_tools() (
     . deploy/architectures.sh
-    install_packages buildah podman runc netavark aardvark-dns iptables
+    install_packages buildah podman python3-wheel qemu-user runc netavark aardvark-dns iptables
     install_cross_tools amd64
     install_cross_tools arm64
 )
 
-install_image_tools() { install_release_tools && unpack registry docker-registry && install_testcontainers; }
+install_image_tools() { install_release_tools && install_debootstrap && unpack registry docker-registry && install_testcontainers; }
 
 install_file_systems() { install_packages btrfs-progs e2fsprogs xfsprogs; }
 

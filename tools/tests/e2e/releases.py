@@ -48,6 +48,11 @@ def released(architecture, extension):
     return file
 
 
+def released_wheel(architecture):
+    (file,) = folder().glob(f"bucketsd-*-manylinux_2_28_{CPUS[architecture]}.whl")
+    return file
+
+
 def unpack_tarball(architecture, directory):
     """Returns the folder of the programs."""
     output_of("tar", "--extract", "--strip-components=1", "--file", released(architecture, "tar.gz"), "--directory", directory)

@@ -2,12 +2,13 @@
 
 import json
 import subprocess
+import zipfile
 
 import pytest
 
 import releases
 from bucketsd import REPOSITORY
-from releases import CPUS, FOREIGN, check_installation, emulator, output_of, released
+from releases import CPUS, FOREIGN, NATIVE, check_installation, emulator, output_of, released
 
 pytestmark = releases.MARKS
 
@@ -15,6 +16,7 @@ pytestmark = releases.MARKS
 def test_each_file_has_a_checksum():
     checked = output_of("sha256sum", "--check", "--strict", "SHA256SUMS", cwd=releases.folder())
     names = {released(architecture, extension).name for architecture in CPUS for extension in ("tar.gz", "deb", "oci.tar")}
+    names |= {releases.released_wheel(architecture).name for architecture in CPUS}
     assert {line.partition(":")[0] for line in checked.splitlines()} == names
 
 
@@ -31,6 +33,27 @@ def test_the_debian_package_serves(architecture, tmp_path):
     output_of("dpkg-deb", "--extract", package, tmp_path)
     assert "bucketsctl disk replace" in output_of("zcat", tmp_path / "usr/share/man/man1/bucketsctl.1.gz")
     check_installation(tmp_path / "usr/bin", emulator(architecture))
+
+
+def test_the_wheel_installs_the_programs_of_the_tarball_and_no_module(tmp_path):
+    venv = tmp_path / "with space"
+    output_of("/usr/bin/python3", "-m", "venv", venv)
+    pip = [venv / "bin/python", "-m", "pip", "--disable-pip-version-check"]
+    before = set(venv.rglob("*"))
+    output_of(*pip, "install", "--no-index", releases.released_wheel(NATIVE))
+    added = {path.name for path in set(venv.rglob("*")) - before if ".dist-info" not in str(path)}
+    assert added == {"bucketsd", "bucketsctl", "bucketsbench"}
+    assert (venv / "bin/bucketsd").read_bytes() == (releases.unpack_tarball(NATIVE, tmp_path) / "bucketsd").read_bytes()
+    check_installation(venv / "bin", [])
+    # pipx and uv link to the programs from another folder.
+    (tmp_path / "link").symlink_to(venv / "bin/bucketsctl")
+    assert output_of(tmp_path / "link", "--version").split()[0] == "bucketsctl"
+
+    foreign = subprocess.run([*pip, "install", "--no-index", releases.released_wheel(FOREIGN)], capture_output=True, text=True)
+    assert "not a supported wheel on this platform" in foreign.stderr
+    with zipfile.ZipFile(releases.released_wheel(FOREIGN)) as wheel:
+        (program,) = [name for name in wheel.namelist() if name.endswith("/scripts/bucketsd")]
+        assert wheel.read(program) == (releases.unpack_tarball(FOREIGN, tmp_path) / "bucketsd").read_bytes()
 
 
 def test_the_files_of_the_foreign_image_serve(tmp_path):

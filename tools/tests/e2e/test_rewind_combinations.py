@@ -183,3 +183,72 @@ def test_older_disks_go_back_after_the_advised_upgrade():
         shell.follow(shell.refusal(command), "bucketsctl upgrade finish")
         shell.run(command)
         assert contents(restarted(node), BUCKET) == good
+
+
+def with_acls(s3):
+    s3.put_bucket_ownership_controls(Bucket=BUCKET, OwnershipControls={"Rules": [{"ObjectOwnership": "ObjectWriter"}]})
+    s3.delete_public_access_block(Bucket=BUCKET)
+    return s3
+
+
+def test_a_restored_version_that_was_made_public_is_restored_again():
+    with Bucketsd(k=1, m=0) as node:
+        s3 = with_acls(versioned(node.format().start().client()))
+        good, at = ruin(s3)
+        rewind(node, BUCKET, at, "--yes")
+        s3.put_object_acl(Bucket=BUCKET, Key="small", ACL="public-read")
+        assert node.ask(f"/{BUCKET}/small")[0] == 200
+        assert changes(rewind(node, BUCKET, at)) == {"replaced": 1}
+        assert node.ask(f"/{BUCKET}/small")[0] == 403
+        assert changes(rewind(node, BUCKET, at)) == {} and contents(s3, BUCKET) == good
+
+
+def test_a_restored_version_that_was_renamed_in_a_fork_does_not_pass_as_restored():
+    with Bucketsd(k=1, m=0) as node:
+        s3 = versioned(node.format().start().client())
+        _, at = ruin(s3)
+        rewind(node, BUCKET, at, "--yes")
+        node.control("bucket", "fork", BUCKET, "forked", check=True)
+        s3.rename_object(Bucket="forked", Key="large", RenameSource="small")
+        s3.put_bucket_versioning(Bucket="forked", VersioningConfiguration={"Status": "Enabled"})
+        assert changes(rewind(node, "forked/large", at, "--dry-run")) == {"added": 1}
+
+
+def test_an_unreadable_version_of_another_account_is_named_and_can_be_deleted_first():
+    with Bucketsd(k=1, m=0) as node:
+        s3 = with_acls(versioned(node.format().start().client()))
+        tenant = node.client(*new_keys(node, "account", "add", "tenant"))
+        owner, writer = (f"id={client.list_buckets()['Owner']['ID']}" for client in (s3, tenant))
+        s3.put_bucket_acl(Bucket=BUCKET, GrantFullControl=owner, GrantWrite=writer)
+        s3.put_object(Bucket=BUCKET, Key="ours", Body=b"good")
+        at = moment()
+        tenant.put_object(Bucket=BUCKET, Key="ours", Body=b"ruined")
+        failed = node.control("batch", "restore", BUCKET, "--at", at)
+        assert failed.returncode == 1 and "ours: AccessDenied" in failed.stderr, failed
+        s3.delete_object(Bucket=BUCKET, Key="ours")
+        assert changes(rewind(node, BUCKET, at, "--allow-wider-access")) == {"undeleted": 1}
+        assert contents(s3, BUCKET) == {"ours": b"good"}
+
+
+@pytest.mark.long
+def test_a_version_that_arrives_late_from_another_site_is_restored_by_the_next_run():
+    with deployments("east", "west") as (east, west):
+        s3 = versioned(east.client())
+        east.add(west)
+        s3.put_object(Bucket=BUCKET, Key="key", Body=b"first")
+        east.wait_until_sent()
+        east.terminate()
+        west.client().put_object(Bucket=BUCKET, Key="key", Body=b"second")
+        west.terminate()
+        at = moment()
+        east.start()
+        east.control("site", "confirm", "--yes")
+        s3 = east.client()
+        s3.put_object(Bucket=BUCKET, Key="key", Body=b"ruined")
+        rewind(east, BUCKET, at)
+        assert contents(s3, BUCKET) == {"key": b"first"}
+        west.start()
+        west.wait_until_sent()
+        east.wait_until_sent()
+        assert changes(rewind(east, BUCKET, at)) == {"replaced": 1}
+        assert contents(s3, BUCKET) == {"key": b"second"}

@@ -6,7 +6,9 @@
 use super::history::Version;
 use super::{COPIED_BYTES_MAX, Rewinder};
 use crate::batch::object_action::are_same;
-use buckets_engine::api::{ACL, ETagDigest, ETagKind, EncryptionScheme, ObjectInfo, STORAGE_CLASS, TAGGING};
+use buckets_engine::api::{
+    ACL, ETagDigest, ETagKind, EncryptionScheme, ObjectInfo, STORAGE_CLASS, TAGGING, VersionId,
+};
 use buckets_s3_core::protocol::s3::error::S3Result;
 use buckets_s3_core::protocol::s3::object_headers::{REDIRECT_LOCATION, RESTORED_FOR, header_of};
 use buckets_s3_core::server::access::widening::{TagPolicies, acl_allows_more};
@@ -35,13 +37,25 @@ pub(super) fn restored_for(current_unix_ms: Range<u64>, size: u64) -> (String, S
     (RESTORED_FOR.to_owned(), format!("{} {} {size}", current_unix_ms.start, current_unix_ms.end))
 }
 
-/// Whether an earlier rewind has written `object` as the right version for the time `at_unix_ms`. The history
-/// cannot show that once a lifecycle rule has removed the former version.
-pub(super) fn is_restored_already(object: &ObjectInfo, at_unix_ms: u64) -> bool {
-    let mark = header_of(&object.headers, RESTORED_FOR).unwrap_or_default();
+/// Whether an earlier rewind has written `current` as the right version for the time `at_unix_ms`, from a version
+/// that has been removed since. `former` is the version that the history shows for that time. As long as the
+/// history has the restored version's source, or a later version, a comparison decides instead.
+pub(super) fn is_restored_from_removed(
+    current: &ObjectInfo,
+    former: Option<Version>,
+    at_unix_ms: u64,
+) -> bool {
+    // A rewind never writes the version `null`. Such a version got its mark in another bucket, from which it was
+    // forked, and may have been renamed since.
+    if matches!(current.version, None | Some(VersionId::Null)) {
+        return false;
+    }
+    let mark = header_of(&current.headers, RESTORED_FOR).unwrap_or_default();
     let numbers: Vec<u64> = mark.split(' ').filter_map(|number| number.parse().ok()).collect();
     let [from, until, size] = numbers[..] else { return false };
-    (from..until).contains(&at_unix_ms) && size == object.size
+    (from..until).contains(&at_unix_ms)
+        && size == current.size
+        && former.is_none_or(|former| former.modified_unix_ms < from)
 }
 
 impl Rewinder<'_> {

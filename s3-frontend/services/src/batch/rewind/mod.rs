@@ -37,7 +37,7 @@ use buckets_s3_core::server::call::{Call, NewValues};
 use buckets_s3_core::server::op::as_caller::{AsCaller, InnerRequest};
 use buckets_s3_core::server::op::bucket_replication::add_targets;
 use buckets_s3_core::server::op::put_object::new_object;
-use comparison::{is_restored, is_restored_already, restored_for};
+use comparison::{is_restored, is_restored_from_removed, restored_for};
 use history::{History, Version};
 use serde_json::json;
 use std::cell::OnceCell;
@@ -133,7 +133,9 @@ impl<'a> Rewinder<'a> {
             return Ok(());
         }
         let current = self.current(key).await?;
-        if current.as_ref().is_some_and(|current| is_restored_already(current, self.settings.at_unix_ms)) {
+        if let Some(current) = &current
+            && is_restored_from_removed(current, history.former, self.settings.at_unix_ms)
+        {
             return Ok(());
         }
         match history.former {

@@ -96,6 +96,11 @@ memory_mib() {
 # Cargo's option for that. It goes by the size of the memory, not by what is free: each other number builds our crates again.
 codegen_option() { echo "--config=profile.release.codegen-units=$(codegen_units "$(nproc)" "$(memory_mib MemTotal)")"; }
 
+# In one piece, the crate `engine` needs more than 4 GB. On a small machine it is cut into pieces, which are compiled one after another.
+small_memory_option() {
+    if [ "$(memory_mib MemTotal)" -lt 6500 ]; then echo "--config=profile.release.package.buckets-engine.codegen-units=16"; fi
+}
+
 # build_programs_with PROFILE [TARGET]: builds bucketsd, and links the names of the other two programs to it.
 build_programs_with() {
     built="${CARGO_TARGET_DIR:-target}/${2:+$2/}$1"
@@ -110,8 +115,9 @@ build_programs_with() {
     elif [ "$available" -lt 9000 ]; then
         at_once=2
     fi
+    pieces=$(small_memory_option)
     MALLOC_CONF=$allocation \
-        cargo build --locked --profile "$1" "$(codegen_option)" ${2:+--target "$2"} ${at_once:+--jobs "$at_once"} \
+        cargo build --locked --profile "$1" "$(codegen_option)" ${pieces:+"$pieces"} ${2:+--target "$2"} ${at_once:+--jobs "$at_once"} \
             --package buckets-programs --bin bucketsd &&
         ln -sf bucketsd "$built/bucketsctl" && ln -sf bucketsd "$built/bucketsbench"
 }

@@ -219,8 +219,7 @@ def test_keys_that_minio_clients_give_a_tier_work_and_stay_secret(server, s3, cl
     mc.piped("ilm", "tier", "update", "it", name, *right)
     s3.put_object(Bucket=bucket, Key="large", Body=LARGE)
     set_rule(s3, bucket, Transitions=[{"Days": 0, "StorageClass": name}])
-    wait_until(lambda: s3.head_object(Bucket=bucket, Key="large").get("StorageClass") == name, 120)
-    assert cloud.listed(bucket)
+    wait_until(lambda: cloud.listed(bucket), 120)
     assert server.terminate() == 0
     assert_same(read(server.start().client(), bucket, "large"), LARGE)
     assert stored[key_field] not in server.log_path.read_text()

@@ -221,7 +221,7 @@ def test_settings_are_stored_as_written_only_from_level_10_on(server, bucket, tm
             return tiers[name.upper()], target["path"]
 
         assert read_back("before") == ("s3", "auto")
-        node.control("upgrade", "finish", check=True)
+        node.control("upgrade", "finish", "--yes", check=True)
         assert read_back("after") == ("minio", "on")
 
 

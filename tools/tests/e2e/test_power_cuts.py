@@ -139,12 +139,19 @@ def test_one_folder_keeps_every_acknowledged_write(kind):
 
 
 def test_the_control_loses_writes_that_were_answered_before_their_flush():
-    with deployment(arguments=["--flush", "background"], is_durable=False) as one:
-        # Some of these cuts leave files that the node refuses.
-        one.start_seconds = 10
-        one.round(lambda: one.load(4), cuts=8)
-        assert any(fault.startswith(("lost or outdated", "unreadable")) for fault in one.faults)
-        assert not any(fault.startswith("wrong bytes") for fault in one.faults)
+    faults = []
+    # Whether a cut loses a write depends on its moment and on the unflushed writes that it keeps, so one experiment may lose none.
+    for experiment in range(4):
+        with deployment(arguments=["--flush", "background"], is_durable=False) as one:
+            # Some of these cuts leave files that the node refuses.
+            one.start_seconds = 10 + 10 * experiment
+            one.draw.seed(one.draw.random() + experiment)
+            one.round(lambda: one.load(4), cuts=8)
+        faults += one.faults
+        assert not any(fault.startswith("wrong bytes") for fault in faults)
+        if any(fault.startswith(("lost or outdated", "unreadable")) for fault in faults):
+            return
+    pytest.fail(f"no cut has lost a write: {faults}")
 
 
 def test_a_cut_of_the_first_start_leaves_a_folder_that_starts():
@@ -200,20 +207,24 @@ def test_a_lone_put_is_durable_when_it_is_answered():
 def test_a_disk_that_comes_to_rest_and_gives_back_space(kind):
     with deployment(kind) as one:
 
+        def used():
+            return shutil.disk_usage(one.disks.folders[0]).used
+
+        peaks = []
+
         def fill_and_delete():
             with Wire(one.node) as wire:
                 for number in range(60):
                     one.writes.put(wire, f"/{PLAIN}/bulk/{number}", 2 * MIB if number % 4 else 70 * KIB, one.draw)
+                # On a slow machine, the first space is given back before the last object is deleted.
+                peaks.append(used())
                 for number in range(60):
                     if number % 4:
                         one.writes.delete(wire, f"/{PLAIN}/bulk/{number}")
 
         def rest():
-            def used():
-                return shutil.disk_usage(one.disks.folders[0]).used
-
             time.sleep(1)
-            most = used()
+            most = max(used(), *peaks)
             wait_until(lambda: used() < most - 60 * MIB, 500, lambda: f"{used()} of {most} bytes are still used")
             time.sleep(5)
 

@@ -41,8 +41,8 @@ def oldest_libraries():
         roots[architecture] = folder / f"files/{cpu}-conda-linux-gnu/sysroot"
         if not (roots[architecture] / "lib64/libgcc_s.so.1").exists():
             platform = {"amd64": "linux-64", "arm64": "linux-aarch64"}[architecture]
-            places = ["--root-prefix", folder / "downloads", "--prefix", folder / cpu]
-            output_of("micromamba", "create", "--yes", *places, "--platform", platform, "--override-channels", "-c", "conda-forge", "libgcc")
+            places = ["--root-prefix", folder / "downloads", "--prefix", folder / cpu, "--platform", platform]
+            output_of("micromamba", "create", "--yes", *places, "--override-channels", "-c", "conda-forge", "libgcc")
             shutil.copy(folder / cpu / "lib/libgcc_s.so.1", roots[architecture] / "lib64")
     return roots
 
@@ -89,8 +89,9 @@ def test_the_manual_leads_to_a_first_put_on_debian_11(debian_11, way):
         commands = f"python3 -m venv --system-site-packages venv\n. venv/bin/activate\n{commands}"
     script = f"cd /tmp/user\n{commands}\npython3 -m pytest"
     environment = {"PATH": "/usr/local/bin:/usr/bin:/bin:/usr/sbin", "HOME": "/tmp/user", "PIP_NO_INDEX": "1"}
+    in_root = ["unshare", "--mount", "--pid", "--kill-child", "sh", "-ec", IN_ROOT, debian_11]
     began = time.monotonic()
-    printed = output_of("unshare", "--mount", "--pid", "--kill-child", "sh", "-ec", IN_ROOT, debian_11, "sh", "-ec", script, env=environment)
+    printed = output_of(*in_root, "sh", "-ec", script, env=environment)
     print(f"{way}: installed, started, tested and stopped in {time.monotonic() - began:.1f} s")
     assert " 1 passed" in printed
 

@@ -96,7 +96,8 @@ memory_mib() {
 # Cargo's option for that. It goes by the size of the memory, not by what is free: each other number builds our crates again.
 codegen_option() { echo "--config=profile.release.codegen-units=$(codegen_units "$(nproc)" "$(memory_mib MemTotal)")"; }
 
-# In one piece, the crate `engine` needs more than 4 GB. On a small machine it is cut into pieces, which are compiled one after another.
+# In one piece, the crate `engine` needs about 4 GiB. On a small machine it is cut into pieces, which are compiled one after another.
+# That takes more CPU time, but only 2.2 GiB.
 small_memory_option() {
     if [ "$(memory_mib MemTotal)" -lt 6500 ]; then echo "--config=profile.release.package.buckets-engine.codegen-units=16"; fi
 }
@@ -105,14 +106,14 @@ small_memory_option() {
 build_programs_with() {
     built="${CARGO_TARGET_DIR:-target}/${2:+$2/}$1"
     available=$(memory_mib MemAvailable)
-    # The largest crates take 2 to 3 GB of memory each, and would be compiled at the same time.
+    # The largest crates take 2 to 4 GiB of memory each, and would be compiled at the same time.
     at_once=
     # The compiler's allocator, jemalloc, asks for huge pages, which spares it most page faults but takes more memory.
     allocation=thp:always,metadata_thp:always
     if [ "$available" -lt 6500 ]; then
         at_once=1
         allocation=thp:never,dirty_decay_ms:1000,muzzy_decay_ms:0
-    elif [ "$available" -lt 9000 ]; then
+    elif [ "$available" -lt 10000 ]; then
         at_once=2
     fi
     pieces=$(small_memory_option)

@@ -1,5 +1,7 @@
 """Runs the commands of the documentation: `./run.sh`, and those of the reference on a cluster of `bucketsctl local start`."""
 
+import contextlib
+import importlib
 import json
 import os
 import pathlib
@@ -179,8 +181,34 @@ def write_stand_ins(directory):
         program.chmod(0o755)
 
 
-@pytest.mark.parametrize("builds", [False, pytest.param(True, marks=[pytest.mark.long, pytest.mark.seconds(3600)])])
-def test_the_first_commands_of_the_readme(builds):
+@pytest.fixture
+def with_memory(monkeypatch):
+    """Returns the words in front of a command that limit its memory to so many MiB, or none if this user may not set a limit."""
+    monkeypatch.syspath_prepend(REPOSITORY / "benches")
+    memory = importlib.import_module("comparison.memory")
+    with contextlib.ExitStack() as stack:
+
+        def limit(mib):
+            try:
+                group = stack.enter_context(memory.limited(mib))
+            except memory.NotAllowed:
+                return []
+            return ["sh", "-ec", 'echo $$ >"$0/cgroup.procs"; exec "$@"', group]
+
+        yield limit
+
+
+def test_the_first_command_refuses_to_build_in_too_little_memory(with_memory, tmp_path):
+    limited = with_memory(2048)
+    if not limited or not re.search(r"SwapTotal: +0 ", pathlib.Path("/proc/meminfo").read_text()):
+        pytest.skip("needs the right to limit memory, and a machine without swap")
+    environment = clean_environment() | {"CARGO_TARGET_DIR": str(tmp_path)}
+    refused = subprocess.run([*limited, REPOSITORY / "run.sh"], env=environment, capture_output=True, text=True, timeout=60)
+    assert refused.returncode == 1 and "needs 4 GB of memory, and this machine or container has 2048 MiB" in refused.stderr
+
+
+@pytest.mark.parametrize("builds", [False, pytest.param(True, marks=[pytest.mark.long, pytest.mark.seconds(7200)])])
+def test_the_first_commands_of_the_readme(builds, with_memory):
     shell = Shell()
     start, use, *_ = [commands for _, commands in commands_of("README.md")]
     # test.sh builds in another way.
@@ -193,7 +221,8 @@ def test_the_first_commands_of_the_readme(builds):
     (shell.directory / "cat.jpg").write_bytes(b"cat")
     log = shell.directory / "log"
     with log.open("w") as output:
-        command = [*start.split(), "--listen", f"127.0.0.1:{free_port()}"]
+        # A machine with 4 GB has about so much left for programs.
+        command = [*(with_memory(3500) if builds else []), *start.split(), "--listen", f"127.0.0.1:{free_port()}"]
         node = subprocess.Popen(command, cwd=REPOSITORY, env=environment, stdout=output, stderr=output, start_new_session=True)
     try:
         while "aws s3 ls" not in log.read_text():

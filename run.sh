@@ -10,10 +10,10 @@ set -eu
 cd "$(dirname "$0")"
 . tools/build-packages.sh
 
-# The compiler needs up to 2.5 GiB. Without this check, the kernel would end it after several minutes, with no explanation.
+# The compiler needs up to 3 GiB. Without this check, the kernel would end it after several minutes, with no explanation.
 memory=$(memory_mib MemTotal)
 swap=$(awk '$1 == "SwapTotal:" { print int($2 / 1024) }' /proc/meminfo)
-if [ $((memory + ${swap:-0})) -lt 3000 ] && [ ! -e "${CARGO_TARGET_DIR:-target}/release/bucketsd" ]; then
+if [ $((memory + ${swap:-0})) -lt 3400 ] && [ ! -e "${CARGO_TARGET_DIR:-target}/release/bucketsd" ]; then
     die "building Buckets needs 4 GB of memory, and this machine or container has $memory MiB. Add memory or swap, or build a" \
         "package on another machine (docs/reference/install.md): the server itself runs in 256 MiB"
 fi

@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+import checksums
 import releases
 from bucketsd import REPOSITORY, TARGET, Bucketsd, clean_environment
 from releases import CPUS, NATIVE, check_installation, output_of, use_programs
@@ -111,11 +112,13 @@ def test_a_cpu_without_avx_stores_what_others_read(model, tmp_path):
         with ThreadPoolExecutor(len(bodies)) as pool:
             etags = pool.map(lambda key: s3.put_object(Bucket="old", Key=key, Body=bodies[key])["ETag"], bodies)
             assert list(etags) == [f'"{hashlib.md5(body).hexdigest()}"' for body in bodies.values()]
-        settings = {name: {"ChecksumAlgorithm": name} for name in algorithms} | {"sealed": {"ServerSideEncryption": "AES256"}}
+        text = random.randbytes(150_000).hex().encode()
+        settings = {name: {checksums.field(name): checksums.checksum(name, text)} for name in algorithms}
+        settings |= {"sealed": {"ServerSideEncryption": "AES256"}, "text.log": {}}
         node.control("bucket", "compression", "old", "on", "--suffix", ".log", check=True)
-        for key, more in (settings | {"text.log": {}}).items():
-            bodies[key] = random.randbytes(150_000).hex().encode()
-            s3.put_object(Bucket="old", Key=key, Body=bodies[key], **more)
+        for key, more in settings.items():
+            bodies[key] = text
+            s3.put_object(Bucket="old", Key=key, Body=text, **more)
         keys = {"BUCKETS_ROOT_ACCESS_KEY": node.access_key, "BUCKETS_ROOT_SECRET_KEY": node.secret_key}
         output_of(*wrapper, programs / "bucketsctl", "verify", "--endpoint", node.endpoint, env=clean_environment() | keys)
         node.settle()

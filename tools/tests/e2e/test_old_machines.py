@@ -104,7 +104,9 @@ def test_a_cpu_without_avx_stores_what_others_read(model, tmp_path):
     wrapper = [*(releases.emulator("amd64") or ["qemu-x86_64"]), "-cpu", model]
     bodies = {f"plain/{number}": random.randbytes(1_000_000 + number) for number in range(16)}
     algorithms = ["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"]
-    with use_programs(Bucketsd(), programs, wrapper) as node:
+    (tmp_path / "master.keys").touch(0o600)
+    (tmp_path / "master.keys").write_text("01" * 32)
+    with use_programs(Bucketsd(arguments=["--master-keys", tmp_path / "master.keys"]), programs, wrapper) as node:
         releases.format_with_own_programs(node)
         s3 = node.start(120).client()
         s3.create_bucket(Bucket="old")

@@ -149,8 +149,7 @@ extern "C" fn on_timer(_signal: c_int, _info: *mut libc::siginfo_t, context: *mu
 /// Called by the signal handler: must not allocate, lock or panic.
 fn send_sample(registers: Registers) {
     let Registers { instruction, stack, frame, link } = registers;
-    // SAFETY: `gettid` takes no arguments.
-    let thread = unsafe { libc::gettid() };
+    let thread = rustix::thread::gettid().as_raw_nonzero().get();
     let mut head: [u64; HEAD_WORDS] = [thread as u64, instruction, stack, frame, link];
     let mut parts = [
         libc::iovec { iov_base: head.as_mut_ptr().cast(), iov_len: size_of_val(&head) },

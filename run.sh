@@ -11,10 +11,9 @@ cd "$(dirname "$0")"
 . tools/build-packages.sh
 
 # The compiler needs up to 3 GiB. Without this check, the kernel would end it after several minutes, with no explanation.
-memory=$(memory_mib MemTotal)
-swap=$(awk '$1 == "SwapTotal:" { print int($2 / 1024) }' /proc/meminfo)
-if [ $((memory + ${swap:-0})) -lt 3400 ] && [ ! -e "${CARGO_TARGET_DIR:-target}/release/bucketsd" ]; then
-    die "building Buckets needs 4 GB of memory, and this machine or container has $memory MiB. Add memory or swap, or build a" \
+memory=$(memory_with_swap_mib)
+if [ "$memory" -lt 3400 ] && [ ! -e "${CARGO_TARGET_DIR:-target}/release/bucketsd" ]; then
+    die "building Buckets needs 4 GB of memory, and this machine or container has $memory MiB. Add memory, or build a" \
         "package on another machine (docs/reference/install.md): the server itself runs in 256 MiB"
 fi
 

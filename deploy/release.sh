@@ -3,7 +3,7 @@
 #
 #   deploy/release.sh [--out FOLDER] [--arch amd64|arm64] [--profile dist|release] [--pgo] [--binaries FOLDER]
 #
-#   --out       where the files go; default: target/packages
+#   --out       where the files go, in place of earlier packages for the same architecture; default: target/packages
 #   --arch      only this architecture; default: both
 #   --profile   Cargo's profile; default: dist
 #   --pgo       profile-guided optimization, for the architecture of this machine
@@ -45,6 +45,11 @@ release) [ -z "$pgo" ] || die "--pgo needs the profile dist" ;;
 *) die "unknown profile '$profile': choose dist or release" ;;
 esac
 
+# Linking with the profile dist is the last step of a long build, and needs the most memory.
+if [ -z "$binaries" ] && [ "$profile" = dist ] && [ "$(memory_with_swap_mib)" -lt 10000 ]; then
+    die "the profile dist needs 10 GB of memory, and this machine or container has $(memory_with_swap_mib) MiB: add memory, or --profile release"
+fi
+
 cd "$repository"
 target="$(realpath -m "${CARGO_TARGET_DIR:-target}")"
 out="${out:-$target/packages}"
@@ -85,6 +90,8 @@ make_tarball() {
     install -m 0644 -t "$work/$2" LICENSE README.md deploy/node.toml deploy/backup.env
     deploy/notices/print.sh >"$work/$2/NOTICES"
     install -m 0644 -D -t "$work/$2/systemd" deploy/systemd/*
+    # The instructions in the units name the files where a clone has them.
+    sed -i '/^#/ { s,target/release/,bin/,g; s,deploy/,,g; }' "$work/$2"/systemd/*
     tar --create --gzip --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" \
         --file "$work/made/$2.tar.gz" --directory "$work" "$2"
 }
@@ -114,6 +121,9 @@ for architecture in ${architectures:-amd64 arm64}; do
     make_tarball "$programs" "buckets-$version-linux-$architecture"
     deploy/wheel/build.sh "$work/buckets-$version-linux-$architecture" "$version" "$work/made"
     make_image "$programs" "buckets-$version-linux-$architecture" "$architecture" "$version"
+    # The patterns in the manual, and deploy/push-image.sh, expect one file of each kind for an architecture.
+    rm -f "$out"/buckets_*_"$architecture".deb "$out"/buckets-*-linux-"$architecture".tar.gz "$out"/buckets-*-linux-"$architecture".oci.tar \
+        "$out"/bucketsd-*_"$(cpu_of "$architecture")".whl
     mv "$work"/made/* "$out"
 done
 (cd "$out" && sha256sum buckets_*.deb buckets-*.tar.gz bucketsd-*.whl buckets-*.oci.tar >SHA256SUMS)

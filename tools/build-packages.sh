@@ -93,7 +93,13 @@ memory_mib() {
     } 2>/dev/null | awk '/^[0-9]/ && (least == "" || $1 + 0 < least) { least = $1 + 0 } END { print int(least / 1048576) }'
 }
 
-# Cargo's option for that. It goes by the size of the memory, not by what is free: each other number builds our crates again.
+# The memory that a build can count on. Swap counts only without a limit, because a container may not be allowed to use any.
+memory_with_swap_mib() {
+    awk -v limit="$(memory_mib MemTotal)" '$1 == "MemTotal:" { total = int($2 / 1024) } $1 == "SwapTotal:" { swap = int($2 / 1024) }
+        END { print (limit < total ? limit : total + swap) }' /proc/meminfo
+}
+
+# Cargo's option for the number of pieces. It goes by the size of the memory, not by what is free: each other number builds our crates again.
 codegen_option() { echo "--config=profile.release.codegen-units=$(codegen_units "$(nproc)" "$(memory_mib MemTotal)")"; }
 
 # In one piece, the crate `engine` needs about 4 GiB. On a small machine it is cut into pieces, which are compiled one after another.

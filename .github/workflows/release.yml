@@ -12,8 +12,9 @@ permissions:
 
 jobs:
   build:
+    # The build needs 10 GB of memory. This runner has enough in a public repository; a private one needs a larger runner.
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 300
     container:
       # The image of Buckets gets the packages of this distribution.
       image: rust:1.95-bookworm

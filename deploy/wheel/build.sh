@@ -14,7 +14,8 @@ here="$(cd "$(dirname "$0")" && pwd)"
 [ $# -eq 3 ] || die "usage: $0 UNPACKED_TARBALL VERSION OUT_FOLDER"
 program="$1/bin/bucketsd"
 # In Python's scheme of versions, `.dev` marks a build from before the release.
-version="$(echo "$2" | sed 's/-git/.dev/')"
+version="$(echo "$2" | sed 's/-git/.dev/; s/-rc\.\{0,1\}/rc/')"
+case "$version" in *-*) die "the version $2 has no form that pip accepts" ;; esac
 # With this tag, pip refuses the wheel on a machine whose C library is too old.
 platform="manylinux_$(glibc_needed_by "$program" | tr . _)_$(cpu_of "$(architecture_of "$program")")"
 umask 022
@@ -32,6 +33,7 @@ Name: bucketsd
 Version: $version
 Summary: The programs of Buckets, an S3-compatible object store
 License: Apache-2.0
+Description-Content-Type: text/plain
 
 This package installs the server bucketsd, the administration command bucketsctl and the load generator bucketsbench.
 It has no Python API. Start a server with "bucketsd server FOLDER".

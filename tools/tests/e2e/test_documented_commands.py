@@ -198,13 +198,15 @@ def with_memory(monkeypatch):
         yield limit
 
 
-def test_the_first_command_refuses_to_build_in_too_little_memory(with_memory, tmp_path):
+def test_builds_are_refused_at_once_in_too_little_memory(with_memory, tmp_path):
     limited = with_memory(2048)
-    if not limited or not re.search(r"SwapTotal: +0 ", pathlib.Path("/proc/meminfo").read_text()):
-        pytest.skip("needs the right to limit memory, and a machine without swap")
+    if not limited:
+        pytest.skip("needs the right to limit memory")
     environment = clean_environment() | {"CARGO_TARGET_DIR": str(tmp_path)}
     refused = subprocess.run([*limited, REPOSITORY / "run.sh"], env=environment, capture_output=True, text=True, timeout=60)
     assert refused.returncode == 1 and "needs 4 GB of memory, and this machine or container has 2048 MiB" in refused.stderr
+    refused = subprocess.run([*limited, REPOSITORY / "deploy/release.sh"], env=environment, capture_output=True, text=True, timeout=60)
+    assert refused.returncode == 1 and "needs 10 GB of memory" in refused.stderr
 
 
 @pytest.mark.parametrize("builds", [False, pytest.param(True, marks=[pytest.mark.long, pytest.mark.seconds(7200)])])

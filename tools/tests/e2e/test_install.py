@@ -1,6 +1,7 @@
 """Each way of docs/reference/install.md gives programs that serve outside of the checkout. The other architecture runs in qemu-user."""
 
 import json
+import re
 import subprocess
 import zipfile
 
@@ -23,6 +24,9 @@ def test_each_file_has_a_checksum():
 @pytest.mark.parametrize("architecture", CPUS)
 def test_the_tarball_serves(architecture, tmp_path):
     check_installation(releases.unpack_tarball(architecture, tmp_path), emulator(architecture))
+    instructions = (tmp_path / "systemd/bucketsd.service").read_text().partition("[Unit]")[0]
+    named = re.findall(r" ((?:bin|systemd|target|deploy)/\S+|node\.toml)", instructions)
+    assert named and [name for name in named if not list(tmp_path.glob(name))] == []
 
 
 @pytest.mark.parametrize("architecture", CPUS)

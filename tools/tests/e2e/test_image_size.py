@@ -17,4 +17,4 @@ def test_the_image_is_small(architecture, tmp_path):
     else:
         output_of(REPOSITORY / "deploy/release.sh", "--arch", architecture, "--out", tmp_path, env=build_environment())
         (image,) = tmp_path.glob("*.oci.tar")
-    assert image.stat().st_size < 60_000_000
+    assert image.stat().st_size < 50_000_000

@@ -3,7 +3,7 @@
 #
 #   deploy/release.sh [--out FOLDER] [--arch amd64|arm64] [--profile dist|release] [--pgo] [--binaries FOLDER]
 #
-#   --out       where the files go, in place of earlier packages for the same architecture; default: target/packages
+#   --out       where the files go, in place of earlier untagged builds of this version; default: target/packages
 #   --arch      only this architecture; default: both
 #   --profile   Cargo's profile; default: dist
 #   --pgo       profile-guided optimization, for the architecture of this machine
@@ -110,6 +110,12 @@ make_image() {
     own_buildah rmi --all 2>/dev/null
 }
 
+# remove_earlier_builds NUMBER ARCHITECTURE: the patterns in the manual must match one file each. Packages of other versions stay.
+remove_earlier_builds() {
+    rm -f "$out/buckets_$1~git"*"_$2.deb" "$out/buckets-$1-git"*"-linux-$2.tar.gz" "$out/buckets-$1-git"*"-linux-$2.oci.tar" \
+        "$out/bucketsd-$1.dev"*"_$(cpu_of "$2").whl"
+}
+
 install_packages binutils buildah python3-wheel
 build_console >&2
 for architecture in ${architectures:-amd64 arm64}; do
@@ -121,9 +127,7 @@ for architecture in ${architectures:-amd64 arm64}; do
     make_tarball "$programs" "buckets-$version-linux-$architecture"
     deploy/wheel/build.sh "$work/buckets-$version-linux-$architecture" "$version" "$work/made"
     make_image "$programs" "buckets-$version-linux-$architecture" "$architecture" "$version"
-    # The patterns in the manual, and deploy/push-image.sh, expect one file of each kind for an architecture.
-    rm -f "$out"/buckets_*_"$architecture".deb "$out"/buckets-*-linux-"$architecture".tar.gz "$out"/buckets-*-linux-"$architecture".oci.tar \
-        "$out"/bucketsd-*_"$(cpu_of "$architecture")".whl
+    remove_earlier_builds "${version%-git*}" "$architecture"
     mv "$work"/made/* "$out"
 done
 (cd "$out" && sha256sum buckets_*.deb buckets-*.tar.gz bucketsd-*.whl buckets-*.oci.tar >SHA256SUMS)

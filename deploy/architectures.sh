@@ -45,8 +45,9 @@ prepare_cross_build() {
 # install_programs BUCKETSD FOLDER: the one file, and its other names as links.
 install_programs() {
     mkdir -p "$2"
-    # The names of functions stay, for `bucketsctl profile`.
-    "$(cpu_of "$(architecture_of "$1")")-linux-gnu-strip" --strip-debug -o "$2/bucketsd" "$1"
+    # The names of functions stay, for `bucketsctl profile`. Nothing reads the names of the tables for unwinding, a third of all names.
+    "$(cpu_of "$(architecture_of "$1")")-linux-gnu-strip" --strip-debug --wildcard --strip-symbol='GCC_except_table*' \
+        -o "$2/bucketsd" "$1"
     chmod 0755 "$2/bucketsd"
     ln -s bucketsd "$2/bucketsctl"
     ln -s bucketsd "$2/bucketsbench"

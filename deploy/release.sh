@@ -106,7 +106,7 @@ make_image() {
     own_buildah build --quiet --isolation chroot --platform "linux/$3" --timestamp "$SOURCE_DATE_EPOCH" --build-arg RUN_AS=0 \
         --label "org.opencontainers.image.version=$4" --build-context "build=$work/$3" --tag buckets "$work/$3"
     # The manual and the chart name this tag, so only the label has the time of the commit.
-    own_buildah push --quiet buckets "oci-archive:$work/made/$2.oci.tar:localhost/buckets:${4%-git*}"
+    own_buildah push --quiet --compression-level 9 buckets "oci-archive:$work/made/$2.oci.tar:localhost/buckets:${4%-git*}"
     own_buildah rmi --all 2>/dev/null
 }
 

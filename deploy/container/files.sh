@@ -52,7 +52,9 @@ unpack_packages() {
     for package in "$apt"/archives/*.deb; do
         name="$(dpkg-deb --field "$package" Package)"
         # Only installation scripts need these.
-        case "$name" in debconf | dpkg | openssl | perl-base) continue ;; esac
+        case "$name" in debconf | dpkg | libbz2-1.0 | liblzma5 | libmd0 | openssl | perl-base) continue ;; esac
+        # These store the passwords of a SASL server. The image has the SASL library only because curl is linked against it.
+        case "$name" in libdb5.3 | libsasl2-modules-db) continue ;; esac
         dpkg-deb --fsys-tarfile "$package" >"$apt/files.tar"
         tar --extract --keep-directory-symlink --no-same-owner --no-same-permissions --file "$apt/files.tar" --directory "$root"
         # Vulnerability scanners read this.
@@ -62,6 +64,9 @@ unpack_packages() {
     dpkg-deb --fsys-tarfile "$apt"/util-linux_*.deb |
         tar --extract --no-same-owner --directory "$root" ./usr/bin/setpriv ./usr/share/doc/util-linux/copyright
     rm -rf "$root/usr/share/info" "$root/usr/share/locale" "$root/usr/share/man" "$root"/usr/lib/*/gconv
+    # No program of the image loads these libraries, and the tools serve only to install further libraries, locales and character sets.
+    rm -f "$root"/usr/lib/*/libbrotlienc.so.* "$root"/usr/lib/*/libmvec.so.* "$root/usr/sbin/ldconfig" "$root/usr/bin/localedef" \
+        "$root/usr/sbin/iconvconfig"
     find "$root/usr/share/doc" -type f ! -name copyright -delete
     find "$root" -type f -perm /6000 -exec chmod ug-s {} +
 }

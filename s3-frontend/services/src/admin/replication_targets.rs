@@ -200,8 +200,13 @@ pub(super) async fn add(
     if named.is_empty() {
         named = present.as_ref().map(StoredTarget::source_buckets).unwrap_or_default();
     }
-    let as_written = if_storable(call, as_written)
-        .or_else(|| present.as_ref().filter(|present| present.location == location)?.as_written());
+    // New settings replace the stored settings even if the format level does not allow storing the new ones.
+    let as_written = match as_written {
+        Some(_) => if_storable(call, as_written),
+        None => {
+            present.as_ref().filter(|present| present.location == location).and_then(StoredTarget::as_written)
+        }
+    };
     StoredTarget::put(call, name, (&location, &keys), source_bucket, named, as_written, present.as_ref())
         .await?;
     tracing::info!(by = call.caller_name(), name, %location, "a target of replication was stored");

@@ -60,19 +60,53 @@ def test_the_wheel_installs_the_programs_of_the_tarball_and_no_module(tmp_path):
         assert wheel.read(program) == (releases.unpack_tarball(FOREIGN, tmp_path) / "bucketsd").read_bytes()
 
 
-def test_the_files_of_the_foreign_image_serve(tmp_path):
-    """test_image.py runs the native one in containers."""
+def test_packing_again_replaces_only_untagged_builds_of_the_same_version_and_architecture(tmp_path):
+    programs, out = releases.unpack_tarball(NATIVE, tmp_path), tmp_path / "with space"
+    number = output_of(programs / "bucketsd", "--version").split()[1]
+
+    def untagged(version, architecture):
+        archives = {f"buckets-{version}-git1-linux-{architecture}.{extension}" for extension in ("tar.gz", "oci.tar")}
+        wheel = f"bucketsd-{version}.dev1-py3-none-manylinux_2_28_{CPUS[architecture]}.whl"
+        return archives | {wheel, f"buckets_{version}~git1_{architecture}.deb"}
+
+    replaced = untagged(number, NATIVE)
+    kept = untagged(number, FOREIGN) | untagged("0.1.0", NATIVE) | {f"buckets-0.1.0-linux-{NATIVE}.tar.gz", "notes.txt"}
+    out.mkdir()
+    for name in replaced | kept:
+        (out / name).touch()
+    output_of(REPOSITORY / "deploy/release.sh", "--binaries", programs, "--out", out, env=releases.build_environment())
+    present = {path.name for path in out.iterdir()}
+    assert kept <= present and not replaced & present
+    assert sorted(name.rpartition(".")[2] for name in present - kept) == ["SHA256SUMS", "deb", "gz", "tar", "whl"]
+
+
+def unpack_image(architecture, tmp_path):
+    """Returns the root folder of the image."""
 
     def blob(descriptor):
         return tmp_path / "blobs" / descriptor["digest"].replace(":", "/")
 
-    output_of("tar", "--extract", "--file", released(FOREIGN, "oci.tar"), "--directory", tmp_path)
+    output_of("tar", "--extract", "--file", released(architecture, "oci.tar"), "--directory", tmp_path)
     (descriptor,) = json.loads((tmp_path / "index.json").read_text())["manifests"]
     manifest, root = json.loads(blob(descriptor).read_text()), tmp_path / "root"
-    assert json.loads(blob(manifest["config"]).read_text())["architecture"] == FOREIGN
+    assert json.loads(blob(manifest["config"]).read_text())["architecture"] == architecture
     root.mkdir()
     for layer in manifest["layers"]:
         output_of("tar", "--extract", "--file", blob(layer), "--directory", root)
+    return root
+
+
+@pytest.mark.parametrize("architecture", CPUS)
+def test_the_image_has_each_library_that_its_files_need(architecture, tmp_path):
+    files = [path for path in (unpack_image(architecture, tmp_path) / "usr").rglob("*") if path.is_file()]
+    binaries = [path for path in files if not path.is_symlink() and path.read_bytes().startswith(b"\x7fELF")]
+    needed = set(re.findall(r"Shared library: \[(.*)\]", output_of("readelf", "--dynamic", *binaries)))
+    assert "libcurl.so.4" in needed and needed - {path.name for path in files} == set()
+
+
+def test_the_files_of_the_foreign_image_serve(tmp_path):
+    """test_image.py runs the native one in containers."""
+    root = unpack_image(FOREIGN, tmp_path)
     for name in ("sh", "curl"):
         assert CPUS[FOREIGN] in output_of(*emulator(FOREIGN, root), root / "bin" / name, "--version")
     check_installation(root / "usr/local/bin", emulator(FOREIGN, root))

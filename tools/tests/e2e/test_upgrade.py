@@ -4,6 +4,7 @@ The older builds are made from the git history, unless BUCKETS_RELEASE_BINARIES 
 and BUCKETS_FIRST_BINARIES (level 1) name folders with their bucketsd and bucketsctl.
 """
 
+import json
 import os
 import pathlib
 import subprocess
@@ -18,10 +19,12 @@ from bodies import MIB, body
 from bucketsd import BINARIES, REPOSITORY, TARGET, wait_until
 from clients import Clients
 from deployment import Deployment
+from real_mc import Mc
 from test_growing import check, fill, wait_until_freed
 from test_growing_in_steps import topology
-from test_old_disks import check_upgrade
+from test_old_disks import check_upgrade, opened
 from test_splits import here, new_disks
+from wire import Wire
 
 RELEASE_COMMIT = "b40172d8"
 OLD_LEVEL, OLD_COMMIT = 10, RELEASE_COMMIT
@@ -229,6 +232,30 @@ def test_a_backup_of_the_last_release_restores_and_is_continued(monkeypatch, tmp
         backup.make(node)
     assert len(backup.generations()) == 2
     backup.check()
+
+
+@pytest.mark.seconds(3600)
+def test_an_update_below_level_10_drops_the_settings_that_the_last_release_stored_as_written(server, bucket, tmp_path):
+    server.client().put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    there = f"http://{server.access_key}:{server.secret_key}@{server.host}:{server.port}"
+    with opened(old_disks.ARCHIVES / "level9.tar.xz") as (node, _, _):
+
+        def listed_path():
+            with Wire(node) as wire:
+                (target,) = json.loads(wire.request("GET", "/minio/admin/v3/list-remote-targets", [("bucket", "source")]).body)
+            return target["path"]
+
+        node.binaries = binaries_of(RELEASE_COMMIT, "BUCKETS_RELEASE_BINARIES")
+        node.start()
+        mc = Mc(tmp_path, it=f"http://{node.access_key}:{node.secret_key}@{node.host}:{node.port}", there=there)
+        mc.piped("mb", "--with-versioning", "it/source")
+        mc.piped("replicate", "add", "it/source", "--id", "rule", "--remote-bucket", f"{there}/{bucket}", "--path", "on")
+        assert node.terminate() == 0
+        node.binaries = BINARIES
+        node.start()
+        assert listed_path() == "on"
+        mc.piped("replicate", "update", "it/source", "--id", "rule", "--remote-bucket", f"{there}/{bucket}", "--path", "auto")
+        assert listed_path() == "auto"
 
 
 @pytest.mark.seconds(3600)

@@ -84,6 +84,8 @@ build() (
     echo "$built"
 )
 
+create_tar() { tar --create --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" "$@"; }
+
 # make_tarball PROGRAMS NAME: also leaves the files in the folder NAME, from which the wheel is made.
 make_tarball() {
     install_programs "$1/bucketsd" "$work/$2/bin"
@@ -92,8 +94,7 @@ make_tarball() {
     install -m 0644 -D -t "$work/$2/systemd" deploy/systemd/*
     # The instructions in the units name the files where a clone has them.
     sed -i '/^#/ { s,target/release/,bin/,g; s,deploy/,,g; }' "$work/$2"/systemd/*
-    tar --create --gzip --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" \
-        --file "$work/made/$2.tar.gz" --directory "$work" "$2"
+    create_tar --gzip --file "$work/made/$2.tar.gz" --directory "$work" "$2"
 }
 
 # With a store of its own, which needs no overlay file system and leaves the user's images alone.
@@ -106,8 +107,10 @@ make_image() {
     own_buildah build --quiet --isolation chroot --platform "linux/$3" --timestamp "$SOURCE_DATE_EPOCH" --build-arg RUN_AS=0 \
         --label "org.opencontainers.image.version=$4" --build-context "build=$work/$3" --tag buckets "$work/$3"
     # The manual and the chart name this tag, so only the label has the time of the commit.
-    own_buildah push --quiet --compression-level 9 buckets "oci-archive:$work/made/$2.oci.tar:localhost/buckets:${4%-git*}"
+    own_buildah push --quiet buckets "oci:$work/$3/oci:localhost/buckets:${4%-git*}"
     own_buildah rmi --all 2>/dev/null
+    deploy/container/compress.py "$work/$3/oci"
+    create_tar --file "$work/made/$2.oci.tar" --directory "$work/$3/oci" blobs index.json oci-layout
 }
 
 # remove_earlier_builds NUMBER ARCHITECTURE: the patterns in the manual must match one file each. Packages of other versions stay.
@@ -116,7 +119,7 @@ remove_earlier_builds() {
         "$out/bucketsd-$1.dev"*"_$(cpu_of "$2").whl"
 }
 
-install_packages binutils buildah python3-wheel
+install_packages binutils buildah libdeflate-tools python3-wheel
 build_console >&2
 for architecture in ${architectures:-amd64 arm64}; do
     install_cross_tools "$architecture"

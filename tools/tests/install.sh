@@ -241,7 +241,7 @@ install_testcontainers() {
 # What builds the packages of both architectures, and runs the image. Before the tests: only one installation runs at a time.
 install_release_tools() (
     . deploy/architectures.sh
-    install_packages buildah podman python3-wheel qemu-user runc netavark aardvark-dns iptables
+    install_packages buildah libdeflate-tools podman python3-wheel qemu-user runc netavark aardvark-dns iptables
     install_cross_tools amd64
     install_cross_tools arm64
 )

@@ -16,7 +16,9 @@ const WIDTH: usize = 1;
 
 kernel! { md5 }
 
-/// Hashes blocks of one body.
+/// Hashes blocks of one body. If this function were inlined, `bucketsctl profile` would show its time under
+/// the name `Fn::call`.
+#[inline(never)]
 pub(crate) fn md5_alone(state: &mut [u32; 4], blocks: &[Block]) {
     let mut now = [*state];
     for block in blocks {

@@ -67,6 +67,8 @@ unpack_packages() {
     # No program of the image loads these libraries, and the tools serve only to install further libraries, locales and character sets.
     rm -f "$root"/usr/lib/*/libbrotlienc.so.* "$root"/usr/lib/*/libmvec.so.* "$root/usr/sbin/ldconfig" "$root/usr/bin/localedef" \
         "$root/usr/sbin/iconvconfig"
+    # This script needs `find` and `openssl`. Without them, it adds no certificate and still reports success.
+    rm "$root/usr/sbin/update-ca-certificates"
     find "$root/usr/share/doc" -type f ! -name copyright -delete
     find "$root" -type f -perm /6000 -exec chmod ug-s {} +
 }

@@ -62,7 +62,7 @@ def test_the_wheel_installs_the_programs_of_the_tarball_and_no_module(tmp_path):
 
 def test_packing_again_replaces_only_untagged_builds_of_the_same_version_and_architecture(tmp_path):
     programs, out = releases.unpack_tarball(NATIVE, tmp_path), tmp_path / "with space"
-    number = output_of(programs / "bucketsd", "--version").split()[1]
+    number = output_of(programs / "bucketsd", "--version").split()[1].partition("+")[0]
 
     def untagged(version, architecture):
         archives = {f"buckets-{version}-git1-linux-{architecture}.{extension}" for extension in ("tar.gz", "oci.tar")}

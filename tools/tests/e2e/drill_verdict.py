@@ -42,7 +42,10 @@ def faults_of_versions(accident, before, at_backup, after, served, operator):
         elif accident.cost == Cost.NOTHING:
             yield f"{place} is missing, although the accident has damaged no only copy"
         elif accident.has_backup and before.versions[place] == at_backup.versions.get(place):
-            yield f"{place} is missing, although the earlier backup has it"
+            # A restored delete marker never hides a current object, such as one that --include-outdated has brought back.
+            is_newest_marker = place == newest and before.versions[place].keys() == {"modified"}
+            if not (is_newest_marker and operator.losses.is_included_on_request(*place[:2])):
+                yield f"{place} is missing, although the earlier backup has it"
     if accident.cost == Cost.BODIES and accident.is_one_block and len(damaged) > LOST_WITH_A_BLOCK_OF_BODIES_MAX:
         yield f"one block of bodies has cost {len(damaged)} versions"
     for place, found in sorted(after.versions.items()):

@@ -200,7 +200,8 @@ pub(super) async fn add(
     if named.is_empty() {
         named = present.as_ref().map(StoredTarget::source_buckets).unwrap_or_default();
     }
-    // New settings replace the stored settings even if the format level does not allow storing the new ones.
+    // If a MinIO client has sent new settings, the stored settings are outdated. So the stored settings are
+    // dropped even if the format level does not allow storing the new settings in their place.
     let as_written = match as_written {
         Some(_) => if_storable(call, as_written),
         None => {

@@ -1,8 +1,7 @@
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
-import license from "rollup-plugin-license";
-import { defineConfig, type Plugin } from "vite";
+import { defineConfig, type Plugin } from "vitest/config";
 
 /** The node that `npm run dev` and `npm run preview` forward S3 and admin requests to. */
 const node = process.env.BUCKETS_ENDPOINT ?? "http://127.0.0.1:9000";
@@ -39,17 +38,14 @@ const compress: Plugin = {
 export default defineConfig(({ command }) => ({
   // The files are served at /buckets/console/ by every node, and work below any other path.
   base: command === "serve" ? "/buckets/console/" : "./",
-  esbuild: { jsx: "automatic" },
   plugins: [compress],
   build: {
-    target: "es2022",
     chunkSizeWarningLimit: 600,
-    rollupOptions: {
-      plugins: [license({ thirdParty: { output: "dist/notices.txt" } })],
-      // "use client" in Mantine's files is for servers that render React.
-      onwarn: (warning, warn) => warning.code === "MODULE_LEVEL_DIRECTIVE" || warn(warning),
-    },
+    license: { fileName: "notices.txt" },
+    // "use client" in Mantine's files is for servers that render React.
+    rolldownOptions: { checks: { moduleLevelDirective: false } },
   },
+  test: { setupFiles: "src/test_browser.ts" },
   server: { proxy },
   preview: { proxy, headers: { "Content-Security-Policy": contentSecurityPolicy } },
 }));

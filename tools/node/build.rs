@@ -21,7 +21,7 @@ const SOURCES: [&str; 6] =
 fn main() -> ExitCode {
     let Err(error) = declare_files() else { return ExitCode::SUCCESS };
     eprintln!("The web console cannot be built: {error}");
-    eprintln!("It needs Node.js 18 or later with npm (https://nodejs.org), and access to the npm registry.");
+    eprintln!("It needs Node.js 26 or later with npm (https://nodejs.org), and access to the npm registry.");
     eprintln!("To build the programs without the console, set {OPT_OUT}=1.");
     ExitCode::FAILURE
 }

@@ -106,7 +106,7 @@ def test_the_package_installs_upgrades_and_leaves_data_alone(directory):
     package = subprocess.run(build, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
     read = 'dpkg-deb --fsys-tarfile "$0" | tar --extract --to-stdout ./usr/share/doc/buckets/NOTICES'
     notices = subprocess.check_output(["sh", "-c", read, package], text=True)
-    for named in ("crates/glommio/", "crates/inferno/", "Intel Corporation", "Apache Arrow", "Name: react-dom"):
+    for named in ("crates/glommio/", "crates/inferno/", "Intel Corporation", "Apache Arrow", "## react-dom"):
         assert named in notices
     check_unit = CHECK_UNIT if shutil.which("systemd-analyze") else ""
     script = INSTALL + START + check_unit + UPGRADE_AND_REMOVE

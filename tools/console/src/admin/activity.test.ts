@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { addSample, HISTORY_MS, type History, pointBetween, quantile } from "./activity";
 import type { NodeActivity } from "./types";
 

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { toleratedText } from "./failures";
 
 test("the largest group of nodes that may fail is named", () => {

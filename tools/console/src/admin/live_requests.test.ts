@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { addAnswer, callerName, matches, REQUESTS_MAX, summarize, withoutRequests } from "./live_requests";
 import type { LiveRequest } from "./types";
 

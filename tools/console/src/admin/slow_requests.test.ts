@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { frequentCauses, hasOverlap, ofLastHour, phasesOf, shortReason } from "./slow_requests";
 import type { SlowRequest } from "./types";
 

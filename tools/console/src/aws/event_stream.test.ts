@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { readMessages } from "./event_stream";
 
 function message(type: string, payload: string): Buffer {

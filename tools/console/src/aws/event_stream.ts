@@ -42,7 +42,7 @@ function readHeaders(bytes: Uint8Array): Record<string, string> {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   const text = (start: number, end: number) => new TextDecoder().decode(bytes.subarray(start, end));
   const headers: Record<string, string> = {};
-  for (let start = 0; start < bytes.length; ) {
+  for (let start = 0; start < bytes.length;) {
     const nameEnd = start + 1 + view.getUint8(start);
     if (bytes[nameEnd] !== STRING_TYPE) throw new Error(NOT_A_STREAM);
     const end = nameEnd + 3 + view.getUint16(nameEnd + 1);

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { derivedSecret, encodePath, sha256Hex, signHeaders, signQuery } from "./sigv4";
 
 // The examples of the S3 documentation, "Authenticating Requests (AWS Signature Version 4)".

@@ -4,9 +4,9 @@
  * `crypto.subtle` does not exist on pages that were loaded over plain HTTP, so the hashes are computed in JavaScript.
  */
 
-import { hmac } from "@noble/hashes/hmac";
-import { sha256 } from "@noble/hashes/sha2";
-import { bytesToHex, utf8ToBytes } from "@noble/hashes/utils";
+import { hmac } from "@noble/hashes/hmac.js";
+import { sha256 } from "@noble/hashes/sha2.js";
+import { bytesToHex, utf8ToBytes } from "@noble/hashes/utils.js";
 
 export interface Credentials {
   accessKey: string;

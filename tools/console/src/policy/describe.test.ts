@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { describePolicy } from "./describe";
 
 test("a policy of one's own is described by its first statement", () => {

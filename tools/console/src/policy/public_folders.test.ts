@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { grantsOf, isDownloadable, withPrivateFolder, withPublicFolder } from "./public_folders";
 
 const ARN = "arn:aws:s3:::site";

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { bucketOfSnapshot, pathOf, pathOfBucket, snapshotOfBucket } from "./names";
 
 test("paths are those of objects and buckets, never of the admin API", () => {

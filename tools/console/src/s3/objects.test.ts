@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import "../test_browser";
 import { rangeOfPart } from "./copy";
 import { headersForCopy } from "./objects";

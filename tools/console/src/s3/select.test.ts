@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { guessInput } from "./select";
 
 test("the name of an object says how to read it", () => {

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { startSession } from "../session/session";
 import { sent, sessionOf } from "../test_browser";
 import { setNotifications } from "./notifications";

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mock, test } from "node:test";
+import { test, vi } from "vitest";
 import { ServiceError } from "../aws/request";
 import { currentSession, endSession, startSession } from "../session/session";
 import { signOut } from "../shell/sign_out";
@@ -77,25 +77,25 @@ test("what has failed can be tried again after more files were added", async () 
 
 test("an upload survives minutes without a server, and a refusal ends it at once", async () => {
   const pauses: number[] = [];
-  const timer = mock.method(globalThis, "setTimeout", (next: () => void, ms: number) => {
+  vi.stubGlobal("setTimeout", (next: () => void, ms: number) => {
     pauses.push(ms);
     queueMicrotask(next);
   });
   const { signal } = new AbortController();
   const attempt = async (error: Error) => {
-    const work = mock.fn(() => Promise.reject(error));
+    const work = vi.fn(() => Promise.reject(error));
     await assert.rejects(
       persist(work, signal, () => undefined),
       error,
     );
-    return work.mock.callCount();
+    return work.mock.calls.length;
   };
   assert.equal(await attempt(new Error("The connection was lost.")), 20);
   const minutes = pauses.reduce((sum, ms) => sum + ms, 0) / 60_000;
   assert.ok(minutes > 5 && Math.max(...pauses) === 30_000, `${minutes}`);
   assert.equal(await attempt(new ServiceError(503, "SlowDown", "")), 20);
   assert.equal(await attempt(new ServiceError(403, "AccessDenied", "")), 1);
-  timer.mock.restore();
+  vi.unstubAllGlobals();
 });
 
 test("signing out cancels uploads first", async () => {

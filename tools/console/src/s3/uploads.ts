@@ -1,7 +1,7 @@
 /** The queue of uploads. They continue while the user looks at other pages. */
 
-import { md5 } from "@noble/hashes/legacy";
-import { bytesToHex } from "@noble/hashes/utils";
+import { md5 } from "@noble/hashes/legacy.js";
+import { bytesToHex } from "@noble/hashes/utils.js";
 import { useSyncExternalStore } from "react";
 import { mayPass, type Signer } from "../aws/request";
 import { currentSession } from "../session/session";

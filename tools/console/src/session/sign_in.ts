@@ -1,6 +1,6 @@
 /** Ways to get a session. Each ends in `startSession` with temporary credentials. */
 
-import { sha256 } from "@noble/hashes/sha2";
+import { sha256 } from "@noble/hashes/sha2.js";
 import { queryRequest } from "../aws/query_api";
 import { errorOf, ServiceError, type Signer, send } from "../aws/request";
 import { type Credentials, derivedSecret } from "../aws/sigv4";

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { checkUnchanged, currentDraft, hasUnreadableNumber } from "./draft";
 
 test("a draft remembers what it began with, and follows the server without changes", () => {

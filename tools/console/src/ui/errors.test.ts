@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { messageOf } from "./errors";
 
 test("every browser says that the server does not answer", () => {

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { baseName, formatAge, formatBytes, formatDuration, formatMicros, parseBytes, plural } from "./format";
 
 test("sizes have three digits at most", () => {

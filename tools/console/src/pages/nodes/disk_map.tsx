@@ -6,7 +6,7 @@ import { baseName, formatBytes } from "../../ui/format";
 
 /** The disks of a set as tiles, which are filled as the disks are, in one row for each node. */
 export function DiskMap({ disks, onOpen }: { disks: DiskInfo[]; onOpen: (number: number) => void }) {
-  const nodes = groupByNode(disks);
+  const nodes = Map.groupBy(disks, disk => disk.node);
   return (
     <Stack gap="sm">
       {[...nodes].map(([node, ofNode]) => (
@@ -36,12 +36,6 @@ export function SmallDiskMap({ disks, onOpen }: { disks: DiskInfo[]; onOpen: (nu
       ))}
     </ul>
   );
-}
-
-function groupByNode(disks: DiskInfo[]): Map<string | null, DiskInfo[]> {
-  const nodes = new Map<string | null, DiskInfo[]>();
-  for (const disk of disks) nodes.set(disk.node, [...(nodes.get(disk.node) ?? []), disk]);
-  return nodes;
 }
 
 /** All that a tile shows. It is drawn again only if this changes, not with every byte that is written. */

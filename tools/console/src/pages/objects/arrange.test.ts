@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import type { ObjectEntry } from "../../s3/objects";
 import { BY_NAME, findEntries, keyOf, objectBeside, sortEntries } from "./arrange";
 import type { Entry } from "./use_listing";

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { parseCsv } from "./csv";
 
 test("quoted fields may have separators, quotes and line breaks", () => {

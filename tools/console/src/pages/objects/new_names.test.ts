@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import type { ObjectEntry } from "../../s3/objects";
 import { folderPrefix, leadsNowhere, newNames } from "./new_names";
 import type { Entry } from "./use_listing";

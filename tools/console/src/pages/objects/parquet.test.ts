@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { test } from "node:test";
+import { test } from "vitest";
 import { readParquet } from "./parquet";
 
 test("the first rows of a Parquet file are read, with the types of its columns", async () => {

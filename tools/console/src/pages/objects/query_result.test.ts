@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { COLUMNS_MAX, QueryResult, ROWS_MAX } from "./query_result";
 
 function resultOf(...records: string[]): QueryResult {

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "vitest";
 import { decodeText } from "./text";
 
 test("a preview is the same however the file was saved", () => {

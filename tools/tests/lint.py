@@ -54,7 +54,7 @@ def main() -> int:
     # Modules of older scripts have no annotations, so their functions may be called.
     mypy = ["--strict", "--allow-untyped-calls", "--follow-imports=silent", "--ignore-missing-imports", "--cache-dir=/dev/null"]
     # As in ruff.toml. Otherwise the findings would depend on the Python that runs mypy.
-    mypy.append("--python-version=3.11")
+    mypy.append("--python-version=3.15")
     results = [
         passes([sys.executable, "-m", "ruff"], ["check", "--no-cache"], python),
         passes([sys.executable, "-m", "mypy"], mypy, [name for name in python if is_source(name)]),

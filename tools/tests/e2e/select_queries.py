@@ -202,7 +202,7 @@ def is_same(got, expected):
     if isinstance(expected, dict):
         return isinstance(got, dict) and list(got) == list(expected) and is_same(list(got.values()), list(expected.values()))
     if isinstance(expected, list):
-        return isinstance(got, list) and len(got) == len(expected) and all(map(is_same, got, expected))
+        return isinstance(got, list) and len(got) == len(expected) and all(map(is_same, got, expected, strict=True))
     return got == expected and isinstance(got, bool) == isinstance(expected, bool)
 
 
@@ -224,6 +224,6 @@ def difference(queried, table, query, as_csv=False):
     else:
         rows, same = [[record.get(name) for name in query.names] for record in result.records], is_same
     for number, (got, wanted) in enumerate(itertools.zip_longest(rows, expected)):
-        if got is None or wanted is None or len(got) != len(wanted) or not all(map(same, got, wanted)):
+        if got is None or wanted is None or len(got) != len(wanted) or not all(map(same, got, wanted, strict=True)):
             return f"{query.sql}\n  {query.duckdb_sql}\n  row {number}: got {got}, expected {wanted}"
     return None

@@ -3,6 +3,7 @@
 import json
 import re
 import subprocess
+import sys
 import zipfile
 
 import pytest
@@ -41,7 +42,7 @@ def test_the_debian_package_serves(architecture, tmp_path):
 
 def test_the_wheel_installs_the_programs_of_the_tarball_and_no_module(tmp_path):
     venv = tmp_path / "with space"
-    output_of("/usr/bin/python3", "-m", "venv", venv)
+    output_of(sys.executable, "-m", "venv", venv)
     pip = [venv / "bin/python", "-m", "pip", "--disable-pip-version-check"]
     before = set(venv.rglob("*"))
     output_of(*pip, "install", "--no-index", releases.released_wheel(NATIVE))

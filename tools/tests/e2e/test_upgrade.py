@@ -26,8 +26,8 @@ from test_old_disks import check_upgrade, opened
 from test_splits import here, new_disks
 from wire import Wire
 
-RELEASE_COMMIT = "b40172d8"
-OLD_LEVEL, OLD_COMMIT = 10, RELEASE_COMMIT
+RELEASE_LEVEL, RELEASE_COMMIT = 11, "bd55ecf2"
+OLD_LEVEL, OLD_COMMIT = 10, "b40172d8"
 FIRST_LEVEL, FIRST_COMMIT = 1, "d18a0b8c"
 
 # Alone, because the build takes all CPUs for minutes.
@@ -47,6 +47,11 @@ def binaries_of(commit, variable):
         environment = os.environ | {"CARGO_TARGET_DIR": str(source / "target"), "RUSTC_WORKSPACE_WRAPPER": ""}
         subprocess.run(["cargo", "build", "--locked", "--package", "buckets-programs"], cwd=source, env=environment, check=True)
     return binaries
+
+
+@pytest.fixture(scope="module")
+def release():
+    return binaries_of(RELEASE_COMMIT, "BUCKETS_RELEASE_BINARIES")
 
 
 @pytest.fixture(scope="module")
@@ -173,8 +178,7 @@ def share_bodies(first, second, name):
 
 
 @pytest.mark.seconds(3600)
-def test_the_last_release_and_this_build_share_bodies_and_fail_no_request(monkeypatch):
-    release = binaries_of(RELEASE_COMMIT, "BUCKETS_RELEASE_BINARIES")
+def test_the_last_release_and_this_build_share_bodies_and_fail_no_request(release, monkeypatch):
     with monkeypatch.context() as old:
         old.setattr(bucketsd, "BINARIES", release)
         deployment = Deployment()
@@ -211,12 +215,13 @@ def test_the_last_release_and_this_build_share_bodies_and_fail_no_request(monkey
 
 
 @pytest.mark.seconds(3600)
-def test_a_backup_of_the_last_release_restores_and_is_continued(monkeypatch, tmp_path):
+@pytest.mark.parametrize(("level", "build"), [(OLD_LEVEL, "old_binaries"), (RELEASE_LEVEL, "release")])
+def test_a_backup_of_an_earlier_release_restores_and_is_continued(level, build, request, monkeypatch, tmp_path):
     backup = generations.Backup(tmp_path)
     with monkeypatch.context() as old:
-        old.setattr(bucketsd, "BINARIES", binaries_of(RELEASE_COMMIT, "BUCKETS_RELEASE_BINARIES"))
+        old.setattr(bucketsd, "BINARIES", request.getfixturevalue(build))
         with generations.running(generations.new_server()) as (node,):
-            assert node.info()["level"] == OLD_LEVEL
+            assert node.info()["level"] == level
             tenant = generations.fill(node)
             backup.make(node, "--init")
             expected = [generations.seen(node), generations.seen(node, *tenant)]
@@ -235,7 +240,7 @@ def test_a_backup_of_the_last_release_restores_and_is_continued(monkeypatch, tmp
 
 
 @pytest.mark.seconds(3600)
-def test_an_update_below_level_10_drops_the_settings_that_the_last_release_stored_as_written(server, bucket, tmp_path):
+def test_an_update_below_level_10_drops_the_settings_that_version_0_3_stored_as_written(old_binaries, server, bucket, tmp_path):
     server.client().put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     there = f"http://{server.access_key}:{server.secret_key}@{server.host}:{server.port}"
     with opened(old_disks.ARCHIVES / "level9.tar.xz") as (node, _, _):
@@ -245,7 +250,7 @@ def test_an_update_below_level_10_drops_the_settings_that_the_last_release_store
                 (target,) = json.loads(wire.request("GET", "/minio/admin/v3/list-remote-targets", [("bucket", "source")]).body)
             return target["path"]
 
-        node.binaries = binaries_of(RELEASE_COMMIT, "BUCKETS_RELEASE_BINARIES")
+        node.binaries = old_binaries
         node.start()
         mc = Mc(tmp_path, it=f"http://{node.access_key}:{node.secret_key}@{node.host}:{node.port}", there=there)
         mc.piped("mb", "--with-versioning", "it/source")

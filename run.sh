@@ -5,10 +5,11 @@
 #   ./run.sh --listen :9000          further flags go to bucketsd (see bucketsd --help)
 #   BUCKETS_DATA=/srv/buckets ./run.sh
 #
-# Needs Rust, 4 GB of memory and, for build packages that are missing, root or sudo. Ctrl-C drains, flushes and stops.
+# Needs Rust 1.100, Node.js 26, 4 GB of memory and, for build packages that are missing, root or sudo. Ctrl-C drains, flushes and stops.
 set -eu
 cd "$(dirname "$0")"
 . tools/build-packages.sh
+require Rust Node.js
 
 # The compiler needs up to 3 GiB. Without this check, the kernel would end it after several minutes, with no explanation.
 memory=$(memory_with_swap_mib)
@@ -19,7 +20,6 @@ fi
 
 # shellcheck disable=SC2086 # one word per package
 install_packages $BUILD_PACKAGES
-find_cargo
 
 say "1 of 2: building the web console"
 build_console >&2 || die "the web console could not be built"

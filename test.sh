@@ -12,10 +12,10 @@
 #   ./test.sh sweep [SEEDS] [TEST] the simulator's tests (or those with TEST in their name: faults::) with 100,000 new seeds, at low
 #                                  priority; goes on where it was interrupted
 #
-# Needs Rust and, for packages that are missing, root or sudo. Python packages are pinned and live in target/e2e-venv;
-# nothing outside this folder is written but the distribution's own packages, and the disks of the end-to-end suite, which are
-# folders in memory where 18 GiB of it are free, or else in /var/tmp if this folder's path has a space. Ends with the time of each
-# phase, and one line: N passed, N failed.
+# Needs Rust 1.100, Python 3.15, Node.js 26 and, for packages that are missing, root or sudo. Some groups of `long` also need Go 1.27,
+# or Java 25 and Maven 3.10. Python packages are pinned and live in target/e2e-venv; nothing outside this folder is written but the
+# distribution's own packages, and the disks of the end-to-end suite, which are folders in memory where 18 GiB of it are free, or else
+# in /var/tmp if this folder's path has a space. Ends with the time of each phase, and one line: N passed, N failed.
 #
 # Everything is built once, and the tests by Clippy's compiler: lints of their own would have to read all crates a second time. The
 # end-to-end tests mostly wait, so the tests in Rust are built and run beside them, at low priority.
@@ -35,6 +35,9 @@ quick | rest | all | changed | rust | e2e | epoll | long | sweep) ;;
 esac
 if [ $# -gt 0 ]; then shift; fi
 if [ "$stage" = long ]; then check_group_names "$@"; fi
+require Rust Python
+if [ "$stage" != rust ] && [ "$stage" != sweep ]; then require Node.js; fi
+if [ "$stage" = long ]; then require_tools_of_groups "$@"; fi
 
 target="${CARGO_TARGET_DIR:-target}"
 logs="$target/test-logs"
@@ -207,12 +210,7 @@ run_pytest() {
 }
 
 # shellcheck disable=SC2086 # one word per package
-install_packages $BUILD_PACKAGES python3
-if [ "$stage" != rust ] && [ "$stage" != sweep ]; then
-    # Not beside other packages: only one installation runs at a time.
-    command -v npm >/dev/null 2>&1 || install_packages nodejs npm
-fi
-find_cargo
+install_packages $BUILD_PACKAGES
 tree=$(tree_id) || die "the tests need a clone of the git repository"
 # Whether this run, if it passes, leaves no change untested.
 covers_tree=false

@@ -6,9 +6,9 @@
 set -eu
 cd "$(dirname "$0")/.."
 . tools/build-packages.sh
+require Rust Node.js
 
 # shellcheck disable=SC2086 # one word per package
 install_packages $BUILD_PACKAGES
-find_cargo
 build_console
 with_progress build_programs_with "${1:-dist}"

@@ -6,14 +6,14 @@
 # It builds programs that count what they execute, runs benches/training.py with them, and builds them again with these counts. That takes twice
 # as long as a plain build of the profile dist, and the machine must be able to run bucketsd. Prints the directory of the programs.
 #
-# Needs Rust and, for packages that are missing, root or sudo.
+# Needs Rust 1.100, Node.js 26, Python 3.15 and, for packages that are missing, root or sudo.
 set -eu
 cd "$(dirname "$0")/.."
 . tools/build-packages.sh
+require Rust Node.js Python
 
 # shellcheck disable=SC2086 # one word per package
-install_packages $BUILD_PACKAGES python3 curl
-find_cargo
+install_packages $BUILD_PACKAGES curl
 host="$(rustc --print host-tuple)"
 mkdir -p "${CARGO_TARGET_DIR:-target}/optimized"
 work="$(cd "${CARGO_TARGET_DIR:-target}/optimized" && pwd)"

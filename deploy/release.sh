@@ -9,7 +9,7 @@
 #   --pgo       profile-guided optimization, for the architecture of this machine
 #   --binaries  packs the bucketsd in this folder, which must be built from this source, and may need a newer glibc
 #
-# Prints the folder. Needs Debian, Rust, micromamba and, for packages that are missing, root or sudo.
+# Prints the folder. Needs Debian, Rust 1.100, Node.js 26, Python 3.15, micromamba and, for packages that are missing, root or sudo.
 set -eu
 repository="$(cd "$(dirname "$0")/.." && pwd)"
 # shellcheck source=tools/build-packages.sh
@@ -66,7 +66,6 @@ build() (
     set -e
     # shellcheck disable=SC2086 # one word per package
     install_packages $BUILD_PACKAGES
-    find_cargo
     # Each new value of this variable makes Cargo build the libraries in C again, and all that uses them.
     if [ "$profile" = release ]; then unset SOURCE_DATE_EPOCH; fi
     # With a folder of its own, this build and that of ./run.sh do not replace each other's files.
@@ -119,6 +118,7 @@ remove_earlier_builds() {
         "$out/bucketsd-$1.dev"*"_$(cpu_of "$2").whl"
 }
 
+require Rust Node.js Python
 install_packages binutils buildah libdeflate-tools python3-wheel
 build_console >&2
 for architecture in ${architectures:-amd64 arm64}; do

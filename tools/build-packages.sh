@@ -39,13 +39,26 @@ install_packages() {
         die "apt-get could not install:$missing"
 }
 
-# Finds cargo, also if the shell has not read rustup's profile (sudo, cron, a new login).
-find_cargo() {
-    if ! command -v cargo >/dev/null 2>&1 && [ -x "${CARGO_HOME:-$HOME/.cargo}/bin/cargo" ]; then
-        PATH="${CARGO_HOME:-$HOME/.cargo}/bin:$PATH"
-        export PATH
-    fi
-    command -v cargo >/dev/null 2>&1 || die "cargo is not installed; get Rust from https://rustup.rs and run this again"
+# require TOOL...: ends the script unless each tool is installed in the version that Buckets needs, or in a later one.
+require() {
+    for tool; do
+        case "$tool" in
+        Rust)
+            needed=1.100 ask="rustc --version" from="https://rustup.rs, or with 'rustup update'"
+            # The shell may not have read rustup's profile (sudo, cron, a new login).
+            command -v cargo >/dev/null 2>&1 || export PATH="${CARGO_HOME:-$HOME/.cargo}/bin:$PATH"
+            ;;
+        Node.js) needed=26 ask="node --version" from=https://nodejs.org ;;
+        Python) needed=3.15 ask="python3 --version" from=https://www.python.org/downloads/ ;;
+        Go) needed=1.27 ask="go version" from=https://go.dev/dl/ ;;
+        Java) needed=25 ask="javac --version" from=https://adoptium.net ;;
+        Maven) needed=3.10 ask="mvn --version" from=https://maven.apache.org/download.cgi ;;
+        *) die "no version of $tool is known" ;;
+        esac
+        found=$($ask 2>/dev/null | grep -oE '[0-9]+(\.[0-9]+)+|[0-9]+$' | head -n 1)
+        printf '%s\n' "$needed" "$found" | sort --version-sort --check=quiet ||
+            die "$tool $needed or later is needed, but '$ask' reports ${found:-no version}. Get it from $from"
+    done
 }
 
 # install_crate NAME VERSION [OPTION OF CARGO...]: builds its program in cargo-tools/bin of the target folder, unless it is there.
@@ -60,9 +73,6 @@ install_crate() (
 
 # Builds the web console, which becomes a part of bucketsd, unless nothing has changed since the last time.
 build_console() {
-    command -v npm >/dev/null 2>&1 || install_packages nodejs npm
-    node -e 'process.exit(process.versions.node.split(".")[0] < 18 ? 1 : 0)' ||
-        die "the web console needs Node.js 18 or later, and this is $(node --version): https://nodejs.org"
     built=tools/console/dist/index.html
     if [ -e "$built" ] &&
         [ -z "$(find tools/console \( -name node_modules -o -name dist \) -prune -o -type f -newer "$built" -print)" ]; then

@@ -88,9 +88,9 @@ build() {
     if [ -x "$old/bucketsd" ] && [ -x "$old/bucketsctl" ]; then return; fi
     git -C "$repository" cat-file -e "$COMMIT^{commit}" 2>/dev/null ||
         die "$repository lacks commit $COMMIT: use a clone with the whole history (git fetch --unshallow)"
+    require Rust
     # shellcheck disable=SC2086 # one word per package
     install_packages $BUILD_PACKAGES
-    find_cargo
     say "building commit $COMMIT in $built"
     mkdir -p "$built/source"
     git -C "$repository" archive "$COMMIT" | tar -x -C "$built/source"

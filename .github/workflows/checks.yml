@@ -26,7 +26,7 @@ jobs:
     timeout-minutes: 90
     container:
       # The version of tools/tests/lint_versions.txt: with any other, no lint would fail.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests use io_uring, mounts and namespaces.
       options: --privileged
     steps:
@@ -37,4 +37,8 @@ jobs:
       - name: Let git read the checkout, which belongs to another user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v2
+      - name: Install Node.js and Python, which are too old in Debian
+        run: |
+          micromamba create --yes --prefix /opt/tools --override-channels --channel conda-forge nodejs=26 python=3.15
+          ln -s /opt/tools/bin/node /opt/tools/bin/npm /opt/tools/bin/python3 /usr/local/bin/
       - run: .ci/run

@@ -17,7 +17,7 @@ jobs:
     timeout-minutes: 300
     container:
       # The image of Buckets gets the packages of this distribution.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # buildah mounts file systems, and the training load uses io_uring.
       options: --privileged
     steps:
@@ -34,6 +34,10 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - name: Install Node.js and Python, which are too old in Debian
+        run: |
+          micromamba create --yes --prefix /opt/tools --override-channels --channel conda-forge nodejs=26 python=3.15
+          ln -s /opt/tools/bin/node /opt/tools/bin/npm /opt/tools/bin/python3 /usr/local/bin/
       - run: deploy/release.sh --pgo --out packages
       - uses: actions/upload-artifact@v4
         with:

@@ -28,7 +28,7 @@ print_further_files() {
 [ -s "$of_console" ] || die "$of_console is missing: run 'npm ci && npm run build' in tools/console"
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
-find_cargo
+require Rust
 install_crate cargo-about "$ABOUT_VERSION" --features cli
 cargo fetch --locked --quiet
 

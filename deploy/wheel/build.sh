@@ -44,4 +44,5 @@ Generator: deploy/wheel/build.sh
 Root-Is-Purelib: false
 Tag: py3-none-$platform
 END
+# Debian's package python3-wheel belongs to Debian's Python. The wheel has no Python code, so it suits every version of Python.
 /usr/bin/python3 -m wheel pack --dest-dir "$3" "$root" >&2

@@ -1,12 +1,14 @@
 #!/bin/sh
-# Runs a command in a clone of the last commit, on Debian testing with the newest Rust of conda-forge, as a user who has sudo.
+# Runs a command in a clone of the last commit, on Debian testing as a user who has sudo. The system gets a copy of this machine's
+# Rust, and Node.js 26 and Python 3.15 from conda-forge.
 #
 #   tools/tests/fresh-root.sh ./test.sh
 #
 # The system is a folder that debootstrap makes: BUCKETS_FRESH_ROOT, or fresh/root in the target folder. It is kept, so that the next
 # command builds only what has changed. Delete it to start with the newest versions again. The clone's path has a space.
 #
-# Needs root, debootstrap and micromamba. Mounts and processes are in namespaces of their own, and end with the command.
+# Needs root, Rust 1.100 from rustup, debootstrap and micromamba. Mounts and processes are in namespaces of their own, and end with
+# the command.
 set -eu
 repository="$(cd "$(dirname "$0")/../.." && pwd)"
 # shellcheck source=tools/build-packages.sh
@@ -32,12 +34,17 @@ copy_network_settings() {
     cp "$BUNDLE" "$root/etc/ssl/host.crt"
 }
 
-# Its environment is never activated, which would put a C compiler and an old C library in place of the system's.
-install_rust() {
-    if [ -x "$root/opt/rust/bin/cargo" ]; then return 0; fi
-    micromamba create --quiet --yes --root-prefix "$root/opt/micromamba" --prefix "$root/opt/rust" --relocate-prefix /opt/rust \
-        --override-channels --channel conda-forge rust >&2
+# Only three programs of conda-forge's environment are on the PATH, so that all other programs are those of the system.
+install_tools() {
+    if [ -L "$root/usr/local/bin/python3" ]; then return 0; fi
+    rm -rf "$root/opt/rust" "$root/opt/tools"
+    mkdir -p "$root/opt/rust"
+    toolchain=$(rustc --print sysroot)
+    cp -R "$toolchain/bin" "$toolchain/lib" "$root/opt/rust"
+    micromamba create --quiet --yes --root-prefix "$root/opt/micromamba" --prefix "$root/opt/tools" --relocate-prefix /opt/tools \
+        --override-channels --channel conda-forge nodejs=26 python=3.15 >&2
     rm -rf "$root/opt/micromamba"
+    ln -sf /opt/tools/bin/node /opt/tools/bin/npm /opt/tools/bin/python3 "$root/usr/local/bin/"
 }
 
 # With this machine's git, because the scripts have to install their own.
@@ -53,9 +60,10 @@ update_clone() {
 
 [ $# -gt 0 ] || die "usage: $0 COMMAND [ARGUMENT...]"
 [ "$(id -u)" -eq 0 ] || die "only root can make the system and enter it"
+require Rust
 make_system
 copy_network_settings
-install_rust
+install_tools
 update_clone
 for variable in SSL_CERT_FILE CARGO_HTTP_CAINFO NODE_EXTRA_CA_CERTS PIP_CERT; do set -- "$variable=/etc/ssl/host.crt" "$@"; done
 # The shell stays as process 1, which has to collect the processes whose parents have ended.

@@ -31,13 +31,9 @@ install_event_stores() {
 install_kafka() {
     if [ -d "$target/kafka/libraries" ]; then return 0; fi
     mkdir -p "$target/kafka"
-    if command -v mvn >/dev/null 2>&1 &&
-        mvn --quiet --batch-mode --file tools/tests/e2e/kafka.xml dependency:copy-dependencies \
-            -DoutputDirectory="$(realpath "$target/kafka")/unfinished"; then
+    mvn --quiet --batch-mode --file tools/tests/e2e/kafka.xml dependency:copy-dependencies \
+        -DoutputDirectory="$(realpath "$target/kafka")/unfinished" &&
         mv "$target/kafka/unfinished" "$target/kafka/libraries"
-    else
-        say "Maven cannot install Kafka: its tests are left out"
-    fi
 }
 
 # Helm, Docker Compose, actionlint and mdBook check the deployment files and the documentation, MinIO and SeaweedFS have objects to migrate, and Vault keeps
@@ -91,10 +87,6 @@ install_from_npm() {
 install_clouds() {
     install_from_npm azurite || return 1
     if [ -x "$target/fake-gcs/fake-gcs-server" ]; then return 0; fi
-    if ! command -v go >/dev/null 2>&1; then
-        say "there is no Go to build fake-gcs-server: its tests are left out"
-        return 0
-    fi
     built="$(realpath "$target")/fake-gcs"
     GOBIN="$built" GOPATH="$built/sources" GOCACHE="$built/sources/cache" go install -modcacherw github.com/fsouza/fake-gcs-server@v1.56.1 &&
         rm -rf "$built/sources"
@@ -106,11 +98,10 @@ install_brokers() {
     install_kafka
 }
 
-# sshfs, and JSch in the last version of its first makers, which many Java programs still have. Every run has curl.
+# sshfs, and JSch in the last version of its first makers, because many Java programs still have this old version. Every run has curl.
 install_sftp_clients() {
     (install_packages sshfs) || say "there is no sshfs: its tests are left out"
     if [ -f "$target/jsch/jsch-0.1.55.jar" ]; then return 0; fi
-    if ! command -v mvn >/dev/null 2>&1 || ! command -v javac >/dev/null 2>&1; then install_packages maven default-jdk-headless; fi
     mkdir -p "$target/jsch"
     mvn --quiet --batch-mode dependency:copy -Dartifact=com.jcraft:jsch:0.1.55 -DoutputDirectory="$(realpath "$target/jsch")"
 }
@@ -124,20 +115,16 @@ pip_install() {
 # install_from_pypi NAME [PACKAGE...]: nothing happens if the last installation of this name had the same packages and versions.
 install_from_pypi() {
     pinned=tools/tests/e2e/requirements.txt
-    if ! cmp -s "$pinned" "$venv/pinned.txt"; then
-        rm -rf "$venv"
-        # The distribution's Python is built with profile-guided optimization. One that was built by hand mostly is not, and takes a third longer.
-        PATH="/usr/bin:$PATH" python3 -m venv "$venv" && cp "$pinned" "$venv/pinned.txt" || return 1
+    versions=$(python3 --version && cat "$pinned")
+    if [ "$(cat "$venv/pinned.txt" 2>/dev/null)" != "$versions" ]; then
+        # DuckDB is compiled for one version of Python.
+        rm -rf "$venv" "$target/iceberg/duckdb"
+        python3 -m venv "$venv" && printf '%s\n' "$versions" >"$venv/pinned.txt" || return 1
     fi
     installed="$venv/installed-$1"
     shift
     if [ "$(cat "$installed" 2>/dev/null)" = "${*:-all}" ]; then return 0; fi
-    # A Python that is newer than a pinned package may have no build of it.
-    if ! pip_install "$pinned" "$@"; then
-        say "the pinned Python packages cannot be installed; trying later versions"
-        sed 's/==/>=/' "$pinned" >"$venv/later.txt"
-        pip_install "$venv/later.txt" "$@" || return 1
-    fi
+    pip_install "$pinned" "$@" || return 1
     # pip begins these two with the path of Python, which the kernel ends at the first space.
     sed -i '1s|^#!\(/.* .*/bin/python[0-9.]*\)$|#!/usr/bin/env -S "\1"|' "$venv/bin/aws" "$venv/bin/s3cmd" &&
         echo "${*:-all}" >"$installed"
@@ -158,7 +145,7 @@ install_browser() {
 
 # What every run needs.
 install_quick_clients() {
-    install_packages python3-venv curl iproute2 libfaketime openssl shellcheck
+    install_packages curl iproute2 libfaketime openssl shellcheck
     # Debian testing is sometimes without it.
     command -v rclone >/dev/null 2>&1 || (install_packages rclone) || say "there is no rclone: its tests are left out"
     # shellcheck disable=SC2046 # one word per package
@@ -189,19 +176,21 @@ install_beside() {
         cp "tools/tests/e2e/iceberg/$1.txt" "$folder/installed.txt"
 }
 
-# Trino's server with the connector for Iceberg, and the Java that this version of Trino needs.
+# install_java VERSION FOLDER: for a program that does not run on the Java of this machine.
+install_java() {
+    if [ -x "$2/bin/java" ]; then return 0; fi
+    micromamba create --quiet --yes --root-prefix "$2-downloads" --prefix "$2" --override-channels --channel conda-forge "openjdk=$1" &&
+        rm -rf "$2-downloads"
+}
+
+# Trino's server with the connector for Iceberg. Maven Central has no later server, and this one was made for Java 24.
 install_trino() (
     version=476
     folder="$(realpath "$target/iceberg")/trino"
     if [ "$(cat "$folder/installed.txt" 2>/dev/null)" = "$version" ]; then return 0; fi
     rm -rf "$folder"
     mkdir -p "$folder/server"
-    if ! command -v micromamba >/dev/null 2>&1; then
-        say "there is no micromamba to install the Java for Trino: its tests are left out"
-        return 0
-    fi
-    micromamba create --quiet --yes --root-prefix "$folder/downloads" --prefix "$folder/java" --override-channels \
-        --channel conda-forge openjdk=24 || return 1
+    install_java 24 "$folder/java" || return 1
     for artifact in "trino-server-core:$version:tar.gz" "trino-iceberg:$version:zip"; do
         mvn --quiet --batch-mode dependency:copy -Dartifact="io.trino:$artifact" -DoutputDirectory="$folder/downloads" || return 1
     done
@@ -213,12 +202,16 @@ install_trino() (
         echo "$version" >installed.txt
 )
 
-# Iceberg's own tests of catalogs and Spark, which both need Java 17 or 21, and Trino.
+# Iceberg's own tests of catalogs, Spark and Trino.
 install_iceberg() {
     install_beside spark || return 1
-    if ! command -v mvn >/dev/null 2>&1 || ! command -v javac >/dev/null 2>&1; then install_packages maven default-jdk-headless; fi
-    install_trino || return 1
     folder="$(realpath "$target/iceberg")"
+    if command -v micromamba >/dev/null 2>&1; then
+        # Spark 4.1 runs only on Java 17 and 21.
+        install_java 21 "$folder/spark-java" && install_trino || return 1
+    else
+        say "there is no micromamba to install the Java for Spark and Trino: their tests are left out"
+    fi
     if cmp -s tools/tests/e2e/iceberg/pom.xml "$folder/installed.xml"; then return 0; fi
     rm -rf "$folder/libraries"
     mvn --quiet --batch-mode --file tools/tests/e2e/iceberg/pom.xml dependency:copy-dependencies -DoutputDirectory="$folder/libraries" &&
@@ -232,7 +225,6 @@ install_testcontainers() {
     "$venv/bin/python" -m pip install --quiet --no-compile --disable-pip-version-check --no-deps --upgrade --target "$modules/python" \
         -r "$modules/requirements.txt" || return 1
     if cmp -s "$modules/pom.xml" "$modules/installed.xml"; then return 0; fi
-    command -v mvn >/dev/null 2>&1 || install_packages maven default-jdk-headless
     rm -rf "$modules/libraries"
     mvn --quiet --batch-mode --file "$modules/pom.xml" dependency:copy-dependencies -DoutputDirectory="$modules/libraries" &&
         cp "$modules/pom.xml" "$modules/installed.xml"
@@ -251,6 +243,3 @@ install_image_tools() { install_release_tools && install_debootstrap && unpack r
 install_file_systems() { install_packages btrfs-progs e2fsprogs xfsprogs; }
 
 install_debootstrap() { install_packages debootstrap; }
-
-# It reads the JSON of a few versions of rustdoc, so a newer Rust may need a newer one.
-install_semver_checks() { install_crate cargo-semver-checks 0.51.0; }

@@ -11,6 +11,17 @@ check_group_names() {
     done
 }
 
+# require_tools_of_groups [GROUP...]: checks the tools that only some groups use. Without a name, it checks those of all groups.
+require_tools_of_groups() {
+    chosen="${*:-$(group_names)}"
+    for wanted in $chosen; do
+        case "$wanted" in
+        remotes | services | minio | others) require Go ;;
+        integrations | sftp | iceberg | packages) require Java Maven ;;
+        esac
+    done
+}
+
 # files_of PATTERN: the files that the groups with these names list.
 files_of() { awk -v names="^($1)\$" '$1 ~ names { for (at = 3; at <= NF; at++) print "tools/tests/e2e/test_" $at ".py" }' "$GROUPS_FILE"; }
 

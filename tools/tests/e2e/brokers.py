@@ -1,6 +1,6 @@
 """Message brokers that get events: real ones, each with its own client.
 
-The test command unpacks NATS and RabbitMQ from Debian's packages. Kafka comes from Maven, where that is installed.
+The test command unpacks NATS and RabbitMQ from Debian's packages. Kafka comes from Maven Central.
 
 `receive(count)` returns all messages until there are so many different ones: an event that was not acknowledged in time is sent again.
 """

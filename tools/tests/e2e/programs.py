@@ -13,13 +13,19 @@ import threading
 
 import pytest
 
-from bucketsd import TARGET, wait_until
+from bucketsd import REPOSITORY, TARGET, wait_until
 
 
 def program(name):
     """Path of a program. Skips the test if it is not installed."""
     folders = [pathlib.Path(sys.executable).parent, TARGET / "conda-forge/bin", *TARGET.glob("*/usr/*bin"), os.environ["PATH"]]
     return shutil.which(name, path=os.pathsep.join(map(str, folders))) or pytest.skip(f"{name} is not installed")
+
+
+def require(*tools):
+    """Ends this program with a message unless each tool has the version that tools/build-packages.sh names, or a later one."""
+    if subprocess.run(["sh", "-c", '. tools/build-packages.sh; require "$@"', "sh", *tools], cwd=REPOSITORY).returncode != 0:
+        sys.exit(1)
 
 
 class Service(http.server.BaseHTTPRequestHandler):

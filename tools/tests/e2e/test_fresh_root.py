@@ -1,4 +1,4 @@
-"""The README's commands work on Debian testing, for a user with sudo, with the newest Rust of conda-forge and a space in the path."""
+"""The README's commands work on Debian testing, for a user with sudo, and with a space in the path."""
 
 import os
 import shutil

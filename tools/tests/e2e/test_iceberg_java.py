@@ -17,6 +17,8 @@ from programs import program
 
 pytestmark = [pytest.mark.long, pytest.mark.seconds(900)]
 SOURCES = pathlib.Path(__file__).parent / "iceberg"
+# Spark 4.1 runs only on Java 17 and 21.
+SPARK_JAVA = INSTALLED / "spark-java/lib/jvm"
 # These programs run for too short a time to gain from the second compiler.
 JAVA_OPTIONS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 WITHOUT_LEVELS = "it is skipped, because the REST protocol has no path for a namespace without levels"
@@ -64,6 +66,8 @@ def test_icebergs_own_tests_pass(server, tmp_path):
 
 def spark(server, bucket, home, *statements, relay=None):
     """The rows of each statement. The warehouse is `lake`. Spark gets a token, and vended credentials."""
+    if not SPARK_JAVA.exists():
+        pytest.skip("the Java for Spark is not installed")
     catalog = {
         "": "org.apache.iceberg.spark.SparkCatalog",
         ".type": "rest",
@@ -84,6 +88,7 @@ def spark(server, bucket, home, *statements, relay=None):
     # With keys that nobody has, only vended credentials reach the files.
     variables = {"AWS_ACCESS_KEY_ID": "nobody", "PYTHONPATH": str(INSTALLED / "spark"), "PYSPARK_PYTHON": sys.executable}
     variables |= {"SPARK_HOME": str(INSTALLED / "spark/pyspark"), "SPARK_LOCAL_IP": "127.0.0.1", "SPARK_LOCAL_DIRS": str(home)}
+    variables["JAVA_HOME"] = str(SPARK_JAVA)
     done = subprocess.run(
         [sys.executable, "-c", SPARK_SCRIPT],
         input=json.dumps([settings, statements]),

@@ -41,6 +41,72 @@ def test_the_workflows_use_the_rust_whose_lints_count():
         assert re.findall(r"image: rust:([\d.]+)", workflow.read_text()) == [named], workflow
 
 
+# For each tool: the program that is asked, how it prints its version, and an older, the needed and a later version.
+TOOLS = {
+    "Rust": ("rustc", "rustc {}.0 (0123456789 2026-11-12)", "1.99", "1.100", "1.101"),
+    "Node.js": ("node", "v{}.1.0", "8", "26", "27"),
+    "Python": ("python3", "Python {}.2", "3.9", "3.15", "3.16"),
+    "Go": ("go", "go version go{}.5 linux/amd64", "1.26", "1.27", "1.28"),
+    "Java": ("javac", "javac {}", "21", "25", "26"),
+    "Maven": ("mvn", "\033[1mApache Maven {}.7\033[m\nJava version: 25.0.3", "3.8", "3.10", "4.0"),
+}
+
+
+def run_with_tools(folder, command, versions):
+    """Runs a copy of the scripts with stand-ins for the tools. None is a missing tool. An installation or a build exits with 99."""
+    for name in ("run.sh", "test.sh", "tools/build-packages.sh", "tools/tests/long_groups.txt", *REPOSITORY.glob("tools/tests/*.sh")):
+        copy = folder / (REPOSITORY / name).relative_to(REPOSITORY)
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(REPOSITORY / name, copy)
+    with (folder / "tools/build-packages.sh").open("a") as functions:
+        functions.write("install_packages() { exit 99; }\nmemory_with_swap_mib() { echo 8000; }\n")
+    stand_ins = {"cargo": "exit 99"}
+    for tool, (program, output, _, needed, _) in TOOLS.items():
+        version = versions.get(tool, needed)
+        stand_ins[program] = f"echo '{output.format(version)}'" if version else "exit 127"
+    for program, script in stand_ins.items():
+        (folder / program).write_text(f"#!/bin/sh\n{script}\n")
+        (folder / program).chmod(0o755)
+    environment = {"PATH": f"{folder}:{os.environ['PATH']}"}
+    return subprocess.run(command.split(), cwd=folder, env=environment, capture_output=True, text=True)
+
+
+@pytest.mark.parametrize(
+    ("command", "used"),
+    [
+        ("./run.sh", "Rust Node.js"),
+        ("./test.sh", "Rust Node.js Python"),
+        ("./test.sh rust", "Rust Python"),
+        ("./test.sh long drill", "Rust Node.js Python"),
+        ("./test.sh long remotes", "Rust Node.js Python Go"),
+        ("./test.sh long sftp", "Rust Node.js Python Java Maven"),
+        ("./test.sh long", "Rust Node.js Python Go Java Maven"),
+    ],
+)
+def test_a_script_first_checks_the_tools_that_it_uses_and_no_others(tmp_path, command, used):
+    for tool in used.split():
+        _, _, older, needed, _ = TOOLS[tool]
+        for version, reported in {older: older, None: "no version"}.items():
+            done = run_with_tools(tmp_path, command, {tool: version})
+            message = rf"error: {tool} {needed} or later is needed, but '.+' reports {reported}[\d.]* Get it from https://.+\n"
+            assert done.returncode == 1 and re.fullmatch(message, done.stderr), done
+    unused = {tool: None for tool in TOOLS if tool not in used.split()}
+    later = {tool: versions[-1] for tool, versions in TOOLS.items()}
+    for versions in (unused, later):
+        done = run_with_tools(tmp_path, command, versions)
+        assert done.returncode == 99, done
+
+
+def test_the_manifests_name_the_versions_that_the_scripts_check():
+    needed = {tool: versions[-2] for tool, versions in TOOLS.items()}
+    assert tomllib.loads(text_of("Cargo.toml"))["workspace"]["package"]["rust-version"] == needed["Rust"]
+    assert json.loads(text_of("tools/console/package.json"))["engines"]["node"] == f">={needed['Node.js']}"
+    images = re.findall(r"^FROM docker.io/library/(\w+):([\d.]+)", text_of("deploy/container/Containerfile"), re.M)
+    assert dict(images) == {"rust": needed["Rust"], "node": needed["Node.js"]}
+    for name in (".github/workflows/checks.yml", ".github/workflows/release.yml", "tools/tests/fresh-root.sh"):
+        assert f"nodejs={needed['Node.js']} python={needed['Python']}" in text_of(name), name
+
+
 def copy_lints(folder, linter, is_that_of_ci):
     """The scripts of the lints, in a repository whose CI has the linter of this machine, or an earlier one."""
     tests = folder / "tools/tests"

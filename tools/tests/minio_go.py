@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the functional tests of MinIO's Go SDK over HTTP and HTTPS, and writes the results to docs/reference/clients.md. Needs Go, and the Go
+"""Runs the functional tests of MinIO's Go SDK over HTTP and HTTPS, and writes the results to docs/reference/clients.md. Needs Go 1.27, and the Go
 module proxy for the first run.
 
     ./test.sh e2e                                         # once: builds the binaries and the venv
@@ -18,7 +18,6 @@ import json
 import os
 import pathlib
 import re
-import shutil
 import subprocess
 import sys
 
@@ -26,6 +25,7 @@ sys.path[:0] = [str(pathlib.Path(__file__).parent / folder) for folder in ("e2e"
 
 from bucketsd import ACCESS_KEY, SECRET_KEY, TARGET, Bucketsd, free_port  # noqa: E402
 from page import write_row  # noqa: E402
+from programs import require  # noqa: E402
 from test_https import self_signed  # noqa: E402
 
 # For --aws: what AWS does where the tests expect something else, by a part of the message. docs/reference/clients.md explains these.
@@ -57,7 +57,7 @@ def build():
     def go(*arguments):
         return subprocess.run(["go", *arguments], cwd=home, check=True, capture_output=True, text=True).stdout
 
-    (home / "go.mod").write_text("module functional\n\ngo 1.23\n")
+    (home / "go.mod").write_text("module functional\n\ngo 1.27\n")
     there = pathlib.Path(json.loads(go("mod", "download", "-json", f"{MODULE}@{VERSION}"))["Dir"])
     source = (there / "functional_tests.go").read_text()
     # Removed, because building with `-tags mint` would add this file to the module's own package, too.
@@ -110,8 +110,7 @@ def main():
     arguments.add_argument("--http", action="store_true", help="leave out HTTPS")
     arguments.add_argument("--aws", action="store_true", help="run the server without `--compatibility minio`")
     asked = arguments.parse_args()
-    if not shutil.which("go"):
-        sys.exit("go is not installed: https://go.dev/doc/install")
+    require("Go")
     program = build()
     failed = 0
     with Bucketsd(name="minio-go").configure(TARGETS).format() as server:

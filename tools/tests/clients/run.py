@@ -8,9 +8,10 @@
     target/e2e-venv/bin/python tools/tests/clients/run.py           # all, about ten minutes the first time
     target/e2e-venv/bin/python tools/tests/clients/run.py go restic # only these; the other rows stay
 
-SDKs run the same scenarios in their own language (the folders beside this file), command lines do what people do with them. What is
-not installed, or ends without a result, is named and keeps its row. Packages are fetched from their registries and stay below
-target/clients. The exit code is 1 where something failed.
+SDKs run the same scenarios in their own language (the folders beside this file), command lines do what people do with them. The SDKs
+need Node.js 26, Go 1.27, Java 25 with Maven 3.10, and Rust 1.100. A command line that is not installed, and a client that ends without
+a result, is named and keeps its row. Packages are fetched from their registries and stay below target/clients.
+The exit code is 1 where something failed.
 """
 
 import contextlib
@@ -33,6 +34,7 @@ sys.path.insert(0, str(HERE.parent / "e2e"))
 
 from bucketsd import ACCESS_KEY, SECRET_KEY, TARGET, Bucketsd, clean_environment, wait_until  # noqa: E402
 from page import write_row  # noqa: E402
+from programs import require  # noqa: E402
 
 HOME = TARGET / "clients"
 # What is tried with each SDK, as the page explains.
@@ -144,7 +146,7 @@ def java(client):
     client.sources("java")
     client.run("mvn", "-q", "-B", "compile", "dependency:build-classpath", "-Dmdep.outputFile=classpath")
     path = (client.home / "classpath").read_text().strip()
-    return "AWS SDK for Java 2.59.7", client.run("java", "-cp", f"target/classes:{path}", "Main")
+    return "AWS SDK for Java 2.61.10", client.run("java", "-cp", f"target/classes:{path}", "Main")
 
 
 def rust(client):
@@ -394,6 +396,7 @@ def terraform(client):
 
 
 SDKS = {"js": js, "go": go, "java": java, "rust": rust, "boto3": boto3, "minio": minio}
+TOOLS = {"js": ["Node.js"], "go": ["Go"], "java": ["Java", "Maven"], "rust": ["Rust"]}
 COMMANDS = {
     "aws": aws, "s3cmd": s3cmd, "rclone": rclone, "restic": restic, "s3fs": s3fs, "s5cmd": s5cmd, "mc": mc, "terraform": terraform,
 }  # fmt: skip
@@ -441,6 +444,7 @@ def main():
     asked = sys.argv[1:] or list(known)
     if not set(asked) <= set(known):
         sys.exit(f"usage: run.py [{'|'.join(known)}]...\n\n{__doc__}")
+    require(*(tool for name in asked for tool in TOOLS.get(name, ())))
     failed = 0
     with Bucketsd(name="clients").configure(CONFIGURATION).format().start() as server:
         for name in asked:

@@ -1,8 +1,8 @@
 module buckets/madmin
 
-go 1.25
+go 1.27
 
 require (
-	github.com/minio/madmin-go/v3 v3.0.109
+	github.com/minio/madmin-go/v3 v3.0.110
 	github.com/minio/minio-go/v7 v7.4.1
 )

@@ -2,7 +2,6 @@ import io.minio.GetObjectArgs;
 import io.minio.MakeBucketArgs;
 import io.minio.MinioClient;
 import io.minio.PutObjectArgs;
-import java.io.ByteArrayInputStream;
 import org.testcontainers.containers.MinIOContainer;
 import org.testcontainers.utility.DockerImageName;
 
@@ -14,9 +13,9 @@ public class RoundTrip {
             container.start();
             var client = MinioClient.builder()
                     .endpoint(container.getS3URL()).credentials(container.getUserName(), container.getPassword()).build();
-            var body = new ByteArrayInputStream(arguments[0].getBytes());
+            var body = arguments[0].getBytes();
             client.makeBucket(MakeBucketArgs.builder().bucket("first").build());
-            client.putObject(PutObjectArgs.builder().bucket("first").object("note").stream(body, body.available(), -1).build());
+            client.putObject(PutObjectArgs.builder().bucket("first").object("note").data(body, body.length).build());
             System.out.println(new String(client.getObject(GetObjectArgs.builder().bucket("first").object("note").build()).readAllBytes()));
             client.close();
         }

@@ -13,7 +13,13 @@
     <dependency>
       <groupId>io.minio</groupId>
       <artifactId>minio</artifactId>
-      <version>8.5.17</version>
+      <version>9.0.4</version>
+    </dependency>
+    <!-- MinIO's SDK depends on `okhttp`, which has no classes. Only Gradle replaces it with this artifact by itself. -->
+    <dependency>
+      <groupId>com.squareup.okhttp3</groupId>
+      <artifactId>okhttp-jvm</artifactId>
+      <version>5.5.1</version>
     </dependency>
   </dependencies>
 </project>

@@ -56,8 +56,7 @@ def read_structs() -> dict[str, list[Field]]:
                 if "serde(skip)" not in attributes
             ]
     # A public struct cannot get more fields. Its successor contains it, and has the newer ones.
-    for former, successor in (("NodeArgs", "DaemonArgs"), ("ConfigFile", "DaemonFile")):
-        structs[former] += [newer for newer in structs[successor] if newer.type != former]
+    structs["NodeArgs"] += [newer for newer in structs["DaemonArgs"] if newer.type != "NodeArgs"]
     return structs
 
 

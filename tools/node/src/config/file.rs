@@ -120,6 +120,12 @@ pub struct ConfigFile {
     /// TLS for connections between nodes.
     pub tls: TlsSection,
     pub limits: LimitsSection,
+    /// As `--flush`. Example: `"always"`.
+    pub flush: Option<FlushMode>,
+    /// As `--admit-empty-disks`.
+    pub admit_empty_disks: bool,
+    /// Serves buckets over SFTP: see docs/reference/sftp.md.
+    pub sftp: Option<SftpSection>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -175,61 +181,13 @@ pub struct LimitsSection {
     pub access_log_every: Option<AgeLimit>,
 }
 
-/// All settings of `node.toml`. This is the successor of [`ConfigFile`], to which no more fields can be
-/// added.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct DaemonFile {
-    pub node: ConfigFile,
-    /// As `--flush`. Example: `"always"`.
-    pub flush: Option<FlushMode>,
-    /// As `--admit-empty-disks`.
-    pub admit_empty_disks: bool,
-    /// Serves buckets over SFTP: see docs/reference/sftp.md.
-    pub sftp: Option<SftpSection>,
-}
-
-impl DaemonFile {
+impl ConfigFile {
     /// Reads the configuration file at `path`. Relative paths of the files that it names are resolved against
     /// the directory of `path`.
-    pub fn load(path: &Path) -> Result<DaemonFile, ConfigError> {
-        #[derive(Deserialize)]
-        struct Newer {
-            flush: Option<toml::Spanned<FlushMode>>,
-            admit_empty_disks: Option<toml::Spanned<bool>>,
-            sftp: Option<SftpSection>,
-        }
-        let mut text = toml_file::read(path)?;
-        let Newer { flush, admit_empty_disks, sftp } = toml_file::parse(path, &text)?;
-        let values =
-            [flush.as_ref().map(toml::Spanned::span), admit_empty_disks.as_ref().map(toml::Spanned::span)];
-        for value in values.into_iter().flatten().chain(super::sftp::spans(&text)) {
-            // `ConfigFile` rejects these newer settings, so blank each one out from the start of its line,
-            // which includes its key. Newlines are kept so that errors report the right line number.
-            let line = text[..value.start].rfind('\n').map_or(0, |before| before + 1);
-            let blank = |byte| if byte == b'\n' { '\n' } else { ' ' };
-            let blanks: String = text[line..value.end].bytes().map(blank).collect();
-            text.replace_range(line..value.end, &blanks);
-        }
-        let directory = path.parent().unwrap_or(Path::new(""));
-        Ok(DaemonFile {
-            node: ConfigFile::parse(path, &text)?,
-            flush: flush.map(toml::Spanned::into_inner),
-            admit_empty_disks: admit_empty_disks.is_some_and(toml::Spanned::into_inner),
-            sftp: sftp.map(|section| super::sftp::resolved_in(section, directory)),
-        })
-    }
-}
-
-impl ConfigFile {
-    /// Like [`DaemonFile::load`], but omits the settings that only `DaemonFile` contains.
     pub fn load(path: &Path) -> Result<ConfigFile, ConfigError> {
-        Ok(DaemonFile::load(path)?.node)
-    }
-
-    fn parse(path: &Path, text: &str) -> Result<ConfigFile, ConfigError> {
-        let mut file: ConfigFile = match toml_file::parse(path, text) {
-            Err(_) if ClusterFile::parse(path, text).is_ok() => {
+        let text = toml_file::read(path)?;
+        let mut file: ConfigFile = match toml_file::parse(path, &text) {
+            Err(_) if ClusterFile::parse(path, &text).is_ok() => {
                 return Err(ConfigError::IsClusterFile(path.to_owned()));
             }
             parsed => parsed?,
@@ -246,6 +204,7 @@ impl ConfigFile {
             file.kms.iter_mut().for_each(|kms| kms.resolve_in(directory));
             file.tls.resolve_in(directory);
             file.https.iter_mut().for_each(|files| files.resolve_in(directory));
+            file.sftp = file.sftp.map(|section| super::sftp::resolved_in(section, directory));
         }
         Ok(file)
     }

@@ -17,7 +17,7 @@ pub use args::{DaemonArgs, NodeArgs};
 pub use disks::at_node;
 pub use disks::{DiskSettings, NodeCluster, directories};
 pub use error::ConfigError;
-pub use file::{ConfigFile, DaemonFile, LimitsSection, LogFormat, LogSection, WebsitesSection};
+pub use file::{ConfigFile, LimitsSection, LogFormat, LogSection, WebsitesSection};
 pub use redirects::RedirectsSection;
 
 use crate::audit::AuditSection;
@@ -213,13 +213,13 @@ impl NodeConfig {
 impl NodeArgs {
     /// Combines the flags with the configuration file, if one is named, and checks the result. `env` returns environment variables.
     pub fn resolve(self, env: impl Fn(&str) -> Option<String>) -> Result<NodeConfig, ConfigError> {
-        let file = self.load_file()?.node;
+        let file = self.load_file()?;
         self.resolve_with(file, env)
     }
 
     /// The configuration file, or the defaults if none is named.
-    pub(crate) fn load_file(&self) -> Result<DaemonFile, ConfigError> {
-        Ok(self.config.as_deref().map(DaemonFile::load).transpose()?.unwrap_or_default())
+    pub(crate) fn load_file(&self) -> Result<ConfigFile, ConfigError> {
+        Ok(self.config.as_deref().map(ConfigFile::load).transpose()?.unwrap_or_default())
     }
 
     pub(crate) fn resolve_with(

@@ -2,28 +2,10 @@
 
 use super::error::ConfigError;
 use buckets_sftp::SftpSection;
-use serde::Deserialize;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
-use toml::{Spanned, Value};
 
 const ADDRESS_DEFAULT: &str = ":8022";
-
-/// Returns the byte ranges of the `[sftp]` section in a valid TOML file. A section written with dotted keys
-/// (`sftp.KEY = VALUE`) has no range of its own, so the ranges of its values are returned.
-pub(super) fn spans(text: &str) -> Vec<Range<usize>> {
-    #[derive(Deserialize)]
-    struct File<T> {
-        sftp: T,
-    }
-    if let Ok(file) = toml::from_str::<File<Spanned<Value>>>(text) {
-        return vec![file.sftp.span()];
-    }
-    let dotted = toml::from_str::<File<BTreeMap<String, Spanned<Value>>>>(text);
-    dotted.map(|file| file.sftp.values().map(Spanned::span).collect()).unwrap_or_default()
-}
 
 /// Resolves relative paths against the directory of the configuration file.
 pub(super) fn resolved_in(mut section: SftpSection, directory: &Path) -> SftpSection {

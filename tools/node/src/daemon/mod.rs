@@ -37,7 +37,7 @@ mod systemd;
 use crate::audit::{AuditError, AuditWriter};
 use crate::cluster::ClusterError;
 use crate::config::{
-    ConfigError, DaemonArgs, DaemonFile, LogFormat, NodeArgs, NodeConfig, SHUTDOWN_DEFAULT, WebsitesConfig,
+    ConfigError, DaemonArgs, LogFormat, NodeArgs, NodeConfig, SHUTDOWN_DEFAULT, WebsitesConfig,
 };
 use crate::format::FormatDisksError;
 use crate::keys::credentials::{CredentialsError, Origin};
@@ -188,8 +188,9 @@ pub fn run_with(args: NodeArgs, plan: Plan) -> Result<(), DaemonError> {
 /// Like [`run_with`], but accepts all flags of `bucketsd`, not only those in `NodeArgs`.
 pub fn run_daemon(args: DaemonArgs, plan: Plan) -> Result<(), DaemonError> {
     let env = |name: &str| std::env::var(name).ok();
-    let DaemonFile { node: file, flush, admit_empty_disks, sftp } = args.node.load_file()?;
-    let sftp = crate::config::sftp::with_flags(sftp, &args.sftp)
+    let file = args.node.load_file()?;
+    let (flush, admit_empty_disks) = (file.flush, file.admit_empty_disks);
+    let sftp = crate::config::sftp::with_flags(file.sftp.clone(), &args.sftp)
         .map_err(|why| DaemonError::Setup(format!("--sftp: {why}")))?;
     let admits_empty_disks = args.admits_empty_disks(admit_empty_disks, env).map_err(DaemonError::Setup)?;
     let flush = flush_mode::wanted(args.flush, flush, env).map_err(DaemonError::Setup)?;

@@ -8,7 +8,7 @@ use super::error::ServerError;
 use super::layout::Layout;
 use super::variables::bitnami;
 use super::{certificates, cluster_domain, unused_variables, variables};
-use crate::config::{ConfigFile, DaemonFile, HttpsConfig, LogFormat, NodeConfig, is_domain};
+use crate::config::{ConfigFile, HttpsConfig, LogFormat, NodeConfig, is_domain};
 use crate::flush_mode;
 use crate::keys::credentials::{ACCESS_KEY_VARIABLE, Credentials, SECRET_KEY_VARIABLE};
 use crate::keys::https::CertificateFiles;
@@ -114,8 +114,9 @@ impl Server {
                     .to_owned(),
             );
         }
-        let DaemonFile { node: file, flush, admit_empty_disks, sftp } = args.daemon.node.load_file()?;
-        let sftp = crate::config::sftp::with_flags(sftp, &args.daemon.sftp)
+        let file = args.daemon.node.load_file()?;
+        let (flush, admit_empty_disks) = (file.flush, file.admit_empty_disks);
+        let sftp = crate::config::sftp::with_flags(file.sftp.clone(), &args.daemon.sftp)
             .map_err(|why| ServerError::setting("--sftp", why))?;
         let admits_empty_disks =
             (args.daemon.admits_empty_disks(admit_empty_disks, |name| environment.of_process(name)))

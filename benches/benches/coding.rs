@@ -1,7 +1,5 @@
 //! Encoding, reconstruction and block checksums on one core, in bytes of object data per second.
 
-#![expect(missing_docs, reason = "criterion's macros make public items")]
-
 use buckets_env::AlignedBuf;
 use buckets_ring::id::{DeploymentId, DiskUuid, ObjectId};
 use buckets_stripe::{BlockChecksum, ChunkIdentity, Codec, StripeLayout, checksum};

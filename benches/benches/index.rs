@@ -1,7 +1,6 @@
 //! An index with a million rows of a partition on real files: point reads, pages of a listing, and a full scan. The rows do not fit into
 //! the cache. The "cached" cases repeat reads of a few rows.
 
-#![expect(missing_docs, reason = "criterion's macros make public items")]
 #![expect(clippy::unwrap_used, reason = "a benchmark that cannot go on fails")]
 
 use buckets_benches::{BenchCore, BenchDir, is_measured};

@@ -1,7 +1,5 @@
 //! The manifest cache of the core that leads a partition. A hit saves a GET or HEAD from reading and decoding a row of the index.
 
-#![expect(missing_docs, reason = "criterion's macros make public items")]
-
 use buckets_benches::is_measured;
 use buckets_engine::api::{ETag, ETagKind};
 use buckets_engine::bench::BenchManifestCache;

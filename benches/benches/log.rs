@@ -1,7 +1,6 @@
 //! The log of one disk on real files. In each pass every replica on the disk appends an entry, and all entries are made durable.
 //! The rows of the entries are then applied to the indexes of the replicas, as after every commit, so that log segments can be freed.
 
-#![expect(missing_docs, reason = "criterion's macros make public items")]
 #![expect(clippy::unwrap_used, reason = "a benchmark that cannot go on fails")]
 
 use buckets_benches::{BenchCore, BenchDir, is_measured};

@@ -1,7 +1,5 @@
 //! Computes the partition of a key and the disks of an object, which every request does first.
 
-#![expect(missing_docs, reason = "criterion's macros make public items")]
-
 use buckets_ring::id::{BucketId, ObjectId};
 use buckets_ring::{KeyHash, place};
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};

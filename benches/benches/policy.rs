@@ -1,7 +1,6 @@
 //! Measures the cost of policies per request: evaluating a bucket policy of 50 statements in which the last
 //! statement decides, and parsing that policy and policies of the maximum length.
 
-#![expect(missing_docs, reason = "criterion's macros make public items")]
 #![expect(clippy::unwrap_used, reason = "a benchmark that cannot go on fails")]
 
 use buckets_policy::{

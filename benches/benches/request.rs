@@ -1,7 +1,5 @@
 //! Parsing of request heads and verification of signatures.
 
-#![expect(missing_docs, reason = "criterion's macros make public items")]
-
 use buckets_s3::bench::Heads;
 use criterion::{Criterion, criterion_group, criterion_main};
 use std::hint::black_box;

@@ -130,7 +130,7 @@ impl Keys {
             Zeroizing::new(whole(mac))
         };
         let mut payloads = Zeroizing::new([0; PAYLOAD_SECRET_BYTES]);
-        for (number, part) in payloads.chunks_exact_mut(32).enumerate() {
+        for (number, part) in payloads.as_chunks_mut::<32>().0.iter_mut().enumerate() {
             // The payload secret consists of six HMAC blocks, numbered 1 to 6. Block 0 is the key for frame
             // tags.
             part.copy_from_slice(&*block(number as u8 + 1));

@@ -192,7 +192,7 @@ impl Row {
     pub(crate) fn peek_extents(value: &[u8]) -> Option<impl Iterator<Item = Extent>> {
         let (head, rest) = value.split_first_chunk::<ROW_HEAD_BYTES>()?;
         let count = usize::from(u16::from_le_bytes([head[2], head[3]]));
-        let extents = rest.get(..count * EXTENT_BYTES)?.chunks_exact(EXTENT_BYTES);
+        let extents = rest.get(..count * EXTENT_BYTES)?.as_chunks::<EXTENT_BYTES>().0.iter();
         (count > 0).then(|| extents.filter_map(|bytes| Extent::get(&mut Fields::new(bytes)).ok()))
     }
 

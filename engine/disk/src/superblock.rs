@@ -50,7 +50,7 @@ impl Superblock {
         copy[48..56].copy_from_slice(&self.wal_segment_bytes.to_le_bytes());
         copy[56..64].copy_from_slice(&self.space_file_bytes.to_le_bytes());
         let sum = xxh3_128(&copy).to_le_bytes();
-        for page in file.chunks_exact_mut(ALIGNMENT) {
+        for page in file.as_chunks_mut::<ALIGNMENT>().0 {
             page[..CHECKED_BYTES].copy_from_slice(&copy);
             page[CHECKED_BYTES..CHECKED_BYTES + 16].copy_from_slice(&sum);
         }
@@ -104,7 +104,7 @@ mod tests {
             space_file_bytes: 1 << 38,
         };
         let file = superblock.encode();
-        for page in file.chunks_exact(ALIGNMENT) {
+        for page in file.as_chunks::<ALIGNMENT>().0 {
             assert_eq!(Superblock::decode(page), Ok(superblock));
             for bit in 0..(CHECKED_BYTES + 16) * 8 {
                 let mut wrong = page.to_vec();

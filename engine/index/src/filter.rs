@@ -31,10 +31,8 @@ pub(crate) fn build(hashes: &[u64], bits_per_key: usize, out: &mut Vec<u8>) {
     let filter = &mut out[start..];
     for &hash in hashes {
         let at = line(hash, bytes / LINE_BYTES) * LINE_BYTES;
-        for (index, word) in filter[at..at + LINE_BYTES].chunks_exact_mut(4).enumerate() {
-            let mut value = [0u8; 4];
-            value.copy_from_slice(word);
-            word.copy_from_slice(&(u32::from_le_bytes(value) | bit(index, hash)).to_le_bytes());
+        for (index, word) in filter[at..at + LINE_BYTES].as_chunks_mut().0.iter_mut().enumerate() {
+            *word = (u32::from_le_bytes(*word) | bit(index, hash)).to_le_bytes();
         }
     }
 }
@@ -47,10 +45,8 @@ pub(crate) fn may_contain(filter: &[u8], hash: u64) -> bool {
     }
     let at = line(hash, lines) * LINE_BYTES;
     let mut missing = 0;
-    for (index, word) in filter[at..at + LINE_BYTES].chunks_exact(4).enumerate() {
-        let mut value = [0u8; 4];
-        value.copy_from_slice(word);
-        missing |= !u32::from_le_bytes(value) & bit(index, hash);
+    for (index, word) in filter[at..at + LINE_BYTES].as_chunks().0.iter().enumerate() {
+        missing |= !u32::from_le_bytes(*word) & bit(index, hash);
     }
     missing == 0
 }

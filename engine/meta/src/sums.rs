@@ -123,8 +123,8 @@ impl AppendedSums {
 
 /// Encodes `sums` into `to` as little-endian numbers.
 pub(crate) fn put_sums(sums: Sums, to: &mut [u8]) {
-    for (number, bytes) in sums.iter().zip(to.chunks_exact_mut(8)) {
-        bytes.copy_from_slice(&number.to_le_bytes());
+    for (number, bytes) in sums.iter().zip(to.as_chunks_mut().0) {
+        *bytes = number.to_le_bytes();
     }
 }
 

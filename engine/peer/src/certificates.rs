@@ -11,7 +11,6 @@ use crate::HandshakeError;
 use buckets_tls::{BadPem, TrustedCertificates};
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WebPkiServerVerifier};
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
@@ -123,7 +122,7 @@ impl Tls {
     /// Builds the TLS settings, after checking the files in the same way as other nodes will. `own_host` is
     /// the host name that other nodes connect to, or `None` if no node connects to this one.
     pub fn new(pem: Pem<'_>, own_host: Option<&str>) -> Result<Tls, TlsError> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(buckets_tls::provider());
         let roots = Arc::new(roots(pem.ca)?);
         let bad_ca = |error: rustls::server::VerifierBuilderError| TlsError::BadCa(error.to_string());
         let of_servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone())
@@ -166,7 +165,7 @@ impl Tls {
         of_servers: Arc<dyn ServerCertVerifier>,
         of_clients: Arc<dyn ClientCertVerifier>,
     ) -> Result<Tls, TlsError> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(buckets_tls::provider());
         let certificates = buckets_tls::certificates(pem.certificate)?;
         let key = buckets_tls::key(pem.key)?;
         buckets_tls::certified_key(&provider, certificates.clone(), key.clone_key())?;

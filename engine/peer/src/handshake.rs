@@ -21,7 +21,7 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_millis(200);
 /// Random bytes for a handshake.
 pub(crate) fn nonce(env: &Env) -> [u8; NONCE_BYTES] {
     let mut nonce = [0; NONCE_BYTES];
-    nonce.chunks_exact_mut(8).for_each(|part| part.copy_from_slice(&env.random_u64().to_le_bytes()));
+    nonce.as_chunks_mut().0.fill_with(|| env.random_u64().to_le_bytes());
     nonce
 }
 

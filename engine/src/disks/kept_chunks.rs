@@ -91,7 +91,7 @@ pub(super) async fn may_end_moves(core: &Rc<Core>, disk: DiskIndex, emptied: usi
         // must be forgotten. An acceptance for a later topology generation is kept, because it has merely
         // arrived before that topology.
         let reverted = |generation| (generation <= topology.generation).then_some(0);
-        let _ = accepted_in.fetch_update(Ordering::Relaxed, Ordering::Relaxed, reverted);
+        let _ = accepted_in.try_update(Ordering::Relaxed, Ordering::Relaxed, reverted);
         return true;
     }
     let places = topology.partitions.iter().flat_map(|partition| partition.numbered_places());

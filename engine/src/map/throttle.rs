@@ -55,9 +55,8 @@ impl TokenBucket {
     fn add(&self, bytes: f64) -> f64 {
         let sum = |owed: u64| (f64::from_bits(owed) + bytes).max(0.0);
         let update = |owed| Some(sum(owed).to_bits());
-        #[allow(deprecated, reason = "its new name, try_update, needs Rust 1.95")]
         let (Ok(before) | Err(before)) =
-            self.owed_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, update);
+            self.owed_bytes.try_update(Ordering::AcqRel, Ordering::Acquire, update);
         sum(before)
     }
 }

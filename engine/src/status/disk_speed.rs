@@ -134,12 +134,12 @@ async fn in_parallel<F: Future<Output = io::Result<()>>>(
 fn noise(env: &Env) -> AlignedBytes {
     let mut state = env.random_u64() | 1;
     let mut block = AlignedBuf::with_len(BLOCK_BYTES);
-    for word in block.chunks_exact_mut(8) {
+    for word in block.as_chunks_mut().0 {
         // Xorshift64.
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;
-        word.copy_from_slice(&state.to_le_bytes());
+        *word = state.to_le_bytes();
     }
     block.freeze()
 }

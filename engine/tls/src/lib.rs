@@ -4,11 +4,13 @@
 //! an error or in `Debug` output.
 
 mod pem;
+mod provider;
 mod served;
 mod stream;
 mod trusted;
 
 pub use pem::{BadPem, certificates, certified_key, key};
+pub use provider::provider;
 pub use served::ServedCertificates;
 pub use stream::{HandshakeFailed, TlsReadHalf, TlsStream, TlsWriteHalf, tls_error};
 pub use trusted::TrustedCertificates;

@@ -38,7 +38,7 @@ impl ServedCertificates {
     /// `pairs` is empty.
     pub fn new(pairs: &[(&[u8], &[u8])]) -> Result<ServedCertificates, (usize, BadPem)> {
         assert!(!pairs.is_empty(), "a server without a certificate");
-        let mut provider = ring::default_provider();
+        let mut provider = crate::provider();
         // AES-128 is preferred, because it takes less work per byte than AES-256 and all clients support it.
         provider.cipher_suites.sort_by_key(|suite| match suite.suite() {
             CipherSuite::TLS13_AES_128_GCM_SHA256 => 0,
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn a_client_gets_the_certificate_of_the_host_that_it_names() {
-        let provider = ring::default_provider();
+        let provider = crate::provider();
         let made = [pair(&["s3.example.com", "*.s3.example.com"]), pair(&["files.example.org"])];
         let certified = made.iter().map(|(certificate, key)| {
             let certificates = pem::certificates(certificate.as_bytes()).unwrap();

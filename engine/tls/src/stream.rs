@@ -389,7 +389,7 @@ mod tests {
         let served = ServedCertificates::new(&[(certificate.as_bytes(), key.as_bytes())]).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(own.cert.der().clone()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(crate::provider());
         let client = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let client = client.unwrap().with_root_certificates(roots).with_no_client_auth();
         let name = ServerName::try_from("node1").unwrap();

@@ -123,9 +123,9 @@ fn replacing_a_disk_that_is_copied_leaves_the_others_their_sources() {
         moving = copied(&moving, place);
     }
     let mut replaced = replace(&moving, 3);
-    for place in 0..3 {
+    for (place, former) in before.places.iter().enumerate().take(3) {
         replaced = replace(&replaced, place);
-        assert_eq!(source(&replaced, place), before.places[place].moving.unwrap().from);
+        assert_eq!(source(&replaced, place), former.moving.unwrap().from);
     }
     // Once all places are complete, their former disks are being emptied and cannot serve as a source.
     let emptied = replace(&copied(&moving, 3), 3);

@@ -126,7 +126,7 @@ pub fn xml(data: &[u8]) {
 /// header would be rejected.
 pub fn tar_archive(data: &[u8]) {
     let mut archive = data.to_vec();
-    for block in archive.chunks_exact_mut(size_of::<Header>()) {
+    for block in archive.as_chunks_mut::<{ size_of::<Header>() }>().0 {
         let mut header = Header::from_byte_slice(block).clone();
         if header.cksum().is_ok() {
             header.set_cksum();

@@ -62,7 +62,7 @@ async fn replicate(
 ) -> Result<Option<Bytes>, String> {
     let change = Change::read(change)?;
     let known = shared.event_rules(change.bucket(), None).await;
-    let known = known.map_err(|()| "the replication rules of the bucket cannot be read")?;
+    let known = known.map_err(|_| "the replication rules of the bucket cannot be read")?;
     if let Some(Known { bucket, rules }) = &known
         && let Some(rules) = &rules.replication
         && let Some(rule) = change.rule(rules, target)

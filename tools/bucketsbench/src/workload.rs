@@ -355,8 +355,7 @@ impl Picker<'_> {
             && now >= window.measure_from
         {
             let take = |left: u64| left.checked_sub(1);
-            #[allow(deprecated, reason = "its new name, try_update, needs Rust 1.95")]
-            budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
+            budget.try_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
         }
         let plain =
             |action, number| Operation { action, number, version: FIRST, range: None, continues: false };

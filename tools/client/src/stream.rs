@@ -4,7 +4,6 @@
 //! accepts. Except with `Trust::Everybody`, that is a trusted certificate for the server's name.
 
 use buckets_tls::TrustedCertificates;
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, Stream, StreamOwned};
 use std::io::{self, IoSlice, Read, Write};
@@ -166,7 +165,7 @@ pub(crate) fn pinned_tls_config(certificate: &[u8]) -> Result<TlsConfig, String>
 }
 
 fn trusting(trusted: TrustedCertificates) -> Result<TlsConfig, String> {
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let config = ClientConfig::builder_with_provider(Arc::new(buckets_tls::provider()));
     let config = config.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
     // `rustls` requires `dangerous()` for any custom verifier. Certificates are still verified, by `trusted`.
     Ok(Arc::new(config.dangerous().with_custom_certificate_verifier(Arc::new(trusted)).with_no_client_auth()))

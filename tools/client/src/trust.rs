@@ -7,7 +7,6 @@ use crate::stream::{TlsConfig, machine_certificates};
 use buckets_tls::TrustedCertificates;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
@@ -32,7 +31,7 @@ impl Trust {
         all.extend(listed.iter().flatten().cloned());
         let usual = TrustedCertificates::new(all).ok_or("this machine trusts no CA")?;
         let verifier = Arc::new(Verifier { usual, listed });
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(buckets_tls::provider());
         let config = ClientConfig::builder_with_provider(provider);
         let config = config.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
         Ok(Arc::new(config.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth()))

@@ -35,7 +35,7 @@ pub(crate) fn client_with_ca(
 /// CAs for this client only.
 pub(crate) fn build(builder: ClientBuilder, more: Option<CaFile>) -> Result<Client, String> {
     // This fails only if the process already has a default crypto provider, so the error is ignored.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = buckets_tls::provider().install_default();
     let mut config = trust::client_config(more).map_err(|error| causes(&error))?;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     let builder = builder.tls_backend_preconfigured(config);

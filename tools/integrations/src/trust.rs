@@ -68,7 +68,7 @@ enum HostName {
 }
 
 fn verifying_config(more: Option<CaFile>, host_name: HostName) -> Result<ClientConfig, Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(buckets_tls::provider());
     // The machine's CAs already include `SSL_CERT_FILE`, but would miss its certificates while the file is
     // half written. A `CaFile` keeps the last good contents.
     let of_machine = std::env::var_os("SSL_CERT_FILE").map(|path| CaFile::unread(path.into()));
@@ -87,7 +87,7 @@ fn verifying_config(more: Option<CaFile>, host_name: HostName) -> Result<ClientC
 /// Returns a TLS configuration that encrypts but accepts any certificate. Use it only if the operator has
 /// explicitly asked for that.
 pub(crate) fn unverified_client_config() -> Result<ClientConfig, Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(buckets_tls::provider());
     let verifier = Arc::new(AnyCertificate(provider.clone()));
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())

@@ -3,10 +3,7 @@
 
 use crate::modules::{KERNEL_CODE, Module};
 use buckets_env::real::{Registers, Sample};
-use framehop::{
-    CacheNative, ExplicitModuleSectionInfo, MayAllocateDuringUnwind, UnwindRegsNative, Unwinder,
-    UnwinderNative,
-};
+use framehop::{CacheNative, ExplicitModuleSectionInfo, UnwindRegsNative, UnwinderNative};
 use object::{Object, ObjectSection, ObjectSegment, ReadCache, ReadRef};
 use std::fs::File;
 use std::ops::Range;
@@ -16,8 +13,8 @@ use std::os::unix::fs::FileExt;
 const DEPTH_MAX: usize = 512;
 
 pub(crate) struct Stacks {
-    unwinder: UnwinderNative<Vec<u8>, MayAllocateDuringUnwind>,
-    cache: CacheNative<MayAllocateDuringUnwind>,
+    unwinder: UnwinderNative<Vec<u8>>,
+    cache: CacheNative,
 }
 
 impl Stacks {

@@ -7,7 +7,7 @@
 use crate::limits::PACKET_BYTES_MAX;
 use bytes::{Buf, Bytes, BytesMut};
 use russh::{ChannelMsg, ChannelReadHalf};
-use russh_sftp::protocol::Packet;
+use russh_sftp::protocol::{Packet, SftpHandle};
 
 const LENGTH_BYTES: usize = 4;
 const SSH_FXP_WRITE: u8 = 6;
@@ -29,7 +29,7 @@ pub(crate) enum Received {
 #[derive(Clone)]
 pub(crate) struct Write {
     pub(crate) id: u32,
-    pub(crate) handle: String,
+    pub(crate) handle: SftpHandle,
     pub(crate) offset: u64,
     pub(crate) left: usize,
 }
@@ -127,6 +127,6 @@ fn parse_write(packet: &[u8]) -> Option<(Write, usize)> {
     let (handle, mut rest) = rest.split_at_checked(handle_bytes)?;
     let offset = rest.try_get_u64().ok()?;
     let left = rest.try_get_u32().ok()? as usize;
-    let handle = String::from_utf8_lossy(handle).into_owned();
+    let handle = SftpHandle::from(handle);
     Some((Write { id, handle, offset, left }, packet.len() - rest.len()))
 }

@@ -519,7 +519,6 @@ mod tests {
                 rows
             });
             let lost = chunks.find_lost_rows().await.unwrap().unwrap();
-            #[expect(clippy::disallowed_methods, reason = "the test is the operator")]
             let proof = crate::DiscardProof::loss_accepted(disk.uuid());
             chunks.discard_rows(lost, &proof).await.unwrap();
             assert!(most.get() < DIRTY_FREE_PAGES_MAX, "{} pages", most.get());

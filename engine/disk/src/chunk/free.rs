@@ -387,10 +387,9 @@ impl FreeMap {
                 let end = first + last as u64 * 8 + 8 - u64::from(bits[last].leading_zeros());
                 self.grow(self.units.max(end));
                 let mut taken = 0;
-                for (word, bytes) in
-                    self.pages[page as usize].words_mut().iter_mut().zip(bits.chunks_exact(8))
+                for (word, bytes) in self.pages[page as usize].words_mut().iter_mut().zip(bits.as_chunks().0)
                 {
-                    let stored = bytes.iter().rev().fold(0u64, |word, &byte| word << 8 | u64::from(byte));
+                    let stored = u64::from_le_bytes(*bytes);
                     taken += (stored & !*word).count_ones();
                     *word |= stored;
                 }

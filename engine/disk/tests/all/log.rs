@@ -936,7 +936,7 @@ fn a_chunk_whose_record_reuses_a_lost_number_is_verified() {
             for writer in 0..4 {
                 let disk = disk.clone();
                 env.spawn(async move {
-                    for object in 0.. {
+                    for object in 0..=u64::MAX {
                         write(&disk, chunk(object, writer), &CONTENT, b"").await.unwrap();
                     }
                 });

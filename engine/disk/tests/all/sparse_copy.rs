@@ -22,7 +22,7 @@ fn make_sparse(node: &SimNode) {
         for path in node.files(PATH) {
             let bytes = node.peek_file(&path).unwrap();
             let file = env.open(&path, OpenMode::Existing).await.unwrap();
-            for (number, page) in bytes.chunks_exact(ALIGNMENT).enumerate() {
+            for (number, page) in bytes.as_chunks::<ALIGNMENT>().0.iter().enumerate() {
                 if page.iter().all(|byte| *byte == 0) {
                     file.punch_hole((number * ALIGNMENT) as u64, ALIGNMENT as u64).await.unwrap();
                 }

@@ -166,7 +166,7 @@ type Outcomes = Rc<RefCell<Vec<(Bytes, Result<(), RequestError>)>>>;
 
 /// Sends one request after the other, and records their outcomes.
 async fn keep_requesting(env: Env, peer: Peer, outcomes: Outcomes, name: u32) {
-    for number in 0_u32.. {
+    for number in 0..=u32::MAX {
         let request =
             with_payload(&format!("wait {} {name}-{number}", number % 7), &[number as usize % 9000]);
         let head = request.head.clone();

@@ -110,8 +110,7 @@ impl CacheBudget {
     /// Claims up to `wanted` bytes, and returns how many it got.
     fn claim(&self, wanted: usize) -> usize {
         let mut got = 0;
-        #[allow(deprecated, reason = "its new name, try_update, needs Rust 1.95")]
-        let _ = self.claimed_bytes.fetch_update(Relaxed, Relaxed, |claimed| {
+        let _ = self.claimed_bytes.try_update(Relaxed, Relaxed, |claimed| {
             got = wanted.min(self.bytes().saturating_sub(claimed));
             (got > 0).then_some(claimed + got)
         });

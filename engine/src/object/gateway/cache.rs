@@ -96,7 +96,7 @@ fn hashed(texts: &[&str]) -> String {
         hash.update((text.len() as u64).to_le_bytes());
         hash.update(text);
     }
-    format!("{START}{:x}", hash.finalize())
+    format!("{START}{}", hex::encode(hash.finalize()))
 }
 
 fn object_of(entry: &ObjectInfo) -> Option<RemoteObject> {

@@ -116,7 +116,7 @@ impl State {
         self.writes += 1;
         let object = RemoteObject {
             size: body.as_ref().map_or(0, Bytes::len) as u64,
-            token: format!("{:x}", md5::Md5::digest(body.as_deref().unwrap_or_default())),
+            token: hex::encode(md5::Md5::digest(body.as_deref().unwrap_or_default())),
             modified_unix_ms: 1_000_000_000_000 + self.writes,
             headers,
             version: self

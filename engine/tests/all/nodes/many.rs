@@ -158,8 +158,8 @@ fn nodes_start_with_topologies_that_lack_the_splits_of_other_sets() {
             env.sleep(Duration::from_secs(3)).await;
             let newest = store.topology();
             let mut older = 0;
-            for node in 0..plan.nodes {
-                let file = nodes.nodes[node].peek_file("/d1/.buckets.sys/topology.json").unwrap();
+            for (node, machine) in nodes.nodes.iter().enumerate().take(plan.nodes) {
+                let file = machine.peek_file("/d1/.buckets.sys/topology.json").unwrap();
                 let stored = TopologyJson::parse(&file).unwrap();
                 older += usize::from(stored.generation < newest.generation);
                 for (number, partition) in newest.partitions.iter().enumerate() {

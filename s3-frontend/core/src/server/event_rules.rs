@@ -19,6 +19,10 @@ pub struct Known {
     pub rules: Rc<NotificationRules>,
 }
 
+/// The rules of a bucket cannot be read at the moment.
+#[derive(Clone, Copy, Debug)]
+pub struct UnreadableRules;
+
 /// The cached rules of the buckets that a core has used recently, with the id of each rules document.
 pub(super) type KnownRules = RefCell<HashMap<BucketId, (Option<DocumentId>, Known)>>;
 
@@ -27,9 +31,12 @@ impl Shared {
     /// in force when an event happened. The expected rules are returned if they are cached. Otherwise the
     /// result is the current rules, which may differ.
     ///
-    /// Returns `Ok(None)` if the bucket has been removed, and `Err` if the rules cannot be read at the
-    /// moment.
-    pub async fn event_rules(&self, id: BucketId, expected: Option<DocumentId>) -> Result<Option<Known>, ()> {
+    /// Returns `Ok(None)` if the bucket has been removed.
+    pub async fn event_rules(
+        &self,
+        id: BucketId,
+        expected: Option<DocumentId>,
+    ) -> Result<Option<Known>, UnreadableRules> {
         let is_expected = |known: &Option<DocumentId>| known.is_some() && *known == expected;
         if let Some((_, known)) = self.known_rules.borrow().get(&id).filter(|(known, _)| is_expected(known)) {
             return Ok(Some(known.clone()));
@@ -44,18 +51,24 @@ impl Shared {
         {
             return Ok(Some(known.clone()));
         }
-        let Some(bucket) = self.store.bucket_with_id(id).await.map_err(drop)? else { return Ok(None) };
+        let Some(bucket) = self.store.bucket_with_id(id).await.map_err(|_| UnreadableRules)? else {
+            return Ok(None);
+        };
         let document = bucket.settings.notification;
         if let Some((_, known)) = self.known_rules.borrow().get(&id).filter(|(known, _)| *known == document) {
             return Ok(Some(known.clone()));
         }
         let mut rules = NotificationRules::default();
         if let Some(document) = document {
-            let text = self.store.document(&bucket.name, BucketDocument::Notification).await.map_err(drop)?;
+            let text = self
+                .store
+                .document(&bucket.name, BucketDocument::Notification)
+                .await
+                .map_err(|_| UnreadableRules)?;
             // Fail if the text does not match the document id in the bucket's settings, which happens while
             // the rules are being changed.
-            let text = text.filter(|text| DocumentId::of(text) == document).ok_or(())?;
-            rules = serde_json::from_slice(&text).map_err(drop)?;
+            let text = text.filter(|text| DocumentId::of(text) == document).ok_or(UnreadableRules)?;
+            rules = serde_json::from_slice(&text).map_err(|_| UnreadableRules)?;
         }
         let known = Known { bucket, rules: Rc::new(rules) };
         let mut all = self.known_rules.borrow_mut();

@@ -22,8 +22,7 @@ impl Reservation {
     /// Changes the reservation to `bytes` bytes. Fails if the budget does not have enough memory left.
     pub(super) fn resize(&mut self, bytes: u64) -> Result<()> {
         let Reservation(budget, held) = self;
-        #[allow(deprecated, reason = "its new name, try_update, needs Rust 1.95")]
-        if budget.left.fetch_update(Relaxed, Relaxed, |left| (left + *held).checked_sub(bytes)).is_err() {
+        if budget.left.try_update(Relaxed, Relaxed, |left| (left + *held).checked_sub(bytes)).is_err() {
             budget.is_exceeded.store(true, Relaxed);
             return Err(Code::OverMaxParquetBlockSize.because(format!(
                 "The footer and one page of each needed column take more than {} MiB. Name fewer columns, or write smaller pages or row groups.",

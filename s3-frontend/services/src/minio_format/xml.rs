@@ -26,7 +26,7 @@ pub fn to_json(document: &[u8]) -> Option<(String, Value)> {
 }
 
 fn name(start: &BytesStart<'_>) -> String {
-    String::from_utf8_lossy(start.name().as_ref()).into_owned()
+    start.name().into_inner().to_owned()
 }
 
 fn content(reader: &mut Reader<&[u8]>, start: &BytesStart<'_>, depth: usize) -> Option<Value> {
@@ -40,11 +40,11 @@ fn content(reader: &mut Reader<&[u8]>, start: &BytesStart<'_>, depth: usize) -> 
             }
             Event::Empty(child) => (name(&child), with_attributes(&child, Map::new(), String::new())?),
             Event::Text(part) => {
-                text.push_str(&part.decode().ok()?);
+                text.push_str(&part);
                 continue;
             }
             Event::CData(part) => {
-                text.push_str(str::from_utf8(&part).ok()?);
+                text.push_str(&part);
                 continue;
             }
             Event::GeneralRef(name) => {
@@ -67,10 +67,9 @@ fn content(reader: &mut Reader<&[u8]>, start: &BytesStart<'_>, depth: usize) -> 
 /// dropped, because S3 has only one namespace.
 fn with_attributes(start: &BytesStart<'_>, mut elements: Map<String, Value>, text: String) -> Option<Value> {
     for attribute in start.attributes().flatten() {
-        let key = String::from_utf8_lossy(attribute.key.as_ref()).into_owned();
+        let key = attribute.key.into_inner();
         if !key.starts_with("xmlns") {
-            let value = String::from_utf8_lossy(&attribute.value).into_owned();
-            elements.insert(format!("@{key}"), Value::String(value));
+            elements.insert(format!("@{key}"), Value::String(attribute.value.into_owned()));
         }
     }
     let is_blank = text.trim().is_empty();

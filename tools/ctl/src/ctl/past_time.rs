@@ -3,19 +3,19 @@
 use jiff::civil::{DateTime, Time};
 use jiff::fmt::rfc2822;
 use jiff::tz::TimeZone;
-use jiff::{Span, Timestamp, Zoned};
+use jiff::{Span, Timestamp, ZonedDateTime};
 
 const FORMS: &str = "write an age such as 10m or 2h30m, or a time such as \"2027-03-01 14:30\", 14:30, \
                      \"yesterday 18:00\" or 2027-03-01T13:30:00Z";
 
 /// Parses a time or an age. A time without a zone is in this machine's time zone.
 pub(super) fn parse(text: &str) -> Result<Timestamp, String> {
-    parse_at(text, &Zoned::now())
+    parse_at(text, &ZonedDateTime::now())
 }
 
 /// Formats a time in UTC and in this machine's time zone.
 pub(super) fn describe(time: Timestamp) -> String {
-    let local = time.to_zoned(TimeZone::system());
+    let local = time.to_zoned_datetime(TimeZone::system());
     format!("{} ({} local time)", in_utc(time), local.strftime("%F %T%.f %:z"))
 }
 
@@ -24,7 +24,7 @@ pub(super) fn in_utc(time: Timestamp) -> String {
     time.strftime("%F %T%.f UTC").to_string()
 }
 
-fn parse_at(text: &str, now: &Zoned) -> Result<Timestamp, String> {
+fn parse_at(text: &str, now: &ZonedDateTime) -> Result<Timestamp, String> {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let time = if let Some(age) = parse_age(&text) {
         let time = now.checked_sub(age.abs()).map_err(|_| "the age is too large")?.timestamp();
@@ -49,7 +49,7 @@ fn parse_age(text: &str) -> Option<Span> {
     if text.contains(':') { None } else { text.parse().ok() }
 }
 
-fn parse_date(text: &str, now: &Zoned) -> Result<Timestamp, String> {
+fn parse_date(text: &str, now: &ZonedDateTime) -> Result<Timestamp, String> {
     let text = with_iso_date(text, now).ok_or(FORMS)?;
     let (clock, zone_name) = match text.rsplit_once(' ') {
         Some((clock, last)) if last.starts_with(|first: char| !first.is_ascii_digit()) => (clock, Some(last)),
@@ -62,7 +62,7 @@ fn parse_date(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     let clock: DateTime = clock.parse().map_err(|_| FORMS)?;
     let is_utc = zone_name.is_some_and(|name| ["UTC", "GMT"].contains(&name.to_ascii_uppercase().as_str()));
     let zone = if is_utc { &TimeZone::UTC } else { now.time_zone() };
-    let time = zone.to_ambiguous_zoned(clock).unambiguous().map_err(|_| {
+    let time = zone.to_ambiguous_zoned_datetime(clock).unambiguous().map_err(|_| {
         format!("the clocks were changed at {clock} local time, so add the offset, such as +01:00")
     })?;
     match zone_name {
@@ -75,7 +75,7 @@ fn parse_date(text: &str, now: &Zoned) -> Result<Timestamp, String> {
 
 /// Rewrites `text` so that it begins with a date such as 2027-03-01, and has an hour of two digits. Returns
 /// `None` unless `text` begins with a year, a time of day, `today` or `yesterday`.
-fn with_iso_date(text: &str, now: &Zoned) -> Option<String> {
+fn with_iso_date(text: &str, now: &ZonedDateTime) -> Option<String> {
     let (first, rest) = text.split_once(' ').unwrap_or((text, ""));
     let (date, rest) = if first.eq_ignore_ascii_case("today") {
         (now.date().to_string(), rest)
@@ -103,7 +103,7 @@ mod tests {
 
     fn parsed(text: &str) -> Result<String, String> {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
-        let now = "2027-01-05T12:00:00.5Z".parse::<Timestamp>().unwrap().to_zoned(zone);
+        let now = "2027-01-05T12:00:00.5Z".parse::<Timestamp>().unwrap().to_zoned_datetime(zone);
         parse_at(text, &now).map(|time| time.to_string())
     }
 

@@ -28,14 +28,14 @@ impl Element {
         loop {
             match (reader.read_event().ok()?, open.last_mut()) {
                 (Event::Start(start), _) => {
-                    let name = String::from_utf8_lossy(start.local_name().as_ref()).into_owned();
+                    let name = start.local_name().into_inner().to_owned();
                     let is_encoded =
-                        start.try_get_attribute("Encoded").ok()?.is_some_and(|flag| *flag.value == *b"true");
+                        start.try_get_attribute("Encoded").ok()?.is_some_and(|flag| flag.value == "true");
                     open.push(Element { name, is_encoded, ..Element::default() });
                 }
-                (Event::Text(text), Some(element)) => element.text.push_str(&text.decode().ok()?),
+                (Event::Text(text), Some(element)) => element.text.push_str(&text),
                 (Event::GeneralRef(name), Some(element)) => element.text.push(referenced_character(&name)?),
-                (Event::CData(text), Some(element)) => element.text.push_str(str::from_utf8(&text).ok()?),
+                (Event::CData(text), Some(element)) => element.text.push_str(&text),
                 (Event::End(_), _) => match (open.pop()?, open.last_mut()) {
                     (element, Some(parent)) => parent.children.push(element),
                     (root, None) => return Some(root),

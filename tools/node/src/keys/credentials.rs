@@ -8,7 +8,7 @@
 //! - Setting only one of access key and secret key is an error, and no keys are generated in that case.
 
 use crate::text::escape::shell_path;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use serde::Deserialize;
 use sha2::Sha256;
 use std::fmt;

@@ -22,7 +22,7 @@ use crate::random;
 use buckets_client::stream::connect;
 use buckets_ring::endpoint::NodeAddress;
 use buckets_ring::id::DeploymentId;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Read, Write};

@@ -22,7 +22,8 @@ use folder::Folder;
 use long_name::long_name;
 use russh_sftp::extensions::LIMITS;
 use russh_sftp::protocol::{
-    self, Attrs, Data, Extended, ExtendedReply, File, FileAttributes, Name, OpenFlags, Packet, StatusCode,
+    self, Attrs, Data, Extended, ExtendedReply, File, FileAttributes, Name, OpenFlags, Packet, SftpHandle,
+    StatusCode,
 };
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -82,12 +83,12 @@ enum Handle {
 
 #[derive(Default)]
 struct Handles {
-    open: HashMap<String, (Handle, OwnedSemaphorePermit)>,
+    open: HashMap<SftpHandle, (Handle, OwnedSemaphorePermit)>,
     last_number: u64,
 }
 
 impl Handles {
-    fn get(&mut self, name: &str) -> Outcome<&mut Handle> {
+    fn get(&mut self, name: &SftpHandle) -> Outcome<&mut Handle> {
         self.open.get_mut(name).map(|(handle, _)| handle).ok_or_else(not_open)
     }
 
@@ -135,7 +136,7 @@ impl Files {
             Purpose::List(path) => Handle::Folder(Folder::begin(s3, path, memory).await?),
         };
         self.handles.last_number += 1;
-        let name = self.handles.last_number.to_string();
+        let name = SftpHandle::from(self.handles.last_number.to_string());
         self.handles.open.insert(name.clone(), (handle, opening.place));
         Ok(Packet::Handle(protocol::Handle { id, handle: name }))
     }
@@ -202,20 +203,20 @@ impl Files {
         }
     }
 
-    async fn read(&mut self, handle: &str, offset: u64, length: u32) -> Outcome<Vec<u8>> {
+    async fn read(&mut self, handle: &SftpHandle, offset: u64, length: u32) -> Outcome<Vec<u8>> {
         let Handle::Download(download) = self.handles.get(handle)? else { return Err(not_open()) };
         let data = download.read(&self.session.s3, offset, length).await?;
         self.session.status.counts.sent_bytes.add(data.len() as u64);
         Ok(data)
     }
 
-    pub(crate) async fn write(&mut self, handle: &str, offset: u64, data: &[u8]) -> Outcome<()> {
+    pub(crate) async fn write(&mut self, handle: &SftpHandle, offset: u64, data: &[u8]) -> Outcome<()> {
         let Handle::Upload(upload) = self.handles.get(handle)? else { return Err(not_open()) };
         self.session.status.counts.received_bytes.add(data.len() as u64);
         upload.write(&self.session.s3, offset, data).await
     }
 
-    async fn list(&mut self, handle: &str) -> Outcome<Vec<File>> {
+    async fn list(&mut self, handle: &SftpHandle) -> Outcome<Vec<File>> {
         let Handle::Folder(folder) = self.handles.get(handle)? else { return Err(not_open()) };
         let entries = folder.read(&self.session.s3).await?;
         let now = unix_seconds();
@@ -227,7 +228,7 @@ impl Files {
         Ok(entries.into_iter().map(describe).collect())
     }
 
-    async fn close(&mut self, handle: &str) -> Outcome<()> {
+    async fn close(&mut self, handle: &SftpHandle) -> Outcome<()> {
         let (handle, _place) = self.handles.open.remove(handle).ok_or_else(not_open)?;
         let Handle::Upload(mut upload) = handle else { return Ok(()) };
         let completed = upload.complete(&self.session.s3).await;

@@ -161,7 +161,7 @@ fn speed() {
             env.create_dir_all("/d".as_ref()).await.unwrap();
             let file = env.open(&PathBuf::from(format!("/d/{task}")), OpenMode::CreateNew).await.unwrap();
             let data = page(1);
-            for at in 0.. {
+            for at in 0..=u64::MAX {
                 file.write_at(at % 64 * 4096, data.clone(), WriteMode::Unflushed).await.unwrap();
                 file.read_at(at % 64 * 4096, 4096).await.unwrap();
                 if at % 64 == 0 {

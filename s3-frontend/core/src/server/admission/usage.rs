@@ -115,8 +115,7 @@ impl TokenBucket {
             let after = full_at.max(now.0) + SECOND / per_second;
             (after <= now.0 + SECOND).then_some(after)
         };
-        #[allow(deprecated, reason = "its new name, try_update, needs Rust 1.95")]
-        self.full_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, after).is_ok()
+        self.full_at.try_update(Ordering::Relaxed, Ordering::Relaxed, after).is_ok()
     }
 
     /// Takes `tokens` even if fewer are available, and returns how long to wait until the debt is paid off.
@@ -124,9 +123,8 @@ impl TokenBucket {
         let cost = u128::from(tokens) * u128::from(SECOND) / u128::from(per_second);
         let cost = u64::try_from(cost).unwrap_or(u64::MAX);
         let after = |full_at: u64| full_at.max(now.0).saturating_add(cost);
-        #[allow(deprecated, reason = "its new name, try_update, needs Rust 1.95")]
         let (Ok(before) | Err(before)) =
-            self.full_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |full_at| Some(after(full_at)));
+            self.full_at.try_update(Ordering::Relaxed, Ordering::Relaxed, |full_at| Some(after(full_at)));
         Duration::from_nanos(after(before).saturating_sub(now.0 + SECOND))
     }
 }

@@ -294,11 +294,7 @@ impl<'a> RequestKeys<'a> {
         if !matches!(key.name, KeyName::AwsReferer | KeyName::AwsUserAgent) {
             return Some(text);
         }
-        let mut end = text.len().min(TEXT_BYTES_MAX);
-        while !text.is_char_boundary(end) {
-            end -= 1;
-        }
-        Some(&text[..end])
+        Some(&text[..text.floor_char_boundary(TEXT_BYTES_MAX)])
     }
 
     fn text_of_upload<'u>(&'u self, upload: &'u UploadSettings, key: &ConditionKey) -> Option<&'u str> {

@@ -320,9 +320,5 @@ pub(in crate::server) fn value_in<'a>(response_head: &'a [u8], name: &str) -> Op
 }
 
 pub(in crate::server) fn cut(text: &str) -> &str {
-    let mut end = text.len().min(TEXT_BYTES_MAX);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    &text[..end]
+    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }

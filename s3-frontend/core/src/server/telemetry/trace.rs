@@ -81,11 +81,7 @@ impl Trace {
         // Replace control characters: text from clients can contain line feeds, and escape codes that an
         // operator's terminal would execute.
         let mut line = line.replace(char::is_control, " ");
-        let mut end = line.len().min(WARNING_BYTES_MAX);
-        while !line.is_char_boundary(end) {
-            end -= 1;
-        }
-        line.truncate(end);
+        line.truncate(line.floor_char_boundary(WARNING_BYTES_MAX));
         let mut warnings = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
         let alike: Vec<usize> = (0..warnings.len()).filter(|at| warnings[*at].0 == place).collect();
         if alike.len() == WARNINGS_ALIKE_MAX {

@@ -167,9 +167,9 @@ impl Remote {
     /// of the deleted entries.
     pub(super) fn delete_batch(&self, batch: &[Version]) -> Result<Vec<u8>, AdminClientError> {
         let element = |version: &Version| {
-            // Carriage returns are escaped, because an XML parser turns a bare one into a line feed, which
-            // would change the key.
-            let key = quick_xml::escape::escape(version.key.as_str()).replace('\r', "&#13;");
+            // `escape` also escapes carriage returns. An XML parser would turn a bare carriage return into a
+            // line feed, which would change the key.
+            let key = quick_xml::escape::escape(version.key.as_str());
             match version.version_id.as_str() {
                 "" => format!("<Object><Key>{key}</Key></Object>"),
                 id => format!("<Object><Key>{key}</Key><VersionId>{id}</VersionId></Object>"),

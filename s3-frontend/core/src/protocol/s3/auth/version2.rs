@@ -19,7 +19,7 @@ use crate::protocol::s3::object_headers::OWN_HEADERS;
 use crate::protocol::s3::route::is_subresource;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha1::Sha1;
 use std::collections::BTreeMap;
 use subtle::ConstantTimeEq;

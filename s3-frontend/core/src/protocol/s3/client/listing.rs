@@ -195,7 +195,7 @@ fn read_elements(document: &[u8]) -> Result<(BTreeMap<String, String>, Listing),
     loop {
         match reader.read_event().map_err(|error| error.to_string())? {
             Event::Start(start) => {
-                open.push(String::from_utf8_lossy(start.local_name().as_ref()).into_owned());
+                open.push(start.local_name().into_inner().to_owned());
                 text.clear();
                 // An error sent with status 200, or a proxy's HTML page, must not be mistaken for an empty
                 // bucket.
@@ -206,11 +206,11 @@ fn read_elements(document: &[u8]) -> Result<(BTreeMap<String, String>, Listing),
                     return Err("its elements are nested too deeply".to_owned());
                 }
             }
-            Event::Text(part) => text.push_str(&part.decode().map_err(|error| error.to_string())?),
+            Event::Text(part) => text.push_str(&part),
             Event::GeneralRef(name) => {
                 text.push(referenced_character(&name).ok_or("it has an unknown entity")?)
             }
-            Event::CData(part) => text.push_str(&String::from_utf8_lossy(&part)),
+            Event::CData(part) => text.push_str(&part),
             Event::End(_) => {
                 let text = std::mem::take(&mut text);
                 let mut add =

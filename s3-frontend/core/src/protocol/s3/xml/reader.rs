@@ -91,8 +91,7 @@ pub(crate) async fn read_with_pauses(
 }
 
 /// Resolves a reference such as `&amp;` or `&#13;` to its character. `name` is the part between `&` and `;`.
-pub fn referenced_character(name: &[u8]) -> Option<char> {
-    let name = std::str::from_utf8(name).ok()?;
+pub fn referenced_character(name: &str) -> Option<char> {
     match resolve_xml_entity(name) {
         Some(text) => text.chars().next(),
         None => BytesRef::new(name).resolve_char_ref().ok()?,
@@ -140,11 +139,11 @@ impl<'a> DocumentReader<'a> {
             }
             Event::End(_) => self.close(visit)?,
             Event::Text(text) if text.len() > self.text_bytes_max() => return Err(Fault::LongText),
-            Event::Text(text) => self.add_text(&text.decode().map_err(|_| Fault::Syntax)?)?,
+            Event::Text(text) => self.add_text(&text)?,
             Event::GeneralRef(name) => {
                 self.add_text(referenced_character(&name).ok_or(Fault::Syntax)?.encode_utf8(&mut [0; 4]))?
             }
-            Event::CData(data) => self.add_text(std::str::from_utf8(&data).map_err(|_| Fault::Syntax)?)?,
+            Event::CData(data) => self.add_text(&data)?,
             Event::Decl(_) | Event::Comment(_) | Event::PI(_) => {}
             Event::Eof if self.had_root && self.open.is_empty() => return Ok(false),
             Event::DocType(_) | Event::Eof => return Err(Fault::Syntax),
@@ -159,7 +158,7 @@ impl<'a> DocumentReader<'a> {
         if self.open.len() == XML_DEPTH_MAX {
             return Err(Fault::Depth);
         }
-        let name = std::str::from_utf8(element.local_name().into_inner()).map_err(|_| Fault::Syntax)?;
+        let name = element.local_name().into_inner();
         // quick-xml accepts any name. Reject a name with a slash, which would look like a path of several
         // elements, and an empty name, which would look like its parent.
         if name.is_empty() || name.contains('/') {

@@ -63,7 +63,7 @@ fn decisions(c: &mut Criterion) {
             resource: Resource::Object { bucket: "photos", key },
             resource_account: "111122223333",
             time_millis: 1_719_828_000_000,
-            source_ip: IpAddr::from([192, 0, 2, 10]),
+            source_ip: Some(IpAddr::from([192, 0, 2, 10])),
             is_tls: true,
             context: &(),
             effort: &Effort::default(),

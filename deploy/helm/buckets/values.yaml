@@ -92,6 +92,10 @@ drainSeconds: 600
 # A pod that comes back with empty volumes has its data rebuilt. With false, it waits for `bucketsctl node admit`.
 admitEmptyDisks: true
 
+# The addresses or ranges of the ingress controller's pods, such as [10.42.0.0/16]. Without them, policies do not know the address of a
+# client behind the ingress, or whether that client uses HTTPS.
+trustedProxies: []
+
 # With Argo CD and `helm template`, a Job checks each upgrade and generates root's keys: see README.md.
 checkJob: true
 

@@ -11,7 +11,7 @@ use crate::person::{self, Person};
 use crate::record::{AccessKey, Account, AccountLimit, Records, User, get, get_of_account};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use buckets_policy::{PolicyKind, check_managed_policy_size};
+use buckets_policy::{PolicyKind, check_managed_policy_size, minio};
 use std::collections::BTreeSet;
 
 /// The maximum number of access keys of one user. A limit is needed because users need no permission to
@@ -199,9 +199,12 @@ impl Edit<'_> {
 
     pub fn change_key(&mut self, access_key: &str, change: KeyChange) -> Result<(), IdentityError> {
         let key: AccessKey = self.get(access_key)?;
-        let new_policy = change.policy.as_deref().filter(|policy| !policy.is_empty());
-        self.check_key_policy(access_key, new_policy, key.policy.as_deref())?;
-        let policy = change.policy.or(key.policy).filter(|policy| !policy.is_empty());
+        let stored = key.policy.as_deref();
+        let new_policy = change
+            .policy
+            .map(|text| minio::keep_restrictions(&text, stored, PolicyKind::Session).into_owned());
+        self.check_key_policy(access_key, new_policy.as_deref().filter(|policy| !policy.is_empty()), stored)?;
+        let policy = new_policy.or(key.policy).filter(|policy| !policy.is_empty());
         check_description(&[
             change.name.as_deref().unwrap_or_default(),
             change.description.as_deref().unwrap_or_default(),

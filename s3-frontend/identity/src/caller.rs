@@ -821,7 +821,7 @@ fn parse(text: &str, name: &str, kind: PolicyKind<'_>) -> Result<Arc<Document>, 
     PARSED.with_borrow_mut(|parsed| {
         let hash = parsed.hasher().hash_one(text);
         if let Some(known) = parsed.get(&hash).and_then(Weak::upgrade)
-            && known.text() == text
+            && known.stored_text() == text
         {
             return Ok(known);
         }

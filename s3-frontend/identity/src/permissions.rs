@@ -86,6 +86,7 @@ impl Edit<'_> {
             Holder::Role(name) => get_of_account::<Role>(records, account, name).map(|role| role.permissions),
         };
         let stored = stored.and_then(|mut permissions| permissions.inline.remove(name));
+        let text = &*minio::keep_restrictions(text, stored.as_deref(), PolicyKind::Identity);
         self.check_policy(name, text, PolicyKind::Identity, stored.as_deref())?;
         self.change_permissions(account, holder, |permissions| {
             permissions.inline.insert(name.to_owned(), text.to_owned());

@@ -5,7 +5,7 @@ use crate::error::{IdentityError, Problem};
 use crate::names::{check_name, check_path, names_in_arn, policy_arn};
 use crate::record::{Policy, PolicyVersion, Records, get, in_account, list_of_account};
 use crate::tags::check_tags;
-use buckets_policy::{BUILTIN_POLICIES, Document, PolicyKind, check_managed_policy_size};
+use buckets_policy::{BUILTIN_POLICIES, Document, PolicyKind, check_managed_policy_size, minio};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of versions of one policy, as in AWS.
@@ -145,7 +145,7 @@ impl Edit<'_> {
     /// Replaces the default version of a policy with a new version, and discards the old default. The
     /// policy's other versions are kept.
     pub fn replace_policy(&mut self, account: &str, name: &str, text: &str) -> Result<(), IdentityError> {
-        self.check_managed(account, name, text)?;
+        let text = &*self.managed_to_store(account, name, text)?;
         let now_unix_ms = self.now_unix_ms;
         self.update(account, name, |policy: &mut Policy| {
             policy.version = policy.next_version(now_unix_ms);
@@ -163,7 +163,7 @@ impl Edit<'_> {
         text: &str,
         is_default: bool,
     ) -> Result<u32, IdentityError> {
-        self.check_managed(account, name, text)?;
+        let text = &*self.managed_to_store(account, name, text)?;
         let created_unix_ms = self.now_unix_ms;
         let number = self.update(account, name, |policy: &mut Policy| {
             if policy.other_versions.len() + 1 >= VERSIONS_MAX {
@@ -261,6 +261,14 @@ impl Edit<'_> {
     /// Returns descriptions of the statements that were accepted only because of [`Edit::keep_ineffective`].
     pub fn take_ineffective(&mut self) -> Vec<String> {
         self.ineffective.take().unwrap_or_default()
+    }
+
+    /// Validates the new text of an existing managed policy, and returns the text to store.
+    fn managed_to_store(&mut self, account: &str, name: &str, text: &str) -> Result<String, IdentityError> {
+        let stored = policy_text(self.records(), account, name);
+        let text = minio::keep_restrictions(text, stored.as_deref(), PolicyKind::Identity);
+        self.check_managed(account, name, &text)?;
+        Ok(text.into_owned())
     }
 
     fn check_managed(&mut self, account: &str, name: &str, text: &str) -> Result<(), IdentityError> {

@@ -13,7 +13,7 @@ impl ResourcePolicy {
     pub fn new(records: &Records, document: &Document) -> ResourcePolicy {
         let with_id = |arn: &str| Some((arn.to_owned(), id_of(records, arn)?));
         let ids = document.principal_arns().filter_map(with_id).collect();
-        ResourcePolicy { text: document.text().to_owned(), ids }
+        ResourcePolicy { text: document.stored_text().to_owned(), ids }
     }
 
     /// Creates a bucket policy. Fails if a principal ARN belongs to nobody, as S3 does.

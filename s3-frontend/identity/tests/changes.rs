@@ -60,7 +60,7 @@ impl Store {
             resource: Resource::Object { bucket: "photos", key },
             resource_account: DEFAULT_ACCOUNT,
             time_millis: 0,
-            source_ip: IpAddr::V4(Ipv4Addr::LOCALHOST),
+            source_ip: Some(IpAddr::V4(Ipv4Addr::LOCALHOST)),
             is_tls: false,
             context: &(),
             effort: &Effort::default(),

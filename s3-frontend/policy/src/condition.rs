@@ -197,6 +197,10 @@ impl Condition {
         if request.context.was_checked(self.key.name) {
             return !is_denial;
         }
+        // Every request has an address. So an unknown address is not a missing key, and may be any address.
+        if self.key.name == KeyName::AwsSourceIp && request.value(&self.key, 0).is_none() {
+            return is_denial;
+        }
         let matches = |source: &String| self.values.match_with(Value::Text(source), request) == Some(true);
         let match_denies = is_denial != self.is_not;
         if self.key.name == KeyName::S3CopySource

@@ -37,6 +37,11 @@ impl Policies<'_> {
         self.all().any(Document::uses_new_object)
     }
 
+    /// Whether any of the policies [tests the connection](Document::tests_connection).
+    pub fn test_connection(&self) -> bool {
+        self.all().any(Document::tests_connection)
+    }
+
     /// Whether the policies might allow the request for some object whose key begins with the request's key.
     /// Returns true when in doubt, so the result only indicates what is worth offering to a user, and
     /// authorizes nothing.

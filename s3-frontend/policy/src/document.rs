@@ -8,7 +8,6 @@ use crate::key::KeyName;
 use crate::principal::PrincipalMatch;
 use crate::request::{Request, Resource};
 use crate::resource::Fingerprint;
-use crate::size::{check_bucket_policy_size, check_policy_size};
 use crate::statement::{PolicyKind, Statement};
 use std::collections::BTreeMap;
 
@@ -16,6 +15,8 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Document {
     text: Box<str>,
+    /// The stored text, if it differs from `text` because it is a translation of release 0.4.0.
+    former_text: Option<Box<str>>,
     pub(crate) statements: Box<[Statement]>,
     /// The resource fingerprint of each statement. The fingerprints are stored contiguously, so that
     /// statements that they rule out are not even read from memory.
@@ -34,12 +35,8 @@ pub(crate) struct Evaluation {
 }
 
 impl Document {
-    /// Reads and checks a document.
-    pub fn parse(json: &str, kind: PolicyKind<'_>) -> Result<Document, PolicyError> {
-        match kind {
-            PolicyKind::Bucket(_) => check_bucket_policy_size(json)?,
-            PolicyKind::Identity | PolicyKind::Session | PolicyKind::Trust => check_policy_size(json)?,
-        }
+    /// Checks and compiles exactly the statements of `json`. The caller limits the length of `json`.
+    pub(crate) fn compile(json: &str, kind: PolicyKind<'_>) -> Result<Document, PolicyError> {
         let fields = Json::parse_object(json)?;
         let mut has_variables = false;
         let mut statements = None;
@@ -79,6 +76,7 @@ impl Document {
         let uses_new_object = uses(&KeyName::OF_NEW_OBJECT);
         Ok(Document {
             text: json.into(),
+            former_text: None,
             fingerprints: statements.iter().map(Statement::fingerprint).collect(),
             statements,
             is_trust: kind == PolicyKind::Trust,
@@ -101,9 +99,25 @@ impl Document {
         }
     }
 
-    /// Returns the original text of the document, byte for byte, as GetBucketPolicy returns it.
+    pub(crate) fn stored_as(self, former_text: &str) -> Document {
+        Document { former_text: Some(former_text.into()), ..self }
+    }
+
+    /// Returns the text by which the document decides. That is the text that was parsed, byte for byte,
+    /// unless the document was narrowed.
     pub fn text(&self) -> &str {
         &self.text
+    }
+
+    /// Returns the text that was parsed, byte for byte.
+    pub fn stored_text(&self) -> &str {
+        self.former_text.as_deref().unwrap_or(&self.text)
+    }
+
+    /// Whether the document tests `aws:SourceIp` or `aws:SecureTransport`. Behind a proxy, these keys
+    /// describe the client only if the proxy is trusted.
+    pub fn tests_connection(&self) -> bool {
+        self.statements.iter().any(|one| one.uses(&[KeyName::AwsSourceIp, KeyName::AwsSecureTransport]))
     }
 
     /// Returns the ARNs of the users, roles and sessions that the document names as principals.

@@ -30,7 +30,7 @@ impl Document {
         }
         policy["Statement"] = denials.into();
         if has_mark(&policy) {
-            // In a policy translated from MinIO, the `Id` consists of `MARK` followed by the original policy.
+            // In a translated policy, the `Id` consists of `MARK` followed by the original policy.
             // Drop that original, because it refers to the source bucket.
             policy["Id"] = MARK.into();
         }

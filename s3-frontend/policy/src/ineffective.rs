@@ -1,14 +1,15 @@
-//! Refuses new policies with a restriction that could never take effect.
+//! Refuses new policies with a misspelled action, or with a restriction that could never take effect.
 //!
 //! What must hold: only a newly written policy is refused. A policy that is already stored, or is being
 //! imported, is kept intact whatever it contains.
 
-use crate::action::{Action, ActionSet};
+use crate::action::{Action, ActionSet, COMPLETE_SERVICES, ResourceType};
 use crate::condition::Condition;
 use crate::document::Document;
 use crate::error::{PolicyError, Problem};
 use crate::fork::items;
 use crate::key::{ConditionKey, KeyName, SESSION_CLAIMS};
+use crate::request::S3_ARN_START;
 use crate::resource::Resources;
 use crate::statement::Statement;
 use serde_json::Value;
@@ -62,6 +63,24 @@ const OF_ENTITIES: [&str; 5] =
 /// them, because its KMS keys have no permissions.
 const USES_OF_KMS_KEYS: [&str; 3] = ["kms:decrypt", "kms:encrypt", "kms:generatedatakey"];
 
+/// S3 operations that no action is named after. Many published policies for AWS grant these names beside the
+/// actions that the operations really need, so the names are not treated as misspellings.
+const OPERATIONS: [&str; 13] = [
+    "s3:CompleteMultipartUpload",
+    "s3:CopyObject",
+    "s3:CreateMultipartUpload",
+    "s3:DeleteObjects",
+    "s3:HeadObject",
+    "s3:ListBuckets",
+    "s3:ListMultipartUploads",
+    "s3:ListObjectVersions",
+    "s3:ListObjects",
+    "s3:ListObjectsV2",
+    "s3:ListParts",
+    "s3:UploadPart",
+    "s3:UploadPartCopy",
+];
+
 impl Document {
     /// Checks that each restriction of a newly written policy can take effect. A restriction that the
     /// replaced `stored` policy already has is accepted, because clients save the whole policy to change one
@@ -84,9 +103,15 @@ impl Document {
         let written = policy.get_mut("Statement").map(items).unwrap_or_default();
         let mut faults = Vec::new();
         for (number, (statement, written)) in (1..).zip(self.statements.iter().zip(written)) {
-            let checked = check_keys(statement, written, self.is_trust).and_then(|()| {
-                if statement.is_allow { Ok(()) } else { check_denial(statement, written, self.is_trust) }
-            });
+            let checked = check_keys(statement, written, self.is_trust)
+                .and_then(|()| check_bucket_names(statement, written))
+                .and_then(|()| {
+                    if statement.is_allow {
+                        check_granted_actions(written)
+                    } else {
+                        check_denial(statement, written, self.is_trust)
+                    }
+                });
             faults.extend(checked.err().map(|error| (number, statement, error)));
         }
         faults
@@ -214,6 +239,49 @@ fn can_be_present(key: &ConditionKey, statement: &Statement, is_trust: bool) -> 
     }
 }
 
+/// Refuses a grant of an action that does not exist. Parsing refuses such an action in a denial.
+fn check_granted_actions(written: &mut Value) -> Result<(), PolicyError> {
+    let is_misspelled = |entry: &&str| {
+        entry.split_once(':').is_some_and(|(service, name)| {
+            COMPLETE_SERVICES.iter().any(|known| known.eq_ignore_ascii_case(service))
+                && ActionSet::matching(service, name).is_empty()
+                && !OPERATIONS.iter().any(|operation| operation.eq_ignore_ascii_case(entry))
+        })
+    };
+    texts(written, "Action").find(is_misspelled).map_or(Ok(()), |entry| {
+        let expected = "an action that exists, such as s3:GetObject";
+        Err(Problem::Action.expected(expected, format!("{entry:?}")).in_field("Action"))
+    })
+}
+
+/// Refuses a resource that is meant to take access away, but begins with a name that no bucket can have.
+fn check_bucket_names(statement: &Statement, written: &mut Value) -> Result<(), PolicyError> {
+    let field = if statement.is_allow { "NotResource" } else { "Resource" };
+    let is_impossible = |resource: &&str| {
+        let Some(path) = resource.strip_prefix(S3_ARN_START) else { return false };
+        // Only the start is known to belong to the bucket's name: a wildcard or a variable can match a slash,
+        // and the name of a snapshot can have any character.
+        let start = path.split(['/', '*', '?', '$']).next().unwrap_or_default();
+        let start = start.split("--snapshot-").next().unwrap_or_default();
+        let is_of_names = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'-');
+        path.starts_with('/') || !start.bytes().all(is_of_names)
+    };
+    texts(written, field).find(is_impossible).map_or(Ok(()), |resource| {
+        let expected = "the name of a bucket, which has only lower-case letters, digits, dots and hyphens";
+        Err(Problem::Resource.expected(expected, format!("{resource:?}")).in_field(field))
+    })
+}
+
+/// Whether `resource` can match the resource of some action in `actions`. Returns `true` when in doubt.
+fn may_apply(actions: &ActionSet, resource: &str) -> bool {
+    let Some(path) = resource.strip_prefix(S3_ARN_START) else { return true };
+    actions.iter().any(|action| match action.resource_type() {
+        ResourceType::Object => path.contains(['/', '*', '?', '$']),
+        ResourceType::Bucket => !path.contains('/'),
+        ResourceType::Account => true,
+    })
+}
+
 /// Refuses a denial whose principal, action or resource could never match. `written` is the statement as
 /// JSON.
 fn check_denial(statement: &Statement, written: &mut Value, is_trust: bool) -> Result<(), PolicyError> {
@@ -238,6 +306,14 @@ fn check_denial(statement: &Statement, written: &mut Value, is_trust: bool) -> R
         let expected = "an ARN that begins with arn:aws:s3::: and has no region or account";
         let found = texts(written, "Resource").nth(index).unwrap_or_default();
         return Err(Problem::Resource.expected(expected, format!("{found:?}")).in_field("Resource"));
+    }
+    let named: Vec<&str> = texts(written, "Resource").collect();
+    if let Some(first) = named.first()
+        && !statement.actions.is_empty()
+        && !named.iter().any(|resource| may_apply(&statement.actions, resource))
+    {
+        let expected = "BUCKET/* or BUCKET/KEY for actions on objects, and BUCKET for actions on buckets";
+        return Err(Problem::NotApplicable.expected(expected, format!("{first:?}")).in_field("Resource"));
     }
     Ok(())
 }

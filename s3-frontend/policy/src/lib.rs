@@ -6,7 +6,8 @@
 //!   allocates nothing. Less common cases do allocate, such as a number, date or address that is needed as
 //!   text, a pattern with several variables, or a request to a snapshot.
 //! - The length of a document is checked before it is parsed, because parsing does not yield to other tasks.
-//! - The text of a document is kept verbatim.
+//! - The text of a document is kept verbatim. Only a translation of release 0.4.0 is decided by other
+//!   statements than its text has ([`minio::narrow`]).
 //! - An error states the problem in AWS's words, and where it is ([`PolicyError`]).
 //!
 //! How AWS decides, in this order:
@@ -27,8 +28,10 @@
 //! Where this crate is stricter than AWS, or differs from it:
 //! - An identity policy is refused if it names a key of `s3:` or `aws:` that does not exist, or has an
 //!   unknown action of `s3:`, `admin:` or `sts:` in a denial or in `NotAction`. IAM accepts such names, and
-//!   they have no effect. Unknown actions in a grant, unknown actions of `iam:`, and actions and keys of
-//!   other services can be parsed and have no effect.
+//!   they have no effect. An unknown action of these services in a grant is refused only in a new policy.
+//!   Unknown actions of `iam:`, and actions and keys of other services can be parsed and have no effect.
+//! - If the address of a request is unknown, a condition on `aws:SourceIp` holds in a denial, and fails in a
+//!   grant.
 //! - An access key can have its own policy, as in MinIO. That policy always restricts the key, even where a
 //!   bucket policy grants something to the key's user.
 //! - The restrictions of an access key or session also apply to every session that it requests, including a
@@ -70,6 +73,7 @@ mod groups;
 mod ineffective;
 mod json;
 mod key;
+mod load;
 pub mod minio;
 mod network;
 mod operator;

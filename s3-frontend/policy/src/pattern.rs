@@ -314,7 +314,7 @@ mod tests {
                 resource: Resource::Account,
                 resource_account: "111122223333",
                 time_millis: 0,
-                source_ip: [127, 0, 0, 1].into(),
+                source_ip: None,
                 is_tls: false,
                 context: &(),
                 effort: &Effort::default(),

@@ -21,8 +21,8 @@ pub struct Request<'a> {
     pub resource_account: &'a str,
     /// When the request arrived, in Unix milliseconds.
     pub time_millis: i64,
-    /// The IP address from which the request came.
-    pub source_ip: IpAddr,
+    /// The IP address from which the request came, or `None` if the address is unknown.
+    pub source_ip: Option<IpAddr>,
     /// Whether the request came over TLS.
     pub is_tls: bool,
     /// Supplies all other condition keys, such as headers, query parameters and tags.
@@ -252,7 +252,7 @@ impl Request<'_> {
             _ if self.context.replaces(key) => return self.context.value(key, nth),
             KeyName::AwsCurrentTime => Value::Date(self.time_millis),
             KeyName::AwsEpochTime => Value::Number(self.time_millis.div_euclid(1000)),
-            KeyName::AwsSourceIp => Value::Address(self.source_ip),
+            KeyName::AwsSourceIp => Value::Address(self.source_ip?),
             KeyName::AwsSecureTransport => Value::Flag(self.is_tls),
             // Always false, because no service here sends requests on behalf of a principal.
             KeyName::AwsViaAwsService => Value::Flag(false),

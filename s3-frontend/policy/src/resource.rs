@@ -282,7 +282,7 @@ mod tests {
                 resource: Resource::Object { bucket: "b", key: &key },
                 resource_account: "111122223333",
                 time_millis: 0,
-                source_ip: [127, 0, 0, 1].into(),
+                source_ip: None,
                 is_tls: false,
                 context: &(),
                 effort: &Effort::default(),

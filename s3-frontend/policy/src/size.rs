@@ -2,6 +2,7 @@
 //! limits on the total bytes.
 
 use crate::error::{PolicyError, Problem};
+use crate::statement::PolicyKind;
 use crate::translation_mark::is_translation;
 
 /// The maximum size of a bucket policy in bytes, not counting white space.
@@ -17,8 +18,16 @@ const POLICY_CHARS_MAX: usize = 10_240;
 /// The maximum size in bytes, including white space, of any policy except a bucket policy.
 const POLICY_BYTES_MAX: usize = 32 << 10;
 
+/// Rejects a policy that is too long for every policy of its kind.
+pub(crate) fn check_size(json: &str, kind: PolicyKind<'_>) -> Result<(), PolicyError> {
+    match kind {
+        PolicyKind::Bucket(_) => check_bucket_policy_size(json),
+        PolicyKind::Identity | PolicyKind::Session | PolicyKind::Trust => check_policy_size(json),
+    }
+}
+
 /// Rejects a policy that is too long for any user, group, role, access key or session.
-pub(crate) fn check_policy_size(json: &str) -> Result<(), PolicyError> {
+fn check_policy_size(json: &str) -> Result<(), PolicyError> {
     if json.len() <= POLICY_BYTES_MAX && policy_chars(json) <= POLICY_CHARS_MAX {
         return Ok(());
     }
@@ -27,7 +36,7 @@ pub(crate) fn check_policy_size(json: &str) -> Result<(), PolicyError> {
 }
 
 /// Refuses a bucket policy that is too long.
-pub(crate) fn check_bucket_policy_size(json: &str) -> Result<(), PolicyError> {
+fn check_bucket_policy_size(json: &str) -> Result<(), PolicyError> {
     let bytes = significant_chars(json).map(char::len_utf8).sum::<usize>();
     if bytes <= BUCKET_POLICY_BYTES_MAX {
         return Ok(());

@@ -109,7 +109,7 @@ impl Case {
             resource,
             resource_account: if matches!(resource, Resource::Account) { account } else { HOME_ACCOUNT },
             time_millis: OffsetDateTime::parse(time, &Rfc3339).unwrap().unix_timestamp() * 1000,
-            source_ip: source_ip.parse().unwrap(),
+            source_ip: Some(source_ip.parse().unwrap()),
             is_tls,
             context: &keys,
             effort: &Effort::default(),

@@ -2,7 +2,10 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use buckets_policy::minio::{as_minio_returns, differences, export, is_blank, original, translate};
+use buckets_policy::minio::{
+    as_minio_returns, differences, export, import_changes, is_blank, keep_restrictions, narrow, normalize,
+    original, translate, translate_imported,
+};
 use buckets_policy::{Document, PolicyKind, Problem, check_managed_policy_size};
 use serde_json::{Value, json};
 
@@ -37,6 +40,8 @@ fn lists_get_what_their_entries_stand_for() {
     for (effect, field, present, added) in [
         ("Allow", "Action", "s3:GetObject", &["s3:GetObjectVersion"][..]),
         ("Allow", "Action", "s3:GetObjectVersion", &["s3:GetObject"]),
+        ("Allow", "Action", "s3:DeleteObject", &[]),
+        ("Deny", "Action", "s3:DeleteObject", &["s3:DeleteObjectVersion"]),
         ("Allow", "Action", "s3:PutBucketPolicy", &["s3:PutBucketAcl"]),
         ("Deny", "Action", "s3:PutBucketPolicy", &["s3:PutBucketAcl", "s3:PutBucketOwnershipControls"]),
         ("Deny", "Action", "s3:*Obj?ct", &["s3:GetObjectVersion", "s3:DeleteObjectVersion"]),
@@ -148,7 +153,7 @@ fn wildcards_in_a_bucket_policy_stay_in_the_bucket() {
         ("b*", &["b", "b/*"]),
         ("*/a/*", &["b/*/a/*", "b/a/*"]),
         ("?/*.jpg", &["b/*.jpg"]),
-        ("b/${aws:username}", &["b/${aws:username}"]),
+        ("?/${aws:username}", &["b/${aws:username}"]),
     ] {
         let arn = |name: &str| format!("arn:aws:s3:::{name}");
         let text = policy(&reading(&json!({ "Principal": "*", "Resource": arn(pattern) })));
@@ -178,11 +183,154 @@ fn actions_of_a_bucket_policy_lose_the_conditions_on_keys_that_they_cannot_have(
         (&write["Action"], &write["Condition"]["Null"]),
         (&json!(["s3:PutObject"]), &json!({ key: [true] }))
     );
-    assert_eq!(read["Action"], json!(["s3:GetObject", "s3:GetObjectVersion"]));
-    assert_eq!(read["Condition"], json!({ "StringEquals": { "aws:PrincipalAccount": ["anonymous"] } }));
+    assert_eq!((&read["Action"], &read["Condition"]), (&json!(["s3:GetObject"]), &Value::Null));
     let [only] = &statements(json!({ "Null": { key: false } }))[..] else { panic!("not one") };
     assert_eq!(only["Action"], json!(["s3:PutObject"]));
-    assert_eq!(statements(json!({ "StringEquals": { "jwt:sub": "anna" } }))[0]["Effect"], "Deny");
+}
+
+#[test]
+fn a_new_denial_that_no_bucket_policy_can_have_is_refused_instead_of_dropped() {
+    for fields in [
+        json!({ "Effect": "Deny", "Principal": { "AWS": "anna" } }),
+        json!({ "Effect": "Deny", "Principal": "*", "Condition": { "StringEquals": { "jwt:sub": "anna" } } }),
+    ] {
+        let text = policy(&reading(&fields));
+        for stored in [normalize(&text, BUCKET), translate(&text, BUCKET)] {
+            assert!(Document::parse(&stored.unwrap(), BUCKET).is_err(), "{text}");
+        }
+    }
+}
+
+#[test]
+fn loose_syntax_does_not_change_the_meaning() {
+    let deny = json!({ "Effect": "Deny", "Principal": "*", "Action": "s3:DeleteObject" });
+    let valid = policy(&reading(&deny));
+    assert_eq!(normalize(&valid, BUCKET).unwrap(), valid);
+    let loose = valid.replace("Effect", "effect").replace(":::b/*", ":::*/*");
+    let stored = normalize(&loose, BUCKET).unwrap();
+    let expected = json!([{
+        "Effect": "Deny", "Principal": { "AWS": ["*"] }, "Action": ["s3:DeleteObject"], "Resource": ["arn:aws:s3:::b/*"],
+    }]);
+    assert_eq!(statements(&stored), expected);
+    assert!(original(&stored, BUCKET).contains(":::*/*"));
+}
+
+#[test]
+fn a_denial_of_old_versions_in_the_syntax_of_minio_is_not_lost() {
+    let old = json!({ "StringNotEquals": { "s3:versionid": "" } });
+    let text = policy(&reading(&json!({ "Effect": "Deny", "Principal": "*", "Condition": old })));
+    assert_eq!(statements(&normalize(&text, BUCKET).unwrap())[0]["Action"], json!(["s3:GetObjectVersion"]));
+}
+
+fn statements(text: &str) -> Value {
+    serde_json::from_str::<Value>(text).unwrap()["Statement"].take()
+}
+
+#[test]
+fn an_import_writes_out_what_applications_had_and_gives_strangers_no_versions() {
+    let team = policy(&reading(&json!({ "Action": "s3:DeleteObject" })));
+    let imported = translate_imported(&team, PolicyKind::Identity).unwrap();
+    assert_eq!(statements(&imported)[0]["Action"], json!(["s3:DeleteObject", "s3:DeleteObjectVersion"]));
+    assert_eq!(original(&imported, PolicyKind::Identity), imported);
+    assert!(import_changes(&team, PolicyKind::Identity).unwrap().ends_with("name s3:DeleteObjectVersion"));
+
+    let public = reading(&json!({ "Principal": "*" }));
+    assert_eq!(translate_imported(&policy(&public), BUCKET).unwrap(), policy(&public));
+    assert_eq!(import_changes(&policy(&public), BUCKET), None);
+    assert!(differences(&policy(&public), BUCKET).concat().contains("need s3:GetObjectVersion"));
+
+    // If only the denial were limited to unsigned requests, the grant would open `private/` to every user.
+    let private =
+        reading(&json!({ "Principal": "*", "Effect": "Deny", "Resource": "arn:aws:s3:::b/private/*" }));
+    let both = json!({ "Version": "2012-10-17", "Statement": [public, private] }).to_string();
+    let imported = translate_imported(&both, BUCKET).unwrap();
+    let found = statements(&imported);
+    assert_eq!([&found[0]["Condition"], &found[1]["Condition"]], [&unsigned(), &unsigned()]);
+    assert_eq!(found[0]["Action"], json!(["s3:GetObject"]));
+    let exported = export(&imported, BUCKET).unwrap().document.unwrap();
+    assert!(!exported.to_string().contains("anonymous") && exported.to_string().contains("Deny"));
+}
+
+fn unsigned() -> Value {
+    json!({ "StringEquals": { "aws:PrincipalAccount": ["anonymous"] } })
+}
+
+/// Returns a translation as release 0.4.0 has stored it. `written` is null if the original is not embedded.
+fn former(written: &Value, stored: &Value) -> String {
+    let original = json!({ "Version": "2012-10-17", "Statement": written }).to_string();
+    let id = format!("translated from MinIO:{}", if written.is_null() { "" } else { &original });
+    json!({ "Id": id, "Version": "2012-10-17", "Statement": stored }).to_string()
+}
+
+fn on(key: &str, effect: &str, actions: &[&str]) -> Value {
+    json!({ "Effect": effect, "Action": actions, "Resource": [format!("arn:aws:s3:::b/{key}")] })
+}
+
+#[test]
+fn a_former_translation_keeps_only_the_deletion_of_versions_that_its_author_named() {
+    let kind = PolicyKind::Identity;
+    let both = ["s3:DeleteObject", "s3:DeleteObjectVersion"];
+    let written = json!([on("a", "Allow", &both[..1]), on("b", "Allow", &both), on("c", "Deny", &both[..1])]);
+    let stored = json!([on("a", "Allow", &both), on("b", "Allow", &both), on("c", "Deny", &both)]);
+    let text = former(&written, &stored);
+    let document = Document::parse(&text, kind).unwrap();
+    let expected = json!([on("a", "Allow", &both[..1]), on("b", "Allow", &both), on("c", "Deny", &both)]);
+    assert_eq!((statements(document.text()), document.stored_text()), (expected, &*text));
+    assert_eq!(statements(&original(&text, kind)), written);
+    assert!(narrow(document.text(), kind).unwrap().is_none());
+
+    // Without the original, nobody knows who has named the action. A wildcard is always the author's.
+    let stored = json!([on("b", "Allow", &both), on("c", "Allow", &both[1..]), on("d", "Allow", &["s3:*"])]);
+    let narrowed = narrow(&former(&Value::Null, &stored), kind).unwrap().unwrap();
+    assert_eq!(
+        statements(&narrowed.text),
+        json!([on("b", "Allow", &both[..1]), on("d", "Allow", &["s3:*"])])
+    );
+    assert_eq!(Vec::from_iter(narrowed.changes), ["no longer allows s3:DeleteObjectVersion"]);
+}
+
+#[test]
+fn a_former_translation_that_an_operator_has_narrowed_gains_nothing_from_its_original() {
+    let stored = json!([on("a", "Allow", &["s3:PutObject"])]);
+    let text = former(&json!([on("*", "Allow", &["s3:*"])]), &stored);
+    assert_eq!(statements(&original(&text, PolicyKind::Identity)), stored);
+}
+
+#[test]
+fn a_former_bucket_policy_denies_everybody_and_shows_strangers_no_versions() {
+    let public = |mut statement: Value, condition: Value| {
+        statement["Principal"] = json!({ "AWS": ["*"] });
+        if !condition.is_null() {
+            statement["Condition"] = condition;
+        }
+        statement
+    };
+    let but = |actions: &[&str]| json!({ "Effect": "Deny", "NotAction": actions, "Resource": ["arn:aws:s3:::b/c"] });
+    let reads = ["s3:GetObject", "s3:GetObjectVersion"];
+    let own_limit = public(on("d", "Deny", &reads[..1]), unsigned());
+    let [written, stored] = [(&reads[..1], Value::Null), (&reads[..], unsigned())].map(|(actions, limit)| {
+        let translated = [on("a", "Allow", actions), on("b", "Deny", actions), but(actions)];
+        let translated = translated.map(|statement| public(statement, limit.clone()));
+        Value::from([&translated[..], std::slice::from_ref(&own_limit)].concat())
+    });
+    let expected = json!([
+        public(on("a", "Allow", &reads[..1]), unsigned()),
+        public(on("b", "Deny", &reads), Value::Null),
+        public(but(&reads[..1]), Value::Null),
+        own_limit,
+    ]);
+    assert_eq!(statements(Document::parse(&former(&written, &stored), BUCKET).unwrap().text()), expected);
+}
+
+#[test]
+fn an_edit_keeps_the_reach_of_a_denial_until_that_reach_is_written_out() {
+    let kind = PolicyKind::Identity;
+    let text = policy(&on("a", "Deny", &["s3:DeleteObject"]));
+    let stored = translate(&text, kind).unwrap();
+    let kept = keep_restrictions(&text, Some(&stored), kind);
+    assert_eq!(statements(&kept), statements(&stored));
+    assert_eq!(original(&kept, kind), kept);
+    assert_eq!(keep_restrictions(&text, Some(&kept), kind), text);
 }
 
 #[test]
@@ -264,4 +412,12 @@ fn an_export_keeps_the_reach_of_denials_that_minio_reads_more_narrowly() {
     assert!(exported(of_groups).is_err_and(|why| why.contains("variable jwt:groups")));
     let attaching = exported(json!({ "Effect": "Deny", "Action": "admin:UpdatePolicyAssociation" }));
     assert!(attaching.unwrap().document.unwrap().to_string().contains("admin:AttachUserOrGroupPolicy"));
+}
+
+#[test]
+fn an_export_lets_nobody_destroy_versions_who_cannot_do_that_here() {
+    let text = policy(&on("*", "Allow", &["s3:GetObject", "s3:DeleteObject"]));
+    let exported = export(&translate(&text, PolicyKind::Identity).unwrap(), PolicyKind::Identity).unwrap();
+    let denial = on("*", "Deny", &["s3:DeleteObjectVersion"]);
+    assert!(exported.document.unwrap()["Statement"].as_array().unwrap().contains(&denial));
 }

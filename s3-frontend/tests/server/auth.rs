@@ -170,13 +170,12 @@ fn a_version_presigned_in_the_older_version_cannot_become_part_of_another_parame
 /// Signature Version 2 does not cover all parameters, so the holder of the URL can add some and change
 /// others.
 #[test]
-fn a_listing_presigned_in_the_older_version_shows_only_names() {
+fn a_listing_presigned_in_the_older_version_is_refused() {
     with_bucket(|_, mut client| async move {
         client.send(Request::new("PUT", "/bucket/key").header("x-amz-meta-a", "b")).await.expect(200);
-        let url = client.presign_version_2("GET", "/bucket?list-type=2", "/bucket", 60);
-        client.write(format!("GET {url}&metadata=true HTTP/1.1\r\nHost: h\r\n\r\n")).await;
-        let presigned = client.reply("GET").await.expect(200);
-        assert_eq!((presigned.elements("Key").len(), presigned.element("UserMetadata")), (1, None));
+        let url = client.presign_version_2("GET", "/bucket?list-type=2&prefix=other", "/bucket", 60);
+        client.write(format!("GET {} HTTP/1.1\r\nHost: h\r\n\r\n", url.replace("&prefix=other", ""))).await;
+        assert!(client.reply("GET").await.expect(403).text().contains("version 4"));
         let signed = client.get("/bucket?list-type=2&metadata=true").await.expect(200);
         assert!(signed.element("UserMetadata").is_some());
         let url = client.presign_version_2("GET", "/bucket?archive=tar&prefix=x", "/bucket?archive=tar", 60);

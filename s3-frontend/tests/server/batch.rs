@@ -616,7 +616,7 @@ fn what_is_done_counts_even_if_the_report_cannot_be_written() {
         let left = root.get("/source?list-type=2").await.expect(200).elements("Key").len();
         assert_eq!(left as u64 + done, OBJECTS);
 
-        put_policy(&fixture, "most", all_but("s3:DeleteBucket")).await;
+        put_policy(&fixture, "most", all_but("s3:PutObjectAcl")).await;
         root.post(JOBS, json!({ "resume": { "job": id } }).to_string()).await.expect(200);
         let job = ended(&fixture, &mut root).await;
         assert_eq!((&job["state"], &job["done"]), (&json!("done"), &json!(OBJECTS)), "{job}");

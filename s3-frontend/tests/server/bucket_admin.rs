@@ -144,7 +144,7 @@ fn forks_and_mirrors_need_the_permission_to_read_every_object() {
         };
         let cases = [
             (vec![allow("bucket/*")], true),
-            (vec![allow("b*"), deny("bucket2/*"), deny("bucket")], true),
+            (vec![allow("b*"), deny("bucket2/*"), statement("Deny", "s3:Get*", "bucket")], true),
             (vec![except("Allow", "other/*"), except("Deny", "bucket/*")], true),
             (vec![], false),
             (vec![allow("bucket/"), allow("bucket/public/*"), allow("bucket/?")], false),

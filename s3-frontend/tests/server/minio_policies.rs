@@ -28,16 +28,20 @@ fn on_objects(effect: &str, actions: &[&str]) -> Value {
 }
 
 #[test]
-fn policies_of_iam_and_of_sessions_are_translated_and_read_back_as_written() {
+fn only_policies_from_mc_and_of_sessions_are_extended_and_all_are_read_back_as_written() {
     with_both(async |fixture, mut root, is_minio| {
         let status = if is_minio { 200 } else { 403 };
         let mut anna = user(&fixture, "anna", &[]).await;
         let text = allow("s3:*", "arn:aws:s3:::bucket/*");
         let inline = [("UserName", "anna"), ("PolicyName", "own"), ("PolicyDocument", &text)];
         root.query("iam", "PutUserPolicy", &inline).await.expect(200);
-        anna.get("/bucket").await.expect(status);
-        let shown = root.query("iam", "GetUserPolicy", &inline[..2]).await.expect(200);
-        assert_eq!(shown.element("PolicyDocument").unwrap().matches("bucket").count(), 1);
+        anna.get("/bucket").await.expect(403);
+
+        root.put("/minio/admin/v3/add-canned-policy?name=by-mc", text.clone()).await.expect(200);
+        user(&fixture, "bert", &["by-mc"]).await.get("/bucket").await.expect(status);
+        let listed = identities(&fixture, json!({ "listPolicies": {} })).await;
+        let shown = listed.as_array().unwrap().iter().find(|policy| policy["name"] == "by-mc").unwrap();
+        assert_eq!(shown["text"].as_str().unwrap().matches("bucket").count(), 1);
 
         let reply = root.query("sts", "AssumeRole", &[("Policy", &text)]).await;
         holder(&fixture, reply).await.get("/bucket").await.expect(status);
@@ -45,26 +49,40 @@ fn policies_of_iam_and_of_sessions_are_translated_and_read_back_as_written() {
 }
 
 #[test]
-fn a_bucket_policy_in_its_stored_form_is_not_translated() {
-    with_both(async |_, mut root, is_minio| {
+fn a_denial_for_everybody_holds_for_signed_requests_even_in_a_former_translation() {
+    with_both(async |_, mut root, _| {
         let mut deny = on_objects("Deny", &["s3:GetObject"]);
         deny["Principal"] = "*".into();
-        let text = policy_of([deny]);
-        let stored =
-            |method| Request::new(method, "/bucket?policy").header("x-buckets-policy-form", "stored");
-        root.put("/bucket?policy", text.clone()).await.expect(204);
-        root.get("/bucket/key").await.expect(if is_minio { 200 } else { 403 });
-        assert!(!root.get("/bucket?policy").await.expect(200).text().contains("anonymous"));
-        assert_eq!(root.send(stored("GET")).await.expect(200).text().contains("anonymous"), is_minio);
-        root.send(stored("PUT").body(text)).await.expect(204);
-        root.get("/bucket/key").await.expect(403);
-        // Reading the policy and saving it again, as `mc anonymous set` does, does not lift the denial.
-        let shown = root.get("/bucket?policy").await.expect(200).body;
-        root.put("/bucket?policy", shown.clone()).await.expect(204);
-        root.get("/bucket/key").await.expect(403);
-        root.delete("/bucket?policy").await.expect(204);
-        root.put("/bucket?policy", shown).await.expect(204);
-        root.get("/bucket/key").await.expect(if is_minio { 200 } else { 403 });
+        let written = policy_of([&deny]);
+        deny["Condition"] = json!({ "StringEquals": { "aws:PrincipalAccount": ["anonymous"] } });
+        let former = json!({ "Id": "translated from MinIO:", "Version": "2012-10-17", "Statement": [deny] });
+        for text in [written, former.to_string()] {
+            root.put("/bucket?policy", text.clone()).await.expect(204);
+            root.get("/bucket/key").await.expect(403);
+            let stored = Request::new("GET", "/bucket?policy").header("x-buckets-policy-form", "stored");
+            assert_eq!(root.send(stored).await.expect(200).text(), text);
+            // Reading the policy and saving it again, as `mc anonymous set` does, does not lift the denial.
+            let shown = root.get("/bucket?policy").await.expect(200);
+            assert!(!shown.text().contains("anonymous"));
+            root.put("/bucket?policy", shown.body).await.expect(204);
+            root.get("/bucket/key").await.expect(403);
+            root.delete("/bucket?policy").await.expect(204);
+            root.get("/bucket/key").await.expect(200);
+        }
+    });
+}
+
+#[test]
+fn readonly_reads_versions_only_where_no_other_policy_limits_it_to_current_objects() {
+    with_both(async |fixture, _, is_minio| {
+        let old = "/bucket/key?versionId=null";
+        user(&fixture, "anna", &["readonly"]).await.get(old).await.expect(if is_minio { 200 } else { 403 });
+        let policy = policy_of([on_objects("Allow", &["s3:GetObject"])]);
+        let key = identities(&fixture, json!({ "addKey": { "user": "anna", "policy": policy } })).await;
+        let [access_key, secret_key] = ["accessKey", "secretKey"].map(|field| key[field].as_str().unwrap());
+        let mut limited = fixture.client_of(access_key, secret_key).await;
+        limited.get("/bucket/key").await.expect(200);
+        limited.get(old).await.expect(403);
     });
 }
 

@@ -19,14 +19,17 @@ fn put_with_acl(target: &str, acl: &str) -> Request {
 }
 
 #[test]
-fn a_private_list_closes_the_object_in_snapshots() {
+fn no_access_control_list_opens_a_snapshot_to_outsiders() {
     with_server(|fixture| async move {
         let mut root = fixture.client().await;
         let create = put_with_acl("/bucket", "public-read-write");
         root.send(create.header("x-amz-object-ownership", "ObjectWriter")).await.expect(200);
         root.send(put_with_acl("/bucket/key", "public-read")).await.expect(200);
         root.send(take()).await.expect(200);
-        anonymous(&fixture, "GET", PAST, "").await.expect(200);
+        anonymous(&fixture, "GET", "/bucket/key", "").await.expect(200);
+        for target in [PAST, "/bucket--snapshot-past", "/bucket--snapshot-never/key"] {
+            anonymous(&fixture, "GET", target, "").await.expect(403);
+        }
         root.send(put_with_acl("/bucket/key?acl", "private")).await.expect(200);
         anonymous(&fixture, "GET", PAST, "").await.expect(403);
         root.delete("/bucket/key").await.expect(204);
@@ -80,7 +83,7 @@ fn whoever_may_list_a_prefix_compares_and_restores_it() {
     with_bucket(|fixture, mut root| async move {
         let statements = json!([
             { "Effect": "Allow", "Action": ["admin:ManageSnapshots", "s3:DeleteObject"], "Resource": "*" },
-            { "Effect": "Allow", "Action": "s3:ListBucket", "Resource": "*",
+            { "Effect": "Allow", "Action": ["s3:ListBucket", "s3:ListBucketVersions"], "Resource": "*",
               "Condition": { "StringLike": { "s3:prefix": "home/*" } } },
         ]);
         let mut alice = user_with(&fixture, "alice", statements).await;

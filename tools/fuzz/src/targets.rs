@@ -196,14 +196,14 @@ fn policy(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     for kind in [PolicyKind::Identity, PolicyKind::Bucket("b"), PolicyKind::Trust] {
         let Ok(document) = Document::parse(text, kind) else { continue };
-        assert_eq!(Document::parse(document.text(), kind).as_ref(), Ok(&document));
+        assert_eq!(Document::parse(document.stored_text(), kind).as_ref(), Ok(&document));
         let request = Request {
             principal: Principal::Anonymous,
             action: Action::GetObject,
             resource: Resource::Object { bucket: "b", key: "home/a*?" },
             resource_account: "111122223333",
             time_millis: 0,
-            source_ip: IpAddr::from([127, 0, 0, 1]),
+            source_ip: Some(IpAddr::from([127, 0, 0, 1])),
             is_tls: false,
             context: &(),
             effort: &Effort::default(),

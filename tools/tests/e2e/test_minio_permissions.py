@@ -202,7 +202,7 @@ def without_missing_keys(pairs):
 
 
 # What is refused although MinIO allows it.
-ALWAYS = {("no-lists", "data: versions")}
+ALWAYS = {("no-lists", "data: versions"), (None, "site: versions"), (None, "site: get version of folders/one")}
 AS_AWS = {("uploader", "data: put with tags")}
 
 
@@ -227,27 +227,36 @@ def test_after_a_migration_everybody_may_do_the_same_or_is_reported(minio, compa
             "policy no-lists differs from MinIO: listings of versions are denied",
             "policy uploader differs from MinIO: uploads with tags",
             "policy watcher differs from MinIO: it names buckets for administration",
+            "policy folders is changed to keep the access that it gave at MinIO: its statements now also name",
+            "the policy of bucket site differs from MinIO: unsigned requests for old versions",
             "user former is disabled here",
             "policy readonly becomes readonly-minio",
             "policy long becomes long, long-part2",
             "the policy of bucket site: statements that name users are left out",
         ):
             assert text in reported, reported
-        assert "policy objects" not in reported and "policy readwrite" not in reported
+        assert "policy objects differs" not in reported and "policy readwrite" not in reported
 
 
-def test_policies_that_are_written_for_minio_mean_the_same_and_no_more_after_a_switch(minio):
+def test_policies_that_are_written_for_minio_differ_only_as_documented_and_allow_no_more_after_a_switch(minio):
     # These are in the policy by name, but without effect at MinIO.
     named = {("versions", "data: delete version"), ("versions", "data: get tags")}
-    # MinIO ignores that this administrator is limited to one bucket.
-    refused = ALWAYS | {("watcher", "policies")}
+    # MinIO ignores that this administrator is limited to one bucket, and lets s3:DeleteObject destroy versions.
+    refused = ALWAYS | {("watcher", "policies"), ("folders", "data: delete version")}
+    # The statements for * also hold for signed requests.
+    public = {name for caller, name in minio.allowed - ALWAYS if caller is None}
+    named |= {(caller, name) for caller in CALLERS for name in public if caller not in ("disabled", "key-limited", "key-empty")}
+    named -= minio.allowed
+    refused |= {pair for pair in minio.allowed if pair[0] in CALLERS and pair[1] in ("site: get closed/one", "site: get version of file")}
     with node_with("minio") as node:
         fill(node)
         assert compare(minio, node, CALLERS) == (named, refused)
         restart_as_aws(node)
         more, less = compare(minio, node, CALLERS)
         assert more == named
-        assert {pair for pair in without_missing_keys(less) if pair[0] != "reader"} == refused | AS_AWS
+        assert {pair for pair in without_missing_keys(less) if pair[0] != "reader"} == {
+            pair for pair in refused | AS_AWS if pair[0] != "reader"
+        }
 
 
 def test_mc_and_the_sdk_read_back_what_they_read_from_minio(minio, tmp_path):

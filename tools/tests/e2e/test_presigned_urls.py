@@ -45,9 +45,10 @@ def test_get_and_put_with_curl(presigner, bucket, tmp_path, size):
     assert curl("--range", "0-0", url)[0] == (206 if size else 416)
 
 
-def test_delete_and_list_with_curl(s3, presigner, bucket):
+def test_delete_and_list_with_curl(server, s3, presigner, bucket):
     s3.put_object(Bucket=bucket, Key="k", Body=b"x")
-    status, answer = curl(presigner.generate_presigned_url("list_objects_v2", {"Bucket": bucket, "Prefix": "k"}))
+    lister = server.client(signature_version="s3v4")
+    status, answer = curl(lister.generate_presigned_url("list_objects_v2", {"Bucket": bucket, "Prefix": "k"}))
     assert status == 200 and b"<Key>k</Key>" in answer
     url = presigner.generate_presigned_url("delete_object", {"Bucket": bucket, "Key": "k"})
     assert curl("--request", "DELETE", url)[0] == 204

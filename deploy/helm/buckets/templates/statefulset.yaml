@@ -66,6 +66,10 @@ spec:
               value: http://{{ $name }}:{{ .Values.service.port }}
             - name: BUCKETS_ADMIT_EMPTY_DISKS
               value: {{ include "buckets.admitEmptyDisks" . | quote }}
+            {{- with .Values.trustedProxies }}
+            - name: BUCKETS_TRUSTED_PROXIES
+              value: {{ join "," . | quote }}
+            {{- end }}
             {{- with include "buckets.declaredEnv" . }}{{ trim . | nindent 12 }}{{ end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           {{- with .Values.extraEnvFrom }}

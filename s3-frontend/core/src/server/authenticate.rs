@@ -68,6 +68,11 @@ pub(super) fn authenticate(call: &mut Call<'_>, body: &mut RequestBody<'_>) -> S
         // SigV2 is rejected because it does not sign the parameters of the admin API, such as the name of a
         // user.
         Err(auth::unsupported_version())
+    } else if lists_by_prefix(operation) && version2::is_presigned(target) {
+        Err(Code::AccessDenied.with_message(
+            "A presigned listing needs a signature of version 4, because version 2 does not sign the prefix. With \
+             boto3, set signature_version to s3v4.",
+        ))
     } else if version2::is_presigned(target) {
         version2::authenticate(head, target, host_bucket(), expected, look_up)
             .map(|caller| (caller, None, without_age(SignatureScheme::Version2, SignaturePlace::Query)))
@@ -117,6 +122,20 @@ pub(super) fn authenticate(call: &mut Call<'_>, body: &mut RequestBody<'_>) -> S
     body.set_payload(head, payload)?;
     (call.caller, call.signature) = (Some(caller), Some(signature));
     Ok(())
+}
+
+/// Whether the parameter `prefix` limits what the response to `operation` reveals.
+fn lists_by_prefix(operation: Operation) -> bool {
+    matches!(
+        operation,
+        Operation::GetBucketChanges
+            | Operation::ListBuckets
+            | Operation::ListMultipartUploads
+            | Operation::ListObjectVersions
+            | Operation::ListObjects
+            | Operation::ListObjectsV2
+            | Operation::ListenBucketNotification
+    )
 }
 
 pub(super) fn is_signed(head: &Head, target: &Target) -> bool {

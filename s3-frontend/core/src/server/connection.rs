@@ -25,7 +25,7 @@ use super::response::{RequestContext, Response, error_response};
 use super::response_writer::{ResponseWriter, SendFailed};
 use super::services::{catalog, control};
 use super::socket::connection_table::{ConnectionState, TableEntry};
-use super::socket::proxy::{behind_proxy, warn_of_untrusted_proxy};
+use super::socket::proxy::{behind_proxy, untrusted_proxy};
 use super::socket::read_buffer::ReadBuffer;
 use super::socket::transport::Transport;
 use super::telemetry::tally::RequestCounts;
@@ -270,11 +270,9 @@ impl Connection {
         let digits = id_digits(number);
         let request_id = std::str::from_utf8(&digits).unwrap_or_default();
         head.is_local = stream.is_local();
-        let (client, is_encrypted) =
-            behind_proxy(head, &shared.options.trusted_proxies, *client, stream.is_encrypted());
-        if shared.options.is_as_minio() && shared.options.trusted_proxies.is_empty() {
-            warn_of_untrusted_proxy(head, client);
-        }
+        let trusted = &shared.options.trusted_proxies;
+        let untrusted_proxy = untrusted_proxy(head, trusted, *client);
+        let (client, is_encrypted) = behind_proxy(head, trusted, *client, stream.is_encrypted());
         let context = RequestContext {
             request_id,
             host_id: &shared.host_id,
@@ -284,6 +282,7 @@ impl Connection {
             is_encrypted,
             tls_version: stream.tls_version(),
             client,
+            untrusted_proxy,
         };
 
         let env = &shared.env;
@@ -450,6 +449,7 @@ impl Connection {
             is_encrypted: self.stream.is_encrypted(),
             tls_version: self.stream.tls_version(),
             client: self.client,
+            untrusted_proxy: None,
         };
         let response = error_response(&context, error, "/");
         let status = response.head.status();

@@ -47,7 +47,7 @@ fn replace_message(call: &Call<'_>, error: &mut S3Error) {
             error.details.push(("Reason", error.message.to_string()));
             ACCESS_DENIED.into()
         }
-        (Some(Cause::Denied), _) => format!("{ACCESS_DENIED} {}", error.message).into(),
+        (Some(Cause::Denied | Cause::DeniedUnlikeMinio), _) => format!("{ACCESS_DENIED} {}", error.message).into(),
         // Terraform's MinIO provider searches the message for `ObjectLockConfiguration`, written as one word.
         _ if error.message == BUCKET_WITHOUT_LOCK => "Bucket is missing ObjectLockConfiguration".into(),
         (_, code) if error.message != code.message() => return,
@@ -89,7 +89,7 @@ fn usual_code(call: &Call<'_>, error: &S3Error) -> Code {
         {
             return error.code;
         }
-        Some(Cause::NotXml | Cause::WrongChecksum | Cause::Denied) | None => {}
+        Some(Cause::NotXml | Cause::WrongChecksum | Cause::Denied | Cause::DeniedUnlikeMinio) | None => {}
     }
     let is_empty = call.head.framing() == Framing::None;
     let has_locks = call.look_at_bucket(|bucket| bucket.settings.lock.is_some()) == Some(true);

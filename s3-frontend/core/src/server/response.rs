@@ -14,7 +14,7 @@ use buckets_engine::object::get::BodyStream;
 use futures::future::{Either, select};
 use std::borrow::Cow;
 use std::cell::Cell;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 
 /// When and how a request arrived, and the values needed to start its response.
@@ -36,9 +36,16 @@ pub struct RequestContext<'a> {
     /// The address of the client, if it is known. Behind a trusted proxy, the address comes from
     /// `X-Forwarded-For`.
     pub client: Option<SocketAddr>,
+    /// The sender of the request, if the sender is a proxy that is not trusted. `client` is then that proxy.
+    pub untrusted_proxy: Option<IpAddr>,
 }
 
 impl RequestContext<'_> {
+    /// Returns the address of the client as policies see it, or `None` if that address is unknown.
+    pub fn known_client(&self) -> Option<SocketAddr> {
+        if self.untrusted_proxy.is_some() { None } else { self.client }
+    }
+
     /// When the request came, in Unix seconds.
     pub fn unix_seconds(&self) -> i64 {
         i64::try_from(self.unix_ms / 1000).unwrap_or(i64::MAX)

@@ -1,7 +1,7 @@
 //! Translates the actions of a MinIO policy. For some requests, MinIO checks a different action than AWS
 //! does.
 
-use super::{Fields, is_allow, texts};
+use super::fields::{Fields, Meaning, is_allow, is_for_everybody, texts};
 use crate::action::{Action, ActionSet, ResourceType};
 use serde_json::Value;
 
@@ -36,7 +36,13 @@ pub(super) fn meant_by(entry: &str) -> ActionSet {
     }
 }
 
-fn named(statement: &Fields, field: &str) -> ActionSet {
+/// Whether `action` is the counterpart of another action for object versions.
+pub(super) fn is_of_versions(action: Action) -> bool {
+    OF_VERSIONS.iter().any(|(_, version)| *version == action)
+}
+
+/// Returns the actions that the entries of `field` match.
+pub(super) fn named(statement: &Fields, field: &str) -> ActionSet {
     texts(statement, field).into_iter().fold(ActionSet::default(), |all, entry| all.union(&meant_by(entry)))
 }
 
@@ -49,8 +55,8 @@ pub(super) fn from_statement(statement: &Fields) -> ActionSet {
     }
 }
 
-/// Adds to `Action` or `NotAction` the further actions that the existing entries imply at MinIO.
-pub(super) fn add_implied(statement: &mut Fields) {
+/// Adds to `Action` or `NotAction` the further actions that the existing entries imply with `meaning`.
+pub(super) fn add_implied(statement: &mut Fields, meaning: Meaning) {
     let is_not = statement.contains_key("NotAction");
     let field = if is_not { "NotAction" } else { "Action" };
     let present = named(statement, field);
@@ -78,7 +84,16 @@ pub(super) fn add_implied(statement: &mut Fields) {
         // MinIO does check whether that action is denied.
         added.retain(|action| *action != Action::DeleteObjectVersion);
     }
-    added.retain(|action| !present.contains(*action));
+    let allows_more = is_allow != is_not;
+    let is_public = is_for_everybody(statement);
+    added.retain(|action| match meaning {
+        _ if present.contains(*action) => false,
+        Meaning::Aws => false,
+        // Versioning must protect against a key that may only delete.
+        Meaning::Minio if allows_more => !is_public && *action != Action::DeleteObjectVersion,
+        Meaning::Imported { .. } if allows_more && is_public => !is_of_versions(*action),
+        _ => true,
+    });
     if let Some(Value::Array(list)) = statement.get_mut(field) {
         list.extend(added.iter().map(|action| Value::from(action.to_string())));
     }

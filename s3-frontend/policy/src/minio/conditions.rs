@@ -1,13 +1,14 @@
 //! Translates the conditions and policy variables that have a different meaning at MinIO.
 
-use super::{Fields, actions, is_allow};
+use super::actions;
+use super::fields::{Fields, is_allow};
 use crate::action::Action;
 use crate::error::{PolicyError, Problem};
 use crate::key::{ConditionKey, KeyName};
 use crate::operator::{Comparison, Operator, SetOperator};
 use crate::pattern::{Pattern, Syntax};
 use crate::request::ANONYMOUS;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// The `aws:` and `s3:` condition keys that MinIO supports.
 const KEYS: [KeyName; 32] = [
@@ -250,6 +251,25 @@ impl Term {
             _ => if_exists || set.map_or(is_not, |set| set == SetOperator::All),
         }
     }
+}
+
+/// Removes the condition that [`Conditions::limit_to_anonymous`] adds. Returns whether `statement` had that
+/// condition.
+pub(super) fn remove_limit_to_anonymous(statement: &mut Fields) -> bool {
+    let key = KeyName::AwsPrincipalAccount.text();
+    let Some(Value::Object(operators)) = statement.get_mut("Condition") else { return false };
+    let Some(Value::Object(keys)) = operators.get_mut("StringEquals") else { return false };
+    if keys.get(key) != Some(&json!([ANONYMOUS])) {
+        return false;
+    }
+    keys.remove(key);
+    if keys.is_empty() {
+        operators.remove("StringEquals");
+    }
+    if operators.is_empty() {
+        statement.remove("Condition");
+    }
+    true
 }
 
 /// Whether `text` contains a policy variable that some requests do not have. For such a request, a negated

@@ -1,7 +1,9 @@
 //! Describes the cases in which a translated policy decides differently from MinIO.
 
 use super::conditions::{Conditions, NEVER_MISSING, Term};
-use super::{Fields, actions, is_allow, resources, spelling, statements_of, texts};
+use super::fields::{Fields, is_allow, statements_of, texts};
+use super::translation::translate_imported;
+use super::{actions, resources, spelling};
 use crate::action::{Action, ActionSet, ResourceType};
 use crate::key::KeyName;
 use crate::operator::Comparison;
@@ -38,7 +40,36 @@ pub fn differences(text: &str, kind: PolicyKind<'_>) -> Vec<String> {
         found.extend(of_variables(statement));
     }
     found.extend(of_uploads(&allowed, is_of_bucket));
+    if is_of_bucket {
+        let lacks =
+            |(checked, version): &(Action, Action)| allowed.contains(*checked) && !allowed.contains(*version);
+        let lacking: Vec<String> =
+            actions::OF_VERSIONS.into_iter().filter(lacks).map(|(_, version)| version.to_string()).collect();
+        if !lacking.is_empty() {
+            found.insert(format!("unsigned requests for old versions need {} here", lacking.join(", ")));
+        }
+    }
     found.into_iter().collect()
+}
+
+/// Describes how [`translate_imported`] changes the statements of a policy. Returns `None` if the statements
+/// stay as they are.
+pub fn import_changes(text: &str, kind: PolicyKind<'_>) -> Option<String> {
+    let (_, before) = spelling::read(text).ok()?;
+    let (_, after) = spelling::read(&translate_imported(text, kind).ok()?).ok()?;
+    if statements_of(&before).eq(statements_of(&after)) {
+        return None;
+    }
+    let entries = |policy| -> BTreeSet<&str> {
+        let fields = ["Action", "NotAction", "Resource", "NotResource"];
+        statements_of(policy).flat_map(|one| fields.map(|field| texts(one, field))).flatten().collect()
+    };
+    let added: Vec<&str> = entries(&after).difference(&entries(&before)).copied().collect();
+    Some(if added.is_empty() {
+        "its statements are rewritten".to_owned()
+    } else {
+        format!("its statements now also name {}", added.join(", "))
+    })
 }
 
 fn of_uploads(allowed: &ActionSet, is_of_bucket: bool) -> Vec<String> {
@@ -144,7 +175,7 @@ fn of_resources(statement: &Fields, meant: &ActionSet) -> Vec<String> {
 fn of_condition(term: &Term) -> Option<String> {
     let how = match term.name {
         KeyName::AwsPrincipalType => "is User here for all keys and sessions of a user, not AssumedRole",
-        KeyName::AwsSourceIp => "is the address of the connection here, never that in X-Forwarded-For",
+        KeyName::AwsSourceIp => "is unknown here behind a proxy that is not in trusted_proxies",
         KeyName::S3MaxKeys => "is 1000 here if a listing does not have the parameter",
         KeyName::Other if term.key.starts_with("sts:") => return None,
         KeyName::Other => "exists here only for people who sign in with that provider",

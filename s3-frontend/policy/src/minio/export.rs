@@ -4,10 +4,13 @@
 //! condition, or interpret it differently, the export fails.
 
 use super::actions::{self, OF_VERSIONS, meant_by};
-use super::conditions::{Conditions, may_lack_variable};
+use super::conditions::{Conditions, may_lack_variable, remove_limit_to_anonymous};
+use super::fields::{Fields, Meaning, VERSION, is_allow, is_for_everybody, statements_of, texts};
+use super::former::narrowed;
 use super::known_actions::entries;
+use super::originals::recover;
 use super::resources::{has_inner_wildcard, matched_bucket};
-use super::{Fields, VERSION, is_allow, original, spelling, statements_of, texts};
+use super::spelling;
 use crate::action::{Action, ActionSet, ResourceType};
 use crate::request::S3_ARN_START;
 use crate::statement::PolicyKind;
@@ -51,14 +54,18 @@ pub struct Exported {
 /// Converts `stored` into a policy that allows at MinIO what `stored` allows here, or less. An error names
 /// the restriction that MinIO cannot express.
 pub fn export(stored: &str, kind: PolicyKind<'_>) -> Result<Exported, String> {
-    let text = original(stored, kind);
+    let is_of_bucket = matches!(kind, PolicyKind::Bucket(_));
+    // The original of a bucket policy would give strangers more at MinIO than its translation does here.
+    let original = recover(stored, kind).filter(|(_, meaning)| *meaning != Meaning::Aws && !is_of_bucket);
+    let is_for_minio = original.is_some();
+    let text = original.map_or_else(|| narrowed(stored, kind), |(original, _)| original.into());
     let (_, policy) = spelling::read(&text).map_err(|error| error.to_string())?;
     let grants = statements_of(&policy).filter(|statement| is_allow(statement));
     let mut writer = Writer {
-        is_for_minio: text != stored,
+        is_for_minio,
         has_variables: is_translation(stored)
             || policy.get("Version").is_some_and(|version| version == VERSION),
-        is_of_bucket: matches!(kind, PolicyKind::Bucket(_)),
+        is_of_bucket,
         granted: grants
             .fold(ActionSet::default(), |all, statement| all.union(&actions::from_statement(statement))),
         statements: Vec::new(),
@@ -67,9 +74,10 @@ pub fn export(stored: &str, kind: PolicyKind<'_>) -> Result<Exported, String> {
     for (index, statement) in statements_of(&policy).enumerate() {
         let mut statement = statement.clone();
         if writer.is_for_minio && statement.contains_key("NotAction") {
-            actions::add_implied(&mut statement);
+            actions::add_implied(&mut statement, Meaning::Minio);
         }
-        writer.add(&statement).map_err(|why| format!("statement {} {why}", index + 1))?;
+        let is_for_anonymous = is_for_everybody(&statement) && remove_limit_to_anonymous(&mut statement);
+        writer.add(&statement, is_for_anonymous).map_err(|why| format!("statement {} {why}", index + 1))?;
     }
     let Writer { statements, lacks_grants, .. } = writer;
     let document = (!statements.is_empty()).then(|| json!({ "Version": VERSION, "Statement": statements }));
@@ -89,18 +97,16 @@ struct Writer {
 }
 
 impl Writer {
-    fn add(&mut self, statement: &Fields) -> Result<(), String> {
+    /// `is_for_anonymous` is whether `statement` applies only to unsigned requests.
+    fn add(&mut self, statement: &Fields, is_for_anonymous: bool) -> Result<(), String> {
         if self.is_of_bucket {
-            let principals = statement.get("Principal").and_then(Value::as_object);
-            let is_for_everybody = principals.is_some_and(|types| texts(types, "AWS").contains(&"*"));
-            let is_for_anonymous = is_for_everybody && self.is_for_minio;
             if !is_allow(statement) && !is_for_anonymous {
                 return Err(
                     "denies something to users, and MinIO applies a bucket policy only to unsigned requests"
                         .to_owned(),
                 );
             }
-            if !is_for_everybody {
+            if !is_for_everybody(statement) {
                 self.lacks_grants = true;
                 return Ok(());
             }
@@ -178,7 +184,7 @@ impl Writer {
         let names_version = self.is_for_minio && texts(statement, "Action").contains(&"s3:GetObjectVersion");
         for (action, included, is_wider) in [
             (Action::GetObjectVersion, Action::GetObject, !names_version),
-            (Action::DeleteObject, Action::DeleteObjectVersion, self.is_of_bucket && !includes_versions),
+            (Action::DeleteObject, Action::DeleteObjectVersion, self.is_of_bucket),
         ] {
             if is_wider && meant.contains(action) && !meant.contains(included) {
                 meant = meant.without(&ActionSet::from_iter([action]));
@@ -186,7 +192,7 @@ impl Writer {
             }
         }
         let lacks_versions = |(checked, version): &(Action, Action)| {
-            !includes_versions
+            (!includes_versions || *checked == Action::DeleteObject)
                 && *checked != Action::ListBucket
                 && meant.contains(*checked)
                 && !meant.contains(*version)

@@ -1,7 +1,8 @@
 //! Translates the resources of a statement so that they match what they match at MinIO.
 
+use super::actions;
 use super::conditions::with_our_variables;
-use super::{Fields, actions, is_allow, texts};
+use super::fields::{Fields, is_allow, texts};
 use crate::action::{ActionSet, ResourceType};
 use crate::request::S3_ARN_START;
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! Normalizes the many ways to write the same policy for MinIO, whose JSON parser ignores the case of field
 //! names and skips unknown fields.
 
-use super::Fields;
+use super::fields::Fields;
 use crate::error::{PolicyError, Problem};
 use crate::json::Json;
 use serde_json::{Value, json};

@@ -1,13 +1,14 @@
 //! Translates one MinIO statement into statements with the same meaning here.
 
 use super::conditions::Conditions;
-use super::{Fields, Origin, actions, resources, texts};
+use super::fields::{Fields, Meaning, is_allow, is_for_everybody, texts};
+use super::{actions, resources};
 use crate::error::PolicyError;
 use crate::json::Json;
 use crate::key::KeyName;
 use crate::principal::Principals;
 use crate::request::S3_ARN_START;
-use crate::statement::PolicyKind;
+use crate::statement::{PolicyKind, Statement};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -16,8 +17,13 @@ use serde_json::{Value, json};
 pub(super) fn translate(
     mut statement: Fields,
     kind: PolicyKind<'_>,
-    origin: Origin,
+    meaning: Meaning,
 ) -> Result<Vec<Fields>, PolicyError> {
+    let is_valid =
+        || Json::deserialize(json!(statement)).is_ok_and(|json| Statement::parse(&json, kind, true).is_ok());
+    if meaning == Meaning::Aws && is_valid() {
+        return Ok(vec![statement]);
+    }
     if !matches!(kind, PolicyKind::Bucket(_)) {
         statement.remove("Principal");
     }
@@ -27,9 +33,13 @@ pub(super) fn translate(
     conditions.translate();
     let PolicyKind::Bucket(bucket) = kind else {
         conditions.write(&mut statement)?;
-        actions::add_implied(&mut statement);
         resources::translate_variables(&mut statement);
-        let keeps_limit = origin == Origin::Author && resources::limits_administration(&statement);
+        if meaning == Meaning::Aws {
+            return Ok(vec![statement]);
+        }
+        actions::add_implied(&mut statement, meaning);
+        let is_imported = matches!(meaning, Meaning::Imported { .. });
+        let keeps_limit = !is_imported && resources::limits_administration(&statement);
         if actions::are_of_admin(&statement) && !keeps_limit {
             resources::remove_ignored(&mut statement);
         }
@@ -37,19 +47,36 @@ pub(super) fn translate(
         return Ok([statement].into_iter().chain(for_buckets).collect());
     };
     let Some(Value::Object(types)) = statement.get("Principal") else { return Ok(vec![statement]) };
-    if !texts(types, "AWS").contains(&"*") {
+    let is_as_at_minio = matches!(meaning, Meaning::Imported { .. } | Meaning::Former);
+    if !is_for_everybody(&statement) {
         // MinIO accepts any string as a principal, but applies only the statements for the principal `*`.
-        // Drop the statement if none of its names is a valid principal here.
+        // Drop the statement if none of its names is a valid principal here. A new denial is kept, so that it
+        // is refused instead of being lost.
         let is_ignored = types.keys().eq(["AWS"]) && !texts(types, "AWS").into_iter().any(is_principal);
-        return Ok(if is_ignored { Vec::new() } else { vec![statement] });
+        let is_dropped = is_ignored && (is_as_at_minio || is_allow(&statement));
+        return Ok(if is_dropped { Vec::new() } else { vec![statement] });
     }
-    statement.insert("Principal".to_owned(), "*".into());
-    conditions.limit_to_anonymous();
-    actions::add_implied(&mut statement);
+    // AWS refuses `s3:versionid` with an action on current objects. Such a denial is meant for old versions,
+    // and would have no effect without their actions.
+    let is_about_versions =
+        meaning == Meaning::Aws && !is_allow(&statement) && conditions.uses(KeyName::S3VersionId);
+    actions::add_implied(&mut statement, if is_about_versions { Meaning::Minio } else { meaning });
+    if matches!(meaning, Meaning::Imported { only_unsigned: true } | Meaning::Former) {
+        statement.insert("Principal".to_owned(), "*".into());
+        conditions.limit_to_anonymous();
+    } else {
+        statement.insert("Principal".to_owned(), json!({ "AWS": ["*"] }));
+    }
     resources::translate_variables(&mut statement);
     resources::limit_to_bucket(&mut statement, bucket);
     if !actions::keep_those_of_buckets(&mut statement) {
         return Ok(Vec::new());
+    }
+    if conditions.uses(KeyName::Other) && !is_as_at_minio {
+        // No bucket policy can test the claims of identity providers. The condition is kept, so that the
+        // statement is refused instead of changing its meaning for the people who have such claims.
+        conditions.write(&mut statement)?;
+        return Ok(vec![statement]);
     }
     split_by_keys(statement, &conditions)
 }

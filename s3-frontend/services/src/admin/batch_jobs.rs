@@ -156,7 +156,7 @@ async fn start_job(call: &Call<'_>, task: BatchTask, rewind: Option<Rewind>) -> 
         shown: new_job(id, task, starter(call), call.store.wall_unix_ms()),
         access_key: session.access_key.clone(),
         token: seal_session(call, &session, caller.claims()).await?,
-        client: call.context.client,
+        client: call.context.known_client(),
         is_encrypted: call.context.is_encrypted,
         tls_version: call.context.tls_version.map(str::to_owned),
         steps: 0,

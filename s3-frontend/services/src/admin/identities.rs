@@ -301,7 +301,7 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
                 name,
                 is_builtin: policy.id.is_empty(),
                 attachments: policy.uses(),
-                text: policy.text,
+                text: call.policy_as_written(&policy.text, PolicyKind::Identity),
             });
             return Ok(Some(to_json(&all.collect::<Vec<_>>())));
         }
@@ -678,7 +678,7 @@ pub(super) async fn key_infos(
         last_used_unix_ms,
         expires_unix_ms: key.expires_unix_ms,
         is_enabled: !key.is_disabled,
-        policy: key.policy,
+        policy: key.policy.map(|text| call.policy_as_written(&text, PolicyKind::Session)),
         description: key.description,
     });
     info.collect()

@@ -48,11 +48,17 @@ pub fn translate_bucket_policy(bucket: &str, settings: &mut BTreeMap<String, Val
     notes
 }
 
-/// Describes how a policy behaves differently in Buckets than in MinIO. `what` names the policy in the
-/// messages.
+/// Describes how the import changes a policy, and how the policy behaves differently in Buckets than in
+/// MinIO. `what` names the policy in the messages.
 pub fn differences(what: &str, policy: &Value, kind: PolicyKind<'_>) -> Vec<String> {
-    let found = minio::differences(&effective(policy).to_string(), kind);
-    found.iter().map(|difference| format!("{what} differs from MinIO: {difference}")).collect()
+    let text = effective(policy).to_string();
+    let changed = minio::import_changes(&text, kind)
+        .map(|how| format!("{what} is changed to keep the access that it gave at MinIO: {how}"));
+    let found = minio::differences(&text, kind).into_iter();
+    changed
+        .into_iter()
+        .chain(found.map(|difference| format!("{what} differs from MinIO: {difference}")))
+        .collect()
 }
 
 pub fn translate(policy: &Value, kind: PolicyKind<'_>) -> Result<Value, PolicyError> {

@@ -3,6 +3,7 @@
 //! What must hold: when in doubt, the imported policy counts as allowing more. Statements are compared
 //! pairwise, by their text and by trailing wildcards in names.
 
+use buckets_policy::{PolicyKind, minio};
 use serde_json::{Value, json};
 
 /// Statement fields that are compared as patterns: one statement may match a superset of what another
@@ -20,7 +21,8 @@ impl Statements {
     pub fn of(texts: impl IntoIterator<Item = impl AsRef<str>>) -> Statements {
         let mut all = Vec::new();
         for text in texts {
-            let policy: Value = serde_json::from_str(text.as_ref()).unwrap_or_default();
+            let policy: Value = serde_json::from_str(&minio::narrowed(text.as_ref(), PolicyKind::Identity))
+                .unwrap_or_default();
             all.extend(items(&policy["Statement"]).iter().map(with_lists));
         }
         // The principal "everybody" can be written as `{"AWS": "*"}` or as `"*"`. Normalize it to the second

@@ -4,7 +4,7 @@
 //! - A revoked permission stops working at once at the site that revoked it. At other sites, it does not work
 //!   for objects that the revoking site wrote afterwards.
 //! - A caller can read an object in a snapshot only with permission for both that object and the current
-//!   object of its key.
+//!   object of its key. An anonymous caller can never read a snapshot.
 
 use super::history::{Known, Object, current};
 use super::reading::WRITE;
@@ -49,7 +49,7 @@ pub fn check_readers(run: &mut Run, target: &Target, snapshot: Option<&Snapshot>
             // If the bucket was removed in the meantime, the recorded policy may belong to an earlier bucket
             // of the same name.
             let known = if bucket.was_removed { Known::Nowhere } else { bucket.known };
-            is_private && is_closed(run, bucket.policy, known, target.site, write)
+            snapshot.is_some() || is_private && is_closed(run, bucket.policy, known, target.site, write)
         } else {
             let is_secret = |object: &Object| object.tag.as_deref() == Some(SECRET);
             // A public bucket policy does not override the Deny in the user's own policy. A disabled user is

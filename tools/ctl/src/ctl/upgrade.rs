@@ -1,5 +1,6 @@
 //! `bucketsctl upgrade`: shows the format level and finishes upgrades.
 
+use super::configuration::policy_changes;
 use super::table::Table;
 use super::{Consent, CtlError, Output, ServerArgs, or_unknown};
 use buckets_admin_api::{NodeCondition, ServerInfo, TopologyChange};
@@ -7,9 +8,13 @@ use buckets_tools_node::verdict::Exit;
 use serde::Serialize;
 use std::io::{self, Write};
 
+/// A deployment below this format level has run release 0.4.0 or an earlier release, in which some policies
+/// and settings had another effect.
+const LEVEL_OF_SAFE_DEFAULTS: u16 = 12;
+
 #[derive(Debug, clap::Args)]
 pub(super) struct UpgradeArgs {
-    /// Finish an upgrade [default: only show the levels]
+    /// Finish an upgrade [default: only show the levels, and the policies and settings whose effect changes]
     #[arg(value_enum)]
     action: Option<Action>,
     /// Change nothing, only show what finishing the upgrade would change, or why it is not possible
@@ -31,6 +36,8 @@ enum Action {
 struct Levels {
     level: Option<u16>,
     nodes: Vec<NodeLevel>,
+    /// A sentence for each policy or setting that has another effect than in release 0.4.0.
+    changes: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -50,7 +57,10 @@ struct Finished {
 pub(super) fn run(args: UpgradeArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     let client = args.server.connect()?;
     let Some(Action::Finish) = args.action else {
-        let levels = levels(&client.info()?);
+        let mut levels = levels(&client.info()?);
+        if levels.level.is_some_and(|level| level < LEVEL_OF_SAFE_DEFAULTS) {
+            levels.changes = policy_changes(&client)?;
+        }
         return out.show(&levels, |out| write_text(out, &levels));
     };
     // This dry run fails if a node does not respond or runs an older version. It cannot check gateways,
@@ -108,7 +118,7 @@ fn levels(info: &ServerInfo) -> Levels {
         condition: node.condition,
         newest_level: node.newest_level,
     });
-    Levels { level: info.level, nodes: nodes.collect() }
+    Levels { level: info.level, nodes: nodes.collect(), changes: Vec::new() }
 }
 
 fn write_text(out: &mut dyn Write, levels: &Levels) -> io::Result<()> {
@@ -119,6 +129,10 @@ fn write_text(out: &mut dyn Write, levels: &Levels) -> io::Result<()> {
             table.row(vec![node.name.clone(), node.condition.to_string(), or_unknown(node.newest_level)]);
         }
         table.write(out)?;
+    }
+    if !levels.changes.is_empty() {
+        writeln!(out, "what changes as soon as the nodes run this version:")?;
+        levels.changes.iter().try_for_each(|change| writeln!(out, "  {change}"))?;
     }
     if levels.nodes.iter().any(|node| node.newest_level > levels.level) {
         writeln!(out, "when all nodes run the new version: bucketsctl upgrade finish")?;

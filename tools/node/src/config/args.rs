@@ -103,6 +103,10 @@ pub struct NodeArgs {
     /// Domain whose subdomains are buckets: with s3.example.com, photos.s3.example.com is the bucket photos; may be repeated
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub domains: Vec<String>,
+    /// Address or range, such as 10.0.0.0/24, of a proxy whose X-Forwarded-For and X-Forwarded-Proto are believed; may be repeated
+    /// [default: BUCKETS_TRUSTED_PROXIES, or none]
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
+    pub trusted_proxies: Vec<String>,
     /// File with the master keys for server-side encryption, one per line, 64 hexadecimal digits each; all of them can decrypt. Keep a
     /// copy: encrypted objects are lost without it [default: master.keys next to the root credentials; with a cluster file, a key derived
     /// from its secret]

@@ -84,8 +84,7 @@ pub struct ConfigFile {
     pub simple_signatures: bool,
     /// Enables access control lists on new buckets, unless the client specifies otherwise. Default: `false`.
     pub access_control_lists: bool,
-    /// Load balancers that are trusted to report the client's address in request headers. Example:
-    /// `["10.0.0.5", "10.0.1.0/24"]`.
+    /// As `--trusted-proxies`. Example: `["10.0.0.5", "10.0.1.0/24"]`.
     pub trusted_proxies: Vec<String>,
     /// As `--master-keys`. Example: `"master.keys"`.
     pub master_keys: Option<PathBuf>,

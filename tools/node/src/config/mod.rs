@@ -361,7 +361,11 @@ impl NodeArgs {
             signature_v2: file.signature_v2.unwrap_or(true),
             simple_signatures: file.simple_signatures,
             access_control_lists: file.access_control_lists,
-            trusted_proxies: file.trusted_proxies.into_iter().map(network).collect::<Result<_, _>>()?,
+            trusted_proxies: trusted_proxies(
+                &self.trusted_proxies,
+                env(TRUSTED_PROXIES_VARIABLE),
+                &file.trusted_proxies,
+            )?,
             redirects: file.redirects.map(RedirectsSection::complete).transpose()?,
             master_keys: match (file.master_keys, file.master_keys_command) {
                 (Some(_), Some(_)) => return Err(ConfigError::TwoKeySources),
@@ -442,8 +446,23 @@ fn log_filter(text: Option<String>) -> Result<String, ConfigError> {
     if text.split(',').all(is_known) { Ok(text) } else { Err(ConfigError::LogLevel(text)) }
 }
 
-fn network(text: String) -> Result<Network, ConfigError> {
-    Network::parse(&text).ok_or(ConfigError::TrustedProxy(text))
+const TRUSTED_PROXIES_VARIABLE: &str = "BUCKETS_TRUSTED_PROXIES";
+
+/// Returns the proxies of the flag, or else those of the variable, or else those of the configuration file.
+fn trusted_proxies(
+    of_flag: &[String],
+    of_variable: Option<String>,
+    of_file: &[String],
+) -> Result<Vec<Network>, ConfigError> {
+    let of_variable = of_variable.filter(|list| !list.trim().is_empty());
+    let chosen: Vec<&str> = match &of_variable {
+        _ if !of_flag.is_empty() => of_flag.iter().map(String::as_str).collect(),
+        Some(list) => list.split(',').collect(),
+        None => of_file.iter().map(String::as_str).collect(),
+    };
+    let network =
+        |text: &str| Network::parse(text.trim()).ok_or_else(|| ConfigError::TrustedProxy(text.to_owned()));
+    chosen.into_iter().map(network).collect()
 }
 
 fn listen_address(setting: &'static str, text: &str) -> Result<SocketAddr, ConfigError> {

@@ -153,6 +153,8 @@ pub(crate) enum Cause {
     CopiedRangeAfterEnd,
     /// The policies deny the request, and the error message explains why.
     Denied,
+    /// Like `Denied`, but MinIO would allow the request. Clients that came from MinIO need the explanation.
+    DeniedUnlikeMinio,
 }
 
 /// Name of the error detail that contains a more specific error code. S3 error documents carry that code,

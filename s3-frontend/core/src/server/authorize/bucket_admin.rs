@@ -145,6 +145,11 @@ impl Call<'_> {
     fn denied_on(&self, action: Action, bucket: &str, decision: &Decision) -> S3Error {
         let Some(caller) = &self.caller else { return Code::AccessDenied.into() };
         let objects = if action.resource_type() == ResourceType::Object { "/*" } else { "" };
-        access_denied(caller, action, &format!("\"arn:aws:s3:::{bucket}{objects}\""), decision)
+        self.naming_proxy(access_denied(
+            caller,
+            action,
+            &format!("\"arn:aws:s3:::{bucket}{objects}\""),
+            decision,
+        ))
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! What must hold:
 //! - The setting selects how a policy is interpreted at the time it is stored. It never changes the meaning
-//!   of a stored policy.
+//!   of a stored policy. Only MinIO's own API extends a policy; every other way of saving gives it the meaning
+//!   that it has at AWS.
 //! - In authorization, the setting only waives permissions that MinIO does not require. If a statement
 //!   explicitly denies a permission that a write needs, that permission is never waived.
 //!
@@ -13,9 +14,13 @@ use crate::protocol::s3::object_headers::{is_replica, write_offset};
 use crate::protocol::s3::route::Operation;
 use crate::server::call::Call;
 use crate::server::options::Compatibility;
-use buckets_identity::IdentityError;
-use buckets_policy::{Action, BUILTIN_POLICIES, PolicyKind, minio};
+use buckets_identity::{Caller, IdentityError};
+use buckets_policy::{Action, BUILTIN_POLICIES, Document, PolicyKind, minio};
 use std::borrow::Cow;
+use std::sync::Arc;
+
+const READ_VERSIONS: &str =
+    r#"{"Statement": {"Effect": "Allow", "Action": "s3:GetObjectVersion", "Resource": "*"}}"#;
 
 impl Call<'_> {
     pub fn is_minio_compatible(&self) -> bool {
@@ -28,28 +33,46 @@ impl Call<'_> {
         self.header("x-buckets-policy-form") == Some("stored")
     }
 
-    /// Returns the text to validate and store for a policy that the request supplies. In MinIO compatibility
-    /// mode, the policy is translated.
+    /// Returns the text to validate and store for a policy that has the meaning of AWS. In MinIO
+    /// compatibility mode, MinIO's loose syntax is accepted.
     pub fn policy_to_store<'t>(
         &self,
         text: &'t str,
         kind: PolicyKind<'_>,
     ) -> Result<Cow<'t, str>, IdentityError> {
-        if self.is_minio_compatible() && !self.wants_stored_policy() {
-            Ok(minio::translate(text, kind)?)
+        Ok(if self.reads_policies_of_minio() { minio::normalize(text, kind)? } else { text.into() })
+    }
+
+    /// Returns the text to validate and store for a policy that MinIO's admin API has received. In MinIO
+    /// compatibility mode, the policy is translated.
+    pub fn minio_policy_to_store<'t>(
+        &self,
+        text: &'t str,
+        kind: PolicyKind<'_>,
+    ) -> Result<Cow<'t, str>, IdentityError> {
+        Ok(if self.reads_policies_of_minio() { minio::translate(text, kind)? } else { text.into() })
+    }
+
+    fn reads_policies_of_minio(&self) -> bool {
+        self.is_minio_compatible() && !self.wants_stored_policy()
+    }
+
+    /// Returns a stored policy as its author wrote it, unless the request asks for the stored form.
+    pub fn policy_as_written(&self, stored: &str, kind: PolicyKind<'_>) -> String {
+        if self.wants_stored_policy() {
+            stored.to_owned()
         } else {
-            Ok(text.into())
+            minio::original(stored, kind).into_owned()
         }
     }
 
-    /// Returns the text of a stored policy to show to the client. Unless the request asks for the stored
-    /// form, a translation from MinIO's dialect is undone where possible, in either compatibility mode,
-    /// because `mc anonymous` would not find its own statements in the translated form.
+    /// Like [`Call::policy_as_written`], but in MinIO's notation in MinIO compatibility mode. Terraform's
+    /// provider for MinIO compares what it reads with that notation.
     pub fn policy_to_show(&self, stored: &str, kind: PolicyKind<'_>) -> String {
-        match self.options.compatibility {
-            _ if self.wants_stored_policy() => stored.to_owned(),
-            Compatibility::Aws => minio::original(stored, kind).into_owned(),
-            Compatibility::Minio => minio::as_minio_returns(stored, kind),
+        if self.reads_policies_of_minio() {
+            minio::as_minio_returns(stored, kind)
+        } else {
+            self.policy_as_written(stored, kind)
         }
     }
 
@@ -74,12 +97,17 @@ impl Call<'_> {
         is_waived && self.is_minio_compatible()
     }
 
-    /// Whether `s3:GetObject` also lets this caller read versions. That is the case in MinIO compatibility
-    /// mode if the caller has the built-in policy `readonly`. Built-in policies are not translated, and
-    /// `readonly` is the only one whose meaning differs at MinIO.
-    pub(super) fn reads_versions_as_objects(&self) -> bool {
-        let has_readonly = |text: &str| BUILTIN_POLICIES.contains(&("readonly", text));
-        let own = self.caller.as_deref().map_or(&[][..], |caller| caller.policies(None).identity);
-        self.is_minio_compatible() && own.iter().any(|policy| has_readonly(policy.text()))
+    /// Returns the caller with a further policy that allows reading versions, if the caller has the built-in
+    /// policy `readonly` in MinIO compatibility mode. Built-in policies are not translated, and `readonly` is
+    /// the only one whose meaning differs at MinIO.
+    pub(super) fn as_reader_of_versions(&self) -> Option<Caller> {
+        let caller = self.caller.as_deref()?;
+        let is_readonly = |policy: &Arc<Document>| BUILTIN_POLICIES.contains(&("readonly", policy.text()));
+        if !self.is_minio_compatible() || !caller.policies(None).identity.iter().any(is_readonly) {
+            return None;
+        }
+        let mut reader = caller.clone();
+        reader.add_policy(READ_VERSIONS, "policy readonly").ok()?;
+        Some(reader)
     }
 }

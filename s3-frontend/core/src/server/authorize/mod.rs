@@ -10,13 +10,16 @@
 pub mod bucket_admin;
 mod bucket_rights;
 mod context;
+mod denial;
 mod document;
 pub mod identity;
 mod minio;
 pub(crate) mod permissions;
 mod snapshot;
 
-use crate::protocol::s3::error::{Cause, Code, S3Error, S3Result};
+pub use denial::access_denied;
+
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::object_error::error_of_object;
 use crate::protocol::s3::object_headers::header_of;
 use crate::protocol::s3::route::Operation;
@@ -35,7 +38,6 @@ use buckets_policy::{
     ResourceType, decide, decide_without_owner,
 };
 use context::{ContinuedUpload, RequestKeys};
-use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
 
 /// The bucket or object on which an action is performed.
@@ -292,20 +294,18 @@ impl<'a> Call<'a> {
     }
 
     async fn check_in(&self, bucket: &BucketAccess, action: Action, subject: Subject<'_>) -> S3Result<()> {
-        let mut decided = self.decide(bucket, action, subject).await?;
-        if matches!(decided.decision, Decision::Denied { by: Reason::NoAllow(_) }) {
-            if self.is_waived(action, subject) {
-                return Ok(());
-            }
-            if action == Action::GetObjectVersion && self.reads_versions_as_objects() {
-                decided = Box::pin(self.decide(bucket, Action::GetObject, subject)).await?;
-            }
+        let decided = self.decide(bucket, action, subject).await?;
+        let lacks_grant = matches!(decided.decision, Decision::Denied { by: Reason::NoAllow(_) });
+        if lacks_grant && self.is_waived(action, subject) {
+            return Ok(());
         }
         self.note_decision(decided);
         match decided.decision {
             Decision::Allowed { .. } => Ok(()),
             decision @ Decision::Denied { .. } => {
-                let denied = self.denied(action, subject, &decision);
+                let is_of_snapshot = lacks_grant && self.decided_snapshot().is_some();
+                let named = if is_of_snapshot { snapshot::needed_for(action) } else { action };
+                let denied = self.denied(named, subject, &decision);
                 let is_read = matches!(action, Action::GetObject | Action::GetObjectVersion);
                 match (is_read && bucket.has_acls(), decision) {
                     // A missing object has no ACL that could allow the read, so the denial may really mean
@@ -369,17 +369,45 @@ impl<'a> Call<'a> {
 
     /// Decides whether the caller may perform `action` on `subject`.
     async fn decide(&self, bucket: &BucketAccess, action: Action, subject: Subject<'_>) -> S3Result<Decided> {
+        match self.decided_snapshot() {
+            // Boxed to keep the future small, since this path is rare.
+            Some(epoch) => Box::pin(self.decide_in_snapshot(bucket, action, subject, epoch)).await,
+            None => self.decide_on_object(bucket, action, subject).await,
+        }
+    }
+
+    /// Decides for a single object, with the meaning that the built-in policy `readonly` has in this mode.
+    async fn decide_on_object(
+        &self,
+        bucket: &BucketAccess,
+        action: Action,
+        subject: Subject<'_>,
+    ) -> S3Result<Decided> {
         let decided = self.decide_on_one(bucket, action, subject).await?;
-        if let Some(epoch) = self.decided_snapshot()
-            && decided.decision.is_allowed()
-            && is_about_existing_object(action, subject.is_new)
-            && self.depends_on_objects(bucket)
+        if action == Action::GetObjectVersion
+            && matches!(decided.decision, Decision::Denied { by: Reason::NoAllow(_) })
         {
             // Boxed to keep the future small, since this path is rare.
-            let denial = Box::pin(self.denial_by_live_object(bucket, action, subject, epoch)).await?;
-            return Ok(denial.unwrap_or(decided));
+            return Ok(Box::pin(self.decide_by_readonly(bucket, subject)).await?.unwrap_or(decided));
         }
         Ok(decided)
+    }
+
+    /// Decides `s3:GetObjectVersion` as if the policy `readonly` allowed that action. Returns `None` unless the
+    /// caller [reads versions with that policy](Call::as_reader_of_versions).
+    async fn decide_by_readonly(
+        &self,
+        bucket: &BucketAccess,
+        subject: Subject<'_>,
+    ) -> S3Result<Option<Decided>> {
+        let Some(reader) = self.as_reader_of_versions() else { return Ok(None) };
+        let of_current = self.decide_on_one(bucket, Action::GetObject, subject).await?;
+        if !of_current.decision.is_allowed() {
+            return Ok(Some(of_current));
+        }
+        let call = self.as_sent_by(Some(Rc::new(reader)));
+        let of_version = call.decide_on_one(bucket, Action::GetObjectVersion, subject).await?;
+        Ok(of_version.decision.is_allowed().then_some(of_current))
     }
 
     /// Whether the bucket has a public policy and `RestrictPublicBuckets` therefore shuts out the caller, who
@@ -391,8 +419,7 @@ impl<'a> Call<'a> {
             })
     }
 
-    /// Decides whether the caller may perform `action`, using the tags and the ACL of a single object. For an
-    /// object in a snapshot, `decide` additionally checks the live object.
+    /// Decides whether the caller may perform `action`, using the tags and the ACL of a single object.
     async fn decide_on_one(
         &self,
         bucket: &BucketAccess,
@@ -700,41 +727,12 @@ impl<'a> Call<'a> {
             resource,
             resource_account,
             time_millis: i64::try_from(self.context.unix_ms).unwrap_or(i64::MAX),
-            source_ip: self.context.client.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |client| client.ip()),
+            source_ip: self.context.known_client().map(|client| client.ip()),
             is_tls: self.context.is_encrypted,
             context,
             effort: &self.decisions.effort,
         }
     }
-
-    /// Builds the `AccessDenied` error. As at AWS, the message includes the reason, unless the caller is
-    /// anonymous or the bucket belongs to another account.
-    pub(crate) fn denied(&self, action: Action, subject: Subject<'_>, decision: &Decision) -> S3Error {
-        let Some(caller) = &self.caller else { return Code::AccessDenied.into() };
-        let owner = self.store.cached_bucket(subject.bucket).map(|bucket| bucket.owner);
-        if owner.is_some_and(|owner| owner.as_str() != caller.identity.account) {
-            return Code::AccessDenied.into();
-        }
-        let resource = match (action.resource_type(), subject) {
-            (ResourceType::Object, Subject { bucket, key, .. }) => format!("arn:aws:s3:::{bucket}/{key}"),
-            (ResourceType::Bucket, Subject { bucket, .. }) => format!("arn:aws:s3:::{bucket}"),
-            (ResourceType::Account, _) => "*".to_owned(),
-        };
-        access_denied(caller, action, &format!("\"{resource}\""), decision)
-    }
-}
-
-/// Builds the `AccessDenied` error for `action`, with a message that explains the denial.
-pub fn access_denied(caller: &Caller, action: Action, resource: &str, decision: &Decision) -> S3Error {
-    let why = match decision {
-        Decision::Denied { by: Reason::Statement(_) } => "with an explicit deny in",
-        _ => "because",
-    };
-    let who = &caller.identity.arn;
-    let reason = caller.explain(decision);
-    let message =
-        format!("User: {who} is not authorized to perform: {action} on resource: {resource} {why} {reason}");
-    Code::AccessDenied.with_message(message).caused_by(Cause::Denied)
 }
 
 fn policies<'a>(caller: Option<&'a Caller>, resource: Option<&'a Document>) -> Policies<'a> {

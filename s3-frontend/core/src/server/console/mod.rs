@@ -149,6 +149,7 @@ mod tests {
                 is_encrypted: false,
                 tls_version: None,
                 client: None,
+                untrusted_proxy: None,
             };
             let response = serve(&Files, &ConsoleAddress::default(), &head, PATH, &context).unwrap();
             assert_eq!(response.head.value("Content-Encoding"), expected, "{accepted}");

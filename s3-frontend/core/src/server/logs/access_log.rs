@@ -456,6 +456,7 @@ mod tests {
             is_encrypted: caller.is_some(),
             tls_version: caller.map(|_| "1.3"),
             client: Some("[::ffff:192.0.2.3]:4000".parse().unwrap()),
+            untrusted_proxy: None,
         };
         let holder = caller.map(|_| Rc::new(Caller::root("000000000000", "key")));
         let error = error.map(S3Error::from);

@@ -389,6 +389,7 @@ fn context_of_job<'a>(
         is_encrypted: job.is_encrypted,
         tls_version: job.tls_version,
         client: job.client,
+        untrusted_proxy: None,
     }
 }
 

@@ -46,14 +46,9 @@ pub(super) async fn set_bucket_policy(
     {
         return Err(Code::PreconditionFailed.into());
     }
-    // Clients save the whole policy to change one statement. If both the stored and the new policy deny
-    // something to everybody, the translation to MinIO's semantics is skipped, because it would lift that
-    // denial for authenticated users.
-    let keeps_denial = call.is_minio_compatible()
-        && bucket.policy.as_ref().is_some_and(|present| minio::denies_everybody(present.text()))
-        && minio::denies_everybody(text);
-    let text = if keeps_denial { Ok(text.into()) } else { call.policy_to_store(text, kind) };
+    let text = call.policy_to_store(text, kind);
     let text = text.map_err(|error| Code::MalformedPolicy.with_message(error.message))?;
+    let text = minio::keep_restrictions(&text, bucket.policy.as_ref().map(Document::text), kind);
     let policy = Document::parse(&text, kind).map_err(malformed)?;
     if is_moved {
         for fault in policy.ineffective_statements() {

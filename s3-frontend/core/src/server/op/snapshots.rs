@@ -4,9 +4,8 @@
 //! What must hold:
 //! - A request to a snapshot changes no object and no setting. The exception is DeleteBucket with the
 //!   snapshot version header, which removes the snapshot.
-//! - A request to a snapshot is authorized like the same request to the bucket. It must be allowed both with
-//!   the tags and ACL that the object has in the snapshot, and with its current tags and ACL.
-//!   `authorize/snapshot.rs` has the details and exceptions.
+//! - A request to a snapshot is authorized like a request for old versions, and only for the bucket's own
+//!   account. `authorize/snapshot.rs` has the details.
 //! - A policy that denies something for one name of a snapshot denies it for all ways to reach that snapshot.
 
 use crate::protocol::http::response::ResponseHead;
@@ -132,6 +131,10 @@ pub(crate) async fn select(call: &mut Call<'_>) -> S3Result<Option<Response>> {
     if call.operation == Operation::Preflight {
         return Ok(None);
     }
+    // Strangers must not find out which snapshots a public bucket has.
+    if !call.is_of_owner(&call.bucket_access(bucket).await?.info) {
+        return Err(Code::AccessDenied.into());
+    }
     match call.store.snapshot_named(bucket, text).await {
         Ok(snapshot) => call.decisions.snapshot.set(Some(snapshot.epoch)),
         // The error is only revealed to callers that are authorized for the request.
@@ -250,7 +253,8 @@ pub async fn about(call: &Call<'_>, bucket: &str, text: &str) -> Result<NewValue
 pub async fn check_removal(call: &Call<'_>, bucket: &BucketAccess, text: &str) -> S3Result<()> {
     let values = about(call, &bucket.info.name, text).await?;
     let in_snapshot = call.with_values(&values);
-    managed_bucket(&in_snapshot, &bucket.info.name, Action::ManageSnapshots).await?;
+    own_bucket(&in_snapshot, &bucket.info.name, Action::ManageSnapshots).await?;
+    in_snapshot.refuse_if_denied_on(Action::ListBucket, bucket)?;
     match call.refuse_if_denied_on(Action::DeleteBucket, bucket) {
         Ok(()) => in_snapshot.refuse_if_denied_on(Action::DeleteBucket, bucket),
         // A denial of `DeleteBucket` only counts if it is specific to the snapshot. A caller that may not
@@ -309,6 +313,7 @@ pub(super) async fn fork_source(call: &Call<'_>) -> S3Result<Option<(Rc<BucketAc
         let in_snapshot = call.with_values(&values);
         managed_bucket(&in_snapshot, name, Action::ForkBucket).await?;
         in_snapshot.check_all_objects(Action::GetObject, &source)?;
+        in_snapshot.check_all_objects(Action::GetObjectVersion, &source)?;
     }
     call.note_details(|| json!({ "forkOf": { "bucket": name, "snapshot": snapshot } }));
     Ok(Some((source, epoch)))

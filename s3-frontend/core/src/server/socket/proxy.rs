@@ -3,6 +3,7 @@
 //! What must hold:
 //! - Each proxy appends the address of its peer to `X-Forwarded-For`, and a client can forge earlier entries.
 //!   So the list is read from its end, and the first address that is not a trusted proxy is the client.
+//! - A request that an untrusted sender has forwarded does not get that sender's address in policies.
 //! - `X-Real-IP`, `X-Forwarded-Scheme` and `Forwarded` may have been set by the client. These headers can
 //!   make an address count as unknown or a request as unencrypted, but never the reverse.
 
@@ -83,21 +84,30 @@ pub(in crate::server) fn claims_https(head: &Head) -> bool {
     })
 }
 
-/// Warns, once per process, that forwarding headers from an untrusted peer are ignored. MinIO trusts these
-/// headers from everybody, so its users have never had to list their proxies.
-pub(in crate::server) fn warn_of_untrusted_proxy(head: &Head, peer: Option<SocketAddr>) {
+/// Returns the address of `peer` if it has forwarded the request for somebody else, but is not trusted. The
+/// client's address is then unknown. Warns about the first such request of the process, because MinIO trusts
+/// every proxy, so its users have never had to list their proxies.
+pub(in crate::server) fn untrusted_proxy(
+    head: &Head,
+    trusted: &[Network],
+    peer: Option<SocketAddr>,
+) -> Option<IpAddr> {
     static WARNED: Once = Once::new();
-    if !WARNED.is_completed()
-        && head.sent_headers().any(|(name, _)| matches!(name, "x-forwarded-for" | "x-real-ip" | "forwarded"))
-    {
-        WARNED.call_once(|| {
-            tracing::warn!(
-                sender = peer.map(|peer| tracing::field::display(peer.ip().to_canonical())),
-                "X-Forwarded-For, X-Real-IP and Forwarded are ignored, so aws:SourceIp, events and logs have the sender's address: \
-                 if it is your proxy, let it set X-Forwarded-For, and add it to trusted_proxies in the file of --config"
-            );
-        });
+    let sender = peer?.ip();
+    let is_forwarded =
+        head.sent_headers().any(|(name, _)| matches!(name, "x-forwarded-for" | "x-real-ip" | "forwarded"));
+    if !is_forwarded || trusted.iter().any(|proxies| proxies.contains(sender)) {
+        return None;
     }
+    WARNED.call_once(|| {
+        tracing::warn!(
+            sender = %sender.to_canonical(),
+            "a request was forwarded by a sender that is not in trusted_proxies, so policies do not know the client's \
+             address, and events and logs have the sender's address: if the sender is your proxy, let it set \
+             X-Forwarded-For, and name it with --trusted-proxies"
+        );
+    });
+    Some(sender)
 }
 
 /// Parses an address from a forwarding header. Some proxies add the port: `192.0.2.1:5000`,

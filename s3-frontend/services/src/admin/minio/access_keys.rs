@@ -397,7 +397,9 @@ fn policy_text(call: &Call<'_>, policy: Option<&Value>) -> MinioResult<Option<St
     if text.is_empty() || minio::is_blank(&text) {
         return Ok(None);
     }
-    Ok(Some(call.policy_to_store(&text, PolicyKind::Session).map_err(ChangeError::Refused)?.into_owned()))
+    Ok(Some(
+        call.minio_policy_to_store(&text, PolicyKind::Session).map_err(ChangeError::Refused)?.into_owned(),
+    ))
 }
 
 /// Parses a key's expiration time into Unix milliseconds. Returns `Some(0)` for the Unix epoch or an earlier

@@ -82,7 +82,7 @@ pub(super) async fn put(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioRes
     let text =
         std::str::from_utf8(&document).map_err(|_| Code::MalformedPolicy.with_message("It is not UTF-8."))?;
     change(call, |edit| {
-        edit.put_policy(account.as_str(), name, &call.policy_to_store(text, PolicyKind::Identity)?)
+        edit.put_policy(account.as_str(), name, &call.minio_policy_to_store(text, PolicyKind::Identity)?)
     })
     .await?;
     Ok(Answer::Done)

@@ -35,7 +35,7 @@ fn add_users(run: &mut Run) {
     let actions = ["admin:ForkBucket", "admin:ManageSnapshots"];
     let deny_admin = json!({ "Effect": "Deny", "Action": actions, "Resource": "arn:aws:s3:::bucket*" });
     for (name, statements) in [
-        (READER, json!([allow(json!("s3:GetObject")), deny_secrets])),
+        (READER, json!([allow(json!(["s3:GetObject", "s3:GetObjectVersion"])), deny_secrets])),
         (TENANT, json!([allow(json!("*")), deny_admin])),
         (OPERATOR, json!([allow(json!("admin:SetTier"))])),
     ] {

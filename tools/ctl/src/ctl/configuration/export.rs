@@ -1,7 +1,9 @@
 //! `bucketsctl export`
 
 pub(super) use super::notes::note;
-use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, extensions, s3_settings, xml};
+use super::{
+    AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, extensions, s3_settings, stored_policies, xml,
+};
 use crate::ctl::{CtlError, Output, ServerArgs, backup, write_json};
 use buckets_admin_api::{AccountInfo, BucketUsage, Identities, IdentityRequest, LimitHolder, RemoteKind};
 use buckets_client::sigv4::escape_path;
@@ -211,8 +213,12 @@ pub(super) fn accounts(client: &AdminClient) -> Result<BTreeMap<String, AccountS
 
 /// Fetches the buckets of the client's account, with their S3 settings.
 pub(super) fn read_buckets(client: &AdminClient) -> Result<BTreeMap<String, Bucket>, CtlError> {
-    let names = bucket_names(client)?;
-    names.into_iter().map(|name| Ok((name.clone(), read_bucket(client, &name)?))).collect()
+    let read = |name: String| {
+        let mut bucket = read_bucket(client, &name)?;
+        stored_policies::narrow_bucket(&name, &mut bucket);
+        Ok((name, bucket))
+    };
+    bucket_names(client)?.into_iter().map(read).collect()
 }
 
 /// Builds a configuration from `buckets`, adding the bucket settings and the identities that the admin API
@@ -227,18 +233,21 @@ pub(super) fn with_identities(
             add_usage(client, bucket, &usage)?;
         }
     }
+    let mut configuration = Configuration { buckets, ..stored_identities(client, account)? };
+    stored_policies::narrow_identities(&mut configuration);
+    Ok(configuration)
+}
+
+/// Fetches the identities of an account, with their policies as they are stored. `account` is `None` for the
+/// caller's own account.
+pub(super) fn stored_identities(
+    client: &AdminClient,
+    account: Option<&str>,
+) -> Result<Configuration, CtlError> {
     let account = account.map(str::to_owned);
     let Identities { policies, groups, roles, users, open_id_providers } =
         client.identities(&IdentityRequest::Export { account })?;
-    Ok(Configuration {
-        buckets,
-        policies,
-        groups,
-        roles,
-        users,
-        open_id_providers,
-        ..Configuration::default()
-    })
+    Ok(Configuration { policies, groups, roles, users, open_id_providers, ..Configuration::default() })
 }
 
 /// Adds the settings that only the admin API reports, such as the quota, to one bucket.
@@ -267,7 +276,7 @@ pub(super) fn add_usage(
 
 /// Converts a 403 error to `None`, so that the command can continue without settings that only administrators
 /// may read, such as quotas and limits.
-fn allowed<T>(answer: Result<T, AdminClientError>) -> Result<Option<T>, CtlError> {
+pub(super) fn allowed<T>(answer: Result<T, AdminClientError>) -> Result<Option<T>, CtlError> {
     match answer {
         Err(AdminClientError::Refused { status: 403, .. }) => Ok(None),
         answer => Ok(Some(answer?)),

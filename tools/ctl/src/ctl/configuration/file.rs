@@ -5,7 +5,7 @@
 //!   they will be stored.
 //! - No error message quotes a secret key.
 
-use super::{Configuration, PolicyDialect, s3_settings, xml};
+use super::{Configuration, PolicyDialect, s3_settings, stored_policies, xml};
 use crate::ctl::mc::anonymous::Access;
 use crate::ctl::{bucket_name, read_bytes};
 use buckets_policy::{PolicyKind, minio};
@@ -112,6 +112,7 @@ fn resolve(
     if is_for_minio {
         translate_identities(account)?;
     }
+    stored_policies::narrow_identities(account);
     for (name, bucket) in &mut account.buckets {
         let Some(settings) = &mut bucket.settings else { continue };
         let policy = match settings.remove("policy") {
@@ -124,6 +125,7 @@ fn resolve(
             doubts.extend(xml::normalize(value).err().map(|why| format!("bucket {name}: {setting}: {why}")));
         }
         settings.extend(policy.map(|policy| ("policy".to_owned(), policy)));
+        stored_policies::narrow_bucket(name, bucket);
     }
     for other in account.accounts.values_mut() {
         other.policy_dialect = other.policy_dialect.or(account.policy_dialect);
@@ -133,14 +135,7 @@ fn resolve(
 }
 
 fn translate_identities(account: &mut Configuration) -> Result<(), String> {
-    let documents = account
-        .policies
-        .iter_mut()
-        .map(|(name, policy)| (name, &mut policy.document))
-        .chain(account.users.values_mut().flat_map(|user| &mut user.inline_policies))
-        .chain(account.groups.values_mut().flat_map(|group| &mut group.inline_policies))
-        .chain(account.roles.values_mut().flat_map(|role| &mut role.inline_policies));
-    for (name, document) in documents {
+    for (_, name, document) in stored_policies::of_identities(account) {
         *document =
             translated(document, PolicyKind::Identity).map_err(|error| format!("policy {name}: {error}"))?;
     }

@@ -22,13 +22,16 @@ mod migration;
 mod minio_quota;
 pub(super) mod notes;
 mod of_buckets;
+mod policy_changes;
 mod refusals;
+mod stored_policies;
 
 pub(super) use apply::{ApplyArgs, apply};
 pub(super) use export::{ExportArgs, export};
 pub(super) use migration::{
     Existing, Outcome, SourceBucket, copy_stored_users, copy_users, source_buckets, stored_buckets,
 };
+pub(super) use policy_changes::policy_changes;
 
 use buckets_admin_api::{
     Compression, ETags, GroupDefinition, OpenIdProviderDefinition, PolicyDefinition, PublicAccessBlock,

@@ -1,0 +1,57 @@
+//! The errors that tell a caller why a request is denied.
+
+use super::{Subject, policies};
+use crate::protocol::s3::error::{Cause, Code, S3Error};
+use crate::server::call::Call;
+use buckets_identity::Caller;
+use buckets_policy::{Action, Decision, Reason, ResourceType};
+
+impl Call<'_> {
+    /// Builds the `AccessDenied` error. As at AWS, the message includes the reason, unless the caller is
+    /// anonymous or the bucket belongs to another account.
+    pub(crate) fn denied(&self, action: Action, subject: Subject<'_>, decision: &Decision) -> S3Error {
+        let owner = self.store.cached_bucket(subject.bucket).map(|bucket| bucket.owner);
+        let is_of_owner =
+            |caller: &&Caller| owner.is_none_or(|owner| owner.as_str() == caller.identity.account);
+        let Some(caller) = self.caller.as_deref().filter(is_of_owner) else {
+            return self.naming_proxy(Code::AccessDenied.into());
+        };
+        let resource = match (action.resource_type(), subject) {
+            (ResourceType::Object, Subject { bucket, key, .. }) => format!("arn:aws:s3:::{bucket}/{key}"),
+            (ResourceType::Bucket, Subject { bucket, .. }) => format!("arn:aws:s3:::{bucket}"),
+            (ResourceType::Account, _) => "*".to_owned(),
+        };
+        self.naming_proxy(access_denied(caller, action, &format!("\"{resource}\""), decision))
+    }
+
+    /// Adds to the message of a denial that the request came through a proxy that is not trusted, if a policy
+    /// tests the client's address or whether the client uses TLS.
+    pub(super) fn naming_proxy(&self, error: S3Error) -> S3Error {
+        let Some(proxy) = self.context.untrusted_proxy else { return error };
+        let bucket = self.decisions.bucket_seen.borrow();
+        let of_bucket = bucket.as_ref().and_then(|bucket| bucket.policy.as_ref());
+        if !policies(self.caller.as_deref(), of_bucket).test_connection() {
+            return error;
+        }
+        let advice = format!(
+            "A policy tests aws:SourceIp or aws:SecureTransport, and the request was forwarded by {}, which is not in \
+             the server's trusted_proxies.",
+            proxy.to_canonical()
+        );
+        let message = if error.cause.is_some() { format!("{}. {advice}", error.message) } else { advice };
+        Code::AccessDenied.with_message(message).caused_by(Cause::DeniedUnlikeMinio)
+    }
+}
+
+/// Builds the `AccessDenied` error for `action`, with a message that explains the denial.
+pub fn access_denied(caller: &Caller, action: Action, resource: &str, decision: &Decision) -> S3Error {
+    let is_explicit = matches!(decision, Decision::Denied { by: Reason::Statement(_) });
+    let why = if is_explicit { "with an explicit deny in" } else { "because" };
+    let who = &caller.identity.arn;
+    let reason = caller.explain(decision);
+    let message =
+        format!("User: {who} is not authorized to perform: {action} on resource: {resource} {why} {reason}");
+    let is_unlike_minio = action == Action::DeleteObjectVersion && !is_explicit;
+    let cause = if is_unlike_minio { Cause::DeniedUnlikeMinio } else { Cause::Denied };
+    Code::AccessDenied.with_message(message).caused_by(cause)
+}

@@ -14,6 +14,7 @@ from botocore.exceptions import ClientError
 from bucketsd import free_port, wait_until
 from certificates import Authority
 from server_command import Server
+from wire import Wire
 
 MARK = ".buckets-first-start"
 
@@ -189,3 +190,15 @@ def test_a_single_node_gets_a_cluster_file_and_keeps_its_master_key():
         assert node.terminate() == 0
         node.arguments = ["--cluster", file]
         assert node.start().has_encrypted()
+
+
+def test_a_failed_condition_of_a_head_request_has_no_description_as_at_minio():
+    with Server("data") as node:
+        s3 = node.start().client()
+        s3.create_bucket(Bucket="photos")
+        s3.put_object(Bucket="photos", Key="cat", Body=b"x")
+        with Wire(node) as wire:
+            failed = wire.request("HEAD", "/photos/cat", headers={"if-match": '"other"'})
+            missing = wire.request("HEAD", "/photos/dog")
+    assert (failed.status, failed.headers["x-minio-error-desc"]) == (412, None)
+    assert missing.headers["x-minio-error-code"] == "NoSuchKey"

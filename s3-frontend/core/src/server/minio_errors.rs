@@ -160,6 +160,10 @@ pub(super) fn with_headers(call: &Call<'_>, error: S3Error) -> S3Error {
     if call.head.method() != Method::Head || !(call.options.is_as_minio() || is_about_extension) {
         return error;
     }
+    // MinIO describes no failed condition. Its SDK then supplies a message of its own, which programs compare.
+    if error.code == Code::PreconditionFailed {
+        return error;
+    }
     let code = error.code_for_client().to_owned();
     let message: String = error.message.chars().filter(char::is_ascii).take(DESCRIPTION_BYTES_MAX).collect();
     error.with_header("x-minio-error-code", code).with_header("x-minio-error-desc", format!("\"{message}\""))

@@ -189,7 +189,8 @@ pub fn run_with(args: NodeArgs, plan: Plan) -> Result<(), DaemonError> {
 pub fn run_daemon(args: DaemonArgs, plan: Plan) -> Result<(), DaemonError> {
     let env = |name: &str| std::env::var(name).ok();
     let file = args.node.load_file()?;
-    let (flush, admit_empty_disks) = (file.flush, file.admit_empty_disks);
+    let flush = file.flush;
+    let admit_empty_disks = file.admit_empty_disks;
     let sftp = crate::config::sftp::with_flags(file.sftp.clone(), &args.sftp)
         .map_err(|why| DaemonError::Setup(format!("--sftp: {why}")))?;
     let admits_empty_disks = args.admits_empty_disks(admit_empty_disks, env).map_err(DaemonError::Setup)?;

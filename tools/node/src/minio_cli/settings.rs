@@ -115,7 +115,8 @@ impl Server {
             );
         }
         let file = args.daemon.node.load_file()?;
-        let (flush, admit_empty_disks) = (file.flush, file.admit_empty_disks);
+        let flush = file.flush;
+        let admit_empty_disks = file.admit_empty_disks;
         let sftp = crate::config::sftp::with_flags(file.sftp.clone(), &args.daemon.sftp)
             .map_err(|why| ServerError::setting("--sftp", why))?;
         let admits_empty_disks =

@@ -4,8 +4,8 @@
 //! other tasks, and large policies would stall the core. The total length of an identity's policies, and
 //! separately of a session's policies, is therefore checked before these policies are parsed.
 
+mod denials;
 mod of_person;
-mod unknown_groups;
 
 use crate::claim_rules::ConfiguredProviders;
 use crate::error::IdentityError;
@@ -397,9 +397,7 @@ impl Caller {
             let group: Option<Group> = get(records, &in_account(account, name));
             let group = group.filter(|group| group.id == *id).ok_or(CallerError::Unknown)?;
             caller.add_group(&mut texts, name, &group)?;
-            if !group.is_disabled {
-                caller.identity.keys.extend(condition_keys([(groups_key(provider), name.as_str())]));
-            }
+            caller.add_membership(groups_key(provider), name, &group);
         }
         caller.add_policies(texts)?;
         Ok(caller)
@@ -500,11 +498,19 @@ impl Caller {
         group: &Group,
     ) -> Result<(), CallerError> {
         check_not_denied::<Group>(texts.records, &in_account(texts.account, name))?;
+        self.add_membership(GROUPS_KEY, name, group);
         if group.is_disabled {
-            return Ok(());
+            texts.add_denials(&group.permissions, &format!(" of the disabled group {name}"))
+        } else {
+            texts.add(&group.permissions, &format!(" of group {name}"))
         }
-        self.identity.keys.extend(condition_keys([(GROUPS_KEY, name)]));
-        texts.add(&group.permissions, &format!(" of group {name}"))
+    }
+
+    /// Adds the group `name` to the values of the condition key `key`.
+    fn add_membership(&mut self, key: &str, name: &str, group: &Group) {
+        let key = ConditionKey::parse(key)
+            .map(|key| if group.is_disabled { key.of_disabled_groups() } else { key });
+        self.identity.keys.extend(key.map(|key| (key, name.to_owned())));
     }
 
     fn set_boundary(
@@ -645,6 +651,8 @@ struct PolicyTexts<'a> {
     /// The names of the managed policies collected so far. A policy that several groups have is added only
     /// once.
     attached: HashSet<String>,
+    /// The names of the managed policies of which only the denials were collected.
+    only_denying: HashSet<String>,
     bytes: usize,
 }
 
@@ -661,8 +669,8 @@ impl<'a> PolicyTexts<'a> {
         account: &'a str,
         own: &Permissions,
     ) -> Result<PolicyTexts<'a>, CallerError> {
-        let mut texts =
-            PolicyTexts { records, account, list: Vec::new(), attached: HashSet::new(), bytes: 0 };
+        let (attached, only_denying) = Default::default();
+        let mut texts = PolicyTexts { records, account, list: Vec::new(), attached, only_denying, bytes: 0 };
         texts.add(own, "")?;
         Ok(texts)
     }

@@ -73,7 +73,7 @@ impl Edit<'_> {
         Ok(())
     }
 
-    /// Disables or enables a group. The policies of a disabled group have no effect.
+    /// Disables or enables a group. A disabled group grants nothing, but its denials stay in force.
     pub fn set_group_disabled(
         &mut self,
         account: &str,

@@ -209,7 +209,7 @@ pub struct Group {
     pub id: String,
     pub path: String,
     pub created_unix_ms: u64,
-    /// Whether the group's policies are ignored.
+    /// Whether the group grants nothing. The denials of a disabled group stay in force.
     pub is_disabled: bool,
     /// The number of users in the group.
     pub members: u32,

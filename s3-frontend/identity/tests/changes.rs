@@ -4,12 +4,12 @@
 
 use buckets_identity::{
     AccessKey, Caller, CallerError, DEFAULT_ACCOUNT, Edit, Holder, IdentityError, KeyChange, NewAccessKey,
-    NewSession, Problem, RateLimits, Record, Records, ResourcePolicy, Role, SessionOf, SessionPolicies,
-    SignedIn, User, UserQuota, get, get_of_account, keys_of, managed_policy, other_spelling,
+    NewSession, Problem, RateLimits, Record, Records, ResourcePolicy, Role, Session, SessionOf,
+    SessionPolicies, SignedIn, User, UserQuota, get, get_of_account, keys_of, managed_policy, other_spelling,
 };
 use buckets_policy::{Action, Document, Effort, PolicyKind, Principal, Request, Resource, decide};
 use bytes::Bytes;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::cell::Cell;
 use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZeroU32;
@@ -53,7 +53,10 @@ impl Store {
     }
 
     fn may(&self, access_key: &str, action: Action, key: &str) -> Result<bool, CallerError> {
-        let (caller, _) = Caller::of_key(&self.records, access_key)?;
+        Ok(Store::allows(&Caller::of_key(&self.records, access_key)?.0, action, key))
+    }
+
+    fn allows(caller: &Caller, action: Action, key: &str) -> bool {
         let request = Request {
             principal: Principal::Identity(&caller.identity),
             action,
@@ -65,7 +68,7 @@ impl Store {
             context: &(),
             effort: &Effort::default(),
         };
-        Ok(decide(&request, &caller.policies(None)).is_allowed())
+        decide(&request, &caller.policies(None)).is_allowed()
     }
 }
 
@@ -111,6 +114,105 @@ fn policies_of_users_and_groups_add_up_and_boundaries_limit_them() {
     store.edit(|edit| edit.set_boundary(DEFAULT_ACCOUNT, ALICE, None)).unwrap();
     store.edit(|edit| edit.set_group_disabled(DEFAULT_ACCOUNT, "writers", true)).unwrap();
     assert_eq!(store.may(&key, Action::PutObject, "k"), Ok(false));
+}
+
+/// Returns whether a member of the groups `a` and `b` may read `photos/a`: while both groups are enabled, only
+/// `a` is disabled, only `b` is disabled, and both are disabled. `provider` is empty for a user.
+fn reads_while_disabled(provider: &str, own: &[Value], of_a: &[Value], of_b: &[Value]) -> [bool; 4] {
+    let mut store = Store::default();
+    let key = store.add_user("alice");
+    let other = json!({ "Effect": "Allow", "Action": "s3:PutObject", "Resource": "*" });
+    for (name, statements) in [("own", own), ("a", of_a), ("b", of_b)] {
+        let statements = [statements, std::slice::from_ref(&other)].concat();
+        let text = json!({ "Version": "2012-10-17", "Statement": statements }).to_string();
+        let added = store.edit(|edit| {
+            edit.put_policy(DEFAULT_ACCOUNT, name, &text)?;
+            if name == "own" {
+                return edit.attach_policy(DEFAULT_ACCOUNT, ALICE, name);
+            }
+            edit.create_group(DEFAULT_ACCOUNT, name, "/")?;
+            edit.add_to_group(DEFAULT_ACCOUNT, "alice", name)?;
+            edit.attach_policy(DEFAULT_ACCOUNT, Holder::Group(name), name)
+        });
+        added.unwrap();
+    }
+    let who = SignedIn {
+        provider: provider.to_owned(),
+        policies: vec!["own".to_owned()],
+        groups: vec!["a".to_owned(), "b".to_owned()],
+        ..SignedIn::default()
+    };
+    let of = who.permissions(&store.records, DEFAULT_ACCOUNT).unwrap();
+    let session = Session::new(DEFAULT_ACCOUNT, of, SessionPolicies::default(), 0, 900, &|| 1);
+    [[false, false], [true, false], [false, true], [true, true]].map(|disabled| {
+        for (name, is_disabled) in ["a", "b"].into_iter().zip(disabled) {
+            store.edit(|edit| edit.set_group_disabled(DEFAULT_ACCOUNT, name, is_disabled)).unwrap();
+        }
+        let caller = match provider {
+            "" => Caller::of_key(&store.records, &key).unwrap().0,
+            _ => Caller::of_session(&store.records, &session, ROOT).unwrap(),
+        };
+        Store::allows(&caller, Action::GetObject, "a")
+    })
+}
+
+#[test]
+fn disabling_a_group_never_allows_more() {
+    let plain = |effect: &str| json!({ "Effect": effect, "Action": "s3:GetObject", "Resource": "*" });
+    let with = |effect: &str, field: &str, value: Value| {
+        let mut statement = plain(effect);
+        statement[field] = value;
+        statement
+    };
+    let allow = [plain("Allow")];
+    let deny = [plain("Deny")];
+    for (provider, key) in [
+        ("", "aws:groups"),
+        ("ldap", "aws:groups"),
+        ("ldap", "ldap:groups"),
+        ("id.example.com", "aws:groups"),
+        ("id.example.com", "jwt:groups"),
+    ] {
+        assert_eq!(reads_while_disabled(provider, &allow, &deny, &[]), [false; 4]);
+        assert_eq!(reads_while_disabled(provider, &[], &allow, &[]), [true, false, true, false]);
+        assert_eq!(reads_while_disabled(provider, &[], &allow, &allow), [true, true, true, false]);
+
+        let in_a = json!({ "ForAnyValue:StringEquals": { key: "a" } });
+        let not_in_a = json!({ "ForAllValues:StringNotEquals": { key: "a" } });
+        let only_in_a =
+            json!({ "ForAnyValue:StringEquals": { key: "a" }, "ForAllValues:StringNotEquals": { key: "b" } });
+        let folder = json!(format!("arn:aws:s3:::photos/${{{key}}}"));
+        for (statement, expected) in [
+            (with("Deny", "Condition", in_a.clone()), [false; 4]),
+            (with("Deny", "Condition", not_in_a.clone()), [true, false, true, false]),
+            (with("Deny", "Condition", only_in_a), [true, true, false, false]),
+            (with("Deny", "Resource", folder.clone()), [false; 4]),
+            (with("Allow", "Condition", in_a), [true, false, true, false]),
+            (with("Allow", "Condition", not_in_a), [false; 4]),
+            // The variable of an `Allow` matches nothing for a member of several groups.
+            (with("Allow", "Resource", folder), [false; 4]),
+        ] {
+            let mut own = vec![statement.clone()];
+            own.extend((statement["Effect"] == "Deny").then(|| plain("Allow")));
+            assert_eq!(reads_while_disabled(provider, &own, &[], &[]), expected, "{provider} {statement}");
+        }
+    }
+}
+
+#[test]
+fn a_policy_of_a_disabled_group_still_grants_through_an_enabled_group() {
+    let mut store = Store::default();
+    let key = store.add_user("alice");
+    for group in ["a", "b"] {
+        let added = store.edit(|edit| {
+            edit.create_group(DEFAULT_ACCOUNT, group, "/")?;
+            edit.add_to_group(DEFAULT_ACCOUNT, "alice", group)?;
+            edit.attach_policy(DEFAULT_ACCOUNT, Holder::Group(group), "readonly")?;
+            edit.set_group_disabled(DEFAULT_ACCOUNT, group, group == "a")
+        });
+        added.unwrap();
+    }
+    assert_eq!(store.may(&key, Action::GetObject, "k"), Ok(true));
 }
 
 /// Adds the policies `p0` to `p39`, of 16 KiB each.
@@ -312,9 +414,9 @@ fn a_policy_can_deny_something_to_a_group_whatever_its_name_becomes() {
     assert_eq!(store.may(&key, Action::PutObject, "k"), Ok(true));
     store.edit(|edit| edit.put_policy(DEFAULT_ACCOUNT, "mine", &text("visitors"))).unwrap();
     assert_eq!(store.may(&key, Action::PutObject, "k"), Ok(false));
-    // A disabled group does not appear in `aws:groups`.
+    // A denial still applies to the members of a disabled group.
     store.edit(|edit| edit.set_group_disabled(DEFAULT_ACCOUNT, "visitors", true)).unwrap();
-    assert_eq!(store.may(&key, Action::PutObject, "k"), Ok(true));
+    assert_eq!(store.may(&key, Action::PutObject, "k"), Ok(false));
     // No session has this claim, so the denial would never apply, and the policy is refused.
     let unknown = text("x").replace("aws:groups", "jwt:gender");
     let put = store.edit(|edit| edit.put_policy(DEFAULT_ACCOUNT, "mine", &unknown));

@@ -237,8 +237,8 @@ impl Action {
             }
             Action::IamDeleteAccessKey => &[Action::RemoveServiceAccount, Action::DeleteUser],
             Action::IamCreateGroup => &[Action::AddUserToGroup, Action::ImportIAM],
-            // Enabling or disabling a group is equivalent to changing its members, because the policies of a
-            // disabled group have no effect, not even their denials.
+            // Enabling or disabling a group counts as changing its members, because a disabled group grants
+            // its members nothing.
             Action::IamAddUserToGroup => &[Action::AddUserToGroup, Action::EnableGroup, Action::ImportIAM],
             Action::IamDeleteGroup | Action::IamRemoveUserFromGroup => {
                 &[Action::RemoveUserFromGroup, Action::DisableGroup, Action::ImportIAM]

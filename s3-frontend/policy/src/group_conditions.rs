@@ -9,6 +9,7 @@
 //!   access, and neither does a condition on groups that a token has omitted.
 
 use crate::condition::Condition;
+use crate::disabled_groups::WithDisabledGroups;
 use crate::groups::{LOCAL, are_incomplete, is_ruled_out, known_groups};
 use crate::key::{ConditionKey, KeyName};
 use crate::request::Request;
@@ -21,6 +22,16 @@ static OF_PROVIDERS: LazyLock<[ConditionKey; 2]> = LazyLock::new(|| {
 /// Whether the request satisfies a condition on groups. This replaces [`Condition::holds`] for such
 /// conditions.
 pub(crate) fn holds(condition: &Condition, request: &Request<'_>, is_denial: bool) -> bool {
+    // Each condition of a denial is tried with the disabled groups on its own. A denial for the members of A
+    // who are not in B applies while B is disabled, and must still apply after A is disabled too.
+    let holds_with = |groups: WithDisabledGroups<'_>| {
+        holds_for_groups(condition, &Request { context: &groups, ..request.clone() }, is_denial)
+    };
+    holds_for_groups(condition, request, is_denial)
+        || is_denial && WithDisabledGroups::new(request).is_some_and(holds_with)
+}
+
+fn holds_for_groups(condition: &Condition, request: &Request<'_>, is_denial: bool) -> bool {
     let is_local = condition.key.name == KeyName::AwsGroups;
     let further: &[ConditionKey] = match (is_local, condition.asks_for_membership()) {
         // MinIO uses one list of groups for all three keys, so a denial on `aws:groups` also checks the

@@ -62,6 +62,7 @@ mod builtin;
 mod claims;
 mod condition;
 mod decide;
+mod disabled_groups;
 mod document;
 mod error;
 mod fork;

@@ -3,6 +3,7 @@
 use crate::action::{Action, ActionSet, COMPLETE_SERVICES, ResourceType};
 use crate::claims::OtherClaims;
 use crate::condition::Condition;
+use crate::disabled_groups::WithDisabledGroups;
 use crate::error::{PolicyError, Problem};
 use crate::group_conditions;
 use crate::groups;
@@ -159,12 +160,23 @@ impl Statement {
             matches!(request.principal, Principal::Identity(who) if who.kind == IdentityKind::AssumedRole);
         let is_of_bucket = self.principals.is_some() && self.resources.is_some();
         let distrusts = is_role && is_of_bucket;
-        let others =
-            [distrusts.then(|| OtherClaims::none(request)), OtherClaims::with_untrusted_groups(request)];
-        let with_others =
-            others.iter().flatten().map(|claims| is_meant(&Request { context: claims, ..request.clone() }));
-        let mut answers = std::iter::once(is_meant(request)).chain(with_others);
-        let applies = if self.is_allow { answers.all(|is| is) } else { answers.any(|is| is) };
+        let holds_in = |request: &Request<'_>| {
+            let others =
+                [distrusts.then(|| OtherClaims::none(request)), OtherClaims::with_untrusted_groups(request)];
+            let with_others = others
+                .iter()
+                .flatten()
+                .map(|claims| is_meant(&Request { context: claims, ..request.clone() }));
+            let mut answers = std::iter::once(is_meant(request)).chain(with_others);
+            if self.is_allow { answers.all(|is| is) } else { answers.any(|is| is) }
+        };
+        let mut applies = holds_in(request);
+        // The caller's disabled groups can only stop an `Allow`, or make a `Deny` apply.
+        if applies == self.is_allow
+            && let Some(groups) = WithDisabledGroups::new(request)
+        {
+            applies = holds_in(&Request { context: &groups, ..request.clone() });
+        }
         applies.then_some(matched)
     }
 

@@ -242,6 +242,19 @@ def test_a_limit_that_minio_lacks_is_refused_by_name(ours):
     assert "the policy of bucket data" in ours.mc("admin cluster bucket export s --debug", code=1)
 
 
+def test_an_export_that_would_lift_the_denials_for_a_disabled_group_is_refused(ours):
+    ours.mc("mb s/data", f"admin user add s robin {SECRET}", "admin policy attach s readwrite --user robin")
+    ours.mc("admin group add s interns robin", "admin group disable s interns", "admin cluster iam export s")
+    ours.iam.put_group_policy(GroupName="interns", PolicyName="own", PolicyDocument=document(statement("Deny", "s3:GetObject", "data/*")))
+    assert "group interns is disabled, and its policies deny" in ours.mc("admin cluster iam export s --debug", code=1)
+    ours.iam.delete_group_policy(GroupName="interns", PolicyName="own")
+
+    denial = statement("Deny", "s3:GetObject", "data/*", Condition={"ForAnyValue:StringEquals": {"aws:groups": "interns"}})
+    ours.iam.put_user_policy(UserName="robin", PolicyName="own", PolicyDocument=document(denial))
+    assert "the disabled group interns has members" in ours.mc("admin cluster iam export s --debug", code=1)
+    ours.mc("admin group enable s interns", "admin cluster iam export s")
+
+
 def test_secrets_are_for_those_who_could_replace_them(ours, tmp_path):
     ours.mc(f"admin user add s admin {SECRET}")
     ours.iam.put_user_policy(UserName="admin", PolicyName="own", PolicyDocument=document(statement("Allow", "admin:ExportIAM")))

@@ -94,8 +94,8 @@ impl Caller {
     }
 
     /// Adds the condition keys of a profile. Groups that exist locally are left out, because loading the
-    /// caller has already added the keys of the enabled ones, and a disabled group must not satisfy a
-    /// condition.
+    /// caller has already added their keys, and a disabled group must not satisfy the condition of an
+    /// `Allow`.
     fn with_conditions_of(self, profile: &Profile) -> Caller {
         let key = groups_key(&profile.provider);
         let own_dn = profile.claim("ldap:user");

@@ -2,6 +2,7 @@
 //!
 //! MinIO's import enables every group and service account, regardless of its status in the archive. So
 //! disabled keys are omitted from the archive, and a disabled group is exported without members or policies.
+//! The export fails if that could lift a denial.
 
 use super::transfer::{self, LEFT_OUT};
 use crate::admin::minio::answer::{MinioResult, Status};
@@ -42,8 +43,9 @@ pub(super) async fn export(call: &Call<'_>) -> MinioResult {
     )?;
 
     let sections = SECTIONS.into_iter().map(|section| (section, json!({}))).collect();
-    let mut writer =
-        Writer { call, records: &records, account, sections, limits: Vec::new(), left_out: Vec::new() };
+    let disabled_group = DisabledGroup::find(&records, account);
+    let (limits, left_out) = Default::default();
+    let mut writer = Writer { call, records: &records, account, disabled_group, sections, limits, left_out };
     writer.add_built_in_policies();
     for (name, policy) in list_of_account::<Policy>(&records, account) {
         writer.add_policy(name, &policy.text);
@@ -111,10 +113,30 @@ pub(super) fn document_of(exported: minio::Exported) -> Value {
     exported.document.unwrap_or_else(|| json!({ "Version": "2012-10-17", "Statement": [without_effect] }))
 }
 
+/// The name of a disabled group that has members, if an account has such a group.
+struct DisabledGroup(Option<String>);
+
+impl DisabledGroup {
+    fn find(records: &Records, account: &str) -> DisabledGroup {
+        let mut groups = list_of_account::<Group>(records, account);
+        let found = groups.find(|(_, group)| group.is_disabled && group.members > 0);
+        DisabledGroup(found.map(|(name, _)| name.to_owned()))
+    }
+
+    /// Returns why an exported policy must be refused if it tests the caller's groups. The group's members are
+    /// left out of the archive, so they would escape the restrictions that such a policy has for the group.
+    fn limit(&self, document: &Value) -> Option<String> {
+        let name = self.0.as_ref()?;
+        let tests_groups = document.to_string().to_ascii_lowercase().contains(":groups");
+        tests_groups.then(|| format!("it tests groups, and the disabled group {name} has members"))
+    }
+}
+
 struct Writer<'a> {
     call: &'a Call<'a>,
     records: &'a Records,
     account: &'a str,
+    disabled_group: DisabledGroup,
     /// The entries of each of the [`SECTIONS`].
     sections: Value,
     /// Access restrictions that the archive cannot express. They must not be dropped, so any entry makes the
@@ -144,7 +166,9 @@ impl Writer<'_> {
                 if exported.lacks_grants {
                     self.left_out.push(format!("{what}: grants that MinIO cannot express"));
                 }
-                document_of(exported)
+                let document = document_of(exported);
+                self.limits.extend(self.disabled_group.limit(&document).map(|why| format!("{what}: {why}")));
+                document
             }
             Err(why) => {
                 self.limits.push(format!("{what}: {why}"));
@@ -194,6 +218,9 @@ impl Writer<'_> {
                 json!({ "version": 1, "status": Status::from_disabled(group.is_disabled), "members": [] });
         }
         if group.is_disabled {
+            if group.has_denials(self.records, self.account) {
+                self.limits.push(format!("group {name} is disabled, and its policies deny something"));
+            }
             self.left_out.push(format!("group {name}: its members and policies, because it is disabled"));
         } else if group.path == LDAP_USER_PATH && group.members == 0 {
             self.add_mapping("stsuser_mappings", name, &group.permissions);

@@ -394,7 +394,7 @@ fn import_group(
 ) -> Result<(), IdentityError> {
     let present = match get_of_account::<Group>(edit.records(), account, name) {
         // The import is refused if the group's status differs from its status in the archive. Enabling the
-        // group would add grants, and disabling it would lift its Deny statements.
+        // group would add grants, and MinIO means by a disabled group that its members may do nothing.
         Some(group) if group.is_disabled == wanted.enabled => {
             return refusal(
                 "This group is enabled only here or only in the archive. Give it the same status here first.",

@@ -7,7 +7,7 @@
 
 use super::{Action, Change};
 use crate::ctl::configuration::Configuration;
-use buckets_admin_api::{Definition, IdentityRequest, KeyInfo};
+use buckets_admin_api::{Definition, GroupDefinition, IdentityRequest, KeyInfo};
 use buckets_policy::BUILTIN_POLICIES;
 use buckets_s3::minio_format::widening::Statements;
 use serde_json::{Value, json};
@@ -69,13 +69,12 @@ fn allows_more(action: &Action, wanted: &Configuration, present: &Configuration)
             return Some(is_wider(&present.policies.get(name)?.document, &policy.document));
         }
         Definition::User(user) => [json!(present.users.get(name)?), json!(user)],
-        Definition::Group(group) if !group.enabled => {
-            // Disabling a group also removes its Deny statements, which can widen the permissions of its
-            // members.
-            let before = present.groups.get(name).filter(|group| group.enabled)?;
-            [json!(before), json!({})]
+        Definition::Group(group) => {
+            let before = present.groups.get(name)?;
+            let statements = |group| Statements::of(policies_of_group(group, [present, wanted]));
+            let is_enabled = !before.enabled && group.enabled;
+            return Some(is_enabled || statements(before).widening(&statements(group)).is_some());
         }
-        Definition::Group(group) => [json!(present.groups.get(name)?), json!(group)],
         Definition::Role(role) => [json!(present.roles.get(name)?), json!(role)],
         _ => return None,
     };
@@ -92,7 +91,7 @@ fn is_wider(before: &Value, after: &Value) -> bool {
     Statements::of([before.to_string()]).widening(&Statements::of([after.to_string()])).is_some()
 }
 
-/// Returns the policy documents of a user, group or role, including the policies of a user's enabled groups.
+/// Returns the policy documents of a user, group or role, including the policies of a user's groups.
 /// A named policy or group is taken from the first of the `sources` that defines it.
 fn policies_of(holder: &Value, sources: [&Configuration; 2]) -> Vec<String> {
     let names = |field: &str| holder[field].as_array().into_iter().flatten().filter_map(Value::as_str);
@@ -106,9 +105,54 @@ fn policies_of(holder: &Value, sources: [&Configuration; 2]) -> Vec<String> {
     }
     for name in names("groups") {
         let group = sources.iter().find_map(|source| source.groups.get(name));
-        if let Some(group) = group.filter(|group| group.enabled) {
-            texts.extend(policies_of(&json!(group), sources));
-        }
+        texts.extend(group.into_iter().flat_map(|group| policies_of_group(group, sources)));
     }
     texts
+}
+
+/// Returns the policy documents of a group. Of a disabled group, only the `Deny` statements are in force.
+fn policies_of_group(group: &GroupDefinition, sources: [&Configuration; 2]) -> Vec<String> {
+    let texts = policies_of(&json!(group), sources);
+    if group.enabled {
+        return texts;
+    }
+    let only_denials = |text: &String| {
+        let policy: Value = serde_json::from_str(text).unwrap_or_default();
+        let all = &policy["Statement"];
+        let all = all.as_array().map_or(std::slice::from_ref(all), Vec::as_slice);
+        let denials: Vec<_> = all.iter().filter(|statement| statement["Effect"] == "Deny").collect();
+        json!({ "Statement": denials }).to_string()
+    };
+    texts.iter().map(only_denials).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_denials_of_a_disabled_group_count_and_its_grants_do_not() {
+        let statement = |effect| json!({ "Effect": effect, "Action": "s3:GetObject", "Resource": "*" });
+        let group = |enabled: bool, effects: &[&'static str]| {
+            let statements: Vec<Value> = effects.iter().copied().map(statement).collect();
+            json!({ "enabled": enabled, "inlinePolicies": { "own": { "Statement": statements } } })
+        };
+        let widens = |interns: Value, name: &str, definition: Definition| {
+            let present =
+                json!({ "groups": { "interns": interns }, "users": { "robin": { "groups": ["interns"] } } });
+            let present: Configuration = serde_json::from_value(present).unwrap();
+            let request = IdentityRequest::Define { account: None, name: name.to_owned(), definition };
+            allows_more(&Action::Define(request), &Configuration::default(), &present).unwrap()
+        };
+        for (before, after, expected) in [
+            (group(true, &["Allow", "Deny"]), group(false, &["Allow", "Deny"]), false),
+            (group(false, &["Deny"]), group(false, &["Allow", "Deny"]), false),
+            (group(false, &["Deny"]), group(false, &[]), true),
+            (group(false, &["Allow"]), group(true, &["Allow"]), true),
+        ] {
+            let definition = Definition::Group(serde_json::from_value(after.clone()).unwrap());
+            assert_eq!(widens(before, "interns", definition), expected, "{after}");
+        }
+        assert!(widens(group(false, &["Deny"]), "robin", Definition::User(Default::default())));
+    }
 }

@@ -43,6 +43,7 @@
 //! POST   keys/secret            SecretKeyChange -> CreatedKey: replaces a secret key, such as the password of a user
 //! GET    keys/sso[?own]         SsoKeys: the lasting access keys of people who sign in with OpenID Connect or LDAP
 //! POST   keys/sso               SsoKeyRequest
+//! POST   sign-out                              -> 204: ends the session that signs the request; 409 before the upgrade is finished
 //! POST   nodes/admit?node=NAME                 -> 204; 409 if the node has no empty disks, or if objects need its former disks
 //! POST   nodes/drain?node=NAME                 -> 204; 409 if there is no such node, 503 if it does not answer
 //! DELETE nodes/drain?node=NAME                 -> 204, also if the node is away; 409 if there is no such node
@@ -150,7 +151,7 @@ pub use requests::{
     REQUEST_PARAMETER, REQUESTS_PATH, SLOW_REQUESTS_PATH, SlowRequest, TraceFilter, Wait, WaitKind,
 };
 pub use rewind::{BatchJobStatus, Rewind, RewindChanges, RewindRequest};
-pub use secret_keys::{SECRET_KEY_PATH, SecretKeyChange};
+pub use secret_keys::{SECRET_KEY_PATH, SIGN_OUT_PATH, SecretKeyChange};
 pub use sites::{
     NewSite, OtherSite, SITE_CONFIRMATION_PATH, SITES_PATH, SiteAddress, SiteComparison, SiteRequest, Sites,
 };

@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 
 /// POST: [`SecretKeyChange`]. The answer is a [`crate::CreatedKey`].
 pub const SECRET_KEY_PATH: &str = "/buckets/admin/v1/keys/secret";
+/// POST: ends the session that signs the request, with the sessions and presigned URLs that came from it.
+pub const SIGN_OUT_PATH: &str = "/buckets/admin/v1/sign-out";
 
 /// Replaces the secret key of an access key. This invalidates the sessions and presigned URLs that were
 /// created with the old secret key.

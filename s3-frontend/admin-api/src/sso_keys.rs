@@ -46,7 +46,7 @@ pub enum SsoKeyRequest {
     Allow { is_allowed: bool },
     /// Sets [`SsoKeys::lapse_seconds`]. Returns nothing.
     Lapse { seconds: Option<u64> },
-    /// Removes all keys of a person, and prevents the person's current sessions from creating new keys.
+    /// Removes all keys of a person, ends the person's sessions, and refuses the provider's earlier tokens.
     /// Returns the removed keys as `Vec<String>`.
     Revoke { person: String },
     /// Imports a key from its entry in `svcaccts.json` of a MinIO archive. Returns a `bool`: whether anything

@@ -18,6 +18,7 @@ use crate::record::{
     row,
 };
 use crate::session::{Session, SessionOf, SessionPolicies};
+use crate::sign_out;
 use crate::sites::{denial_record, is_key_of_site};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -46,6 +47,9 @@ pub struct Caller {
     /// The expiry of the long-lived access key, which is either the caller's own key or the key that started
     /// the session.
     pub key_expires_unix_ms: Option<u64>,
+    /// When the key of an OpenID Connect user lapses, provided that the deployment has reached
+    /// [`person::LEVEL_OF_DEFAULT_LAPSE`] by then.
+    pub lapses_unix_ms: Option<u64>,
     pub account_limits: RateLimits,
     /// The rate limits of the user whose ARN is `limited_user`.
     pub user_limits: RateLimits,
@@ -101,6 +105,8 @@ struct Lineage {
     /// The fingerprint of the root secret key, if the caller descends from the root key in the configuration.
     /// See [`Session::root_secret`].
     root_secret: Option<u64>,
+    /// The first session among the caller's own session and its ancestors. See [`Session::origin`].
+    origin: Option<String>,
     /// The identity whose permissions the caller has.
     of: SessionOf,
     /// The session policies of the caller and of its ancestor sessions.
@@ -171,6 +177,7 @@ impl Caller {
             issued_unix_ms: None,
             expires_unix_ms: None,
             key_expires_unix_ms: None,
+            lapses_unix_ms: None,
             account_limits: RateLimits::default(),
             user_limits: RateLimits::default(),
             last_use: LastUse::default(),
@@ -183,6 +190,7 @@ impl Caller {
                 parent_key: Some(access_key.to_owned()),
                 parent_version: None,
                 root_secret: None,
+                origin: None,
                 of,
                 policies: Vec::new(),
                 claims: Vec::new(),
@@ -322,6 +330,10 @@ impl Caller {
     /// has no record. This function does not check whether the session has expired, so the calling code must.
     pub fn of_session(records: &Records, session: &Session, root_key: &str) -> Result<Caller, CallerError> {
         let Session { access_key, account, .. } = session;
+        let origin = session.origin.clone().unwrap_or_else(|| sign_out::path_of(session));
+        if sign_out::has_ended(records, &origin) {
+            return Err(CallerError::Unknown);
+        }
         check_session_policies(records, session)?;
         // While this site refuses to apply another site's change to an account, the account's callers are
         // refused. Sessions started with the root key from the configuration skip that check, so that root
@@ -368,6 +380,7 @@ impl Caller {
         caller.lineage.parent_key = session.parent_key.clone();
         caller.lineage.parent_version = session.parent_version;
         caller.lineage.root_secret = session.root_secret;
+        caller.lineage.origin = Some(origin);
         let own = Some(&session.policies).filter(|policies| !policies.is_empty());
         caller.lineage.policies = session.inherited.iter().chain(own).cloned().collect();
         caller.account_limits = account_limits(records, account)?;
@@ -605,6 +618,7 @@ impl Caller {
         session.parent_key = self.lineage.parent_key.clone();
         session.parent_version = self.lineage.parent_version;
         session.root_secret = self.lineage.root_secret;
+        session.origin = self.lineage.origin.clone();
         session.inherited = self.lineage.policies.clone();
         Some(session)
     }

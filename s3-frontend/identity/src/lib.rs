@@ -43,6 +43,7 @@ mod resource_policy;
 mod role;
 mod session;
 mod sign_in;
+pub mod sign_out;
 pub mod sites;
 mod tags;
 mod user;

@@ -11,6 +11,7 @@
 //!   the key's owner, not even by an earlier release.
 //! - A person's record is never removed, because another site may add a key at the same time, and a
 //!   revocation has to outlast sessions.
+//! - A revocation ends everything that was issued before it: keys, sessions, and tokens of the provider.
 
 use crate::claim_rules::TokenFacts;
 use crate::directory::{is_dn, normalized_dn};
@@ -23,12 +24,22 @@ use std::collections::BTreeSet;
 
 /// The first format level at which the records of people and their settings are written.
 pub const LEVEL: u16 = 10;
+/// The first format level at which the keys of OpenID Connect users lapse although no period is set.
+pub const LEVEL_OF_DEFAULT_LAPSE: u16 = 12;
+/// How long the keys of an OpenID Connect user remain valid after a sign-in, unless the operator has decided
+/// otherwise: 30 days.
+const LAPSE_SECONDS_DEFAULT: u64 = 30 * 86_400;
 /// The provider name for the users of an LDAP directory.
 pub const DIRECTORY: &str = "ldap";
 
 /// The name of the [`Setting`] that exists while people from identity providers may not create keys.
 pub(crate) const FORBIDDEN: &str = "forbidden";
 pub(crate) const LAPSE_SECONDS: &str = "lapse-seconds";
+/// The name of the [`Setting`] that exists while the operator wants keys to work without further sign-ins.
+pub(crate) const NEVER_LAPSE: &str = "never-lapse";
+/// The name of the [`Setting`] with the time of the upgrade that made keys lapse by default, in Unix
+/// milliseconds. Earlier sign-ins count as if they had happened at that time.
+pub(crate) const LAPSE_SINCE: &str = "lapse-since";
 
 /// The information that an identity provider has reported about a person.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,8 +67,7 @@ pub struct Person {
     pub profile: Profile,
     /// When the profile was stored.
     pub seen_unix_ms: u64,
-    /// When the person's keys were last revoked. Keys created before this time are invalid, and sessions from
-    /// before it cannot create keys.
+    /// When the person's access was last revoked. Keys, sessions and tokens from before this time are invalid.
     pub revoked_unix_ms: u64,
     pub keys: BTreeSet<String>,
 }
@@ -95,18 +105,28 @@ impl Profile {
         }
     }
 
-    /// Returns the name of the [`Setting`] that stores when this person's keys were last revoked, or `None`
-    /// for an LDAP user. The setting is shared by all OpenID Connect clients, so a revocation also covers
-    /// clients for which the person has no record.
-    pub(crate) fn revocation(&self) -> Option<String> {
-        self.dn().is_none().then(|| format!("revoked-{}", hash(&[&self.provider, &self.subject])))
+    /// Returns the name of the [`Setting`] that stores when this person's access was last revoked. The setting
+    /// needs no record of the person, and is shared by all OpenID Connect clients.
+    pub(crate) fn revocation(&self) -> String {
+        match self.dn() {
+            Some(dn) => format!("revoked-{}", id_of_dn(&dn)),
+            None => format!("revoked-{}", hash(&[&self.provider, &self.subject])),
+        }
     }
 
-    /// Returns when the person's keys were last revoked for any client, or 0 if they never were.
+    /// Returns when the person's access was last revoked for any client, or 0 if it never was.
     pub fn revoked_unix_ms(&self, records: &Records) -> u64 {
         let own = get::<Person>(records, &self.id()).map(|person| person.revoked_unix_ms);
-        let of_all = self.revocation().and_then(|name| get(records, &name)).map(|Setting(unix_ms)| unix_ms);
+        let of_all = get(records, &self.revocation()).map(|Setting(unix_ms)| unix_ms);
         own.max(of_all).unwrap_or(0)
+    }
+
+    /// Whether a revocation covers the OpenID Connect token from which this profile was made. A token that
+    /// does not state when it was issued may be older than any revocation.
+    pub fn has_revoked_token(&self, records: &Records) -> bool {
+        TokenFacts::find(&self.conditions).is_some_and(|facts| {
+            facts.issued_unix_seconds.saturating_mul(1000) < self.revoked_unix_ms(records)
+        })
     }
 
     /// Returns the name that listings show as the owner of a key: the DN, or `ISSUER/SUBJECT`.
@@ -159,14 +179,16 @@ impl Profile {
 }
 
 impl Person {
-    /// Returns when the person's keys stop working unless the person signs in again. Returns `None` if no
-    /// lapse time is set. Also returns `None` for LDAP users, because the directory is queried instead.
-    pub fn lapses_unix_ms(&self, records: &Records) -> Option<u64> {
+    /// Returns when the person's keys stop working unless the person signs in again, in a deployment with the
+    /// format level `level`. Returns `None` if keys do not lapse. Also returns `None` for LDAP users, because
+    /// the directory is queried instead.
+    pub fn lapses_unix_ms(&self, records: &Records, level: u16) -> Option<u64> {
         if self.profile.dn().is_some() {
             return None;
         }
-        let seconds = lapse_seconds(records)?;
-        Some(self.seen_unix_ms.saturating_add(seconds.saturating_mul(1000)))
+        let seconds = lapse_seconds(records, level)?;
+        let since = get(records, LAPSE_SINCE).map_or(0, |Setting(unix_ms)| unix_ms);
+        Some(self.seen_unix_ms.max(since).saturating_add(seconds.saturating_mul(1000)))
     }
 
     pub fn access_keys(&self, records: &Records) -> Vec<(String, AccessKey)> {
@@ -213,8 +235,10 @@ pub fn are_keys_allowed(records: &Records) -> bool {
     get::<Setting>(records, FORBIDDEN).is_none()
 }
 
-/// Returns how long the keys of an OpenID Connect user remain valid after a sign-in, or `None` if there is no
-/// such limit.
-pub fn lapse_seconds(records: &Records) -> Option<u64> {
-    get(records, LAPSE_SECONDS).map(|Setting(seconds)| seconds)
+/// Returns how long the keys of an OpenID Connect user remain valid after a sign-in, in a deployment with the
+/// format level `level`. Returns `None` if there is no such limit.
+pub fn lapse_seconds(records: &Records, level: u16) -> Option<u64> {
+    let has_default = || level >= LEVEL_OF_DEFAULT_LAPSE && get::<Setting>(records, NEVER_LAPSE).is_none();
+    let chosen = get(records, LAPSE_SECONDS).map(|Setting(seconds)| seconds);
+    chosen.or_else(|| has_default().then_some(LAPSE_SECONDS_DEFAULT))
 }

@@ -5,8 +5,8 @@ use crate::access_key::{KeyChange, KeyOwner, NewAccessKey};
 use crate::edit::Edit;
 use crate::error::{IdentityError, Problem};
 use crate::names::DEFAULT_ACCOUNT;
-use crate::person::{FORBIDDEN, LAPSE_SECONDS, Person, Profile, Setting};
-use crate::record::{AccessKey, encode};
+use crate::person::{FORBIDDEN, LAPSE_SECONDS, LAPSE_SINCE, NEVER_LAPSE, Person, Profile, Setting};
+use crate::record::{AccessKey, encode, list};
 use std::collections::BTreeSet;
 
 /// The maximum size of a person's record. It stays below 64 KiB, the largest record that the root group
@@ -29,11 +29,9 @@ impl Edit<'_> {
                  sso allow`.",
             ));
         }
-        if let Some(name) = profile.revocation() {
-            // Read the revocation record, so that the edit conflicts with a concurrent revocation and is
-            // evaluated again.
-            self.find::<Setting>(&name)?;
-        }
+        // Read the revocation record, so that the edit conflicts with a concurrent revocation and is
+        // evaluated again.
+        self.find::<Setting>(&profile.revocation())?;
         let id = profile.id();
         if self.find::<Person>(&id)?.is_none() {
             let profile = profile.clone();
@@ -88,18 +86,21 @@ impl Edit<'_> {
         self.update_person(&person.profile.without_rights())
     }
 
-    /// Removes all keys of a person, and returns their names.
+    /// Revokes the access of a person who has a record, removes the person's keys, and returns their names.
     #[doc(hidden)]
     pub fn revoke_person(&mut self, id: &str) -> Result<Vec<String>, IdentityError> {
         let person: Person = self.get(id)?;
         let keys: Vec<String> =
             person.access_keys(self.records()).into_iter().map(|(name, _)| name).collect();
         keys.iter().for_each(|access_key| self.remove::<AccessKey>(access_key));
-        if let Some(name) = person.profile.revocation() {
-            self.change_setting(&name, Some(self.now_unix_ms));
-        }
+        self.revoke_sign_ins(&person.profile);
         self.set(id, &Person { keys: BTreeSet::new(), revoked_unix_ms: self.now_unix_ms, ..person });
         Ok(keys)
+    }
+
+    /// Ends the sessions, tokens and keys that were issued to a person until now. The person needs no record.
+    pub fn revoke_sign_ins(&mut self, profile: &Profile) {
+        self.change_setting(&profile.revocation(), Some(self.now_unix_ms));
     }
 
     /// Sets whether people from identity providers may create access keys. Existing keys are not affected.
@@ -113,6 +114,16 @@ impl Edit<'_> {
     #[doc(hidden)]
     pub fn let_keys_of_people_lapse(&mut self, seconds: Option<u64>) {
         self.change_setting(LAPSE_SECONDS, seconds);
+        self.change_setting(NEVER_LAPSE, seconds.is_none().then_some(1));
+    }
+
+    /// Gives the existing keys of OpenID Connect users a whole period from now on before they lapse. Does
+    /// nothing if the operator has set a period, because keys that have lapsed must not work again.
+    pub fn start_lapse_of_existing_keys(&mut self) -> Result<(), IdentityError> {
+        if list::<Person>(self.records()).next().is_some() && self.find::<Setting>(LAPSE_SECONDS)?.is_none() {
+            self.change_setting(LAPSE_SINCE, Some(self.now_unix_ms));
+        }
+        Ok(())
     }
 
     fn change_setting(&mut self, name: &str, value: Option<u64>) {

@@ -37,6 +37,10 @@ pub struct Session {
     /// ends if that secret key changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub root_secret: Option<u64>,
+    /// If another session has started this one, identifies the first session of that chain. This session ends
+    /// when the first session [signs out](crate::sign_out).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
     /// The session policies that were passed when the session was requested.
     #[serde(default, skip_serializing_if = "SessionPolicies::is_empty")]
     pub policies: SessionPolicies,
@@ -127,6 +131,7 @@ impl Session {
             parent_key: None,
             parent_version: None,
             root_secret: None,
+            origin: None,
             policies,
             inherited: Vec::new(),
         }
@@ -283,6 +288,7 @@ mod tests {
             parent_key: Some("AKIA".into()),
             parent_version: Some(2),
             root_secret: Some(7),
+            origin: None,
             policies: SessionPolicies::default(),
             inherited: Vec::new(),
         };

@@ -21,6 +21,8 @@ const ROOT: &str = "root-key";
 struct Store {
     records: Records,
     random: Cell<u64>,
+    /// How far the clock has advanced.
+    elapsed_ms: u64,
 }
 
 impl Store {
@@ -32,7 +34,7 @@ impl Store {
             self.random.set(self.random.get().wrapping_add(0x9e37_79b9_7f4a_7c15));
             self.random.get().wrapping_mul(0xbf58_476d_1ce4_e5b9)
         };
-        let mut edit = Edit::new(&self.records, 7, &random, &seal, ROOT);
+        let mut edit = Edit::new(&self.records, 7 + self.elapsed_ms, &random, &seal, ROOT);
         let decided = decide(&mut edit).map_err(|error| error.problem)?;
         for change in edit.into_changes().map_err(|error| error.problem)? {
             assert_eq!(self.records.get(&change.name), change.present.as_ref());
@@ -863,4 +865,30 @@ fn a_group_of_a_directory_is_found_in_another_spelling_only_if_that_is_clear() {
     assert_eq!(found("ldap", "storage admins"), ["storage-admins"]);
     assert_eq!(found("ldap", "Admins"), ["Admins"]);
     assert!(found("ldap", "ADMINS").is_empty() && found("accounts.example", "Storage Admins").is_empty());
+}
+
+#[test]
+fn the_records_of_ended_sessions_are_limited_for_each_key_and_removed_after_the_sessions_expire() {
+    let sign_out = |store: &mut Store, key: &str, number: usize| {
+        let none = SessionPolicies::default();
+        let session = Session {
+            access_key: format!("ASIA{number}"),
+            parent_key: Some(key.to_owned()),
+            ..Session::new(DEFAULT_ACCOUNT, SessionOf::Root {}, none, 7 + store.elapsed_ms, 900, &|| 1)
+        };
+        store.edit(|edit| edit.end_session(&session))
+    };
+    let mut store = Store::default();
+    for number in 0..1000 {
+        sign_out(&mut store, "alice", number).unwrap();
+    }
+    // The records are kept for a day after the sessions have expired.
+    store.elapsed_ms = (900 + 86_400) * 1000;
+    assert_eq!(sign_out(&mut store, "alice", 1000), Err(Problem::LimitExceeded));
+    assert_eq!(sign_out(&mut store, "bob", 0), Ok(()));
+    assert_eq!(store.records.size(), 1001);
+    store.elapsed_ms += 1;
+    assert_eq!(sign_out(&mut store, "alice", 1000), Ok(()));
+    // One sign-out removes 100 outdated records.
+    assert_eq!(store.records.size(), 902);
 }

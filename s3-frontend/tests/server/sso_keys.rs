@@ -6,13 +6,14 @@ use crate::fixture::{Fixture, with_options};
 use crate::senders::{Keys, sign_in, sign_in_with};
 use crate::sites::world::World;
 use crate::sts::{allow, trust};
-use buckets_admin_api::{SECRET_KEY_PATH, SSO_KEYS_PATH};
+use buckets_admin_api::{SECRET_KEY_PATH, SIGN_OUT_PATH, SSO_KEYS_PATH, SsoKeys};
+use buckets_identity::claim_rules::{ClaimSources, TokenFacts};
 use buckets_identity::{
     AuthorizationRequest, Credentials, IdentityProviders, ProviderSettings, SignInError, SignInMethods,
     SignInResult, SignedIn,
 };
 use buckets_s3::server::Options;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -51,6 +52,12 @@ impl Providers {
     }
 }
 
+/// The claims of a token that was issued at `time`, in Unix seconds.
+fn claims_of_time(time: String) -> Vec<(String, String)> {
+    let claims = Map::from_iter([("iat".to_owned(), time.parse::<u64>().unwrap().into())]);
+    vec![TokenFacts::new(&claims, &ClaimSources::default()).to_pair(), ("iat".to_owned(), time)]
+}
+
 impl IdentityProviders for Providers {
     fn sign_in(&self, credentials: Credentials, answer: Box<dyn FnOnce(SignInResult) + Send>) {
         let Credentials::WebIdentityToken { token, .. } = credentials else {
@@ -63,7 +70,7 @@ impl IdentityProviders for Providers {
             audience: claim("aud:").unwrap_or("store".to_owned()),
             groups: token.split(' ').map(str::to_owned).collect(),
             claims: vec![("jwt:preferred_username".into(), "anna".into())],
-            token_claims: Vec::from_iter(claim("iat:").map(|time| ("iat".to_owned(), time))),
+            token_claims: claim("iat:").map(claims_of_time).unwrap_or_default(),
             ..SignedIn::default()
         }));
     }
@@ -230,16 +237,147 @@ fn keys_lapse_without_a_sign_in() {
     });
 }
 
+/// Returns how many seconds after her last sign-in the keys of the only person with keys lapse.
+async fn lapse_seconds(fixture: &Fixture) -> Option<u64> {
+    let reply = fixture.client().await.get(SSO_KEYS_PATH).await.expect(200);
+    let SsoKeys { lapse_seconds, people, .. } = serde_json::from_slice(&reply.body).unwrap();
+    assert_eq!(people[0].lapses_unix_ms, lapse_seconds.map(|after| people[0].updated_unix_ms + after * 1000));
+    lapse_seconds
+}
+
+#[test]
+fn keys_lapse_after_30_days_unless_the_operator_decides_otherwise() {
+    for (level, by_default) in [(11, None), (12, Some(30 * 86_400))] {
+        let mut world = World::at_level(0, 1, 100, level);
+        world.restart_with(0, Providers::new());
+        let fixture = &world.fixtures[0];
+        world.machines[0].run(async {
+            prepare(fixture).await;
+            session(fixture, OPENID, "writers").await.add_key(fixture).await;
+            assert_eq!(lapse_seconds(fixture).await, by_default);
+            for seconds in [None, Some(300), None] {
+                administer(fixture, json!({ "lapse": { "seconds": seconds } })).await.expect(204);
+                assert_eq!(lapse_seconds(fixture).await, seconds);
+            }
+        });
+    }
+}
+
+/// Creates the role `all`, which everybody may assume, and which may do everything.
+async fn add_role(fixture: &Fixture) {
+    let trust = trust("*").replace("sts:AssumeRole", "sts:*");
+    let mut root = fixture.client().await;
+    root.query("iam", "CreateRole", &[("RoleName", "all"), ("AssumeRolePolicyDocument", &trust)])
+        .await
+        .expect(200);
+    let admin = ("PolicyArn", "arn:aws:iam::aws:policy/consoleAdmin");
+    root.query("iam", "AttachRolePolicy", &[("RoleName", "all"), admin]).await.expect(200);
+}
+
+#[test]
+fn a_revocation_ends_earlier_sessions_and_tokens_even_before_the_upgrade_is_finished() {
+    for level in [11, 12] {
+        let mut world = World::at_level(0, 1, 100, level);
+        world.restart_with(0, Providers::new());
+        let fixture = &world.fixtures[0];
+        world.machines[0].run(async {
+            prepare(fixture).await;
+            add_role(fixture).await;
+            let token = || format!("writers iat:{}", fixture.env.unix_millis() / 1000);
+            let former = token();
+            let anna = session(fixture, OPENID, &former).await;
+            anna.add_key(fixture).await;
+            let role = Keys::of_reply(sign_in(fixture, OPENID, &former, Some("all")).await);
+            let chained = Keys::of_reply(role.assume(fixture, "all").await);
+            let of_other_client = session(fixture, OPENID, &format!("{former} aud:other")).await;
+            let others = [
+                session(fixture, OPENID, &format!("{former} sub:otto")).await,
+                session(fixture, LDAP, "any").await,
+            ];
+            let ended = [anna, role, chained, of_other_client];
+            for keys in &ended {
+                assert_eq!(may(fixture, keys).await, "write");
+            }
+            administer(fixture, json!({ "revoke": { "person": "id.example.com/anna" } })).await.expect(200);
+            for role in [None, Some("all")] {
+                let refusal = sign_in(fixture, OPENID, &former, role).await.expect(400);
+                assert!(refusal.text().contains("was revoked"), "{}", refusal.text());
+                let new = Keys::of_reply(sign_in(fixture, OPENID, &token(), role).await);
+                assert_eq!(may(fixture, &new).await, "write");
+            }
+            for keys in &ended {
+                assert_eq!(may(fixture, keys).await, "InvalidAccessKeyId");
+            }
+            for keys in &others {
+                assert_eq!(may(fixture, keys).await, "write");
+            }
+        });
+    }
+}
+
+#[test]
+fn a_user_of_the_directory_without_keys_can_be_revoked() {
+    with_people(|fixture, directory| async move {
+        let revoke = async |name: &str| administer(&fixture, json!({ "revoke": { "person": name } })).await;
+        let first = session(&fixture, LDAP, "any").await;
+        revoke("anna").await.expect(200);
+        let second = session(&fixture, LDAP, "any").await;
+        assert_eq!(may(&fixture, &first).await, "InvalidAccessKeyId");
+        assert_eq!(may(&fixture, &second).await, "write");
+        directory.set(Ok(None));
+        revoke("anna").await.expect(404);
+        revoke("UID=Anna, DC=org").await.expect(200);
+        assert_eq!(may(&fixture, &second).await, "InvalidAccessKeyId");
+    });
+}
+
+#[test]
+fn signing_out_ends_one_session_and_those_that_it_has_started() {
+    with_people(|fixture, _| async move {
+        add_role(&fixture).await;
+        let sign_out = async |keys: &Keys| keys.client(&fixture).await.post(SIGN_OUT_PATH, "").await;
+        let of_root =
+            async || Keys::of_reply(fixture.client().await.query("sts", "GetSessionToken", &[]).await);
+        let first = of_root().await;
+        let other = of_root().await;
+        let child = Keys::of_reply(first.assume(&fixture, "all").await);
+        let grandchild = Keys::of_reply(child.assume(&fixture, "all").await);
+        let anna = session(&fixture, OPENID, "writers").await;
+        let key = anna.add_key(&fixture).await;
+        for refused in [&child, &key] {
+            sign_out(refused).await.expect(400);
+            assert_eq!(may(&fixture, refused).await, "write");
+        }
+        for keys in [&first, &anna] {
+            sign_out(keys).await.expect(204);
+        }
+        for keys in [&first, &child, &grandchild, &anna] {
+            assert_eq!(may(&fixture, keys).await, "InvalidAccessKeyId");
+        }
+        for keys in [&other, &key, &session(&fixture, OPENID, "writers").await] {
+            assert_eq!(may(&fixture, keys).await, "write");
+        }
+    });
+}
+
+#[test]
+fn signing_out_stores_nothing_before_the_upgrade_is_finished() {
+    let mut world = World::at_level(0, 1, 100, 11);
+    world.restart_with(0, Providers::new());
+    let fixture = &world.fixtures[0];
+    world.machines[0].run(async {
+        prepare(fixture).await;
+        let anna = session(fixture, OPENID, "writers").await;
+        let refusal = anna.client(fixture).await.post(SIGN_OUT_PATH, "").await;
+        assert!(refusal.expect(409).text().contains("upgrade finish"));
+        assert_eq!(may(fixture, &anna).await, "write");
+    });
+}
+
 #[test]
 fn keys_limited_sessions_and_roles_make_no_keys() {
     with_people(|fixture, _| async move {
-        let trust = trust("*").replace("sts:AssumeRole", "sts:*");
-        let mut root = fixture.client().await;
-        root.query("iam", "CreateRole", &[("RoleName", "all"), ("AssumeRolePolicyDocument", &trust)])
-            .await
-            .expect(200);
-        let admin = ("PolicyArn", "arn:aws:iam::aws:policy/consoleAdmin");
-        root.query("iam", "AttachRolePolicy", &[("RoleName", "all"), admin]).await.expect(200);
+        add_role(&fixture).await;
         let anna = session(&fixture, OPENID, "admins").await;
         let key = anna.add_key(&fixture).await;
         let policy = "&PolicyArns.member.1.arn=arn:aws:iam::aws:policy/consoleAdmin";
@@ -359,10 +497,14 @@ fn keys_their_rights_and_their_revocation_reach_other_sites() {
 
         world.isolate(0);
         keys.push(add_key(1, "readers"));
+        let signed_in = session(&world.fixtures[1], OPENID, "readers");
+        let signed_in = world.simulation.node("client").run(0, |_| signed_in);
         world.wait(1000);
         let revoke = json!({ "revoke": { "person": "id.example.com/anna" } });
         world.send(0, Request::new("POST", SSO_KEYS_PATH).body(revoke.to_string())).expect(200);
         world.settle(0..2);
         keys.iter().for_each(|key| everywhere(key, "InvalidAccessKeyId"));
+        let access = world.simulation.node("client").run(0, |_| may(&world.fixtures[1], &signed_in));
+        assert_eq!(access, "InvalidAccessKeyId", "seed {seed}");
     }
 }

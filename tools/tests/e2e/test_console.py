@@ -268,7 +268,12 @@ def test_from_the_first_bucket_to_a_shared_link(page, server, s3, bucket_name, t
     page.keyboard.press("Escape")
     expect(details).to_be_hidden()
 
-    sign_out(page, "root")
+    with page.expect_response("**/sign-out") as signed_out:
+        sign_out(page, "root")
+    assert signed_out.value.status == 204
+    # The session has signed the link, and ends at the server too.
+    with pytest.raises(urllib.error.HTTPError, match="403"):
+        urllib.request.urlopen(url, timeout=10)
     expect(page.get_by_role("button", name="Sign in")).to_be_visible()
     assert page.evaluate("sessionStorage.length") == 0
     page.reload()

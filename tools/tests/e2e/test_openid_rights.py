@@ -114,16 +114,20 @@ def test_sessions_and_keys_follow_the_settings_of_their_provider(issuer):
             assert is_reported == (expected == "InvalidAccessKeyId")
 
 
-def test_a_revocation_covers_the_tokens_from_before(issuer):
+@pytest.mark.parametrize("has_key", [True, False])
+def test_a_revocation_ends_the_sessions_and_tokens_from_before(issuer, has_key):
     with Server("data", **variables(issuer)) as node:
         start(node)
         former = token_of(issuer)
-        owner = control(node, "key", "add", keys=exchange(node.endpoint, former))["user"]
-        node.beside("key", "sso", "revoke", owner)
+        session, bystander = exchange(node.endpoint, former), exchange(node.endpoint, token_of(issuer, sub="otto"))
+        ended = [session, pair(control(node, "key", "add", keys=session))] if has_key else [session]
+        assert {may(node, keys) for keys in ended} == {"read"}
+        assert "Nobody is called" in control(node, "key", "sso", "revoke", "elsewhere/anna", keys=(node.access_key, node.secret_key))
+        node.beside("key", "sso", "revoke", issuer.removeprefix("http://") + "/anna")
         later = token_of(issuer)
-        for refused in (former, token_of(issuer, iat=None)):
-            assert "Sign in with a new token" in control(node, "key", "add", keys=exchange(node.endpoint, refused))
-        assert may(node, session_and_key(node, later)[1]) == "read"
+        assert {may(node, keys) for keys in ended} == {"InvalidAccessKeyId"}
+        assert [exchange(node.endpoint, refused) for refused in (former, token_of(issuer, iat=None))] == [[], []]
+        assert [may(node, keys) for keys in (bystander, *session_and_key(node, later))] == ["read"] * 3
 
 
 def test_groups_that_a_token_leaves_out_escape_no_denial(issuer):

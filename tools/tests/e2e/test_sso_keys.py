@@ -19,12 +19,14 @@ from playwright.sync_api import expect, sync_playwright
 
 import old_disks
 from bucketsd import ACCESS_KEY, BINARIES, SECRET_KEY, TARGET, clean_environment, free_port, run, wait_until
+from errors import refused
 from other_stores import run_minio
 from programs import launch_browser, program, running
 from server_command import Server
 from test_ldap import group
 from test_minio_ldap import sign_in as sign_in_with_ldap
 from test_minio_volume import node_on, stop_minio
+from test_provider_groups import client as client_with
 from test_sign_in import Provider, directory_server
 from wire import Wire
 
@@ -143,7 +145,8 @@ def test_people_and_their_administrator_use_bucketsctl(providers, tmp_path):
         assert [store.may(*keys) for keys in (of_ldap, of_openid, spare)] == ["write", "read", "InvalidAccessKeyId"]
         assert "buckets_sso_access_keys 2" in httpx.get(f"{node.endpoint}/minio/v2/metrics/cluster").text
 
-        assert "30 d after" in node.beside("key", "sso", "lapse", "30d")
+        assert "30 d after" in node.beside("key", "sso", "status")
+        assert "90 d after" in node.beside("key", "sso", "lapse", "90d")
         (passphrase := tmp_path / "passphrase").write_text("a passphrase that is long enough\n")
         node.beside("export", "--passphrase-file", passphrase, "--output", tmp_path / "backup")
         copy = store_of(restored, tmp_path)
@@ -155,7 +158,7 @@ def test_people_and_their_administrator_use_bucketsctl(providers, tmp_path):
         restored.variables = providers.ldap | providers.openid
         restored.start()
         assert [copy.may(*keys) for keys in (of_ldap, of_openid)] == ["write", "read"]
-        assert json.loads(restored.beside("key", "sso", "status", "--json"))["lapseSeconds"] == 30 * 86400
+        assert json.loads(restored.beside("key", "sso", "status", "--json"))["lapseSeconds"] == 90 * 86400
 
         people = json.loads(node.beside("key", "sso", "status", "--json"))["people"]
         assert [person["knownAs"] for person in people] == ["anna", "anna"] and people[1]["name"] == ANNA
@@ -186,9 +189,11 @@ def test_a_revocation_stops_the_sessions_of_every_client(providers, site):
     node, store = site
     one, other = (store.session(providers.token("ben", client, policy="readwrite")) for client in ("buckets", "other"))
     node.beside("key", "sso", "revoke", control(node, "key", "add", keys=one)["user"])
-    assert "were revoked" in control(node, "key", "add", keys=other)
+    with refused(403, "InvalidAccessKeyId"):
+        client_with(node.endpoint, *other).list_buckets()
     assert store.may(*pair(control(node, "key", "add", keys=store.session(providers.token("ben", "other", policy="readwrite"))))) == "write"
-    assert "were revoked" in control(node, "key", "add", keys=other)
+    with refused(403, "InvalidAccessKeyId"):
+        client_with(node.endpoint, *other).list_buckets()
 
 
 def test_a_revocation_keeps_out_the_keys_that_minio_has_for_every_client(providers, site):
@@ -232,7 +237,7 @@ def test_no_key_slips_past_a_revocation(providers, site):
             revoke = (store.root, "keys/sso", {"revoke": {"person": send(*add).json()["user"]}})
             answers = list(threads.map(lambda request: send(*request), [add] * 3 + [revoke] + [add] * 20))
             assert answers[3].status_code == 200
-            assert control(node, "key", "list", keys=session) == []
+            assert control(node, "key", "list", keys=store.session(providers.token("rita", policy="readwrite"))) == []
 
 
 def test_a_revocation_by_name_spares_a_namesake(site):

@@ -4,11 +4,11 @@
 //! if all of the person's groups fitted into its token. The key and the session follow the current
 //! configuration of their provider.
 
-use super::{Caller, CallerError, check_not_denied, groups_key, parse};
-use crate::claim_rules::{ConfiguredProviders, TokenFacts};
+use super::{Caller, CallerError, Lineage, check_not_denied, groups_key, parse};
+use crate::claim_rules::{ConfiguredProviders, FACTS, TokenFacts};
 use crate::directory::{is_dn, normalized_dn};
 use crate::names::DEFAULT_ACCOUNT;
-use crate::person::{DIRECTORY, Person, Profile};
+use crate::person::{DIRECTORY, LEVEL, LEVEL_OF_DEFAULT_LAPSE, Person, Profile};
 use crate::record::{AccessKey, Records, get};
 use crate::session::{Session, SessionOf};
 use buckets_policy::{PolicyKind, UNTRUSTED_GROUPS};
@@ -41,13 +41,16 @@ impl Caller {
             Caller::of_signed_in(records, DEFAULT_ACCOUNT, access_key, &of)
         })?;
         caller = caller.limited_to(key)?;
-        caller.expires_unix_ms = key.expires_unix_ms.into_iter().chain(person.lapses_unix_ms(records)).min();
+        let lapses_at_any_level = person.lapses_unix_ms(records, LEVEL);
+        caller.expires_unix_ms = key.expires_unix_ms.into_iter().chain(lapses_at_any_level).min();
+        caller.lapses_unix_ms = person.lapses_unix_ms(records, LEVEL_OF_DEFAULT_LAPSE);
         caller.key_expires_unix_ms = caller.expires_unix_ms;
         Ok(caller)
     }
 
     /// Combines [`Caller::of_session`] and [`Caller::with_claims`]. If `providers` is given, a session from a
-    /// sign-in without a role gets the rights that the current provider configuration grants.
+    /// sign-in without a role gets the rights that the current provider configuration grants. Fails if a
+    /// revocation has ended the session.
     #[doc(hidden)]
     pub fn of_session_with_providers(
         records: &Records,
@@ -56,6 +59,9 @@ impl Caller {
         claims: Vec<(String, String)>,
         providers: Option<&ConfiguredProviders>,
     ) -> Result<Caller, CallerError> {
+        if is_revoked(records, &session.of, &claims, session.issued_unix_ms) {
+            return Err(CallerError::Unknown);
+        }
         if let Some(providers) = providers
             && let Some(former) = profile_of(&session.of, &claims)
         {
@@ -129,6 +135,44 @@ impl Caller {
     pub fn profile(&self) -> Option<Profile> {
         profile_of(&self.lineage.of, &self.lineage.claims)
     }
+
+    /// Whether the caller has a session that a revocation in `records` has ended since the caller was loaded.
+    pub fn is_revoked(&self, records: &Records) -> bool {
+        let Lineage { of, claims, .. } = &self.lineage;
+        self.issued_unix_ms.is_some_and(|issued| is_revoked(records, of, claims, issued))
+    }
+}
+
+/// Whether a session descends from a sign-in, and the person's access was revoked after the session or the
+/// provider's token was issued. `conditions` are the claims in the session token.
+fn is_revoked(
+    records: &Records,
+    of: &SessionOf,
+    conditions: &[(String, String)],
+    issued_unix_ms: u64,
+) -> bool {
+    let value =
+        |wanted: &str| conditions.iter().find(|(key, _)| key == wanted).map(|(_, value)| value.clone());
+    let identify = || {
+        let (provider, subject, claims) = match of {
+            SessionOf::Federated { provider, subject, claims, .. } => {
+                (provider.clone(), subject.clone(), claims.clone())
+            }
+            // The session of a role names the person only in its claims.
+            _ => {
+                let provider = value("aws:FederatedProvider")?.split_once(":oidc-provider/")?.1.to_owned();
+                let subject = value(&format!("{provider}:sub"))?;
+                (provider, subject, Vec::new())
+            }
+        };
+        let audience = value(&format!("{provider}:aud")).unwrap_or_default();
+        let conditions = conditions.iter().filter(|(key, _)| key == FACTS).cloned().collect();
+        Some(Profile { provider, subject, audience, claims, conditions, ..Profile::default() })
+    };
+    identify().is_some_and(|person| {
+        let revoked_unix_ms = person.revoked_unix_ms(records);
+        revoked_unix_ms > 0 && (issued_unix_ms <= revoked_unix_ms || person.has_revoked_token(records))
+    })
 }
 
 fn profile_of(of: &SessionOf, conditions: &[(String, String)]) -> Option<Profile> {

@@ -10,7 +10,7 @@ use buckets_admin_api::{
     BatchAction, BatchJob, BatchJobStatus, BatchRequest, BatchState, BatchTask, ObjectName, Objects, Rewind,
     RewindChanges, RewindRequest,
 };
-use buckets_identity::{NewSession, SessionPolicies};
+use buckets_identity::{NewSession, Session, SessionPolicies};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
@@ -146,6 +146,8 @@ async fn start_job(call: &Call<'_>, task: BatchTask, rewind: Option<Rewind>) -> 
             "Federated users cannot start batch jobs, because a job needs the permissions of a user.",
         )
     })?;
+    // The job continues after its user has signed out of the console. Nobody else gets the job's credentials.
+    let session = Session { origin: None, ..session };
     let keys = match &task.keys {
         Some(keys) => Some(open_keys(call, keys).await?),
         None => None,

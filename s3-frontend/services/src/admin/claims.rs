@@ -66,10 +66,12 @@ pub(super) fn for_keys(who: &SignedIn) -> Claims {
 /// space.
 pub(super) fn for_token(who: &SignedIn, session: &Session, holder: &Caller, records: &Records) -> Claims {
     let mut claims = with_fitting_groups(who, session, holder, records);
-    if matches!(session.of, SessionOf::Federated { .. }) {
-        let room = JSON_BYTES_MAX.saturating_sub(to_json(session).len() + bytes(&claims));
-        claims.extend(facts(who).map(|facts| facts.within(room).to_pair()));
-    }
+    let room = match session.of {
+        SessionOf::Federated { .. } => JSON_BYTES_MAX.saturating_sub(to_json(session).len() + bytes(&claims)),
+        // The session of a role needs only the time at which the token was issued, which a revocation tests.
+        _ => 0,
+    };
+    claims.extend(facts(who).map(|facts| facts.within(room).to_pair()));
     claims
 }
 

@@ -1,6 +1,6 @@
 //! The part of the admin API that changes nodes, disks and deployment-wide settings.
 
-use super::{AdminResult, CHANGE_BYTES_MAX, check_deployment, identity_change, people, read_json};
+use super::{AdminResult, CHANGE_BYTES_MAX, check_deployment, people, read_json};
 use buckets_admin_api::{
     DISKS_PARAMETER, DRY_RUN_PARAMETER, NODE_PARAMETER, ScrubChange, ScrubChanged, TopologyChange,
     TopologyMoves,
@@ -64,17 +64,8 @@ pub(super) async fn change_topology(
     {
         return Err(ObjectError::Conflict(format!("a tier has the storage class {class} already")).into());
     }
-    if matches!(change, TopologyChange::FinishUpgrade {}) && !is_dry_run && people::check_level(call).is_err()
-    {
-        // At the old format level, users of an identity provider cannot create long-term access keys. Store
-        // that prohibition as an explicit setting before the upgrade finishes, so that the upgrade never
-        // allows such keys, not even briefly.
-        call.node_admin.change_topology(TopologyChange::FinishUpgrade {}, true).await?;
-        identity_change::change(call, |edit| {
-            edit.allow_keys_of_people(false);
-            Ok(())
-        })
-        .await?;
+    if matches!(change, TopologyChange::FinishUpgrade {}) && !is_dry_run {
+        people::prepare_upgrade(call).await?;
     }
     let moves = call.node_admin.change_topology(change, is_dry_run).await?;
     if !is_dry_run {

@@ -30,6 +30,7 @@ mod secret_keys;
 mod secrets;
 pub(super) mod session_key;
 mod set_up;
+mod sign_out;
 mod sites;
 mod snapshots;
 mod sso_keys;
@@ -58,7 +59,7 @@ use buckets_admin_api::{
     ADMIT_PATH, DISPENSABLE_PATH, MIGRATED_VERSION_PATH, MIGRATIONS_PATH, NEW_DISK_SETTINGS_PATH, SITES_PATH,
 };
 use buckets_admin_api::{BUCKET_RIGHTS_PATH, FlushMode, SECRET_KEY_PATH, SSO_KEYS_PATH, ServerState};
-use buckets_admin_api::{LIFECYCLE_PREVIEW_PATH, REMOVE_OLDER_PARAMETER};
+use buckets_admin_api::{LIFECYCLE_PREVIEW_PATH, REMOVE_OLDER_PARAMETER, SIGN_OUT_PATH};
 use buckets_engine::api::ObjectError;
 use buckets_identity::{IdentityError, Problem};
 use buckets_policy::Action;
@@ -190,6 +191,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
         (Method::Post, SECRET_KEY_PATH) => to_json(&secret_keys::replace(call, body).await?),
         (Method::Get, SSO_KEYS_PATH) => to_json(&sso_keys::list_people(call).await?),
         (Method::Post, SSO_KEYS_PATH) => return Box::pin(sso_keys::answer(call, body)).await,
+        (Method::Post, SIGN_OUT_PATH) => return sign_out::end_session(call).await.map(|()| None),
         (Method::Get, PRESIGN_PATH) => to_json(&presign::presign(call)?),
         (Method::Get, BUCKETS_PATH) => to_json(&buckets::list(call).await?),
         (Method::Get, unfinished_buckets::PATH) if call.is_of_set_up() => {
@@ -407,6 +409,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             | BUCKET_RIGHTS_PATH
             | SECRET_KEY_PATH
             | SSO_KEYS_PATH
+            | SIGN_OUT_PATH
             | ADMIT_PATH
             | DRAIN_PATH
             | SCRUB_PATH
@@ -477,6 +480,7 @@ fn refuse_unused_body(call: &Call<'_>, path: &str) -> S3Result<()> {
             | RENEW_SECRETS_PATH
             | REPLACE_DEPLOYMENT_KEY_PATH
             | SET_ASIDE_DEPLOYMENT_KEY_PATH
+            | SIGN_OUT_PATH
     );
     if takes_none && matches!(call.head.framing(), Framing::Length(1..)) {
         return Err(Code::InvalidRequest.with_message(format!("{path} takes no body.")));

@@ -5,8 +5,9 @@ use super::identities::key_infos;
 use super::identity_change::{change, with_newest_records};
 use super::minio::cluster::{KeyHolder, authorize_import, has_secret, import_key};
 use super::people::from_minio::person_of;
-use super::people::{check_level, is_sender_without_limits, named, sender, with_keys};
-use super::{AdminResult, Refused, check_deployment, missing, read_json};
+use super::people::revocation::revoke;
+use super::people::{check_level, is_sender_without_limits, sender, with_keys};
+use super::{AdminResult, Refused, check_deployment, read_json};
 use crate::minio_format::service_account::ServiceAccount;
 use buckets_admin_api::{OWN_PARAMETER, SsoKeyRequest, SsoKeys, SsoPerson};
 use buckets_engine::api::ObjectError;
@@ -18,8 +19,6 @@ use buckets_s3_core::protocol::s3::error::Code;
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::request_body::RequestBody;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
-use std::time::Duration;
 
 /// The maximum size of a request. It is large because an access key copied from MinIO comes with a policy,
 /// groups and claims.
@@ -44,7 +43,8 @@ pub(super) async fn list_people(call: &Call<'_>) -> AdminResult<SsoKeys> {
     let mut infos = key_infos(call, &records, keys.concat()).await.into_iter();
     let mut answer = SsoKeys::default();
     answer.is_allowed = check_level(call).is_ok() && person::are_keys_allowed(&records);
-    answer.lapse_seconds = person::lapse_seconds(&records);
+    let level = call.store.topology().level;
+    answer.lapse_seconds = person::lapse_seconds(&records, level);
     for (person, count) in people.iter().zip(counts).filter(|(_, count)| *count > 0) {
         let labels = ["ldap:username", "jwt:preferred_username", "jwt:email", "jwt:upn", "jwt:name"];
         let label = labels.into_iter().find_map(|key| person.profile.claim(key));
@@ -52,7 +52,7 @@ pub(super) async fn list_people(call: &Call<'_>) -> AdminResult<SsoKeys> {
         shown.name = person.profile.name();
         label.unwrap_or(&person.profile.subject).clone_into(&mut shown.known_as);
         shown.updated_unix_ms = person.seen_unix_ms;
-        shown.lapses_unix_ms = person.lapses_unix_ms(&records);
+        shown.lapses_unix_ms = person.lapses_unix_ms(&records, level);
         shown.keys = infos.by_ref().take(count).collect();
         answer.people.push(shown);
     }
@@ -102,47 +102,6 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
     let client = call.context.client.map(tracing::field::display);
     tracing::info!(by = call.caller_name(), client, change = %shown, "identities were changed");
     Ok(answer)
-}
-
-async fn revoke(call: &Call<'_>, name: &str) -> AdminResult<Vec<String>> {
-    check_deployment(call, Action::RemoveServiceAccount)?;
-    let mut people = named(call, &call.access.callers.records(), name).await;
-    // Several users of a directory can have the same user name, so the request is rejected if `name` matches
-    // more than one owner of access keys.
-    let owners: BTreeSet<String> =
-        people.iter().filter(|one| !one.keys.is_empty()).map(|one| one.profile.name()).collect();
-    if owners.len() > 1 {
-        let owners = Vec::from_iter(owners).join("; ");
-        return Err(ObjectError::Conflict(format!(
-            "several people are called {name}; name one of them: {owners}"
-        ))
-        .into());
-    }
-    people.retain(|one| owners.is_empty() || owners.contains(&one.profile.name()));
-    if people.is_empty() {
-        return Err(missing(format!(
-            "{name} has no access keys. `bucketsctl key sso status` lists who has some."
-        )));
-    }
-    let mut removed = Vec::new();
-    for person in &people {
-        removed.extend(change(call, |edit| edit.revoke_person(&person.id)).await?);
-    }
-    // A revoked person may meanwhile have created a first key through another OpenID client, which adds a
-    // `Person` record. Revoke such records too. No further records can appear after the revocation above.
-    let is_late = |one: &&Person| {
-        people.iter().all(|known| known.id != one.id)
-            && people.iter().any(|known| known.profile.name() == one.profile.name())
-    };
-    for person in named(call, &call.access.callers.records(), name).await.iter().filter(is_late) {
-        removed.extend(change(call, |edit| edit.revoke_person(&person.id)).await?);
-    }
-    if people.iter().any(|person| person.profile.dn().is_none()) {
-        // OpenID tokens state their issue time in whole seconds, so the revocation covers the entire current
-        // second. Wait for the next second, so that a token issued after the response is not revoked.
-        call.env.sleep(Duration::from_millis(1000 - call.env.unix_millis() % 1000)).await;
-    }
-    Ok(removed)
 }
 
 /// Copies an access key from MinIO, for `bucketsctl migrate`. Returns whether anything changed.

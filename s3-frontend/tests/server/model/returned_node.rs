@@ -7,7 +7,7 @@ use crate::client::{Client, Reply, Request};
 use crate::fixture::{ACCESS_KEY, SECRET_KEY};
 use buckets_admin_api::{
     FORMER_MASTER_KEYS_PATH, IDENTITIES_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH,
-    SET_ASIDE_DEPLOYMENT_KEY_PATH, SITES_PATH,
+    SET_ASIDE_DEPLOYMENT_KEY_PATH, SIGN_OUT_PATH, SITES_PATH,
 };
 use buckets_env::sim::sweep;
 use serde_json::json;
@@ -123,6 +123,36 @@ fn it_calls_no_key_unknown_before_it_has_loaded_the_keys() {
         [0, 2].into_iter().for_each(|node| run.sites[0].start(node));
         run.wait_for_nodes(0);
         assert_eq!([status(&run, "alice"), status(&run, "nobody")], [200, 403]);
+    });
+}
+
+#[test]
+fn it_refuses_a_session_that_has_signed_out_while_it_was_away() {
+    let setup = "sites=1 nodes=3 disks=1 partitions=1 level=12 day=3600 buckets=plain".parse().unwrap();
+    sweep(0..4, |seed| {
+        let mut run = Run::start(seed, &setup, false);
+        let form = Request::new("POST", "/").service("sts").body("Action=GetSessionToken&Version=2011-06-15");
+        let form = form.header("content-type", "application/x-www-form-urlencoded");
+        let [ended, other] = [0, 0].map(|node| send(&run, node, ROOT, form.clone()).expect(200));
+        let status = |run: &Run, node, session: &Reply, request| {
+            let [access_key, secret_key, token] =
+                ["AccessKeyId", "SecretAccessKey", "SessionToken"].map(|name| session.element(name).unwrap());
+            let mut client = connect(run, node, (&access_key, &secret_key));
+            client.session_token = Some(token);
+            run.simulation.node("client").run(0, |_| client.send(request)).status
+        };
+        let list = |run: &Run, node, session| status(run, node, session, Request::new("GET", "/"));
+        assert_eq!([0, 1, 2].map(|node| list(&run, node, &ended)), [200; 3]);
+
+        run.sites[0].nodes[RETURNED].machine.crash();
+        run.wait(5000);
+        assert_eq!(status(&run, 0, &ended, Request::new("POST", SIGN_OUT_PATH)), 204);
+        assert_eq!([0, 2].map(|node| list(&run, node, &ended)), [403; 2]);
+        run.sites[0].start(RETURNED);
+        run.wait_for_nodes(0);
+        run.wait(1000);
+        assert_eq!([0, 1, 2].map(|node| list(&run, node, &ended)), [403; 3]);
+        assert_eq!([0, 1, 2].map(|node| list(&run, node, &other)), [200; 3]);
     });
 }
 

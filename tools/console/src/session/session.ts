@@ -2,7 +2,8 @@
  * Who is signed in: temporary credentials, which end with the last tab or when they expire. The secret key of the user is never stored.
  *
  * What must hold: credentials are only in `sessionStorage`. `localStorage` has a mark that changes with each sign-out, and a session with
- * another mark is not used. So a sign-out also reaches tabs that the browser has put to sleep, or opens again later.
+ * another mark is not used. So a sign-out also reaches tabs that the browser has put to sleep, or opens again later. A tab
+ * that had a session of its own then ends that session at the server.
  */
 
 import { useSyncExternalStore } from "react";
@@ -21,6 +22,8 @@ export interface Session extends Signer {
 
 const STORAGE_KEY = "buckets-session";
 const SIGN_OUT_KEY = "buckets-sign-out";
+const SIGN_OUT_PATH = "/buckets/admin/v1/sign-out";
+const SIGN_OUT_MS_MAX = 10_000;
 /** Codes of answers after which no further request with these credentials can succeed. */
 const ENDED = ["ExpiredToken", "InvalidToken", "InvalidTokenId", "InvalidAccessKeyId", "InvalidClientTokenId"];
 
@@ -32,6 +35,7 @@ function load(): Session | undefined {
   const stored = sessionStorage.getItem(STORAGE_KEY);
   const found: Session | undefined = stored ? JSON.parse(stored) : undefined;
   if (found && isValid(found)) return found;
+  if (found) endAfterOtherTab(found);
   sessionStorage.removeItem(STORAGE_KEY);
   return undefined;
 }
@@ -68,12 +72,33 @@ export function joinSession(shared: Session) {
 
 /** Ends the sessions of all tabs, whoever has signed in there. */
 export function endAllSessions(message?: string) {
+  const mark = [...crypto.getRandomValues(new Uint32Array(2)), session?.credentials.accessKey].join("-");
   endSession(message);
-  localStorage.setItem(SIGN_OUT_KEY, crypto.getRandomValues(new Uint32Array(2)).join("-"));
+  localStorage.setItem(SIGN_OUT_KEY, mark);
+}
+
+/** Makes all nodes refuse the session. Rejects if the session may still work. */
+export async function endAtServer(ended: Session): Promise<void> {
+  try {
+    await send(ended, { method: "POST", path: SIGN_OUT_PATH, signal: AbortSignal.timeout(SIGN_OUT_MS_MAX) });
+  } catch (error) {
+    if (!(error instanceof ServiceError)) throw error;
+    if (error.region && error.region !== ended.region) return endAtServer({ ...ended, region: error.region });
+    if (!ENDED.includes(error.code)) throw error;
+  }
+}
+
+/** The mark ends with the access key of the session that has signed out, which needs no second request. */
+function endAfterOtherTab(own: Session) {
+  if (own.expiresUnixMs <= Date.now() || signOutMark()?.endsWith(`-${own.credentials.accessKey}`)) return;
+  // The tab forgets the session even if the server cannot be told.
+  endAtServer(own).catch(() => {});
 }
 
 export function noticeSignOut() {
-  if (session && session.signOutMark !== signOutMark()) endSession("You have signed out in another tab.");
+  if (!session || session.signOutMark === signOutMark()) return;
+  endAfterOtherTab(session);
+  endSession("You have signed out in another tab.");
 }
 
 /** `message` says why, if the user did not ask for it. */
@@ -81,8 +106,13 @@ export function endSession(message?: string) {
   change(undefined, message);
 }
 
-export function sessionEndMessage(): string | undefined {
-  return endMessage;
+/** Shows `message` on the sign-in page, unless somebody has signed in again. */
+export function explainSignOut(message: string) {
+  if (!session) change(undefined, message);
+}
+
+export function useSessionEndMessage(): string | undefined {
+  return useSyncExternalStore(subscribe, () => endMessage);
 }
 
 export function currentSession(): Session {
@@ -90,14 +120,13 @@ export function currentSession(): Session {
   return session;
 }
 
+function subscribe(listener: () => void) {
+  listeners.add(listener);
+  return () => listeners.delete(listener);
+}
+
 export function useSession(): Session | undefined {
-  return useSyncExternalStore(
-    listener => {
-      listeners.add(listener);
-      return () => listeners.delete(listener);
-    },
-    () => session,
-  );
+  return useSyncExternalStore(subscribe, () => session);
 }
 
 /** Sends a request as the user who is signed in. */

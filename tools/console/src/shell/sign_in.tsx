@@ -14,7 +14,7 @@ import { useMutation } from "@tanstack/react-query";
 import { useEffect, useState } from "react";
 import { ServiceError } from "../aws/request";
 import icon from "../icon.svg";
-import { sessionEndMessage } from "../session/session";
+import { useSessionEndMessage } from "../session/session";
 import {
   findSignInMethods,
   goToProvider,
@@ -56,7 +56,7 @@ export function SignIn() {
     findSignInMethods().then(setMethods, () => {});
     if (isBackFromProvider()) mutate(signInWithProvider);
   }, [mutate]);
-  const endMessage = sessionEndMessage();
+  const endMessage = useSessionEndMessage();
   const fields = KINDS[kind];
   return (
     <main className="sign-in">

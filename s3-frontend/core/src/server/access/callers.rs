@@ -18,6 +18,7 @@ use buckets_admin_api::Quota;
 use buckets_engine::api::{AccountId, IdentityRecords};
 use buckets_engine::object::store::Store;
 use buckets_identity::claim_rules::ConfiguredProviders;
+use buckets_identity::person::LEVEL_OF_DEFAULT_LAPSE;
 use buckets_identity::sites::denial_record;
 use buckets_identity::{
     AccessKey, Account, Caller, CallerError, DEFAULT_ACCOUNT, Holders, PublicAccessBlock, SessionKey,
@@ -178,12 +179,19 @@ impl Callers {
             }
             None => self.of_key(access_key)?,
         };
-        let is_expired = is_expired(&found.0, unix_ms);
+        let is_expired = self.is_expired(&found.0, unix_ms);
         match token {
             Some(_) if is_expired => Err(Code::ExpiredToken.into()),
             None if is_expired => Err(unknown(access_key)),
             _ => Ok(found),
         }
+    }
+
+    fn is_expired(&self, caller: &Caller, unix_ms: u64) -> bool {
+        let has_passed = |end: Option<u64>| end.is_some_and(|end| end <= unix_ms);
+        // The format level is read here, because a cached caller outlasts the end of an upgrade.
+        has_passed(caller.expires_unix_ms)
+            || has_passed(caller.lapses_unix_ms) && self.store.topology().level >= LEVEL_OF_DEFAULT_LAPSE
     }
 
     /// Like [`Callers::find`], but for the sender of a request whose signature was verified earlier. Fails if
@@ -211,7 +219,9 @@ impl Callers {
         let is_session = token.is_some_and(|token| !token.is_empty());
         let known = self.known.borrow_mut().signer(&self.root_key.load(), access_key, is_session, scope);
         let known_key = match known {
-            Some((caller, key)) if !is_session && !is_expired(&caller, unix_ms) => return Ok((caller, key)),
+            Some((caller, key)) if !is_session && !self.is_expired(&caller, unix_ms) => {
+                return Ok((caller, key));
+            }
             // A session can reuse its cached signing key, but its token has to be verified for every request.
             Some((_, key)) if is_session => Some(key),
             // Do not reuse the signing key of an expired access key, which may just have been renewed with
@@ -458,10 +468,6 @@ impl CachedCallers {
             self.policy_bytes = caller.policy_bytes();
         }
     }
-}
-
-fn is_expired(caller: &Caller, unix_ms: u64) -> bool {
-    caller.expires_unix_ms.is_some_and(|expires| expires <= unix_ms)
 }
 
 fn unknown(access_key: &str) -> S3Error {

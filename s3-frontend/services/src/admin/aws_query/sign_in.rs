@@ -140,6 +140,7 @@ async fn sign_in(call: &Call<'_>, given: Credentials, access_token: Option<Strin
             answer.await.unwrap_or_else(|| Err(SignInError::Unavailable("it does not answer".to_owned())))
         }
     };
+    let result = result.and_then(|who| people::sign_in::unless_revoked(call, who));
     if let Ok(who) = &result {
         Box::pin(people::sign_in::update_keys(call, who)).await;
     }

@@ -10,15 +10,11 @@ use super::{check_level, sender};
 use crate::admin::identity_change::{ChangeError, change, with_newest_records};
 use buckets_admin_api::CreatedKey;
 use buckets_engine::api::ObjectError;
-use buckets_identity::claim_rules::TokenFacts;
 use buckets_identity::person::Profile;
-use buckets_identity::{Caller, DEFAULT_ACCOUNT, IdentityError, KeyChange, NewAccessKey, Problem};
+use buckets_identity::{DEFAULT_ACCOUNT, IdentityError, KeyChange, NewAccessKey, Problem};
 use buckets_policy::{Action, IdentityKind};
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::server::call::Call;
-
-const REVOKED: &str = "Your access keys were revoked during this session. Sign in again.";
-const OLD_TOKEN: &str = "Your access keys were revoked, and your token does not show (iat) that it was issued afterwards. Sign in with a new token.";
 
 /// The person for whom a key is created.
 #[derive(Clone, Copy)]
@@ -34,7 +30,9 @@ pub(in crate::admin) fn check_may_make(call: &Call<'_>) -> S3Result<()> {
     call.check_may_create_key(false)?;
     call.check_deployment_admin()?;
     let Some(caller) = call.caller.as_deref() else { return Err(Code::AccessDenied.into()) };
-    let revoked = || caller.profile().map(|own| own.revoked_unix_ms(&call.access.callers.records()));
+    if caller.is_revoked(&call.access.callers.records()) {
+        return Err(Code::AccessDenied.with_message("Your access was revoked during this request."));
+    }
     let why = match (caller.identity.kind, caller.issued_unix_ms) {
         (IdentityKind::Root | IdentityKind::User, _) => return Ok(()),
         (_, None) => {
@@ -43,17 +41,9 @@ pub(in crate::admin) fn check_may_make(call: &Call<'_>) -> S3Result<()> {
         (_, Some(_)) if sender(call).is_none() => {
             "Only the session of a sign-in that did not assume a role can create the access keys of a person."
         }
-        (_, Some(issued)) if revoked().is_some_and(|revoked| issued < revoked) => REVOKED,
-        (_, Some(_)) if revoked().is_some_and(|revoked| has_token_from_before(caller, revoked)) => OLD_TOKEN,
         (_, Some(_)) => return Ok(()),
     };
     Err(Code::AccessDenied.with_message(why))
-}
-
-/// Whether the OpenID Connect token that started the caller's session may have been issued before `unix_ms`.
-fn has_token_from_before(caller: &Caller, unix_ms: u64) -> bool {
-    TokenFacts::find(caller.claims())
-        .is_some_and(|facts| facts.issued_unix_seconds.saturating_mul(1000) < unix_ms)
 }
 
 pub(in crate::admin) fn authorize(call: &Call<'_>, recipient: Recipient<'_>) -> S3Result<()> {

@@ -5,12 +5,15 @@
 pub(super) mod creation;
 pub(crate) mod directory_check;
 pub(super) mod from_minio;
+pub(super) mod revocation;
 pub(super) mod sign_in;
 
-use buckets_admin_api::{Concern, Severity};
+use super::identity_change::{change, with_newest_records};
+use super::{AdminResult, Refused};
+use buckets_admin_api::{Concern, Severity, TopologyChange};
 use buckets_engine::api::ObjectError;
 use buckets_identity::directory::is_dn;
-use buckets_identity::person::{self, LEVEL, Person};
+use buckets_identity::person::{self, LEVEL, LEVEL_OF_DEFAULT_LAPSE, Person};
 use buckets_identity::{AccessKey, Records, get, list};
 use buckets_s3_core::server::Shared;
 use buckets_s3_core::server::call::Call;
@@ -38,6 +41,26 @@ pub(super) fn check_level(shared: &Shared) -> Result<(), ObjectError> {
         "lasting access keys for people of an identity provider need format level {LEVEL}: when all nodes run this version, run \
          `bucketsctl upgrade finish`"
     )))
+}
+
+/// Stores the settings for the keys of people that must be in place when the format level is raised. Earlier
+/// releases can read these settings, so a failed upgrade can still be rolled back.
+pub(super) async fn prepare_upgrade(call: &Call<'_>) -> AdminResult<()> {
+    let level = call.store.topology().level;
+    if level >= LEVEL_OF_DEFAULT_LAPSE {
+        return Ok(());
+    }
+    call.node_admin.change_topology(TopologyChange::FinishUpgrade {}, true).await?;
+    let call = &with_newest_records::<Refused>(call).await?;
+    let prepared = change(call, |edit| {
+        if level < LEVEL {
+            // At the old format level, people cannot create long-term access keys. The prohibition becomes
+            // an explicit setting, so that the upgrade never allows such keys, not even briefly.
+            edit.allow_keys_of_people(false);
+        }
+        edit.start_lapse_of_existing_keys()
+    });
+    Ok(prepared.await?)
 }
 
 /// Returns the sender's person id, if the sender signed in through an identity provider or uses the access

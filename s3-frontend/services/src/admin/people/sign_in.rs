@@ -5,7 +5,7 @@ use crate::admin::claims;
 use crate::admin::identity_change::{ChangeError, change};
 use buckets_identity::directory::{DIRECTORY_NAMES, TYPED_NAME};
 use buckets_identity::person::{Person, Profile};
-use buckets_identity::{Records, SignedIn, get};
+use buckets_identity::{Records, SignInError, SignInResult, SignedIn, get};
 use buckets_s3_core::server::call::Call;
 
 pub(super) fn profile_of(who: SignedIn) -> Profile {
@@ -47,6 +47,15 @@ pub(super) fn with_names_of_keys(mut profile: Profile, records: &Records) -> Pro
         kept.clone_into(name);
     }
     profile
+}
+
+/// Refuses an OpenID Connect token that may have been issued before its owner's access was revoked.
+pub(in crate::admin) fn unless_revoked(call: &Call<'_>, who: SignedIn) -> SignInResult {
+    if profile_of(who.clone()).has_revoked_token(&call.access.callers.records()) {
+        let why = "your access was revoked, and the token does not show (iat) that it was issued afterwards; sign in with a new token";
+        return Err(SignInError::Rejected(why.to_owned()));
+    }
+    Ok(who)
 }
 
 /// Updates a person's access keys with the groups and claims that the provider reported at a sign-in. The

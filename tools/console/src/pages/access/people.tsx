@@ -25,7 +25,7 @@ export function People({ people }: { people: SsoPerson[] }) {
     <Section
       mt="lg"
       title="People with single sign-on"
-      about="The keys of LDAP users follow the directory. With OpenID Connect, only a sign-in updates them, so revoke the keys of anybody who leaves."
+      about="The keys of LDAP users follow the directory. With OpenID Connect, only a sign-in updates them, so revoke the keys of anybody who leaves before the keys lapse."
     >
       <Table.ScrollContainer minWidth={300}>
         <Table>
@@ -77,7 +77,9 @@ export function People({ people }: { people: SsoPerson[] }) {
           onConfirm={() => revokeSsoKeys(revoked.name)}
           onClose={() => setRevoked(undefined)}
         >
-          <Text size="sm">Programs that use them are rejected immediately. New keys need a new sign-in.</Text>
+          <Text size="sm">
+            The keys and sessions of this person stop working immediately. New keys need a new sign-in.
+          </Text>
         </ActionModal>
       )}
     </Section>

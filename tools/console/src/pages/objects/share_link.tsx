@@ -23,6 +23,8 @@ interface Link {
   until: Date;
   /** Whether it shows this version only, not what is stored under the name later. */
   isOfVersion: boolean;
+  /** Whether the session has signed the link, so that signing out ends the link. */
+  isOfSession: boolean;
 }
 
 /** The version that a link shows; undefined: whatever is stored under the name. The version `null` can be overwritten. */
@@ -55,12 +57,12 @@ export function ShareLink({ name, currentVersion, onClose }: ShareLinkProps) {
 
   const create = useMutation({
     mutationFn: async (): Promise<Link> => {
-      const signer = outlivesSession && signInKey && secretKey ? await ownKeys(session, signInKey, secretKey) : session;
+      const signer = signInKey && secretKey ? await ownKeys(session, signInKey, secretKey) : session;
       const end = Date.now() + seconds * 1000;
       const until = signer === session ? Math.min(end, session.expiresUnixMs) : end;
       const versionId = await sharedVersion(name, currentVersion);
       const url = presignRequest(signer, { path: pathOf(name), query: { versionId } }, seconds);
-      return { url, until: new Date(until), isOfVersion: versionId !== undefined };
+      return { url, until: new Date(until), isOfVersion: versionId !== undefined, isOfSession: signer === session };
     },
     meta: { showsError: true },
   });
@@ -84,23 +86,22 @@ export function ShareLink({ name, currentVersion, onClose }: ShareLinkProps) {
             onChange={value => change(() => setSeconds(Number(value ?? HOUR)))}
             allowDeselect={false}
           />
-          {outlivesSession && (
-            <Alert color="blue">
-              <Text size="sm" mb="xs">
-                The link works until {formatDate(new Date(session.expiresUnixMs))}. Signing out does not end it.
-                {signInKey && " With your secret key it works longer."}
-              </Text>
-              {signInKey && (
-                <PasswordInput
-                  label={`Secret key of ${signInKey}`}
-                  description="Optional. It is used for this link and not stored."
-                  autoComplete="off"
-                  value={secretKey}
-                  onChange={event => change(() => setSecretKey(event.currentTarget.value))}
-                />
-              )}
-            </Alert>
-          )}
+          <Alert color="blue">
+            <Text size="sm" mb={signInKey ? "xs" : 0}>
+              The link stops working when you sign out
+              {outlivesSession && `, and at the latest on ${formatDate(new Date(session.expiresUnixMs))}`}.
+              {signInKey && " With your secret key it works for the whole time."}
+            </Text>
+            {signInKey && (
+              <PasswordInput
+                label={`Secret key of ${signInKey}`}
+                description="Optional. It is used for this link and not stored."
+                autoComplete="off"
+                value={secretKey}
+                onChange={event => change(() => setSecretKey(event.currentTarget.value))}
+              />
+            )}
+          </Alert>
           {create.error && <ErrorNotice error={create.error} what="create the link" />}
           {create.data ? (
             <>
@@ -118,7 +119,8 @@ export function ShareLink({ name, currentVersion, onClose }: ShareLinkProps) {
               <Text size="sm">
                 Everybody who has the link can read{" "}
                 {create.data.isOfVersion ? "this version of the object" : "whatever is stored under this name"} until{" "}
-                {formatDate(create.data.until)}. Signing out does not end it.
+                {formatDate(create.data.until)}
+                {create.data.isOfSession ? ", or until you sign out." : ". Signing out does not end it."}
               </Text>
             </>
           ) : (

@@ -23,15 +23,15 @@ pub(in crate::ctl) enum SsoCommand {
     Forbid(ServerArgs),
     /// Suspend the access keys of OpenID Connect users who have not signed in for the given time
     Lapse {
-        /// Such as 30d, or never; the next sign-in makes the keys work again
+        /// Such as 90d, or never (without this command: 30d); the next sign-in makes the keys work again
         #[arg(value_name = "AGE")]
         after: AgeLimit,
         #[command(flatten)]
         server: ServerArgs,
     },
-    /// Remove all keys of a person
+    /// Remove all keys of a person, end their sessions, and refuse the tokens that they already have
     Revoke {
-        /// As shown by `bucketsctl key sso status`, or the name in the directory
+        /// As shown by `bucketsctl key sso status`, or ISSUER/SUBJECT, a DN or the name in the directory
         #[arg(value_name = "PERSON")]
         person: String,
         #[command(flatten)]
@@ -47,10 +47,16 @@ pub(super) fn run(command: SsoCommand, out: &mut Output<'_>) -> Result<Exit, Ctl
         }
         SsoCommand::Revoke { person, server } => {
             let removed: Vec<String> =
-                server.connect()?.change_sso_keys(&SsoKeyRequest::Revoke { person })?;
+                server.connect()?.change_sso_keys(&SsoKeyRequest::Revoke { person: person.clone() })?;
             return out.show(&removed, |out| {
                 removed.iter().try_for_each(|access_key| writeln!(out, "removed {access_key}"))?;
-                writeln!(out, "after a new sign-in, the person can create keys again")
+                if removed.is_empty() {
+                    writeln!(out, "{person} has no access keys")?;
+                }
+                writeln!(
+                    out,
+                    "the sessions and earlier tokens of {person} are refused; only the identity provider can prevent a new sign-in"
+                )
             });
         }
         SsoCommand::Allow(server) => (server, SsoKeyRequest::Allow { is_allowed: true }),

@@ -1,9 +1,11 @@
 """A rolling upgrade: nodes of the previous format level and of this build work together in one deployment, in any order of restarts.
 
-The older builds are made from the git history, unless BUCKETS_RELEASE_BINARIES (the last release), BUCKETS_OLD_BINARIES (the previous level)
-and BUCKETS_FIRST_BINARIES (level 1) name folders with their bucketsd and bucketsctl.
+The older builds are made from the git history, unless BUCKETS_RELEASE_BINARIES (the last release, which has the previous level),
+BUCKETS_OLD_BINARIES (version 0.3.0) and BUCKETS_FIRST_BINARIES (level 1) name folders with their bucketsd and bucketsctl.
 """
 
+import datetime
+import hashlib
 import json
 import os
 import pathlib
@@ -13,22 +15,26 @@ import time
 import pytest
 
 import bucketsd
+import credential_kinds as kinds
 import generations
 import old_disks
+import sigv4
 from bodies import MIB, body
-from bucketsd import BINARIES, REPOSITORY, TARGET, wait_until
+from bucketsd import BINARIES, REPOSITORY, TARGET, Bucketsd, wait_until
 from clients import Clients
 from deployment import Deployment
 from real_mc import Mc
 from test_growing import check, fill, wait_until_freed
 from test_growing_in_steps import topology
 from test_old_disks import check_upgrade, opened
+from test_openid_rights import issuer, section, token_of  # noqa: F401
 from test_splits import here, new_disks
 from wire import Wire
 
 RELEASE_LEVEL, RELEASE_COMMIT = 11, "bd55ecf2"
 OLD_LEVEL, OLD_COMMIT = 10, "b40172d8"
 FIRST_LEVEL, FIRST_COMMIT = 1, "d18a0b8c"
+SIGN_OUT, EMPTY_SHA256 = "/buckets/admin/v1/sign-out", hashlib.sha256().hexdigest()
 
 # Alone, because the build takes all CPUs for minutes.
 pytestmark = [pytest.mark.long, pytest.mark.alone]
@@ -80,10 +86,10 @@ def restart_each(deployment, clients, binaries, after_each=lambda node: None):
 
 @pytest.mark.seconds(600)
 @pytest.mark.parametrize("cores", [1, 6])
-def test_a_rolling_upgrade_and_the_way_back_fail_no_request(old_binaries, monkeypatch, cores):
-    """With six cores, only this build has partners, and replicas on cores without disks."""
+def test_a_rolling_upgrade_and_the_way_back_fail_no_request(release, monkeypatch, cores):
+    """With six cores, a node has partners, and replicas on cores without disks."""
     with monkeypatch.context() as old:
-        old.setattr(bucketsd, "BINARIES", old_binaries)
+        old.setattr(bucketsd, "BINARIES", release)
         deployment = Deployment(cores=cores)
         deployment.format()
     first, *_, last = deployment.nodes
@@ -116,9 +122,9 @@ def test_a_rolling_upgrade_and_the_way_back_fail_no_request(old_binaries, monkey
         clients = Clients(deployment, tries=1)
         try:
             restart_each(deployment, clients, BINARIES, check_unfinished)
-            restart_each(deployment, clients, old_binaries, exchange_secrets)
+            restart_each(deployment, clients, release, exchange_secrets)
             restart_each(deployment, clients, BINARIES)
-            assert [node.info()["level"] for node in deployment.nodes] == [OLD_LEVEL] * 3
+            assert [node.info()["level"] for node in deployment.nodes] == [RELEASE_LEVEL] * 3
             # Nodes learn each other's versions from heartbeats.
             wait_until(lambda: first.info()["canFinishUpgrade"])
             first.control("upgrade", "finish", "--yes", check=True)
@@ -132,11 +138,11 @@ def test_a_rolling_upgrade_and_the_way_back_fail_no_request(old_binaries, monkey
 
         # Now there is no way back, and trying it does no harm.
         assert last.terminate() == 0
-        last.binaries = old_binaries
-        with pytest.raises(AssertionError, match=f"(?s)bucketsd ended with 1.*the deployment has format level {OLD_LEVEL + 1}"):
+        last.binaries = release
+        with pytest.raises(AssertionError, match=f"(?s)bucketsd ended with 1.*the deployment has format level {RELEASE_LEVEL + 1}"):
             last.start()
         with deployment.gateway() as gateway:
-            gateway.binaries = old_binaries
+            gateway.binaries = release
             gateway.spawn()
             wait_until(lambda: "runs an older version" in gateway.log(), tell=gateway.log_tail)
             assert gateway.ask("/ready")[0] != 200
@@ -228,7 +234,7 @@ def test_a_backup_of_an_earlier_release_restores_and_is_continued(level, build, 
 
     backup.check()
     with generations.running(generations.new_server()) as (node,):
-        assert node.info()["level"] > OLD_LEVEL
+        assert node.info()["level"] > RELEASE_LEVEL
         backup.restore(node)
         assert node.terminate() == 0
         generations.assert_same(generations.seen(node.start()), expected[0])
@@ -281,14 +287,14 @@ def test_the_first_level_is_upgraded_and_then_grows_with_splits(first_binaries, 
             assert [node.info()["level"] for node in deployment.nodes] == [FIRST_LEVEL] * 3
             wait_until(lambda: first.info()["canFinishUpgrade"])
             first.control("upgrade", "finish", "--yes", check=True)
-            wait_until(lambda: [node.info()["level"] for node in deployment.nodes] == [OLD_LEVEL + 1] * 3)
+            wait_until(lambda: [node.info()["level"] for node in deployment.nodes] == [RELEASE_LEVEL + 1] * 3)
 
             deployment.wait_whole()
             with clients.without(last):
                 time.sleep(0.5)
                 assert last.terminate() == 0
                 last.binaries = first_binaries
-                with pytest.raises(AssertionError, match=f"(?s)bucketsd ended with 1.*the deployment has format level {OLD_LEVEL + 1}"):
+                with pytest.raises(AssertionError, match=f"(?s)bucketsd ended with 1.*the deployment has format level {RELEASE_LEVEL + 1}"):
                     last.start()
                 last.binaries = BINARIES
                 last.start(60)
@@ -307,9 +313,72 @@ def test_the_first_level_is_upgraded_and_then_grows_with_splits(first_binaries, 
         wait_until_freed(first, 600)
 
 
-def test_the_script_for_old_disks_still_works(old_binaries, monkeypatch, tmp_path):
+def test_signing_out_and_lapsing_keys_begin_when_the_upgrade_is_finished(release, issuer, monkeypatch):  # noqa: F811
     with monkeypatch.context() as old:
-        old.setattr(bucketsd, "BINARIES", old_binaries)
+        old.setattr(bucketsd, "BINARIES", release)
+        node = Bucketsd().configure(section(issuer)).format()
+    root = kinds.Keys(node.access_key, node.secret_key)
+
+    def restart(binaries, days_ahead):
+        assert node.terminate() == 0
+        node.binaries, node.seconds_ahead = binaries, days_ahead * 86400
+        node.start()
+
+    def sign_in(subject):
+        web_token = token_of(issuer, sub=subject, policy="readwrite", exp=int(time.time()) + 100 * 86400)
+        return kinds.start_session(node, Action="AssumeRoleWithWebIdentity", WebIdentityToken=web_token)
+
+    def works(keys):
+        try:
+            kinds.put(node, keys)
+        except kinds.Refused:
+            return False
+        return True
+
+    def sign_out(keys):
+        with Wire(node) as wire:
+            headers = {"host": wire.host, "x-amz-security-token": keys.session_token}
+            moment = sigv4.now() + datetime.timedelta(seconds=node.seconds_ahead)
+            signed = sigv4.Signer(keys.access_key, keys.secret_key).sign("POST", SIGN_OUT, (), headers, EMPTY_SHA256, moment)
+            return wire.send("POST", SIGN_OUT, headers=signed, body=b"")
+
+    def attention():
+        return json.dumps(json.loads(kinds.send(node, "GET", "/buckets/admin/v1/info", root))["attention"])
+
+    with node:
+        node.start().client().create_bucket(Bucket=kinds.BUCKET)
+        key, revoked = kinds.create_key(node, sign_in("anna")), sign_in("otto")
+
+        # A revocation holds before the upgrade is finished, and the last release still starts afterwards.
+        restart(BINARIES, 0)
+        node.control("key", "sso", "revoke", issuer.removeprefix("http://") + "/otto", check=True)
+        assert works(key) and not works(revoked)
+        restart(release, 0)
+        assert works(key)
+
+        restart(BINARIES, 40)
+        wait_until(lambda: "signing out of the console" in attention() and "keys of OpenID Connect" in attention(), tell=attention)
+        session = kinds.start_session(node, root, Action="GetSessionToken")
+        assert b"bucketsctl upgrade finish" in sign_out(session).body
+        assert works(key) and works(session)
+
+        kinds.send(node, "POST", "/buckets/admin/v1/topology", root, b'{"finishUpgrade": {}}')
+        wait_until(lambda: "signing out" not in attention(), tell=attention)
+        assert sign_out(session).status == 204
+        assert works(key) and not works(session)
+        restart(BINARIES, 40)
+        assert not works(session)
+        restart(BINARIES, 69)
+        assert works(key)
+        restart(BINARIES, 71)
+        assert not works(key)
+        sign_in("anna")
+        assert works(key)
+
+
+def test_the_script_for_old_disks_still_works(release, monkeypatch, tmp_path):
+    with monkeypatch.context() as old:
+        old.setattr(bucketsd, "BINARIES", release)
         archive = old_disks.make(tmp_path)
-    assert archive.name == f"level{OLD_LEVEL}.tar.xz"
+    assert archive.name == f"level{RELEASE_LEVEL}.tar.xz"
     check_upgrade(archive)

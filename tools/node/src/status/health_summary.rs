@@ -18,6 +18,13 @@ use buckets_engine::report::work;
 use buckets_ring::topology::{LEVEL_OF_ROOT_COPIES, LEVEL_OF_SPLITS};
 use std::collections::BTreeSet;
 
+/// The protections that wait for `bucketsctl upgrade finish`. Each has the format level that it needs, and
+/// says what happens without that level.
+const UNTIL_UPGRADE: &[(u16, &str)] = &[
+    (12, "signing out of the console does not end the session"),
+    (12, "the lasting keys of OpenID Connect lapse only if a period is set"),
+];
+
 /// A disk with errors on at least this many of the last 30 days will probably fail. A single damaged block in
 /// months is normal.
 const ERROR_DAYS_MIN: u64 = 3;
@@ -145,7 +152,13 @@ fn concerns(info: &ServerInfo) -> Vec<Concern> {
     let failing_work = info.failing_work.iter().filter(|failing| !has_own_concern(&failing.work));
     found.extend(failing_work.map(|failing| stalled_work::of_failing_work(info, failing)));
     if info.can_finish_upgrade {
-        let detail = "all nodes run the new version; when everything works, finish the upgrade; after that, you cannot go back";
+        let mut detail =
+            "all nodes run the new version; when everything works, finish the upgrade; after that, you cannot go back".to_owned();
+        let waiting = UNTIL_UPGRADE.iter().filter(|(level, _)| info.level < Some(*level));
+        let waiting: Vec<&str> = waiting.map(|(_, what)| *what).collect();
+        if !waiting.is_empty() {
+            detail += &format!("; until then, {}", waiting.join(", and "));
+        }
         let command = Some("bucketsctl upgrade finish".to_owned());
         found.push(Concern { command, ..concern(Severity::Note, "an upgrade can be finished", detail) });
     }

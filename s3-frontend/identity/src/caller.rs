@@ -4,8 +4,8 @@
 //! other tasks, and large policies would stall the core. The total length of an identity's policies, and
 //! separately of a session's policies, is therefore checked before these policies are parsed.
 
+mod denials;
 mod of_person;
-mod unknown_groups;
 
 use crate::claim_rules::ConfiguredProviders;
 use crate::error::IdentityError;
@@ -18,6 +18,7 @@ use crate::record::{
     row,
 };
 use crate::session::{Session, SessionOf, SessionPolicies};
+use crate::sign_out;
 use crate::sites::{denial_record, is_key_of_site};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -46,6 +47,9 @@ pub struct Caller {
     /// The expiry of the long-lived access key, which is either the caller's own key or the key that started
     /// the session.
     pub key_expires_unix_ms: Option<u64>,
+    /// When the key of an OpenID Connect user lapses, provided that the deployment has reached
+    /// [`person::LEVEL_OF_DEFAULT_LAPSE`] by then.
+    pub lapses_unix_ms: Option<u64>,
     pub account_limits: RateLimits,
     /// The rate limits of the user whose ARN is `limited_user`.
     pub user_limits: RateLimits,
@@ -101,6 +105,8 @@ struct Lineage {
     /// The fingerprint of the root secret key, if the caller descends from the root key in the configuration.
     /// See [`Session::root_secret`].
     root_secret: Option<u64>,
+    /// The first session among the caller's own session and its ancestors. See [`Session::origin`].
+    origin: Option<String>,
     /// The identity whose permissions the caller has.
     of: SessionOf,
     /// The session policies of the caller and of its ancestor sessions.
@@ -171,6 +177,7 @@ impl Caller {
             issued_unix_ms: None,
             expires_unix_ms: None,
             key_expires_unix_ms: None,
+            lapses_unix_ms: None,
             account_limits: RateLimits::default(),
             user_limits: RateLimits::default(),
             last_use: LastUse::default(),
@@ -183,6 +190,7 @@ impl Caller {
                 parent_key: Some(access_key.to_owned()),
                 parent_version: None,
                 root_secret: None,
+                origin: None,
                 of,
                 policies: Vec::new(),
                 claims: Vec::new(),
@@ -322,6 +330,10 @@ impl Caller {
     /// has no record. This function does not check whether the session has expired, so the calling code must.
     pub fn of_session(records: &Records, session: &Session, root_key: &str) -> Result<Caller, CallerError> {
         let Session { access_key, account, .. } = session;
+        let origin = session.origin.clone().unwrap_or_else(|| sign_out::path_of(session));
+        if sign_out::has_ended(records, &origin) {
+            return Err(CallerError::Unknown);
+        }
         check_session_policies(records, session)?;
         // While this site refuses to apply another site's change to an account, the account's callers are
         // refused. Sessions started with the root key from the configuration skip that check, so that root
@@ -368,6 +380,7 @@ impl Caller {
         caller.lineage.parent_key = session.parent_key.clone();
         caller.lineage.parent_version = session.parent_version;
         caller.lineage.root_secret = session.root_secret;
+        caller.lineage.origin = Some(origin);
         let own = Some(&session.policies).filter(|policies| !policies.is_empty());
         caller.lineage.policies = session.inherited.iter().chain(own).cloned().collect();
         caller.account_limits = account_limits(records, account)?;
@@ -397,9 +410,7 @@ impl Caller {
             let group: Option<Group> = get(records, &in_account(account, name));
             let group = group.filter(|group| group.id == *id).ok_or(CallerError::Unknown)?;
             caller.add_group(&mut texts, name, &group)?;
-            if !group.is_disabled {
-                caller.identity.keys.extend(condition_keys([(groups_key(provider), name.as_str())]));
-            }
+            caller.add_membership(groups_key(provider), name, &group);
         }
         caller.add_policies(texts)?;
         Ok(caller)
@@ -500,11 +511,19 @@ impl Caller {
         group: &Group,
     ) -> Result<(), CallerError> {
         check_not_denied::<Group>(texts.records, &in_account(texts.account, name))?;
+        self.add_membership(GROUPS_KEY, name, group);
         if group.is_disabled {
-            return Ok(());
+            texts.add_denials(&group.permissions, &format!(" of the disabled group {name}"))
+        } else {
+            texts.add(&group.permissions, &format!(" of group {name}"))
         }
-        self.identity.keys.extend(condition_keys([(GROUPS_KEY, name)]));
-        texts.add(&group.permissions, &format!(" of group {name}"))
+    }
+
+    /// Adds the group `name` to the values of the condition key `key`.
+    fn add_membership(&mut self, key: &str, name: &str, group: &Group) {
+        let key = ConditionKey::parse(key)
+            .map(|key| if group.is_disabled { key.of_disabled_groups() } else { key });
+        self.identity.keys.extend(key.map(|key| (key, name.to_owned())));
     }
 
     fn set_boundary(
@@ -599,6 +618,7 @@ impl Caller {
         session.parent_key = self.lineage.parent_key.clone();
         session.parent_version = self.lineage.parent_version;
         session.root_secret = self.lineage.root_secret;
+        session.origin = self.lineage.origin.clone();
         session.inherited = self.lineage.policies.clone();
         Some(session)
     }
@@ -645,6 +665,8 @@ struct PolicyTexts<'a> {
     /// The names of the managed policies collected so far. A policy that several groups have is added only
     /// once.
     attached: HashSet<String>,
+    /// The names of the managed policies of which only the denials were collected.
+    only_denying: HashSet<String>,
     bytes: usize,
 }
 
@@ -661,8 +683,8 @@ impl<'a> PolicyTexts<'a> {
         account: &'a str,
         own: &Permissions,
     ) -> Result<PolicyTexts<'a>, CallerError> {
-        let mut texts =
-            PolicyTexts { records, account, list: Vec::new(), attached: HashSet::new(), bytes: 0 };
+        let (attached, only_denying) = Default::default();
+        let mut texts = PolicyTexts { records, account, list: Vec::new(), attached, only_denying, bytes: 0 };
         texts.add(own, "")?;
         Ok(texts)
     }

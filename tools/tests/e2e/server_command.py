@@ -1,5 +1,6 @@
 """Runs `bucketsd server` as MinIO's users do."""
 
+import pathlib
 import socket
 import subprocess
 
@@ -45,6 +46,23 @@ class Server(Bucketsd):
     def url_with_keys(self) -> str:
         """An alias for mc."""
         return f"http://{self.access_key}:{self.secret_key}@{self.host}:{self.port}"
+
+    def make_older(self, mark: str | None = "# Keep this line: server defaults 2\n") -> "Server":
+        """Gives a new deployment the mark of version 0.3.0, or no mark, as if this release had never started on it."""
+        assert self.start().terminate() == 0
+        file = pathlib.Path(self.folders[0]) / ".buckets.sys/defaults"
+        file.unlink()
+        if mark:
+            file.write_text(mark)
+        return self
+
+    def confirm_variables(self, *names: str) -> "Server":
+        """Checks that exactly these variables stop the start, and starts once with the flag that the refusal names."""
+        named, _, advice = self.refusal().removeprefix("bucketsd: ").partition(": ")
+        assert named.split(", ") == sorted(names) and "--confirm-variables" in advice, (named, advice)
+        self.spawn([*self.command(), "--confirm-variables"]).wait_ready()
+        assert self.terminate() == 0
+        return self
 
     def refusal(self) -> str:
         """Why it does not start."""

@@ -64,13 +64,6 @@ def variables(port, user_filter="(uid=%s)", **changes):
     return {f"MINIO_IDENTITY_LDAP_{key}": value for key, value in (settings | changes).items()}
 
 
-def older(node):
-    """Makes it a deployment that version 0.3.0 has created."""
-    assert node.start().terminate() == 0
-    (node.directory / "data/.buckets.sys/defaults").write_text("# Keep this line: server defaults 2\n")
-    return node
-
-
 def session(node, name):
     answer = sign_in(node, name)
     keys = [value for field in ("AccessKeyId", "SecretAccessKey", "SessionToken") for value in re.findall(f"<{field}>(.*?)<", answer)]
@@ -120,7 +113,7 @@ def test_users_and_groups_come_from_all_bases(tmp_path):
 
 
 @pytest.mark.parametrize("scheme", ["ldaps", "ldap"])
-def test_only_a_new_deployment_that_asks_for_it_accepts_any_certificate(tmp_path, scheme):
+def test_only_a_deployment_that_asks_for_it_accepts_any_certificate(tmp_path, scheme):
     port = free_port()
     tls = {"SERVER_INSECURE": "off", "SERVER_STARTTLS": "on" if scheme == "ldap" else "off"}
     with directory(tmp_path / "ldap", port, person("ann", "uid: ann"), scheme=scheme), Server("data", **variables(port, **tls)) as node:
@@ -128,19 +121,17 @@ def test_only_a_new_deployment_that_asks_for_it_accepts_any_certificate(tmp_path
         node.variables = variables(port, **tls, TLS_SKIP_VERIFY="on")
         assert "has no permissions" in sign_in(node.start(), "ann") and "TLS_SKIP_VERIFY is on: anybody" in node.log()
         assert node.terminate() == 0
-        assert "certificate" in sign_in(older(node).start(), "ann") and "needs BUCKETS_SERVER_DEFAULTS=3" in node.log()
-        assert node.terminate() == 0
-        node.variables["BUCKETS_SERVER_DEFAULTS"] = "3"
+        node.make_older().confirm_variables("MINIO_IDENTITY_LDAP_SERVER_ADDR", "MINIO_IDENTITY_LDAP_TLS_SKIP_VERIFY")
         assert "has no permissions" in sign_in(node.start(), "ann")
 
 
-def test_an_older_deployment_starts_with_a_variable_that_a_new_one_refuses():
+def test_an_older_deployment_refuses_the_same_variables_as_a_new_one():
     with Server("data") as node:
-        older(node).variables = variables(free_port(), SRV_RECORD_NAME="on")
-        assert "SRV_RECORD_NAME is ignored" in node.start().log()
+        node.make_older().variables = variables(free_port(), SRV_RECORD_NAME="on")
+        assert "SRV_RECORD_NAME: it protects" in node.refusal()
 
 
-def test_the_home_folder_has_the_typed_name_unless_the_deployment_is_older(tmp_path):
+def test_the_home_folder_has_the_typed_name_also_in_an_older_deployment(tmp_path):
     port, homes = free_port(), ["asmith/a", "ASmith/a", "ASMITH/a"]
     with directory(tmp_path / "ldap", port, person("ann", "uid: ASmith"), staff("ann")), Server("data", **variables(port)) as node:
         store = store_of(node, tmp_path).fill()
@@ -151,7 +142,8 @@ def test_the_home_folder_has_the_typed_name_unless_the_deployment_is_older(tmp_p
         assert writable(node, session(node, "ASMITH"), *homes) == ["ASMITH/a"]
         assert writable(node, ["key-of-ann", SECRET], *homes) == ["asmith/a"]
         assert node.terminate() == 0
-        assert writable(node, session(older(node).start(), "asmith"), *homes) == ["ASmith/a"]
+        node.make_older().confirm_variables("MINIO_IDENTITY_LDAP_SERVER_ADDR")
+        assert writable(node, session(node.start(), "asmith"), *homes) == ["asmith/a"]
 
 
 def test_no_spelling_of_the_name_escapes_a_denial(tmp_path):
@@ -181,10 +173,9 @@ def test_the_check_applies_the_whole_filter_over_one_connection(tmp_path):
     off = "InvalidAccessKeyId"
     port = free_port()
     with contextlib.ExitStack() as stack:
-        typed, by_dn, old = (stack.enter_context(Server("data", **variables(port, user_filter))) for _ in range(3))
+        typed, by_dn = (stack.enter_context(Server("data", **variables(port, user_filter))) for _ in range(2))
         # A key that was created for a DN lacks the typed name, like the keys of version 0.3.0.
         cases = [(typed, str, ["write", "read", off, off]), (by_dn, dn, ["write", "read", off, "write"])]
-        cases.append((older(old), dn, ["write", "read", off, "write"]))
         stores = []
         with directory(tmp_path / "before", port, *before, staff(*names)):
             for node, name_of, _ in cases:

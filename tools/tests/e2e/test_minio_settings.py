@@ -280,13 +280,6 @@ def test_refused_variables_stop_the_first_start():
             assert f"{name}: " in why and SECRET not in why
 
 
-def test_an_older_deployment_starts_with_the_refused_variables_of_targets_and_warns():
-    used = {name: value for subsystem in TARGETS for name, value in subsystem.variables(subsystem.carried_out).items()}
-    refused = {name: value for subsystem in TARGETS for name, value in subsystem.variables(subsystem.refused).items()}
-    with Server("data", BUCKETS_SERVER_DEFAULTS="2", **used, **refused) as node:
-        assert set(re.findall(r"(MINIO_\w+) is ignored", node.start().log())) == set(refused)
-
-
 def test_files_in_the_url_of_amqp_stop_the_first_start():
     keys = {"ENABLE": "on", "URL": f"amqps://{HOST}?certfile=own.crt", "EXCHANGE": "events"}
     with Server("data", **{f"MINIO_NOTIFY_AMQP_{key}": value for key, value in keys.items()}) as node:

@@ -187,22 +187,18 @@ def test_claims_come_from_the_user_information(issuer):
         assert "WebIdentityAccessToken" in sign_in(node, own)
         for refused in (access(sub="otto"), {"WebIdentityAccessToken": "expired"}):
             assert not exchange(node.endpoint, own, **refused)
-    with Server("data", **settings, BUCKETS_SERVER_DEFAULTS="2") as older:
-        assert may(older, exchange(start(older).endpoint, own)) == "read"
-        assert not exchange(older.endpoint, token_of(issuer), **access(groups=["readwrite"]))
-        assert "CLAIM_USERINFO is ignored" in older.log()
-        restart(older, settings | {"BUCKETS_SERVER_DEFAULTS": "3"})
+    with Server("data", **settings) as older:
+        start(older.make_older().confirm_variables("MINIO_IDENTITY_OPENID_CLAIM_USERINFO"))
         assert may(older, exchange(older.endpoint, token_of(issuer), **access(groups=["readwrite"]))) == "write"
 
 
 @pytest.mark.parametrize(("name", "value"), [("MINIO_IDENTITY_OPENID_VENDOR", "keycloak"), ("MINIO_STS_DURATION", "15m")])
-def test_an_unsupported_protection_stops_only_a_new_deployment(issuer, name, value):
+def test_an_unsupported_protection_stops_every_deployment(issuer, name, value):
     with Server("data", **variables(issuer), **{name: value}) as node:
         assert f"{name}: it protects data or access" in node.refusal()
-        node.variables["BUCKETS_SERVER_DEFAULTS"] = "2"
-        start(node)
-        restart(node, variables(issuer) | {name: value})
-        assert f"{name} is ignored: it protects data or access" in node.log()
+        del node.variables[name]
+        node.make_older().variables[name] = value
+        assert f"{name}: it protects data or access" in node.refusal()
 
 
 def test_settings_that_minio_has_stored_stop_the_start_on_its_drives(issuer, tmp_path):

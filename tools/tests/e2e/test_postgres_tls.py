@@ -54,13 +54,13 @@ def test_each_mode_accepts_what_libpq_accepts(tmp_path, certificate, expected):
         assert ("is not verified" in node.log()) == (certificate != "none")
 
 
-def test_the_variables_of_an_older_deployment_keep_verifying_but_an_added_target_does_not(tmp_path):
+def test_an_older_deployment_stops_verifying_only_after_a_confirmation(tmp_path):
     store = Postgres(tmp_path, Authority(tmp_path))
-    former = keys_of(store, ["", "require", "verify-ca"], "dbname")
-    with store.run(), Server("data", BUCKETS_SERVER_DEFAULTS="2", **variables(store, former | keys_of(store, ["prefer"]))) as node:
-        assert set(targets(node.start())) == set(former) and "BUCKETS_SERVER_DEFAULTS=3" in node.log()
-        set_target(node, store, "added", keys_of(store, ["require"])["require"])
-        assert reached(node, store, [*former, "added"]) == {"added"}
+    keys = keys_of(store, ["require", "verify-full"])
+    with store.run(), Server("data") as node:
+        node.make_older().variables = variables(store, keys)
+        (weaker,) = [name for name, value in node.variables.items() if "sslmode=require" in value]
+        assert reached(node.confirm_variables(weaker).start(), store, keys) == {"require"}
 
 
 def test_a_stored_target_keeps_verifying_until_its_mode_changes(tmp_path):

@@ -108,7 +108,7 @@ def test_a_wiped_node_is_replaced_and_a_new_one_added(nodes):
         start([node])
         wait_until(lambda: {disk["condition"] for one in first.info()["sets"] for disk in one["disks"]} == {"ok"}, tell=first.info)
         assert node.has_encrypted()
-        assert "BUCKETS_SERVER_DEFAULTS" not in node.log()
+        assert "server defaults 3" in (node.disks[0] / ".buckets.sys/cluster.toml").read_text()
 
     wipe(lost)
     join(lost, "disk", "replace")

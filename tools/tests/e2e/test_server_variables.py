@@ -1,8 +1,7 @@
-"""`bucketsd server` follows each variable of MinIO, names it in the log, or refuses to start. Older deployments stay as they are."""
+"""`bucketsd server` follows each variable of MinIO, names it in the log, or refuses to start."""
 
 import base64
 import io
-import shutil
 
 import boto3
 import httpx
@@ -10,7 +9,7 @@ import pytest
 from minio import Minio
 from minio.credentials import AssumeRoleProvider
 
-from bucketsd import wait_until
+from bucketsd import Bucketsd, free_port, run, wait_until
 from errors import refused
 from server_command import Server
 
@@ -148,32 +147,69 @@ def test_what_cannot_be_followed_stops_the_first_start(variable):
         assert f"{name}: " in why and "hidden" not in why and not node.disks[0].exists()
 
 
-def test_an_older_deployment_changes_only_when_it_is_told_to():
+def allows_origin(node):
+    return httpx.options(f"{node.endpoint}/kept/object", headers=PREFLIGHT, timeout=60).status_code == 204
+
+
+def test_a_deployment_without_a_mark_carries_out_what_protects_and_allows_no_origin():
     with Server("disk1") as node:
         node.start().store_encrypted()
-        # Earlier releases did not write it.
-        (node.disks[0] / ".buckets.sys/defaults").unlink()
-        variables = {"MINIO_API_ROOT_ACCESS": "off", "MINIO_KMS_SECRET_KEY": "invalid", "MINIO_IDENTITY_TLS_ENABLE": "on"}
-        variables["MINIO_DEFAULT_BUCKETS"] = "late:public"
-        for _ in range(2):
-            assert restart(node, **variables).has_encrypted()
-            assert httpx.options(f"{node.endpoint}/kept/object", headers=PREFLIGHT, timeout=60).status_code == 403
-            assert all(f"{name} is ignored" in node.log() for name in variables)
-        assert restart(node, BUCKETS_SERVER_DEFAULTS="2", MINIO_KMS_SECRET_KEY=KEY).has_encrypted()
-        assert httpx.options(f"{node.endpoint}/kept/object", headers=PREFLIGHT, timeout=60).status_code == 204
+        assert allows_origin(node) and node.terminate() == 0
+        node.make_older(mark=None).variables = {"MINIO_IDENTITY_TLS_ENABLE": "on"}
+        assert "MINIO_IDENTITY_TLS_ENABLE: " in node.refusal()
+        with refused(403, "InvalidAccessKeyId"):
+            restart(node, MINIO_API_ROOT_ACCESS="off", MINIO_DEFAULT_BUCKETS="private").client().list_buckets()
+        assert not allows_origin(node)
+        # The node has started once, so the operator has set this variable on purpose.
+        assert restart(node, MINIO_API_CORS_ALLOW_ORIGIN="*", MINIO_KMS_SECRET_KEY=KEY).has_encrypted() and allows_origin(node)
+
+
+def test_a_formerly_ignored_variable_allows_more_only_after_one_confirmation():
+    wider = {"MINIO_DEFAULT_BUCKETS": "late:public", "MINIO_API_CORS_ALLOW_ORIGIN": "*", "MINIO_PROMETHEUS_AUTH_TYPE": "public"}
+    wider["MINIO_NOTIFY_WEBHOOK_ENABLE"] = "on"
+    with Server("disk1") as node:
+        node.make_older(mark=None).variables = wider | {"MINIO_NOTIFY_WEBHOOK_ENDPOINT": f"http://127.0.0.1:{free_port()}/"}
+        assert node.confirm_variables(*wider).start().ask("/late")[0] == 200 and allows_origin(node)
+        # With a mark, version 0.4.0 would allow more after a rollback.
+        assert not (node.disks[0] / ".buckets.sys/defaults").exists()
+
+
+def test_an_added_node_follows_the_same_variables_as_the_first():
+    variables = {"MINIO_KMS_SECRET_KEY": KEY, "MINIO_KMS_AUTO_ENCRYPTION": "on", "MINIO_DEFAULT_BUCKETS": "kept:download"}
+    with Server("disk1", **variables) as first, Server("disk1", **variables) as second:
+        file = first.directory / "cluster.toml"
+        names = {node: f"{node.host}:{free_port()}" for node in (first, second)}
+        first.start().beside("node", "name", names[first], "--disks", first.disks[0], "--out", file)
+        assert first.terminate() == 0
+        for node, name in names.items():
+            node.arguments = ["--cluster", file, "--node", name]
+        first.start()
+        second.disks[0].mkdir()
+        first.beside("node", "add", "--disks", second.disks[0], "--cluster", file, "--node", names[second])
+        stored = second.start().client(retries=5).put_object(Bucket="kept", Key="object", Body=TEXT)
+        assert stored["ServerSideEncryption"] == "AES256" and allows_origin(second)
+
+
+def test_a_node_without_server_carries_out_or_refuses_what_protects():
+    with Bucketsd() as node:
+        node.format()
+        for name, value in {"MINIO_KMS_SECRET_KEY": KEY, "MINIO_WORM": "on", "MINIO_STS_DURATION": "15m"}.items():
+            done = run("bucketsd", "--disks", node.pattern, "--listen", f"{node.host}:{node.port}", environment={name: value})
+            assert done.returncode == 1 and f"{name}: " in done.stderr
+        keys = {"BUCKETS_ROOT_ACCESS_KEY": node.access_key, "BUCKETS_ROOT_SECRET_KEY": node.secret_key}
+        node.spawn(environment=keys | {"MINIO_API_ROOT_ACCESS": "off"}).wait_ready()
+        with refused(403, "InvalidAccessKeyId"):
+            node.client().list_buckets()
 
 
 @pytest.mark.long
-def test_an_added_folder_keeps_the_defaults_after_the_first_is_lost():
+def test_an_added_folder_gets_the_mark():
     with Server("disk1") as node:
         node.start()
         node.disks[1].mkdir()
         node.beside("disk", "add", node.disks[1], "--disks", node.disks[0], "--wait")
         wait_until((node.disks[1] / ".buckets.sys/defaults").exists)
-        assert node.terminate() == 0
-        shutil.rmtree(node.disks[0])
-        node.folders, node.variables = node.disks[:2], {"MINIO_WORM": "on"}
-        assert "MINIO_WORM: " in node.refusal()
+        assert (node.disks[1] / ".buckets.sys/defaults").read_text() == (node.disks[0] / ".buckets.sys/defaults").read_text()
 
 
 def test_a_site_without_root_access_gets_the_changes_of_another():

@@ -86,14 +86,13 @@ def test_a_rule_for_a_missing_kind_reaches_no_other_target(receivers):
 
 @pytest.mark.parametrize("is_added_with_mc", [False, True])
 def test_a_second_kind_takes_the_events_of_existing_rules_only_if_it_comes_with_variables(receivers, is_added_with_mc):
-    older = {"BUCKETS_SERVER_DEFAULTS": "2", **receivers.webhook_variables}
-    with Server("data", **older) as node:
+    with Server("data", **receivers.webhook_variables) as node:
         # While the ID is unique, the kind in the ARN does not matter.
         set_rules(node.start(), "bucket", REDIS)
         if is_added_with_mc:
             set_target(node, receivers.redis, "PRIMARY", receivers.redis_keys)
         else:
-            restart(node, older | receivers.redis_variables)
+            restart(node, receivers.webhook_variables | receivers.redis_variables)
         set_rules(node, "bucket", REDIS)
         assert receivers.of_upload(node, "bucket", "before") == [WEBHOOK if is_added_with_mc else REDIS]
         set_rules(node, "bucket")
@@ -103,7 +102,7 @@ def test_a_second_kind_takes_the_events_of_existing_rules_only_if_it_comes_with_
 
 @pytest.mark.parametrize("is_added_with_mc", [False, True])
 def test_variables_for_another_kind_take_no_events_of_a_rule(receivers, is_added_with_mc):
-    before = {} if is_added_with_mc else {"BUCKETS_SERVER_DEFAULTS": "2", **receivers.redis_variables}
+    before = {} if is_added_with_mc else receivers.redis_variables
     with Server("data", **before) as node:
         node.start()
         if is_added_with_mc:

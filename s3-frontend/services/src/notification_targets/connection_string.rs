@@ -13,7 +13,6 @@ const PARAMETERS: [&str; 3] = ["sslmode", "search_path", "application_name"];
 const MALFORMED: &str = "it must be a URL that begins with postgres://, or settings such as host=db user=ann";
 const UNKNOWN: &str = "it may set host, port, dbname, user, password, sslmode, search_path, application_name and connect_timeout; \
                        put a CA into certs/CAs";
-const NEEDS_NEW_DEFAULTS: &str = "this deployment needs BUCKETS_SERVER_DEFAULTS=3 for sslmode=allow or prefer, for a missing host, and for settings such as database";
 /// Settings that are ignored, because they cannot change what is stored or who can read it. The names are
 /// case-insensitive.
 const WITHOUT_EFFECT: [&str; 9] = [
@@ -46,17 +45,6 @@ pub(super) fn to_url(text: &str) -> Result<String, &'static str> {
         settings.insert("host".to_owned(), "localhost".to_owned());
     }
     url_of(settings)
-}
-
-/// Converts a connection string with [`to_url`], but rejects the forms that version 0.3.0 rejected, such as
-/// `sslmode=prefer` or a missing host.
-pub(super) fn to_url_as_before(text: &str) -> Result<String, &'static str> {
-    to_url(text)?;
-    let settings = parse(text)?;
-    if settings.get("sslmode").is_some_and(|mode| mode == "allow" || mode == "prefer") {
-        return Err(NEEDS_NEW_DEFAULTS);
-    }
-    url_of(settings).map_err(|_| NEEDS_NEW_DEFAULTS)
 }
 
 fn parse(text: &str) -> Result<Settings, &'static str> {

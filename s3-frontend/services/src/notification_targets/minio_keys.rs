@@ -26,12 +26,6 @@ pub trait MinioKeys {
     fn is_on(&self, key: &str) -> Result<bool, Self::Error>;
     /// Builds an error for `key` with the message `what`.
     fn error(&self, key: &str, what: &str) -> Self::Error;
-    /// Whether PostgreSQL connection strings that version 0.3.0 refused must still be refused. Accepting them
-    /// after an upgrade would turn ignored environment variables into a target, which would hide a stored
-    /// target of the same name.
-    fn keeps_former_spellings(&self) -> bool {
-        false
-    }
 }
 
 /// The type of service that receives a target's events.
@@ -295,12 +289,7 @@ fn mqtt_url<K: MinioKeys>(keys: &K) -> Result<String, K::Error> {
 
 fn postgres_url<K: MinioKeys>(keys: &K) -> Result<String, K::Error> {
     let text = required(keys, "connection_string")?;
-    let url = if keys.keeps_former_spellings() {
-        connection_string::to_url_as_before(&text)
-    } else {
-        connection_string::to_url(&text)
-    };
-    let url = url.map_err(|what| keys.error("connection_string", what))?;
+    let url = connection_string::to_url(&text).map_err(|what| keys.error("connection_string", what))?;
     let separator = if url.contains('?') { '&' } else { '?' };
     // The table name is read verbatim, like a secret, because double quotes around the name preserve its
     // case.

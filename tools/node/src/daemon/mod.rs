@@ -194,7 +194,13 @@ pub fn run_daemon(args: DaemonArgs, plan: Plan) -> Result<(), DaemonError> {
         .map_err(|why| DaemonError::Setup(format!("--sftp: {why}")))?;
     let admits_empty_disks = args.admits_empty_disks(admit_empty_disks, env).map_err(DaemonError::Setup)?;
     let flush = flush_mode::wanted(args.flush, flush, env).map_err(DaemonError::Setup)?;
-    run_node(args.node.resolve_with(file, env)?, flush, admits_empty_disks, sftp, None, plan)
+    let mut config = args.node.resolve_with(file, env)?;
+    minio_cli::apply_without_server(&Environment::load(&env)?, &variable_names(), &mut config)?;
+    run_node(config, flush, admits_empty_disks, sftp, None, plan)
+}
+
+fn variable_names() -> Vec<String> {
+    std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()).collect()
 }
 
 /// Runs `bucketsd server` with the result of [`minio_cli::server_arguments`]. `--help` and invalid flags exit
@@ -205,7 +211,7 @@ pub fn run_server(arguments: Vec<OsString>) -> Result<(), DaemonError> {
 
 /// Like [`run_server`], but the node is ready only after the steps of `plan`.
 pub fn run_server_with(arguments: Vec<OsString>, plan: Plan) -> Result<(), DaemonError> {
-    let names: Vec<String> = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()).collect();
+    let names = variable_names();
     match Server::configure(arguments, &Environment::load(&|name| std::env::var(name).ok())?, &names) {
         Ok((server, config)) => run_node(
             config,

@@ -45,6 +45,10 @@ pub(super) struct ServerArgs {
     /// Nodes reach each other at the port of their URL plus N; all nodes need the same offset
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u16).range(1..))]
     pub(super) node_port_offset: u16,
+    /// Carry out MinIO's variables that an earlier release ignored in this deployment, although they allow
+    /// more or check less; needed for one start only
+    #[arg(long)]
+    pub(super) confirm_variables: bool,
     #[command(flatten)]
     pub(super) ignored: IgnoredFlags,
     /// Log only warnings and errors, and print no addresses at the start

@@ -4,7 +4,6 @@
 //! - An empty variable counts as not set, but still hides the value from a source with lower precedence.
 //! - No error quotes a key or a line of a file.
 
-use super::defaults_mark::Defaults;
 use super::error::ServerError;
 use crate::keys::credentials::{Credentials, CredentialsError};
 use buckets_s3::text_file;
@@ -41,7 +40,6 @@ pub struct Environment<'a> {
     presets: BTreeMap<&'static str, String>,
     /// The names of the variables that were read with `get`. These variables are not reported as ignored.
     read: RefCell<BTreeSet<String>>,
-    defaults: Defaults,
 }
 
 impl<'a> Environment<'a> {
@@ -51,7 +49,6 @@ impl<'a> Environment<'a> {
             file: Variables::default(),
             presets: BTreeMap::new(),
             read: RefCell::default(),
-            defaults: Defaults::First,
         };
         environment.read_file()?;
         Ok(environment)
@@ -65,7 +62,6 @@ impl<'a> Environment<'a> {
             file: self.file.clone(),
             presets: BTreeMap::new(),
             read: RefCell::default(),
-            defaults: Defaults::First,
         };
         let secrets = top.join(SECRETS_DIR.trim_start_matches('/'));
         // Iterate in reverse to load the environment file first, because it may set the keys and so override
@@ -80,16 +76,6 @@ impl<'a> Environment<'a> {
             }
         }
         Ok(environment)
-    }
-
-    pub(super) fn with_defaults(self, defaults: Defaults) -> Environment<'a> {
-        Environment { defaults, ..self }
-    }
-
-    /// Returns whether the deployment has the third generation of defaults. An older deployment must start
-    /// and behave as it did before the upgrade.
-    pub(super) fn is_new_deployment(&self) -> bool {
-        self.defaults >= Defaults::Third
     }
 
     /// Returns whether the preset `file` of [`PRESETS`] is overridden: either its `*_FILE` variable is set
@@ -150,6 +136,11 @@ impl<'a> Environment<'a> {
 
     pub(super) fn names_in_file(&self) -> impl Iterator<Item = &String> {
         self.file.values.keys()
+    }
+
+    /// Returns the names of the variables that are set only because a file of MinIO's image exists.
+    pub(super) fn names_of_presets(&self) -> impl Iterator<Item = &'static str> {
+        self.presets.keys().copied()
     }
 
     /// Returns a description of each line in the environment file that a shell would read differently.

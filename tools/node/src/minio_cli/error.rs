@@ -30,6 +30,12 @@ pub enum ServerError {
     /// An invalid setting. `name` is the variable or flag.
     #[error("{name}: {what}")]
     Setting { name: String, what: String },
+    /// Contains the names of the variables.
+    #[error(
+        "{0}: an earlier release may have ignored these variables in this deployment, and they would now allow more or check less. Remove \
+         them, or start once with --confirm-variables (see \"Older deployments\" in docs/reference/minio-variables.md)"
+    )]
+    UnconfirmedVariables(String),
     #[error("no folder for the data: name one, as in `bucketsd server /data`, or set MINIO_VOLUMES")]
     NoFolders,
     #[error("the URLs have different schemes; use https for all, or http for all")]

@@ -8,7 +8,7 @@
 //!   next to it may be a missing mount.
 //! - Other files in a folder are never changed.
 
-use super::defaults_mark::Defaults;
+use super::defaults_mark::DefaultsMark;
 use super::error::ServerError;
 use super::key_files;
 use super::layout::Layout;
@@ -105,7 +105,6 @@ pub(super) fn format_node(
     node: &NodeAddress,
     fast_device: Option<&Path>,
     root: &Credentials,
-    defaults: Defaults,
 ) -> Result<(), ServerError> {
     let folders = layout.folders_of(Some(node));
     let coding = layout.coding()?;
@@ -124,7 +123,7 @@ pub(super) fn format_node(
     // of them.
     record(id)?;
 
-    let text = compose(id, secret) + &defaults.mark();
+    let text = compose(id, secret) + &DefaultsMark::Third.lines();
     let mut cluster = ClusterFile::parse(&path, &text)?;
     cluster.disk_sizes = DiskSizes::OnDemand;
     execute(plan_cluster(&ClusterFormatRequest { cluster: &cluster, node, force: false }), fast_device)?;

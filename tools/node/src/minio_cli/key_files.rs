@@ -28,9 +28,12 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-/// Name of the file that records which defaults a deployment was created with. It contains no key, but must
-/// be copied to new disks like the key files.
+/// Name of the file with the deployment's [mark](super::defaults_mark). It contains no key, but must be
+/// copied to new disks like the key files.
 pub(super) const DEFAULTS_FILE: &str = "defaults";
+/// Name of the file that exists once a node has passed the check of [`super::formerly_ignored`]. This file,
+/// too, is copied to new disks.
+pub(super) const CONFIRMED_FILE: &str = "variables-confirmed";
 
 const MASTER_KEYS_COPY: &str = "master.keys.copy";
 /// The name to which a damaged [`MASTER_KEYS_FILE`] is renamed.
@@ -168,7 +171,7 @@ fn is_intact(name: &str, text: &str) -> bool {
     match name {
         CLUSTER_FILE => ClusterFile::parse(Path::new(name), text).is_ok(),
         MASTER_KEYS_FILE | MASTER_KEYS_COPY => master_keys::parse(text, name).is_ok(),
-        DEFAULTS_FILE => true,
+        DEFAULTS_FILE | CONFIRMED_FILE => true,
         _ => toml::from_str::<Credentials>(text).is_ok(),
     }
 }
@@ -177,7 +180,8 @@ fn is_intact(name: &str, text: &str) -> bool {
 /// copy could not be written.
 fn copy_missing(disks: &[Endpoint], keeps_second_copy: bool) -> bool {
     let mut is_complete = true;
-    let files = [MASTER_KEYS_FILE, CLUSTER_FILE, CREDENTIALS_FILE, DEFAULTS_FILE].map(|name| (name, name));
+    let files = [MASTER_KEYS_FILE, CLUSTER_FILE, CREDENTIALS_FILE, DEFAULTS_FILE, CONFIRMED_FILE]
+        .map(|name| (name, name));
     for (from, to) in
         files.into_iter().chain(keeps_second_copy.then_some((MASTER_KEYS_FILE, MASTER_KEYS_COPY)))
     {

@@ -11,11 +11,11 @@
 mod args;
 mod certificates;
 mod cluster_domain;
-mod defaults;
 mod defaults_mark;
 mod environment;
 mod error;
 mod first_start;
+mod formerly_ignored;
 mod ignored_flags;
 mod key_files;
 mod layout;
@@ -33,13 +33,14 @@ mod variables;
 mod volume_checks;
 
 pub use args::server_arguments;
+pub use defaults_mark::DefaultsMark;
 pub use environment::Environment;
 pub use error::ServerError;
 pub(crate) use key_files::{copy_to_new_disks, master_key_on_disks, report_disk_changes, restore_master_key};
 pub(crate) use minio_volume::{former_volume, open_volume};
 pub use minio_volume::{ignored_settings, static_key};
 pub use settings::{Server, local_access};
-pub(crate) use variables::client_options;
+pub(crate) use variables::{apply_without_server, client_options};
 
 use crate::cluster::{Addresses, CLUSTER_FILE, ClusterFile};
 use crate::config::{DiskSettings, NodeConfig, tls_files};
@@ -53,6 +54,7 @@ use buckets_integrations::LdapOptions;
 use buckets_ring::Endpoint;
 use buckets_ring::assembly::Assembly;
 use buckets_ring::endpoint::NodeAddress;
+use buckets_s3::text_file;
 use running_nodes::{Fetched, RunningNodes};
 use std::time::Duration;
 
@@ -117,7 +119,12 @@ impl Server {
                 (None, None)
             }
         };
-        self.defaults.mark_if_new(&folders)?;
+        let mark = self.defaults_mark(&folders, fetched.as_ref())?;
+        self.formerly_ignored.check(mark, &folders)?;
+        if mark == DefaultsMark::Missing && !self.names_origins {
+            // Such a deployment has never allowed an origin by default, and an upgrade must not allow more.
+            config.minio.cors_origins.clear();
+        }
         let disks = folders.iter().map(|folder| folder.path().to_owned()).collect();
         let mut settings = DiskSettings { disks, node: self.node.clone(), ..DiskSettings::default() };
         let mut moved = Addresses::new();
@@ -140,14 +147,22 @@ impl Server {
             cluster.file.disk_sizes = DiskSizes::OnDemand;
         }
         config.tls = tls_files(self.tls.clone(), config.cluster.as_ref())?;
-        let mut ldap = self.ldap;
-        // Empty folders look like a new deployment and would get the newest LDAP defaults. In an older
-        // cluster, this node must treat users as the other nodes do.
-        if fetched.as_ref().is_some_and(|fetched| defaults::is_older_cluster(&fetched.text)) {
-            ldap.uses_typed_names = false;
-            ldap.skips_verification = false;
+        Ok(Prepared { fetched, moved, ldap: self.ldap })
+    }
+
+    /// Returns the deployment's mark. Marks the folders first, if this start has formatted them.
+    fn defaults_mark(
+        &self,
+        folders: &[Endpoint],
+        fetched: Option<&Fetched>,
+    ) -> Result<DefaultsMark, ServerError> {
+        if first_start::is_due(folders) {
+            key_files::store(folders, key_files::DEFAULTS_FILE, &DefaultsMark::Third.lines())?;
         }
-        Ok(Prepared { fetched, moved, ldap })
+        // The folders of a node that joins have no mark, but the cluster file of that node has one.
+        let given = self.cluster.as_ref().and_then(|file| text_file::read(file).ok());
+        let cluster_text = fetched.map(|fetched| fetched.text.as_str()).or(given.as_deref());
+        Ok(DefaultsMark::in_folders(folders).max(DefaultsMark::in_text(cluster_text.unwrap_or_default())))
     }
 
     /// Reports lines of the environment file that a shell would read differently. Such a line is an error at
@@ -178,13 +193,7 @@ impl Server {
             RunningNodes { layout: &self.layout, own: node, root: &root, region: &config.region, trusted };
         loop {
             if first_start::is_due(folders) {
-                match first_start::format_node(
-                    &self.layout,
-                    node,
-                    config.fast_device.as_deref(),
-                    &root,
-                    self.defaults,
-                ) {
+                match first_start::format_node(&self.layout, node, config.fast_device.as_deref(), &root) {
                     Ok(()) | Err(ServerError::AlreadyFounded(_)) => {}
                     Err(error) => return Err(error),
                 }

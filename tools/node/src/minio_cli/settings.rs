@@ -2,9 +2,9 @@
 //! exception, MINIO_VOLUMES overrides the folders on the command line. No file is written.
 
 use super::args::ServerArgs;
-use super::defaults_mark::Defaults;
 use super::environment::{Environment, FILE_VARIABLE};
 use super::error::ServerError;
+use super::formerly_ignored::FormerlyIgnored;
 use super::layout::Layout;
 use super::variables::bitnami;
 use super::{certificates, cluster_domain, unused_variables, variables};
@@ -33,7 +33,9 @@ pub struct Server {
     /// from their tokens.
     pub(crate) user_info_providers: Vec<String>,
     pub(super) layout: Layout,
-    pub(super) defaults: Defaults,
+    pub(super) formerly_ignored: FormerlyIgnored,
+    /// Whether MINIO_API_CORS_ALLOW_ORIGIN is set.
+    pub(super) names_origins: bool,
     pub(super) ldap: LdapOptions,
     /// A cluster file to use instead of the one in the folders.
     pub(super) cluster: Option<PathBuf>,
@@ -55,37 +57,8 @@ impl Server {
         environment: &Environment<'_>,
         names: &[String],
     ) -> Result<(Server, NodeConfig), ServerError> {
-        // The folders record which generation of defaults applies, but the folders are known only after the
-        // settings are parsed. So begin by parsing with `Defaults::First`. If that fails, the deployment must
-        // be of a later generation, because a first-generation deployment could not have run with these
-        // settings.
-        let mut known = None;
-        if let Ok((server, config)) =
-            Server::with_defaults(Defaults::First, arguments.clone(), environment, names)
-        {
-            match Defaults::new(&server.layout, environment)? {
-                Defaults::First => return Ok((server, config)),
-                later => known = Some(later),
-            }
-        }
-        let configure_with = |defaults| {
-            let environment = environment.with_presets(Path::new("/"))?.with_defaults(defaults);
-            Server::with_later_defaults(defaults, arguments.clone(), &environment, names)
-        };
-        let defaults = match known {
-            Some(defaults) => defaults,
-            None => Defaults::new(&configure_with(Defaults::Second)?.0.layout, environment)?,
-        };
-        configure_with(defaults.max(Defaults::Second))
-    }
-
-    fn with_later_defaults(
-        defaults: Defaults,
-        arguments: Vec<OsString>,
-        environment: &Environment<'_>,
-        names: &[String],
-    ) -> Result<(Server, NodeConfig), ServerError> {
-        Server::with_defaults(defaults, arguments, environment, names).map_err(|error| {
+        let environment = environment.with_presets(Path::new("/"))?;
+        Server::parse(arguments, &environment, names).map_err(|error| {
             // Report an ambiguous line of the environment file instead, because it is the likely cause. The
             // original error could also quote a secret that follows the value on that line.
             match environment.unclear_lines().first() {
@@ -97,17 +70,14 @@ impl Server {
         })
     }
 
-    fn with_defaults(
-        defaults: Defaults,
+    fn parse(
         arguments: Vec<OsString>,
         environment: &Environment<'_>,
         names: &[String],
     ) -> Result<(Server, NodeConfig), ServerError> {
         let mut args = ServerArgs::from_arguments(environment.words("MINIO_OPTS")?, arguments)?;
         let mut warnings = args.ignored.warnings.clone();
-        if defaults >= Defaults::Second {
-            bitnami::add_flags(&mut args, environment)?;
-        }
+        bitnami::add_flags(&mut args, environment)?;
         if args.anonymous {
             warnings.push(
                 "--anonymous is ignored: logs never contain secret keys, but may name buckets and hosts"
@@ -152,7 +122,8 @@ impl Server {
             sftp,
             user_info_providers: Vec::new(),
             layout,
-            defaults,
+            formerly_ignored: FormerlyIgnored::default(),
+            names_origins: environment.list(variables::ORIGINS).is_some(),
             ldap: LdapOptions::default(),
             cluster,
             node,
@@ -162,15 +133,14 @@ impl Server {
             unclear_lines: environment.unclear_lines(),
         };
         server.use_certificates(&args, environment, &mut config)?;
-        if defaults >= Defaults::Second {
-            if let Some(folder) = certificates_folder(&args, environment) {
-                server.trusted = certificates::trusted(&folder)?;
-            }
-            bitnami::check(environment, &server.layout, &config)?;
-            (server.user_info_providers, server.ldap) =
-                variables::apply(environment, names, &args, &mut config, &mut server.warnings)?;
+        if let Some(folder) = certificates_folder(&args, environment) {
+            server.trusted = certificates::trusted(&folder)?;
         }
-        server.warnings.extend(unused_variables::warnings(environment, names, defaults));
+        bitnami::check(environment, &server.layout, &config)?;
+        (server.user_info_providers, server.ldap) =
+            variables::apply(environment, names, &args, &mut config, &mut server.warnings)?;
+        server.formerly_ignored = FormerlyIgnored::find(environment, names, args.confirm_variables);
+        server.warnings.extend(unused_variables::warnings(environment, names));
         Ok((server, config))
     }
 

@@ -2,11 +2,10 @@
 //!
 //! Invariant: a warning never contains the variable's value, which may be a secret.
 
-use super::defaults_mark::{self, Defaults};
 use super::environment::Environment;
 use std::collections::BTreeSet;
 
-/// The variables that have an effect in every deployment, without the prefix `MINIO_`. Any other variable
+/// The variables that always count as used, without the prefix `MINIO_`. Any other variable
 /// counts as used only if it was read with `Environment::get`.
 const USED: [&str; 20] = [
     "ACCESS_KEY",
@@ -31,25 +30,6 @@ const USED: [&str; 20] = [
     "VOLUMES",
 ];
 
-/// Name prefixes (after `MINIO_`) of the variables that are honoured or rejected only from the second
-/// generation of defaults on.
-const OF_SECOND_DEFAULTS: &[&str] = &[
-    "API_CORS",
-    "API_PORT_NUMBER",
-    "API_ROOT_ACCESS",
-    "API_STALE_UPLOADS_EXPIRY",
-    "AUDIT_",
-    "BROWSER_REDIRECT",
-    "COMPRESS",
-    "CONSOLE_PORT_NUMBER",
-    "DEFAULT_BUCKETS",
-    "IDENTITY_",
-    "KMS_",
-    "NOTIFY_",
-    "PROMETHEUS_AUTH_TYPE",
-    "SCHEME",
-];
-
 /// Name prefixes (after `MINIO_`), each with advice on what replaces those variables. The first match is
 /// used.
 const REPLACEMENTS: &[(&[&str], &str)] = &[
@@ -71,10 +51,6 @@ const REPLACEMENTS: &[(&[&str], &str)] = &[
         "its feature is not enabled, and is not supported",
     ),
     (&["IDENTITY_OPENID"], "its provider is not enabled, or [openid] has no such setting"),
-    (
-        &["IDENTITY_LDAP_TLS_SKIP"],
-        "the directory is not enabled, or this deployment needs BUCKETS_SERVER_DEFAULTS=3 for it",
-    ),
     (&["IDENTITY_LDAP_USER_DN_ATTRIBUTES"], "users of the directory sign in to SFTP with their passwords"),
     (&["IDENTITY_LDAP"], "the directory is not enabled, or [ldap] has no such setting"),
     (
@@ -134,7 +110,7 @@ const NO_REPLACEMENT: &str = "Buckets has no such setting; see \"Replacements\" 
 
 /// Returns one warning for each variable that is set but has no effect. `names` lists all environment
 /// variables of the process.
-pub(super) fn warnings(environment: &Environment<'_>, names: &[String], defaults: Defaults) -> Vec<String> {
+pub(super) fn warnings(environment: &Environment<'_>, names: &[String]) -> Vec<String> {
     let warning = |name: &String| {
         let value = environment.peek(name)?;
         if name.starts_with("BUCKETS_") && environment.of_process(name).as_ref() != Some(&value) {
@@ -144,26 +120,12 @@ pub(super) fn warnings(environment: &Environment<'_>, names: &[String], defaults
         if USED.contains(&rest) || environment.was_read(name) || is_service_link(name, &value) {
             return None;
         }
-        if defaults == Defaults::First && OF_SECOND_DEFAULTS.iter().any(|start| rest.starts_with(start)) {
-            return Some(format!(
-                "{name} is ignored: this deployment needs {}=2 for it",
-                defaults_mark::VARIABLE
-            ));
-        }
         let known =
             REPLACEMENTS.iter().find(|(starts, _)| starts.iter().any(|start| rest.starts_with(start)));
         Some(format!("{name} is ignored: {}", known.map_or(NO_REPLACEMENT, |(_, replacement)| replacement)))
     };
     let names: BTreeSet<&String> = names.iter().chain(environment.names_in_file()).collect();
-    let mut warnings: Vec<String> = names.into_iter().filter_map(warning).collect();
-    if defaults == Defaults::First {
-        warnings.push(format!(
-            "this deployment keeps the defaults that it was created with: no CORS without a bucket's rule, no presets of MinIO's image, and \
-             certs/CAs only between nodes; {}=2 changes that, see \"Older deployments\" in docs/reference/minio-variables.md",
-            defaults_mark::VARIABLE
-        ));
-    }
-    warnings
+    names.into_iter().filter_map(warning).collect()
 }
 
 /// Returns whether Kubernetes set the variable automatically, for a service whose name begins with `minio`.

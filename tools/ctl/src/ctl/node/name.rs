@@ -10,6 +10,7 @@ use buckets_ring::endpoint::{NodeAddress, Scheme};
 use buckets_ring::{Endpoint, TopologyJson};
 use buckets_tools_node::cluster::{self, ClusterFile, LocalDeployment};
 use buckets_tools_node::local_disks;
+use buckets_tools_node::minio_cli::DefaultsMark;
 use buckets_tools_node::text::escape::{shell_path, shell_word};
 use buckets_tools_node::verdict::Exit;
 use std::path::PathBuf;
@@ -51,7 +52,8 @@ pub(in crate::ctl) fn name(args: NameArgs, out: &mut Output<'_>) -> Result<Exit,
     }
     let disk_sizes = if small_disks { DiskSizes::Dev } else { DiskSizes::Full };
     let local = LocalDeployment { assembly: &assembly, disk_sizes, root: client.credentials() };
-    let text = local.compose(&node);
+    // With the mark in the cluster file, the nodes that join allow the same origins as this node.
+    let text = local.compose(&node) + &DefaultsMark::in_folders(&disks).lines();
     let file = ClusterFile::parse(&path, &text)?;
     if file.topology().founding != assembly.topology.founding {
         return Err(CtlError::HasNodes);

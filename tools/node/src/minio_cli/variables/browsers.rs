@@ -1,6 +1,6 @@
 //! The variables about browsers: the allowed origins, and the console's address and sessions.
 
-use super::duration;
+use super::{ORIGINS, duration};
 use crate::config::NodeConfig;
 use crate::minio_cli::environment::Environment;
 use crate::minio_cli::error::ServerError;
@@ -18,7 +18,7 @@ pub(super) fn apply(
     warnings: &mut Vec<String>,
 ) -> Result<(), ServerError> {
     let all = || Vec::from_iter((config.compatibility == Compatibility::Minio).then(|| "*".to_owned()));
-    config.minio.cors_origins = environment.list("MINIO_API_CORS_ALLOW_ORIGIN").unwrap_or_else(all);
+    config.minio.cors_origins = environment.list(ORIGINS).unwrap_or_else(all);
     if !config.console {
         return Ok(());
     }

@@ -73,30 +73,15 @@ impl<'a> Instance<'a> {
         Ok(self.environment.switch(&self.name(key))? == Some(false))
     }
 
-    /// See [`Environment::is_new_deployment`].
-    pub(super) fn is_new_deployment(&self) -> bool {
-        self.environment.is_new_deployment()
-    }
-
-    /// Handles a protective setting that Buckets does not support. If `key` is set and not `off`, a
-    /// deployment with the third generation of defaults fails to start, and an older deployment gets a
-    /// warning. `instead` is the advice for the operator.
-    pub(super) fn refuse_if_new(
-        &self,
-        key: &str,
-        instead: &str,
-        warnings: &mut Vec<String>,
-    ) -> Result<(), ServerError> {
+    /// Fails if `key`, a protective setting that Buckets does not support, is set and not `off`. `instead` is
+    /// the advice for the operator.
+    pub(super) fn refuse(&self, key: &str, instead: &str) -> Result<(), ServerError> {
         if self.text(key).is_none_or(|value| parse_switch(&value) == Some(false)) {
             return Ok(());
         }
         let what =
             format!("it protects data or access, but Buckets does not support it; remove it, and {instead}");
-        if self.is_new_deployment() {
-            return Err(self.error(key, &what));
-        }
-        warnings.push(format!("{} is ignored: {what}", self.name(key)));
-        Ok(())
+        Err(self.error(key, &what))
     }
 
     pub(super) fn error(&self, key: &str, what: &str) -> ServerError {

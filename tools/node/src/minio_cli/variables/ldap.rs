@@ -2,7 +2,6 @@
 
 use super::instance::Instance;
 use crate::config::NodeConfig;
-use crate::minio_cli::defaults_mark;
 use crate::minio_cli::environment::Environment;
 use crate::minio_cli::error::ServerError;
 use buckets_integrations::{LdapOptions, LdapSection};
@@ -21,7 +20,7 @@ pub(super) fn apply(
         }
         // SRV lookups are not supported. With `SRV_RECORD_NAME`, `SERVER_ADDR` names a DNS domain rather than
         // a server, so ignoring the variable would send passwords to the wrong host.
-        directory.refuse_if_new("SRV_RECORD_NAME", "name a server in SERVER_ADDR", warnings)?;
+        directory.refuse("SRV_RECORD_NAME", "name a server in SERVER_ADDR")?;
         let section = section(&directory)?;
         found = options(&directory, &section, warnings)?;
         if config.ldap.replace(section).is_some() {
@@ -38,14 +37,6 @@ fn options(
 ) -> Result<LdapOptions, ServerError> {
     let mut options = LdapOptions::default();
     options.has_base_lists = true;
-    if !directory.is_new_deployment() {
-        warnings.push(format!(
-            "ldap:username is the name in the directory, because this deployment keeps the defaults that it was created with; with {}=3, \
-             it is the name that people type, as at MinIO",
-            defaults_mark::VARIABLE
-        ));
-        return Ok(options);
-    }
     options.uses_typed_names = true;
     let has_tls = section.start_tls || section.url.starts_with("ldaps:");
     options.skips_verification = directory.is_on("TLS_SKIP_VERIFY")? && has_tls;
@@ -71,9 +62,9 @@ fn section(directory: &Instance<'_>) -> Result<LdapSection, ServerError> {
     let user_filter = directory.required("USER_DN_SEARCH_FILTER")?;
     let user_name = match user_filter.split_once("=%s").and_then(|(before, _)| before.rsplit('(').next()) {
         Some(attribute) => attribute,
-        // The filter has no `attribute=%s` term, so use a placeholder. A new deployment ignores `user_name`,
+        // The filter has no `attribute=%s` term, so use a placeholder. The node ignores `user_name`,
         // and derives the name attributes from the filter itself.
-        None if directory.is_new_deployment() && user_filter.contains("%s") => "name",
+        None if user_filter.contains("%s") => "name",
         None => return Err(directory.error("USER_DN_SEARCH_FILTER", "it must be a filter such as (uid=%s)")),
     };
     let bind_dn = directory.text("LOOKUP_BIND_DN");

@@ -1,11 +1,9 @@
-//! Translates MinIO's feature variables into the node's configuration. This module is used only for
-//! deployments with the second or third generation of defaults.
+//! Translates MinIO's feature variables into the node's configuration.
 //!
 //! Invariants:
 //! - Reading a variable suppresses the generic warning that it is ignored. Code that reads a variable must
 //!   therefore honour it, reject it, or add its own warning.
-//! - A variable that protects data or access is either honoured or prevents the start. With the second
-//!   generation of defaults, some of these variables only cause a warning.
+//! - A variable that protects data or access is either honoured or prevents the start.
 //! - No message contains a value that may be a secret.
 
 pub(super) mod bitnami;
@@ -24,6 +22,9 @@ use crate::minio_cli::environment::Environment;
 use crate::minio_cli::error::ServerError;
 use buckets_integrations::LdapOptions;
 use buckets_s3::server::{MetricsAccess, MinioOptions};
+use instance::Instance;
+
+pub(super) const ORIGINS: &str = "MINIO_API_CORS_ALLOW_ORIGIN";
 
 /// Applies MinIO's feature variables to `config`. `names` lists all environment variables of the process.
 /// Returns the settings for which `config` has no fields: the names of the OpenID Connect providers whose
@@ -35,11 +36,8 @@ pub(super) fn apply(
     config: &mut NodeConfig,
     warnings: &mut Vec<String>,
 ) -> Result<(Vec<String>, LdapOptions), ServerError> {
-    let mut names: Vec<String> = names.iter().chain(environment.names_in_file()).cloned().collect();
-    names.sort();
-    names.dedup();
-    refused::check(environment, &names)?;
-    config.minio.refuses_root = environment.switch("MINIO_API_ROOT_ACCESS")? == Some(false);
+    let names = with_names_in_file(environment, names);
+    protect(environment, &names, config)?;
     config.default_buckets = environment.get("MINIO_DEFAULT_BUCKETS");
     config.minio.metrics = metrics_access(environment)?;
     if args.daemon.node.upload_age_max.is_none() {
@@ -51,6 +49,44 @@ pub(super) fn apply(
     targets::apply(environment, &names, config, warnings)?;
     let ldap_options = ldap::apply(environment, &names, config, warnings)?;
     Ok((openid::apply(environment, &names, config, warnings)?, ldap_options))
+}
+
+/// Applies the variables that protect data or access to a gateway, or to a node that was started without
+/// `server`. Such a node ignores the other variables.
+pub(crate) fn apply_without_server(
+    environment: &Environment<'_>,
+    names: &[String],
+    config: &mut NodeConfig,
+) -> Result<(), ServerError> {
+    protect(environment, &with_names_in_file(environment, names), config)?;
+    if config.master_keys.is_none() && environment.key(objects::KEY)?.is_some() {
+        let what = "only `bucketsd server` reads it; set BUCKETS_MASTER_KEYS to the same key in hexadecimal, or remove the variable";
+        return Err(ServerError::setting(objects::KEY, what));
+    }
+    Ok(())
+}
+
+fn with_names_in_file(environment: &Environment<'_>, names: &[String]) -> Vec<String> {
+    let mut names: Vec<String> = names.iter().chain(environment.names_in_file()).cloned().collect();
+    names.sort();
+    names.dedup();
+    names
+}
+
+/// Carries out or refuses the protective variables that have the same meaning for every kind of node.
+fn protect(
+    environment: &Environment<'_>,
+    names: &[String],
+    config: &mut NodeConfig,
+) -> Result<(), ServerError> {
+    refused::check(environment, names)?;
+    // In MinIO, MINIO_STS_DURATION overrides the duration that a client requests, so the variable limits how
+    // long a session can last.
+    Instance::without_id(environment, "MINIO_STS")
+        .refuse("DURATION", "limit sts:DurationSeconds in a policy")?;
+    config.minio.refuses_root = environment.switch("MINIO_API_ROOT_ACCESS")? == Some(false);
+    config.always_encrypts = environment.switch("MINIO_KMS_AUTO_ENCRYPTION")? == Some(true);
+    Ok(())
 }
 
 fn metrics_access(environment: &Environment<'_>) -> Result<MetricsAccess, ServerError> {

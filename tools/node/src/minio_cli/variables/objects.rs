@@ -10,7 +10,7 @@ use buckets_engine::api::CompressionRules;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-const KEY: &str = "MINIO_KMS_SECRET_KEY";
+pub(super) const KEY: &str = "MINIO_KMS_SECRET_KEY";
 /// The file name suffixes that MinIO compresses by default.
 const SUFFIXES: [&str; 7] = [".txt", ".log", ".csv", ".json", ".tar", ".xml", ".bin"];
 const TYPES: [&str; 4] = ["text/*", "application/json", "application/xml", "binary/octet-stream"];
@@ -31,7 +31,6 @@ pub(super) fn apply(
         }
         (None, _) => {}
     }
-    config.always_encrypts = environment.switch("MINIO_KMS_AUTO_ENCRYPTION")? == Some(true);
     if environment.switch("MINIO_COMPRESSION_ENABLE")? != Some(true) {
         return Ok(());
     }

@@ -3,7 +3,6 @@
 use super::instance::Instance;
 use super::refused::INSTEAD_OF_VENDOR;
 use crate::config::NodeConfig;
-use crate::minio_cli::defaults_mark;
 use crate::minio_cli::environment::Environment;
 use crate::minio_cli::error::ServerError;
 use buckets_integrations::{MinioOpenId, OpenIdSection};
@@ -16,43 +15,24 @@ pub(super) fn apply(
     config: &mut NodeConfig,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<String>, ServerError> {
-    // MINIO_STS_DURATION counts as a protection: in MinIO it overrides the duration that a client requests,
-    // so it limits how long a session can last.
-    let instead = "limit sts:DurationSeconds in a policy";
-    Instance::without_id(environment, "MINIO_STS").refuse_if_new("DURATION", instead, warnings)?;
     let mut with_user_info = Vec::new();
     for provider in Instance::all(environment, names, "MINIO_IDENTITY_OPENID", "CONFIG_URL") {
         if provider.is_off("ENABLE")? {
             continue;
         }
-        provider.refuse_if_new("VENDOR", INSTEAD_OF_VENDOR, warnings)?;
+        provider.refuse("VENDOR", INSTEAD_OF_VENDOR)?;
         let section = section(&provider)?;
         if section.discovery_url.as_ref().is_some_and(|url| url.starts_with("http://")) {
             let name = provider.name("CONFIG_URL");
             warnings
                 .push(format!("{name} has no TLS: anybody who can change the network traffic can sign in"));
         }
-        if asks_user_info(&provider, warnings)? {
+        if provider.is_on("CLAIM_USERINFO")? {
             with_user_info.push(section.name.clone());
         }
         config.openid.push(section);
     }
     Ok(with_user_info)
-}
-
-/// Returns whether the provider's UserInfo endpoint is queried. Always false in an older deployment, where
-/// the additional claims could grant new rights, and clients without an access token would be refused.
-fn asks_user_info(provider: &Instance<'_>, warnings: &mut Vec<String>) -> Result<bool, ServerError> {
-    const KEY: &str = "CLAIM_USERINFO";
-    if provider.is_new_deployment() {
-        return provider.is_on(KEY);
-    }
-    if provider.is_on(KEY).unwrap_or(true) {
-        let name = provider.name(KEY);
-        warnings
-            .push(format!("{name} is ignored: this deployment needs {}=3 for it", defaults_mark::VARIABLE));
-    }
-    Ok(false)
 }
 
 fn section(provider: &Instance<'_>) -> Result<OpenIdSection, ServerError> {

@@ -39,7 +39,7 @@ pub(super) fn apply(
                 );
             }
             for key in ["CLIENT_CERT", "CLIENT_KEY"] {
-                target.refuse_if_new(key, USE_PASSWORD, warnings)?;
+                target.refuse(key, USE_PASSWORD)?;
             }
             config.audit.log = Some(AuditedRequests::All);
             config.audit.webhook = Some(target.http_url("ENDPOINT")?);
@@ -89,7 +89,7 @@ fn enable(
         ));
         return Ok(());
     }
-    refuse_unsupported(kind, target, warnings)?;
+    refuse_unsupported(kind, target)?;
     add_target(&mut config.events, kind, target, is_id_shared)?;
     if config.path.is_none() {
         // Without a configuration file, drop events when the queue is full, because MinIO never refuses a
@@ -99,13 +99,8 @@ fn enable(
     Ok(())
 }
 
-/// Checks for settings of a target that Buckets does not support. A deployment with the third generation of
-/// defaults fails to start if such a setting is used. An older deployment gets a warning.
-fn refuse_unsupported(
-    kind: TargetKind,
-    target: &Instance<'_>,
-    warnings: &mut Vec<String>,
-) -> Result<(), ServerError> {
+/// Fails if a target has a setting that Buckets does not support.
+fn refuse_unsupported(kind: TargetKind, target: &Instance<'_>) -> Result<(), ServerError> {
     let protections: &[(&str, &str)] = match kind {
         TargetKind::Webhook => &[("CLIENT_CERT", USE_PASSWORD), ("CLIENT_KEY", USE_PASSWORD)],
         TargetKind::Kafka => &[("CLIENT_TLS_CERT", USE_PASSWORD), ("CLIENT_TLS_KEY", USE_PASSWORD)],
@@ -120,7 +115,7 @@ fn refuse_unsupported(
         _ => &[],
     };
     for (key, instead) in protections {
-        target.refuse_if_new(key, instead, warnings)?;
+        target.refuse(key, instead)?;
     }
     if kind == TargetKind::Amqp
         && let Some(url) = target.text("URL")
@@ -130,14 +125,7 @@ fn refuse_unsupported(
     {
         let what =
             format!("Buckets reads no cacertfile, certfile or keyfile; {USE_CA_FOLDER}, and {USE_PASSWORD}");
-        if target.is_new_deployment() {
-            return Err(target.error("URL", &what));
-        }
-        warnings.push(format!("{}: {what}", target.name("URL")));
-    }
-    // An older deployment does not read the remaining keys, so its log reports them as ignored.
-    if !target.is_new_deployment() {
-        return Ok(());
+        return Err(target.error("URL", &what));
     }
     if matches!(kind, TargetKind::Kafka | TargetKind::Nats)
         && target.is_on("TLS")?
@@ -165,18 +153,15 @@ fn add_target(
     // In an ARN, a target without an ID is called `_`.
     let id = target.id().unwrap_or("_");
     let mut address = kind.address(&Variables(target))?;
-    if kind == TargetKind::Postgres && target.is_new_deployment() {
+    if kind == TargetKind::Postgres {
         address = address.with_libpq_modes();
     }
     if is_optional(kind) {
         check_event_target(&address).map_err(|what| target.error("ENABLE", &what))?;
     }
-    // Decide whether the target's name includes its kind. In a new deployment, it does whenever several kinds
-    // share the ID. Otherwise a target of a kind that is added later could take over the name, and the
-    // events, of an existing target. In an older deployment, the first kind has always used the bare ID as
-    // its name, and keeps that name.
-    let is_qualified = is_id_shared && (target.is_new_deployment() || events.targets.contains_key(id));
-    let name = if is_qualified { kind.qualified_name(id) } else { id.to_owned() };
+    // The target's name includes its kind whenever several kinds share the ID. Otherwise a target of a kind
+    // that is added later could take over the name, and the events, of an existing target.
+    let name = if is_id_shared { kind.qualified_name(id) } else { id.to_owned() };
     if events.targets.contains_key(&name) {
         return Err(
             target.error("ENABLE", "a target in [events.targets] has the same name; give each its own")
@@ -211,9 +196,5 @@ impl MinioKeys for Variables<'_, '_> {
 
     fn error(&self, key: &str, what: &str) -> ServerError {
         self.0.error(&key.to_ascii_uppercase(), what)
-    }
-
-    fn keeps_former_spellings(&self) -> bool {
-        !self.0.is_new_deployment()
     }
 }

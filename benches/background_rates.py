@@ -13,12 +13,11 @@ import pathlib
 import re
 import tempfile
 import time
-import urllib.request
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NamedTuple
 
-from rebuild import Node
+from rebuild import Node, scrape
 
 REPAIRED, RECODED = "buckets_bytes_repaired_total", "buckets_bytes_recoded_total"
 CLIENTS = ("--rw", "mixed", "--mix", "get=70,put=30", "--size", "64KiB", "--objects", "500", "--prefix", "clients/")
@@ -36,8 +35,7 @@ class Rate(NamedTuple):
 
 def rebuilt_bytes(node: Any) -> float:
     """What the replaced disk has got more than the others, which clients write to as well. REPAIRED counts only whole parts."""
-    with urllib.request.urlopen(node.endpoint + "/metrics") as page:
-        series = re.findall(r'^buckets_disk_block_write_bytes_total\{.*/disk(\d)".* (\d+)$', page.read().decode(), re.MULTILINE)
+    series = re.findall(r'^buckets_disk_block_write_bytes_total\{.*/disk(\d)".* (\d+)$', scrape(node.endpoint), re.MULTILINE)
     written = {disk: int(value) for disk, value in series}
     return written.pop("3") - sum(written.values()) / len(written)
 

@@ -17,9 +17,8 @@ import socket
 import subprocess
 import tempfile
 import time
-import urllib.request
 
-from rebuild import ENVIRONMENT
+from rebuild import ENVIRONMENT, scrape
 
 BUCKET = "bucketsbench"
 SLICE_OBJECTS = 200_000
@@ -74,8 +73,7 @@ class Node:
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
     def requests(self) -> int:
-        with urllib.request.urlopen(self.endpoint + "/metrics") as answer:
-            lines = answer.read().decode().splitlines()
+        lines = scrape(self.endpoint).splitlines()
         return sum(int(float(line.split()[-1])) for line in lines if line.startswith("s3_requests_total{"))
 
     def settle(self) -> None:

@@ -19,7 +19,8 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
+
+from rebuild import ENVIRONMENT, scrape
 
 OBJECTS = int(sys.argv[2]) if len(sys.argv) > 2 else 1_000_000
 ROUNDS = 5
@@ -28,7 +29,6 @@ SECONDS = 1
 IDLE_SHARE = 0.1
 # Each partition stores its clock 288 times a day, so much shorter days would disturb the clients by themselves.
 DAY_SECONDS = 30
-ENVIRONMENT = {**os.environ, "BUCKETS_ROOT_ACCESS_KEY": "root-user", "BUCKETS_ROOT_SECRET_KEY": "root-user-secret-key"}
 KEEP_AWAKE = (sys.executable, "-c", "import os\nwhile True: os.sched_yield()")
 SIGNED = ("--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "root-user:root-user-secret-key", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD")
 RULE = """<LifecycleConfiguration><Rule><ID>all</ID><Status>Enabled</Status><Filter><Prefix></Prefix></Filter>
@@ -49,8 +49,7 @@ def main():
         return json.loads(run(binaries / "bucketsbench", "--endpoint", f"http://{address}", "--json", *options))["jobs"][0]
 
     def expired():
-        with urllib.request.urlopen(f"http://{address}/metrics") as metrics:
-            return int(re.search(r"^buckets_objects_expired_total (\d+)", metrics.read().decode(), re.MULTILINE)[1])
+        return int(re.search(r"^buckets_objects_expired_total (\d+)", scrape(f"http://{address}"), re.MULTILINE)[1])
 
     def gets(*options):
         """The p99 of GETs in microseconds, GETs per second, and expirations per second."""

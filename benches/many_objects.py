@@ -23,10 +23,9 @@ import struct
 import subprocess
 import tempfile
 import time
-import urllib.request
 
 from comparison import memory, servers
-from rebuild import ENVIRONMENT, Node
+from rebuild import ENVIRONMENT, Node, scrape
 
 KEYS = ("--scatter", "--size", "64", "--prepare=no")
 # If a request of the fill fails, so many are sent again.
@@ -118,8 +117,7 @@ class GrowingNode(Node):
             time.sleep(SETTLE_SECONDS)
 
     def progress(self):
-        with urllib.request.urlopen(self.endpoint + "/metrics") as metrics:
-            packed = re.search(r"^buckets_bodies_packed_total (\d+)", metrics.read().decode(), re.MULTILINE)[1]
+        packed = re.search(r"^buckets_bodies_packed_total (\d+)", scrape(self.endpoint), re.MULTILINE)[1]
         try:
             return packed, {table: table.stat().st_size for table in self.home.glob("disk*/.buckets.sys/groups/*/*.tbl")}
         except FileNotFoundError:

@@ -15,11 +15,18 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "tools/tests/e2e"))
+import metrics_token
 
 ENVIRONMENT = {**os.environ, "BUCKETS_ROOT_ACCESS_KEY": "root-user", "BUCKETS_ROOT_SECRET_KEY": "root-user-secret-key"}
 FILL_SECONDS = 15
 LOAD = ("--rw", "mixed", "--size", "64KiB", "--iodepth", "4", "--runtime", "8s")
+
+
+def scrape(endpoint: str) -> str:
+    """The metrics of a node that has the root keys of ENVIRONMENT."""
+    return metrics_token.scrape(endpoint, ENVIRONMENT["BUCKETS_ROOT_ACCESS_KEY"], ENVIRONMENT["BUCKETS_ROOT_SECRET_KEY"])
 
 
 class Node:
@@ -85,8 +92,7 @@ class Node:
 
     def metric(self, name):
         """The sum of all series of a metric."""
-        with urllib.request.urlopen(self.endpoint + "/metrics") as page:
-            samples = [line.rsplit(" ", 1) for line in page.read().decode().splitlines() if not line.startswith("#")]
+        samples = [line.rsplit(" ", 1) for line in scrape(self.endpoint).splitlines() if not line.startswith("#")]
         return sum(float(value) for series, value in samples if series.partition("{")[0] == name)
 
     def repairs(self):

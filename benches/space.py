@@ -19,9 +19,8 @@ import pathlib
 import shutil
 import tempfile
 import time
-import urllib.request
 
-from rebuild import Node
+from rebuild import Node, scrape
 
 UNITS = {"KiB": 1 << 10, "MiB": 1 << 20}
 # Bodies of up to this size go through the log.
@@ -48,10 +47,9 @@ class Cell:
     def metrics(self):
         """Each metric, summed over its labels."""
         sums = collections.Counter()
-        with urllib.request.urlopen(self.node.endpoint + "/metrics") as response:
-            for line in response.read().decode().splitlines():
-                if line.startswith("buckets_"):
-                    sums[line.split()[0].partition("{")[0]] += float(line.split()[-1])
+        for line in scrape(self.node.endpoint).splitlines():
+            if line.startswith("buckets_"):
+                sums[line.split()[0].partition("{")[0]] += float(line.split()[-1])
         return sums
 
     def chunk_bytes(self):

@@ -4,10 +4,10 @@ import contextlib
 import dataclasses
 import pathlib
 import subprocess
-import urllib.request
 from collections.abc import Iterator
 
 from bucketsd import ACCESS_KEY, SECRET_KEY, clean_environment, free_port, on
+from metrics_token import scrape
 from other_stores import started, wait_for_answer
 
 KEYS = {"BUCKETS_ROOT_ACCESS_KEY": ACCESS_KEY, "BUCKETS_ROOT_SECRET_KEY": SECRET_KEY}
@@ -33,8 +33,8 @@ class Node:
 
     def total(self, metrics: tuple[str, ...]) -> float:
         """The sum of all values of these metrics."""
-        with urllib.request.urlopen(f"{self.url}/metrics", timeout=60) as page:
-            return sum(float(line.split()[-1]) for line in page.read().decode().splitlines() if line.startswith(metrics))
+        lines = scrape(self.url, ACCESS_KEY, SECRET_KEY).splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith(metrics))
 
     def flushes(self) -> float:
         return self.total(FLUSHES)

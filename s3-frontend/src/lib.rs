@@ -9,6 +9,7 @@ pub use buckets_s3_core::bench;
 #[cfg(feature = "fuzz")]
 #[doc(hidden)]
 pub use buckets_s3_core::fuzz;
+pub use buckets_s3_core::protocol::s3::auth::metrics_token;
 pub use buckets_s3_core::protocol::s3::names::is_bucket_name;
 #[doc(hidden)]
 pub use buckets_s3_core::protocol::s3::xml::reader::referenced_character;

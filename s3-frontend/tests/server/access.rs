@@ -1318,7 +1318,7 @@ fn a_bucket_holds_no_more_than_its_quota() {
         root.delete("/bucket/a").await.expect(204);
         fixture.env.sleep(Duration::from_secs(2)).await;
         root.put("/bucket/c", "").await.expect(200);
-        // Bucket names appear in the metrics only on the separate metrics address.
+        // Without a token, metrics appear only on the separate metrics address.
         let metrics = anonymous(&fixture, "GET", "/metrics", "").await.text();
         assert!(!metrics.contains("buckets_bucket_"), "{metrics}");
         let mut prometheus = fixture.client_on(fixture.connect_to(Serves::Metrics).await);

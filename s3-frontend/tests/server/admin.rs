@@ -1,7 +1,7 @@
 //! The node's own endpoints and the admin interface.
 
 use crate::client::Request;
-use crate::fixture::{with_options, with_server};
+use crate::fixture::{metrics_request, with_options, with_server};
 use buckets_s3::server::{Options, Serves};
 use serde_json::{Value, json};
 
@@ -10,7 +10,7 @@ fn json_of(reply: &crate::client::Reply) -> Value {
 }
 
 #[test]
-fn health_readiness_and_metrics_need_no_signature() {
+fn health_and_readiness_need_no_signature_but_metrics_need_a_token() {
     with_server(|fixture| async move {
         let mut client = fixture.client().await;
         let get = |path: &str| format!("GET {path} HTTP/1.1\r\nHost: h\r\n\r\n");
@@ -29,6 +29,8 @@ fn health_readiness_and_metrics_need_no_signature() {
         // The body of an admin request must not count towards `s3_upload_bytes_total`.
         client.post(IDENTITIES, json!({ "listUsers": {} }).to_string()).await.expect(200);
         client.write(get("/metrics")).await;
+        client.reply("GET").await.expect_error(403, "AccessDenied");
+        client.write(metrics_request()).await;
         let metrics = client.reply("GET").await.expect(200).text();
         for line in [
             "s3_requests_total{method=\"PUT\",operation=\"PutObject\",status=\"200\"} 1",
@@ -36,7 +38,7 @@ fn health_readiness_and_metrics_need_no_signature() {
             "s3_errors_total{error_type=\"NoSuchKey\",operation=\"GetObject\"} 1",
             "s3_upload_bytes_total 5",
             "s3_auth_failure_total 0",
-            "s3_requests_in_flight 0",
+            "s3_requests_in_flight 1",
             "buckets_disks 4",
         ] {
             assert!(metrics.lines().any(|known| known == line), "{line}\n{metrics}");

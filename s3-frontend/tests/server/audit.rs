@@ -2,7 +2,7 @@
 
 use crate::browsers::{form, signed};
 use crate::client::{Client, Request};
-use crate::fixture::{ACCESS_KEY, Fixture, SECRET_KEY, VERSIONED, with_options};
+use crate::fixture::{ACCESS_KEY, Fixture, SECRET_KEY, VERSIONED, metrics_request, with_options};
 use crate::minio::encrypt;
 use crate::sts::trust;
 use buckets_s3::server::{AuditEntries, AuditEntry, AuditLog, AuditScope, Options};
@@ -230,7 +230,7 @@ fn lines_that_do_not_fit_are_counted() {
         for _ in 0..3 {
             root.get("/").await.expect(200);
         }
-        root.write("GET /metrics HTTP/1.1\r\nHost: h\r\n\r\n").await;
+        root.write(metrics_request()).await;
         let metrics = root.reply("GET").await.expect(200).text();
         assert!(metrics.contains("\nbuckets_audit_dropped_total 3\n"), "{metrics}");
     });

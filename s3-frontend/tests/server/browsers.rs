@@ -1,7 +1,7 @@
 //! What browsers send: preflight requests to other sites, uploads by forms, and sign-ins to the console.
 
 use crate::client::{Request, hex, hmac};
-use crate::fixture::{ACCESS_KEY, Fixture, SECRET_KEY, with_bucket, with_options};
+use crate::fixture::{ACCESS_KEY, Fixture, SECRET_KEY, metrics_request, with_bucket, with_options};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_s3::server::{ConsoleFiles, Options};
@@ -258,7 +258,7 @@ fn failed_sign_ins_are_counted() {
             async |path: &str| raw(&fixture, "GET", format!("GET {path} HTTP/1.1\r\nHost: h\r\n\r\n")).await;
         // The sign-in fails because no identity provider is configured.
         get("/buckets/console/openid?redirect_uri=http://h/buckets/console/").await.expect(502);
-        let metrics = get("/metrics").await.text();
+        let metrics = raw(&fixture, "GET", metrics_request()).await.text();
         assert!(metrics.contains("operation=\"Console\",status=\"502\"} 1"), "{metrics}");
     });
 }

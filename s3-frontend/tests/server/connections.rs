@@ -2,7 +2,7 @@
 
 use crate::client::Request;
 use crate::fixture::{small_limits, with_bucket, with_options, with_server};
-use buckets_s3::server::Options;
+use buckets_s3::server::{MetricsAccess, MinioOptions, Options};
 use std::io::ErrorKind;
 use std::time::Duration;
 
@@ -315,7 +315,8 @@ fn requests_over_the_limit_get_slow_down() {
 
 #[test]
 fn clients_without_credentials_do_not_use_up_the_limit_of_requests() {
-    let options = Options { limits: small_limits(), ..Options::default() };
+    let minio = MinioOptions { metrics: MetricsAccess::Public, ..MinioOptions::default() };
+    let options = Options { minio, limits: small_limits(), ..Options::default() };
     // Each kind of request is sent on three connections, which exceeds the limit of two requests in progress.
     for request in [
         // The body of a refused request is never sent.

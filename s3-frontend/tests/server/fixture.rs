@@ -489,3 +489,9 @@ fn start_engine(machines: &Machines) -> Store {
         store
     })
 }
+
+/// Returns a request for `/metrics` with a token of root.
+pub fn metrics_request() -> String {
+    let token = buckets_s3::metrics_token::create(ACCESS_KEY, SECRET_KEY, i64::MAX);
+    format!("GET /metrics HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer {token}\r\n\r\n")
+}

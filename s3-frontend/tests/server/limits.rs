@@ -2,7 +2,7 @@
 
 use crate::access::{identities, user};
 use crate::client::{Client, Reply, Request};
-use crate::fixture::{Fixture, with_options};
+use crate::fixture::{Fixture, metrics_request, with_options};
 use buckets_s3::server::{Limits, Options};
 use futures::future::{join, join_all};
 use serde_json::{Value, json};
@@ -31,7 +31,7 @@ async fn limit(fixture: &Fixture, of: Value, limits: Value) {
 }
 
 async fn metric(root: &mut Client, name: &str) -> u64 {
-    root.write("GET /metrics HTTP/1.1\r\nHost: h\r\n\r\n").await;
+    root.write(metrics_request()).await;
     let metrics = root.reply("GET").await.text();
     let line = metrics.lines().find_map(|line| line.strip_prefix(name)).expect(name);
     line.trim().parse().unwrap()

@@ -2,7 +2,7 @@
 
 use crate::access::{identities, put_policy};
 use crate::client::{Client, Reply, Request};
-use crate::fixture::{ACCESS_KEY, Fixture, SECRET_KEY, with_options, with_server};
+use crate::fixture::{ACCESS_KEY, Fixture, SECRET_KEY, metrics_request, with_options, with_server};
 use crate::sts::holder;
 use argon2::{Algorithm, Argon2, Block, Params, Version};
 use base64::Engine;
@@ -600,9 +600,7 @@ fn load_balancers_and_prometheus_find_their_paths() {
             client.write(format!("GET /minio/{path} HTTP/1.1\r\nHost: h\r\n\r\n")).await;
             client.reply("GET").await.expect(status);
         }
-        let metrics =
-            "GET /minio/v2/metrics/cluster HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer token\r\n\r\n";
-        client.write(metrics).await;
+        client.write(metrics_request().replace("/metrics", "/minio/v2/metrics/cluster")).await;
         assert!(client.reply("GET").await.expect(200).text().contains("buckets_disks 4"));
         client.write("GET /minio/health/cluster?maintenance=true HTTP/1.1\r\nHost: h\r\n\r\n").await;
         client.reply("GET").await.expect(501);
@@ -616,11 +614,11 @@ fn load_balancers_and_prometheus_find_their_paths() {
             }
         });
     };
-    ask(Serves::Everything, [("v2/metrics/node", 200), ("v2/metrics/bucket", 403)]);
+    ask(Serves::Everything, [("v2/metrics/node", 403), ("v2/metrics/bucket", 403)]);
+    ask(Serves::Everything, [("v2/metrics/cluster", 403), ("v2/metrics/resource", 403)]);
+    ask(Serves::Everything, [("prometheus/metrics", 403), ("health/live", 200)]);
     ask(Serves::AllButMetrics, [("v2/metrics/cluster", 403), ("health/live", 200)]);
     ask(Serves::Metrics, [("v2/metrics/cluster", 200), ("health/live", 404)]);
-    // Load balancers may not know the newer `v3` paths yet, so on the S3 port these paths always need a
-    // token.
     ask(Serves::Everything, [("metrics/v3", 403), ("metrics/v3/system/drive", 403)]);
     ask(Serves::Metrics, [("metrics/v3", 200), ("metrics/v3/api/requests", 200)]);
 }

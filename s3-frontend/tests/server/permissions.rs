@@ -2,7 +2,7 @@
 
 use crate::access::{policy_of, tags_of_bucket, user};
 use crate::client::Request;
-use crate::fixture::with_options;
+use crate::fixture::{metrics_request, with_options};
 use crate::replication::{RULES, options_with_target};
 use crate::sts::holder;
 use buckets_s3::server::operation_actions;
@@ -368,7 +368,7 @@ fn every_operation_needs_exactly_its_permissions() {
                 assert_eq!(found, is_refused, "{operation} with {policy}: {} {}", reply.status, reply.text());
             }
         }
-        root.write("GET /metrics HTTP/1.1\r\nHost: h\r\n\r\n").await;
+        root.write(metrics_request()).await;
         let metrics = root.reply("GET").await.text();
         for (operation, _) in operation_actions() {
             let is_known = metrics.lines().any(|line| line.contains(&format!("operation=\"{operation}\"")));

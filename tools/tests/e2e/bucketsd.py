@@ -19,6 +19,8 @@ import time
 import urllib.error
 import urllib.request
 
+import metrics_token
+
 REPOSITORY = pathlib.Path(__file__).resolve().parents[3]
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR") or REPOSITORY / "target").absolute()
 BINARIES = pathlib.Path(os.environ.get("BUCKETS_BINARIES") or TARGET / "debug")
@@ -267,19 +269,23 @@ class Bucketsd:
     def log_tail(self, lines=40):
         return "\n".join(["--- log"] + self.log().splitlines()[-lines:] + ["---"])
 
-    def ask(self, path, timeout=10):
+    def ask(self, path, timeout=10, headers=None):
         """Status and text of an unsigned GET; status 0 if there is no answer."""
         try:
-            with urllib.request.urlopen(self.endpoint + path, timeout=timeout) as answer:
+            with urllib.request.urlopen(urllib.request.Request(self.endpoint + path, headers=headers or {}), timeout=timeout) as answer:
                 return answer.status, answer.read().decode()
         except urllib.error.HTTPError as error:
             return error.code, error.read().decode(errors="replace")
         except OSError as error:
             return 0, str(error)
 
+    def scrape(self, path: str = metrics_token.PATH, timeout: float = 10) -> tuple[int, str]:
+        """Status and text of a request for metrics, with a token of root."""
+        return self.ask(path, timeout, metrics_token.authorization(self.access_key, self.secret_key))
+
     def metrics(self):
         """Every sample of /metrics: {name: {labels as text: value}}."""
-        status, text = self.ask("/metrics")
+        status, text = self.scrape()
         assert status == 200, (status, text)
         samples = {}
         for line in text.splitlines():

@@ -10,7 +10,7 @@ import pytest
 import yaml
 from botocore.exceptions import ClientError
 
-from bucketsd import REPOSITORY, wait_until
+from bucketsd import REPOSITORY, free_port, wait_until
 from kubernetes_api import ApiServer, Namespace
 from programs import program
 from server_command import Server
@@ -258,12 +258,14 @@ def test_oidc_becomes_variables(namespace):
     assert found == [url, "minio", "of-the-reader"]
 
 
-def test_the_service_monitor_finds_the_service_for_s3():
-    resources = list(yaml.safe_load_all(render("metrics: {serviceMonitor: {enabled: true, interval: null}}").stdout))
+@pytest.mark.parametrize(("is_public", "port", "target"), [(True, 19001, "metrics"), (False, 9000, "s3")])
+def test_the_service_monitor_finds_its_service(is_public, port, target):
+    values = {"metrics": {"serviceMonitor": {"enabled": True, "interval": None, "public": is_public}}}
+    resources = list(yaml.safe_load_all(render(yaml.safe_dump(values)).stdout))
     (monitor,) = [resource["spec"] for resource in resources if resource["kind"] == "ServiceMonitor"]
     wanted = monitor["selector"]["matchLabels"].items()
     (service,) = [resource for resource in resources if wanted <= resource["metadata"]["labels"].items()]
-    assert service["spec"]["ports"] == [{"name": monitor["endpoints"][0]["port"], "port": 9000, "targetPort": "s3"}]
+    assert service["spec"]["ports"] == [{"name": monitor["endpoints"][0]["port"], "port": port, "targetPort": target}]
 
 
 def declared_files(resources):
@@ -278,7 +280,9 @@ def started(node, resources):
     for name, text in declared_files(resources).items():
         (node.directory / name).write_text(text)
     node.variables = {entry["name"]: entry["value"] for entry in container["env"] if "value" in entry and "ADDRESS" not in entry["name"]}
-    node.spawn([word.replace("/declared", str(node.directory)).replace("/export", str(node.disks[0])) for word in container["args"]])
+    node.metrics_address = f"127.0.0.1:{free_port()}"
+    words = [word.replace("/declared", str(node.directory)).replace("/export", str(node.disks[0])) for word in container["args"]]
+    node.spawn([word.replace("=:19001", f"={node.metrics_address}") for word in words])
     node.wait_ready()
 
 
@@ -288,7 +292,7 @@ def test_the_metrics_of_minio_are_scraped():
     resources = list(yaml.safe_load_all(text))
     (monitor,) = [resource["spec"] for resource in resources if resource["kind"] == "ServiceMonitor"]
     probes = [resource["spec"] for resource in resources if resource["kind"] == "Probe"]
-    assert {(probe["jobName"], probe["prober"]["url"]) for probe in probes} == {("store-minio", "store-minio.default:9000")}
+    assert {(probe["jobName"], probe["prober"]["url"]) for probe in probes} == {("store-minio", "store-minio-metrics.default:19001")}
     paths = [scrape["path"] for scrape in monitor["endpoints"] + [probe["prober"] for probe in probes]]
     names = ["buckets_", "minio_node_", "minio_cluster_capacity_", "minio_bucket_"]
     with Server() as node:
@@ -296,15 +300,23 @@ def test_the_metrics_of_minio_are_scraped():
         node.client().create_bucket(Bucket="photos")
         node.client().put_object(Bucket="photos", Key="key")
         for path, name in zip(paths, names, strict=True):
-            wait_until(lambda path=path, name=name: f"\n{name}" in httpx.get(node.endpoint + path).text, tell=lambda path=path: path)
+            url = f"http://{node.metrics_address}{path}"
+            wait_until(lambda url=url, name=name: f"\n{name}" in httpx.get(url).text, tell=lambda url=url: url)
+            assert node.ask(path)[0] in (403, 404)
 
 
 @pytest.mark.parametrize(
-    "values", ["serviceMonitor: {enabled: true}", "metrics: {serviceMonitor: {enabled: true, includeBucket: true, public: false}}"]
+    ("values", "has_port", "has_token"),
+    [
+        ("{}", False, False),
+        ("serviceMonitor: {enabled: true}", True, False),
+        ("metrics: {serviceMonitor: {enabled: true, includeBucket: true, public: false}}", False, True),
+    ],
 )
-def test_the_names_of_buckets_are_public_only_on_request(values):
+def test_metrics_have_a_port_without_a_token_only_on_request(values, has_port, has_token):
     text = render(values).stdout
-    assert "kind: ServiceMonitor" in text and "metrics/bucket" not in text and "MINIO_PROMETHEUS_AUTH_TYPE" not in text
+    assert ("--metrics-listen" in text, "store-minio-prometheus" in text) == (has_port, has_token)
+    assert ("kind: ServiceMonitor" in text) == (has_port or has_token) and "MINIO_PROMETHEUS_AUTH_TYPE" not in text
 
 
 @pytest.mark.parametrize(

@@ -49,8 +49,9 @@ def test_an_idle_node_leaves_its_disks_alone_while_it_is_watched():
 
         def watch():
             """Returns the reads and the writes of the device."""
-            for path in ("/ready", "/metrics", "/minio/health/live", "/minio/health/cluster"):
+            for path in ("/ready", "/minio/health/live", "/minio/health/cluster"):
                 assert server.ask(path)[0] == 200, path
+            assert server.scrape("/metrics")[0] == 200
             server.control("info", check=True)
             time.sleep(2)
             return counters.read_text().split()[0:5:4]
@@ -74,7 +75,7 @@ def test_a_resting_node_hardly_wakes_up_and_still_watches_its_folder() -> None:
         bucket = new_bucket(client)
         client.put_object(Bucket=bucket, Key="photo", Body=bytes(200_000))
         # The usual figure is below 5 with io_uring. With epoll, each check of the folder wakes another thread. Load adds no wake-ups.
-        wake_ups_max = 30 if 'backend="epoll"' in str(server.ask("/metrics")[1]) else 10
+        wake_ups_max = 30 if 'backend="epoll"' in str(server.scrape()[1]) else 10
         wait_until(lambda: sum(server.wake_ups_of_threads(5)) < wake_ups_max, 150)
 
         # Neither a rename nor a health check ends the rest.

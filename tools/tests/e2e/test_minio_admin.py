@@ -148,8 +148,9 @@ def test_state(server, admin, s3, bucket):
     account = json.loads(admin.account_info())
     assert account["AccountName"] == server.access_key
     assert [(one["objects"], one["size"]) for one in account["Buckets"] if one["name"] == bucket] == [(1, 4)]
-    for path in ("health/live", "health/ready", "health/cluster", "v2/metrics/cluster"):
+    for path in ("health/live", "health/ready", "health/cluster"):
         assert urllib.request.urlopen(f"{server.endpoint}/minio/{path}").status == 200
+    assert server.scrape("/minio/v2/metrics/cluster")[0] == 200
 
 
 def test_a_node_restarts_in_the_same_process():

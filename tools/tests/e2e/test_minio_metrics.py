@@ -35,7 +35,7 @@ EQUAL = re.compile(
 
 class Scrape:
     def __init__(self, node, path):
-        status, self.text = node.ask(f"/minio/{path}", timeout=60)
+        status, self.text = node.scrape(f"/minio/{path}", timeout=60)
         assert status == 200, self.text
         found = re.findall(r"^minio_(\w+)(\{.*\})? (\S+)$", self.text, re.MULTILINE)
         assert len({(name, labels) for name, labels, _ in found}) == len(found), "a series is repeated"
@@ -75,7 +75,7 @@ def use(s3):
             s3.head_object(Bucket=bucket, Key="missing")
 
 
-def test_one_node_counts_requests_and_names_buckets_only_with_a_token():
+def test_one_node_counts_requests_and_tells_only_whoever_has_a_token():
     with Server("disk{1...4}") as node:
         use(node.start().client())
         found = wait_for(node, CLUSTER, cluster_usage_total_bytes=[3 * len(BODY)], cluster_drive_online_total=[4])
@@ -85,8 +85,7 @@ def test_one_node_counts_requests_and_names_buckets_only_with_a_token():
         assert found("s3_requests_ttfb_seconds_distribution", api="putobject", le="+Inf") == [3]
         assert found("heal_time_last_activity_nano_seconds") == []
         assert "buckets_uptime_seconds" in found.text and not any(name.startswith("minio_") for name in node.metrics())
-        assert not any('"plain"' in Scrape(node, path).text for path in (CLUSTER, NODE, RESOURCE))
-        assert [node.ask(f"/minio/{path}")[0] for path in (BUCKET, "metrics/v3/bucket/api/plain")] == [403, 403]
+        assert {node.ask(f"/minio/{path}")[0] for path in (CLUSTER, NODE, RESOURCE, BUCKET, "metrics/v3/bucket/api/plain")} == {403}
 
 
 @pytest.mark.long

@@ -44,7 +44,7 @@ def test_the_rules_fire_as_their_tests_say():
 
 
 def test_metrics_are_well_formed(server):
-    status, text = server.ask("/metrics")
+    status, text = server.scrape("/metrics")
     done = subprocess.run([program("promtool"), "check", "metrics"], input=text, capture_output=True, text=True)
     assert status == 200 and done.returncode == 0, done.stderr
 
@@ -149,7 +149,7 @@ def configure(deployment, directory):
         limits.requests_per_core_max = {REQUESTS_MAX}
     """)
     for node in deployment.nodes:
-        # The port for S3 has no metrics of buckets.
+        # Prometheus has no token.
         node.metrics = f"127.0.0.1:{free_port()}"
         node.arguments += ["--config", settings, "--disk-faults", faults, "--metrics-listen", node.metrics]
     first = deployment.nodes[0]

@@ -644,8 +644,8 @@ def test_metrics_can_have_a_port_of_their_own(node):
         with urllib.request.urlopen(f"http://{host}:{port}/metrics", timeout=10) as answer:
             text = answer.read().decode()
         assert "buckets_disk" in text and "s3_requests_total" in text
-    # The S3 port does not serve metrics.
-    assert node.ask("/metrics")[0] == 404
+    # Without a token, the path names a bucket at the S3 port.
+    assert node.ask("/metrics")[0] == 404 and node.scrape("/metrics")[0] == 200
     assert node.ask("/ready")[0] == node.ask("/health")[0] == 200
     assert node.terminate() == 0
 

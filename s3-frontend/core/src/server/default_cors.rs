@@ -29,7 +29,7 @@ pub(super) fn add_headers(
     operation: Operation,
     result: &mut S3Result<Response>,
 ) {
-    // Metrics and the console do not get the server-wide CORS headers. Metrics can be read without a
+    // Metrics and the console do not get the server-wide CORS headers. Public metrics can be read without a
     // signature, and a page of another origin must not read them through an operator's browser.
     if shared.options.minio.cors_origins.is_empty()
         || matches!(operation, Operation::Metrics | Operation::Console)

@@ -21,7 +21,7 @@ use super::telemetry::audit_log::AuditLog;
 use super::{Shared, default_cors, minio_errors, minio_spelling, quota, snapshot_names, website};
 use crate::protocol::http::head::{Head, Method};
 use crate::protocol::http::target::Target;
-use crate::protocol::s3::auth::query_headers;
+use crate::protocol::s3::auth::{metrics_token, query_headers};
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::names::{MINIO_BUCKET, RESERVED_BUCKET, Resource, bucket_of_host};
 use crate::protocol::s3::object_headers::{MIGRATED_FROM, is_replica};
@@ -34,6 +34,7 @@ use buckets_policy::Action;
 enum Endpoint {
     Health,
     Ready,
+    /// Metrics that need no token.
     Metrics,
     /// The web console.
     Console,
@@ -108,11 +109,7 @@ pub(super) async fn dispatch<'a>(
             (Operation::Health, Ok(plain_text(context, status, text)))
         }
         Endpoint::Metrics => {
-            // This endpoint needs no authentication, and anyone can reach the port for S3 clients. On that
-            // port it therefore includes bucket names only if the operator has made the metrics public.
-            let with_buckets = shared.options.serves == Serves::Metrics
-                || shared.options.minio.metrics == MetricsAccess::Public;
-            let text = Box::pin(metrics(shared, target.path(), with_buckets)).await;
+            let text = Box::pin(metrics(shared, target.path())).await;
             (Operation::Metrics, Ok(plain_text(context, 200, text)))
         }
         Endpoint::Console => {
@@ -199,24 +196,20 @@ fn endpoint_of(
     resource: Resource<'_>,
     is_bucket_of_host: bool,
 ) -> Endpoint {
-    let serves = match (options.serves, options.minio.metrics) {
-        (Serves::Everything, MetricsAccess::Token) => Serves::AllButMetrics,
-        (serves, _) => serves,
-    };
+    let serves = options.serves;
     if let Resource::Object { bucket: MINIO_BUCKET, key } = resource
         && !is_bucket_of_host
-        && let Some(endpoint) = minio_endpoint(serves, head.method(), key, target)
+        && let Some(endpoint) = minio_endpoint(options, head.method(), key, target)
     {
-        return match endpoint {
-            Endpoint::S3(Ok(Operation::Metrics)) if options.minio.metrics == MetricsAccess::Public => {
-                Endpoint::Metrics
-            }
-            other => other,
-        };
+        return endpoint;
     }
-    if !is_signed(head, target) && !is_bucket_of_host && matches!(head.method(), Method::Get | Method::Head) {
+    let may_be_own_path = !is_bucket_of_host && matches!(head.method(), Method::Get | Method::Head);
+    if may_be_own_path && target.path() == "/metrics" && metrics_token::is_sent(head) {
+        return metrics_endpoint(options);
+    }
+    if may_be_own_path && !is_signed(head, target) {
         match target.path() {
-            "/metrics" if serves != Serves::AllButMetrics => return Endpoint::Metrics,
+            "/metrics" if serves != Serves::AllButMetrics => return metrics_endpoint(options),
             "/health" if serves != Serves::Metrics => return Endpoint::Health,
             "/ready" if serves != Serves::Metrics => return Endpoint::Ready,
             path if serves != Serves::Metrics
@@ -263,9 +256,19 @@ fn endpoint_of(
     }
 }
 
+/// Returns the endpoint for all paths of metrics. Metrics need a token, unless they have a port of their own
+/// or the operator has made them public.
+fn metrics_endpoint(options: &Options) -> Endpoint {
+    if options.serves == Serves::Metrics || options.minio.metrics == MetricsAccess::Public {
+        Endpoint::Metrics
+    } else {
+        Endpoint::S3(Ok(Operation::Metrics))
+    }
+}
+
 /// Returns the endpoint for a path under `/minio/`. Such paths never name a bucket, so they also apply to
 /// requests with credentials: Prometheus sends a token to MinIO.
-fn minio_endpoint(serves: Serves, method: Method, key: &str, target: &Target) -> Option<Endpoint> {
+fn minio_endpoint(options: &Options, method: Method, key: &str, target: &Target) -> Option<Endpoint> {
     let is_read = matches!(method, Method::Get | Method::Head);
     match key {
         "v2/metrics/cluster"
@@ -275,20 +278,11 @@ fn minio_endpoint(serves: Serves, method: Method, key: &str, target: &Target) ->
         | "prometheus/metrics"
             if is_read =>
         {
-            // The bucket metrics contain bucket names, so they are not open to everyone on the port for
-            // clients.
-            let is_for_everybody = match serves {
-                Serves::Everything => key != "v2/metrics/bucket",
-                _ => serves == Serves::Metrics,
-            };
-            Some(if is_for_everybody { Endpoint::Metrics } else { Endpoint::S3(Ok(Operation::Metrics)) })
+            Some(metrics_endpoint(options))
         }
         // MinIO's newer metrics paths: `/minio/metrics/v3` and everything below it.
-        _ if is_read && key.split('/').take(2).eq(["metrics", "v3"]) => Some(match serves {
-            Serves::Metrics => Endpoint::Metrics,
-            _ => Endpoint::S3(Ok(Operation::Metrics)),
-        }),
-        _ if serves == Serves::Metrics => None,
+        _ if is_read && key.split('/').take(2).eq(["metrics", "v3"]) => Some(metrics_endpoint(options)),
+        _ if options.serves == Serves::Metrics => None,
         "health/live" if is_read => Some(Endpoint::Health),
         // With `maintenance=true`, the client queries whether this node can be stopped. That check is not
         // implemented, so the request is rejected: answering yes without the check would be dangerous.
@@ -398,9 +392,12 @@ async fn authorize_and_perform(
         return call.services.administer(call, body).await;
     }
     if operation == Operation::Metrics {
+        if call.caller.is_none() {
+            return Err(metrics_token::invalid());
+        }
         call.check_admin(Action::Prometheus)?;
         call.check_deployment_admin()?;
-        let text = Box::pin(metrics(call.shared, call.target.path(), true)).await;
+        let text = Box::pin(metrics(call.shared, call.target.path())).await;
         return Ok(plain_text(call.context, 200, text));
     }
     if snapshots::may_be_named(call)
@@ -473,13 +470,11 @@ async fn authorize_and_perform(
     }
 }
 
-/// Returns the metrics of this node. If `with_buckets` is set, they include metrics that name buckets. On
-/// MinIO's metrics paths, MinIO's series are added.
-async fn metrics(shared: &Shared, path: &str, with_buckets: bool) -> String {
+/// Returns the metrics of this node. On MinIO's metrics paths, MinIO's series are added.
+async fn metrics(shared: &Shared, path: &str) -> String {
     let audit = shared.options.audit.as_ref().map_or_else(String::new, AuditLog::metrics);
     let metrics = shared.metrics.to_text() + &audit + &shared.node_admin.metrics().await;
-    let metrics = metrics + &shared.node_admin.minio_metrics(path, with_buckets).await;
-    if with_buckets { metrics + &shared.services.named_metrics(shared).await } else { metrics }
+    metrics + &shared.node_admin.minio_metrics(path).await + &shared.services.named_metrics(shared).await
 }
 
 fn plain_text(context: &RequestContext<'_>, status: u16, text: String) -> Response {

@@ -26,13 +26,11 @@ pub struct MinioOptions {
 /// Who may read the metrics at the port for clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MetricsAccess {
-    /// The paths whose metrics can contain bucket names need a token.
+    /// All paths need a token.
     #[default]
-    ByPath,
+    Token,
     /// No path needs a token.
     Public,
-    /// All paths need a token.
-    Token,
 }
 
 impl MinioOptions {

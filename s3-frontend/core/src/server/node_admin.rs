@@ -76,9 +76,9 @@ pub trait NodeAdmin {
     ) -> LocalBoxFuture<'_, Result<TopologyMoves, ObjectError>>;
     /// Returns the engine's metrics in Prometheus' text format. Every line ends with a line feed.
     fn metrics(&self) -> LocalBoxFuture<'_, String>;
-    /// Returns the series that MinIO serves at `path`, in Prometheus' text format. They may name buckets only
-    /// if `with_buckets` is set. The default implementation returns no series.
-    fn minio_metrics<'a>(&'a self, _path: &'a str, _with_buckets: bool) -> LocalBoxFuture<'a, String> {
+    /// Returns the series that MinIO serves at `path`, in Prometheus' text format. The default
+    /// implementation returns no series.
+    fn minio_metrics<'a>(&'a self, _path: &'a str) -> LocalBoxFuture<'a, String> {
         Box::pin(async { String::new() })
     }
 }

@@ -154,9 +154,9 @@ pub enum Serves {
     /// S3, `/health`, `/ready` and `/metrics`.
     #[default]
     Everything,
-    /// Everything except `/metrics`, which would reveal disks and nodes without authentication.
+    /// For a node whose metrics have a port of their own: without a token, `/metrics` names a bucket.
     AllButMetrics,
-    /// Only `/metrics`. In this mode the metrics include bucket names.
+    /// Only metrics, which need no token.
     Metrics,
     /// Buckets as websites.
     Websites,

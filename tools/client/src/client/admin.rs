@@ -33,6 +33,7 @@ use buckets_admin_api::{SITE_CONFIRMATION_PATH, SITES_PATH, SiteRequest, Sites};
 use buckets_admin_api::{SSO_KEYS_PATH, SsoKeyRequest, SsoKeys};
 use buckets_ring::TopologyJson;
 use buckets_ring::id::GroupId;
+use buckets_s3_core::protocol::s3::auth::metrics_token;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -164,9 +165,18 @@ impl AdminClient {
         client.ask("POST", PROFILE_PATH, &query, b"")
     }
 
-    /// Fetches the node's metrics, which need no authentication.
+    /// Fetches the node's metrics, with a token for this client's keys.
     pub fn metrics(&self) -> Result<String, AdminClientError> {
-        let head = format!("GET /metrics HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n\r\n", self.authority);
+        let Credentials { access_key, secret_key } = self.credentials();
+        let expires = time::OffsetDateTime::now_utc() + time::Duration::HOUR;
+        let token = metrics_token::create(access_key, secret_key, expires.unix_timestamp());
+        let session = self.session_token.as_ref().map(|token| format!("x-amz-security-token: {token}\r\n"));
+        // Unlike `/metrics`, this path also takes a token at a node of version 0.4.0.
+        let head = format!(
+            "GET /minio/prometheus/metrics HTTP/1.1\r\nhost: {}\r\nauthorization: Bearer {token}\r\n{}connection: close\r\n\r\n",
+            self.authority,
+            session.unwrap_or_default()
+        );
         let Response { status, body, .. } = self.exchange(head.as_bytes())?;
         match status {
             200 => Ok(String::from_utf8_lossy(&body).into_owned()),

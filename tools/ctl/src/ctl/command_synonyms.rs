@@ -60,8 +60,8 @@ const TIPS: [(&[&str], &str); 18] = [
         "the settings of a node are in its node.toml, which docs/reference/configuration.md describes",
     ),
     (
-        &["metrics", "prometheus"],
-        "each node serves /metrics for Prometheus, which docs/reference/metrics.md describes",
+        &["metrics"],
+        "`bucketsctl prometheus` prints a scrape job for the metrics that docs/reference/metrics.md describes",
     ),
     (
         &["import"],

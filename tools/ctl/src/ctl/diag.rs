@@ -9,7 +9,6 @@
 //! - If an item cannot be collected, it is reported as missing with the reason, and the other items are still
 //!   included.
 
-use super::local_endpoint::endpoint_of;
 use super::{CtlError, Output, ServerArgs, installed_config};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_tools_node::config::ConfigFile;
@@ -149,12 +148,11 @@ impl<W: Write> Archive<W> {
         )?;
         self.add("stalls.json", "long turns of cores and flushes of logs", json(client.stalls()))?;
         self.add("warnings.json", "the newest warnings in the logs of all nodes", json(client.warnings()))?;
-        let metrics = match settings.and_then(|settings| settings.metrics_listen.as_deref()) {
-            Some(listen) => AdminClient::new(&endpoint_of(listen), client.credentials().clone(), "")
-                .and_then(|client| client.metrics()),
-            None => client.metrics(),
-        };
-        self.add("metrics.txt", "all metrics of one node", metrics.map_err(|error| error.to_string()))?;
+        self.add(
+            "metrics.txt",
+            "all metrics of one node",
+            client.metrics().map_err(|error| error.to_string()),
+        )?;
         let without = || Err("name the configuration file with --config".to_owned());
         let text = |file: fn(&Settings) -> &Result<String, String>| {
             settings.map_or_else(without, |all| file(all).clone())
@@ -225,8 +223,6 @@ fn first_paragraph(text: &str) -> &str {
 struct Settings {
     node: Result<String, String>,
     cluster: Result<String, String>,
-    /// The address at which this node serves metrics, if a separate address is configured for them.
-    metrics_listen: Option<String>,
     /// The secret values that were removed from the settings, and must also be redacted from the other files.
     secrets: Vec<String>,
 }
@@ -240,7 +236,7 @@ impl Settings {
             Some(path) => harmless(&path, &mut secrets),
             None => Err("the configuration names no cluster file".to_owned()),
         };
-        Settings { node, cluster, metrics_listen: file.metrics_listen, secrets }
+        Settings { node, cluster, secrets }
     }
 }
 

@@ -38,6 +38,7 @@ mod overview;
 mod past_time;
 mod profile;
 mod progress;
+mod prometheus;
 mod rebalance;
 mod recover;
 mod remote;
@@ -129,6 +130,10 @@ enum Command {
     ///
     /// Also writes a flame graph, and a file for pprof.
     Profile(profile::ProfileArgs),
+    /// Print a scrape job for Prometheus, with a token that can only read metrics
+    ///
+    /// Each run creates an access key, which signs the token. Removing that key revokes the token.
+    Prometheus(prometheus::PrometheusArgs),
     /// Write diagnostics for a bug report to a file, without secrets
     ///
     /// The file has the state of the deployment, metrics, warnings, slow requests and settings.
@@ -382,6 +387,7 @@ impl Cli {
             Command::Verify(args) => verify::run(args, out),
             Command::Speedtest(args) => speedtest::run(args, out),
             Command::Profile(args) => profile::run(args, out),
+            Command::Prometheus(args) => prometheus::run(args, out),
             Command::Diag(args) => diag::run(args, out),
             Command::Local(command) => local::run(command, out),
             Command::Node(command) => node::run(command, out),

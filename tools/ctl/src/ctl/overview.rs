@@ -6,7 +6,7 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 4] = [
     (
         "See what is going on",
-        &["info", "log", "top", "trace", "why", "profile", "speedtest", "verify", "diag"],
+        &["info", "log", "top", "trace", "why", "profile", "speedtest", "verify", "prometheus", "diag"],
     ),
     (
         "Buckets and users",

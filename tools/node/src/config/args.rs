@@ -67,7 +67,7 @@ pub struct NodeArgs {
     /// PEM file of a certificate's private key; one for each --https-certificate, in the same order
     #[arg(long, value_name = "FILE")]
     pub https_key: Vec<PathBuf>,
-    /// Address and port for /metrics only; without it, the port for S3 clients serves /metrics, but without the names of buckets
+    /// Address and port for metrics only, which need no token there; the port for S3 clients serves metrics only with a token
     #[arg(long, value_name = "HOST:PORT")]
     pub metrics_listen: Option<String>,
     /// Number of cores to use, with one thread each; the threads are pinned to CPUs only if they use all

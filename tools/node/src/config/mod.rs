@@ -74,7 +74,7 @@ pub struct NodeConfig {
     pub serves_http: bool,
     /// HTTPS for S3 clients.
     pub https: Option<HttpsConfig>,
-    /// The address that serves only `/metrics`. If `None`, metrics are served at `listen`.
+    /// The address that serves only `/metrics`. Metrics need no token there.
     pub metrics_listen: Option<SocketAddr>,
     /// Settings for serving buckets as websites.
     pub websites: Option<WebsitesConfig>,

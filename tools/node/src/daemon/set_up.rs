@@ -23,7 +23,7 @@ use arc_swap::ArcSwap;
 use buckets_admin_api::Concern;
 use buckets_client::AdminClient;
 use buckets_ring::Endpoint;
-use buckets_s3::server::{MetricsAccess, MinioOptions, Options, RootKey, Serves};
+use buckets_s3::server::{MinioOptions, Options, RootKey, Serves};
 use buckets_tls::ServedCertificates;
 use signal_hook::iterator::Signals;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -106,7 +106,7 @@ pub(super) fn service(options: &Options) -> Result<(Service, AdminClient), Daemo
     let options = Options {
         root_key: Arc::new(ArcSwap::from_pointee(RootKey { access_key, secret_key })),
         serves: Serves::AllButMetrics,
-        minio: MinioOptions { metrics: MetricsAccess::Token, ..MinioOptions::default() },
+        minio: MinioOptions::default(),
         trusted_proxies: Vec::new(),
         console: None,
         redirects: None,

@@ -520,8 +520,8 @@ impl NodeAdmin for StoreAdmin {
         .boxed_local()
     }
 
-    fn minio_metrics<'a>(&'a self, path: &'a str, with_buckets: bool) -> LocalBoxFuture<'a, String> {
-        self.minio_metrics.scrape(path, with_buckets).map(Option::unwrap_or_default).boxed_local()
+    fn minio_metrics<'a>(&'a self, path: &'a str) -> LocalBoxFuture<'a, String> {
+        self.minio_metrics.scrape(path).map(Option::unwrap_or_default).boxed_local()
     }
 
     fn metrics(&self) -> LocalBoxFuture<'_, String> {

@@ -64,7 +64,8 @@ storageClassName: {{ eq . "-" | ternary "" . | quote }}
 {{- end }}
 {{- end }}
 
-{{/* Whether Prometheus gets the metrics of buckets. It has no token, so they must be public. */}}
-{{- define "buckets.server.scrapesBuckets" -}}
-{{- with (include "buckets.server.values" . | fromYaml).metrics.serviceMonitor }}{{ if and .enabled .includeBucket .public }}true{{ end }}{{ end }}
+{{/* The port at which Prometheus reads the metrics without a token. Empty if nothing scrapes them, or if they are not public. */}}
+{{- define "buckets.server.metricsPort" -}}
+{{- $v := include "buckets.server.values" . | fromYaml }}
+{{- if and (or $v.metrics.serviceMonitor.enabled $v.serviceMonitor.enabled) $v.metrics.serviceMonitor.public }}{{ add $v.minioAPIPort 10001 }}{{ end }}
 {{- end }}

@@ -5,10 +5,17 @@
 {{- $monitor := merge $v.metrics.serviceMonitor $v.serviceMonitor }}
 {{- if $monitor.enabled }}
 {{- $labels := merge (include "buckets.labels" . | fromYaml) (or $monitor.additionalLabels $monitor.labels dict) }}
-{{- $scheme := ternary "https" "http" $v.tls.enabled }}
+{{- $metricsPort := include "buckets.server.metricsPort" . }}
+{{- $scheme := ternary "https" "http" (and $v.tls.enabled (not $metricsPort)) }}
+{{- $port := ternary "metrics" $scheme (not (empty $metricsPort)) }}
+{{- $address := printf "%s.%s:%v" $name .Release.Namespace $v.service.port }}
+{{- if $metricsPort }}{{ $address = printf "%s-metrics.%s:%s" $name .Release.Namespace $metricsPort }}{{ end }}
 {{- $scrape := dict "interval" $monitor.interval }}
 {{- with $monitor.scrapeTimeout }}{{ $_ := set $scrape "scrapeTimeout" . }}{{ end }}
-{{- if $v.tls.enabled }}
+{{- if not $metricsPort }}
+  {{- $_ := set $scrape "authorization" (dict "credentials" (dict "name" (print $name "-prometheus") "key" "token")) }}
+{{- end }}
+{{- if eq $scheme "https" }}
   {{- $ca := dict "secret" (dict "name" (tpl $v.tls.certSecret .) "key" $v.tls.publicCrt) }}
   {{- $_ := set $scrape "tlsConfig" (dict "serverName" $name "ca" $ca) }}
 {{- end }}
@@ -23,16 +30,16 @@ metadata:
 spec:
   selector:
     matchLabels: {{- include "buckets.selector" . | nindent 6 }}
-      app.kubernetes.io/component: s3
+      app.kubernetes.io/component: {{ if $metricsPort }}metrics{{ else }}s3{{ end }}
   endpoints:
-    - port: {{ $scheme }}
+    - port: {{ $port }}
       scheme: {{ $scheme }}
       path: /metrics
       {{- toYaml $scrape | nindent 6 }}
       relabelings:
         - { targetLabel: job, replacement: buckets }
     {{- if and $asMinio $monitor.includeNode }}
-    - port: {{ $scheme }}
+    - port: {{ $port }}
       scheme: {{ $scheme }}
       path: /minio/v2/metrics/node
       {{- toYaml $scrapeAsMinio | nindent 6 }}
@@ -40,7 +47,7 @@ spec:
 {{- /* Each node answers for all, so the Service is asked once. */}}
 {{- $paths := list }}
 {{- if $asMinio }}{{ $paths = list "cluster" }}{{ end }}
-{{- if include "buckets.server.scrapesBuckets" . }}{{ $paths = append $paths "bucket" }}{{ end }}
+{{- if and $asMinio $monitor.includeBucket }}{{ $paths = append $paths "bucket" }}{{ end }}
 {{- range $paths }}
 ---
 apiVersion: monitoring.coreos.com/v1
@@ -50,7 +57,7 @@ metadata:
   labels: {{ toJson $labels }}
 spec:
   jobName: {{ $name }}
-  prober: { url: "{{ $name }}.{{ $.Release.Namespace }}:{{ $v.service.port }}", scheme: {{ $scheme }}, path: /minio/v2/metrics/{{ . }} }
+  prober: { url: "{{ $address }}", scheme: {{ $scheme }}, path: /minio/v2/metrics/{{ . }} }
   targets: { staticConfig: { static: ["{{ $name }}.{{ $.Release.Namespace }}"] } }
   {{- toYaml $scrapeAsMinio | nindent 2 }}
 {{- end }}

@@ -29,6 +29,20 @@ spec:
       nodePort: {{ .nodePort }}
       {{- end }}
 {{- end }}
+{{- with include "buckets.server.metricsPort" . }}
+---
+# The metrics need no token here, so this Service is never reachable from outside the cluster.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-metrics
+  labels: {{- include "buckets.labels" $ | nindent 4 }}
+    app.kubernetes.io/component: metrics
+spec:
+  selector: {{- include "buckets.server.selector" $ | nindent 4 }}
+  ports:
+    - { name: metrics, port: {{ . }}, targetPort: metrics }
+{{- end }}
 {{- if eq (include "buckets.mode" .) "distributed" }}
 ---
 # Gives each node its name. Nodes must find each other before they are ready.

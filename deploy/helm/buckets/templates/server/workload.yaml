@@ -87,6 +87,9 @@ spec:
             {{- end }}
             - --config=/declared/node.toml
             - --apply=/declared/buckets.json
+            {{- with include "buckets.server.metricsPort" . }}
+            - --metrics-listen=:{{ . }}
+            {{- end }}
             {{- if or $certSecret $v.trustedCertsSecret }}
             - --certs-dir={{ clean $v.certsPath }}
             {{- end }}
@@ -100,7 +103,6 @@ spec:
             {{- $variables := dict "MINIO_ADDRESS" (print ":" $v.minioAPIPort) "MINIO_CONSOLE_ADDRESS" (print ":" $v.minioConsolePort) }}
             {{- if $v.extraSecret }}{{ $_ := set $variables "MINIO_CONFIG_ENV_FILE" "/extra-secret/config.env" }}{{ end }}
             {{- $_ := merge $variables ($v.environment | default dict) }}
-            {{- if include "buckets.server.scrapesBuckets" . }}{{ $_ := merge $variables (dict "MINIO_PROMETHEUS_AUTH_TYPE" "public") }}{{ end }}
             {{- if gt $nodes 1 }}
               {{- $_ := merge $variables (dict "BUCKETS_ADMIT_EMPTY_DISKS" (include "buckets.admitEmptyDisks" .)) }}
               {{- /* For bucketsctl in the pod. */}}
@@ -126,6 +128,9 @@ spec:
           ports:
             - { name: s3, containerPort: {{ $v.minioAPIPort }} }
             - { name: console, containerPort: {{ $v.minioConsolePort }} }
+            {{- with include "buckets.server.metricsPort" . }}
+            - { name: metrics, containerPort: {{ . }} }
+            {{- end }}
             {{- if $sftp }}
             - { name: sftp, containerPort: 8022 }
             {{- end }}

@@ -92,9 +92,8 @@ fn protect(
 fn metrics_access(environment: &Environment<'_>) -> Result<MetricsAccess, ServerError> {
     const NAME: &str = "MINIO_PROMETHEUS_AUTH_TYPE";
     match environment.text(NAME).map(|kind| kind.to_ascii_lowercase()).as_deref() {
-        None => Ok(MetricsAccess::ByPath),
         Some("public") => Ok(MetricsAccess::Public),
-        Some("jwt") => Ok(MetricsAccess::Token),
+        None | Some("jwt") => Ok(MetricsAccess::Token),
         Some(_) => Err(ServerError::setting(NAME, "it must be public or jwt")),
     }
 }

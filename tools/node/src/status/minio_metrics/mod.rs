@@ -122,10 +122,10 @@ impl MinioMetrics {
         started
     }
 
-    /// Renders the metrics for `path`. Returns `None` if the path is not a MinIO metrics path, if it may name
-    /// buckets and `with_buckets` is false, or if the node is too busy to report its state.
-    pub(crate) async fn scrape(&self, path: &str, with_buckets: bool) -> Option<String> {
-        let route = Route::from_path(path).filter(|route| with_buckets || !route.may_name_buckets())?;
+    /// Renders the metrics for `path`. Returns `None` if the path is not a MinIO metrics path, or if the
+    /// node is too busy to report its state.
+    pub(crate) async fn scrape(&self, path: &str) -> Option<String> {
+        let route = Route::from_path(path)?;
         let env = self.store.env();
         let unshared = Asker::new(LastAnswer::default());
         let surveys = match route {

@@ -17,7 +17,7 @@ pub(crate) mod as_received;
 mod authorization;
 mod canonical;
 pub(crate) mod catalog;
-pub(crate) mod metrics_token;
+pub mod metrics_token;
 pub mod outgoing;
 pub mod presign;
 pub(crate) mod query_headers;

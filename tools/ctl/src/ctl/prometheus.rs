@@ -1,0 +1,77 @@
+//! `bucketsctl prometheus`: a scrape job for Prometheus, with a token.
+//!
+//! What must hold: the token is signed with a new access key that may only read metrics, and whose secret key
+//! nobody gets to see. So a leaked token tells nothing about the caller's secret key, and removing the new
+//! key revokes only this token.
+
+use super::{CtlError, Output, ServerArgs};
+use buckets_admin_api::{CreatedKey, IdentityRequest};
+use buckets_s3::metrics_token;
+use buckets_tools_node::verdict::Exit;
+use serde::Serialize;
+use serde_json::json;
+use time::{Duration, OffsetDateTime};
+
+/// A token lasts as long as a token of `mc admin prometheus generate`: until its key is removed, in practice.
+const LIFETIME: Duration = Duration::days(36_500);
+
+#[derive(Debug, clap::Args)]
+pub(super) struct PrometheusArgs {
+    /// The S3 addresses of all nodes, as Prometheus reaches them [default: the node that --endpoint names]
+    #[arg(value_name = "HOST:PORT")]
+    targets: Vec<String>,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ScrapeJob<'a> {
+    scheme: &'a str,
+    targets: Vec<String>,
+    token: String,
+    /// The access key that has signed the token.
+    access_key: String,
+}
+
+pub(super) fn run(
+    PrometheusArgs { mut targets, server }: PrometheusArgs,
+    out: &mut Output<'_>,
+) -> Result<Exit, CtlError> {
+    let client = server.connect()?;
+    let url = client.url();
+    let (scheme, address) = url.split_once("://").unwrap_or(("http", &url));
+    if targets.is_empty() {
+        targets.push(address.to_owned());
+    }
+    // The new key has no more rights than the caller, so fail now if the caller may not read metrics.
+    client.metrics()?;
+    let statement = json!({ "Effect": "Allow", "Action": "admin:Prometheus", "Resource": "*" });
+    let CreatedKey { access_key, secret_key, .. } = client.identities(&IdentityRequest::AddKey {
+        account: None,
+        user: None,
+        access_key: None,
+        secret_key: None,
+        policy: Some(json!({ "Version": "2012-10-17", "Statement": [statement] }).to_string()),
+        expires_unix_ms: None,
+        description: "signs a token with which Prometheus reads metrics".to_owned(),
+    })?;
+    let expires = OffsetDateTime::now_utc() + LIFETIME;
+    let token = metrics_token::create(&access_key, &secret_key, expires.unix_timestamp());
+    let job = ScrapeJob { scheme, targets, token, access_key };
+    out.show(&job, |out| {
+        writeln!(
+            out,
+            "# The token can only read metrics. To revoke it, run `bucketsctl key remove {}`.",
+            job.access_key
+        )?;
+        writeln!(out, "scrape_configs:")?;
+        writeln!(out, "  - job_name: buckets")?;
+        writeln!(out, "    scheme: {scheme}")?;
+        writeln!(out, "    metrics_path: /metrics")?;
+        writeln!(out, "    authorization:")?;
+        writeln!(out, "      credentials: {}", job.token)?;
+        writeln!(out, "    static_configs:")?;
+        writeln!(out, "      - targets: {}", json!(job.targets))
+    })
+}

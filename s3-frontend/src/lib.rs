@@ -20,7 +20,8 @@ pub use buckets_s3_core::{Network, outgoing, parse_lifecycle_xml, pem_file, text
 pub use buckets_s3_services::{MinioKeys, TargetKind};
 #[doc(hidden)]
 pub use buckets_s3_services::{
-    backup_format, decrypt_minio_answer, encrypt_minio_request, minio_format, setting_list, terminal_text,
+    backup_format, declared_format, decrypt_minio_answer, encrypt_minio_request, minio_format, setting_list,
+    terminal_text,
 };
 
 /// The S3 server of one core, and its options.

@@ -7,6 +7,8 @@
 mod admin;
 mod batch;
 mod catalog;
+#[doc(hidden)]
+pub mod declared_format;
 mod events;
 #[cfg(feature = "fuzz")]
 #[doc(hidden)]

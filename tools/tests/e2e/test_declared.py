@@ -76,30 +76,8 @@ def test_the_first_answer_comes_after_everything_exists():
         assert "secret-of-the" not in node.log() + node.beside("export")
 
 
-def test_a_start_only_creates_what_is_missing():
-    with Server("data") as node:
-        wanted = declaration()
-        wanted["keys"].append({"user": "app", "accessKey": "leaked", "secretKey": SECRET})
-        declare(node, wanted)
-        node.start().client().delete_bucket_policy(Bucket="photos")
-        node.beside("key", "disable", "leaked")
-        before = json.loads(node.beside("export"))
-        assert node.terminate() == 0
-        wanted["keys"][0]["secretKey"] = "another-secret"
-        wanted["users"]["app"]["enabled"] = False
-        wanted["policies"]["photos"]["document"] = policy(Action="s3:*", Resource="*")
-        wanted["buckets"]["new"] = {}
-        declare(node, {**wanted, "settings": {"quotaBytes": 1}})
-        after = json.loads(node.start().beside("export"))
-        assert after["buckets"].pop("new") and after == before
-        node.client("app", SECRET).head_bucket(Bucket="photos")
-        with pytest.raises(ClientError, match="403"):
-            node.client("leaked", SECRET).head_bucket(Bucket="photos")
-        assert "policy photos differs from its declaration" in node.log()
-
-
 @pytest.mark.long
-def test_a_narrower_declaration_is_named_and_an_unchanged_one_is_not():
+def test_neither_an_unchanged_nor_an_applied_declaration_is_named():
     settings = {
         "lifecycle": {"Rule": [{"Status": "Enabled", "Filter": {}, "Expiration": {"Days": 30}}]},
         "publicAccessBlock": {"BlockPublicAcls": True},
@@ -110,7 +88,7 @@ def test_a_narrower_declaration_is_named_and_an_unchanged_one_is_not():
     wanted["buckets"]["logs"] = {"settings": settings, "quota": {"bytes": 9}}
     wanted["keys"][0]["policy"] = policy(Action=["s3:GetObject", "s3:PutObject"], Resource="*")
     with Server("data", MINIO_DEFAULT_BUCKETS="assets:public") as node:
-        declare(node, wanted)
+        former = declare(node, wanted).read_text()
         assert node.start().terminate() == 0
         assert "declar" not in node.start().beside("info", check=False)
         assert node.terminate() == 0
@@ -120,6 +98,10 @@ def test_a_narrower_declaration_is_named_and_an_unchanged_one_is_not():
         del settings["cors"]
         wanted["keys"][0] |= {"policy": policy(Action="s3:GetObject", Resource="*"), "secretKey": "another-secret"}
         file = declare(node, wanted)
+        assert "declar" not in node.start().beside("info", check=False)
+        assert node.terminate() == 0
+        node.variables["MINIO_DEFAULT_BUCKETS"] = "assets:public"
+        file.write_text(former)
         info = node.start().beside("info", "--json", check=False)
         for named in ("assets: policy", "photos: policy", "logs: quota", "logs: cors", "access key app"):
             assert f"{named} differs" in info and f"{named} differs" in node.log()

@@ -45,12 +45,12 @@ def test_an_unfinished_bucket_that_a_client_has_made_private_stays_so():
 def test_what_a_tenant_prevents_is_named_and_the_rest_is_created():
     denial = policy(Effect="Deny", Principal="*", Action="s3:*", Resource="arn:aws:s3:::sealed")
     acme = {
-        "buckets": {"website": PUBLIC, "sealed": {"settings": {"policy": denial}}},
+        "buckets": {"sealed": {"settings": {"policy": denial}}},
         "groups": {"apps": {}},
         "users": {"boss": {"policies": ["consoleAdmin"]}, "app": {}, "cased": {"groups": ["apps"]}},
         "keys": [{"user": name, "accessKey": name, "secretKey": SECRET} for name in ("boss", "app", "cased")],
     }
-    wanted = {"buckets": {"uploads": PUBLIC}, "accounts": {"acme": acme}}
+    wanted = {"buckets": {}, "accounts": {"acme": acme}}
     with Server("data") as node:
         declare(node, wanted)
         boss = node.start().client("boss", SECRET)
@@ -59,11 +59,10 @@ def test_what_a_tenant_prevents_is_named_and_the_rest_is_created():
         iam.update_user(UserName="app", NewUserName="shop")
         iam.update_user(UserName="cased", NewUserName="Cased")
         iam.update_group(GroupName="apps", NewGroupName="Apps")
-        boss.delete_bucket(Bucket="website")
         run("bucketsctl", "account", "block-public", "acme", check=True, environment=keys)
-        node.client().delete_bucket(Bucket="uploads")
         boss.create_bucket(Bucket="uploads")
-        wanted["buckets"]["videos"] = PUBLIC
+        wanted["buckets"] = {"uploads": PUBLIC, "videos": PUBLIC}
+        acme["buckets"]["website"] = PUBLIC
         declare(node, wanted)
 
         info = restart(node)

@@ -7,6 +7,7 @@ mod buckets;
 mod catalogs;
 mod claims;
 pub(super) mod control;
+mod declared;
 mod definitions;
 mod deployment;
 mod identities;
@@ -197,6 +198,9 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
         }
         (Method::Delete, unfinished_buckets::PATH) if call.is_of_set_up() => {
             return set_up::finish_bucket(call).await.map(|()| None);
+        }
+        (Method::Post, crate::declared_format::PATH) if call.is_of_set_up() => {
+            return Box::pin(declared::answer(call, body)).await;
         }
         (Method::Get, USAGE_HISTORY_PATH) => to_json(&buckets::history(call).await?),
         (Method::Post, BUCKETS_PATH) => {

@@ -1,6 +1,6 @@
 //! The part of the admin API that is about the secrets and master keys of the deployment.
 
-use super::{AdminResult, Refused, check_deployment};
+use super::{AdminResult, Refused, check_deployment, declared};
 use crate::admin::identity_change::{change, with_newest_records};
 use crate::notification_targets;
 use crate::replication::stored_targets::StoredTarget;
@@ -39,6 +39,7 @@ pub(super) async fn renew_secrets(call: &Call<'_>) -> AdminResult<RenewedSecrets
         change(call, |edit| keys.iter().try_for_each(|key| edit.renew_key(key, &renew))).await?;
     }
     call.store.renew_remote_keys().await?;
+    declared::renew_key(call).await?;
     StoredTarget::renew_all(call).await?;
     notification_targets::stored::StoredTarget::renew_all(call).await?;
     let renewed = RenewedSecrets { access_keys: outdated.len() };

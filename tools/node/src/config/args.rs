@@ -42,8 +42,8 @@ pub struct NodeArgs {
     /// Run as a gateway: a node without disks that serves S3 as a proxy for the nodes of the cluster file
     #[arg(long, conflicts_with_all = ["disks", "node"])]
     pub gateway: bool,
-    /// File in the format of `bucketsctl apply`; any of its buckets, users, policies and keys that do not
-    /// exist yet are created before the node is ready [default: BUCKETS_APPLY]
+    /// File in the format of `bucketsctl apply`; what is new in its buckets, users, policies and keys is
+    /// applied before the node is ready [default: BUCKETS_APPLY]
     #[arg(long, value_name = "FILE")]
     pub apply: Option<PathBuf>,
     /// PEM file of the CA that signed the certificates of all nodes; required if the cluster file says https

@@ -5,6 +5,7 @@
 //! block the restore of the access keys.
 
 use super::format::{Record, Stage};
+use crate::admin::declared;
 use crate::admin::people;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -61,7 +62,12 @@ impl Kind {
             "replication-target" => Kind::ReplicationTarget,
             "notification-target" => Kind::NotificationTarget,
             "default-encryption" | "intelligent-tiering" => Kind::Plain,
-            "account-usage" | "kms-key" | "sessions" | RESTORE_RECORD | LAST_BACKUP_RECORD => Kind::NotCopied,
+            "account-usage"
+            | "kms-key"
+            | "sessions"
+            | declared::KIND
+            | RESTORE_RECORD
+            | LAST_BACKUP_RECORD => Kind::NotCopied,
             kind if kind.starts_with("site") => Kind::NotCopied,
             _ => rank(name).map(|_| Kind::Plain)?,
         })

@@ -433,7 +433,7 @@ fn block_differences(
 
 /// Returns one change for each policy, provider, user, group or role that is missing or differs from the
 /// file.
-fn definition_differences<T: Clone + PartialEq + Serialize>(
+pub(super) fn definition_differences<T: Clone + PartialEq + Serialize>(
     kind: &str,
     wanted: &BTreeMap<String, T>,
     present: &BTreeMap<String, T>,

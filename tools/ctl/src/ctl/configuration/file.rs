@@ -114,6 +114,7 @@ fn resolve(
     }
     for (name, bucket) in &mut account.buckets {
         let Some(settings) = &mut bucket.settings else { continue };
+        bucket.has_named_policy = settings.get("policy").is_some_and(Value::is_string);
         let policy = match settings.remove("policy") {
             Some(Value::String(access)) => anonymous_policy(name, &access),
             Some(policy) if is_for_minio => translated(&policy, PolicyKind::Bucket(name)).map(Some),

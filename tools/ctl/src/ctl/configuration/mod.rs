@@ -126,6 +126,10 @@ struct Bucket {
     /// not in the map is unset. If `None`, `apply` leaves all S3 settings unchanged.
     #[serde(skip_serializing_if = "Option::is_none")]
     settings: Option<BTreeMap<String, Value>>,
+    /// Whether the policy was declared by a name such as `none`. An omitted policy may be an oversight, but
+    /// `none` says that the bucket is to be private.
+    #[serde(skip)]
+    has_named_policy: bool,
     /// The bucket's quota. For this field and the following ones, `None` means that `apply` leaves the
     /// setting unchanged. `export` leaves a field `None` if the setting cannot be read from the server. It
     /// also omits `deduplication` and `snapshot_schedule` if they are off.

@@ -1,7 +1,7 @@
 //! The changes that create the access keys declared in a configuration file.
 //!
 //! What must hold:
-//! - An existing key is never changed, but it is reported if it differs from the file.
+//! - These changes never affect an existing key, but it is reported if it differs from the file.
 //! - A user with a declared key gets no generated key.
 
 use super::{Action, Change};
@@ -93,7 +93,7 @@ pub(in crate::ctl::configuration) fn differing(
 }
 
 /// Returns a key's policy as it was originally written, undoing any translation by the server.
-fn as_written(policy: &str) -> Value {
+pub(in crate::ctl::configuration) fn as_written(policy: &str) -> Value {
     serde_json::from_str(&minio::original(policy, PolicyKind::Session)).unwrap_or_default()
 }
 

@@ -10,6 +10,7 @@
 //!    meantime.
 
 use super::failures::Failure;
+use super::history::{self, item_name};
 use super::{Account, Pass, sites, within_limits};
 use crate::ctl::configuration::apply::{Action, Change, bucket_differences, set};
 use crate::ctl::configuration::{Bucket, xml};
@@ -20,39 +21,49 @@ use buckets_s3::unfinished_buckets;
 use serde_json::{Value, json};
 
 impl Pass<'_> {
-    pub(super) fn create_buckets(&mut self, account: &Account<'_>) -> Result<(), Failure> {
+    /// Creates the declared buckets that never existed, finishes the marked buckets, and updates the others.
+    pub(super) fn apply_buckets(&mut self, account: &Account<'_>) -> Result<(), Failure> {
         let mut buckets = Vec::new();
         for (name, wanted) in &account.wanted.buckets {
             let bucket = DeclaredBucket { owner: &account.owner, name, wanted };
-            let is_missing = !account.present_buckets.contains(name);
-            if is_missing && wanted.gateway {
+            if account.present_buckets.contains(name) {
+                buckets.push(bucket);
+            } else if wanted.gateway {
                 self.differences
                     .insert(format!("bucket {name} is not created: add it with `bucketsctl gateway add`"));
-            } else if is_missing {
+            } else if self.history.changes(&item_name(account.name, history::BUCKET, name)).is_some() {
+                self.keep_removed(&format!("bucket {name}"));
+            } else {
                 let created = sites::check(self.is_current)
                     .and_then(|()| bucket.create())
                     .map_err(|error| Failure::new(&format!("bucket {name}: create"), error));
-                self.tolerate_for(name, created)?;
+                if self.tolerate_for(name, created)? {
+                    buckets.push(bucket);
+                }
             }
-            buckets.push(bucket);
         }
         let marked = marked_buckets(&account.owner).map_err(Failure::reading)?;
-        buckets.retain(|bucket| marked.iter().any(|name| name == bucket.name));
-        // Finish buckets with a logging setting last, because the bucket that receives their logs may need
+        // Deal with buckets with a logging setting last, because the bucket that receives their logs may need
         // its policy first.
         buckets.sort_by_key(|bucket| bucket.setting("logging").is_some());
         for bucket in buckets {
-            let finished = self.finish(&bucket);
-            self.tolerate_for(bucket.name, finished)?;
+            let applied = if marked.iter().any(|name| name == bucket.name) {
+                self.finish(&bucket)
+            } else {
+                self.update_bucket(account, bucket.name, bucket.wanted)
+            };
+            if self.tolerate_for(bucket.name, applied)? {
+                self.history.mark_handled(&item_name(account.name, history::BUCKET, bucket.name));
+            }
         }
         Ok(())
     }
 
-    fn tolerate_for(&mut self, bucket: &str, result: Result<(), Failure>) -> Result<(), Failure> {
+    /// Like [`super::Failures::tolerate`]. Returns whether `result` is a success.
+    fn tolerate_for(&mut self, bucket: &str, result: Result<(), Failure>) -> Result<bool, Failure> {
         let origin = self.declaration.origins.get(bucket);
-        self.failures
-            .tolerate(result.map_err(|failure| Failure { origin: origin.copied(), ..failure }))
-            .map(drop)
+        let result = result.map_err(|failure| Failure { origin: origin.copied(), ..failure });
+        Ok(self.failures.tolerate(result)?.is_some())
     }
 
     fn finish(&mut self, bucket: &DeclaredBucket<'_>) -> Result<(), Failure> {
@@ -85,7 +96,7 @@ impl Pass<'_> {
 
 /// Returns whether a setting could expose or destroy objects if an earlier setting, such as the public access
 /// block or versioning, was not applied.
-fn needs_all_settings(action: &Action) -> bool {
+pub(super) fn needs_all_settings(action: &Action) -> bool {
     let Action::SetBucket { name, setting, value } = action else { return false };
     match setting.as_str() {
         "policy" => Document::parse(&value.to_string(), PolicyKind::Bucket(name))

@@ -118,7 +118,14 @@ fn without_defaults(value: &Value) -> Value {
 
 /// Returns a copy of `bucket` with only the fields that are set through the admin API, such as the quota.
 fn admin_fields(bucket: &Bucket) -> Bucket {
-    Bucket { location: String::new(), object_lock: false, gateway: false, settings: None, ..bucket.clone() }
+    Bucket {
+        location: String::new(),
+        object_lock: false,
+        gateway: false,
+        settings: None,
+        has_named_policy: false,
+        ..bucket.clone()
+    }
 }
 
 /// Returns descriptions of the [`admin_fields`] that differ from the declaration.

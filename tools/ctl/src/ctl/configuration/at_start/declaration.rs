@@ -29,12 +29,14 @@ impl Declaration {
         let list = lines.filter_map(|line| line.split('#').next()).collect::<Vec<_>>().join(" ");
         let list = list.trim().trim_matches(['"', '\'']);
         let mut listed = BTreeMap::new();
+        let mut with_policy = Vec::new();
         for entry in list.split([',', ';']).flat_map(str::split_whitespace) {
             let (name, access) = entry.split_once(':').unwrap_or((entry, "none"));
             if let Err(why) = bucket_name(name) {
                 tracing::warn!("{VARIABLE}: `{entry}` is ignored: {why}");
                 continue;
             }
+            with_policy.extend(entry.contains(':').then_some(name));
             if *listed.entry(name).or_insert(access) != access {
                 tracing::warn!(
                     "{VARIABLE}: bucket {name} gets no policy: it is listed with different policies"
@@ -48,7 +50,8 @@ impl Declaration {
                 None
             });
             let settings = Some(policy.into_iter().map(|policy| ("policy".to_owned(), policy)).collect());
-            declaration.add(name, Bucket { settings, ..Bucket::default() }, VARIABLE);
+            let has_named_policy = with_policy.contains(&name);
+            declaration.add(name, Bucket { settings, has_named_policy, ..Bucket::default() }, VARIABLE);
         }
         for name in &config.bucket_folders.names {
             declaration.add(name, Bucket::default(), "an empty folder");

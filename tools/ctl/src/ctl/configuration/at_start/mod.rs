@@ -1,28 +1,36 @@
-//! Creates the buckets and identities that are declared for the start of a node. The declarations come from
-//! the file given with `--apply`, from `MINIO_DEFAULT_BUCKETS`, and from the empty folders of a new volume.
+//! Applies what has changed in the buckets and identities that are declared for the start of a node. The
+//! declarations come from the file given with `--apply`, from `MINIO_DEFAULT_BUCKETS`, and from the empty
+//! folders of a new volume.
 //!
-//! A pass reads what exists and creates what is missing. After an error the pass is repeated, because another
-//! node may have created the same item first.
+//! A pass asks which parts of the declaration have changed, reads what exists, applies the changes, and
+//! records the declared forms. After an error the pass is repeated, because another node may have created the
+//! same item first.
 //!
 //! What must hold:
 //! - Any number of nodes may run passes concurrently, and each node may be killed at any moment. An identity
 //!   is therefore created by a single request, and a bucket is marked as unfinished until it has all its
 //!   settings.
-//! - Existing identities and finished buckets are not changed. The settings of an account are applied only
-//!   while the account has no bucket and no user. Differences are reported in the log and in
+//! - An unchanged part does nothing, so what an operator has changed or removed stays so. A new form of a
+//!   part is applied. A former form, or a part of an existing item that has no record, is applied only if it
+//!   is a policy or membership that does not allow more. Differences are reported in the log and in
 //!   `bucketsctl info`.
 //! - A rejected change or an ambiguous file prevents the start only in a new deployment, which is still empty
 //!   or has never served clients. In any other deployment, a tenant or an upgrade may have caused the
 //!   problem, and neither may keep a node from starting.
 
+mod bucket_updates;
 mod buckets;
 mod comparison;
 mod declaration;
 mod failures;
+mod history;
+mod identities;
+mod keys;
+mod parts;
 mod report;
 mod sites;
 
-use super::apply::{Action, Change, account_differences, differences, key_changes, new_account, perform};
+use super::apply::{Action, Change, account_differences, new_account, perform};
 use super::export::{accounts, bucket_names};
 use super::{AccountSettings, Configuration, DEFAULT_ACCOUNT};
 use buckets_admin_api::{Identities, IdentityRequest};
@@ -31,6 +39,8 @@ use buckets_tools_node::config::NodeConfig;
 use buckets_tools_node::daemon::set_up::{OwnNode, Step};
 use declaration::Declaration;
 use failures::{Failure, Failures};
+use history::{History, account_parts, item_name};
+use parts::Rule;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -54,16 +64,16 @@ pub(in crate::ctl) fn plan(config: &NodeConfig) -> Result<Vec<Step>, String> {
         return Ok(Vec::new());
     }
     Ok(vec![Box::new(move |node: &OwnNode| {
-        create_missing(node, &declaration, refusal.as_deref())?;
+        apply_changes(node, &declaration, refusal.as_deref())?;
         report::unclear_files(node, declaration.doubt.as_slice(), &placeholders);
         folders.forget();
         Ok(())
     })])
 }
 
-/// Repeats the pass that reads what exists and creates what is missing, until the declared items exist or
+/// Repeats the pass that reads what exists and applies what has changed, until all changes are applied or
 /// their failures are final. `refusal`, if set, is the reason why a new deployment must not start.
-fn create_missing(node: &OwnNode, declaration: &Declaration, refusal: Option<&str>) -> Result<(), String> {
+fn apply_changes(node: &OwnNode, declaration: &Declaration, refusal: Option<&str>) -> Result<(), String> {
     let root = &node.client;
     let mut failures = Failures::default();
     let mut is_new = node.has_never_served().then_some(true);
@@ -76,6 +86,7 @@ fn create_missing(node: &OwnNode, declaration: &Declaration, refusal: Option<&st
             is_new: false,
             is_current: false,
             failures: &mut failures,
+            history: History::default(),
             differences: BTreeSet::new(),
         };
         let result = match (pass.begin(&mut is_new), refusal) {
@@ -140,9 +151,16 @@ struct Pass<'a> {
     /// [`sites::is_current`]. The value is queried before the pass reads the existing buckets and identities.
     is_current: bool,
     failures: &'a mut Failures,
+    history: History,
     /// Differences between the declaration and the existing items. Only the differences from the last pass
     /// are reported.
     differences: BTreeSet<String>,
+}
+
+/// A change, with the name of the declared item that the change belongs to.
+struct Planned {
+    item: String,
+    change: Change,
 }
 
 /// An account of the declaration.
@@ -166,9 +184,10 @@ impl<'a> Pass<'a> {
         Ok(())
     }
 
-    /// Creates the missing accounts, identities and buckets. Returns the accounts that could be read.
+    /// Applies the changes of accounts, identities and buckets. Returns the accounts that could be read.
     fn run(&mut self) -> Result<Vec<Account<'a>>, Failure> {
         let wanted = &self.declaration.wanted;
+        self.history = History::read(self.root, wanted).map_err(Failure::reading)?;
         let known = if wanted.accounts.is_empty() {
             BTreeMap::new()
         } else {
@@ -178,23 +197,35 @@ impl<'a> Pass<'a> {
         let mut accounts = Vec::new();
         let mut changes = Vec::new();
         for (name, wanted) in std::iter::once((None, wanted)).chain(others) {
+            if let Some(name) = name
+                && !known.contains_key(name)
+                && self.history.changes(&item_name(Some(name), history::ACCOUNT, "")).is_some()
+            {
+                self.keep_removed(&format!("account {name}"));
+                continue;
+            }
             let prepared = self.prepare_account(name, wanted, &known);
-            if let Some((account, missing)) = self.failures.tolerate(prepared)? {
+            if let Some((account, planned)) = self.failures.tolerate(prepared)? {
                 accounts.push(account);
-                changes.extend(missing);
+                changes.extend(planned);
             }
         }
         // Order the changes of all accounts by stage, because the policies of roles and buckets may refer to
         // users of any account.
-        changes.sort_by_key(|change| change.action.stage());
-        for change in changes {
+        changes.sort_by_key(|planned| planned.change.action.stage());
+        for Planned { item, change } in changes {
             let changed = self.change(self.root, change);
-            self.failures.tolerate(changed)?;
+            if self.failures.tolerate(changed)?.is_some() {
+                self.history.mark_handled(&item);
+            }
         }
         for account in &accounts {
-            let created = self.create_buckets(account);
-            self.failures.tolerate(created)?;
+            let applied = self.apply_buckets(account);
+            self.failures.tolerate(applied)?;
         }
+        let recorded = self.history.record(self.root);
+        self.failures
+            .tolerate(recorded.map_err(|error| Failure::new("recording what was applied", error)))?;
         Ok(accounts)
     }
 
@@ -211,18 +242,21 @@ impl<'a> Pass<'a> {
         self.compare_buckets(accounts);
         report::failures(node, self.failures);
         report::differences(node, self.differences);
+        if self.history.waits_for_upgrade {
+            report::missing_records(node);
+        }
         tracing::info!("finished creating the declared buckets and identities");
         Ok(())
     }
 
     /// Creates an account if it is not in `known`, and applies the account's settings with `set_account`.
-    /// Returns the account, and the changes that create its missing identities.
+    /// Returns the account, and the changes of its identities.
     fn prepare_account(
         &mut self,
         name: Option<&'a str>,
         wanted: &'a Configuration,
         known: &BTreeMap<String, AccountSettings>,
-    ) -> Result<(Account<'a>, Vec<Change>), Failure> {
+    ) -> Result<(Account<'a>, Vec<Planned>), Failure> {
         let reading = format!("account {}: reading what exists", name.unwrap_or(DEFAULT_ACCOUNT));
         let mut owner = self.root.clone();
         if let Some(name) = name {
@@ -237,19 +271,29 @@ impl<'a> Pass<'a> {
         let present: Identities =
             self.root.identities(&request).map_err(|error| Failure::new(&reading, error))?;
         self.set_account(&account, &present)?;
-        let missing = self.missing_identities(&account, &present)?;
-        Ok((account, missing))
+        let mut planned = self.plan_identities(&account, present);
+        planned.extend(self.update_keys(&account)?);
+        Ok((account, planned))
     }
 
-    /// Applies the declared settings of an account, but only while the account has no bucket and no user.
-    /// Once the account has a bucket or a user, differing settings are only reported. This function must
-    /// therefore run before the account's buckets and users are created.
+    /// Applies the changed settings of an account. An account without a record gets its settings only while
+    /// it has no bucket and no user. This function must therefore run before the account's buckets and users
+    /// are created.
     fn set_account(&mut self, account: &Account<'_>, present: &Identities) -> Result<(), Failure> {
+        let item = item_name(account.name, history::ACCOUNT, "");
+        let changed = self.history.changes(&item).cloned();
+        let is_fresh = changed.is_none() && account.present_buckets.is_empty() && present.users.is_empty();
         let mut changes = Vec::new();
         if let Some(wanted) = &account.wanted.settings {
             let name = account.name.unwrap_or(DEFAULT_ACCOUNT);
             let present = accounts(self.root).map_err(Failure::reading)?.remove(name).unwrap_or_default();
-            changes = account_differences(name, wanted, &present);
+            let mut parts = account_parts(if is_fresh { wanted } else { &present });
+            parts.adopt_new(changed.as_ref(), &account_parts(wanted));
+            let target: AccountSettings = parts.join();
+            for kept in account_differences(name, wanted, &target) {
+                self.keep(&kept.what);
+            }
+            changes = account_differences(name, &target, &present);
             // Skip the interim public access block, so that a slower node cannot lift the final block that a
             // faster node has already set.
             if changes.iter().any(|change| {
@@ -262,71 +306,24 @@ impl<'a> Pass<'a> {
             && is_on != self.root.encrypts_by_default().map_err(Failure::reading)?
         {
             let what = "default encryption".to_owned();
-            if is_on {
-                changes.push(Change { what, action: Action::EncryptByDefault(true) })
+            if is_fresh && is_on || Rule::new(changed.as_ref(), history::DEFAULT_ENCRYPTION) == Rule::Apply {
+                changes.push(Change { what, action: Action::EncryptByDefault(is_on) })
             } else {
                 self.keep(&what)
             }
         }
-        for change in changes {
-            if account.present_buckets.is_empty() && present.users.is_empty() {
-                self.change(self.root, change)?
-            } else {
-                self.keep(&change.what)
-            }
+        // A refused setting does not hold back the changes of identities, which may end somebody's access.
+        // In a fresh account it does, because the setting would never be applied once the account has users.
+        let changed = changes.into_iter().try_for_each(|change| self.change(self.root, change));
+        let outcome = if is_fresh { changed.map(Some)? } else { self.failures.tolerate(changed)? };
+        if outcome.is_some() {
+            self.history.mark_handled(&item);
         }
         Ok(())
     }
 
-    fn missing_identities(
-        &mut self,
-        account: &Account<'_>,
-        present: &Identities,
-    ) -> Result<Vec<Change>, Failure> {
-        let wanted = account.wanted;
-        let mut present_roles = present.roles.clone();
-        for (name, role) in &mut present_roles {
-            // A role declared without a maximum session duration matches an existing role with any duration.
-            if wanted.roles.get(name).is_some_and(|wanted| wanted.session_seconds_max.is_none()) {
-                role.session_seconds_max = None;
-            }
-        }
-        let missing = Configuration {
-            policies: self.missing("policy", &wanted.policies, &present.policies),
-            groups: self.missing("group", &wanted.groups, &present.groups),
-            roles: self.missing("role", &wanted.roles, &present_roles),
-            users: self.missing("user", &wanted.users, &present.users),
-            open_id_providers: self.missing(
-                "OpenID provider",
-                &wanted.open_id_providers,
-                &present.open_id_providers,
-            ),
-            ..Configuration::default()
-        };
-        let mut changes = differences(account.name, &missing, &Configuration::default());
-        // Create users without generated keys, because nobody would get to see the secret keys.
-        key_changes::generate_none(&mut changes, |_| true);
-        let keys = key_changes::present(self.root, account.name, wanted).map_err(Failure::reading)?;
-        changes.extend(key_changes::missing(self.root, account.name, wanted, &keys));
-        self.differences.extend(key_changes::differing(self.root, wanted, &keys).map_err(Failure::reading)?);
-        Ok(changes)
-    }
-
-    fn missing<T: Clone + PartialEq>(
-        &mut self,
-        kind: &str,
-        wanted: &BTreeMap<String, T>,
-        present: &BTreeMap<String, T>,
-    ) -> BTreeMap<String, T> {
-        let mut missing = BTreeMap::new();
-        for (name, wanted) in wanted {
-            match present.get(name) {
-                None => drop(missing.insert(name.clone(), wanted.clone())),
-                Some(present) if present != wanted => self.keep(&format!("{kind} {name}")),
-                Some(_) => {}
-            }
-        }
-        missing
+    fn keep_removed(&mut self, what: &str) {
+        self.differences.insert(format!("{what} is declared, but was removed"));
     }
 
     fn keep(&mut self, what: &str) {

@@ -20,12 +20,18 @@ pub(super) fn failures(node: &OwnNode, failures: &Failures) {
 }
 
 pub(super) fn differences(node: &OwnNode, differences: BTreeSet<String>) {
-    let advice = "Startup does not change anything that already exists: `bucketsctl apply FILE --dry-run` shows what to change";
+    let advice = "A start applies only what is new in the declaration, or allows less: `bucketsctl apply FILE --dry-run` shows what to change";
     let items = Vec::from_iter(differences);
     for item in &items {
         tracing::warn!("{item}. {advice}");
     }
     tell(node, Severity::Note, "not everything was as declared when this node started", &items, advice);
+}
+
+pub(super) fn missing_records(node: &OwnNode) {
+    let title = "a start does not apply all changes of the declaration yet";
+    let items = ["a start creates removed items again, and replaces no secret key".to_owned()];
+    tell(node, Severity::Note, title, &items, "Run `bucketsctl upgrade finish`, then restart one node");
 }
 
 pub(super) fn unclear_files(node: &OwnNode, declarations: &[String], placeholders: &[String]) {

@@ -42,8 +42,8 @@ pub struct NodeArgs {
     /// Run as a gateway: a node without disks that serves S3 as a proxy for the nodes of the cluster file
     #[arg(long, conflicts_with_all = ["disks", "node"])]
     pub gateway: bool,
-    /// File in the format of `bucketsctl apply`; any of its buckets, users, policies and keys that do not
-    /// exist yet are created before the node is ready [default: BUCKETS_APPLY]
+    /// File in the format of `bucketsctl apply`; what is new in its buckets, users, policies and keys is
+    /// applied before the node is ready [default: BUCKETS_APPLY]
     #[arg(long, value_name = "FILE")]
     pub apply: Option<PathBuf>,
     /// PEM file of the CA that signed the certificates of all nodes; required if the cluster file says https
@@ -67,7 +67,7 @@ pub struct NodeArgs {
     /// PEM file of a certificate's private key; one for each --https-certificate, in the same order
     #[arg(long, value_name = "FILE")]
     pub https_key: Vec<PathBuf>,
-    /// Address and port for /metrics only; without it, the port for S3 clients serves /metrics, but without the names of buckets
+    /// Address and port for metrics only, which need no token there; the port for S3 clients serves metrics only with a token
     #[arg(long, value_name = "HOST:PORT")]
     pub metrics_listen: Option<String>,
     /// Number of cores to use, with one thread each; the threads are pinned to CPUs only if they use all

@@ -2,6 +2,7 @@
 
 mod access;
 mod both_ways;
+mod encryption;
 mod locks;
 mod refusals;
 mod versions;

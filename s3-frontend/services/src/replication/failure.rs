@@ -101,6 +101,11 @@ impl Failure {
     pub(super) fn is_about_lock(&self) -> bool {
         LOCKED.iter().any(|locked| self.why.contains(locked))
     }
+
+    /// Whether the request was refused because the target has no key with which it may encrypt.
+    pub(super) fn is_about_missing_key(&self) -> bool {
+        MISSING_KEYS.iter().any(|missing| self.why.contains(missing))
+    }
 }
 
 impl From<ObjectError> for Failure {

@@ -24,6 +24,7 @@
 //!   change leaves the queue, so that the change is not repeated after a crash.
 
 pub(super) mod copies;
+mod encryption;
 pub(super) mod existing;
 pub(super) mod failure;
 mod locks;

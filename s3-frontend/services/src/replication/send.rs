@@ -1,6 +1,7 @@
 //! The requests that copy a version, a delete marker or tags.
 
 use super::copies::{confirms, copies_at, id_in};
+use super::encryption;
 use super::failure::{Failure, FailureKind, RequestOutcome};
 use super::target::{Body, SentParts, replica};
 use super::{Attempt, Change, Replicator, is_of_client};
@@ -48,6 +49,10 @@ impl Replicator<'_> {
         let conditions = conditions(newest)?;
         let now = self.shared.env.unix_millis();
         let mut headers = headers(&info, now);
+        let is_encrypted = info.encryption.is_some();
+        if is_encrypted {
+            headers.extend(encryption::headers(&self.remote).await?);
+        }
         // A retention that is about to expire may already have expired by the target's clock, and the target
         // then refuses it. Such a failure is retried: the retention soon expires locally too, and the copy
         // then needs none.
@@ -58,6 +63,9 @@ impl Replicator<'_> {
         let failed = |failure: Failure| {
             if failure.kind.is_final() && lock_ends_soon {
                 FailureKind::Passing.because(failure.why)
+            } else if is_encrypted && failure.is_about_missing_key() {
+                // A target without a master key may still accept plain objects, so they must not wait.
+                FailureKind::Doubtful.because(failure.why)
             } else {
                 failure
             }
@@ -72,9 +80,8 @@ impl Replicator<'_> {
                 headers.push((names.header.to_owned(), checksum::to_text(sum, 0)));
             }
             let body = Body::Object(Box::new(object.read(0..info.size)), info.size);
-            return Ok(Attempt::made(
-                &self.remote.request("PUT", vec![], headers, body).await.map_err(failed)?,
-            ));
+            let written = self.remote.request("PUT", vec![], headers, body).await.map_err(failed)?;
+            return self.confirm_copy(&info, &written).await;
         }
         // Copy the object with the same part boundaries, so that the ETag stays the same.
         drop(object);
@@ -146,9 +153,17 @@ impl Replicator<'_> {
         // The server sends the HTTP status before it has completed the upload, and a proxy may hide that the
         // body was truncated. So only an ETag in the body proves success.
         match completed.element("CompleteMultipartUploadResult/ETag") {
-            Some(_) => Ok(Attempt::made(&completed)),
+            Some(_) => self.confirm_copy(info, &completed).await,
             None => Err(completed.failure()),
         }
+    }
+
+    /// Returns the result of a copy of `info` that the target has acknowledged with `written`.
+    async fn confirm_copy(&self, info: &ObjectInfo, written: &HttpResponse) -> Result<Attempt, Failure> {
+        if info.encryption.is_some() {
+            encryption::confirm(&self.remote, written).await?;
+        }
+        Ok(Attempt::made(written))
     }
 
     /// Adds a delete marker at the target. `source` is the id of the local delete marker.
@@ -229,8 +244,8 @@ impl Replicator<'_> {
     }
 }
 
-/// Builds the request headers that carry the object's metadata. Encryption is left to the target. ACLs are
-/// omitted, because they name accounts of this deployment.
+/// Builds the request headers that carry the object's metadata. ACLs are omitted, because they
+/// name accounts of this deployment.
 fn headers(info: &ObjectInfo, now_unix_ms: u64) -> Vec<(String, String)> {
     let mut headers: Vec<_> = info
         .headers

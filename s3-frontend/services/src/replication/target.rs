@@ -123,7 +123,7 @@ impl<'a> RemoteObject<'a> {
         RemoteObject { answer_bytes_max, ..self }
     }
 
-    fn bucket(&self) -> RemoteObject<'_> {
+    pub(super) fn bucket(&self) -> RemoteObject<'_> {
         RemoteObject { key: "", target: Cow::Borrowed(&*self.target), ..*self }
     }
 

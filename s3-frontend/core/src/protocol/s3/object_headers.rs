@@ -27,7 +27,7 @@ const STORED_HEADERS: &[&str] = &[
 
 /// The value of `x-amz-server-side-encryption` for SSE-S3. `KMS` and `KMS_DSSE` are the values for SSE-KMS
 /// and dual-layer SSE-KMS.
-pub(crate) const AES256: &str = "AES256";
+pub const AES256: &str = "AES256";
 pub(crate) const KMS: &str = "aws:kms";
 pub(crate) const KMS_DSSE: &str = "aws:kms:dsse";
 

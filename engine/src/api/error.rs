@@ -42,8 +42,12 @@ pub enum ObjectError {
     /// or wrong.
     #[error("the key is not the one that the body was encrypted with")]
     WrongKey,
-    /// No master key is configured, or the configured key is not the one that encrypted the data.
-    #[error("the master key is not configured")]
+    /// No master key is configured, the configured key is not the one that encrypted the data, or the request
+    /// would encrypt with a key that the disks reveal.
+    #[error(
+        "the master key is not configured, or lies in a data folder: set MINIO_KMS_SECRET_KEY or BUCKETS_MASTER_KEYS, or accept the \
+         stored key with --accept-stored-master-key"
+    )]
     NoMasterKey,
     /// The key service does not have the key that the client named, or denies access to it.
     #[error("the key service does not provide the key: {0}")]

@@ -16,7 +16,7 @@ mod to_replicas;
 pub use buckets_peer::VERSIONS;
 
 use crate::api::Remotes;
-use crate::body::encryption::MasterKeys;
+use crate::body::encryption::{MasterKeys, StoredKeys};
 use crate::body::key_service::KeyService;
 pub use crate::core::ScrubOptions;
 use crate::core::background::workers::Next;
@@ -104,6 +104,9 @@ pub struct NodeOptions {
     /// secret, if there is a secret. The keys may be set after the start. Until then, requests that need them
     /// are refused.
     pub master_keys: Option<Arc<OnceLock<MasterKeys>>>,
+    /// The master keys that the node's disks reveal. Unless they are accepted, the deployment does not begin
+    /// to encrypt with them.
+    pub stored_keys: StoredKeys,
     /// The service that stores the keys that clients name with SSE-KMS. With `None`, these keys are derived
     /// from the deployment key.
     pub key_service: Option<Arc<dyn KeyService>>,
@@ -250,6 +253,7 @@ async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
     });
     let secrets = network.as_ref().map(|network| network.network.secrets.clone());
     let keys = Keys::new(map.deployment, secrets, options.master_keys.clone(), options.key_service.clone());
+    let keys = Keys { master: keys.master.with_stored(options.stored_keys.clone()), ..keys };
     let mapped = map.clone();
     host.drain_while(move || mapped.own_node().must_not_lead());
     let mapped = map.clone();

@@ -251,6 +251,12 @@ impl Store {
             }
             SettingsChange::Sharing(_) => format_level::SHARING.check(&self.core.map.topology())?,
             SettingsChange::Replication { .. } => self.check_flushed("replication")?,
+            SettingsChange::Encryption(Some(default))
+                if bucket.settings.encryption.as_ref() != Some(default)
+                    && !self.core.is_key_of_service(default.kms_key_id.as_deref()) =>
+            {
+                self.core.check_stored_key()?
+            }
             _ => {}
         }
         match self.core.change_settings(&bucket.name, bucket.id, change).await {
@@ -306,6 +312,9 @@ impl Store {
     /// it off fails with `Conflict` on a node that is configured to always encrypt.
     pub async fn encrypt_by_default(&self, is_on: bool) -> Result<(), ObjectError> {
         if is_on {
+            if !self.encrypts_by_default() {
+                self.core.check_stored_key()?;
+            }
             // Make sure that the deployment key is available. Without it, enabling encryption would make
             // every write fail.
             self.core.deployment_key().await?;

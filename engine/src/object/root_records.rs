@@ -3,7 +3,7 @@
 
 use super::store::Store;
 use crate::api::{IdentityChange, IdentityRecords, JobRecords, ObjectError, ReplacedKey};
-use crate::body::encryption::KeyRecord;
+use crate::body::encryption::{KeyRecord, StoredKeys};
 use crate::core::identity_turns::new_turn;
 use crate::net::message::results::LastUses;
 use crate::net::message::{Refusal, root_op};
@@ -158,6 +158,35 @@ impl Store {
     /// same master keys.
     pub async fn replace_deployment_key(&self) -> Result<ReplacedKey, ObjectError> {
         self.core.replace_deployment_key().await
+    }
+
+    /// Returns the master keys that this node found in its data folders at its start.
+    pub fn stored_keys(&self) -> &StoredKeys {
+        &self.core.keys.master.stored
+    }
+
+    /// Fails with `NoMasterKey` if a disk of this node reveals the key for new encrypted objects, unless the
+    /// operator has accepted that. Sends no requests.
+    pub fn check_stored_key(&self) -> Result<(), ObjectError> {
+        self.core.check_stored_key()
+    }
+
+    /// Fails with `Conflict` if the deployment [uses encryption](Store::uses_encryption) and
+    /// [`Store::check_stored_key`] fails. The format level cannot be raised then.
+    pub fn check_stored_key_for_upgrade(&self) -> Result<(), ObjectError> {
+        self.core.check_stored_key_for_upgrade()
+    }
+
+    /// Returns whether the deployment has a deployment key, or a setting that needs one. Sends no requests.
+    pub fn uses_encryption(&self) -> bool {
+        self.core.uses_encryption()
+    }
+
+    /// Replaces the deployment key with a key that no stored master key decrypts. The key files in the data
+    /// folders are not needed afterwards. Fails like [`Store::replace_deployment_key`], and with `Conflict`
+    /// if this node still encrypts with a stored key.
+    pub async fn retire_stored_keys(&self) -> Result<ReplacedKey, ObjectError> {
+        self.core.retire_stored_keys().await
     }
 
     /// Creates a new deployment key after the master keys were lost. The previous deployment keys stay

@@ -79,8 +79,9 @@ impl Store {
         crate::partition::are_ages_known(&self.core)
     }
 
-    /// Fails with `NoMasterKey` unless objects can be encrypted.
+    /// Fails with `NoMasterKey` unless a new setting may have objects encrypted.
     pub async fn check_master_key(&self) -> Result<(), ObjectError> {
+        self.core.check_stored_key()?;
         self.core.deployment_key().await.map(drop)
     }
 

@@ -204,6 +204,11 @@ impl Core {
         }
     }
 
+    /// Whether the key service protects the objects with this SSE-KMS key id. `None` stands for SSE-S3.
+    pub(crate) fn is_key_of_service(&self, key_id: Option<&str>) -> bool {
+        self.keys.service.is_some() && key_id.and_then(service_key_record).is_some()
+    }
+
     /// The names of the key service's keys that objects have used.
     pub(crate) fn service_key_names(&self) -> Vec<String> {
         let state = self.root.state.load();
@@ -291,6 +296,7 @@ impl Core {
         let masters = self.keys.master.get()?;
         self.refresh_root().await?;
         if self.root.state.load().sealed_key.is_none() {
+            self.check_stored_key_of(None)?;
             let made = DeploymentKey::of_random(std::array::from_fn(|_| self.env.random_id()));
             match self.ask_root(root_op::SetKey { present: None, sealed: masters.seal(&made) }).await {
                 // `Conflict` means that another node has created the key first.
@@ -350,6 +356,13 @@ impl Core {
         let masters = self.common_master_keys().await?;
         self.refresh_root().await?;
         let Some(present) = self.root.state.load().sealed_key.clone() else { return Ok(()) };
+        if self.keys.master.stored_key_opens(&present) && !self.keys.master.encrypts_with_stored() {
+            return Err(ObjectError::Conflict(
+                "the former master key lies in the data folders, beside records that it decrypts, so the deployment's key has to be \
+                 replaced, too: run `bucketsctl master-key retire-stored`"
+                    .to_owned(),
+            ));
+        }
         let keys = KeyRecord::parse(&present).and_then(|record| record.open(&masters));
         let sealed = keys.ok_or(ObjectError::NoMasterKey)?.record(&masters);
         self.ask_root(root_op::SetKey { present: Some(present), sealed }).await?;

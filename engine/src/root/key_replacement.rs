@@ -79,6 +79,7 @@ impl Core {
                 ));
             }
         }
+        self.check_stored_key_of(None)?;
         let next = DeploymentKey::of_random(std::array::from_fn(|_| self.env.random_id()));
         let keys = record.set_aside_for(next, self.wall_unix_ms())?;
         self.commit_keys(present.clone(), &keys, &masters).await

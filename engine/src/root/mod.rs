@@ -15,6 +15,7 @@ pub(crate) mod snapshot_promises;
 mod snapshot_schedule;
 pub(crate) mod snapshots;
 mod space;
+mod stored_key;
 
 use crate::api::{BucketDocument, ObjectError, Usage, is_in_future};
 use crate::core::raft::groups::{Lead, advance_members};
@@ -75,7 +76,18 @@ async fn commit(core: &Rc<Core>, op: RootOp) -> Answer {
     let state = newest(core, &lead).await?;
     let op = match op {
         RootOp::SetKey { present, sealed } => {
-            RootOp::SetKey { present, sealed: core.with_own_copies(&sealed)? }
+            let sealed = core.with_own_copies(&sealed)?;
+            // The leader checks, too, because a gateway cannot know what the disks of the nodes contain.
+            if present.is_none() {
+                core.check_stored_key_of(Some(&sealed))?;
+            }
+            RootOp::SetKey { present, sealed }
+        }
+        RootOp::ChangeTopology(change) => {
+            if matches!(*change, TopologyChange::RaiseLevel { level } if level > core.map.topology().level) {
+                core.check_stored_key_for_upgrade()?;
+            }
+            RootOp::ChangeTopology(change)
         }
         RootOp::RecordLastUses(uses) => {
             // While the disks are idle, the time of last use is updated only once a day. An access key that

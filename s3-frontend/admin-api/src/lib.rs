@@ -66,6 +66,8 @@
 //! POST   scrub          ScrubChange            -> ScrubChanged: starts, pauses or resumes a scrub of all disks
 //! POST   verify         VerifyRequest          -> one step of a verification: see VerifyRequest
 //! DELETE master-keys/former                    -> 204
+//! GET    master-keys/stored                    -> 204; 501 if encryption is refused because the master key is in a data folder
+//! DELETE master-keys/stored                    -> ReplacedDeploymentKey: retires that key; 409 if it is impossible now
 //! POST   deployment-key/replace                -> ReplacedDeploymentKey; 409 if it is impossible now
 //! POST   secrets/renew                         -> RenewedSecrets
 //! GET    presign?bucket=B&key=K&method=PUT&expires=SECONDS -> PresignedUrl: the sender's permission to send that request
@@ -221,6 +223,9 @@ pub const DRY_RUN_PARAMETER: &str = "dryRun";
 pub const SCRUB_PATH: &str = "/buckets/admin/v1/scrub";
 /// DELETE: removes the master keys that were replaced.
 pub const FORMER_MASTER_KEYS_PATH: &str = "/buckets/admin/v1/master-keys/former";
+/// GET: fails with 501 if encryption is refused because the master key lies in a data folder. DELETE: retires
+/// that key, and returns [`ReplacedDeploymentKey`].
+pub const STORED_MASTER_KEYS_PATH: &str = "/buckets/admin/v1/master-keys/stored";
 /// POST: replaces the key that encrypts the data keys of objects, and returns [`ReplacedDeploymentKey`].
 pub const REPLACE_DEPLOYMENT_KEY_PATH: &str = "/buckets/admin/v1/deployment-key/replace";
 /// POST: creates a new deployment key after the master keys of the current one were lost, and returns

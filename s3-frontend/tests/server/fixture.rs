@@ -466,6 +466,7 @@ pub fn node_options(has_master_key: bool, events_waiting_max: usize) -> NodeOpti
         versions: node::VERSIONS,
         limits: buckets_engine::limits::Limits::SMALL,
         master_keys: MasterKeys::new(master_keys).map(|keys| Arc::new(keys.into())),
+        stored_keys: Default::default(),
         key_service: None,
         remotes: None,
         events_waiting_max,

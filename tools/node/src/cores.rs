@@ -28,6 +28,7 @@ pub fn idle_node() -> NodeOptions {
         versions: node::VERSIONS,
         limits: buckets_engine::limits::Limits::USUAL,
         master_keys: None,
+        stored_keys: Default::default(),
         key_service: None,
         remotes: None,
         events_waiting_max: node::EVENTS_WAITING_MAX,

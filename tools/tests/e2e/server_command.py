@@ -7,6 +7,7 @@ from bucketsd import Bucketsd, clean_environment, free_port, run
 from programs import program
 
 NODE_PORT_OFFSET = 10000
+ACCEPT_STORED_KEY = "BUCKETS_ACCEPT_STORED_MASTER_KEY"
 BODY = bytes(range(256)) * 1000
 
 
@@ -33,7 +34,9 @@ class Server(Bucketsd):
     def environment(self) -> dict[str, str]:
         home = {"HOME": str(self.directory / "home"), "XDG_CONFIG_HOME": ""}
         root = {"MINIO_ROOT_USER": self.access_key, "MINIO_ROOT_PASSWORD": self.secret_key}
-        return {**home, **root, "MINIO_ADDRESS": f"{self.host}:{self.port}", **self.variables}
+        # Many tests encrypt an object to check that the keys in the folders survive. test_stored_master_key.py tests the default.
+        stored_key = {ACCEPT_STORED_KEY: "on"}
+        return {**home, **root, **stored_key, "MINIO_ADDRESS": f"{self.host}:{self.port}", **self.variables}
 
     def command(self) -> list[str]:
         return ["server", "--cores", "1", *self.folders, *self.with_small_cache()]

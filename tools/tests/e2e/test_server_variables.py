@@ -90,7 +90,7 @@ def test_a_stored_master_key_stays_usable_until_it_is_removed():
         wait_until((node.disks[0] / ".buckets.sys/master.keys.copy").exists)
         (stored := node.disks[0] / ".buckets.sys/master.keys").unlink()
         assert restart(node, MINIO_KMS_SECRET_KEY=KEY).has_encrypted()
-        assert not stored.exists() and "master.keys.copy is not used" in node.log()
+        assert not stored.exists()
 
 
 def test_without_root_access_only_users_get_in():

@@ -19,9 +19,11 @@
 
 mod encrypting;
 mod key_record;
+mod stored_keys;
 
 pub(crate) use encrypting::EncryptingBody;
 pub(crate) use key_record::{DeploymentKeys, KeyRecord};
+pub use stored_keys::StoredKeys;
 
 use crate::api::{CustomerKey, ETag, Encryption, EncryptionScheme, ObjectError};
 use crate::records::manifest::{ChunkOwner, SealedKey};
@@ -116,6 +118,7 @@ pub(crate) struct NodeMasterKeys {
     /// are configured, the derived keys are only used for decryption, unless the configured keys are marked
     /// with `MasterKeys::beside_derived`.
     derive: Box<dyn Fn() -> Vec<Key>>,
+    pub(crate) stored: StoredKeys,
 }
 
 impl NodeMasterKeys {
@@ -123,12 +126,18 @@ impl NodeMasterKeys {
         given: Option<Arc<OnceLock<MasterKeys>>>,
         derive: Box<dyn Fn() -> Vec<[u8; 32]>>,
     ) -> NodeMasterKeys {
-        NodeMasterKeys { given, derive }
+        NodeMasterKeys { given, derive, stored: StoredKeys::default() }
     }
 
     /// Returns the master keys. Fails with `NoMasterKey` if there are none, or with `Unavailable` until a key
     /// service has provided them.
     pub(crate) fn get(&self) -> Result<MasterKeys, ObjectError> {
+        let mut masters = self.given_or_derived()?;
+        masters.former.extend(self.stored.keys_of_files());
+        Ok(masters)
+    }
+
+    fn given_or_derived(&self) -> Result<MasterKeys, ObjectError> {
         match &self.given {
             None => MasterKeys::new((self.derive)()).ok_or(ObjectError::NoMasterKey),
             Some(given) => match given.get() {

@@ -222,6 +222,7 @@ pub(crate) fn options() -> NodeOptions {
         lifecycle_day: node::DAY,
         versions: node::VERSIONS,
         limits: buckets_engine::limits::Limits::SMALL,
+        stored_keys: Default::default(),
         key_service: None,
         remotes: None,
         events_waiting_max: node::EVENTS_WAITING_MAX,

@@ -7,7 +7,7 @@
 use super::cloud::Cloud;
 use super::{INLINE_BYTES_MAX, MASTER_KEY, options};
 use buckets_disk::FormatMode;
-use buckets_engine::encryption::MasterKeys;
+use buckets_engine::encryption::{MasterKeys, StoredKeys};
 use buckets_engine::format;
 use buckets_engine::limits::Limits;
 use buckets_engine::map::{DiskState, NodeMap};
@@ -63,6 +63,8 @@ pub(crate) struct Nodes {
     pub(crate) unpacked_bytes_max: Cell<usize>,
     /// The master keys of each node from its next start on.
     pub(crate) master_keys: RefCell<Vec<[u8; 32]>>,
+    /// [`NodeOptions::stored_keys`] for each node from its next start on.
+    pub(crate) stored_keys: RefCell<StoredKeys>,
     /// [`NodeOptions::heal_after`] for each node from its next start on.
     pub(crate) heal_after: Cell<Option<Duration>>,
     /// [`NodeOptions::rebalance_every`] for each node from its next start on.
@@ -283,6 +285,7 @@ impl Nodes {
             pack_after,
             unpacked_bytes_max,
             master_keys,
+            stored_keys: RefCell::default(),
             heal_after,
             rebalance_every,
             day,
@@ -577,6 +580,7 @@ impl Nodes {
             pack_after: self.pack_after.get(),
             unpacked_bytes_max: self.unpacked_bytes_max.get(),
             master_keys: MasterKeys::new(self.master_keys.borrow().clone()).map(|keys| Arc::new(keys.into())),
+            stored_keys: self.stored_keys.borrow().clone(),
             heal_after: self.heal_after.get(),
             rebalance_every: self.rebalance_every.get(),
             lifecycle_day: self.day.get(),

@@ -4,6 +4,7 @@ use super::{run, three_nodes, with_bucket};
 use crate::model::nodes::Nodes;
 use crate::model::{Content, MASTER_KEY as FORMER, check_content, put, read};
 use buckets_engine::api::{ObjectError, WriteCondition};
+use buckets_engine::encryption::{MasterKeys, StoredKeys};
 use buckets_engine::object::store::Store;
 use buckets_env::Env;
 use buckets_env::sim::sweep;
@@ -128,6 +129,64 @@ fn keys_that_were_set_aside_decrypt_again_when_their_master_keys_turn_up() {
             for key in ["1", "2", "3", "4"] {
                 check_content(&store, key, ENCRYPTED).await;
             }
+        });
+    });
+}
+
+/// From their next start on, the nodes find the key `FORMER` in their data folders.
+fn store_former_key(nodes: &Nodes) {
+    let files = Vec::from_iter(MasterKeys::new(vec![FORMER]));
+    nodes.stored_keys.replace(StoredKeys { files, ..StoredKeys::default() });
+}
+
+#[test]
+fn a_node_that_does_not_know_the_stored_key_cannot_begin_to_encrypt_with_it() {
+    sweep(0..2, |seed| {
+        run(seed, three_nodes(), async |_, nodes, env| {
+            with_bucket(nodes, &env).await;
+            store_former_key(nodes);
+            let store = restart_all(nodes, &env, &[FORMER]).await;
+            assert_eq!(store.encrypt_by_default(true).await, Err(ObjectError::NoMasterKey));
+            // Like a gateway, the restarted node finds no key in folders, and does not lead the root group.
+            nodes.stored_keys.take();
+            nodes.kill(2);
+            env.sleep(2 * NOTICED).await;
+            let unaware = start(nodes, &env, 2, &[FORMER]).await;
+            for store in [store, unaware] {
+                let written = put(&store, "k", ENCRYPTED, WriteCondition::Always).await;
+                assert_eq!(written.err(), Some(ObjectError::NoMasterKey), "seed {seed}");
+            }
+        });
+    });
+}
+
+#[test]
+fn a_stored_key_keeps_encrypting_until_all_nodes_retire_it() {
+    sweep(0..2, |seed| {
+        run(seed, three_nodes(), async |_, nodes, env| {
+            let store = with_bucket(nodes, &env).await;
+            put(&store, "before", ENCRYPTED, WriteCondition::Always).await.unwrap();
+            store_former_key(nodes);
+            let store = restart_all(nodes, &env, &[FORMER]).await;
+            put(&store, "meanwhile", ENCRYPTED, WriteCondition::Always).await.unwrap();
+            assert!(store.check_stored_key_for_upgrade().is_err());
+            for node in 0..3 {
+                let store = nodes.store(&env, 0, 0).await;
+                assert!(matches!(store.retire_stored_keys().await, Err(ObjectError::Conflict(_))));
+                check_content(&restart(nodes, &env, node, &[NEW]).await, "before", ENCRYPTED).await;
+            }
+            let store = nodes.store(&env, 0, 0).await;
+            assert!(matches!(store.drop_former_master_keys().await, Err(ObjectError::Conflict(_))));
+            assert_eq!(store.check_stored_key(), Err(ObjectError::NoMasterKey));
+            assert_eq!(store.retire_stored_keys().await.unwrap().key.number, 2);
+
+            let store = restart_all(nodes, &env, &[NEW]).await;
+            assert_eq!(store.check_stored_key(), Ok(()));
+            for key in ["before", "meanwhile"] {
+                check_content(&store, key, ENCRYPTED).await;
+            }
+            let store = restart_all(nodes, &env, &[FORMER]).await;
+            assert_eq!(read(&store, "before").await.err(), Some(ObjectError::NoMasterKey));
         });
     });
 }

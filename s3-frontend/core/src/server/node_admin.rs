@@ -63,6 +63,10 @@ pub trait NodeAdmin {
     fn is_from_volume(&self, _bucket: &str) -> bool {
         false
     }
+    /// Deletes the files with retired master keys from the data folders of this node.
+    fn remove_stored_keys(&self) -> LocalBoxFuture<'_, Result<(), ObjectError>> {
+        Box::pin(async { Ok(()) })
+    }
     /// Called before each request that may change something. An error rejects the request.
     fn before_change(&self) -> Result<(), String> {
         Ok(())

@@ -51,8 +51,8 @@ use buckets_admin_api::{
     INFO_PATH, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH, NETWORK_SPEED_PATH, NODE_PARAMETER, PERMISSIONS_PATH,
     PRESIGN_PATH, PROFILE_PATH, REMOTES_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REQUESTS_PATH,
     SCRUB_PATH, SECONDS_PARAMETER, SET_ASIDE_DEPLOYMENT_KEY_PATH, SHARING_PATH, SLOW_REQUESTS_PATH,
-    SNAPSHOTS_PATH, STALLS_PATH, TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, USAGE_HISTORY_PATH, USERS_PATH,
-    VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH,
+    SNAPSHOTS_PATH, STALLS_PATH, STORED_MASTER_KEYS_PATH, TOPOLOGY_FILE_PATH, TOPOLOGY_PATH,
+    USAGE_HISTORY_PATH, USERS_PATH, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH,
 };
 use buckets_admin_api::{
     ADMIT_PATH, DISPENSABLE_PATH, MIGRATED_VERSION_PATH, MIGRATIONS_PATH, NEW_DISK_SETTINGS_PATH, SITES_PATH,
@@ -360,6 +360,12 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             secrets::drop_former_master_keys(call).await?;
             return Ok(None);
         }
+        (Method::Get, STORED_MASTER_KEYS_PATH) => {
+            check(Action::ServerInfo)?;
+            call.store.check_stored_key()?;
+            return Ok(None);
+        }
+        (Method::Delete, STORED_MASTER_KEYS_PATH) => to_json(&secrets::retire_stored_keys(call).await?),
         (Method::Get, DEFAULT_ENCRYPTION_PATH) => {
             check(Action::ServerInfo)?;
             to_json(&call.store.encrypts_by_default())
@@ -421,6 +427,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             | RENEW_SECRETS_PATH
             | REPLACE_DEPLOYMENT_KEY_PATH
             | SET_ASIDE_DEPLOYMENT_KEY_PATH
+            | STORED_MASTER_KEYS_PATH
             | FORMER_MASTER_KEYS_PATH,
         ) => return Err(S3Error::from(Code::MethodNotAllowed).into()),
         _ => {
@@ -477,6 +484,7 @@ fn refuse_unused_body(call: &Call<'_>, path: &str) -> S3Result<()> {
             | RENEW_SECRETS_PATH
             | REPLACE_DEPLOYMENT_KEY_PATH
             | SET_ASIDE_DEPLOYMENT_KEY_PATH
+            | STORED_MASTER_KEYS_PATH
     );
     if takes_none && matches!(call.head.framing(), Framing::Length(1..)) {
         return Err(Code::InvalidRequest.with_message(format!("{path} takes no body.")));

@@ -67,6 +67,20 @@ pub(super) async fn replace_deployment_key(call: &Call<'_>) -> AdminResult<Repla
     Ok(describe(replaced))
 }
 
+/// Replaces the deployment key with a key that the master keys in the data folders do not decrypt, and then
+/// deletes the files of those master keys.
+pub(super) async fn retire_stored_keys(call: &Call<'_>) -> AdminResult<ReplacedDeploymentKey> {
+    let call = &authorized(call).await?;
+    let replaced = call.store.retire_stored_keys().await?;
+    tracing::info!(
+        by = call.caller_name(),
+        number = replaced.key.number,
+        "the stored master key was retired"
+    );
+    call.node_admin.remove_stored_keys().await?;
+    Ok(describe(replaced))
+}
+
 /// Sets aside the deployment key, which cannot be decrypted after its master keys were lost, and continues
 /// with a new deployment key.
 pub(super) async fn set_aside_deployment_key(call: &Call<'_>) -> AdminResult<ReplacedDeploymentKey> {

@@ -170,7 +170,27 @@ pub(super) async fn describe(shared: &Shared) -> Result<Description, ObjectError
         warehouse::check_has_none(shared).await?;
         own_names = names(shared).await?;
     }
-    Ok(Description { deployment_id: shared.store.deployment_id(), group, names: own_names })
+    Ok(Description {
+        deployment_id: shared.store.deployment_id(),
+        group,
+        names: own_names,
+        uses_encryption: shared.store.uses_encryption(),
+        refuses_stored_key: shared.store.check_stored_key().is_err(),
+    })
+}
+
+/// Fails if a site of `refusing`, whose master key lies in a data folder, would receive the encrypted objects
+/// of another site of `encrypting`.
+fn check_master_keys(encrypting: &[&str], refusing: &[&str]) -> Result<(), ObjectError> {
+    for receiver in refusing {
+        if let Some(sender) = encrypting.iter().find(|sender| *sender != receiver) {
+            return refused(format!(
+                "{sender} encrypts objects, but {receiver} cannot: {}",
+                ObjectError::NoMasterKey
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the group as it will be with the new sites, and a channel to each of `sites` other than this
@@ -192,6 +212,8 @@ async fn plan<'a>(
     let mut owners: BTreeMap<String, &str> =
         names(shared).await?.into_iter().map(|name| (name, "this deployment")).collect();
     let mut channels = BTreeMap::new();
+    let mut encrypting = Vec::from_iter(shared.store.uses_encryption().then_some("this deployment"));
+    let mut refusing = Vec::from_iter(shared.store.check_stored_key().is_err().then_some("this deployment"));
     for NewSite { name, url, access_key, secret_key } in sites {
         let mut address = address(name, url, String::new())?;
         let failed =
@@ -224,6 +246,12 @@ async fn plan<'a>(
             return refused(format!(
                 "{name} and {owner} both have {items}: remove these from one of them, and they are copied from the other"
             ));
+        }
+        // A member that is added again only gets new access keys.
+        if member.is_none() {
+            encrypting.extend(found.uses_encryption.then_some(name.as_str()));
+            refusing.extend(found.refuses_stored_key.then_some(name.as_str()));
+            check_master_keys(&encrypting, &refusing)?;
         }
         owners.extend(found.names.into_iter().map(|item| (item, name.as_str())));
         let highest =

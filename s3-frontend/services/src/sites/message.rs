@@ -168,6 +168,12 @@ pub(super) struct Description {
     pub(super) group: Option<(String, u8)>,
     /// The names of the deployment's buckets and identities. Empty if it is already in a group.
     pub(super) names: Vec<String>,
+    /// Whether the deployment has encrypted objects, or has a setting that encrypts them.
+    #[serde(default)]
+    pub(super) uses_encryption: bool,
+    /// Whether the deployment refuses to encrypt because its master key lies in a data folder.
+    #[serde(default)]
+    pub(super) refuses_stored_key: bool,
 }
 
 /// A group of sites, in the form in which one of its members should record it.

@@ -7,7 +7,7 @@ use crate::client::{Client, Reply, Request};
 use crate::fixture::{ACCESS_KEY, SECRET_KEY};
 use buckets_admin_api::{
     FORMER_MASTER_KEYS_PATH, IDENTITIES_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH,
-    SET_ASIDE_DEPLOYMENT_KEY_PATH, SITES_PATH,
+    SET_ASIDE_DEPLOYMENT_KEY_PATH, SITES_PATH, STORED_MASTER_KEYS_PATH,
 };
 use buckets_env::sim::sweep;
 use serde_json::json;
@@ -145,6 +145,7 @@ fn other_changes() -> Vec<Request> {
         Request::new("POST", REPLACE_DEPLOYMENT_KEY_PATH),
         Request::new("POST", SET_ASIDE_DEPLOYMENT_KEY_PATH),
         Request::new("DELETE", FORMER_MASTER_KEYS_PATH),
+        Request::new("DELETE", STORED_MASTER_KEYS_PATH),
     ]
 }
 

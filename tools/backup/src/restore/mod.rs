@@ -113,6 +113,19 @@ impl<'a> Restore<'a> {
         &self.manifest.unsettled
     }
 
+    /// Returns whether the generation has an encrypted version whose bucket and key `is_selected` accepts.
+    /// Lists that cannot be read are skipped, because [`Restore::objects`] reports them.
+    pub fn has_encrypted(&self, is_selected: impl Fn(&str, &str) -> bool) -> Result<bool> {
+        let files = &self.files;
+        let batches = files.children(self.generation.tree, Some(LISTS_FOLDER))?;
+        let lists = batches.iter().filter_map(|batch| files.children(batch.subtree?, None).ok()).flatten();
+        let mut lines = lists.filter_map(|list| Line::parse_all(&files.read(&list).ok()?).ok()).flatten();
+        Ok(lines.any(|line| {
+            is_selected(&line.bucket, &line.key)
+                && line.version().is_ok_and(|version| version.info().encryption.is_some())
+        }))
+    }
+
     /// Restores the selected objects. This is safe to repeat, because the deployment keeps what it already
     /// has.
     pub fn objects(

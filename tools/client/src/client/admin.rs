@@ -19,10 +19,10 @@ use buckets_admin_api::{
     Quota, REMOTES_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REQUEST_PARAMETER, REQUESTS_PATH,
     RemoteChange, Remotes, RenewedSecrets, ReplacedDeploymentKey, RewindRequest, SCRUB_PATH,
     SECONDS_PARAMETER, SET_ASIDE_DEPLOYMENT_KEY_PATH, SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH,
-    STALLS_PATH, ScrubChange, ScrubChanged, ServerInfo, ServerState, SessionCredentials, SharingInfo,
-    SlowRequest, SnapshotRequest, Snapshots, Stalls, StopCheck, TOPOLOGY_FILE_PATH, TOPOLOGY_PATH,
-    TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH, UsageSample, VERIFY_PATH, VerifyRequest,
-    WARNINGS_PATH, WORKERS_PATH, Workers,
+    STALLS_PATH, STORED_MASTER_KEYS_PATH, ScrubChange, ScrubChanged, ServerInfo, ServerState,
+    SessionCredentials, SharingInfo, SlowRequest, SnapshotRequest, Snapshots, Stalls, StopCheck,
+    TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH,
+    UsageSample, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
 };
 use buckets_admin_api::{CreatedKey, SECRET_KEY_PATH, SecretKeyChange, WithQuotaUsage};
 use buckets_admin_api::{NOTIFICATION_TARGETS_PATH, NotificationTargetChange, NotificationTargetInfo};
@@ -505,6 +505,20 @@ impl AdminClient {
     /// aside, not deleted.
     pub fn set_aside_deployment_key(&self) -> Result<ReplacedDeploymentKey, AdminClientError> {
         self.ask("POST", SET_ASIDE_DEPLOYMENT_KEY_PATH, &[], b"")
+    }
+
+    /// Returns the server's explanation if it refuses to encrypt because its master key lies in a data
+    /// folder. Returns `None` otherwise, also if the server does not answer this question.
+    pub fn refusal_of_stored_key(&self) -> Option<String> {
+        match self.send("GET", STORED_MASTER_KEYS_PATH, &[], b"") {
+            Err(AdminClientError::Refused { status: 501, message, .. }) => Some(message),
+            _ => None,
+        }
+    }
+
+    /// Retires the master keys that lie in the data folders, and replaces the deployment key.
+    pub fn retire_stored_master_keys(&self) -> Result<ReplacedDeploymentKey, AdminClientError> {
+        self.ask("DELETE", STORED_MASTER_KEYS_PATH, &[], b"")
     }
 
     /// Removes the master keys that were replaced.

@@ -19,6 +19,13 @@ pub(super) enum MasterKeyCommand {
     /// it can also decrypt the new key. Existing objects stay readable, and keep the former key until they are copied. The command refuses if
     /// a node has different master keys or does not respond. See "Replace the deployment key" in docs/reference/encryption.md.
     ReplaceDeploymentKey(ChangeArgs),
+    /// Retire the master key that lies in the data folders, and replace the deployment's key; afterwards, only your own key can
+    /// decrypt objects
+    ///
+    /// Restart every node and gateway with a master key of your own first, and keep a copy of that key. The command deletes the files
+    /// master.keys and master.keys.copy from the data folders. Existing objects stay readable. The command refuses if a node has different
+    /// master keys or does not respond. See "Retire a stored key" in docs/reference/encryption.md.
+    RetireStored(ChangeArgs),
     /// Make it possible to encrypt new objects after the master key was lost; existing objects are kept in
     /// case the lost key is found
     ///
@@ -39,6 +46,7 @@ pub(super) fn run(command: MasterKeyCommand, out: &mut Output<'_>) -> Result<Exi
     match command {
         MasterKeyCommand::DropFormer(args) => drop_former(args, out),
         MasterKeyCommand::ReplaceDeploymentKey(args) => replace_deployment_key(args, out),
+        MasterKeyCommand::RetireStored(args) => retire_stored(args, out),
         MasterKeyCommand::SetAside(args) => set_aside(args, out),
     }
 }
@@ -57,6 +65,18 @@ fn replace_deployment_key(args: ChangeArgs, out: &mut Output<'_>) -> Result<Exit
     )?;
     let replaced = args.server.connect()?.replace_deployment_key()?;
     out.show(&replaced, |out| write_replaced(out, &replaced))?;
+    Ok(if replaced.late_nodes.is_empty() { Exit::Ok } else { Exit::Degraded })
+}
+
+fn retire_stored(args: ChangeArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    args.consent.ask(
+        "The master key in the data folders will be deleted or no longer work. Only your own master key will be able to decrypt objects.",
+    )?;
+    let replaced = args.server.connect()?.retire_stored_master_keys()?;
+    out.show(&replaced, |out| {
+        writeln!(out, "the stored master key is retired; keep a copy of your own key")?;
+        write_replaced(out, &replaced)
+    })?;
     Ok(if replaced.late_nodes.is_empty() { Exit::Ok } else { Exit::Degraded })
 }
 

@@ -1,5 +1,7 @@
 //! `bucketsctl upgrade`: shows the format level and finishes upgrades.
 
+mod encryption;
+
 use super::table::Table;
 use super::{Consent, CtlError, Output, ServerArgs, or_unknown};
 use buckets_admin_api::{NodeCondition, ServerInfo, TopologyChange};
@@ -51,7 +53,11 @@ pub(super) fn run(args: UpgradeArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
     let client = args.server.connect()?;
     let Some(Action::Finish) = args.action else {
         let levels = levels(&client.info()?);
-        return out.show(&levels, |out| write_text(out, &levels));
+        let changes = encryption::changes(&client)?;
+        return out.show(&levels, |out| {
+            write_text(out, &levels)?;
+            changes.iter().try_for_each(|change| writeln!(out, "{change}"))
+        });
     };
     // This dry run fails if a node does not respond or runs an older version. It cannot check gateways,
     // because no node knows their versions.

@@ -112,6 +112,10 @@ pub struct NodeArgs {
     /// get -field=keys secret/buckets"
     #[arg(long, value_name = "COMMAND", conflicts_with = "master_keys")]
     pub master_keys_command: Option<String>,
+    /// Encrypt objects even if the master key lies in a data folder, or follows from a cluster file there, so that anybody who has
+    /// the disk can decrypt them [default: BUCKETS_ACCEPT_STORED_MASTER_KEY=on, or --dev]
+    #[arg(long)]
+    pub accept_stored_master_key: bool,
     /// Accept clients' encryption keys (SSE-C) over plain HTTP, where others on the network can read them
     #[arg(long)]
     pub sse_c_over_http: bool,
@@ -205,6 +209,7 @@ impl NodeArgs {
             domains: if self.domains.is_empty() { file.domains } else { self.domains },
             master_keys: self.master_keys.or(file.master_keys),
             master_keys_command: self.master_keys_command.or(file.master_keys_command),
+            accept_stored_master_key: self.accept_stored_master_key || file.accept_stored_master_key,
             sse_c_over_http: self.sse_c_over_http || file.sse_c_over_http,
             compatibility: self.compatibility.or(file.compatibility),
             log: LogSection {

@@ -91,6 +91,8 @@ pub struct ConfigFile {
     pub master_keys: Option<PathBuf>,
     /// As `--master-keys-command`. Example: `"..."`.
     pub master_keys_command: Option<String>,
+    /// As `--accept-stored-master-key`.
+    pub accept_stored_master_key: bool,
     /// As `--sse-c-over-http`.
     pub sse_c_over_http: bool,
     /// As `--compatibility`.

@@ -23,7 +23,7 @@ pub use redirects::RedirectsSection;
 use crate::audit::AuditSection;
 use crate::keys::credentials::{self, CREDENTIALS_FILE, CredentialsSection};
 use crate::keys::https::CertificateFiles;
-use crate::keys::master_keys::{KeySource, MASTER_KEYS_FILE, MASTER_KEYS_VARIABLE};
+use crate::keys::master_keys::{ACCEPT_STORED_VARIABLE, KeySource, MASTER_KEYS_FILE, MASTER_KEYS_VARIABLE};
 use crate::keys::tls::{TlsFiles, TlsSection};
 use crate::telemetry::TelemetrySection;
 use crate::text::age::AgeLimit;
@@ -127,6 +127,8 @@ pub struct NodeConfig {
     /// The source of the master keys for server-side encryption. If it is still `None` after the disks are
     /// opened, [`crate::keys::master_keys::load_own`] looks for a key file next to the root credentials.
     pub master_keys: Option<KeySource>,
+    /// Whether objects may be encrypted under a master key that the disks reveal.
+    pub accepts_stored_master_key: bool,
     /// Whether clients may send encryption keys over plain HTTP.
     pub sse_c_over_http: bool,
     /// Whether the node behaves like AWS or like MinIO where the two differ.
@@ -373,6 +375,9 @@ impl NodeArgs {
                     dev.as_ref().map(|directory| KeySource::File(directory.join(MASTER_KEYS_FILE)))
                 }
             },
+            accepts_stored_master_key: file.accept_stored_master_key
+                || dev.is_some()
+                || env(ACCEPT_STORED_VARIABLE).is_some_and(|value| value == "on"),
             sse_c_over_http: file.sse_c_over_http,
             compatibility: file.compatibility.unwrap_or_default(),
             minio: MinioOptions::default(),

@@ -58,20 +58,12 @@ pub(super) fn restore_master_key(config: &NodeConfig, assembly: &Assembly) {
 }
 
 /// Adopts the settings of disks on which `bucketsd server` has stored a master key, regardless of how the
-/// node is started. Sets `is_server`, which selects the file sizes, and uses the stored key unless other
-/// master keys are configured.
+/// node is started. Sets `is_server`, which selects the file sizes, and uses the stored key. If other
+/// master keys are configured, the stored key only decrypts.
 pub(super) fn adopt_master_key(config: &mut NodeConfig, assembly: &Assembly) {
     let Some(path) = crate::minio_cli::master_key_on_disks(assembly) else { return };
     config.is_server = true;
-    match config.master_keys {
-        None => config.master_keys = Some(KeySource::OnDisk(path)),
-        Some(KeySource::Minio { .. }) => {}
-        Some(_) => tracing::warn!(
-            "{} is not used, because master keys are configured: if data was encrypted with its key, add \
-             that key to the master keys for one start",
-            path.display()
-        ),
-    }
+    config.master_keys.get_or_insert(KeySource::OnDisk(path));
 }
 
 /// Defaults `hard_disks` to true if a fast device is configured or any disk was formatted with one. The disks

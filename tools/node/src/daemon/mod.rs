@@ -31,6 +31,7 @@ pub mod set_up;
 mod sftp;
 mod shown_settings;
 mod sizing;
+mod stored_keys;
 mod superseded;
 mod systemd;
 
@@ -60,7 +61,7 @@ use buckets_engine::sizing::Sizing;
 use buckets_env::real::StartError;
 use buckets_identity::IdentityProviders;
 use buckets_integrations::{Integrations, IntegrationsError, RemoteClients, Vault, WhenFull};
-use buckets_ring::assembly::AssemblyError;
+use buckets_ring::assembly::{Assembly, AssemblyError};
 use buckets_s3::server::{ConsoleFiles, Limits, Options, RootKey, Serves, Trace};
 use buckets_sftp::SftpSection;
 use buckets_tls::ServedCertificates;
@@ -320,7 +321,7 @@ fn run_node(
             tracing::warn!(node = %name, "redirects.urls names a node that the deployment does not have");
         }
     }
-    let options = node_options(&config, &origin, sizing)?;
+    let options = node_options(&config, &assembly, &origin, sizing)?;
     let event_targets = config.events.start()?;
     let replication = config.replication.start()?;
     let audit = config.audit.start(&map.own_node().name)?;
@@ -503,7 +504,12 @@ fn run_node(
     Err(DaemonError::Restart(program.execute()))
 }
 
-fn node_options(config: &NodeConfig, origin: &Origin, sizing: Sizing) -> Result<NodeOptions, DaemonError> {
+fn node_options(
+    config: &NodeConfig,
+    assembly: &Assembly,
+    origin: &Origin,
+    sizing: Sizing,
+) -> Result<NodeOptions, DaemonError> {
     Ok(NodeOptions {
         cache_bytes: config
             .cache_bytes
@@ -541,6 +547,7 @@ fn node_options(config: &NodeConfig, origin: &Origin, sizing: Sizing) -> Result<
                 own
             }
         },
+        stored_keys: stored_keys::find(config, assembly),
         key_service: match &config.kms {
             Some(kms) => Some(Arc::new(Vault::start(kms)?)),
             None => None,

@@ -26,6 +26,8 @@ use std::{io, thread};
 use zeroize::Zeroizing;
 
 pub const MASTER_KEYS_VARIABLE: &str = "BUCKETS_MASTER_KEYS";
+/// The variable that has the effect of `--accept-stored-master-key` if it is `on`.
+pub(crate) const ACCEPT_STORED_VARIABLE: &str = "BUCKETS_ACCEPT_STORED_MASTER_KEY";
 /// Name of the key file that a node generates itself. The file is in the directory of the root credentials
 /// or, with `bucketsd server`, in the system directory of each disk.
 pub const MASTER_KEYS_FILE: &str = "master.keys";
@@ -51,8 +53,8 @@ pub enum KeySource {
     /// The key file that `bucketsd server` generated on a disk. Its permissions are not checked, because some
     /// container volumes do not support file modes.
     OnDisk(PathBuf),
-    /// The key in MINIO_KMS_SECRET_KEY, plus the key file, if any, that the node generated before this
-    /// variable was set. Either key can decrypt.
+    /// The key in MINIO_KMS_SECRET_KEY, plus the key file, if any, that the node generated beside its root
+    /// credentials before this variable was set. Either key can decrypt.
     Minio {
         key: GivenKey,
         stored: Option<PathBuf>,
@@ -104,13 +106,7 @@ pub fn load(source: &KeySource, create_file: bool) -> Result<Arc<OnceLock<Master
         }
         KeySource::Command(command) => from_command(command.clone(), START_MAX),
         KeySource::Minio { key, stored } => Ok(Arc::new(with_stored(key, stored.as_deref())?.into())),
-        KeySource::OnDisk(path) => {
-            tracing::info!(
-                "the master key for encrypted objects is in {}, so whoever has the disk can decrypt them; to prevent that, set {MASTER_KEYS_VARIABLE} or master_keys before the first start",
-                path.display()
-            );
-            Ok(Arc::new(read_with_any_mode(path)?.beside_derived().into()))
-        }
+        KeySource::OnDisk(path) => Ok(Arc::new(read_with_any_mode(path)?.beside_derived().into())),
     }
 }
 
@@ -123,7 +119,7 @@ fn with_stored(key: &GivenKey, stored: Option<&Path>) -> Result<MasterKeys, Mast
         return parse(&given, "MINIO_KMS_SECRET_KEY");
     };
     tracing::warn!(
-        "the key in {} decrypts objects even without MINIO_KMS_SECRET_KEY: see \"Keys in the folders\" in docs/reference/server.md",
+        "the key in {} decrypts objects even without MINIO_KMS_SECRET_KEY: see \"Change the master key\" in docs/reference/encryption.md",
         path.display()
     );
     let both = Zeroizing::new(format!("{}\n{}", *read_text(path)?, *given));
@@ -197,7 +193,7 @@ fn read(path: &Path) -> Result<MasterKeys, MasterKeysError> {
     read_with_any_mode(path)
 }
 
-fn read_with_any_mode(path: &Path) -> Result<MasterKeys, MasterKeysError> {
+pub(crate) fn read_with_any_mode(path: &Path) -> Result<MasterKeys, MasterKeysError> {
     parse(&read_text(path)?, &path.display().to_string())
 }
 

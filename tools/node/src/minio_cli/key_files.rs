@@ -11,6 +11,7 @@ use crate::cluster::{CLUSTER_FILE, ClusterFile};
 use crate::keys::credentials::{CREDENTIALS_FILE, Credentials, write_secret};
 use crate::keys::master_keys::{self, MASTER_KEYS_FILE};
 use crate::local_disks::{self, system_dir};
+use buckets_engine::encryption::{MasterKeys, StoredKeys};
 use buckets_engine::map::NodeMap;
 use buckets_env::Env;
 use buckets_ring::Endpoint;
@@ -85,12 +86,34 @@ pub(crate) fn master_key_on_disks(assembly: &Assembly) -> Option<PathBuf> {
     find(&disks, MASTER_KEYS_FILE)
 }
 
+/// Returns the path and the keys of each intact master key file on the disks, second copies first.
+pub(crate) fn master_keys_on_disks(disks: &[Endpoint]) -> Vec<(PathBuf, MasterKeys)> {
+    let files = [MASTER_KEYS_COPY, MASTER_KEYS_FILE].into_iter().flat_map(|name| read_all(disks, name));
+    files
+        .filter_map(|file| Some((file.path, master_keys::parse(&file.text?, MASTER_KEYS_FILE).ok()?)))
+        .collect()
+}
+
+/// Deletes the master key files on the disks of this node that contain only `retired` keys. A file with
+/// another key is kept, because nothing proves that this key is not needed.
+pub(crate) fn remove_master_keys(map: &NodeMap, retired: &StoredKeys) -> Result<(), String> {
+    let disks: Vec<Endpoint> =
+        map.disks_of(map.own).filter_map(|(_, disk)| disk.path.to_str()?.parse().ok()).collect();
+    for (path, _) in master_keys_on_disks(&disks).into_iter().filter(|(_, keys)| retired.includes(keys)) {
+        let sync_folder = |()| path.parent().map_or(Ok(()), |folder| fs::File::open(folder)?.sync_all());
+        fs::remove_file(&path).and_then(sync_folder).map_err(|error| {
+            format!("the key is retired, but {} cannot be deleted: {error}", path.display())
+        })?;
+    }
+    Ok(())
+}
+
 /// Restores the master key file from its second copy if no disk has an intact file. The copy is renamed,
 /// which needs no free space. If the file is intact and the second copy is damaged or outdated, the copy is
 /// removed so that it is written again.
 ///
 /// `has_other_keys` means that master keys are configured elsewhere. In that case a missing file stays
-/// missing, because removing the file is how an operator retires its key.
+/// missing, because the operator may have removed the file to retire its key.
 pub(crate) fn restore_master_key(disks: &[Endpoint], has_other_keys: bool) {
     let copies = read_all(disks, MASTER_KEYS_COPY);
     let Some(copy) = best(&copies) else { return };
@@ -127,9 +150,7 @@ pub(crate) fn restore_master_key(disks: &[Endpoint], has_other_keys: bool) {
                 );
             }
         }
-        (None, _) if has_other_keys => {
-            tracing::warn!("{name} is not used, but has a former master key: move it to your backup, too");
-        }
+        (None, _) if has_other_keys => {}
         (None | Some(KeyFile { text: None, .. }), Some(_)) => match restore() {
             Ok(()) => {
                 tracing::warn!("{} was missing or damaged, and was restored from {name}", path.display())

@@ -35,7 +35,10 @@ mod volume_checks;
 pub use args::server_arguments;
 pub use environment::Environment;
 pub use error::ServerError;
-pub(crate) use key_files::{copy_to_new_disks, master_key_on_disks, report_disk_changes, restore_master_key};
+pub(crate) use key_files::{
+    copy_to_new_disks, master_key_on_disks, master_keys_on_disks, remove_master_keys, report_disk_changes,
+    restore_master_key,
+};
 pub(crate) use minio_volume::{former_volume, open_volume};
 pub use minio_volume::{ignored_settings, static_key};
 pub use settings::{Server, local_access};
@@ -237,7 +240,7 @@ impl Server {
     }
 
     /// Compares the command line with the disks that were found, and points `config` to the key files on
-    /// these disks: root's credentials and, with MINIO_KMS_SECRET_KEY, a master key that was stored earlier.
+    /// these disks or, with MINIO_KMS_SECRET_KEY, to a master key that was generated earlier outside the disks.
     pub(crate) fn adopt(&self, config: &mut NodeConfig, assembly: &Assembly) -> Result<(), ServerError> {
         let topology = &assembly.topology;
         if let Some(node) = config.cluster.as_ref().and_then(|cluster| cluster.node.as_ref())
@@ -262,8 +265,8 @@ impl Server {
             disks.first().map(|disk| system_dir(disk).join(CREDENTIALS_FILE))
         };
         if let Some(KeySource::Minio { stored, .. }) = &mut config.master_keys {
-            *stored =
-                master_keys.or(Some(default.with_file_name(MASTER_KEYS_FILE)).filter(|path| path.exists()));
+            *stored = Some(default.with_file_name(MASTER_KEYS_FILE))
+                .filter(|path| master_keys.is_none() && path.exists());
         }
         if config.credentials.file.is_none()
             && let Some(file) = key_files::find(&disks, CREDENTIALS_FILE).or(new)

@@ -1,4 +1,4 @@
-//! Reports which nodes are missing the master key, and how to recover.
+//! Reports which nodes are missing the master key, whether the disks reveal that key, and how to recover.
 //!
 //! Invariant: `bucketsctl master-key set-aside`, which continues with a new key, is advised only if every
 //! node has reported that none of its master keys decrypts the deployment key.
@@ -6,6 +6,7 @@
 use crate::status::concern_builder::concern;
 use buckets_admin_api::{Concern, Severity};
 use buckets_engine::object::status::{NodeStatus, PeerStatus};
+use buckets_engine::object::store::Store;
 use buckets_engine::report::{NodeReport, work};
 
 pub(super) fn lacks_key(report: &NodeReport) -> bool {
@@ -39,4 +40,26 @@ pub(super) fn of_missing_key(status: &NodeStatus) -> Option<Concern> {
 pub(super) fn of_keys_set_aside(count: usize) -> Option<Concern> {
     let detail = "objects that were encrypted before cannot be read; if you find the key, add it to the master keys of all nodes, and restart them";
     (count > 0).then(|| concern(Severity::Note, "a lost master key was set aside", detail))
+}
+
+/// Returns a concern if the deployment uses encryption although its disks reveal the master key, unless the
+/// operator has accepted that. The command that retires the key is in the text, because a restart comes first.
+pub(super) fn of_stored_key(store: &Store, status: &NodeStatus) -> Option<Concern> {
+    if store.check_stored_key().is_ok() || !store.uses_encryption() {
+        return None;
+    }
+    let restart = "restart all nodes with a key of your own in MINIO_KMS_SECRET_KEY, BUCKETS_MASTER_KEYS or master_keys";
+    let accept = "to encrypt with the stored key instead, restart all nodes with --accept-stored-master-key";
+    Some(match status.deployment_key {
+        Some(_) => concern(
+            Severity::Warning,
+            "a master key in the data folders decrypts the encrypted objects",
+            format!("{restart}, and then run `bucketsctl master-key retire-stored`; {accept}"),
+        ),
+        None => concern(
+            Severity::Warning,
+            "uploads that need encryption are refused, because the master key lies in the data folders",
+            format!("{restart}; {accept}"),
+        ),
+    })
 }

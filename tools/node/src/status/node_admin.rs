@@ -2,6 +2,7 @@
 //! operators see and change through the admin API.
 
 use crate::flush_mode;
+use crate::minio_cli::remove_master_keys;
 use crate::status::concern_builder::{concern, count};
 use crate::status::last_answer::{Answer, Asker, LastAnswer};
 use crate::status::metrics::{
@@ -256,15 +257,21 @@ impl NodeAdmin for StoreAdmin {
             let is_complete = status.nodes.iter().all(|node| node.report.is_some());
             let links = self.store.broken_links();
             let missing_key = master_key::of_missing_key(status);
+            let stored_key = master_key::of_stored_key(&self.store, status);
             let is_well = is_complete
                 && links.is_empty()
                 && info.key_service_failures.is_empty()
-                && missing_key.is_none();
+                && missing_key.is_none()
+                && stored_key.is_none();
             let verdict = if is_well { info.verdict } else { info.verdict.max(Verdict::Degraded) };
             let not_ready = self.ready().err();
             let mut info =
                 health_summary::explained(ServerInfo { verdict, not_ready, moves_wait_until, ..info });
             broken_links::explain(&mut info, &links);
+            if let Some(concern) = stored_key {
+                info.summary = format!("{}; {}", concern.title, info.summary);
+                info.attention.push(concern);
+            }
             info.attention.extend(changed_nodes::concerns(&self.options.map));
             needed_disks::correct_advice(&self.store, &self.options.map, &mut info.attention).await;
             info.attention.sort_by_key(|concern| concern.severity);
@@ -283,6 +290,16 @@ impl NodeAdmin for StoreAdmin {
             info.attention
                 .extend(self.options.former_volume.iter().filter_map(|former| former.left_out.clone()));
             Ok(info)
+        }
+        .boxed_local()
+    }
+
+    fn remove_stored_keys(&self) -> LocalBoxFuture<'_, Result<(), ObjectError>> {
+        async move {
+            let map = self.options.map.clone();
+            let retired = self.store.stored_keys().clone();
+            let removed = self.store.compute(move || remove_master_keys(&map, &retired)).await;
+            removed.map_err(|_| ObjectError::SlowDown)?.map_err(ObjectError::Conflict)
         }
         .boxed_local()
     }
@@ -467,7 +484,11 @@ impl NodeAdmin for StoreAdmin {
                     )
                 }
                 TopologyChange::FinishUpgrade {} => {
-                    Change::RaiseLevel { level: self.store.level_after_upgrade().await? }
+                    let level = self.store.level_after_upgrade().await?;
+                    if level > self.store.topology().level {
+                        self.store.check_stored_key_for_upgrade()?;
+                    }
+                    Change::RaiseLevel { level }
                 }
                 change => {
                     let throttle = self.store.topology().throttle;

@@ -24,8 +24,10 @@ impl From<ObjectError> for S3Error {
             ObjectError::WrongKey => Code::InvalidRequest
                 .with_message("The provided encryption parameters did not match the ones used originally."),
             ObjectError::NoMasterKey => Code::NotImplemented.with_message(
-                "This node cannot encrypt or decrypt objects, because it does not have the deployment's master key. Its operator must set \
-                 BUCKETS_MASTER_KEYS or master_keys. If a key is lost, `bucketsctl info` says what to do.",
+                "This node cannot encrypt or decrypt objects, because it does not have the deployment's master key, or because that key \
+                 lies in a data folder, where it protects nothing. Its operator must set MINIO_KMS_SECRET_KEY (with `bucketsd server`), \
+                 BUCKETS_MASTER_KEYS or master_keys, or accept the stored key with --accept-stored-master-key \
+                 (BUCKETS_ACCEPT_STORED_MASTER_KEY=on). If objects were encrypted before, `bucketsctl info` says what to do.",
             ),
             ObjectError::KeyRefused(why) => Code::KmsNotFoundException.with_message(why),
             ObjectError::Locked => {

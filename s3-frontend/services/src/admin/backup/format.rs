@@ -70,6 +70,11 @@ impl Bucket {
         self.replication.is_some()
     }
 
+    /// Whether the bucket has a default encryption.
+    pub fn encrypts(&self) -> bool {
+        self.settings.contains_key(short_field(Short::Encryption))
+    }
+
     /// Whether versioning is enabled or suspended.
     pub fn has_versions(&self) -> bool {
         self.settings.contains_key(short_field(Short::Versioning))
@@ -144,6 +149,12 @@ pub struct PreparedBucket {
 }
 
 impl Backup {
+    /// Whether the deployment or one of its buckets has a default encryption.
+    pub fn encrypts(&self) -> bool {
+        self.buckets.iter().any(Bucket::encrypts)
+            || self.records.iter().any(|record| record.name == "default-encryption")
+    }
+
     /// Encodes the backup as a file that is encrypted with `passphrase`. `salt` must be random, so that each
     /// derived key encrypts only one file and the nonce can be constant.
     pub fn encrypt(&self, passphrase: &str, salt: [u8; 32]) -> Vec<u8> {

@@ -7,7 +7,7 @@
 //!   repeated, unless `--accept-loss` is given.
 
 use super::target::{TargetArgs, tell};
-use super::{Run, later_keys, other, post_encrypted, tell_left_out, without_buckets};
+use super::{Run, later_keys, other, post_encrypted, refuse_encrypted, tell_left_out, without_buckets};
 use crate::ctl::identity::date;
 use crate::ctl::{CtlError, Output, ServerArgs};
 use buckets_admin_api::backup::{BUCKET_PATH, LaterKey};
@@ -103,6 +103,7 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
             export = export.for_trial();
             tell("this is a trial: tiers, targets, gateway buckets, and the rules for lifecycle, replication and events are left out");
         }
+        check_encryption(&client, open, &export, &args.only)?;
         let restoring = Restoring { open, client, force: args.force, accept_loss: args.accept_loss, disable_later_keys: args.disable_later_keys };
         let report =
             if args.only.is_empty() { restoring.deployment(export)? } else { restoring.places(&export, &args.only)? };
@@ -156,6 +157,33 @@ fn check_fit_for_trial(client: &AdminClient, export: &Backup) -> Result<(), CtlE
         }
         None => Ok(()),
     }
+}
+
+/// Fails if the restore would need encryption, and the deployment refuses to encrypt with its stored key.
+/// `only` contains the values of `--only`.
+fn check_encryption(
+    client: &AdminClient,
+    open: &Restore<'_>,
+    export: &Backup,
+    only: &[String],
+) -> Result<(), CtlError> {
+    let Some(why) = client.refusal_of_stored_key() else { return Ok(()) };
+    let places: Vec<(&str, &str)> = match only {
+        [] => export.buckets.iter().map(|bucket| (bucket.name.as_str(), "")).collect(),
+        only => only.iter().map(|place| place.split_once('/').unwrap_or((place, ""))).collect(),
+    };
+    let is_named = |bucket: &Bucket| places.iter().any(|(name, _)| *name == bucket.name);
+    let has_setting = match only {
+        [] => export.encrypts(),
+        _ => export.buckets.iter().any(|bucket| bucket.encrypts() && is_named(bucket)),
+    };
+    let is_selected = |bucket: &str, key: &str| {
+        places.iter().any(|(name, prefix)| *name == bucket && key.starts_with(prefix))
+    };
+    if has_setting || open.has_encrypted(is_selected)? {
+        return refuse_encrypted(&why);
+    }
+    Ok(())
 }
 
 fn tell_outside_stores(export: &Backup) {

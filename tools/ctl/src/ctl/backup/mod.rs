@@ -176,6 +176,10 @@ fn fetch(client: &AdminClient) -> Result<Backup, CtlError> {
     Ok(backup)
 }
 
+fn refuse_encrypted<T>(why: &str) -> Result<T, CtlError> {
+    other(format!("nothing was restored, because the backup needs encryption: {why}"))
+}
+
 pub(super) fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     let (false, Some(file), Some(passphrase_file)) = (args.abandon, &args.file, &args.passphrase_file) else {
         return abandon(&args.server.connect()?, out);
@@ -194,6 +198,12 @@ pub(super) fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, C
         .collect();
     let goal = if args.finish { Stage::Finished } else { Stage::Prepared };
     let run = Run { client: args.server.connect()?, source: backup.source.clone(), goal };
+    if backup.encrypts()
+        && !args.finish
+        && let Some(why) = run.client.refusal_of_stored_key()
+    {
+        return refuse_encrypted(&why);
+    }
     let before = run.step(Step::Begin { force: args.force })?;
     if before < goal {
         let done = run.restore(&backup);

@@ -202,6 +202,12 @@ impl SourceBucket {
         self.bucket.settings.as_ref()?.get("versioning")?["Status"].as_str()
     }
 
+    /// Returns whether the bucket has a default encryption.
+    pub(in crate::ctl) fn encrypts(&self) -> bool {
+        let setting = self.bucket.settings.as_ref().and_then(|settings| settings.get("encryption"));
+        setting.is_some_and(|setting| setting["Rule"].get("ApplyServerSideEncryptionByDefault").is_some())
+    }
+
     /// Removes the CORS rules, so that the destination's default decides which origins may send requests.
     pub(in crate::ctl) fn remove_cors(&mut self) {
         self.bucket.settings.get_or_insert_default().remove("cors");

@@ -124,12 +124,16 @@ impl Migration<'_> {
     fn begin_all(&self, args: &TaskArgs, out: &mut Output<'_>) -> Result<Vec<String>, CtlError> {
         let (running, finished): (Vec<_>, Vec<_>) =
             self.live_buckets(args)?.into_iter().partition(|live| live.from.is_some());
+        let mut buckets = self.other_buckets(args, &finished)?;
+        self.check_encryption(
+            buckets.iter().filter(|bucket| running.iter().all(|live| live.bucket != bucket.name)),
+        )?;
         if args.users {
             self.show(self.source.copy_users(self.destination, self.is_dry_run)?, out)?;
         }
         finished.iter().for_each(leave_out);
         let mut begun = Vec::new();
-        for bucket in self.other_buckets(args, &finished)?.iter_mut().take_while(|_| !self.is_stopped()) {
+        for bucket in buckets.iter_mut().take_while(|_| !self.is_stopped()) {
             let from =
                 running.iter().find(|live| live.bucket == bucket.name).and_then(|live| live.from.as_ref());
             if let Err(why) = self.check_destination(args, &bucket.name, from) {

@@ -13,6 +13,7 @@ mod compare;
 mod copy;
 mod drive_reader;
 mod dry_run;
+mod encryption;
 mod finish;
 mod free;
 pub(super) mod from_disks;
@@ -304,13 +305,14 @@ pub(super) fn run(
     }
 
     let began = Instant::now();
-    if args.users {
-        migration.show(source.copy_users(&destination, args.dry_run)?, out)?;
-    }
     let found = match others {
         Some(others) => others,
         None => source.buckets(args.bucket, &|name, why| migration.report(name, why))?,
     };
+    migration.check_encryption(&found)?;
+    if args.users {
+        migration.show(source.copy_users(&destination, args.dry_run)?, out)?;
+    }
     let mut buckets = Vec::new();
     for bucket in found {
         if migration.apply_settings(&bucket, false, out)? {

@@ -1,0 +1,35 @@
+//! Finds the master keys that a node's own disks reveal.
+
+use crate::cluster::CLUSTER_FILE;
+use crate::config::NodeConfig;
+use crate::keys::master_keys::{self, KeySource, MASTER_KEYS_FILE};
+use crate::local_disks::{self, system_dir};
+use crate::minio_cli::master_keys_on_disks;
+use buckets_engine::encryption::StoredKeys;
+use buckets_ring::Endpoint;
+use buckets_ring::assembly::Assembly;
+use std::path::{Path, PathBuf};
+
+/// Returns the keys that `bucketsd server` has stored on the disks, and the keys of configured files that lie
+/// in a data folder.
+pub(super) fn find(config: &NodeConfig, assembly: &Assembly) -> StoredKeys {
+    let disks: Vec<Endpoint> = assembly.members.iter().map(|member| member.endpoint.clone()).collect();
+    let folders = local_disks::ask_all(&disks, |disk| Path::new(disk.path()).canonicalize().ok());
+    let folders: Vec<PathBuf> = folders.into_iter().flatten().flatten().collect();
+    let is_in_folder = |path: &Path| {
+        path.canonicalize().is_ok_and(|path| folders.iter().any(|folder| path.starts_with(folder)))
+    };
+    let configured = match &config.master_keys {
+        Some(KeySource::File(path) | KeySource::OnDisk(path)) => Some(path.clone()),
+        Some(KeySource::Minio { stored, .. }) => stored.clone(),
+        Some(KeySource::Environment | KeySource::Command(_)) => None,
+        None => Some(config.credentials_file.with_file_name(MASTER_KEYS_FILE)),
+    };
+    let mut files: Vec<_> = master_keys_on_disks(&disks).into_iter().map(|(_, keys)| keys).collect();
+    let configured = configured.filter(|path| is_in_folder(path));
+    files.extend(configured.and_then(|path| master_keys::read_with_any_mode(&path).ok()));
+    let has_secret = config.cluster.as_ref().is_some_and(|cluster| is_in_folder(&cluster.file.path))
+        || local_disks::ask_all(&disks, |disk| system_dir(disk).join(CLUSTER_FILE).exists())
+            .contains(&Some(true));
+    StoredKeys { files, has_secret, are_accepted: config.accepts_stored_master_key }
+}

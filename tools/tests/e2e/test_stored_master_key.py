@@ -1,0 +1,197 @@
+"""A deployment encrypts with a master key that lies in its data folders only if its operator has accepted that."""
+
+import base64
+import contextlib
+
+import pytest
+
+from bucketsd import BINARIES, run, wait_until
+from errors import refused
+from generations import Backup
+from server_command import ACCEPT_STORED_KEY, BODY, Server, give_urls
+from test_upgrade import RELEASE_COMMIT, RELEASE_LEVEL, binaries_of
+
+DEFAULT = {ACCEPT_STORED_KEY: ""}
+OWN_KEY = {**DEFAULT, "MINIO_KMS_SECRET_KEY": "main:" + base64.b64encode(b"Z" * 32).decode()}
+SSE_S3 = {"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]}
+ADVICE = ["MINIO_KMS_SECRET_KEY", "--accept-stored-master-key"]
+
+
+def restart(nodes, variables):
+    for node in nodes:
+        assert node.process is None or node.terminate() == 0
+        node.variables = variables
+    for node in nodes:
+        node.spawn()
+    for node in nodes:
+        node.wait_ready(120)
+
+
+def put_encrypted(node, key="object"):
+    node.client(retries=3).put_object(Bucket="kept", Key=key, Body=BODY, ServerSideEncryption="AES256")
+
+
+def is_refusal(done):
+    return done.returncode == 1 and all(word in done.stderr for word in ADVICE)
+
+
+def concerns(node):
+    return [one["detail"] for one in node.info()["attention"] if "in the data folders" in one["title"]]
+
+
+def salvages_plain_text(node, out):
+    """Whether the folder of the stopped node is enough to read the object."""
+    run("bucketsctl", "salvage", *node.folders, "--to", out)
+    return any(file.read_bytes() == BODY for file in out.rglob("*") if file.is_file())
+
+
+def test_encryption_is_refused_until_the_node_has_a_key_of_the_operator(tmp_path):
+    with Server("data", **DEFAULT) as node:
+        s3 = node.start().client()
+        s3.create_bucket(Bucket="kept")
+        s3.put_object(Bucket="kept", Key="plain", Body=b"plain")
+        for request in (
+            lambda: put_encrypted(node),
+            lambda: s3.put_object(Bucket="kept", Key="kms", Body=BODY, ServerSideEncryption="aws:kms", SSEKMSKeyId="any"),
+            lambda: s3.create_multipart_upload(Bucket="kept", Key="parts", ServerSideEncryption="AES256"),
+            lambda: s3.copy_object(Bucket="kept", Key="copy", CopySource="kept/plain", ServerSideEncryption="AES256"),
+            lambda: s3.put_bucket_encryption(Bucket="kept", ServerSideEncryptionConfiguration=SSE_S3),
+        ):
+            with refused(501) as seen:
+                request()
+            assert all(word in seen.answer["Error"]["Message"] for word in ADVICE)
+        assert is_refusal(node.control("bucket", "default-encryption", "on"))
+        assert node.control("info").returncode == 0 and not concerns(node)
+
+        restart([node], {**DEFAULT, "MINIO_KMS_AUTO_ENCRYPTION": "on"})
+        with refused(501):
+            node.client().put_object(Bucket="kept", Key="automatic", Body=BODY)
+        assert concerns(node)
+
+        restart([node], OWN_KEY)
+        put_encrypted(node)
+        node.control("bucket", "default-encryption", "on", check=True)
+        assert node.has_encrypted() and node.control("info").returncode == 0
+        assert node.terminate() == 0 and not salvages_plain_text(node, tmp_path)
+
+
+def test_a_stored_key_is_recognized_wherever_it_is_configured():
+    with Server("data", **DEFAULT) as node:
+        node.start().client().create_bucket(Bucket="kept")
+        stored = (node.directory / "data/.buckets.sys/master.keys").read_text()
+        restart([node], {**DEFAULT, "BUCKETS_MASTER_KEYS": stored + "5a" * 32})
+        with refused(501):
+            put_encrypted(node)
+        (keys := node.directory / "data/own.keys").touch(0o600)
+        keys.write_text("5a" * 32)
+        node.arguments += ["--master-keys", keys]
+        restart([node], DEFAULT)
+        with refused(501):
+            put_encrypted(node)
+        node.arguments += ["--accept-stored-master-key"]
+        restart([node], DEFAULT)
+        put_encrypted(node)
+        assert node.has_encrypted() and node.control("info").returncode == 0
+
+
+def retire(nodes):
+    """Follows the advice of `info` in a deployment that has encrypted with its stored key."""
+    first, last = nodes[0], nodes[-1]
+    restart(nodes, DEFAULT)
+    put_encrypted(last, "meanwhile")
+    with refused(501):
+        last.client().put_bucket_encryption(Bucket="kept", ServerSideEncryptionConfiguration=SSE_S3)
+    (advice,) = concerns(first)
+    assert "bucketsctl master-key retire-stored" in advice and first.control("info").returncode == 3
+    assert "first restart all nodes" in first.control("master-key", "retire-stored", "--yes").stderr
+
+    restart(nodes, OWN_KEY)
+    assert last.has_encrypted() and concerns(last)
+    assert "bucketsctl master-key retire-stored" in first.control("master-key", "drop-former", "--yes").stderr
+    assert "deployment key 2" in first.control("master-key", "retire-stored", "--yes", check=True).stdout
+    assert not list(first.directory.rglob("master.keys*"))
+    wait_until(lambda: last.control("info").returncode == 0, 60, last.info)
+    last.client().put_bucket_encryption(Bucket="kept", ServerSideEncryptionConfiguration=SSE_S3)
+    restart(nodes, OWN_KEY)
+    assert last.has_encrypted() and not concerns(last)
+
+
+@pytest.mark.parametrize("folders", ["data", "disk{1...4}"])
+def test_one_command_retires_the_stored_key(folders, tmp_path):
+    with Server(folders) as node:
+        node.start().store_encrypted()
+        assert node.terminate() == 0 and salvages_plain_text(node, tmp_path / "before")
+        retire([node])
+        assert node.terminate() == 0 and not salvages_plain_text(node, tmp_path / "after")
+
+
+def test_the_secret_of_a_cluster_counts_as_a_stored_key():
+    with contextlib.ExitStack() as stack:
+        nodes = [stack.enter_context(Server()) for _ in range(3)]
+        give_urls(nodes)
+        restart(nodes, DEFAULT)
+        with refused(501):
+            nodes[0].store_encrypted()
+        restart(nodes, {})
+        put_encrypted(nodes[1])
+        retire(nodes)
+        restart(nodes, DEFAULT)
+        with refused(501):
+            nodes[0].has_encrypted()
+
+
+def test_nothing_is_copied_to_a_deployment_that_refuses_to_encrypt(tmp_path):
+    with Server("data", **OWN_KEY) as source, Server("data", **DEFAULT) as target:
+        source.start().store_encrypted()
+        target.start()
+        backup = Backup(tmp_path)
+        backup.make(source, "--init")
+        (keys := tmp_path / "keys.toml").write_text(f'access_key = "{source.access_key}"\nsecret_key = "{source.secret_key}"\n')
+        keys.chmod(0o600)
+        (secret := tmp_path / "secret").write_text(target.secret_key)
+        migrate = ["migrate", source.endpoint, "--source-credentials", keys]
+        remote = ["--remote-access-key", target.access_key, "--remote-secret-file", secret]
+        for done in (
+            backup.restore(target, status=1),
+            backup.restore(target, "--only", "kept", status=1),
+            target.control(*migrate),
+            target.control(*migrate, "--live"),
+            source.control("site", "add", "west", target.endpoint, *remote, "--own-name", "east"),
+            target.control("site", "add", "east", source.endpoint, *remote, "--own-name", "west"),
+        ):
+            assert is_refusal(done), done
+        assert target.client().list_buckets()["Buckets"] == []
+
+        restart([target], OWN_KEY)
+        backup.restore(target)
+        assert target.has_encrypted()
+
+
+@pytest.mark.long
+@pytest.mark.alone
+def test_an_upgrade_is_finished_only_after_the_stored_key_is_retired():
+    release = binaries_of(RELEASE_COMMIT, "BUCKETS_RELEASE_BINARIES")
+    with Server("data", **DEFAULT) as node:
+        node.binaries = release
+        s3 = node.start().client()
+        s3.create_bucket(Bucket="payroll")
+        s3.put_bucket_encryption(Bucket="payroll", ServerSideEncryptionConfiguration=SSE_S3)
+        assert "bucket payroll: if the master key lies in the data folders" in node.control("upgrade", check=True).stdout
+        node.store_encrypted()
+        assert "the encrypted objects, the default encryption of the bucket payroll:" in node.control("upgrade", check=True).stdout
+
+        node.binaries = BINARIES
+        restart([node], DEFAULT)
+        node.client().put_object(Bucket="payroll", Key="new", Body=BODY)
+        for more in ("--dry-run", "--yes"):
+            assert "master key that lies in its data folders" in node.control("upgrade", "finish", more).stderr
+        assert concerns(node) and node.info()["level"] == RELEASE_LEVEL
+        retire([node])
+
+        node.binaries = release
+        restart([node], OWN_KEY)
+        assert node.has_encrypted()
+        node.binaries = BINARIES
+        restart([node], OWN_KEY)
+        node.control("upgrade", "finish", "--yes", check=True)
+        assert node.info()["level"] > RELEASE_LEVEL and "encrypt" not in node.control("upgrade").stdout

@@ -1,9 +1,12 @@
 //! `bucketsctl upgrade`: shows the format level and finishes upgrades.
 
+mod encryption;
+
 use super::configuration::policy_changes;
 use super::table::Table;
 use super::{Consent, CtlError, Output, ServerArgs, or_unknown};
 use buckets_admin_api::{NodeCondition, ServerInfo, TopologyChange};
+use buckets_client::{AdminClient, AdminClientError};
 use buckets_tools_node::verdict::Exit;
 use serde::Serialize;
 use std::io::{self, Write};
@@ -57,9 +60,10 @@ struct Finished {
 pub(super) fn run(args: UpgradeArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     let client = args.server.connect()?;
     let Some(Action::Finish) = args.action else {
-        let mut levels = levels(&client.info()?);
-        if levels.level.is_some_and(|level| level < LEVEL_OF_SAFE_DEFAULTS) {
-            levels.changes = policy_changes(&client)?;
+        let info = client.info()?;
+        let mut levels = levels(&info);
+        if info.level.is_some_and(|level| level < LEVEL_OF_SAFE_DEFAULTS) {
+            levels.changes = changes(&client, &info)?;
         }
         return out.show(&levels, |out| write_text(out, &levels));
     };
@@ -91,6 +95,17 @@ pub(super) fn run(args: UpgradeArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
             or_unknown(level)
         )
     })
+}
+
+/// Returns a sentence for each policy or setting that has another effect than in release 0.4.0.
+fn changes(client: &AdminClient, info: &ServerInfo) -> Result<Vec<String>, CtlError> {
+    let examine = || Ok([policy_changes(client)?, encryption::changes(client, info)?].concat());
+    match examine() {
+        Err(CtlError::Admin(AdminClientError::Refused { status: 403, .. })) => {
+            Ok(vec!["the policies and settings were not examined: run this command with root's keys".to_owned()])
+        }
+        changes => changes,
+    }
 }
 
 /// Returns the newest format level that all nodes support. Returns `None` for a single server, or if the

@@ -101,9 +101,9 @@ pub(super) fn run(args: UpgradeArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
 fn changes(client: &AdminClient, info: &ServerInfo) -> Result<Vec<String>, CtlError> {
     let examine = || Ok([policy_changes(client)?, encryption::changes(client, info)?].concat());
     match examine() {
-        Err(CtlError::Admin(AdminClientError::Refused { status: 403, .. })) => {
-            Ok(vec!["the policies and settings were not examined: run this command with root's keys".to_owned()])
-        }
+        Err(CtlError::Client(AdminClientError::Refused { status: 403, .. })) => Ok(vec![
+            "the policies and settings were not examined: run this command with root's keys".to_owned(),
+        ]),
         changes => changes,
     }
 }

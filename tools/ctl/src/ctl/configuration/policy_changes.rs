@@ -47,6 +47,11 @@ fn of_identities(client: &AdminClient, account: &str) -> Result<Vec<String>, Ctl
             holder.map_or_else(|| format!("policy {name}"), |holder| format!("policy {name} of {holder}"));
         changes.extend(of_policy(&what, &document.to_string(), PolicyKind::Identity));
     }
+    for (name, _) in identities.groups.iter().filter(|(_, group)| !group.enabled) {
+        changes.push(format!(
+            "group {name} is disabled, and any Deny in its policies applies to its members again"
+        ));
+    }
     let request = IdentityRequest::ListKeys { account: Some(account.to_owned()), user: None };
     let request = serde_json::to_vec(&request).unwrap_or_default();
     let keys = patiently(|| client.send_with("POST", IDENTITIES_PATH, &[], STORED_FORM, &request))?;

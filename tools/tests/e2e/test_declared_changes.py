@@ -105,6 +105,29 @@ def test_a_changed_part_is_applied_and_the_other_parts_keep_what_the_operator_di
         assert exported(node)["policies"] == wanted["policies"] and not may_write(node)
 
 
+def test_a_change_of_the_dialect_changes_the_meaning_of_unchanged_policies():
+    reading = policy(Action="s3:GetObject", Resource="arn:aws:s3:::photos/*")
+    wanted = declaration()
+    wanted["policies"]["photos"]["document"] = reading
+    wanted["users"]["writer"] = {"policies": ["readwrite"]}
+    wanted["keys"].append({"user": "writer", "accessKey": "limited", "secretKey": SECRET, "policy": reading})
+    with Server("data") as node:
+        restart(node, wanted)
+        version = node.client().put_object(Bucket="photos", Key="key")["VersionId"]
+
+        def reads_version(access_key):
+            try:
+                return bool(node.client(access_key, SECRET).get_object(Bucket="photos", Key="key", VersionId=version))
+            except ClientError as error:
+                assert error.response["ResponseMetadata"]["HTTPStatusCode"] == 403
+                return False
+
+        # In the last step, MinIO's dialect is a former form that allows more.
+        for dialect, expected in (("minio", True), ("aws", False), ("minio", False)):
+            restart(node, wanted | {"policyDialect": dialect})
+            assert [reads_version(key) for key in ("app", "limited")] == [expected, expected], dialect
+
+
 def check_the_rule_without_records(node):
     """`node` runs, and has no record of the items."""
     wanted = declaration()

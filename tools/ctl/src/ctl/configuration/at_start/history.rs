@@ -107,9 +107,14 @@ impl History {
     fn add(&mut self, name: String, parts: Parts, kind: PolicyKind<'_>) {
         let digest = |mut value: Value| {
             // A policy counts as it was written. Otherwise a release that translates policies differently
-            // would apply an unchanged declaration again.
-            if value.get("Statement").is_some() {
-                value = serde_json::from_str(&minio::original(&value.to_string(), kind)).unwrap_or(value);
+            // would apply an unchanged declaration again. But a translated policy has another digest than
+            // the same text with the meaning of AWS, so that a change of `policyDialect` is applied.
+            if value.get("Statement").is_some()
+                && let Ok(original) =
+                    serde_json::from_str::<Value>(&minio::original(&value.to_string(), kind))
+                && original != value
+            {
+                value = json!({ "translated": original });
             }
             value.sort_all_objects();
             hex::encode(Sha256::digest(value.to_string()))

@@ -6,21 +6,26 @@
 use super::failures::Failure;
 use super::history::{self, KEY_POLICY, SECRET_KEY, item_name};
 use super::parts::Rule;
-use super::{Account, Pass, Planned, sites};
+use super::{Account, Pass, Planned, sites, within_limits};
+use crate::ctl::configuration::STORED_FORM;
 use crate::ctl::configuration::apply::{Action, Change, key_changes};
 use crate::ctl::configuration::given_keys::GivenKey;
-use buckets_admin_api::{IdentityRequest, KeyInfo};
+use buckets_admin_api::{IDENTITIES_PATH, IdentityRequest, KeyInfo};
+use buckets_client::{AdminClient, AdminClientError};
 use buckets_s3::declared_format::{Changes, Request};
 use buckets_s3::minio_format::widening::Statements;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 impl Pass<'_> {
     /// Changes the keys that exist. Returns the changes that create the other keys, whose users may not exist
     /// yet.
     pub(super) fn update_keys(&mut self, account: &Account<'_>) -> Result<Vec<Planned>, Failure> {
         let wanted = account.wanted;
+        if wanted.read_keys.is_empty() {
+            return Ok(Vec::new());
+        }
         let root = self.root;
-        let list = || key_changes::present(root, account.name, wanted).map_err(Failure::reading);
+        let list = || stored_keys(root, account.name).map_err(Failure::reading);
         let present = list()?;
         let mut missing = key_changes::missing(root, account.name, wanted, &present);
         let mut planned = Vec::new();
@@ -54,6 +59,16 @@ impl Pass<'_> {
     }
 }
 
+/// Lists the keys of an account with their policies in the stored form. The text that the author wrote does
+/// not show whether a policy has the meaning of MinIO or the meaning of AWS.
+fn stored_keys(root: &AdminClient, account: Option<&str>) -> Result<Vec<KeyInfo>, AdminClientError> {
+    let request = json!(IdentityRequest::ListKeys { account: account.map(str::to_owned), user: None });
+    let body = request.to_string();
+    let answer =
+        within_limits(|| root.send_with("POST", IDENTITIES_PATH, &[], STORED_FORM, body.as_bytes()))?;
+    serde_json::from_slice(&answer).map_err(|error| root.answer(error.to_string()))
+}
+
 fn creates(change: &Change, key: &str) -> bool {
     matches!(&change.action, Action::Identity(IdentityRequest::AddKey { access_key: Some(created), .. }) if created == key)
 }
@@ -67,8 +82,9 @@ fn update(wanted: &GivenKey<String>, present: &KeyInfo, changes: Option<&Changes
         Rule::Apply => true,
         Rule::ApplyIfNoWider => match (&present.policy, &policy) {
             (Some(before), Some(after)) => {
-                key_changes::as_written(before) != key_changes::as_written(after)
-                    && Statements::of([before]).widening(&Statements::of([after])).is_none()
+                let is_rewritten = key_changes::as_written(before) != key_changes::as_written(after);
+                let [before, after] = [before, after].map(|policy| Statements::of([policy]));
+                before.widening(&after).is_none() && (is_rewritten || after.widening(&before).is_some())
             }
             (_, after) => after.is_some(),
         },

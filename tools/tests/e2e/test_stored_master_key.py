@@ -82,6 +82,12 @@ def test_a_stored_key_is_recognized_wherever_it_is_configured():
         restart([node], {**DEFAULT, "BUCKETS_MASTER_KEYS": stored + "5a" * 32})
         with refused(501):
             put_encrypted(node)
+        key = OWN_KEY["MINIO_KMS_SECRET_KEY"]
+        for variable, text in [("MINIO_KMS_SECRET_KEY_FILE", key), ("MINIO_CONFIG_ENV_FILE", f"MINIO_KMS_SECRET_KEY={key}")]:
+            (file := node.directory / "data/own.txt").write_text(text + "\n")
+            restart([node], {**DEFAULT, variable: str(file)})
+            with refused(501):
+                put_encrypted(node)
         (keys := node.directory / "data/own.keys").touch(0o600)
         keys.write_text("5a" * 32)
         node.arguments += ["--master-keys", keys]

@@ -5,7 +5,7 @@ use crate::config::NodeConfig;
 use crate::keys::master_keys::{self, KeySource, MASTER_KEYS_FILE};
 use crate::local_disks::{self, system_dir};
 use crate::minio_cli::master_keys_on_disks;
-use buckets_engine::encryption::StoredKeys;
+use buckets_engine::encryption::{MasterKeys, StoredKeys};
 use buckets_ring::Endpoint;
 use buckets_ring::assembly::Assembly;
 use std::path::{Path, PathBuf};
@@ -28,6 +28,11 @@ pub(super) fn find(config: &NodeConfig, assembly: &Assembly) -> StoredKeys {
     let mut files: Vec<_> = master_keys_on_disks(&disks).into_iter().map(|(_, keys)| keys).collect();
     let configured = configured.filter(|path| is_in_folder(path));
     files.extend(configured.and_then(|path| master_keys::read_with_any_mode(&path).ok()));
+    if let Some(KeySource::Minio { key, .. }) = &config.master_keys
+        && key.file.as_deref().is_some_and(is_in_folder)
+    {
+        files.extend(MasterKeys::new(vec![*key.bytes]));
+    }
     let has_secret = config.cluster.as_ref().is_some_and(|cluster| is_in_folder(&cluster.file.path))
         || local_disks::ask_all(&disks, |disk| system_dir(disk).join(CLUSTER_FILE).exists())
             .contains(&Some(true));

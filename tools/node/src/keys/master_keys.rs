@@ -65,6 +65,8 @@ pub enum KeySource {
 pub struct GivenKey {
     pub(crate) name: String,
     pub(crate) bytes: Zeroizing<[u8; KEY_BYTES]>,
+    /// The key file or environment file from which the key was read, if there is one.
+    pub(crate) file: Option<PathBuf>,
 }
 
 impl std::fmt::Debug for GivenKey {

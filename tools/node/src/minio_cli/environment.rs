@@ -11,7 +11,7 @@ use buckets_s3::text_file::variables::{self, Variables};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 pub(super) const FILE_VARIABLE: &str = "MINIO_CONFIG_ENV_FILE";
 /// Where Docker mounts secrets. A relative path is looked up there first.
@@ -233,6 +233,18 @@ impl<'a> Environment<'a> {
             Err(error) => format!("its file cannot be read: {error}"),
         };
         Err(ServerError::setting(&file_variable, what))
+    }
+
+    /// Returns the file from which [`Environment::key`] takes the value of `name`, or `None` if the value comes
+    /// from the variables of the process.
+    pub(super) fn file_of_key(&self, name: &str) -> Option<PathBuf> {
+        if let Some(path) = self.peek(&format!("{name}_FILE")) {
+            let places = [Path::new(SECRETS_DIR).join(&path), PathBuf::from(path)];
+            if let Some(file) = places.into_iter().find(|place| place.is_file()) {
+                return Some(file);
+            }
+        }
+        if self.file.values.contains_key(name) { self.peek(FILE_VARIABLE).map(PathBuf::from) } else { None }
     }
 }
 

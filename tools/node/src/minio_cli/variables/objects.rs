@@ -7,6 +7,7 @@ use crate::minio_cli::error::ServerError;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use buckets_engine::api::CompressionRules;
+use std::path::PathBuf;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -23,7 +24,8 @@ pub(super) fn apply(
     match (environment.key(KEY)?, &config.master_keys) {
         (Some(text), None) => {
             let what = "it must be NAME:KEY, with a key from `openssl rand -base64 32`";
-            let key = parse_key(&text).ok_or_else(|| ServerError::setting(KEY, what))?;
+            let key = parse_key(&text, environment.file_of_key(KEY))
+                .ok_or_else(|| ServerError::setting(KEY, what))?;
             config.master_keys = Some(KeySource::Minio { key, stored: None });
         }
         (Some(_), Some(_)) => {
@@ -46,10 +48,10 @@ pub(super) fn apply(
     Ok(())
 }
 
-fn parse_key(text: &str) -> Option<GivenKey> {
+fn parse_key(text: &str, file: Option<PathBuf>) -> Option<GivenKey> {
     let (name, encoded) = text.trim_matches(['"', '\'']).split_once(':')?;
     let bytes = Zeroizing::new(BASE64.decode(encoded).ok()?);
-    Some(GivenKey { name: name.to_owned(), bytes: Zeroizing::new(bytes.as_slice().try_into().ok()?) })
+    Some(GivenKey { name: name.to_owned(), bytes: Zeroizing::new(bytes.as_slice().try_into().ok()?), file })
 }
 
 fn compression_rules(environment: &Environment<'_>) -> CompressionRules {

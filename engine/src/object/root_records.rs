@@ -184,7 +184,7 @@ impl Store {
 
     /// Replaces the deployment key with a key that no stored master key decrypts. The key files in the data
     /// folders are not needed afterwards. Fails like [`Store::replace_deployment_key`], and with `Conflict`
-    /// if this node still encrypts with a stored key.
+    /// if this node is a gateway, or still encrypts with a stored key.
     pub async fn retire_stored_keys(&self) -> Result<ReplacedKey, ObjectError> {
         self.core.retire_stored_keys().await
     }

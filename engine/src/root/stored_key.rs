@@ -60,6 +60,12 @@ impl Core {
 
     /// See [`crate::object::store::Store::retire_stored_keys`].
     pub(crate) async fn retire_stored_keys(self: &Rc<Self>) -> Result<ReplacedKey, ObjectError> {
+        if self.map.disks_of(self.map.own).next().is_none() {
+            return Err(ObjectError::Conflict(
+                "a gateway cannot know which master keys lie in the data folders: send this command to a node with disks"
+                    .to_owned(),
+            ));
+        }
         if self.keys.master.encrypts_with_stored() {
             return Err(ObjectError::Conflict(
                 "this node still encrypts with a master key that lies in its data folders: first restart all nodes with a new key of your \

@@ -298,7 +298,16 @@ impl NodeAdmin for StoreAdmin {
         async move {
             let map = self.options.map.clone();
             let retired = self.store.stored_keys().clone();
-            let removed = self.store.compute(move || remove_master_keys(&map, &retired)).await;
+            let flushes_in_background = self.store.flushes_in_background();
+            let remove = move || {
+                // The new key record must be durable before the files are deleted. Otherwise, a power failure
+                // could bring back a record that only a deleted key decrypts.
+                if flushes_in_background {
+                    rustix::fs::sync();
+                }
+                remove_master_keys(&map, &retired)
+            };
+            let removed = self.store.compute(remove).await;
             removed.map_err(|_| ObjectError::SlowDown)?.map_err(ObjectError::Conflict)
         }
         .boxed_local()

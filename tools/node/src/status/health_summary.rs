@@ -23,6 +23,7 @@ use std::collections::BTreeSet;
 const UNTIL_UPGRADE: &[(u16, &str)] = &[
     (12, "signing out of the console does not end the session"),
     (12, "the lasting keys of OpenID Connect lapse only if a period is set"),
+    (12, "a start applies a change to a declared part only if it is a policy or membership that allows less"),
 ];
 
 /// A disk with errors on at least this many of the last 30 days will probably fail. A single damaged block in

@@ -190,3 +190,18 @@ fn a_stored_key_keeps_encrypting_until_all_nodes_retire_it() {
         });
     });
 }
+
+#[test]
+fn a_gateway_does_not_report_a_stored_key_as_retired() {
+    run(0, three_nodes(), async |simulation, nodes, env| {
+        let store = with_bucket(nodes, &env).await;
+        put(&store, "k", ENCRYPTED, WriteCondition::Always).await.unwrap();
+        store_former_key(nodes);
+        restart_all(nodes, &env, &[FORMER]).await;
+        nodes.stored_keys.take();
+        let life = nodes.start_gateway(&simulation.node("gateway"));
+        env.sleep(NOTICED).await;
+        let gateway = life.ready(0).unwrap();
+        assert!(matches!(gateway.retire_stored_keys().await, Err(ObjectError::Conflict(_))));
+    });
+}

@@ -200,6 +200,17 @@ def test_users_see_only_their_tables_and_restore_nothing(server, bucket, tmp_pat
     assert answers[1].status == 403
 
 
+def test_a_restore_from_a_snapshot_needs_the_right_to_versions(server, bucket, tmp_path):
+    actions = ["s3:ListBucket", "s3:GetObject", "s3:PutObject", "s3:DeleteObject", "admin:*"]
+    statements = [{"Effect": "Allow", "Action": actions, "Resource": "*"}]
+    (tmp_path / "policy").write_text(json.dumps({"Version": "2012-10-17", "Statement": statements}))
+    server.control("policy", "put", bucket, tmp_path / "policy", check=True)
+    keys = ask(server, "user", "add", bucket, "--policy", bucket)
+    environment = {"BUCKETS_ROOT_ACCESS_KEY": keys["accessKey"], "BUCKETS_ROOT_SECRET_KEY": keys["secretKey"]}
+    done = run("bucketsctl", "catalog", "restore", bucket, "--snapshot", "past", "--endpoint", server.endpoint, environment=environment)
+    assert "s3:GetObjectVersion" in done.stderr
+
+
 def test_no_rule_expires_the_files_of_a_table(server, s3, bucket):
     def set_rule(prefix, status="Enabled", **actions):
         rule = {"ID": "old", "Status": status, "Filter": {"Prefix": prefix}, **(actions or {"Expiration": {"Days": 1}})}

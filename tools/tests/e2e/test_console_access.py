@@ -30,7 +30,7 @@ PHONE = {"width": 390, "height": 844}
 
 @pytest.fixture(scope="module")
 def minio_like() -> Iterator[Server]:
-    """A node that translates policies as they are meant at MinIO."""
+    """A node that accepts MinIO's syntax in policies, and returns policies in MinIO's notation."""
     with Server("data") as node:
         yield node.start()
 

@@ -137,7 +137,10 @@ pub(super) async fn restore(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admi
     let call = &call.with_newest_caller()?;
     let bucket = wholly_administered_bucket(call).await?;
     match request.from {
-        CopySource::Snapshot(_) => drop(own_bucket(call, &bucket.info.name, Action::ManageSnapshots).await?),
+        CopySource::Snapshot(_) => {
+            own_bucket(call, &bucket.info.name, Action::ManageSnapshots).await?;
+            call.check_all_objects(Action::GetObjectVersion, &bucket)?;
+        }
         CopySource::Version(_) => call.check_all_objects(Action::GetObjectVersion, &bucket)?,
         _ => {}
     }

@@ -207,8 +207,15 @@ def test_a_restore_from_a_snapshot_needs_the_right_to_versions(server, bucket, t
     server.control("policy", "put", bucket, tmp_path / "policy", check=True)
     keys = ask(server, "user", "add", bucket, "--policy", bucket)
     environment = {"BUCKETS_ROOT_ACCESS_KEY": keys["accessKey"], "BUCKETS_ROOT_SECRET_KEY": keys["secretKey"]}
-    done = run("bucketsctl", "catalog", "restore", bucket, "--snapshot", "past", "--endpoint", server.endpoint, environment=environment)
-    assert "s3:GetObjectVersion" in done.stderr
+    command = ["catalog", "restore", bucket, "--snapshot", "past", "--endpoint", server.endpoint]
+    assert "s3:GetObjectVersion" in run("bucketsctl", *command, environment=environment).stderr
+
+    server.control("snapshot", "create", bucket, "past", check=True)
+    actions.append("s3:GetObjectVersion")
+    statements.append({"Effect": "Deny", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{bucket}--snapshot-past/*"})
+    (tmp_path / "policy").write_text(json.dumps({"Version": "2012-10-17", "Statement": statements}))
+    server.control("policy", "put", bucket, tmp_path / "policy", check=True)
+    assert "explicit deny" in run("bucketsctl", *command, environment=environment).stderr
 
 
 def test_no_rule_expires_the_files_of_a_table(server, s3, bucket):

@@ -14,11 +14,12 @@ use buckets_engine::object::catalogs::CATALOG_BYTES_MAX;
 use buckets_iceberg::{Kind, Summary};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
+use buckets_s3_core::protocol::s3::error::S3Error;
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
 use buckets_s3_core::server::access::bucket::BucketAccess;
 use buckets_s3_core::server::authorize::Subject;
 use buckets_s3_core::server::call::Call;
-use buckets_s3_core::server::op::snapshots::own_bucket;
+use buckets_s3_core::server::op::snapshots::{about, own_bucket};
 use buckets_s3_core::server::request_body::RequestBody;
 use serde_json::json;
 use std::rc::Rc;
@@ -136,10 +137,15 @@ pub(super) async fn restore(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admi
     // Authorize again, because the caller may have lost the permission while the body arrived.
     let call = &call.with_newest_caller()?;
     let bucket = wholly_administered_bucket(call).await?;
-    match request.from {
-        CopySource::Snapshot(_) => {
+    match &request.from {
+        CopySource::Snapshot(name) => {
             own_bucket(call, &bucket.info.name, Action::ManageSnapshots).await?;
             call.check_all_objects(Action::GetObjectVersion, &bucket)?;
+            // A policy can deny one snapshot by its name.
+            let values = about(call, &bucket.info.name, name).await.map_err(S3Error::from)?;
+            let in_snapshot = call.with_values(&values);
+            in_snapshot.refuse_if_denied_on(Action::GetObject, &bucket)?;
+            in_snapshot.check_all_objects(Action::GetObjectVersion, &bucket)?;
         }
         CopySource::Version(_) => call.check_all_objects(Action::GetObjectVersion, &bucket)?,
         _ => {}

@@ -41,7 +41,8 @@ def test_no_problem_with_a_key_disappears_by_running_again(node, tmp_path):
         expected = [f"access key {name}" for name in ("other-secret", "other-user", "refused")]
         for arguments in (["--dry-run"], [], []):
             done = migrate(node, url, "--users", *arguments, status=1)
-            of_key = [f"the policy of access key app {how}" for how in ("differs from MinIO", "is changed to keep the access that it gave at MinIO")]
+            reports = ("differs from MinIO", "is changed to keep the access that it gave at MinIO")
+            of_key = [f"the policy of access key app {report}" for report in reports]
             assert named(done) == [*expected, *of_key] and "as-at-minio" not in done.stderr
         assert "refused" not in node.beside("user", "list")
 

@@ -158,7 +158,8 @@ class Visitor:
 
     def fork_of_snapshot(self):
         fork = f"{self.own}-past"
-        return self.control("bucket", "fork", self.scene.bucket, fork, "--snapshot", "daily") and self.read(Bucket=fork, Key="secret") == SECRET
+        is_forked = self.control("bucket", "fork", self.scene.bucket, fork, "--snapshot", "daily")
+        return is_forked and self.read(Bucket=fork, Key="secret") == SECRET
 
     def version_in_fork(self):
         fork = f"{self.own}-now"

@@ -103,7 +103,8 @@ def test_a_statement_that_can_have_no_effect_is_refused(node, statement, named):
 def test_the_address_behind_a_proxy_is_unknown_until_the_proxy_is_trusted(node, way):
     def allow_from(network):
         inside = {"IpAddress": {"aws:SourceIp": network}}
-        node.client().put_bucket_policy(Bucket="ledger", Policy=policy(on("ledger/*", "Allow", "s3:GetObject", Principal="*", Condition=inside)))
+        grant = on("ledger/*", "Allow", "s3:GetObject", Principal="*", Condition=inside)
+        node.client().put_bucket_policy(Bucket="ledger", Policy=policy(grant))
 
     allow_from(["127.0.0.0/8", "203.0.113.0/24"])
     assert unsigned(node, "/ledger/entry").status == 200
@@ -128,7 +129,8 @@ def test_the_address_behind_a_proxy_is_unknown_until_the_proxy_is_trusted(node, 
     [{"IpAddress": {"aws:SourceIp": "198.51.100.0/24"}}, {"NotIpAddress": {"aws:SourceIp": "127.0.0.0/8"}}],
 )
 def test_a_denial_by_address_holds_behind_an_untrusted_proxy(node, condition):
-    node.client().put_bucket_policy(Bucket="ledger", Policy=policy(on("ledger/*", "Deny", "s3:GetObject", Principal="*", Condition=condition)))
+    denial = on("ledger/*", "Deny", "s3:GetObject", Principal="*", Condition=condition)
+    node.client().put_bucket_policy(Bucket="ledger", Policy=policy(denial))
     with Wire(node) as wire:
         assert wire.get("ledger", "entry").status == 200
         answer = wire.request("GET", "/ledger/entry", headers={"x-forwarded-for": "203.0.113.7"})

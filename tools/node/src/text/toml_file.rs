@@ -84,10 +84,15 @@ fn lines_before(error: &toml::de::Error, text: &str) -> usize {
     before.iter().filter(|byte| **byte == b'\n').count()
 }
 
-/// Returns the line and cause of the error, if the parser stopped at a character that came from pasting text
+/// Returns the line and cause of the error, if the error is due to a character that came from pasting text
 /// out of a web page or word processor.
 pub(crate) fn pasted(error: &toml::de::Error, text: &str) -> Option<String> {
-    let what = cause::pasted(text.get(error.span()?.start..)?)?;
+    // The parser takes such a character for a part of a key, and may report the end of that key. So the line
+    // is searched too, up to its first string or comment.
+    let line = text.lines().nth(lines_before(error, text)).unwrap_or_default();
+    let bare = line.split(['"', '\'', '#']).next().unwrap_or_default();
+    let in_line = || bare.char_indices().find_map(|(at, _)| cause::pasted(&bare[at..]));
+    let what = cause::pasted(text.get(error.span()?.start..)?).or_else(in_line)?;
     Some(format!("line {}: it has {what}", lines_before(error, text) + 1))
 }
 
@@ -103,8 +108,8 @@ fn one_line(error: &toml::de::Error, text: &str) -> String {
     let message = match error.message() {
         message if message.starts_with("duplicate key") || message.starts_with("unknown field") => message,
         _ if name.contains("secret") => "not a quoted string",
-        // This happens for an unquoted value such as `1GiB`, where the parser stops after the number.
-        message if message.starts_with("expected newline") => "text follows the value; text needs quotes",
+        // This happens for an unquoted value such as `1GiB`.
+        message if message.starts_with("string values must be quoted") => "not a number; text needs quotes",
         message => message,
     };
     let message = misspelt(message).unwrap_or_else(|| cause::without_values(message).replace('\n', ", "));

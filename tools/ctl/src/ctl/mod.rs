@@ -130,9 +130,9 @@ enum Command {
     ///
     /// Also writes a flame graph, and a file for pprof.
     Profile(profile::ProfileArgs),
-    /// Print a scrape job for Prometheus, with a token that can only read metrics
+    /// Print a scrape job for Prometheus, with its token
     ///
-    /// Each run creates an access key, which signs the token. Removing that key revokes the token.
+    /// The token can only read metrics. Each run creates an access key, which signs the token. Removing that key revokes the token.
     Prometheus(prometheus::PrometheusArgs),
     /// Write diagnostics for a bug report to a file, without secrets
     ///

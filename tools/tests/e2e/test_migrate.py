@@ -45,11 +45,12 @@ def command(source, destination, *arguments):
 
 
 def migrate(source, destination, *arguments, problems=()):
-    """Returns the summary. `problems`: what it must report, and nothing else."""
+    """Returns the summary. `problems`: what it must report, and nothing else but the policies that it has written out."""
     line, environment = command(source, destination, *arguments)
     done = run("bucketsctl", *line, environment=environment, timeout=120)
     assert done.returncode == (1 if problems else 0), f"{done.stdout}\n{done.stderr}"
-    assert sorted(line.split(": ")[1] for line in done.stderr.splitlines()) == sorted(problems), done.stderr
+    reported = [line.split(": ")[1] for line in done.stderr.splitlines() if "is changed to keep the access" not in line]
+    assert sorted(reported) == sorted(problems), done.stderr
     return json.loads(done.stdout)
 
 

@@ -207,13 +207,14 @@ def node():
 
 
 def from_disks(directory, node, *arguments, patterns=("d{1...6}",), status=0, key=STATIC_KEY):
-    """Returns the summary, and the messages by what they name."""
+    """Returns the summary, and the messages by what they name, apart from the note that every public bucket gets."""
     line = ["migrate", "--from-disks", *(directory / pattern for pattern in patterns), "--endpoint", node.endpoint, "--json", *arguments]
     environment = {"BUCKETS_ROOT_ACCESS_KEY": node.access_key, "BUCKETS_ROOT_SECRET_KEY": node.secret_key}
     done = run("bucketsctl", *line, environment=environment | {"MINIO_KMS_SECRET_KEY": key, "MINIO_ROOT_USER": ACCESS_KEY}, timeout=240)
     assert done.returncode == status, f"{done.stdout}\n{done.stderr}"
     assert "-secret" not in done.stdout + done.stderr and STATIC_KEY[7:] not in done.stderr
-    messages = (line.removeprefix("bucketsctl: ").partition(": ") for line in done.stderr.splitlines())
+    lines = (line for line in done.stderr.splitlines() if "unsigned requests for old versions need" not in line)
+    messages = (line.removeprefix("bucketsctl: ").partition(": ") for line in lines)
     return json.loads(done.stdout or "null"), {name.split(", version ")[0]: why for name, _, why in messages}
 
 

@@ -248,6 +248,8 @@ def test_policies_that_are_written_for_minio_differ_only_as_documented_and_allow
     named |= {(caller, name) for caller in CALLERS for name in public if caller not in ("disabled", "key-limited", "key-empty")}
     named -= minio.allowed
     refused |= {pair for pair in minio.allowed if pair[0] in CALLERS and pair[1] in ("site: get closed/one", "site: get version of file")}
+    # The policy readonly reads a version only where the current object may be read.
+    refused |= {("reader", "site: get version of closed/one")}
     with node_with("minio") as node:
         fill(node)
         assert compare(minio, node, CALLERS) == (named, refused)

@@ -206,7 +206,9 @@ def test_a_first_start_that_is_killed_is_repeated_but_a_complete_one_is_not(node
     assert node.terminate() == 0 and not keys_on_drives(tmp_path)
     for folder in tmp_path.glob("d?/.minio.sys"):
         shutil.rmtree(folder)
-    assert "MinIO" not in attention(node.start()) and shown(ours, "bodies") == written.buckets["bodies"]
+    # Only the notes about imported policies still name MinIO.
+    remaining = attention(node.start()).replace("gave at MinIO:", "").replace("differs from MinIO:", "")
+    assert "MinIO" not in remaining and shown(ours, "bodies") == written.buckets["bodies"]
 
 
 @pytest.mark.long

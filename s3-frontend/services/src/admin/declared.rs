@@ -196,7 +196,7 @@ async fn change_key(
     };
     let wanted = KeyChange { secret_key, policy, ..KeyChange::default() };
     change(call, |edit| {
-        // The same policy would be accepted for a new declared key.
+        // A new declared key may have a restriction without effect, so a changed key may have one too.
         edit.keep_ineffective();
         edit.change_key(access_key, wanted.clone())
     })

@@ -231,6 +231,10 @@ def test_a_backup_of_an_earlier_release_restores_and_is_continued(level, build, 
             tenant = generations.fill(node)
             backup.make(node, "--init")
             expected = [generations.seen(node), generations.seen(node, *tenant)]
+    # The fork's policy is a translation without its original, so it is shown as this build narrows it.
+    of_fork = expected[0]["fork"][0]
+    narrowed = of_fork["Policy"].replace('"aws:PrincipalAccount":["anonymous"],', "")
+    of_fork["Policy"] = narrowed.replace("translated from MinIO:", "written for MinIO:")
 
     backup.check()
     with generations.running(generations.new_server()) as (node,):

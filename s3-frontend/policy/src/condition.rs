@@ -197,7 +197,8 @@ impl Condition {
         if request.context.was_checked(self.key.name) {
             return !is_denial;
         }
-        // Every request has an address. So an unknown address is not a missing key, and may be any address.
+        // Every request comes from some address. If the server does not know the client's address, a
+        // condition on `aws:SourceIp` therefore holds in a denial and fails in a permission.
         if self.key.name == KeyName::AwsSourceIp && request.value(&self.key, 0).is_none() {
             return is_denial;
         }

@@ -247,7 +247,8 @@ async fn plan<'a>(
                 "{name} and {owner} both have {items}: remove these from one of them, and they are copied from the other"
             ));
         }
-        // A member that is added again only gets new access keys.
+        // The master keys of a site that is already a member are not checked: adding that site again
+        // only gives it new access keys.
         if member.is_none() {
             encrypting.extend(found.uses_encryption.then_some(name.as_str()));
             refusing.extend(found.refuses_stored_key.then_some(name.as_str()));

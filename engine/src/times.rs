@@ -225,6 +225,11 @@ pub(crate) const ROUND_TRIP_REPORTED_MIN: Duration = Duration::from_millis(2);
 /// How long a command waits for all nodes to respond. A node may have just started, or may only fetch the
 /// state that it missed after its next heartbeat.
 pub(crate) const NODE_FOUND_AFTER_MAX: Duration = Duration::from_secs(10);
+/// How long a replacement of the secret leaves the nodes to open new connections, before it closes the
+/// connections of the former secret. A connection in use has had a reply or a ping by then.
+pub(crate) const RECONNECT_WITH_NEW_SECRET: Duration = Duration::from_secs(2);
+/// How long a node waits for its cluster file to be rewritten. It is shorter than `REQUEST_TIMEOUT`.
+pub(crate) const SECRET_FILE_TIMEOUT: Duration = Duration::from_secs(8);
 /// The interval between attempts to collect the reports of all nodes, while some node has not responded.
 pub(crate) const REPORT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -951,7 +951,7 @@ pub(crate) mod tests {
     fn a_secret_is_replaced_while_nodes_talk() {
         let secret = |byte: u8| Secret::new(&[byte; 32]).unwrap();
         let with = |node, current, other: Option<u8>| Identity {
-            secrets: DeploymentSecrets { current: secret(current), other: other.map(secret) }.into(),
+            secrets: DeploymentSecrets { other: other.map(secret), ..secret(current).into() }.into(),
             ..identity(node)
         };
         // The successive (current, other) secrets of a node during a rotation. Nodes in adjacent steps must

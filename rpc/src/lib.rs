@@ -16,5 +16,6 @@ pub mod fuzz;
 pub mod handshake;
 pub mod limits;
 pub mod process;
+pub mod secret_transfer;
 pub mod secrets;
 pub mod session;

@@ -61,6 +61,11 @@ impl Secret {
         Zeroizing::new(whole(mac))
     }
 
+    /// The bytes of the secret, for the cluster file.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
     pub(crate) fn mac(&self) -> Context {
         Context::with_key(&Key::new(HMAC_SHA256, &self.0))
     }
@@ -97,6 +102,8 @@ pub struct Session {
     pub sealer: Sealer,
     /// Verifies incoming frames.
     pub opener: Opener,
+    /// The secret that both sides have proved.
+    pub secret: Secret,
 }
 
 impl Session {
@@ -108,7 +115,8 @@ impl Session {
         } else {
             (towards_initiator, towards_acceptor)
         };
-        Session { version, sealer: Sealer { keys: sending }, opener: Opener { keys: receiving } }
+        let secret = secret.clone();
+        Session { version, sealer: Sealer { keys: sending }, opener: Opener { keys: receiving }, secret }
     }
 }
 

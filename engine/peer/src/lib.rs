@@ -31,7 +31,7 @@ pub use buckets_rpc::frame::TooLong;
 pub use buckets_rpc::handshake::{HandshakeError, Identity, NodeId, Remote, Target, VERSIONS};
 pub use buckets_rpc::limits::Limits;
 pub use buckets_rpc::process::{StartId, Verdict};
-pub use buckets_rpc::secrets::{DeploymentSecrets, SharedSecrets};
+pub use buckets_rpc::secrets::{DeploymentSecrets, SecretChange, SharedSecrets};
 pub use buckets_rpc::session::{Secret, ShortSecret};
 pub use certificates::{Pem, Tls, TlsError, TlsFile};
 pub use gate::{Gate, PeerProcess, Permit};

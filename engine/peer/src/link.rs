@@ -7,6 +7,8 @@
 //!   unless the connection is resting, which means idle without pings ([`buckets_rpc::connection`]).
 //! - If the peer has reset the connection or let it time out while this process was paused, the requests that
 //!   still wait in the socket are not served.
+//! - No frame is delivered once the node no longer accepts the connection's secret. Before that, the connecting
+//!   side ends the connection between two requests, so that the next one opens with the new secret.
 //! - The frames that are queued when the task runs are sent in one write, up to the size limit of a batch.
 //! - A connection that carries one-way messages gets long time slices. One-way messages are Raft messages,
 //!   and their senders do not slow down when the receiver falls behind. Other connections carry client
@@ -20,6 +22,7 @@ use crate::{AlignedBytes, Message};
 use buckets_env::{Env, Notify};
 use buckets_rpc::connection::{Batch, Connection, Event, Failure, SendError, ServedRequest};
 use buckets_rpc::frame::TooLong;
+use buckets_rpc::secrets::{SecretStatus, SecretWatch, SharedSecrets};
 use buckets_rpc::session::{Opener, Session};
 use futures::channel::oneshot;
 use futures::future::{Either, select};
@@ -113,6 +116,8 @@ pub(crate) enum LinkEnd {
     Unused,
     #[error("the peer node now runs a different process")]
     Superseded,
+    #[error("the secret with which the connection was opened has been replaced")]
+    SecretReplaced,
 }
 
 /// Handles the requests and one-way messages that arrive on a connection. The client side and the server side
@@ -129,6 +134,7 @@ pub(crate) struct Link {
     env: Env,
     options: Rc<PeerOptions>,
     permit: Permit,
+    secret: RefCell<SecretWatch>,
     state: RefCell<Connection<AlignedBytes, oneshot::Sender<Response>>>,
     /// Notified when frames are queued for writing.
     output: Notify,
@@ -169,13 +175,15 @@ impl Link {
         env: &Env,
         options: &Rc<PeerOptions>,
         session: Session,
+        secrets: &SharedSecrets,
         permit: Permit,
     ) -> (Rc<Link>, Opener) {
-        let Session { sealer, opener, .. } = session;
+        let Session { sealer, opener, secret, .. } = session;
         let link = Rc::new(Link {
             env: env.clone(),
             options: options.clone(),
             permit,
+            secret: RefCell::new(SecretWatch::new(secret, secrets.clone())),
             state: RefCell::new(Connection::new(sealer, options.limits.clone())),
             output: Notify::default(),
             written: Notify::default(),
@@ -200,6 +208,11 @@ impl Link {
 
     fn is_resting(&self) -> bool {
         self.state.borrow().is_resting()
+    }
+
+    fn is_between_requests(&self) -> bool {
+        let state = self.state.borrow();
+        state.pending() == 0 && !state.has_output()
     }
 
     /// Restarts the silence timeout when the connection stops resting (idle without pings).
@@ -302,7 +315,7 @@ impl Link {
             self.last_received.set(now);
         };
         let end = {
-            let reads = pin!(self.read(FrameReader::new(reading, opener, on_received), handler));
+            let reads = pin!(self.read(FrameReader::new(reading, opener, on_received), handler, sends_pings));
             let writes = pin!(self.write(&mut writing));
             let timers = pin!(self.run_timers(sends_pings));
             let closes = pin!(self.closing.notified());
@@ -335,7 +348,12 @@ impl Link {
         }
     }
 
-    async fn read(self: &Rc<Self>, mut frames: FrameReader<impl Fn()>, handler: &dyn LinkHandler) -> LinkEnd {
+    async fn read(
+        self: &Rc<Self>,
+        mut frames: FrameReader<impl Fn()>,
+        handler: &dyn LinkHandler,
+        has_connected: bool,
+    ) -> LinkEnd {
         let mut handled = 0_u32;
         let mut computed = Duration::ZERO;
         loop {
@@ -363,6 +381,10 @@ impl Link {
             if self.permit.is_revoked() {
                 return LinkEnd::Superseded;
             }
+            let secret = self.secret.borrow_mut().status();
+            if secret == SecretStatus::Refused {
+                return LinkEnd::SecretReplaced;
+            }
             let began = now(&self.env);
             let was_resting = self.is_resting();
             let event = self.state.borrow_mut().receive(header, Message { head, payload }, began);
@@ -383,6 +405,9 @@ impl Link {
                 // Wake the writer: a pong or a refusal may have been queued, or a pong may have released
                 // requests that were held back while the connection was waking up.
                 Event::Nothing => self.output.notify(),
+            }
+            if secret == SecretStatus::Accepted && has_connected && self.is_between_requests() {
+                return LinkEnd::Unused;
             }
             handled += 1;
             if handled == FRAMES_PER_SLICE || computed >= COMPUTED_PER_SLICE {

@@ -434,7 +434,7 @@ impl PeerState {
         remote: Remote,
         permit: Permit,
     ) -> LinkEnd {
-        let (link, opener) = Link::new(&self.env, &self.options, session, permit);
+        let (link, opener) = Link::new(&self.env, &self.options, session, &self.identity.secrets, permit);
         if self.may_rest.get() && self.passes_on.get() {
             link.allow_rest();
         }

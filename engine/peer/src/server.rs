@@ -278,7 +278,7 @@ impl Server {
         if self.closed.get() || self.links.borrow().len() >= self.options.connections_max {
             return self.count_refusal(HandshakeError::Busy);
         }
-        let (link, opener) = Link::new(&self.env, &self.options, session, permit);
+        let (link, opener) = Link::new(&self.env, &self.options, session, &self.identity.secrets, permit);
         let number = self.next_link.replace(self.next_link.get() + 1);
         self.links.borrow_mut().insert(number, link.clone());
         tracing::debug!(node = %remote.node, core = remote.core, "another node has connected");

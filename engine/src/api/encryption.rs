@@ -140,6 +140,17 @@ pub struct DeploymentKeyStatus {
     pub master_keys: usize,
 }
 
+/// Whether the deployment's secret has to be replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SecretState {
+    /// Nothing has to be done.
+    Settled,
+    /// An earlier release has derived the secret from the first root password.
+    FromPassword,
+    /// A replacement is in progress, or was interrupted.
+    BeingReplaced,
+}
+
 /// The result of replacing the deployment's key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplacedKey {

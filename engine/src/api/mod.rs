@@ -30,7 +30,9 @@ pub use bucket::{
 };
 pub use bucket_features::{BucketFeatures, FeatureChange};
 pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
-pub use encryption::{CustomerKey, DeploymentKeyStatus, Encryption, EncryptionScheme, ReplacedKey};
+pub use encryption::{
+    CustomerKey, DeploymentKeyStatus, Encryption, EncryptionScheme, ReplacedKey, SecretState,
+};
 pub use epoch::Epoch;
 pub use error::ObjectError;
 pub use etag::{ETAG_CHARS_MAX, ETag, ETagKind};

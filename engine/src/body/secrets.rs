@@ -40,7 +40,7 @@ impl Keys {
         let Ok(id) = Secret::new(deployment.as_bytes()) else {
             unreachable!("an id is long enough for a secret")
         };
-        let secrets = of.iter().flat_map(|secrets| secrets.iter()).chain([&id]);
+        let secrets = of.iter().flat_map(|secrets| secrets.decrypting()).chain([&id]);
         let keys = secrets.map(|secret| aead(&secret.derive_key(KEY_LABEL))).collect();
         Keys { of, keys }
     }
@@ -65,11 +65,14 @@ impl Secrets {
         self.keys.borrow()
     }
 
-    /// Returns a fingerprint that distinguishes the deployment's secret from other secrets without revealing
-    /// it. Returns `None` if there is no secret.
+    /// Returns the [`fingerprint`] of the current secret, or `None` if there is no secret.
     pub(crate) fn fingerprint(&self) -> Option<u64> {
-        let key = self.keys().of.as_ref()?.current.derive_key(b"buckets: fingerprint of the secret");
-        key.first_chunk().map(|first| u64::from_le_bytes(*first))
+        Some(fingerprint(&self.keys().of.as_ref()?.current))
+    }
+
+    /// The deployment's secrets, if it has any.
+    pub(crate) fn source(&self) -> Option<&SharedSecrets> {
+        self.source.as_ref()
     }
 
     /// Encrypts a secret key, and returns the nonce, the ciphertext and the tag. `random` must be unique.
@@ -105,6 +108,12 @@ impl Secrets {
         let secret_key = self.decrypt(access_key, sealed)?;
         Some(self.encrypt(access_key, &secret_key, random))
     }
+}
+
+/// Returns a number that distinguishes `secret` from other secrets without revealing it.
+pub(crate) fn fingerprint(secret: &Secret) -> u64 {
+    let [a, b, c, d, e, f, g, h, ..] = *secret.derive_key(b"buckets: fingerprint of the secret");
+    u64::from_le_bytes([a, b, c, d, e, f, g, h])
 }
 
 fn decrypt(key: &LessSafeKey, access_key: &str, sealed: &[u8]) -> Option<String> {
@@ -147,7 +156,7 @@ mod tests {
         let secrets = Secrets::new(Some(shared.clone()), DEPLOYMENT);
         let sealed = secrets.encrypt("alice", "wonderland", [7; 16]);
         assert_eq!(secrets.renew("alice", &sealed, [8; 16]), None);
-        shared.replace(DeploymentSecrets { current: secret(2), other: Some(secret(1)) });
+        shared.replace(DeploymentSecrets { other: Some(secret(1)), ..secret(2).into() });
         assert_eq!(secrets.decrypt("alice", &sealed).as_deref(), Some("wonderland"));
         let renewed = secrets.renew("alice", &sealed, [8; 16]).unwrap();
         shared.replace(secret(2).into());

@@ -3,9 +3,11 @@
 use crate::body::encryption::{DeploymentKeys, MasterKeys, NodeMasterKeys};
 use crate::body::key_service::{KeyService, ServiceKeys};
 use crate::body::secrets::Secrets;
+use crate::net::peers::SecretFile;
 use buckets_peer::SharedSecrets;
 use buckets_ring::id::DeploymentId;
-use std::cell::RefCell;
+use buckets_rpc::secret_transfer::TransferKey;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 
@@ -14,6 +16,10 @@ const MASTER_KEY_LABEL: &[u8] = b"buckets: master key of bodies";
 pub(crate) struct Keys {
     /// Encrypts and decrypts the secret keys of users.
     pub(crate) secrets: Secrets,
+    /// The cluster file, if this node may write a new secret into it.
+    pub(crate) secret_file: Option<Arc<dyn SecretFile>>,
+    /// The key for which another node is about to encrypt a new secret.
+    pub(crate) transfer: Cell<Option<TransferKey>>,
     /// The master keys, which encrypt the deployment key.
     pub(crate) master: NodeMasterKeys,
     /// The keys that are kept by a key service, if one is configured.
@@ -32,6 +38,8 @@ impl Keys {
         service: Option<Arc<dyn KeyService>>,
     ) -> Keys {
         let of_users = Secrets::new(secrets.clone(), deployment);
+        let all = secrets.clone();
+        let derive_former = move || Some(*all.as_ref()?.load().former.as_ref()?.derive_key(MASTER_KEY_LABEL));
         // The default master keys are derived from the secrets in the cluster file, so a stolen data disk
         // does not reveal them.
         let derive = move || match &secrets {
@@ -42,7 +50,9 @@ impl Keys {
         };
         Keys {
             secrets: of_users,
-            master: NodeMasterKeys::new(master, Box::new(derive)),
+            secret_file: None,
+            transfer: Cell::new(None),
+            master: NodeMasterKeys::new(master, Box::new(derive)).with_former_secret(Box::new(derive_former)),
             service: service.map(ServiceKeys::new),
             deployment: RefCell::new(None),
         }

@@ -34,6 +34,7 @@ use buckets_peer::{
     Gate, Handoff, Identity, Message, NodeId, Peer, PeerAddress, PeerOptions, PeerServer, RequestError,
     SharedSecrets, Target,
 };
+use buckets_rpc::secrets::SecretChange;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -71,8 +72,17 @@ pub struct Network {
     pub listen: Option<SocketAddr>,
     /// The deployment's secrets.
     pub secrets: SharedSecrets,
+    /// The file that `secrets` come from, if the node keeps that file in its folders.
+    pub secret_file: Option<Arc<dyn SecretFile>>,
     /// Limits and timeouts of connections.
     pub options: PeerOptions,
+}
+
+/// A cluster file into which the node may write a new secret.
+pub trait SecretFile: Send + Sync {
+    /// Stores the secrets after `change` durably, and then puts them into [`Network::secrets`]. Does not block,
+    /// and calls `done` on any thread.
+    fn change(&self, change: SecretChange, done: Box<dyn FnOnce(Result<(), String>) + Send>);
 }
 
 /// The network configuration of one core.

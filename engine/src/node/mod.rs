@@ -253,7 +253,8 @@ async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
     });
     let secrets = network.as_ref().map(|network| network.network.secrets.clone());
     let keys = Keys::new(map.deployment, secrets, options.master_keys.clone(), options.key_service.clone());
-    let keys = Keys { master: keys.master.with_stored(options.stored_keys.clone()), ..keys };
+    let secret_file = network.as_ref().and_then(|network| network.network.secret_file.clone());
+    let keys = Keys { master: keys.master.with_stored(options.stored_keys.clone()), secret_file, ..keys };
     let mapped = map.clone();
     host.drain_while(move || mapped.own_node().must_not_lead());
     let mapped = map.clone();

@@ -176,6 +176,12 @@ async fn serve_for_node(core: &Rc<Core>, request: NodeRequest) -> Answer {
             addresses::learn(core, &name, &location, process, is_accepted)
         }
         NodeRequest::AcceptLoss { disk, generation } => kept_chunks::accept_loss(core, disk, generation),
+        NodeRequest::GetTransferKey { is_new } => {
+            return Ok(Reply::Document(Some(core.new_transfer_key(is_new)?)));
+        }
+        NodeRequest::ChangeSecret { step, revision, sealed } => {
+            core.receive_secret(step, revision, &sealed).await.map(|()| true)?
+        }
         NodeRequest::GetFigures { query } => {
             let collect = core.hooks.figures.borrow().clone();
             let Some(collect) = collect else { return Ok(Reply::Document(None)) };

@@ -2,11 +2,12 @@
 //! deployment's secrets and master keys.
 
 use super::store::Store;
-use crate::api::{IdentityChange, IdentityRecords, JobRecords, ObjectError, ReplacedKey};
+use crate::api::{IdentityChange, IdentityRecords, JobRecords, ObjectError, ReplacedKey, SecretState};
 use crate::body::encryption::{KeyRecord, StoredKeys};
 use crate::core::identity_turns::new_turn;
 use crate::net::message::results::LastUses;
 use crate::net::message::{Refusal, root_op};
+use crate::root::secret_replacement::SwitchedSecret;
 use bytes::Bytes;
 use std::sync::Arc;
 
@@ -137,6 +138,24 @@ impl Store {
             )));
         }
         Ok(())
+    }
+
+    /// Returns whether the deployment's secret has to be replaced, as far as this node knows.
+    pub fn secret_state(&self) -> SecretState {
+        self.core.secret_state()
+    }
+
+    /// Begins or continues the replacement of the deployment's secret, up to the point at which the former
+    /// secret only decrypts. Replaces the deployment key if the former secret decrypts that key. Fails with
+    /// `Conflict` unless all nodes answer and keep the cluster file in their folders.
+    pub async fn switch_secret(&self) -> Result<SwitchedSecret, ObjectError> {
+        self.core.switch_secret().await
+    }
+
+    /// Removes the former secret from the cluster files of all nodes. The caller must first have re-encrypted
+    /// all stored secrets with [`Store::renew_secret`].
+    pub async fn drop_former_secret(&self, switched: SwitchedSecret) -> Result<(), ObjectError> {
+        self.core.drop_former_secret(switched).await
     }
 
     /// Stores copies of the deployment key that are encrypted with this node's current master keys, so that

@@ -19,6 +19,8 @@ pub(crate) struct Feature {
 
 pub(crate) const REPLACED_KEY: Feature = Feature::since(2, "replacing the deployment's key");
 
+pub(crate) const REPLACED_SECRET: Feature = Feature::since(12, "replacing the secret with one command");
+
 pub(crate) const LOST_KEY: Feature = Feature::since(8, "setting aside the deployment's key");
 
 pub(crate) const LOST_PARTITIONS: Feature = Feature::since(LEVEL_OF_SPLITS, "giving up lost partitions");

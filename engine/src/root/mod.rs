@@ -11,6 +11,7 @@ mod change;
 pub(crate) mod deployment_key;
 mod invariants;
 mod key_replacement;
+pub(crate) mod secret_replacement;
 pub(crate) mod snapshot_promises;
 mod snapshot_schedule;
 pub(crate) mod snapshots;

@@ -71,6 +71,8 @@
 //! DELETE master-keys/stored                    -> ReplacedDeploymentKey: retires that key; 409 if it is impossible now
 //! POST   deployment-key/replace                -> ReplacedDeploymentKey; 409 if it is impossible now
 //! POST   secrets/renew                         -> RenewedSecrets
+//! GET    secrets/replace                       -> true if the secret is derived from a password, or is partly replaced
+//! POST   secrets/replace                       -> RenewedSecrets: replaces the secret on all nodes; 409 if that is impossible now
 //! GET    presign?bucket=B&key=K&method=PUT&expires=SECONDS -> PresignedUrl: the sender's permission to send that request
 //! any error                                    -> AdminError, status 4xx or 5xx
 //! ```
@@ -259,6 +261,10 @@ pub struct ReplacedDeploymentKey {
 /// POST: re-encrypts the stored secrets with the current secret of the cluster file, and returns
 /// [`RenewedSecrets`].
 pub const RENEW_SECRETS_PATH: &str = "/buckets/admin/v1/secrets/renew";
+
+/// POST: replaces the secret in the cluster files that the nodes keep in their folders, and returns
+/// [`RenewedSecrets`]. GET: whether the secret has to be replaced.
+pub const REPLACE_SECRET_PATH: &str = "/buckets/admin/v1/secrets/replace";
 
 /// The result of re-encrypting the stored secrets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -118,6 +118,9 @@ pub(crate) struct NodeMasterKeys {
     /// are configured, the derived keys are only used for decryption, unless the configured keys are marked
     /// with `MasterKeys::beside_derived`.
     derive: Box<dyn Fn() -> Vec<Key>>,
+    /// Derives a master key from the former secret, while the deployment's secret is being replaced. That key
+    /// is only used for decryption.
+    derive_former: Box<dyn Fn() -> Option<Key>>,
     pub(crate) stored: StoredKeys,
 }
 
@@ -126,14 +129,14 @@ impl NodeMasterKeys {
         given: Option<Arc<OnceLock<MasterKeys>>>,
         derive: Box<dyn Fn() -> Vec<[u8; 32]>>,
     ) -> NodeMasterKeys {
-        NodeMasterKeys { given, derive, stored: StoredKeys::default() }
+        NodeMasterKeys { given, derive, derive_former: Box::new(|| None), stored: StoredKeys::default() }
     }
 
     /// Returns the master keys. Fails with `NoMasterKey` if there are none, or with `Unavailable` until a key
     /// service has provided them.
     pub(crate) fn get(&self) -> Result<MasterKeys, ObjectError> {
         let mut masters = self.given_or_derived()?;
-        masters.former.extend(self.stored.keys_of_files());
+        masters.former.extend(self.stored.keys_of_files().chain((self.derive_former)()));
         Ok(masters)
     }
 

@@ -29,6 +29,18 @@ impl NodeMasterKeys {
         NodeMasterKeys { stored, ..self }
     }
 
+    pub(crate) fn with_former_secret(self, derive_former: Box<dyn Fn() -> Option<Key>>) -> NodeMasterKeys {
+        NodeMasterKeys { derive_former, ..self }
+    }
+
+    /// Whether the master key that follows from the former secret decrypts the current key of the key record
+    /// `sealed`.
+    pub(crate) fn former_secret_opens(&self, sealed: &[u8]) -> bool {
+        MasterKeys::new(Vec::from_iter((self.derive_former)()))
+            .zip(KeyRecord::parse(sealed))
+            .is_some_and(|(keys, record)| record.open(&keys).is_some())
+    }
+
     /// Returns all keys that a disk of this node reveals, or `None` if there are none.
     fn on_disks(&self) -> Option<MasterKeys> {
         let derived = if self.stored.has_secret { (self.derive)() } else { Vec::new() };

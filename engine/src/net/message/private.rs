@@ -11,6 +11,7 @@ use crate::records::manifest::{ChunkOwner, PartRecord};
 use buckets_disk::ChunkId;
 use buckets_env::AlignedBytes;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use buckets_rpc::secrets::SecretStep;
 use bytes::Bytes;
 
 /// A request to core 0 of a node. The reply is a [`crate::health::broken_links::LinkReport`].
@@ -98,8 +99,8 @@ impl PrivateRequest {
     }
 }
 
-/// A request to a whole node. Except for `GetFigures`, the reply is a bool that indicates whether the request
-/// was carried out.
+/// A request to a whole node. Unless its variant names another reply, the reply is a bool that indicates
+/// whether the request was carried out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NodeRequest {
     /// An operator permits the node to format its empty disks as replacements.
@@ -112,6 +113,12 @@ pub(crate) enum NodeRequest {
     /// An operator permits the removal of `disk` although damaged objects need its chunks. `generation` is
     /// the topology generation in which the disk is being removed.
     AcceptLoss { disk: DiskIndex, generation: u64 },
+    /// Requests a document with the public key for the next `ChangeSecret`. `is_new` is true if no replacement
+    /// of the secret has begun. Refused if the node cannot take part in the replacement.
+    GetTransferKey { is_new: bool },
+    /// Takes one step in replacing the deployment's secret. `sealed` is the new secret, encrypted for the key
+    /// of the last `GetTransferKey`.
+    ChangeSecret { step: SecretStep, revision: u64, sealed: Bytes },
 }
 
 impl NodeRequest {

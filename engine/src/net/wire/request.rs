@@ -8,6 +8,7 @@ use crate::net::message::{
 };
 use crate::stats::activity::TraceQuery;
 use buckets_fields::BadField;
+use buckets_rpc::secrets::SecretStep;
 use bytes::Bytes;
 
 // The tags 9 and 10 belonged to requests that have been removed.
@@ -86,6 +87,15 @@ wire! { enum NodeRequest "request" {
     61 => Announce { name, location, process, is_accepted },
     65 => GetFigures { query },
     66 => AcceptLoss { disk, generation },
+    70 => GetTransferKey { is_new },
+    71 => ChangeSecret { step, revision, sealed },
+} }
+
+wire! { enum SecretStep "step in replacing the secret" {
+    1 => Offer,
+    2 => Use,
+    3 => RefuseFormer,
+    4 => DropFormer,
 } }
 
 wire! { enum RefoundStep "step in founding the root group" {

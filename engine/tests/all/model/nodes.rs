@@ -571,7 +571,7 @@ impl Nodes {
 
     fn run(&self, sim: &SimNode, map: Arc<NodeMap>, listen: Option<SocketAddr>) -> Life {
         let secrets = Secret::new(&[7; 32]).unwrap().into();
-        let network = Network { listen, secrets, options: PeerOptions::default() };
+        let network = Network { listen, secrets, secret_file: None, options: PeerOptions::default() };
         let cores = usize::from(map.own_node().cores().unwrap());
         let wakers = (0..cores).map(|core| sim.waker(core)).collect();
         let stores = Rc::new(RefCell::new(vec![None; cores]));

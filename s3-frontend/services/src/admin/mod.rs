@@ -51,10 +51,11 @@ use buckets_admin_api::{
     BYTES_PARAMETER, COMPRESSION_PATH, DEDUPLICATION_PATH, DEFAULT_ENCRYPTION_PATH, DISK_SPEED_PATH,
     DRAIN_PATH, DRY_RUN_PARAMETER, ETAGS_PATH, EVENT_TARGETS_PATH, FORMER_MASTER_KEYS_PATH, IDENTITIES_PATH,
     INFO_PATH, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH, NETWORK_SPEED_PATH, NODE_PARAMETER, PERMISSIONS_PATH,
-    PRESIGN_PATH, PROFILE_PATH, REMOTES_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REQUESTS_PATH,
-    SCRUB_PATH, SECONDS_PARAMETER, SET_ASIDE_DEPLOYMENT_KEY_PATH, SHARING_PATH, SLOW_REQUESTS_PATH,
-    SNAPSHOTS_PATH, STALLS_PATH, STORED_MASTER_KEYS_PATH, TOPOLOGY_FILE_PATH, TOPOLOGY_PATH,
-    USAGE_HISTORY_PATH, USERS_PATH, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH,
+    PRESIGN_PATH, PROFILE_PATH, REMOTES_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH,
+    REPLACE_SECRET_PATH, REQUESTS_PATH, SCRUB_PATH, SECONDS_PARAMETER, SET_ASIDE_DEPLOYMENT_KEY_PATH,
+    SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, STALLS_PATH, STORED_MASTER_KEYS_PATH,
+    TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, USAGE_HISTORY_PATH, USERS_PATH, VERIFY_PATH, VerifyRequest,
+    WARNINGS_PATH, WORKERS_PATH,
 };
 use buckets_admin_api::{
     ADMIT_PATH, DISPENSABLE_PATH, MIGRATED_VERSION_PATH, MIGRATIONS_PATH, NEW_DISK_SETTINGS_PATH, SITES_PATH,
@@ -257,6 +258,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             let (info, remotes, sites) = join3(info, list_in_time(&call.store), other_sites(call)).await;
             let mut info = info?;
             info.attention.extend(secrets::concern_of_access_keys(call));
+            info.attention.extend(secrets::concern_of_secret(call));
             info.attention.extend(backup::concern(call));
             info.attention.extend(people::concerns(call).await);
             let info =
@@ -358,6 +360,11 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             verify::serve(&call.store, request).await?
         }
         (Method::Post, RENEW_SECRETS_PATH) => to_json(&secrets::renew_secrets(call).await?),
+        (Method::Get, REPLACE_SECRET_PATH) => {
+            check(Action::ServerInfo)?;
+            to_json(&secrets::concern_of_secret(call).is_some())
+        }
+        (Method::Post, REPLACE_SECRET_PATH) => to_json(&Box::pin(secrets::replace_secret(call)).await?),
         (Method::Post, REPLACE_DEPLOYMENT_KEY_PATH) => to_json(&secrets::replace_deployment_key(call).await?),
         (Method::Post, SET_ASIDE_DEPLOYMENT_KEY_PATH) => {
             to_json(&secrets::set_aside_deployment_key(call).await?)
@@ -432,6 +439,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             | LOST_OBJECTS_PATH
             | PRESIGN_PATH
             | RENEW_SECRETS_PATH
+            | REPLACE_SECRET_PATH
             | REPLACE_DEPLOYMENT_KEY_PATH
             | SET_ASIDE_DEPLOYMENT_KEY_PATH
             | STORED_MASTER_KEYS_PATH
@@ -489,6 +497,7 @@ fn refuse_unused_body(call: &Call<'_>, path: &str) -> S3Result<()> {
             | DRAIN_PATH
             | FORMER_MASTER_KEYS_PATH
             | RENEW_SECRETS_PATH
+            | REPLACE_SECRET_PATH
             | REPLACE_DEPLOYMENT_KEY_PATH
             | SET_ASIDE_DEPLOYMENT_KEY_PATH
             | SIGN_OUT_PATH

@@ -5,7 +5,7 @@ use crate::admin::identity_change::{change, with_newest_records};
 use crate::notification_targets;
 use crate::replication::stored_targets::StoredTarget;
 use buckets_admin_api::{Concern, DeploymentKeyInfo, RenewedSecrets, ReplacedDeploymentKey, Severity};
-use buckets_engine::api::{DeploymentKeyStatus, IdentityRecords, ObjectError, ReplacedKey};
+use buckets_engine::api::{DeploymentKeyStatus, IdentityRecords, ObjectError, ReplacedKey, SecretState};
 use buckets_identity::sites::{DENIAL_PREFIX, sealed_secret};
 use buckets_identity::{access_key_record, keys_to_renew};
 use buckets_policy::Action;
@@ -30,9 +30,23 @@ async fn authorized<'a>(call: &Call<'a>) -> AdminResult<Call<'a>> {
 /// replaced instead.
 pub(super) async fn renew_secrets(call: &Call<'_>) -> AdminResult<RenewedSecrets> {
     let call = &authorized(call).await?;
-    let renew = |name: &str, sealed: &[u8]| call.store.renew_secret(name, sealed);
     call.store.check_same_secret().await?;
     call.store.add_master_keys().await?;
+    encrypt_again(call).await
+}
+
+/// Replaces the secret in the cluster files of all nodes, or finishes a replacement that was interrupted.
+pub(super) async fn replace_secret(call: &Call<'_>) -> AdminResult<RenewedSecrets> {
+    let switched = authorized(call).await?.store.switch_secret().await?;
+    // The records are fetched again, because the nodes have stored keys with the former secret until now.
+    let renewed = encrypt_again(&authorized(call).await?).await?;
+    call.store.drop_former_secret(switched).await?;
+    tracing::info!(by = call.caller_name(), "the deployment's secret was replaced");
+    Ok(renewed)
+}
+
+async fn encrypt_again(call: &Call<'_>) -> AdminResult<RenewedSecrets> {
+    let renew = |name: &str, sealed: &[u8]| call.store.renew_secret(name, sealed);
     change(call, |edit| edit.renew_session_secret(|name, sealed| renew(name, sealed).is_none())).await?;
     let outdated = keys_to_renew(&call.access.callers.records(), &renew);
     for keys in outdated.chunks(KEYS_PER_CHANGE) {
@@ -124,6 +138,32 @@ pub(super) async fn records_to_export(call: &Call<'_>) -> Result<Arc<IdentityRec
         )));
     }
     Ok(records)
+}
+
+/// Returns a concern if the deployment's secret has to be replaced.
+pub(super) fn concern_of_secret(call: &Call<'_>) -> Option<Concern> {
+    let (title, detail, command) = match call.store.secret_state() {
+        SecretState::Settled => return None,
+        SecretState::BeingReplaced => (
+            "the replacement of the secret is not finished",
+            "the nodes still know the former secret",
+            "bucketsctl secret replace",
+        ),
+        SecretState::FromPassword => (
+            "the secret between the nodes follows from the first root password",
+            "anybody who knows that password can join as a node; finishing the upgrade replaces the secret",
+            "bucketsctl upgrade finish",
+        ),
+    };
+    Some(Concern {
+        severity: Severity::Warning,
+        title: title.to_owned(),
+        detail: detail.to_owned(),
+        command: Some(command.to_owned()),
+        node: None,
+        disk: None,
+        is_job: false,
+    })
 }
 
 /// Returns a concern if some access keys were encrypted with a different secret of the deployment. The keys

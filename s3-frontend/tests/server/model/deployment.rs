@@ -3,6 +3,7 @@
 //! What must hold: nodes share only the simulated network and the remote stores. A restarted node keeps only
 //! what is on its disks.
 
+use super::secret::ClusterFile;
 use super::setup::Setup;
 use super::stores::{Mood, Stores};
 use crate::fixture::{ACCESS_KEY, SECRET_KEY, SharedReport, node_options};
@@ -15,7 +16,7 @@ use buckets_engine::node::{self, NodeOptions};
 use buckets_engine::object::store::Store;
 use buckets_engine::peers::Network;
 use buckets_env::sim::{SimNode, Simulation};
-use buckets_peer::{PeerOptions, Secret};
+use buckets_peer::PeerOptions;
 use buckets_ring::assembly::{Assembly, FoundDisk, FoundFile, assemble};
 use buckets_ring::coding::Coding;
 use buckets_ring::endpoint::Endpoint;
@@ -47,6 +48,7 @@ pub struct Deployment {
 pub struct Node {
     pub machine: SimNode,
     pub disks: Vec<Endpoint>,
+    pub file: Arc<ClusterFile>,
     process: Option<Process>,
 }
 
@@ -109,7 +111,7 @@ impl Deployment {
         let new_node = |number| {
             let machine = simulation.node(&format!("site{site}-node{number}"));
             machine.jump_wall_clock(1000 * setup.clock_offset(site));
-            Node { machine, disks: Vec::new(), process: None }
+            Node { machine, disks: Vec::new(), file: ClusterFile::first(), process: None }
         };
         let mut nodes = Vec::from_iter((0..setup.nodes).map(new_node));
         let count = setup.nodes * setup.disks;
@@ -152,6 +154,11 @@ impl Deployment {
         }
     }
 
+    /// From their next start on, the nodes derive their master key from the secret.
+    pub fn derive_master_keys(&mut self) {
+        self.options.master_keys = None;
+    }
+
     /// Formats a disk that can be added.
     pub fn format_new_disk(&mut self, node: usize) -> NewDisk {
         let disk = self.nodes[node].new_disk();
@@ -189,8 +196,13 @@ impl Deployment {
         }
         let machine = &node.machine;
         let listen = Some(SocketAddr::new(machine.ip(), PEER_PORT));
-        let secrets = Secret::new(&[7; 32]).unwrap().into();
-        let network = Network { listen, secrets, options: PeerOptions::default() };
+        let secrets = node.file.0.clone();
+        let network = Network {
+            listen,
+            secrets,
+            secret_file: Some(node.file.clone()),
+            options: PeerOptions::default(),
+        };
         let wakers = (0..cores).map(|core| machine.waker(core)).collect();
         let setups = node::connect(map.clone(), wakers, &self.options, Some(&network));
         let root_key = RootKey { access_key: ACCESS_KEY.to_owned(), secret_key: SECRET_KEY.to_owned() };

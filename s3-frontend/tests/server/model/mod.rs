@@ -27,6 +27,7 @@ mod reading;
 mod removal;
 mod returned_node;
 mod run;
+mod secret;
 mod settling;
 mod setup;
 mod state;

@@ -16,13 +16,13 @@ use buckets_admin_api::{
     GiveUpPartitions, IDENTITIES_PATH, INFO_PATH, IdentityRequest, LOST_BODIES_PARAMETER, LOST_OBJECTS_PATH,
     LOST_PARTITIONS_PATH, LiveMigration, LiveRequests, LogWarning, LostObjects, MIGRATIONS_PATH,
     MigrationRequest, NETWORK_SPEED_PATH, NODE_PARAMETER, NetworkSpeed, PROFILE_PATH, PartitionsGivenUp,
-    Quota, REMOTES_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REQUEST_PARAMETER, REQUESTS_PATH,
-    RemoteChange, Remotes, RenewedSecrets, ReplacedDeploymentKey, RewindRequest, SCRUB_PATH,
-    SECONDS_PARAMETER, SET_ASIDE_DEPLOYMENT_KEY_PATH, SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH,
-    STALLS_PATH, STORED_MASTER_KEYS_PATH, ScrubChange, ScrubChanged, ServerInfo, ServerState,
-    SessionCredentials, SharingInfo, SlowRequest, SnapshotRequest, Snapshots, Stalls, StopCheck,
-    TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH,
-    UsageSample, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
+    Quota, REMOTES_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REPLACE_SECRET_PATH,
+    REQUEST_PARAMETER, REQUESTS_PATH, RemoteChange, Remotes, RenewedSecrets, ReplacedDeploymentKey,
+    RewindRequest, SCRUB_PATH, SECONDS_PARAMETER, SET_ASIDE_DEPLOYMENT_KEY_PATH, SHARING_PATH,
+    SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, STALLS_PATH, STORED_MASTER_KEYS_PATH, ScrubChange, ScrubChanged,
+    ServerInfo, ServerState, SessionCredentials, SharingInfo, SlowRequest, SnapshotRequest, Snapshots,
+    Stalls, StopCheck, TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, TopologyChange, TopologyMoves, TraceFilter,
+    USAGE_HISTORY_PATH, UsageSample, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
 };
 use buckets_admin_api::{CreatedKey, SECRET_KEY_PATH, SecretKeyChange, WithQuotaUsage};
 use buckets_admin_api::{NOTIFICATION_TARGETS_PATH, NotificationTargetChange, NotificationTargetInfo};
@@ -504,6 +504,16 @@ impl AdminClient {
     /// Re-encrypts the stored secrets with the current secret of the cluster file.
     pub fn renew_secrets(&self) -> Result<RenewedSecrets, AdminClientError> {
         self.ask("POST", RENEW_SECRETS_PATH, &[], b"")
+    }
+
+    /// Returns whether the deployment's secret is derived from a password, or is only partly replaced.
+    pub fn must_replace_secret(&self) -> Result<bool, AdminClientError> {
+        self.ask("GET", REPLACE_SECRET_PATH, &[], b"")
+    }
+
+    /// Replaces the secret in the cluster files that the nodes keep in their folders.
+    pub fn replace_secret(&self) -> Result<RenewedSecrets, AdminClientError> {
+        self.ask("POST", REPLACE_SECRET_PATH, &[], b"")
     }
 
     /// Replaces the key that encrypts the data keys of new objects.

@@ -4,7 +4,7 @@ mod encryption;
 
 use super::configuration::policy_changes;
 use super::table::Table;
-use super::{Consent, CtlError, Output, ServerArgs, or_unknown};
+use super::{Consent, CtlError, Output, ServerArgs, or_unknown, secret};
 use buckets_admin_api::{NodeCondition, ServerInfo, TopologyChange};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_tools_node::verdict::Exit;
@@ -52,9 +52,11 @@ struct NodeLevel {
 }
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct Finished {
     level: Option<u16>,
     raised: bool,
+    replaced_secret: bool,
 }
 
 pub(super) fn run(args: UpgradeArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
@@ -72,28 +74,46 @@ pub(super) fn run(args: UpgradeArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
     client.change_topology(&TopologyChange::FinishUpgrade {}, true)?;
     // Fetch the state only after the dry run, which waits for any node that has just started.
     let before = client.info()?;
-    let Some(consequence) = consequence(&before) else {
-        return out.show(&Finished { level: before.level, raised: false }, |out| {
+    let raising = consequence(&before);
+    let raised = raising.is_some();
+    // The nodes of 0.4.0 cannot be asked about their secret.
+    let replaced_secret =
+        newest_level(&before) >= Some(LEVEL_OF_SAFE_DEFAULTS) && client.must_replace_secret()?;
+    if !raised && !replaced_secret {
+        return out.show(&Finished { level: before.level, raised, replaced_secret }, |out| {
             writeln!(
                 out,
                 "nothing to finish: no node supports a later format level than {}",
                 or_unknown(before.level)
             )
         });
-    };
+    }
+    let consequences = [raising.as_deref(), replaced_secret.then_some(secret::CONSEQUENCE)];
+    let consequence = Vec::from_iter(consequences.into_iter().flatten()).join(" ");
     if args.dry_run {
-        let finished = Finished { level: newest_level(&before), raised: true };
+        let finished = Finished { level: newest_level(&before), raised, replaced_secret };
         return out.show(&finished, |out| writeln!(out, "{consequence}"));
     }
     args.consent.ask(&consequence)?;
-    client.change_topology(&TopologyChange::FinishUpgrade {}, false)?;
+    if raised {
+        client.change_topology(&TopologyChange::FinishUpgrade {}, false)?;
+    }
     let level = client.info()?.level;
-    out.show(&Finished { level, raised: true }, |out| {
+    if replaced_secret {
+        client.replace_secret().map_err(|error| {
+            CtlError::Other(format!(
+                "the format level is {}, but the secret is not replaced: {error}",
+                or_unknown(level)
+            ))
+        })?;
+    }
+    out.show(&Finished { level, raised, replaced_secret }, |out| {
         writeln!(
             out,
             "the format level is now {}; nodes and gateways of older versions are refused",
             or_unknown(level)
-        )
+        )?;
+        if replaced_secret { writeln!(out, "{}", secret::REPLACED) } else { Ok(()) }
     })
 }
 

@@ -11,6 +11,8 @@ use buckets_ring::endpoint::{self, NodeAddress};
 use buckets_ring::id::DeploymentId;
 use buckets_ring::topology::{LEVEL_NEWEST, TopologyDisk, partitions_default};
 use buckets_ring::{BlockChecksum, Coding, Endpoint};
+use buckets_rpc::secrets::DeploymentSecrets;
+use buckets_rpc::session::Secret;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -123,7 +125,7 @@ impl NewCluster<'_> {
 /// The text of the cluster file that `bucketsd server` stores on the disks. It has no root keys.
 pub fn compose_pools(
     deployment: DeploymentId,
-    secret: &[u8; SECRET_BYTES],
+    secret: Secret,
     coding: Coding,
     partitions: usize,
     pools: &[Vec<Endpoint>],
@@ -135,12 +137,13 @@ pub fn compose_pools(
     format!(
         "# The cluster file, written at the first start of `bucketsd server`. Anybody who knows the secret can join as a node.\n\
          deployment = \"{deployment}\"\n\
-         secret = \"{}\"\n\
+         {}\
          ec = \"{coding}\"\n\
          partitions = {partitions}\n\
          level = {LEVEL_NEWEST}\n\
          {}",
-        STANDARD.encode(secret),
+        // The revision 0 is that of the secrets that earlier releases have derived from the root password.
+        super::secrets::lines(&DeploymentSecrets { revision: 1, ..secret.into() }),
         pools.iter().map(pool).collect::<String>()
     )
 }

@@ -11,6 +11,7 @@ mod disks;
 mod error;
 mod nodes;
 mod parse;
+mod secrets;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -18,6 +19,8 @@ pub use compose::{LocalDeployment, compose_pools};
 pub use compose::{NewCluster, write_new};
 pub use error::ClusterError;
 pub use nodes::is_this_machine;
+pub(crate) use parse::secret_of;
+pub(crate) use secrets::with_secrets;
 
 use crate::keys::credentials::CredentialsSection;
 use crate::text::escape::shell_path;

@@ -31,6 +31,9 @@ struct Written {
     deployment: String,
     secret: String,
     other_secret: Option<String>,
+    former_secret: Option<String>,
+    #[serde(default)]
+    secret_revision: u64,
     ec: String,
     checksum: Option<String>,
     partitions: Option<u16>,
@@ -88,8 +91,8 @@ impl ClusterFile {
         let invalid =
             |field: String, what: String| ClusterError::Field { path: path.to_owned(), field, what };
         let written: Written = toml_file::parse(path, text)?;
-        // The errors for `deployment`, `secret` and `other_secret` do not quote the value, because the secret
-        // may have been written into the wrong field.
+        // The errors for `deployment` and for the secrets do not quote the value, because the secret may have
+        // been written into the wrong field.
         let deployment = uuid::Uuid::parse_str(&written.deployment)
             .map(DeploymentId)
             .map_err(|_| invalid("deployment".to_owned(), "it is not a UUID".to_owned()))?;
@@ -98,8 +101,13 @@ impl ClusterFile {
             secret_of(text).ok_or_else(|| invalid(field.to_owned(), what))
         };
         let other = written.other_secret.as_deref().map(|text| secret("other_secret", text));
-        let secrets =
-            DeploymentSecrets { current: secret("secret", &written.secret)?, other: other.transpose()? };
+        let former = written.former_secret.as_deref().map(|text| secret("former_secret", text));
+        let secrets = DeploymentSecrets {
+            current: secret("secret", &written.secret)?,
+            other: other.transpose()?,
+            former: former.transpose()?,
+            revision: written.secret_revision,
+        };
         let coding: Coding =
             written.ec.parse().map_err(|error| invalid("ec".to_owned(), format!("{error}")))?;
         let block_checksum = match written.checksum.as_deref().map(str::parse) {
@@ -225,7 +233,7 @@ fn addresses_of(written: &BTreeMap<String, String>) -> Result<Addresses, String>
     Ok(addresses)
 }
 
-fn secret_of(text: &str) -> Option<Secret> {
+pub(crate) fn secret_of(text: &str) -> Option<Secret> {
     let bytes = STANDARD.decode(text).ok().filter(|bytes| bytes.len() == SECRET_BYTES)?;
     Secret::new(&bytes).ok()
 }

@@ -5,6 +5,7 @@
 //! Invariant: nothing is written to the disk directories.
 
 use super::DaemonError;
+use super::cluster_secret::ClusterSecret;
 use super::disks::without_disks;
 use super::network::{gateway_address, network};
 use crate::cluster::ClusterFile;
@@ -94,7 +95,9 @@ fn ask_for_topology(
     );
     let map = NodeMap::new(known, Some(&gateway_address()), 1, INLINE_BYTES_DEFAULT);
     let map = Arc::new(map.ok_or(DaemonError::NoSets)?);
-    let network = network(&NodeCluster { file: file.clone(), node: None }, &map, tls, Arc::default())?;
+    let secret = ClusterSecret::new(file, map.clone(), Arc::default());
+    let network =
+        network(&NodeCluster { file: file.clone(), node: None }, &secret, &map, tls, Arc::default())?;
     let cores =
         Cores::<()>::start(map.clone(), &idle_node(), Some(&network), 1, |_, env, setup, _| async move {
             match node::start(env.clone(), setup).await {

@@ -11,6 +11,7 @@
 
 mod addresses;
 mod certificates;
+mod cluster_secret;
 mod console;
 mod disk_faults;
 mod disks;
@@ -56,7 +57,6 @@ use buckets_admin_api::FlushMode;
 use buckets_engine::format::DiskSizes;
 use buckets_engine::map::NodeMap;
 use buckets_engine::node::{self, NodeOptions};
-use buckets_engine::peers::Network;
 use buckets_engine::sizing::Sizing;
 use buckets_env::real::StartError;
 use buckets_identity::IdentityProviders;
@@ -66,6 +66,7 @@ use buckets_s3::server::{ConsoleFiles, Limits, Options, RootKey, Serves, Trace};
 use buckets_sftp::SftpSection;
 use buckets_tls::ServedCertificates;
 use certificates::Certificates;
+use cluster_secret::ClusterSecret;
 use console::Files;
 use disk_faults::DiskFaultsError;
 use empty_disks::EmptyDisks;
@@ -74,9 +75,7 @@ use joining::Joining;
 use log_writer::{LogStyle, LogWriter};
 use network::{gateway_address, network, renew_addresses};
 use recent_warnings::RecentWarnings;
-use renewal::{
-    may_create_master_keys, renew_cluster_text, renew_root_key, renew_secrets, root_credentials, root_key,
-};
+use renewal::{may_create_master_keys, renew_root_key, root_credentials, root_key};
 use restart::{Program, Signalled};
 use rustix::process::{Resource, getrlimit};
 use servers::{Service, Shared};
@@ -317,9 +316,14 @@ fn run_node(
     }
     config.minio_volume = minio_cli::open_volume(&config.disks, &assembly, &map)?;
     let node_addresses = Arc::new(ArcSwap::default());
-    let network = match &config.cluster {
-        Some(cluster) => {
-            Some(network(cluster, &map, certificates.between_nodes.clone(), node_addresses.clone())?)
+    let cluster_text = Arc::new(ArcSwapOption::from_pointee(fetched.map(|fetched| fetched.text)));
+    let secret = config
+        .cluster
+        .as_ref()
+        .map(|cluster| ClusterSecret::new(&cluster.file, map.clone(), cluster_text.clone()));
+    let network = match config.cluster.as_ref().zip(secret.as_ref()) {
+        Some((cluster, secret)) => {
+            Some(network(cluster, secret, &map, certificates.between_nodes.clone(), node_addresses.clone())?)
         }
         None => None,
     };
@@ -367,8 +371,6 @@ fn run_node(
         spans,
         ..server_options(&config, &root_key, cores, &options.sizing)
     };
-    let cluster_text = Arc::new(ArcSwapOption::from_pointee(fetched.map(|fetched| fetched.text)));
-    renew_cluster_text(&config, &cluster_text);
     // Skip the set-up steps if the node starts with empty disks, because the steps would keep the port for
     // clients closed. They run after the node has restarted with formatted disks.
     let steps = if empty.is_some() { Vec::new() } else { plan(&config).map_err(DaemonError::Setup)? };
@@ -478,8 +480,7 @@ fn run_node(
                     &config,
                     &certificates,
                     (origin != Origin::MinioEnvironment).then_some(&root_key),
-                    network.as_ref(),
-                    &cluster_text,
+                    secret.as_ref(),
                     audit.as_ref(),
                 );
             }
@@ -576,18 +577,16 @@ fn reload(
     config: &NodeConfig,
     certificates: &Certificates,
     root_key: Option<&ArcSwap<RootKey>>,
-    network: Option<&Network>,
-    cluster_text: &ArcSwapOption<String>,
+    secret: Option<&ClusterSecret>,
     audit: Option<&AuditWriter>,
 ) {
     certificates.reload();
     if let Some(root_key) = root_key {
         renew_root_key(config, root_key);
     }
-    if let (Some(cluster), Some(network)) = (&config.cluster, network) {
-        renew_secrets(cluster, &network.secrets);
+    if let Some(secret) = secret {
+        secret.reload();
     }
-    renew_cluster_text(config, cluster_text);
     if let Some(writer) = audit {
         writer.log.reopen();
     }

@@ -2,6 +2,7 @@
 
 use super::DaemonError;
 use super::addresses::{Setting, free_address};
+use super::cluster_secret::ClusterSecret;
 use crate::cluster::{Addresses, ClusterFile};
 use crate::config::NodeCluster;
 use crate::{random, resolve};
@@ -23,6 +24,7 @@ pub(super) fn gateway_address() -> NodeAddress {
 /// be updated later.
 pub(super) fn network(
     cluster: &NodeCluster,
+    secret: &ClusterSecret,
     map: &Arc<NodeMap>,
     tls: Option<Tls>,
     addresses: Arc<ArcSwap<Addresses>>,
@@ -52,7 +54,8 @@ pub(super) fn network(
     resolve::start(map, addresses).map_err(DaemonError::Core)?;
     Ok(Network {
         listen,
-        secrets: cluster.file.secrets.clone().into(),
+        secrets: secret.secrets(),
+        secret_file: secret.writable(),
         options: PeerOptions { tls, ..PeerOptions::default() },
     })
 }

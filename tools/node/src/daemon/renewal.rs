@@ -3,13 +3,10 @@
 //! What must hold: if a key cannot be reloaded, the previous key stays in use.
 
 use crate::cluster::ClusterFile;
-use crate::config::{ConfigFile, NodeCluster, NodeConfig};
+use crate::config::{ConfigFile, NodeConfig};
 use crate::keys::credentials::{self, Credentials, CredentialsError, CredentialsSection, Origin};
-use arc_swap::{ArcSwap, ArcSwapOption};
-use buckets_peer::SharedSecrets;
-use buckets_ring::format::SYSTEM_DIR;
+use arc_swap::ArcSwap;
 use buckets_s3::server::RootKey;
-use buckets_s3::text_file;
 use std::error::Error;
 use std::sync::Arc;
 
@@ -74,33 +71,4 @@ fn newest_root_credentials(config: &NodeConfig) -> Result<(Credentials, Origin),
     };
     let file = own.file.as_ref().unwrap_or(&config.credentials_file);
     Ok(credentials::find(|name: &str| std::env::var(name).ok(), section, file)?)
-}
-
-/// Reloads the secrets of the cluster file. If that fails, the previous secrets stay in use.
-pub(crate) fn renew_secrets(cluster: &NodeCluster, current: &SharedSecrets) {
-    match ClusterFile::load(&cluster.file.path) {
-        Ok(file) if file.secrets == *current.load() => {}
-        Ok(file) => {
-            let accepts_other = file.secrets.other.is_some();
-            current.replace(file.secrets);
-            tracing::info!(
-                accepts_other,
-                "new connections between nodes use the new secret from the cluster file"
-            );
-        }
-        Err(error) => tracing::error!("the deployment's old secret stays in use: {error}"),
-    }
-}
-
-/// Reloads `current`, the text of the cluster file that this node hands out to nodes that have lost all their
-/// disks. Does nothing unless this node stores the cluster file on its disks, because the secret of a cluster
-/// file that is kept elsewhere must not end up on the disks.
-pub(crate) fn renew_cluster_text(config: &NodeConfig, current: &ArcSwapOption<String>) {
-    let Some(path) = config.cluster.as_ref().map(|cluster| &cluster.file.path) else { return };
-    if path.parent().is_some_and(|directory| directory.ends_with(SYSTEM_DIR))
-        && let Ok(text) = text_file::read(path)
-        && ClusterFile::parse(path, &text).is_ok()
-    {
-        current.store(Some(Arc::new(text)));
-    }
 }

@@ -13,7 +13,7 @@ use super::error::ServerError;
 use super::key_files;
 use super::layout::Layout;
 use super::minio_volume::{self, MinioData};
-use super::rendezvous::Rendezvous;
+use super::rendezvous::{Founding, Rendezvous};
 use super::secret;
 use crate::cluster::{self, CLUSTER_FILE, ClusterFile, SECRET_BYTES};
 use crate::format::cluster::{ClusterFormatRequest, plan_cluster};
@@ -21,12 +21,15 @@ use crate::format::{self, FormatDisksError, FormatPlan, FormatRequest, Obstacle}
 use crate::keys::credentials::{Credentials, write_secret};
 use crate::keys::master_keys::{self, MASTER_KEYS_FILE};
 use crate::local_disks::{self, DiskLock, first_start_mark, system_dir};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use buckets_engine::format::DiskSizes;
 use buckets_ring::endpoint::NodeAddress;
 use buckets_ring::format::FORMAT_FILE;
 use buckets_ring::id::DeploymentId;
 use buckets_ring::topology::partitions_default;
 use buckets_ring::{BlockChecksum, Coding, Endpoint, FormatJson};
+use buckets_rpc::session::Secret;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -109,21 +112,26 @@ pub(super) fn format_node(
     let folders = layout.folders_of(Some(node));
     let coding = layout.coding()?;
     let partitions = partitions(layout.pools.iter().flatten().count());
-    let compose = |id, secret| cluster::compose_pools(id, &secret, coding, partitions, &layout.pools);
+    let compose =
+        |Founding { id, secret }| cluster::compose_pools(id, secret, coding, partitions, &layout.pools);
     let path = system_dir(&folders[0]).join(CLUSTER_FILE);
-    let template = compose(DeploymentId::from_bytes([0; 16]), [0; SECRET_BYTES]);
+    let Ok(zeros) = Secret::new(&[0; SECRET_BYTES]) else { unreachable!("long enough for a secret") };
+    let template = compose(Founding { id: DeploymentId::from_bytes([0; 16]), secret: zeros });
     ClusterFile::parse(&path, &template)?;
     create(&folders, MinioData::Refuse)?;
 
-    let secret = secret::derive(root, &template);
-    let recorded = folders.iter().find_map(recorded_id).map_or_else(OnceLock::new, OnceLock::from);
-    let record = |id: DeploymentId| mark_and_clear(&folders, &id.to_string(), MinioData::Refuse);
-    let id = Rendezvous { own: node, nodes: layout.nodes(), secret: &secret, recorded }.meet(record)?;
+    let key = secret::derive(root, &template);
+    let recorded = folders.iter().find_map(recorded_founding).map_or_else(OnceLock::new, OnceLock::from);
+    let record = |founding: &Founding| {
+        let mark = format!("{}\n{}", founding.id, STANDARD.encode(founding.secret.as_bytes()));
+        mark_and_clear(&folders, &mark, MinioData::Refuse)
+    };
+    let founding = Rendezvous { own: node, nodes: layout.nodes(), key: &key, recorded }.meet(record)?;
     // Mark and clear all folders again, because an interrupted start may have marked or formatted only some
     // of them.
-    record(id)?;
+    record(&founding)?;
 
-    let text = compose(id, secret) + &DefaultsMark::Third.lines();
+    let text = compose(founding) + &DefaultsMark::Third.lines();
     let mut cluster = ClusterFile::parse(&path, &text)?;
     cluster.disk_sizes = DiskSizes::OnDemand;
     execute(plan_cluster(&ClusterFormatRequest { cluster: &cluster, node, force: false }), fast_device)?;
@@ -135,7 +143,15 @@ fn partitions(disks: usize) -> usize {
 }
 
 fn recorded_id(folder: &Endpoint) -> Option<DeploymentId> {
-    uuid::Uuid::parse_str(&fs::read_to_string(first_start_mark(folder)).ok()?).ok().map(DeploymentId)
+    uuid::Uuid::parse_str(fs::read_to_string(first_start_mark(folder)).ok()?.lines().next()?)
+        .ok()
+        .map(DeploymentId)
+}
+
+/// Reads the mark of a node that has others beside it. The second line of such a mark is the secret.
+fn recorded_founding(folder: &Endpoint) -> Option<Founding> {
+    let secret = cluster::secret_of(fs::read_to_string(first_start_mark(folder)).ok()?.lines().nth(1)?)?;
+    Some(Founding { id: recorded_id(folder)?, secret })
 }
 
 /// Creates the missing folders durably. Warns about unrelated files in the folders, unless MinIO's data is to
@@ -160,9 +176,9 @@ fn create(folders: &[Endpoint], minio: MinioData) -> Result<(), ServerError> {
     Ok(())
 }
 
-/// Removes what an interrupted first start has formatted, and writes a first-start mark that contains `id`
+/// Removes what an interrupted first start has formatted, and writes a first-start mark that contains `text`
 /// into each folder.
-fn mark_and_clear(folders: &[Endpoint], id: &str, minio: MinioData) -> Result<(), ServerError> {
+fn mark_and_clear(folders: &[Endpoint], text: &str, minio: MinioData) -> Result<(), ServerError> {
     // Lock the folders and check them again: another process may have started, or a disk may have been
     // mounted, since they were inspected.
     let _locks = folders.iter().map(DiskLock::acquire).collect::<Result<Vec<_>, _>>()?;
@@ -185,7 +201,7 @@ fn mark_and_clear(folders: &[Endpoint], id: &str, minio: MinioData) -> Result<()
             removed => removed.and_then(|()| File::open(folder.path())?.sync_all()),
         };
         cleared
-            .and_then(|()| write_secret(&first_start_mark(folder), id))
+            .and_then(|()| write_secret(&first_start_mark(folder), text))
             .map_err(|error| not_written(folder, error))?;
     }
     Ok(())

@@ -1,13 +1,14 @@
 //! The key files that `bucketsd server` keeps in the system directory of each disk, so that the keys last as
 //! long as the data.
 //!
-//! Invariant: a copy is never overwritten, because it may be the only copy with the right key.
+//! Invariant: a copy is never overwritten, because it may be the only copy with the right key. The exception is
+//! the secret in a cluster file, which gives way to a later revision of the same deployment's secret.
 //!
 //! A single-disk deployment stores the master key twice on its disk, because the master key is the only file
 //! that cannot be recreated.
 
 use super::error::ServerError;
-use crate::cluster::{CLUSTER_FILE, ClusterFile};
+use crate::cluster::{CLUSTER_FILE, ClusterFile, with_secrets};
 use crate::keys::credentials::{CREDENTIALS_FILE, Credentials, write_secret};
 use crate::keys::master_keys::{self, MASTER_KEYS_FILE};
 use crate::local_disks::{self, system_dir};
@@ -18,14 +19,15 @@ use buckets_ring::Endpoint;
 use buckets_ring::assembly::Assembly;
 use buckets_ring::id::DiskUuid;
 use buckets_ring::topology::LEVEL_OF_SECOND_COPIES;
+use buckets_rpc::secrets::DeploymentSecrets;
 use buckets_s3::text_file;
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -54,6 +56,61 @@ struct KeyFile {
     text: Option<Zeroizing<String>>,
 }
 
+impl KeyFile {
+    /// Returns the contents if this is an intact cluster file.
+    fn cluster(&self) -> Option<ClusterFile> {
+        ClusterFile::parse(&self.path, self.text.as_ref()?).ok()
+    }
+
+    /// Whether both files are cluster files of one deployment, and this file has missed a change of the secret.
+    fn is_behind(&self, other: &KeyFile) -> bool {
+        self.cluster().zip(other.cluster()).is_some_and(|(this, other)| {
+            this.deployment == other.deployment && this.secrets.revision < other.secrets.revision
+        })
+    }
+
+    /// Writes `secrets` into this cluster file durably, and returns the new text.
+    fn write_secrets(&self, secrets: &DeploymentSecrets) -> Result<String, String> {
+        let path = self.path.display();
+        let text = self.text.as_ref().and_then(|text| with_secrets(text, secrets));
+        let text = text.ok_or_else(|| format!("{path} must have each secret on a line of its own"))?;
+        write_secret(&self.path, &text).map_err(|error| format!("{path}: {error}"))?;
+        Ok(text)
+    }
+}
+
+/// Held while a running node writes key files, so that a copy for a returned disk cannot overwrite a newer secret.
+static WRITING: Mutex<()> = Mutex::new(());
+
+/// Writes `secrets` into the cluster files on all disks of this node that are in service, and returns the text
+/// of one file. A disk that is out of service gets the secrets when it returns.
+pub(crate) fn rewrite_cluster_files(map: &NodeMap, secrets: &DeploymentSecrets) -> Result<String, String> {
+    let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut written = Err("no disk in service has the file".to_owned());
+    for copy in read_all(&endpoints(&wanted_copies(map).0), CLUSTER_FILE) {
+        if copy.cluster().is_some_and(|file| file.deployment == map.deployment) {
+            written = Ok(copy.write_secrets(secrets)?);
+        }
+    }
+    written
+}
+
+/// Writes the newest secrets into each cluster file that has missed a change.
+fn update_cluster_files(disks: &[Endpoint]) -> Result<(), String> {
+    let copies = read_all(disks, CLUSTER_FILE);
+    let Some((best, file)) = best(&copies).and_then(|best| Some((best, best.cluster()?))) else {
+        return Ok(());
+    };
+    copies
+        .iter()
+        .filter(|copy| copy.is_behind(best))
+        .try_for_each(|copy| copy.write_secrets(&file.secrets).map(drop))
+}
+
+fn endpoints(disks: &[(DiskUuid, PathBuf)]) -> Vec<Endpoint> {
+    disks.iter().filter_map(|(_, path)| path.to_str()?.parse().ok()).collect()
+}
+
 /// Writes a file to each disk that does not have it yet. Continues with the remaining disks if a write fails,
 /// and returns the first error.
 pub(super) fn store(disks: &[Endpoint], name: &str, text: &str) -> Result<(), ServerError> {
@@ -72,7 +129,7 @@ pub(super) fn store(disks: &[Endpoint], name: &str, text: &str) -> Result<(), Se
 pub(super) fn find(disks: &[Endpoint], name: &'static str) -> Option<PathBuf> {
     let copies = read_all(disks, name);
     let best = best(&copies)?;
-    for other in copies.iter().filter(|other| other.text != best.text) {
+    for other in copies.iter().filter(|other| other.text != best.text && !other.is_behind(best)) {
         tracing::warn!(
             "{} differs from {}, which is used; remove the wrong one, and the next start restores it",
             other.path.display(),
@@ -172,8 +229,9 @@ fn best(copies: &[KeyFile]) -> Option<&KeyFile> {
     let votes = |copy: &&KeyFile| {
         copies.iter().filter(|other| other.text.is_some() && other.text == copy.text).count()
     };
+    let is_newest = |copy: &&KeyFile| !copies.iter().any(|other| copy.is_behind(other));
     // In a tie, the first disk wins.
-    copies.iter().rev().max_by_key(votes)
+    copies.iter().rev().filter(is_newest).max_by_key(votes)
 }
 
 fn read_all(disks: &[Endpoint], name: &'static str) -> Vec<KeyFile> {
@@ -200,7 +258,12 @@ fn is_intact(name: &str, text: &str) -> bool {
 /// Copies each key file that is intact on some disk to the disks that do not have it. Returns `false` if a
 /// copy could not be written.
 fn copy_missing(disks: &[Endpoint], keeps_second_copy: bool) -> bool {
+    let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
     let mut is_complete = true;
+    if let Err(error) = update_cluster_files(disks) {
+        tracing::warn!("a disk has an outdated secret: {error}");
+        is_complete = false;
+    }
     let files = [MASTER_KEYS_FILE, CLUSTER_FILE, CREDENTIALS_FILE, DEFAULTS_FILE, CONFIRMED_FILE]
         .map(|name| (name, name));
     for (from, to) in
@@ -248,8 +311,7 @@ pub(crate) fn copy_to_new_disks(map: Arc<NodeMap>, changes: Receiver<()>) -> io:
         loop {
             let (present, keeps_second_copy) = wanted_copies(&map);
             if (&present, keeps_second_copy) != (&complete.0, complete.1) {
-                let disks: Vec<Endpoint> =
-                    present.iter().filter_map(|(_, path)| path.to_str()?.parse().ok()).collect();
+                let disks = endpoints(&present);
                 // A disk that was missing at startup may still have its first-start mark. Remove the mark,
                 // because the disk holds data from now on.
                 let marked =

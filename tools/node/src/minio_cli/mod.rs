@@ -5,8 +5,8 @@
 //! - The command line determines the layout only at the first start. Afterwards the layout is read from the
 //!   disks.
 //! - By default, nothing is written outside the folders, so that a container needs no other volume.
-//! - Root's keys can be changed, because they are not needed to read stored data. The secret between nodes is
-//!   derived from them only once, and is then stored.
+//! - Root's keys can be changed, because they are not needed to read stored data. They only authenticate the
+//!   nodes at the first start, and the stored secret between the nodes is random.
 
 mod args;
 mod certificates;
@@ -38,7 +38,7 @@ pub use environment::Environment;
 pub use error::ServerError;
 pub(crate) use key_files::{
     copy_to_new_disks, master_key_on_disks, master_keys_on_disks, remove_master_keys, report_disk_changes,
-    restore_master_key,
+    restore_master_key, rewrite_cluster_files,
 };
 pub(crate) use minio_volume::{former_volume, open_volume};
 pub use minio_volume::{ignored_settings, static_key};

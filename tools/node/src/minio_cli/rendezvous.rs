@@ -1,27 +1,32 @@
-//! Nodes with empty folders agree that they form a new deployment, and agree on its id. A node cannot tell by
-//! itself whether it is new or has lost its disks.
+//! Nodes with empty folders agree that they form a new deployment, and agree on its id and its secret. A
+//! node cannot tell by itself whether it is new or has lost its disks.
 //!
 //! The steps are the same as in `engine/meta/src/founding.rs`, but between nodes. Each node queries all other
 //! nodes at the inter-node port:
-//! 1. If all other nodes are waiting too, the node records the id durably. The first node chooses the id.
+//! 1. If all other nodes are waiting too, the node records the id and the secret durably. The first node
+//!    chooses both at random, so the secret does not follow from the root password.
 //! 2. If all other nodes have recorded the id or are already running, the node formats its folders and runs.
 //!
 //! So no node runs before all nodes have the record, and a node without the record never formats its folders
 //! once another node has run.
 //!
 //! ```text
-//! question   magic (8), nonce (16), HMAC of both (32)
-//! answer     magic (8), recorded id or zeros (16), HMAC of the question and the id (32; zeros if that of the question is wrong)
+//! question   magic (8), a new public key (32), HMAC of both (32)
+//! answer     magic (8), recorded id (16), the secret encrypted for the public key (80), HMAC of the question, the id and the secret (32)
 //! ```
 //!
-//! A running node closes the connection, because the question is not a handshake.
+//! The id and the secret are zeros if nothing is recorded, and the HMAC is zeros, too, if the question's HMAC is
+//! wrong. A running node closes the connection, because the question is not a handshake.
 
 use super::error::ServerError;
+use crate::cluster::SECRET_BYTES;
 use crate::keys::credentials;
 use crate::random;
 use buckets_client::stream::connect;
 use buckets_ring::endpoint::NodeAddress;
 use buckets_ring::id::DeploymentId;
+use buckets_rpc::secret_transfer::{self, OVERHEAD_BYTES, PUBLIC_KEY_BYTES, TransferKey};
+use buckets_rpc::session::Secret;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use std::collections::BTreeSet;
@@ -32,9 +37,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-const MAGIC: &[u8; 8] = b"BKTSNEW1";
-const TAG_OFFSET: usize = MAGIC.len() + 16;
-const MESSAGE_BYTES: usize = TAG_OFFSET + 32;
+const MAGIC: &[u8; 8] = b"BKTSNEW2";
+const TAG_BYTES: usize = 32;
+/// The length of the id and the encrypted secret in an answer.
+const RECORD_BYTES: usize = 16 + SECRET_BYTES + OVERHEAD_BYTES;
 
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 const ACCEPT_INTERVAL: Duration = Duration::from_millis(20);
@@ -47,6 +53,22 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// alone is not proof: a node that was just killed also closes connections, and so does a proxy in front of a
 /// starting node.
 const REFUSE_AFTER: Duration = Duration::from_secs(3);
+
+/// What the nodes agree on.
+#[derive(Clone)]
+pub(super) struct Founding {
+    pub(super) id: DeploymentId,
+    pub(super) secret: Secret,
+}
+
+impl Founding {
+    fn random() -> Founding {
+        let Ok(secret) = Secret::new(&random::bytes::<SECRET_BYTES>()) else {
+            unreachable!("long enough for a secret")
+        };
+        Founding { id: DeploymentId::from_random(random::bytes()), secret }
+    }
+}
 
 /// The state of another node, as seen in its response to a question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,17 +110,18 @@ pub(super) fn next_step(recorded: Option<DeploymentId>, is_first: bool, others: 
 pub(super) struct Rendezvous<'a> {
     pub(super) own: &'a NodeAddress,
     pub(super) nodes: BTreeSet<&'a NodeAddress>,
-    pub(super) secret: &'a [u8],
-    pub(super) recorded: OnceLock<DeploymentId>,
+    /// The key for the HMACs.
+    pub(super) key: &'a [u8],
+    pub(super) recorded: OnceLock<Founding>,
 }
 
 impl Rendezvous<'_> {
-    /// Runs the protocol, and returns the deployment's id once this node may format its folders. `record`
-    /// must store the id durably.
+    /// Runs the protocol, and returns once this node may format its folders. `record` must store its argument
+    /// durably.
     pub(super) fn meet(
         &self,
-        record: impl Fn(DeploymentId) -> Result<(), ServerError>,
-    ) -> Result<DeploymentId, ServerError> {
+        record: impl Fn(&Founding) -> Result<(), ServerError>,
+    ) -> Result<Founding, ServerError> {
         let address = crate::resolve::own_address(&self.own.name(), self.own.port);
         let failed = |error| ServerError::Listen { address, error };
         let listener = TcpListener::bind(address).map_err(failed)?;
@@ -120,22 +143,27 @@ impl Rendezvous<'_> {
         })
     }
 
-    fn agree(
-        &self,
-        record: impl Fn(DeploymentId) -> Result<(), ServerError>,
-    ) -> Result<DeploymentId, ServerError> {
+    fn agree(&self, record: impl Fn(&Founding) -> Result<(), ServerError>) -> Result<Founding, ServerError> {
         let others: Vec<&NodeAddress> = self.nodes.iter().copied().filter(|node| *node != self.own).collect();
         let is_first = self.nodes.first() == Some(&self.own);
-        let record = |id| record(id).map(|()| self.recorded.get_or_init(|| id));
+        let record = |founding| record(&founding).map(|()| _ = self.recorded.set(founding));
         let mut logged = vec![Stage::Blank; others.len()];
         let mut refusing_since = None;
         loop {
-            let stages = self.ask_all(&others);
-            match next_step(self.recorded.get().copied(), is_first, &stages) {
+            let (stages, foundings): (Vec<_>, Vec<_>) = self.ask_all(&others).into_iter().unzip();
+            let recorded = self.recorded.get();
+            match next_step(recorded.map(|founding| founding.id), is_first, &stages) {
                 NextStep::Wait => refusing_since = None,
-                NextStep::ChooseId => _ = record(DeploymentId::from_random(random::bytes()))?,
-                NextStep::Record(id) => _ = record(id)?,
-                NextStep::Format(id) => return Ok(id),
+                NextStep::ChooseId => record(Founding::random())?,
+                NextStep::Record(id) => foundings
+                    .into_iter()
+                    .flatten()
+                    .find(|founding| founding.id == id)
+                    .map_or(Ok(()), record)?,
+                NextStep::Format(_) => match recorded {
+                    Some(founding) => return Ok(founding.clone()),
+                    None => unreachable!("only a node with a record may format"),
+                },
                 NextStep::Refuse(running) => {
                     if refusing_since.get_or_insert_with(Instant::now).elapsed() >= REFUSE_AFTER {
                         return Err(ServerError::AlreadyFounded(others[running].name()));
@@ -159,66 +187,85 @@ impl Rendezvous<'_> {
             (Stage::Differs, _) => tracing::error!(
                 "{node} has other root keys, other URLs, another storage class or another version than this node; restart the one that is wrong"
             ),
-            (Stage::Recorded(other), Some(own)) if other != *own => tracing::error!(
+            (Stage::Recorded(other), Some(own)) if other != own.id => tracing::error!(
                 "{node} has begun another deployment; neither node has data yet, so empty their folders and restart them"
             ),
             _ => {}
         }
     }
 
-    fn ask_all(&self, nodes: &[&NodeAddress]) -> Vec<Stage> {
+    fn ask_all(&self, nodes: &[&NodeAddress]) -> Vec<(Stage, Option<Founding>)> {
+        let ask = |node| match self.ask(node) {
+            Ok(founding) => (Stage::Recorded(founding.id), Some(founding)),
+            Err(stage) => (stage, None),
+        };
         thread::scope(|scope| {
-            let asking: Vec<_> = nodes.iter().map(|node| scope.spawn(|| self.ask(node))).collect();
-            asking.into_iter().map(|thread| thread.join().unwrap_or(Stage::Unreachable)).collect()
+            let asking: Vec<_> = nodes.iter().map(|node| scope.spawn(move || ask(node))).collect();
+            asking.into_iter().map(|thread| thread.join().unwrap_or((Stage::Unreachable, None))).collect()
         })
     }
 
-    fn ask(&self, node: &NodeAddress) -> Stage {
-        let Ok(mut stream) = connect(node.name(), CONNECT_TIMEOUT, ANSWER_TIMEOUT) else {
-            return Stage::Unreachable;
-        };
-        let mut question = [&MAGIC[..], &random::bytes::<16>()].concat();
-        question.extend(credentials::hmac(self.secret, &question));
-        let answer = match stream.write_all(&question).and_then(|()| receive(&mut stream)) {
-            Ok(answer) if answer.starts_with(MAGIC) => answer,
-            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                return Stage::Unreachable;
-            }
-            _ => return Stage::Running,
-        };
-        let id: [u8; 16] = std::array::from_fn(|at| answer[MAGIC.len() + at]);
-        if !self.is_tag_of(&answer[TAG_OFFSET..], &[&question[..], &id].concat()) {
-            Stage::Differs
-        } else if id == [0; 16] {
-            Stage::Blank
-        } else {
-            Stage::Recorded(DeploymentId::from_bytes(id))
+    /// Returns what `node` has recorded, or else its stage.
+    fn ask(&self, node: &NodeAddress) -> Result<Founding, Stage> {
+        let mut stream =
+            connect(node.name(), CONNECT_TIMEOUT, ANSWER_TIMEOUT).map_err(|_| Stage::Unreachable)?;
+        let key = TransferKey::generate();
+        let mut question = [&MAGIC[..], &key.public()].concat();
+        question.extend(credentials::hmac(self.key, &question));
+        let (record, tag) =
+            match stream.write_all(&question).and_then(|()| receive::<RECORD_BYTES>(&mut stream)) {
+                Ok(answer) => answer,
+                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+                    return Err(Stage::Unreachable);
+                }
+                Err(_) => return Err(Stage::Running),
+            };
+        if !self.is_tag_of(&tag, &[&question[..], &record].concat()) {
+            return Err(Stage::Differs);
+        }
+        match record.split_first_chunk() {
+            Some((id, sealed)) if *id != [0; 16] => Ok(Founding {
+                id: DeploymentId::from_bytes(*id),
+                secret: key.open(sealed).ok_or(Stage::Differs)?,
+            }),
+            _ => Err(Stage::Blank),
         }
     }
 
     fn answer(&self, mut stream: TcpStream) -> io::Result<()> {
         stream.set_read_timeout(Some(CONNECT_TIMEOUT))?;
-        let question = receive(&mut stream)?;
-        let id = self.recorded.get().map_or([0; 16], |id| *id.as_bytes());
+        let (public_key, tag) = receive::<PUBLIC_KEY_BYTES>(&mut stream)?;
+        let question = [&MAGIC[..], &public_key].concat();
         // Unauthenticated peers get no HMAC, because they could use it to test passwords offline.
-        let tag = if self.is_tag_of(&question[TAG_OFFSET..], &question[..TAG_OFFSET]) {
-            credentials::hmac(self.secret, &[&question[..], &id].concat())
-        } else if question.starts_with(MAGIC) {
-            [0; 32]
-        } else {
-            return Ok(());
+        if !self.is_tag_of(&tag, &question) {
+            return stream.write_all(&[&MAGIC[..], &[0; RECORD_BYTES + TAG_BYTES]].concat());
+        }
+        let record = match self.recorded.get() {
+            Some(Founding { id, secret }) => {
+                let sealed = secret_transfer::seal(secret, &public_key).ok_or(ErrorKind::InvalidData)?;
+                [&id.as_bytes()[..], &sealed].concat()
+            }
+            None => vec![0; RECORD_BYTES],
         };
-        stream.write_all(&[&MAGIC[..], &id, &tag].concat())
+        let own_tag = credentials::hmac(self.key, &[&question[..], &tag, &record].concat());
+        stream.write_all(&[&MAGIC[..], &record, &own_tag].concat())
     }
 
     fn is_tag_of(&self, tag: &[u8], data: &[u8]) -> bool {
-        Hmac::<Sha256>::new_from_slice(self.secret)
+        Hmac::<Sha256>::new_from_slice(self.key)
             .is_ok_and(|mac| mac.chain_update(data).verify_slice(tag).is_ok())
     }
 }
 
-fn receive(stream: &mut TcpStream) -> io::Result<[u8; MESSAGE_BYTES]> {
-    let mut message = [0; MESSAGE_BYTES];
-    stream.read_exact(&mut message)?;
+/// Reads a message with `N` bytes between the magic and the HMAC, and returns these bytes and the HMAC.
+fn receive<const N: usize>(stream: &mut TcpStream) -> io::Result<([u8; N], [u8; TAG_BYTES])> {
+    let mut magic = [0; MAGIC.len()];
+    stream.read_exact(&mut magic)?;
+    if magic != *MAGIC {
+        return Err(ErrorKind::InvalidData.into());
+    }
+    let mut message = ([0; N], [0; TAG_BYTES]);
+    stream.read_exact(&mut message.0)?;
+    stream.read_exact(&mut message.1)?;
     Ok(message)
 }

@@ -1,16 +1,17 @@
-//! The secret between the nodes of a new deployment. It is derived from root's keys once, and then stored.
+//! The key with which the nodes recognize each other at the first start. It is derived from root's keys, and is
+//! never stored.
 
 use crate::cluster::SECRET_BYTES;
 use crate::keys::credentials::Credentials;
 use argon2::{Algorithm, Argon2, Block, Params, Version};
 use sha2::{Digest, Sha256};
 
-/// Argon2 memory cost. Handshakes let an eavesdropper test passwords, so each test has to be expensive. This
+/// Argon2 memory cost. The first messages let an eavesdropper test passwords, so each test has to be expensive. This
 /// amount fits into a 256 MiB container, because no core is running yet.
 const MEMORY_KIB: u32 = 64 << 10;
 const PASSES: u32 = 3;
 
-/// Derives the inter-node secret from root's keys with Argon2id. `layout` contains everything else that the
+/// Derives the key from root's keys with Argon2id. `layout` contains everything else that the
 /// nodes must agree on, and goes into the salt.
 pub(super) fn derive(root: &Credentials, layout: &str) -> [u8; SECRET_BYTES] {
     let salt = Sha256::digest(format!("buckets: secret between nodes\n{}\n{layout}", root.access_key));

@@ -122,7 +122,13 @@ fn the_code_is_the_one_that_minio_would_choose() {
 fn pools_become_those_of_the_cluster_file() {
     let layout = configure("http://n{1...2}/d http://[::1]/d{1...4}", &[]).unwrap().0.layout;
     let id = DeploymentId::from_bytes([1; 16]);
-    let text = crate::cluster::compose_pools(id, &[7; 32], layout.coding().unwrap(), 6, &layout.pools);
+    let text = crate::cluster::compose_pools(
+        id,
+        buckets_peer::Secret::new(&[7; 32]).unwrap(),
+        layout.coding().unwrap(),
+        6,
+        &layout.pools,
+    );
     let file = crate::cluster::ClusterFile::parse(Path::new(CLUSTER_FILE), &text).unwrap();
     assert_eq!(file.topology().sets.iter().map(|set| set.pool).collect::<Vec<_>>(), [0, 1, 1]);
     assert_eq!(

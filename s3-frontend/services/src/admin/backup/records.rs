@@ -63,6 +63,7 @@ impl Kind {
             "notification-target" => Kind::NotificationTarget,
             "default-encryption" | "intelligent-tiering" => Kind::Plain,
             "account-usage"
+            | "cluster-secret"
             | "kms-key"
             | "sessions"
             | declared::KIND

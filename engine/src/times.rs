@@ -225,6 +225,10 @@ pub(crate) const ROUND_TRIP_REPORTED_MIN: Duration = Duration::from_millis(2);
 /// How long a command waits for all nodes to respond. A node may have just started, or may only fetch the
 /// state that it missed after its next heartbeat.
 pub(crate) const NODE_FOUND_AFTER_MAX: Duration = Duration::from_secs(10);
+/// How long a node waits for its master keys when it reads them again. `bucketsctl` waits 30 s for a reply.
+pub(crate) const KEY_RELOAD_MAX: Duration = Duration::from_secs(20);
+/// How often a node reads its master keys again while they do not decrypt the deployment key.
+pub(crate) const KEY_RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 /// The interval between attempts to collect the reports of all nodes, while some node has not responded.
 pub(crate) const REPORT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -1,13 +1,13 @@
 //! The encryption keys of a core. `root::deployment_key` describes how they are used.
 
-use crate::body::encryption::{DeploymentKeys, MasterKeys, NodeMasterKeys};
+use crate::body::encryption::{DeploymentKeys, GivenMasterKeys, NodeMasterKeys};
 use crate::body::key_service::{KeyService, ServiceKeys};
 use crate::body::secrets::Secrets;
 use buckets_peer::SharedSecrets;
 use buckets_ring::id::DeploymentId;
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 const MASTER_KEY_LABEL: &[u8] = b"buckets: master key of bodies";
 
@@ -28,7 +28,7 @@ impl Keys {
     pub(crate) fn new(
         deployment: DeploymentId,
         secrets: Option<SharedSecrets>,
-        master: Option<Arc<OnceLock<MasterKeys>>>,
+        master: Option<Arc<GivenMasterKeys>>,
         service: Option<Arc<dyn KeyService>>,
     ) -> Keys {
         let of_users = Secrets::new(secrets.clone(), deployment);

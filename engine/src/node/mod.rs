@@ -16,7 +16,7 @@ mod to_replicas;
 pub use buckets_peer::VERSIONS;
 
 use crate::api::Remotes;
-use crate::body::encryption::{MasterKeys, StoredKeys};
+use crate::body::encryption::{GivenMasterKeys, StoredKeys};
 use crate::body::key_service::KeyService;
 pub use crate::core::ScrubOptions;
 use crate::core::background::workers::Next;
@@ -58,7 +58,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Settings of a node.
@@ -103,7 +103,7 @@ pub struct NodeOptions {
     /// The master keys, which encrypt the deployment key. With `None`, a key is derived from the deployment's
     /// secret, if there is a secret. The keys may be set after the start. Until then, requests that need them
     /// are refused.
-    pub master_keys: Option<Arc<OnceLock<MasterKeys>>>,
+    pub master_keys: Option<Arc<GivenMasterKeys>>,
     /// The master keys that the node's disks reveal. Unless they are accepted, the deployment does not begin
     /// to encrypt with them.
     pub stored_keys: StoredKeys,
@@ -330,6 +330,7 @@ async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
 /// Starts the background maintenance tasks of this core.
 fn start_maintenance(core: &Rc<Core>, options: &NodeOptions, hanging: HangingDisks) {
     core.rest_with_disks();
+    crate::root::key_reload::follow_master_keys(core);
     partition::collect_garbage(core);
     partition::notice_stops(core);
     retain_reads::retain_open_reads(core);

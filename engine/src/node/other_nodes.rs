@@ -176,6 +176,7 @@ async fn serve_for_node(core: &Rc<Core>, request: NodeRequest) -> Answer {
             addresses::learn(core, &name, &location, process, is_accepted)
         }
         NodeRequest::AcceptLoss { disk, generation } => kept_chunks::accept_loss(core, disk, generation),
+        NodeRequest::ReloadMasterKeys => core.reload_master_keys().await,
         NodeRequest::GetFigures { query } => {
             let collect = core.hooks.figures.borrow().clone();
             let Some(collect) = collect else { return Ok(Reply::Document(None)) };

@@ -148,7 +148,11 @@ impl Store {
     /// Removes the deployment key's encrypted copies for the master keys that are no longer in use, so that
     /// those master keys cannot decrypt anything afterwards. Fails with `NoMasterKey`, or with `Conflict` if
     /// another node may still need such a copy.
+    ///
+    /// Like the functions that replace, retire or set aside a key, this function first makes all nodes read
+    /// their master keys again, and fails with `Conflict` if a node cannot do that.
     pub async fn drop_former_master_keys(&self) -> Result<(), ObjectError> {
+        self.core.reload_all_master_keys().await?;
         self.core.drop_former_copies().await
     }
 
@@ -157,6 +161,7 @@ impl Store {
     /// Fails with `NoMasterKey`. Fails with `Conflict` before format level 2, or unless all nodes report the
     /// same master keys.
     pub async fn replace_deployment_key(&self) -> Result<ReplacedKey, ObjectError> {
+        self.core.reload_all_master_keys().await?;
         self.core.replace_deployment_key().await
     }
 
@@ -186,6 +191,7 @@ impl Store {
     /// folders are not needed afterwards. Fails like [`Store::replace_deployment_key`], and with `Conflict`
     /// if this node is a gateway, or still encrypts with a stored key.
     pub async fn retire_stored_keys(&self) -> Result<ReplacedKey, ObjectError> {
+        self.core.reload_all_master_keys().await?;
         self.core.retire_stored_keys().await
     }
 
@@ -194,6 +200,7 @@ impl Store {
     /// `Conflict` before format level 8, or unless all nodes report the same master keys and none of these
     /// decrypts the deployment key.
     pub async fn set_aside_deployment_key(&self) -> Result<ReplacedKey, ObjectError> {
+        self.core.reload_all_master_keys().await?;
         self.core.set_aside_deployment_key().await
     }
 

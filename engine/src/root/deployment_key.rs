@@ -277,12 +277,12 @@ impl Core {
         Some(KeyRecord::parse(self.root.state.load().sealed_key.as_deref()?)?.status())
     }
 
-    /// Returns whether the deployment has a key that none of this node's master keys can decrypt. Returns
+    /// Returns whether the deployment has a key that this node could not decrypt after a restart. Returns
     /// false while the node is still waiting for a key service to provide its master keys.
     pub(crate) fn lacks_master_key(&self) -> bool {
         let state = self.root.state.load();
         let Some(record) = state.sealed_key.as_deref().and_then(KeyRecord::parse) else { return false };
-        match self.keys.master.get() {
+        match self.keys.master.at_next_start() {
             Ok(masters) => record.open(&masters).is_none(),
             Err(error) => error == ObjectError::NoMasterKey,
         }
@@ -340,9 +340,9 @@ impl Core {
         let reports = self.all_other_node_reports().await?;
         if let Some((node, _)) = reports.iter().find(|(_, report)| report.master_keys != present) {
             return Err(ObjectError::Conflict(format!(
-                "node {} has other master keys than this node: first restart it with only one master key, \
-                 the new one. Otherwise, it would add the old one again, or could not decrypt objects \
-                 after its next start",
+                "node {} has other master keys than this node: first give all nodes only the new \
+                 master key, and reload them. Otherwise, that node would add the old key again, or could \
+                 not decrypt objects after its next start",
                 self.map.node(*node).name
             )));
         }
@@ -364,15 +364,17 @@ impl Core {
             ));
         }
         let keys = KeyRecord::parse(&present).and_then(|record| record.open(&masters));
-        let sealed = keys.ok_or(ObjectError::NoMasterKey)?.record(&masters);
+        let refusal = "the master keys of the nodes do not decrypt the deployment's key: put the former key back on all nodes, \
+                       beside the new key, and run this command; then remove the former key, and run the command again";
+        let sealed = keys.ok_or_else(|| ObjectError::Conflict(refusal.to_owned()))?.record(&masters);
         self.ask_root(root_op::SetKey { present: Some(present), sealed }).await?;
         Ok(())
     }
 }
 
 /// Adds a copy of the deployment key that is encrypted with the master keys of this node. Every new leader of
-/// the root group does this. So a master key is replaced by restarting the nodes with both the old and the
-/// new key, and then with only the new key.
+/// the root group does this. So a master key that no [reload](super::key_reload) can change is replaced by
+/// restarting the nodes with both the old and the new key, and then with only the new key.
 pub(super) async fn renew(core: &Rc<Core>, state: &RootState) -> Result<(), Refusal> {
     if !core.keys.master.are_awaited() {
         return add_copies(core, state).await;
@@ -402,7 +404,7 @@ async fn add_copies(core: &Rc<Core>, state: &RootState) -> Result<(), Refusal> {
         tracing::error!(
             "none of this node's master keys can decrypt the deployment's key, so it cannot read encrypted \
              objects: configure those of the other nodes, or add the former one (if it is lost, \
-             `bucketsctl info` says what to do), and restart the node"
+             `bucketsctl info` says what to do), and reload the node"
         );
         return Ok(());
     };

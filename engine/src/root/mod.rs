@@ -10,6 +10,7 @@ pub(crate) mod bucket_changes;
 mod change;
 pub(crate) mod deployment_key;
 mod invariants;
+pub(crate) mod key_reload;
 mod key_replacement;
 pub(crate) mod snapshot_promises;
 mod snapshot_schedule;

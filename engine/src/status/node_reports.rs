@@ -100,8 +100,8 @@ impl Core {
                 Some(_) => KEY_ONLY_IN_MEMORY.to_owned(),
                 None => "none of the node's master keys can decrypt the key".to_owned(),
             };
-            // Master keys are read at startup, so the process's uptime is reported as the duration of the
-            // failure.
+            // Master keys are usually missing from the start on, so the process's uptime is reported as the
+            // duration of the failure.
             let seconds = now.since(self.started).as_secs().max(1);
             report.failing.insert(
                 work::DECRYPT_KEY.to_owned(),

@@ -11,7 +11,7 @@ use crate::renames::rename;
 use buckets_engine::api::{
     BodySource, Filling, IdentityChange, ListEntry, ListRequest, ObjectError, PutRequest, WriteCondition,
 };
-use buckets_engine::encryption::MasterKeys;
+use buckets_engine::encryption::{GivenMasterKeys, MasterKeys};
 use buckets_engine::map::DiskState;
 use buckets_engine::node::NodeOptions;
 use buckets_engine::object::get::CopySource;
@@ -26,7 +26,7 @@ use futures::future::Shared;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 const CORES: usize = 2;
@@ -1453,7 +1453,7 @@ fn the_last_uses_of_identities_survive_crashes_and_end_with_them() {
 fn requests_without_a_master_key_succeed_before_the_keys_arrive() {
     let [plain, managed, customer] = [1, 3, 4].map(|seed| Content { seed, len: 30_000 });
     let masters = |keys: &[u8]| MasterKeys::new(keys.iter().map(|key| [*key; 32]).collect()).unwrap();
-    let start = |node: &SimNode, keys: Arc<OnceLock<MasterKeys>>| {
+    let start = |node: &SimNode, keys: Arc<GivenMasterKeys>| {
         model::start_with(node, layout(), &NodeOptions { master_keys: Some(keys), ..model::options() })
     };
     sweep(0..2, |seed| {
@@ -1472,7 +1472,7 @@ fn requests_without_a_master_key_succeed_before_the_keys_arrive() {
             let refused = put(&store, "new", managed, WriteCondition::Always).await;
             assert!(matches!(refused, Err(ObjectError::Unavailable(_))), "{refused:?}");
             assert!(matches!(read(&store, "old").await, Err(ObjectError::Unavailable(_))));
-            keys.set(masters(&[2, 1])).unwrap();
+            assert!(keys.set(masters(&[2, 1])));
             put(&store, "new", managed, WriteCondition::Always).await.unwrap();
             check_content(&store, "old", managed).await;
             store.env().sleep(Duration::from_secs(5)).await;

@@ -406,7 +406,7 @@ def test_a_key_service_that_is_down_is_no_lost_master_key():
         server.arguments = ["--master-keys-command", "false"]
         assert "set-aside" not in server.start(60).control("info").stdout
         asked = server.control("master-key", "set-aside", "--yes")
-        assert asked.returncode != 0 and "has not provided the master keys" in asked.stderr, asked
+        assert asked.returncode != 0 and "cannot read its master keys" in asked.stderr, asked
 
 
 def test_the_deployments_key_is_replaced_and_objects_are_copied_to_the_new_one():

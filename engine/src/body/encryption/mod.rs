@@ -18,10 +18,12 @@
 //!   on the data key so that it reveals nothing about the body.
 
 mod encrypting;
+mod given_keys;
 mod key_record;
 mod stored_keys;
 
 pub(crate) use encrypting::EncryptingBody;
+pub use given_keys::{GivenMasterKeys, KeysRead};
 pub(crate) use key_record::{DeploymentKeys, KeyRecord};
 pub use stored_keys::StoredKeys;
 
@@ -33,7 +35,7 @@ use bytes::Bytes;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
 use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 type Key = [u8; 32];
 
@@ -111,9 +113,8 @@ impl MasterKeys {
 
 /// The master keys of a node.
 pub(crate) struct NodeMasterKeys {
-    /// The configured master keys. If they come from a key service, the cell is empty until the service has
-    /// provided them.
-    given: Option<Arc<OnceLock<MasterKeys>>>,
+    /// The configured master keys.
+    pub(crate) given: Option<Arc<GivenMasterKeys>>,
     /// Derives master keys from the deployment's secrets, which may be replaced at any time. If master keys
     /// are configured, the derived keys are only used for decryption, unless the configured keys are marked
     /// with `MasterKeys::beside_derived`.
@@ -123,7 +124,7 @@ pub(crate) struct NodeMasterKeys {
 
 impl NodeMasterKeys {
     pub(crate) fn new(
-        given: Option<Arc<OnceLock<MasterKeys>>>,
+        given: Option<Arc<GivenMasterKeys>>,
         derive: Box<dyn Fn() -> Vec<[u8; 32]>>,
     ) -> NodeMasterKeys {
         NodeMasterKeys { given, derive, stored: StoredKeys::default() }
@@ -132,6 +133,13 @@ impl NodeMasterKeys {
     /// Returns the master keys. Fails with `NoMasterKey` if there are none, or with `Unavailable` until a key
     /// service has provided them.
     pub(crate) fn get(&self) -> Result<MasterKeys, ObjectError> {
+        let mut masters = self.at_next_start()?;
+        masters.former.extend(self.given.iter().flat_map(|given| given.replaced()));
+        Ok(masters)
+    }
+
+    /// Like [`NodeMasterKeys::get`], but without the keys that a reload has replaced.
+    pub(crate) fn at_next_start(&self) -> Result<MasterKeys, ObjectError> {
         let mut masters = self.given_or_derived()?;
         masters.former.extend(self.stored.keys_of_files());
         Ok(masters)
@@ -142,10 +150,10 @@ impl NodeMasterKeys {
             None => MasterKeys::new((self.derive)()).ok_or(ObjectError::NoMasterKey),
             Some(given) => match given.get() {
                 Some(given) if given.is_beside_derived => Ok(match MasterKeys::new((self.derive)()) {
-                    Some(derived) => MasterKeys { former: given.keys.clone(), ..derived },
-                    None => given.clone(),
+                    Some(derived) => MasterKeys { former: given.keys, ..derived },
+                    None => given,
                 }),
-                Some(given) => Ok(MasterKeys { former: (self.derive)(), ..given.clone() }),
+                Some(given) => Ok(MasterKeys { former: (self.derive)(), ..given }),
                 None => Err(ObjectError::Unavailable(
                     "the key service has not provided the master keys yet".into(),
                 )),
@@ -654,7 +662,7 @@ mod tests {
     #[test]
     fn keys_from_before_a_node_had_a_secret_lock_no_other_node_out() {
         let derive = || Box::new(|| vec![[7; 32]]);
-        let given = |keys: MasterKeys| Some(Arc::new(OnceLock::from(keys)));
+        let given = |keys: MasterKeys| Some(Arc::new(GivenMasterKeys::from(keys)));
         let own = MasterKeys::new(vec![[9; 32]]).unwrap();
         let other = NodeMasterKeys::new(None, derive()).get().unwrap();
         for (keys, is_readable) in [(own.clone(), false), (own.beside_derived(), true)] {

@@ -112,10 +112,14 @@ pub(crate) enum NodeRequest {
     /// An operator permits the removal of `disk` although damaged objects need its chunks. `generation` is
     /// the topology generation in which the disk is being removed.
     AcceptLoss { disk: DiskIndex, generation: u64 },
+    /// Makes the node read its master keys again, and encrypt the deployment key with them. The reply is
+    /// false if the node cannot read the keys.
+    ReloadMasterKeys,
 }
 
 impl NodeRequest {
     /// The format level that added the requests `AdmitEmptyDisks` and `Announce`.
     pub(crate) const LEVEL: u16 = 8;
     pub(crate) const FIGURES_LEVEL: u16 = 9;
+    pub(crate) const KEY_RELOAD_LEVEL: u16 = 12;
 }

@@ -86,6 +86,7 @@ wire! { enum NodeRequest "request" {
     61 => Announce { name, location, process, is_accepted },
     65 => GetFigures { query },
     66 => AcceptLoss { disk, generation },
+    68 => ReloadMasterKeys,
 } }
 
 wire! { enum RefoundStep "step in founding the root group" {

@@ -7,7 +7,7 @@
 use super::cloud::Cloud;
 use super::{INLINE_BYTES_MAX, MASTER_KEY, options};
 use buckets_disk::FormatMode;
-use buckets_engine::encryption::{MasterKeys, StoredKeys};
+use buckets_engine::encryption::{GivenMasterKeys, MasterKeys, StoredKeys};
 use buckets_engine::format;
 use buckets_engine::limits::Limits;
 use buckets_engine::map::{DiskState, NodeMap};
@@ -28,13 +28,15 @@ use buckets_ring::topology::{
 };
 use futures::channel::oneshot;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+
+type KeyFiles = BTreeMap<String, Vec<[u8; 32]>>;
 
 pub(crate) const PORT: u16 = 9100;
 
@@ -63,6 +65,9 @@ pub(crate) struct Nodes {
     pub(crate) unpacked_bytes_max: Cell<usize>,
     /// The master keys of each node from its next start on.
     pub(crate) master_keys: RefCell<Vec<[u8; 32]>>,
+    /// The key files by the names of their machines. A machine that is listed at its start reads its master
+    /// keys here, also at a reload, and not in `master_keys`. An empty file cannot be read.
+    pub(crate) key_files: Arc<Mutex<KeyFiles>>,
     /// [`NodeOptions::stored_keys`] for each node from its next start on.
     pub(crate) stored_keys: RefCell<StoredKeys>,
     /// [`NodeOptions::heal_after`] for each node from its next start on.
@@ -285,6 +290,7 @@ impl Nodes {
             pack_after,
             unpacked_bytes_max,
             master_keys,
+            key_files: Arc::default(),
             stored_keys: RefCell::default(),
             heal_after,
             rebalance_every,
@@ -569,6 +575,18 @@ impl Nodes {
         }
     }
 
+    fn master_keys_of(&self, sim: &SimNode) -> Option<Arc<GivenMasterKeys>> {
+        let files = self.key_files.clone();
+        let name = sim.name();
+        if !files.lock().unwrap().contains_key(&name) {
+            return MasterKeys::new(self.master_keys.borrow().clone()).map(|keys| Arc::new(keys.into()));
+        }
+        let read = move || MasterKeys::new(files.lock().unwrap()[&name].clone());
+        let given = GivenMasterKeys::from(read()?);
+        given.reload_from(move |done| done(read().ok_or_else(|| "the file is empty".to_owned())));
+        Some(Arc::new(given))
+    }
+
     fn run(&self, sim: &SimNode, map: Arc<NodeMap>, listen: Option<SocketAddr>) -> Life {
         let secrets = Secret::new(&[7; 32]).unwrap().into();
         let network = Network { listen, secrets, options: PeerOptions::default() };
@@ -579,7 +597,7 @@ impl Nodes {
             versions: self.versions.borrow().clone(),
             pack_after: self.pack_after.get(),
             unpacked_bytes_max: self.unpacked_bytes_max.get(),
-            master_keys: MasterKeys::new(self.master_keys.borrow().clone()).map(|keys| Arc::new(keys.into())),
+            master_keys: self.master_keys_of(sim),
             stored_keys: self.stored_keys.borrow().clone(),
             heal_after: self.heal_after.get(),
             rebalance_every: self.rebalance_every.get(),

@@ -14,7 +14,7 @@ pub(super) const NEW: [u8; 32] = [2; 32];
 /// The time within which every node learns the state of the other nodes.
 pub(super) const NOTICED: Duration = Duration::from_secs(5);
 /// A content whose seed selects SSE-S3.
-const ENCRYPTED: Content = Content { seed: 3, len: 5000 };
+pub(super) const ENCRYPTED: Content = Content { seed: 3, len: 5000 };
 
 pub(super) async fn restart(nodes: &Nodes, env: &Env, node: usize, keys: &[[u8; 32]]) -> Store {
     nodes.kill(node);

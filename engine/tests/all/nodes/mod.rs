@@ -14,6 +14,7 @@ mod hard_disks;
 mod hot_objects;
 mod identities;
 mod joins;
+mod key_reload;
 mod links;
 mod listings;
 mod lost_chunks;

@@ -8,14 +8,14 @@ use std::io::{self, Write};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum MasterKeyCommand {
-    /// Remove the old master keys; afterwards, only the current keys of the nodes can decrypt objects
+    /// Switch to new master keys; afterwards, only the current keys of the nodes can decrypt objects
     ///
-    /// This is the last step of replacing a master key. Restart every node and gateway with the new key first. The command refuses if a
-    /// node has a different key or does not respond.
+    /// Put the new key into the key file of every node and gateway first. The command makes all nodes read their master keys again, without
+    /// a restart. It refuses if a node has a different key or does not respond. See "Change the master key" in docs/reference/encryption.md.
     DropFormer(ChangeArgs),
     /// Replace the deployment's key, which the master keys protect; new objects are encrypted with the new one
     ///
-    /// Run it if somebody may have had a master key together with a disk, or the memory of a node. Change the master key first: whoever has
+    /// Run it if somebody may have had a master key together with a disk, or the memory of a node. Give the nodes a new master key first: whoever has
     /// it can also decrypt the new key. Existing objects stay readable, and keep the former key until they are copied. The command refuses if
     /// a node has different master keys or does not respond. See "Replace the deployment key" in docs/reference/encryption.md.
     ReplaceDeploymentKey(ChangeArgs),
@@ -29,7 +29,7 @@ pub(super) enum MasterKeyCommand {
     /// Make it possible to encrypt new objects after the master key was lost; existing objects are kept in
     /// case the lost key is found
     ///
-    /// Start all nodes with the same new master key first. The command refuses if a node can decrypt the deployment's key, still waits for
+    /// Give all nodes the same new master key first. The command refuses if a node can decrypt the deployment's key, still waits for
     /// its keys, or does not respond. It deletes nothing. See "If the master key is lost" in docs/reference/encryption.md.
     SetAside(ChangeArgs),
 }
@@ -88,7 +88,7 @@ fn set_aside(args: ChangeArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
         for node in &replaced.late_nodes {
             writeln!(out, "node {node} has not confirmed that: it cannot encrypt until it reaches the other nodes again")?;
         }
-        writeln!(out, "older objects are kept: if you find the lost master key, add it beside the new one, and restart the nodes")
+        writeln!(out, "older objects are kept: if you find the lost master key, add it beside the new one, and reload the nodes")
     })?;
     Ok(if replaced.late_nodes.is_empty() { Exit::Ok } else { Exit::Degraded })
 }

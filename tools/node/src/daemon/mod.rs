@@ -18,6 +18,7 @@ mod empty_disks;
 mod empty_start;
 mod greeting;
 mod joining;
+mod key_reload;
 mod log_filter;
 mod log_writer;
 mod network;
@@ -329,6 +330,7 @@ fn run_node(
         }
     }
     let options = node_options(&config, &assembly, &origin, sizing)?;
+    key_reload::start(&config, &assembly, &options).map_err(DaemonError::Core)?;
     let event_targets = config.events.start()?;
     let replication = config.replication.start()?;
     let audit = config.audit.start(&map.own_node().name)?;
@@ -346,9 +348,9 @@ fn run_node(
     // From here on, SIGTERM and SIGINT start a graceful shutdown instead of terminating the process at once.
     let mut signals = Signals::new([SIGTERM, SIGINT]).map_err(DaemonError::Core)?;
     is_starting.store(false, Ordering::SeqCst);
-    // SIGHUP reloads certificates, root's keys, the deployment's secret and the nodes' addresses, and reopens
-    // the audit log. A process that runs on a terminal and has no cluster file, HTTPS or audit log does not
-    // handle SIGHUP, so it exits when the terminal closes.
+    // SIGHUP reloads certificates, root's keys, master keys, the deployment's secret and the nodes' addresses,
+    // and reopens the audit log. A process that runs on a terminal and has no cluster file, HTTPS or audit log
+    // does not handle SIGHUP, so it exits when the terminal closes.
     let has_files = network.is_some() || config.https.is_some() || audit.is_some();
     if has_files || !std::io::stderr().is_terminal() {
         signals.add_signal(SIGHUP).map_err(DaemonError::Core)?;
@@ -471,6 +473,9 @@ fn run_node(
             Ok(Progress::Admitted) => announced.call_once(announce),
             Ok(Progress::Done) => set_up = None,
             Ok(Progress::Signal(Some(SIGHUP))) => {
+                if let Some(keys) = &options.master_keys {
+                    keys.reload();
+                }
                 if let Some(cluster) = &config.cluster {
                     renew_addresses(cluster, &moved, &node_addresses);
                 }

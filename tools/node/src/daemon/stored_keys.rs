@@ -10,15 +10,27 @@ use buckets_ring::Endpoint;
 use buckets_ring::assembly::Assembly;
 use std::path::{Path, PathBuf};
 
+/// The canonical paths of a node's data folders.
+pub(super) struct DataFolders(Vec<PathBuf>);
+
+impl DataFolders {
+    pub(super) fn new(assembly: &Assembly) -> DataFolders {
+        let disks: Vec<Endpoint> = assembly.members.iter().map(|member| member.endpoint.clone()).collect();
+        let folders = local_disks::ask_all(&disks, |disk| Path::new(disk.path()).canonicalize().ok());
+        DataFolders(folders.into_iter().flatten().flatten().collect())
+    }
+
+    pub(super) fn contain(&self, path: &Path) -> bool {
+        path.canonicalize().is_ok_and(|path| self.0.iter().any(|folder| path.starts_with(folder)))
+    }
+}
+
 /// Returns the keys that `bucketsd server` has stored on the disks, and the keys of configured files that lie
 /// in a data folder.
 pub(super) fn find(config: &NodeConfig, assembly: &Assembly) -> StoredKeys {
     let disks: Vec<Endpoint> = assembly.members.iter().map(|member| member.endpoint.clone()).collect();
-    let folders = local_disks::ask_all(&disks, |disk| Path::new(disk.path()).canonicalize().ok());
-    let folders: Vec<PathBuf> = folders.into_iter().flatten().flatten().collect();
-    let is_in_folder = |path: &Path| {
-        path.canonicalize().is_ok_and(|path| folders.iter().any(|folder| path.starts_with(folder)))
-    };
+    let folders = DataFolders::new(assembly);
+    let is_in_folder = |path: &Path| folders.contain(path);
     let configured = match &config.master_keys {
         Some(KeySource::File(path) | KeySource::OnDisk(path)) => Some(path.clone()),
         Some(KeySource::Minio { stored, .. }) => stored.clone(),

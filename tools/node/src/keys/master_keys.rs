@@ -13,14 +13,14 @@
 use crate::keys::credentials::write_secret;
 use crate::random;
 use crate::text::escape::shell_path;
-use buckets_engine::encryption::MasterKeys;
+use buckets_engine::encryption::{GivenMasterKeys, MasterKeys};
 use buckets_s3::text_file;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, OnceLock, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use std::{io, thread};
 use zeroize::Zeroizing;
@@ -96,19 +96,27 @@ pub enum MasterKeysError {
     Thread(io::Error),
 }
 
-/// Loads the master keys. If a key command does not deliver them in time, the returned cell is empty and is
+/// Loads the master keys. If a key command does not deliver them in time, the result is empty and is
 /// filled later. With `create_file`, a missing key file is created with a new key.
-pub fn load(source: &KeySource, create_file: bool) -> Result<Arc<OnceLock<MasterKeys>>, MasterKeysError> {
+pub fn load(source: &KeySource, create_file: bool) -> Result<Arc<GivenMasterKeys>, MasterKeysError> {
     match source {
         KeySource::File(path) if create_file => Ok(Arc::new(read_or_create(path)?.into())),
-        KeySource::File(path) => Ok(Arc::new(read(path)?.into())),
+        KeySource::Command(command) => from_command(command.clone(), START_MAX),
+        _ => Ok(Arc::new(read_source(source)?.into())),
+    }
+}
+
+/// Reads the keys that `source` has now. Runs a key command once, and waits for it.
+pub(crate) fn read_source(source: &KeySource) -> Result<MasterKeys, MasterKeysError> {
+    match source {
+        KeySource::File(path) => read(path),
         KeySource::Environment => {
             let text = Zeroizing::new(std::env::var(MASTER_KEYS_VARIABLE).unwrap_or_default());
-            Ok(Arc::new(parse(&text, MASTER_KEYS_VARIABLE)?.into()))
+            parse(&text, MASTER_KEYS_VARIABLE)
         }
-        KeySource::Command(command) => from_command(command.clone(), START_MAX),
-        KeySource::Minio { key, stored } => Ok(Arc::new(with_stored(key, stored.as_deref())?.into())),
-        KeySource::OnDisk(path) => Ok(Arc::new(read_with_any_mode(path)?.beside_derived().into())),
+        KeySource::Command(command) => run(command, COMMAND_MAX),
+        KeySource::Minio { key, stored } => with_stored(key, stored.as_deref()),
+        KeySource::OnDisk(path) => Ok(read_with_any_mode(path)?.beside_derived()),
     }
 }
 
@@ -134,7 +142,7 @@ fn with_stored(key: &GivenKey, stored: Option<&Path>) -> Result<MasterKeys, Mast
 pub fn load_own(
     credentials_file: &Path,
     create_file: bool,
-) -> Result<Option<Arc<OnceLock<MasterKeys>>>, MasterKeysError> {
+) -> Result<Option<Arc<GivenMasterKeys>>, MasterKeysError> {
     let path = credentials_file.with_file_name(MASTER_KEYS_FILE);
     if !create_file && is_missing(&path) {
         return Ok(None);
@@ -157,16 +165,17 @@ pub fn load_own(
 }
 
 /// Starts a thread that runs the command until it succeeds, and waits up to `wait_max` for the keys.
-fn from_command(command: String, wait_max: Duration) -> Result<Arc<OnceLock<MasterKeys>>, MasterKeysError> {
-    let keys = Arc::new(OnceLock::new());
+fn from_command(command: String, wait_max: Duration) -> Result<Arc<GivenMasterKeys>, MasterKeysError> {
+    let keys = Arc::new(GivenMasterKeys::default());
     let result = keys.clone();
     let (done_tx, done_rx) = mpsc::channel();
     let fetch = move || {
         let mut pause = RETRY_FIRST;
-        loop {
+        // A reload may deliver the keys first.
+        while result.get().is_none() {
             match run(&command, COMMAND_MAX) {
                 Ok(found) => {
-                    let _ = result.set(found);
+                    result.set(found);
                     tracing::info!("the command for the master keys succeeded");
                     let _ = done_tx.send(());
                     return;

@@ -43,7 +43,7 @@ pub(crate) use key_files::{
 pub(crate) use minio_volume::{former_volume, open_volume};
 pub use minio_volume::{ignored_settings, static_key};
 pub use settings::{Server, local_access};
-pub(crate) use variables::{apply_without_server, client_options};
+pub(crate) use variables::{apply_without_server, client_options, newest_master_key};
 
 use crate::cluster::{Addresses, CLUSTER_FILE, ClusterFile};
 use crate::config::{DiskSettings, NodeConfig, tls_files};

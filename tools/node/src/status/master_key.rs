@@ -24,7 +24,7 @@ pub(super) fn of_missing_key(status: &NodeStatus) -> Option<Concern> {
         0 => return None,
         count if count < status.nodes.len() => lacking.join(", "),
         _ => {
-            let detail = "objects cannot be encrypted or decrypted; put the former master key or secret back, and restart; if it is lost, go on \
+            let detail = "objects cannot be encrypted or decrypted; put the former master key (beside a new one) or secret back, and reload the nodes; if it is lost, go on \
                           with a new one, which keeps the old objects in case it turns up: bucketsctl master-key set-aside";
             return Some(concern(
                 Severity::Critical,
@@ -33,12 +33,13 @@ pub(super) fn of_missing_key(status: &NodeStatus) -> Option<Concern> {
             ));
         }
     };
-    let detail = "objects cannot be encrypted or decrypted there; configure the master keys of the other nodes there, and restart";
+    let detail = "objects cannot be encrypted or decrypted there; configure the master keys of the other nodes there, and reload; if you \
+                  are changing the master key, restart no further node, and finish with `bucketsctl master-key drop-former`";
     Some(concern(Severity::Critical, format!("the master key is missing on {place}"), detail))
 }
 
 pub(super) fn of_keys_set_aside(count: usize) -> Option<Concern> {
-    let detail = "objects that were encrypted before cannot be read; if you find the key, add it to the master keys of all nodes, and restart them";
+    let detail = "objects that were encrypted before cannot be read; if you find the key, add it to the master keys of all nodes, and reload them";
     (count > 0).then(|| concern(Severity::Note, "a lost master key was set aside", detail))
 }
 

@@ -22,7 +22,7 @@ pub(super) fn add_to(
     cluster: Option<&Path>,
 ) -> Result<Vec<String>, CtlError> {
     let is_set = |name| std::env::var(name).ok().filter(|text| !text.is_empty());
-    let load = |source| master_keys::load(&source, false).map(|keys| keys.get().cloned());
+    let load = |source| master_keys::load(&source, false).map(|keys| keys.get());
     let given = [file.map(KeySource::File), is_set(MASTER_KEYS_VARIABLE).map(|_| KeySource::Environment)];
     for source in given.into_iter().flatten() {
         request.master_keys.extend(load(source).map_err(|error| CtlError::Other(error.to_string()))?);

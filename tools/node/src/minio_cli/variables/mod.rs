@@ -16,6 +16,8 @@ mod openid;
 pub(super) mod refused;
 mod targets;
 
+pub(crate) use objects::newest_master_key;
+
 use super::args::ServerArgs;
 use crate::config::NodeConfig;
 use crate::minio_cli::environment::Environment;

@@ -7,7 +7,7 @@ use crate::minio_cli::error::ServerError;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use buckets_engine::api::CompressionRules;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -23,10 +23,7 @@ pub(super) fn apply(
 ) -> Result<(), ServerError> {
     match (environment.key(KEY)?, &config.master_keys) {
         (Some(text), None) => {
-            let what = "it must be NAME:KEY, with a key from `openssl rand -base64 32`";
-            let key = parse_key(&text, environment.file_of_key(KEY))
-                .ok_or_else(|| ServerError::setting(KEY, what))?;
-            config.master_keys = Some(KeySource::Minio { key, stored: None });
+            config.master_keys = Some(KeySource::Minio { key: given_key(environment, &text)?, stored: None });
         }
         (Some(_), Some(_)) => {
             warnings.push(format!("{KEY} is ignored as a master key, because others are configured"))
@@ -46,6 +43,18 @@ pub(super) fn apply(
     }
     config.minio.compression = Some(Arc::new(compression_rules(environment)));
     Ok(())
+}
+
+/// Returns the key that a start would find now, because it reads MinIO's environment file and key file again.
+pub(crate) fn newest_master_key() -> Result<GivenKey, ServerError> {
+    let variable = |name: &str| std::env::var(name).ok();
+    let environment = Environment::load(&variable)?.with_presets(Path::new("/"))?;
+    given_key(&environment, &environment.key(KEY)?.unwrap_or_default())
+}
+
+fn given_key(environment: &Environment<'_>, text: &str) -> Result<GivenKey, ServerError> {
+    let what = "it must be NAME:KEY, with a key from `openssl rand -base64 32`";
+    parse_key(text, environment.file_of_key(KEY)).ok_or_else(|| ServerError::setting(KEY, what))
 }
 
 fn parse_key(text: &str, file: Option<PathBuf>) -> Option<GivenKey> {

@@ -176,6 +176,12 @@ impl Store {
         self.core.check_stored_key()
     }
 
+    /// Fails with `NoMasterKey` if the deployment has no deployment key yet, and this node has no master key
+    /// with which it may create one. Sends no requests if the node has such a master key.
+    pub async fn check_key_for_uploads(&self) -> Result<(), ObjectError> {
+        self.core.check_key_for_uploads().await
+    }
+
     /// Fails with `Conflict` if the deployment [uses encryption](Store::uses_encryption) and
     /// [`Store::check_stored_key`] fails. The format level cannot be raised then.
     pub fn check_stored_key_for_upgrade(&self) -> Result<(), ObjectError> {

@@ -35,6 +35,24 @@ impl Core {
         self.check_stored_key_of(self.root.state.load().sealed_key.as_deref())
     }
 
+    /// See [`crate::object::store::Store::check_key_for_uploads`].
+    pub(crate) async fn check_key_for_uploads(self: &Rc<Self>) -> Result<(), ObjectError> {
+        let has_no_key = matches!(self.keys.master.get(), Err(ObjectError::NoMasterKey));
+        if !has_no_key && self.check_stored_key_of(None).is_ok() {
+            return Ok(());
+        }
+        let refreshed = self.refresh_root().await;
+        let state = self.root.state.load();
+        if state.sealed_key.is_some() {
+            return Ok(());
+        }
+        refreshed?;
+        if state.is_partial {
+            return Err(ObjectError::Unavailable("the root group has no majority".to_owned()));
+        }
+        Err(ObjectError::NoMasterKey)
+    }
+
     /// Whether the deployment has a deployment key, or a setting that needs one.
     pub(crate) fn uses_encryption(&self) -> bool {
         let state = self.root.state.load();

@@ -13,6 +13,7 @@ from test_upgrade import RELEASE_COMMIT, RELEASE_LEVEL, binaries_of
 
 DEFAULT = {ACCEPT_STORED_KEY: ""}
 OWN_KEY = {**DEFAULT, "MINIO_KMS_SECRET_KEY": "main:" + base64.b64encode(b"Z" * 32).decode()}
+AUTOMATIC = {**DEFAULT, "MINIO_KMS_AUTO_ENCRYPTION": "on"}
 SSE_S3 = {"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]}
 ADVICE = ["MINIO_KMS_SECRET_KEY", "--accept-stored-master-key"]
 
@@ -63,7 +64,15 @@ def test_encryption_is_refused_until_the_node_has_a_key_of_the_operator(tmp_path
         assert is_refusal(node.control("bucket", "default-encryption", "on"))
         assert node.control("info").returncode == 0 and not concerns(node)
 
-        restart([node], {**DEFAULT, "MINIO_KMS_AUTO_ENCRYPTION": "on"})
+        assert node.terminate() == 0
+        node.variables = AUTOMATIC
+        refusal = node.refusal()
+        assert all(word in refusal for word in [*ADVICE, "MINIO_KMS_AUTO_ENCRYPTION"]), refusal
+
+        # A setting from a time when the stored key was accepted.
+        restart([node], {})
+        node.client().put_bucket_encryption(Bucket="kept", ServerSideEncryptionConfiguration=SSE_S3)
+        restart([node], DEFAULT)
         with refused(501):
             node.client().put_object(Bucket="kept", Key="automatic", Body=BODY)
         assert concerns(node)
@@ -73,6 +82,23 @@ def test_encryption_is_refused_until_the_node_has_a_key_of_the_operator(tmp_path
         node.control("bucket", "default-encryption", "on", check=True)
         assert node.has_encrypted() and node.control("info").returncode == 0
         assert node.terminate() == 0 and not salvages_plain_text(node, tmp_path)
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_automatic_encryption_with_a_stored_key_starts_only_if_the_deployment_has_encrypted(count):
+    with contextlib.ExitStack() as stack:
+        nodes = [stack.enter_context(Server("data")) for _ in range(count)]
+        if count > 1:
+            give_urls(nodes)
+        restart(nodes, {})
+        last = nodes[-1]
+        assert last.terminate() == 0
+        last.variables = AUTOMATIC
+        assert "MINIO_KMS_AUTO_ENCRYPTION" in last.refusal()
+        restart([last], {})
+        last.store_encrypted()
+        restart(nodes, AUTOMATIC)
+        assert last.client(retries=3).put_object(Bucket="kept", Key="automatic", Body=BODY)["ServerSideEncryption"] == "AES256"
 
 
 def test_a_stored_key_is_recognized_wherever_it_is_configured():

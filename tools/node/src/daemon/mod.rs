@@ -10,6 +10,7 @@
 //!   finish, disks are flushed, and the exit code is 0. A second Ctrl-C terminates the process immediately.
 
 mod addresses;
+mod automatic_encryption;
 mod certificates;
 mod console;
 mod disk_faults;
@@ -373,13 +374,22 @@ fn run_node(
     renew_cluster_text(&config, &cluster_text);
     // Skip the set-up steps if the node starts with empty disks, because the steps would keep the port for
     // clients closed. They run after the node has restarted with formatted disks.
-    let steps = if empty.is_some() { Vec::new() } else { plan(&config).map_err(DaemonError::Setup)? };
+    let mut steps = if empty.is_some() { Vec::new() } else { plan(&config).map_err(DaemonError::Setup)? };
+    let checks_key = config.always_encrypts && empty.is_none();
+    let (has_key_for_uploads, verdict) = checks_key.then(std::sync::mpsc::channel).unzip();
+    if let Some(verdict) = verdict {
+        steps.insert(
+            0,
+            Box::new(move |node| automatic_encryption::await_verdict(&verdict, || node.admit_clients())),
+        );
+    }
     let (set_up_service, set_up_client) =
         (!steps.is_empty()).then(|| set_up::service(&s3_options)).transpose()?.unzip();
     let sftp = sftp.map(|settings| sftp::start(settings, &config, cores)).transpose()?;
     let shared = Shared {
         local_clients: sftp.as_ref().map(buckets_sftp::Server::local_clients),
         set_up: set_up_service,
+        has_key_for_uploads,
         address: config.https.as_ref().map_or(config.listen, |https| https.listen),
         figures: SharedFigures::default(),
         new_folders,

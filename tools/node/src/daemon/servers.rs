@@ -2,6 +2,7 @@
 
 use super::DaemonError;
 use super::addresses::{Setting, free_address};
+use super::automatic_encryption;
 use super::new_folders::NewFolders;
 use crate::cores::Cores;
 use crate::status::minio_metrics::{MinioMetrics, SharedFigures};
@@ -43,6 +44,8 @@ pub(super) struct Shared {
     /// The server for the steps of [`super::set_up`]. If it is set, the servers in `services` listen only
     /// after `Command::Listen`.
     pub(super) set_up: Option<Service>,
+    /// Takes the result of [`automatic_encryption::check`], if the node encrypts all uploads.
+    pub(super) has_key_for_uploads: Option<mpsc::Sender<bool>>,
     /// How long requests in progress may take to finish at shutdown.
     pub(super) shutdown: Duration,
     pub(super) node_admin: StoreAdminOptions,
@@ -269,6 +272,11 @@ impl Core {
             Server::new(env.clone(), store.clone(), node_admin, self.metrics.clone(), self.index, options)
         };
         let mut servers = Servers { for_clients: Vec::new(), set_up: None };
+        if self.index == 0
+            && let Some(verdict) = &self.shared.has_key_for_uploads
+        {
+            env.spawn(automatic_encryption::check(store.clone(), verdict.clone()));
+        }
         // One core is enough for the set-up and for metrics.
         if self.index == 0
             && let Some(service) = &self.shared.set_up

@@ -84,6 +84,11 @@ impl Core {
                     .to_owned(),
             ));
         }
+        if self.keys.master.stored.has_file_of_operator {
+            return Err(ObjectError::Conflict(
+                "the key file of this node lies in a data folder, and only you can move it: `bucketsctl info` has the steps".to_owned(),
+            ));
+        }
         if self.keys.master.encrypts_with_stored() {
             return Err(ObjectError::Conflict(
                 "this node still encrypts with a master key that lies in its data folders: first restart all nodes with a new key of your \

@@ -157,6 +157,30 @@ def test_one_command_retires_the_stored_key(folders, tmp_path):
         assert node.terminate() == 0 and not salvages_plain_text(node, tmp_path / "after")
 
 
+def test_a_key_file_of_the_operator_is_moved_out_of_the_data_folder():
+    with Server("data") as node:
+        (node.directory / "data").mkdir()
+        (inside := node.directory / "data/own.keys").touch(0o600)
+        inside.write_text("5a" * 32)
+        node.arguments += ["--master-keys", inside]
+        node.start().store_encrypted()
+        restart([node], DEFAULT)
+        (advice,) = concerns(node)
+        assert advice.startswith("move your key file") and "replace-deployment-key" in advice and "retire-stored" not in advice
+        assert "only you can move it" in node.control("master-key", "retire-stored", "--yes").stderr
+
+        node.arguments[-1] = outside = inside.rename(node.directory / "own.keys")
+        restart([node], DEFAULT)
+        outside.write_text("6b" * 32)
+        node.control("master-key", "replace-deployment-key", "--yes", check=True)
+        restart([node], DEFAULT)
+        assert node.has_encrypted() and node.control("info").returncode == 0
+        outside.write_text("5a" * 32)
+        restart([node], DEFAULT)
+        with refused(501):
+            node.has_encrypted()
+
+
 def test_the_secret_of_a_cluster_counts_as_a_stored_key():
     with contextlib.ExitStack() as stack:
         nodes = [stack.enter_context(Server()) for _ in range(3)]

@@ -9,6 +9,8 @@ pub struct StoredKeys {
     pub files: Vec<MasterKeys>,
     /// Whether the folders contain the deployment's secret, from which master keys are derived.
     pub has_secret: bool,
+    /// Whether the operator has put one of the `files` there. Buckets never deletes such a file.
+    pub has_file_of_operator: bool,
     /// Whether the operator accepts that these keys protect encrypted objects.
     pub are_accepted: bool,
 }

@@ -48,5 +48,10 @@ pub(super) fn find(config: &NodeConfig, assembly: &Assembly) -> StoredKeys {
     let has_secret = config.cluster.as_ref().is_some_and(|cluster| is_in_folder(&cluster.file.path))
         || local_disks::ask_all(&disks, |disk| system_dir(disk).join(CLUSTER_FILE).exists())
             .contains(&Some(true));
-    StoredKeys { files, has_secret, are_accepted: config.accepts_stored_master_key }
+    let has_file_of_operator = match &config.master_keys {
+        Some(KeySource::File(path)) => is_in_folder(path),
+        Some(KeySource::Minio { key, .. }) => key.file.as_deref().is_some_and(is_in_folder),
+        _ => false,
+    };
+    StoredKeys { files, has_secret, has_file_of_operator, are_accepted: config.accepts_stored_master_key }
 }

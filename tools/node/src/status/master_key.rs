@@ -49,18 +49,30 @@ pub(super) fn of_stored_key(store: &Store, status: &NodeStatus) -> Option<Concer
     if store.check_stored_key().is_ok() || !store.uses_encryption() {
         return None;
     }
-    let restart = "restart all nodes with a key of your own in MINIO_KMS_SECRET_KEY, BUCKETS_MASTER_KEYS or master_keys";
+    let (restart, retire) = if store.stored_keys().has_file_of_operator {
+        (
+            "move your key file out of the data folder, and restart all nodes with its new path",
+            "then put a new key into the file, because the disk may keep the former key, and run `bucketsctl master-key \
+             replace-deployment-key`",
+        )
+    } else {
+        (
+            "restart all nodes with a key of your own in MINIO_KMS_SECRET_KEY, BUCKETS_MASTER_KEYS or master_keys",
+            "then run `bucketsctl master-key retire-stored`",
+        )
+    };
+    let new_key = if store.stored_keys().has_file_of_operator { ", and with a new key in it" } else { "" };
     let accept = "to encrypt with the stored key instead, restart all nodes with --accept-stored-master-key";
     Some(match status.deployment_key {
         Some(_) => concern(
             Severity::Warning,
             "a master key in the data folders decrypts the encrypted objects",
-            format!("{restart}, and then run `bucketsctl master-key retire-stored`; {accept}"),
+            format!("{restart}; {retire}; {accept}"),
         ),
         None => concern(
             Severity::Warning,
             "uploads that need encryption are refused, because the master key lies in the data folders",
-            format!("{restart}; {accept}"),
+            format!("{restart}{new_key}; {accept}"),
         ),
     })
 }

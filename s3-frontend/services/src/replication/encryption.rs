@@ -1,8 +1,10 @@
 //! The encryption of copies at the target.
 //!
 //! What must hold: the copy of an encrypted version counts as complete only if the target reports that the
-//! copy is encrypted.
+//! copy is encrypted. A plain copy is removed only by the version id that the target returned for it, and only
+//! if the target shows that very version without encryption.
 
+use super::copies::id_in;
 use super::failure::{Failure, FailureKind};
 use super::target::{Body, RemoteObject};
 use buckets_s3_core::protocol::s3::object_headers::AES256;
@@ -29,9 +31,20 @@ pub(super) async fn headers(remote: &RemoteObject<'_>) -> Result<Vec<(String, St
 /// Fails unless the copy that `written` acknowledges is encrypted. Some servers ignore the request to
 /// encrypt, and others report the encryption only when the object is read.
 pub(super) async fn confirm(remote: &RemoteObject<'_>, written: &HttpResponse) -> Result<(), Failure> {
-    if written.header(METHOD).is_some() || remote.newest().await?.header(METHOD).is_some() {
+    if written.header(METHOD).is_some() {
         return Ok(());
     }
-    Err(FailureKind::Lasting
-        .because("the target ignores the request to encrypt, and has stored a plain copy"))
+    let newest = remote.newest().await?;
+    if newest.header(METHOD).is_some() {
+        return Ok(());
+    }
+    let plain_copy = id_in(written).filter(|id| newest.status == 200 && id_in(&newest) == Some(*id));
+    let outcome = match plain_copy {
+        Some(id) => match remote.request("DELETE", vec![("versionId", id)], vec![], Body::Empty).await {
+            Ok(_) => "the plain copy was removed".to_owned(),
+            Err(failure) => format!("delete the plain copy there, version {id}: {}", failure.why),
+        },
+        None => "delete the plain copy there".to_owned(),
+    };
+    Err(FailureKind::Lasting.because(format!("the target ignores the request to encrypt; {outcome}")))
 }

@@ -104,3 +104,33 @@ fn a_copy_that_the_target_stores_plain_has_failed() {
         assert_eq!(status.header("x-amz-replication-status"), Some("FAILED"));
     });
 }
+
+#[test]
+fn a_plain_copy_is_removed_only_if_the_target_shows_that_version() {
+    for shown in ["copy", "newer"] {
+        let other = Arc::new(Other::default());
+        let mut machines = Machines::new(0, Coding::new(1, 1).unwrap());
+        machines.has_master_key = true;
+        let fixture = machines.start(options(&other));
+        machines.run(async {
+            let mut client = fixture.client().await;
+            client.put("/bucket", "").await.expect(200);
+            client.put("/bucket?versioning", VERSIONED).await.expect(200);
+            client.put("/bucket?replication", RULES).await.expect(200);
+            client.send(Request::new("PUT", "/bucket/key").header(METHOD, "AES256")).await.expect(200);
+            other.serve_next(&fixture, &[404]).await;
+            let mut expected = vec![("GET", 501, ""), ("PUT", 200, "copy"), ("HEAD", 200, shown)];
+            expected.extend((shown == "copy").then_some(("DELETE", 204, "copy")));
+            for (method, status, version) in expected {
+                let (request, answer) = other.next(&fixture).await;
+                assert_eq!(request.method, method);
+                assert_eq!(request.url.ends_with("/key?versionId=copy"), method == "DELETE");
+                let headers = vec![("x-amz-version-id".to_owned(), version.to_owned())];
+                answer(Ok(HttpResponse { status, headers, body: Vec::new() }));
+            }
+            other.expect_no_request(&fixture).await;
+            let status = client.get("/bucket/key").await.expect(200);
+            assert_eq!(status.header("x-amz-replication-status"), Some("FAILED"));
+        });
+    }
+}

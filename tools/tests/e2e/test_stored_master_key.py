@@ -8,6 +8,7 @@ import pytest
 from bucketsd import BINARIES, run, wait_until
 from errors import refused
 from generations import Backup
+from programs import program
 from server_command import ACCEPT_STORED_KEY, BODY, Server, give_urls
 from test_upgrade import RELEASE_COMMIT, RELEASE_LEVEL, binaries_of
 
@@ -155,6 +156,20 @@ def test_one_command_retires_the_stored_key(folders, tmp_path):
         assert node.terminate() == 0 and salvages_plain_text(node, tmp_path / "before")
         retire([node])
         assert node.terminate() == 0 and not salvages_plain_text(node, tmp_path / "after")
+
+
+def test_the_new_key_is_flushed_before_the_stored_key_is_deleted(tmp_path):
+    """Otherwise, a power failure could bring back a key record that only the deleted key decrypts."""
+    calls = tmp_path / "calls"
+    with Server("data") as node:
+        node.arguments += ["--flush", "background"]
+        node.start().store_encrypted()
+        node.wrapper = lambda: [program("strace"), "-Dfq", "--seccomp-bpf", "-e", "trace=sync,unlink,unlinkat", "-o", str(calls)]
+        restart([node], OWN_KEY)
+        before = len(calls.read_text())
+        node.control("master-key", "retire-stored", "--yes", check=True)
+        until_deletion, deletion, _ = calls.read_text()[before:].partition("/master.keys")
+        assert deletion and " sync(" in until_deletion, calls.read_text()
 
 
 def test_a_key_file_of_the_operator_is_moved_out_of_the_data_folder():

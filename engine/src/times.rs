@@ -225,6 +225,10 @@ pub(crate) const ROUND_TRIP_REPORTED_MIN: Duration = Duration::from_millis(2);
 /// How long a command waits for all nodes to respond. A node may have just started, or may only fetch the
 /// state that it missed after its next heartbeat.
 pub(crate) const NODE_FOUND_AFTER_MAX: Duration = Duration::from_secs(10);
+/// How long a node waits for its master keys when it reads them again. `bucketsctl` waits 30 s for a reply.
+pub(crate) const KEY_RELOAD_MAX: Duration = Duration::from_secs(20);
+/// How often a node reads its master keys again while they do not decrypt the deployment key.
+pub(crate) const KEY_RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a replacement of the secret leaves the nodes to open new connections, before it closes the
 /// connections of the former secret. A connection in use has had a reply or a ping by then.
 pub(crate) const RECONNECT_WITH_NEW_SECRET: Duration = Duration::from_secs(2);

@@ -1,6 +1,6 @@
 //! The encryption keys of a core. `root::deployment_key` describes how they are used.
 
-use crate::body::encryption::{DeploymentKeys, MasterKeys, NodeMasterKeys};
+use crate::body::encryption::{DeploymentKeys, GivenMasterKeys, NodeMasterKeys};
 use crate::body::key_service::{KeyService, ServiceKeys};
 use crate::body::secrets::Secrets;
 use crate::net::peers::SecretFile;
@@ -9,7 +9,7 @@ use buckets_ring::id::DeploymentId;
 use buckets_rpc::secret_transfer::TransferKey;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 const MASTER_KEY_LABEL: &[u8] = b"buckets: master key of bodies";
 
@@ -34,7 +34,7 @@ impl Keys {
     pub(crate) fn new(
         deployment: DeploymentId,
         secrets: Option<SharedSecrets>,
-        master: Option<Arc<OnceLock<MasterKeys>>>,
+        master: Option<Arc<GivenMasterKeys>>,
         service: Option<Arc<dyn KeyService>>,
     ) -> Keys {
         let of_users = Secrets::new(secrets.clone(), deployment);

@@ -176,6 +176,7 @@ async fn serve_for_node(core: &Rc<Core>, request: NodeRequest) -> Answer {
             addresses::learn(core, &name, &location, process, is_accepted)
         }
         NodeRequest::AcceptLoss { disk, generation } => kept_chunks::accept_loss(core, disk, generation),
+        NodeRequest::ReloadMasterKeys => core.reload_master_keys().await,
         NodeRequest::GetTransferKey { is_new } => {
             return Ok(Reply::Document(Some(core.new_transfer_key(is_new)?)));
         }

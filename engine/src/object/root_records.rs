@@ -167,7 +167,11 @@ impl Store {
     /// Removes the deployment key's encrypted copies for the master keys that are no longer in use, so that
     /// those master keys cannot decrypt anything afterwards. Fails with `NoMasterKey`, or with `Conflict` if
     /// another node may still need such a copy.
+    ///
+    /// Like the functions that replace, retire or set aside a key, this function first makes all nodes read
+    /// their master keys again, and fails with `Conflict` if a node cannot do that.
     pub async fn drop_former_master_keys(&self) -> Result<(), ObjectError> {
+        self.core.reload_all_master_keys().await?;
         self.core.drop_former_copies().await
     }
 
@@ -176,6 +180,7 @@ impl Store {
     /// Fails with `NoMasterKey`. Fails with `Conflict` before format level 2, or unless all nodes report the
     /// same master keys.
     pub async fn replace_deployment_key(&self) -> Result<ReplacedKey, ObjectError> {
+        self.core.reload_all_master_keys().await?;
         self.core.replace_deployment_key().await
     }
 
@@ -188,6 +193,12 @@ impl Store {
     /// operator has accepted that. Sends no requests.
     pub fn check_stored_key(&self) -> Result<(), ObjectError> {
         self.core.check_stored_key()
+    }
+
+    /// Fails with `NoMasterKey` if the deployment has no deployment key yet, and this node has no master key
+    /// with which it may create one. Sends no requests if the node has such a master key.
+    pub async fn check_key_for_uploads(&self) -> Result<(), ObjectError> {
+        self.core.check_key_for_uploads().await
     }
 
     /// Fails with `Conflict` if the deployment [uses encryption](Store::uses_encryption) and
@@ -205,6 +216,7 @@ impl Store {
     /// folders are not needed afterwards. Fails like [`Store::replace_deployment_key`], and with `Conflict`
     /// if this node is a gateway, or still encrypts with a stored key.
     pub async fn retire_stored_keys(&self) -> Result<ReplacedKey, ObjectError> {
+        self.core.reload_all_master_keys().await?;
         self.core.retire_stored_keys().await
     }
 
@@ -213,6 +225,7 @@ impl Store {
     /// `Conflict` before format level 8, or unless all nodes report the same master keys and none of these
     /// decrypts the deployment key.
     pub async fn set_aside_deployment_key(&self) -> Result<ReplacedKey, ObjectError> {
+        self.core.reload_all_master_keys().await?;
         self.core.set_aside_deployment_key().await
     }
 

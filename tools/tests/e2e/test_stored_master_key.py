@@ -8,11 +8,13 @@ import pytest
 from bucketsd import BINARIES, run, wait_until
 from errors import refused
 from generations import Backup
+from programs import program
 from server_command import ACCEPT_STORED_KEY, BODY, Server, give_urls
 from test_upgrade import RELEASE_COMMIT, RELEASE_LEVEL, binaries_of
 
 DEFAULT = {ACCEPT_STORED_KEY: ""}
 OWN_KEY = {**DEFAULT, "MINIO_KMS_SECRET_KEY": "main:" + base64.b64encode(b"Z" * 32).decode()}
+AUTOMATIC = {**DEFAULT, "MINIO_KMS_AUTO_ENCRYPTION": "on"}
 SSE_S3 = {"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]}
 ADVICE = ["MINIO_KMS_SECRET_KEY", "--accept-stored-master-key"]
 
@@ -63,7 +65,15 @@ def test_encryption_is_refused_until_the_node_has_a_key_of_the_operator(tmp_path
         assert is_refusal(node.control("bucket", "default-encryption", "on"))
         assert node.control("info").returncode == 0 and not concerns(node)
 
-        restart([node], {**DEFAULT, "MINIO_KMS_AUTO_ENCRYPTION": "on"})
+        assert node.terminate() == 0
+        node.variables = AUTOMATIC
+        refusal = node.refusal()
+        assert all(word in refusal for word in [*ADVICE, "MINIO_KMS_AUTO_ENCRYPTION"]), refusal
+
+        # A setting from a time when the stored key was accepted.
+        restart([node], {})
+        node.client().put_bucket_encryption(Bucket="kept", ServerSideEncryptionConfiguration=SSE_S3)
+        restart([node], DEFAULT)
         with refused(501):
             node.client().put_object(Bucket="kept", Key="automatic", Body=BODY)
         assert concerns(node)
@@ -73,6 +83,23 @@ def test_encryption_is_refused_until_the_node_has_a_key_of_the_operator(tmp_path
         node.control("bucket", "default-encryption", "on", check=True)
         assert node.has_encrypted() and node.control("info").returncode == 0
         assert node.terminate() == 0 and not salvages_plain_text(node, tmp_path)
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_automatic_encryption_with_a_stored_key_starts_only_if_the_deployment_has_encrypted(count):
+    with contextlib.ExitStack() as stack:
+        nodes = [stack.enter_context(Server("data")) for _ in range(count)]
+        if count > 1:
+            give_urls(nodes)
+        restart(nodes, {})
+        last = nodes[-1]
+        assert last.terminate() == 0
+        last.variables = AUTOMATIC
+        assert "MINIO_KMS_AUTO_ENCRYPTION" in last.refusal()
+        restart([last], {})
+        last.store_encrypted()
+        restart(nodes, AUTOMATIC)
+        assert last.client(retries=3).put_object(Bucket="kept", Key="automatic", Body=BODY)["ServerSideEncryption"] == "AES256"
 
 
 def test_a_stored_key_is_recognized_wherever_it_is_configured():
@@ -129,6 +156,44 @@ def test_one_command_retires_the_stored_key(folders, tmp_path):
         assert node.terminate() == 0 and salvages_plain_text(node, tmp_path / "before")
         retire([node])
         assert node.terminate() == 0 and not salvages_plain_text(node, tmp_path / "after")
+
+
+def test_the_new_key_is_flushed_before_the_stored_key_is_deleted(tmp_path):
+    """Otherwise, a power failure could bring back a key record that only the deleted key decrypts."""
+    calls = tmp_path / "calls"
+    with Server("data") as node:
+        node.arguments += ["--flush", "background"]
+        node.start().store_encrypted()
+        node.wrapper = lambda: [program("strace"), "-Dfq", "--seccomp-bpf", "-e", "trace=sync,unlink,unlinkat", "-o", str(calls)]
+        restart([node], OWN_KEY)
+        before = len(calls.read_text())
+        node.control("master-key", "retire-stored", "--yes", check=True)
+        until_deletion, deletion, _ = calls.read_text()[before:].partition("/master.keys")
+        assert deletion and " sync(" in until_deletion, calls.read_text()
+
+
+def test_a_key_file_of_the_operator_is_moved_out_of_the_data_folder():
+    with Server("data") as node:
+        (node.directory / "data").mkdir()
+        (inside := node.directory / "data/own.keys").touch(0o600)
+        inside.write_text("5a" * 32)
+        node.arguments += ["--master-keys", inside]
+        node.start().store_encrypted()
+        restart([node], DEFAULT)
+        (advice,) = concerns(node)
+        assert advice.startswith("move your key file") and "replace-deployment-key" in advice and "retire-stored" not in advice
+        assert "only you can move it" in node.control("master-key", "retire-stored", "--yes").stderr
+
+        node.arguments[-1] = outside = inside.rename(node.directory / "own.keys")
+        restart([node], DEFAULT)
+        outside.write_text("6b" * 32)
+        node.control("master-key", "replace-deployment-key", "--yes", check=True)
+        restart([node], DEFAULT)
+        assert node.has_encrypted() and node.control("info").returncode == 0
+        outside.write_text("5a" * 32)
+        restart([node], DEFAULT)
+        with refused(501):
+            node.has_encrypted()
 
 
 def test_the_secret_of_a_cluster_counts_as_a_stored_key():

@@ -113,6 +113,9 @@ pub(crate) enum NodeRequest {
     /// An operator permits the removal of `disk` although damaged objects need its chunks. `generation` is
     /// the topology generation in which the disk is being removed.
     AcceptLoss { disk: DiskIndex, generation: u64 },
+    /// Makes the node read its master keys again, and encrypt the deployment key with them. The reply is
+    /// false if the node cannot read the keys.
+    ReloadMasterKeys,
     /// Requests a document with the public key for the next `ChangeSecret`. `is_new` is true if no replacement
     /// of the secret has begun. Refused if the node cannot take part in the replacement.
     GetTransferKey { is_new: bool },
@@ -125,4 +128,5 @@ impl NodeRequest {
     /// The format level that added the requests `AdmitEmptyDisks` and `Announce`.
     pub(crate) const LEVEL: u16 = 8;
     pub(crate) const FIGURES_LEVEL: u16 = 9;
+    pub(crate) const KEY_RELOAD_LEVEL: u16 = 12;
 }

@@ -87,6 +87,7 @@ wire! { enum NodeRequest "request" {
     61 => Announce { name, location, process, is_accepted },
     65 => GetFigures { query },
     66 => AcceptLoss { disk, generation },
+    68 => ReloadMasterKeys,
     70 => GetTransferKey { is_new },
     71 => ChangeSecret { step, revision, sealed },
 } }

@@ -10,6 +10,7 @@
 //!   finish, disks are flushed, and the exit code is 0. A second Ctrl-C terminates the process immediately.
 
 mod addresses;
+mod automatic_encryption;
 mod certificates;
 mod cluster_secret;
 mod console;
@@ -19,6 +20,7 @@ mod empty_disks;
 mod empty_start;
 mod greeting;
 mod joining;
+mod key_reload;
 mod log_filter;
 mod log_writer;
 mod network;
@@ -333,6 +335,7 @@ fn run_node(
         }
     }
     let options = node_options(&config, &assembly, &origin, sizing)?;
+    key_reload::start(&config, &assembly, &options).map_err(DaemonError::Core)?;
     let event_targets = config.events.start()?;
     let replication = config.replication.start()?;
     let audit = config.audit.start(&map.own_node().name)?;
@@ -350,9 +353,9 @@ fn run_node(
     // From here on, SIGTERM and SIGINT start a graceful shutdown instead of terminating the process at once.
     let mut signals = Signals::new([SIGTERM, SIGINT]).map_err(DaemonError::Core)?;
     is_starting.store(false, Ordering::SeqCst);
-    // SIGHUP reloads certificates, root's keys, the deployment's secret and the nodes' addresses, and reopens
-    // the audit log. A process that runs on a terminal and has no cluster file, HTTPS or audit log does not
-    // handle SIGHUP, so it exits when the terminal closes.
+    // SIGHUP reloads certificates, root's keys, master keys, the deployment's secret and the nodes' addresses,
+    // and reopens the audit log. A process that runs on a terminal and has no cluster file, HTTPS or audit log
+    // does not handle SIGHUP, so it exits when the terminal closes.
     let has_files = network.is_some() || config.https.is_some() || audit.is_some();
     if has_files || !std::io::stderr().is_terminal() {
         signals.add_signal(SIGHUP).map_err(DaemonError::Core)?;
@@ -373,13 +376,22 @@ fn run_node(
     };
     // Skip the set-up steps if the node starts with empty disks, because the steps would keep the port for
     // clients closed. They run after the node has restarted with formatted disks.
-    let steps = if empty.is_some() { Vec::new() } else { plan(&config).map_err(DaemonError::Setup)? };
+    let mut steps = if empty.is_some() { Vec::new() } else { plan(&config).map_err(DaemonError::Setup)? };
+    let checks_key = config.always_encrypts && empty.is_none();
+    let (has_key_for_uploads, verdict) = checks_key.then(std::sync::mpsc::channel).unzip();
+    if let Some(verdict) = verdict {
+        steps.insert(
+            0,
+            Box::new(move |node| automatic_encryption::await_verdict(&verdict, || node.admit_clients())),
+        );
+    }
     let (set_up_service, set_up_client) =
         (!steps.is_empty()).then(|| set_up::service(&s3_options)).transpose()?.unzip();
     let sftp = sftp.map(|settings| sftp::start(settings, &config, cores)).transpose()?;
     let shared = Shared {
         local_clients: sftp.as_ref().map(buckets_sftp::Server::local_clients),
         set_up: set_up_service,
+        has_key_for_uploads,
         address: config.https.as_ref().map_or(config.listen, |https| https.listen),
         figures: SharedFigures::default(),
         new_folders,
@@ -473,6 +485,9 @@ fn run_node(
             Ok(Progress::Admitted) => announced.call_once(announce),
             Ok(Progress::Done) => set_up = None,
             Ok(Progress::Signal(Some(SIGHUP))) => {
+                if let Some(keys) = &options.master_keys {
+                    keys.reload();
+                }
                 if let Some(cluster) = &config.cluster {
                     renew_addresses(cluster, &moved, &node_addresses);
                 }

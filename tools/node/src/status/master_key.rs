@@ -24,7 +24,7 @@ pub(super) fn of_missing_key(status: &NodeStatus) -> Option<Concern> {
         0 => return None,
         count if count < status.nodes.len() => lacking.join(", "),
         _ => {
-            let detail = "objects cannot be encrypted or decrypted; put the former master key or secret back, and restart; if it is lost, go on \
+            let detail = "objects cannot be encrypted or decrypted; put the former master key (beside a new one) or secret back, and reload the nodes; if it is lost, go on \
                           with a new one, which keeps the old objects in case it turns up: bucketsctl master-key set-aside";
             return Some(concern(
                 Severity::Critical,
@@ -33,12 +33,13 @@ pub(super) fn of_missing_key(status: &NodeStatus) -> Option<Concern> {
             ));
         }
     };
-    let detail = "objects cannot be encrypted or decrypted there; configure the master keys of the other nodes there, and restart";
+    let detail = "objects cannot be encrypted or decrypted there; configure the master keys of the other nodes there, and reload; if you \
+                  are changing the master key, restart no further node, and finish with `bucketsctl master-key drop-former`";
     Some(concern(Severity::Critical, format!("the master key is missing on {place}"), detail))
 }
 
 pub(super) fn of_keys_set_aside(count: usize) -> Option<Concern> {
-    let detail = "objects that were encrypted before cannot be read; if you find the key, add it to the master keys of all nodes, and restart them";
+    let detail = "objects that were encrypted before cannot be read; if you find the key, add it to the master keys of all nodes, and reload them";
     (count > 0).then(|| concern(Severity::Note, "a lost master key was set aside", detail))
 }
 
@@ -48,18 +49,30 @@ pub(super) fn of_stored_key(store: &Store, status: &NodeStatus) -> Option<Concer
     if store.check_stored_key().is_ok() || !store.uses_encryption() {
         return None;
     }
-    let restart = "restart all nodes with a key of your own in MINIO_KMS_SECRET_KEY, BUCKETS_MASTER_KEYS or master_keys";
+    let (restart, retire) = if store.stored_keys().has_file_of_operator {
+        (
+            "move your key file out of the data folder, and restart all nodes with its new path",
+            "then put a new key into the file, because the disk may keep the former key, and run `bucketsctl master-key \
+             replace-deployment-key`",
+        )
+    } else {
+        (
+            "restart all nodes with a key of your own in MINIO_KMS_SECRET_KEY, BUCKETS_MASTER_KEYS or master_keys",
+            "then run `bucketsctl master-key retire-stored`",
+        )
+    };
+    let new_key = if store.stored_keys().has_file_of_operator { ", and with a new key in it" } else { "" };
     let accept = "to encrypt with the stored key instead, restart all nodes with --accept-stored-master-key";
     Some(match status.deployment_key {
         Some(_) => concern(
             Severity::Warning,
             "a master key in the data folders decrypts the encrypted objects",
-            format!("{restart}, and then run `bucketsctl master-key retire-stored`; {accept}"),
+            format!("{restart}; {retire}; {accept}"),
         ),
         None => concern(
             Severity::Warning,
             "uploads that need encryption are refused, because the master key lies in the data folders",
-            format!("{restart}; {accept}"),
+            format!("{restart}{new_key}; {accept}"),
         ),
     })
 }

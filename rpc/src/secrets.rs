@@ -19,6 +19,8 @@ pub struct DeploymentSecrets {
     pub former: Option<Secret>,
     /// A number that grows with each [`SecretChange`], and identifies the newest copy of a cluster file.
     pub revision: u64,
+    /// Whether an earlier release has derived `current` from the first root password.
+    pub is_from_password: bool,
 }
 
 /// The steps of a rotation, in their order.
@@ -67,14 +69,15 @@ impl DeploymentSecrets {
             SecretStep::RefuseFormer => (new, None, previous),
             SecretStep::DropFormer => (new, None, None),
         };
-        let next = DeploymentSecrets { current, other, former, revision: change.revision };
+        let next =
+            DeploymentSecrets { current, other, former, revision: change.revision, is_from_password: false };
         (next.revision > self.revision || next == *self).then_some(next)
     }
 }
 
 impl From<Secret> for DeploymentSecrets {
     fn from(current: Secret) -> DeploymentSecrets {
-        DeploymentSecrets { current, other: None, former: None, revision: 0 }
+        DeploymentSecrets { current, other: None, former: None, revision: 0, is_from_password: false }
     }
 }
 

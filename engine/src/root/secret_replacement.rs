@@ -52,6 +52,8 @@ enum StoredStep {
 
 /// A replacement in which all nodes use the new secret, and use the former secret only to decrypt.
 pub struct SwitchedSecret {
+    /// Whether an earlier command has chosen the new secret. That secret may have leaked since then.
+    pub is_resumed: bool,
     record: Record,
     new: Secret,
 }
@@ -59,10 +61,12 @@ pub struct SwitchedSecret {
 impl Core {
     /// See [`crate::object::store::Store::secret_state`].
     pub(crate) fn secret_state(&self) -> SecretState {
-        match self.secret_file() {
-            _ if self.root.state.load().identities.contains_key(RECORD) => SecretState::BeingReplaced,
-            Ok((_, secrets)) if secrets.load().revision == 0 => SecretState::FromPassword,
-            _ => SecretState::Settled,
+        if self.root.state.load().identities.contains_key(RECORD) {
+            SecretState::BeingReplaced
+        } else if self.keys.secrets.source().is_some_and(|secrets| secrets.load().is_from_password) {
+            SecretState::FromPassword
+        } else {
+            SecretState::Settled
         }
     }
 
@@ -77,7 +81,14 @@ impl Core {
             self.until_answered(node, async || self.transfer_key_of(node, is_new).await).await?;
         }
 
+        let sealed = self.root.state.load().sealed_key.clone();
+        if is_new && sealed.is_some_and(|sealed| self.keys.master.stored_key_opens(&sealed)) {
+            // The deployment key will be replaced, which needs the same master keys on all nodes.
+            self.common_master_keys().await?;
+        }
+
         let (mut record, new) = self.begin_or_resume(present).await?;
+        let is_resumed = record.step != SecretStep::Offer;
         loop {
             self.spread_step(record, &new).await?;
             record = match record.step {
@@ -94,13 +105,13 @@ impl Core {
         if self.former_secret_opens_key().await? {
             self.replace_deployment_key().await?;
         }
-        Ok(SwitchedSecret { record, new })
+        Ok(SwitchedSecret { is_resumed, record, new })
     }
 
     /// See [`crate::object::store::Store::drop_former_secret`].
     pub(crate) async fn drop_former_secret(
         self: &Rc<Self>,
-        SwitchedSecret { mut record, new }: SwitchedSecret,
+        SwitchedSecret { mut record, new, .. }: SwitchedSecret,
     ) -> Result<(), ObjectError> {
         if record.step != SecretStep::DropFormer {
             record = self.advance(record, SecretStep::DropFormer).await?;
@@ -271,8 +282,8 @@ impl Core {
         };
         let Some(file) = &self.keys.secret_file else {
             return Err(
-                "does not keep the cluster file in its folders: its disks are empty, or it was started with a file of your own, \
-                        which Buckets never writes (docs/reference/credentials.md has the steps for such a file)",
+                "does not keep the cluster file in its folders: it is a gateway, its disks are empty, or it has a file of your own, which \
+                 Buckets never writes; send the command to a node with disks, or see docs/reference/credentials.md for a file of your own",
             );
         };
         Ok((file, secrets))
@@ -284,6 +295,11 @@ impl Core {
             return Err(
                 "has a second secret in its cluster file, which stored keys may need: first finish the steps in \
                         docs/reference/credentials.md that have added this secret",
+            );
+        }
+        if !self.map.disks_of(self.map.own).any(|(disk, _)| self.map.in_service(disk)) {
+            return Err(
+                "has no disk in service, and so cannot store a new secret: repeat the command when its disks are back",
             );
         }
         Ok(())

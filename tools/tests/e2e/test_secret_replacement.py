@@ -57,6 +57,14 @@ def fill(node):
     node.tool("mc", "admin", "policy", "attach", "it", "readwrite", "--user", "alice")
 
 
+def start_gateway(gateway, nodes):
+    saved = gateway.directory / "cluster.toml"
+    shutil.copy(files(nodes)[0], saved)
+    gateway.access_key, gateway.secret_key = nodes[0].access_key, nodes[0].secret_key
+    gateway.spawn(["--cores", "1", "--gateway", "--cluster", str(saved), "--listen", f"{gateway.host}:{gateway.port}"]).wait_ready()
+    return saved
+
+
 def test_the_first_root_password_does_not_give_the_secret():
     with cluster(2) as nodes:
         restart(nodes)
@@ -77,10 +85,7 @@ def test_one_command_replaces_the_secret_while_clients_write():
         fill(nodes[0])
         former = only_secret(nodes)
         outdated = files(nodes)[0].read_text()
-        saved = gateway.directory / "cluster.toml"
-        shutil.copy(files(nodes)[0], saved)
-        gateway.access_key, gateway.secret_key = nodes[0].access_key, nodes[0].secret_key
-        gateway.spawn(["--cores", "1", "--gateway", "--cluster", str(saved), "--listen", f"{gateway.host}:{gateway.port}"]).wait_ready()
+        saved = start_gateway(gateway, nodes)
         gateway.client(*ALICE).head_object(Bucket="kept", Key="object")
 
         is_over = threading.Event()
@@ -134,8 +139,9 @@ def test_an_interrupted_replacement_is_named_and_continued():
         assert command.result().returncode != 0
         assert all(node.has_encrypted(*ALICE) for node in nodes)
         assert advice(nodes[2]) == ["bucketsctl secret replace"]
+        halfway = files(nodes)[2].read_text()
         nodes[2].control("secret", "replace", "--yes", check=True)
-        assert only_secret(nodes) != former and advice(nodes[2]) == []
+        assert only_secret(nodes) not in halfway and advice(nodes[2]) == []
         restart(nodes)
         assert all(node.has_encrypted(*ALICE) for node in nodes)
 
@@ -161,7 +167,7 @@ def test_finishing_the_upgrade_replaces_the_secret_of_the_last_release():
             node.variables = {"BUCKETS_ACCEPT_STORED_MASTER_KEY": ""}
         restart(nodes)
         fill(nodes[0])
-        derived = only_secret(nodes)
+        derived, outdated = only_secret(nodes), files(nodes)[0].read_text()
         for node in nodes:
             node.binaries, node.variables = BINARIES, {}
         restart(nodes)
@@ -170,10 +176,22 @@ def test_finishing_the_upgrade_replaces_the_secret_of_the_last_release():
         said = nodes[0].control("upgrade", "finish", "--dry-run", check=True).stdout
         assert "sessions" in said and "Gateways" in said and only_secret(nodes) == derived
 
+        with Bucketsd() as gateway:
+            start_gateway(gateway, nodes)
+            done = gateway.control("upgrade", "finish", "--yes")
+            assert done.returncode == 1 and "send the command to a node with disks" in done.stderr, done
+            assert advice(gateway) == ["bucketsctl upgrade finish"]
         finished = json.loads(nodes[0].control("upgrade", "finish", "--yes", "--json", check=True).stdout)
-        assert finished["raised"] and finished["replacedSecret"]
+        assert finished == {"level": 12, "raised": False, "replacedSecret": True}
         assert only_secret(nodes) != derived and advice(nodes[0]) == []
         assert nodes[0].info()["deploymentKey"]["number"] == 2
         assert "nothing to finish" in nodes[0].control("upgrade", "finish", check=True).stdout
+
+        # The only disk of a node has missed the replacement.
+        nodes[2].kill()
+        files(nodes)[2].write_text(outdated)
+        nodes[2].spawn()
+        wait_until(lambda: "do not have the same secret" in nodes[2].log(), 30, nodes[2].log_tail)
+        shutil.copy(files(nodes)[0], files(nodes)[2])
         restart(nodes)
         assert all(node.has_encrypted(*ALICE) for node in nodes)

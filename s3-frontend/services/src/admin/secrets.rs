@@ -35,14 +35,19 @@ pub(super) async fn renew_secrets(call: &Call<'_>) -> AdminResult<RenewedSecrets
     encrypt_again(call).await
 }
 
-/// Replaces the secret in the cluster files of all nodes, or finishes a replacement that was interrupted.
+/// Replaces the secret in the cluster files of all nodes. A replacement that was interrupted is finished first.
 pub(super) async fn replace_secret(call: &Call<'_>) -> AdminResult<RenewedSecrets> {
-    let switched = authorized(call).await?.store.switch_secret().await?;
-    // The records are fetched again, because the nodes have stored keys with the former secret until now.
-    let renewed = encrypt_again(&authorized(call).await?).await?;
-    call.store.drop_former_secret(switched).await?;
-    tracing::info!(by = call.caller_name(), "the deployment's secret was replaced");
-    Ok(renewed)
+    loop {
+        let switched = authorized(call).await?.store.switch_secret().await?;
+        let is_resumed = switched.is_resumed;
+        // The records are fetched again, because the nodes have stored keys with the former secret until now.
+        let renewed = encrypt_again(&authorized(call).await?).await?;
+        call.store.drop_former_secret(switched).await?;
+        if !is_resumed {
+            tracing::info!(by = call.caller_name(), "the deployment's secret was replaced");
+            return Ok(renewed);
+        }
+    }
 }
 
 async fn encrypt_again(call: &Call<'_>) -> AdminResult<RenewedSecrets> {

@@ -222,7 +222,7 @@ enum Command {
     /// Manage the master keys and the deployment's key for encryption
     #[command(subcommand)]
     MasterKey(master_key::MasterKeyCommand),
-    /// Re-encrypt stored keys after a change of the cluster's secret
+    /// Replace the cluster's secret, or re-encrypt stored keys after you have changed it
     #[command(subcommand)]
     Secret(secret::SecretCommand),
     /// List, restore and limit old versions of objects

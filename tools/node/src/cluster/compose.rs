@@ -122,6 +122,10 @@ impl NewCluster<'_> {
     }
 }
 
+/// The beginning of each cluster file that `bucketsd server` has written, in all releases.
+pub(super) const SERVER_HEADING: &str =
+    "# The cluster file, written at the first start of `bucketsd server`.";
+
 /// The text of the cluster file that `bucketsd server` stores on the disks. It has no root keys.
 pub fn compose_pools(
     deployment: DeploymentId,
@@ -135,7 +139,7 @@ pub fn compose_pools(
         format!("\n[[pools]]\nendpoints = {endpoints}\n")
     };
     format!(
-        "# The cluster file, written at the first start of `bucketsd server`. Anybody who knows the secret can join as a node.\n\
+        "{SERVER_HEADING} Anybody who knows the secret can join as a node.\n\
          deployment = \"{deployment}\"\n\
          {}\
          ec = \"{coding}\"\n\

@@ -107,6 +107,7 @@ impl ClusterFile {
             other: other.transpose()?,
             former: former.transpose()?,
             revision: written.secret_revision,
+            is_from_password: written.secret_revision == 0 && text.contains(super::compose::SERVER_HEADING),
         };
         let coding: Coding =
             written.ec.parse().map_err(|error| invalid("ec".to_owned(), format!("{error}")))?;

@@ -147,15 +147,30 @@ impl Document {
         tags: impl Fn(&str) -> Option<&'t str>,
         other_tags: impl Fn(&str) -> Option<&'t str>,
     ) -> bool {
-        if !self.uses_existing_tags {
-            return false;
-        }
-        if self.text.to_ascii_lowercase().contains("${s3:existingobjecttag/") {
+        self.uses_existing_tags && self.may_favour(KeyName::S3ExistingObjectTag, tags, other_tags)
+    }
+
+    /// Whether the document may allow more in a bucket once policies no longer see the bucket's tags, which
+    /// `tags` looks up. The result errs towards true, like the result of [`Document::may_allow_more_with`].
+    pub fn may_allow_more_without_bucket_tags<'t>(&self, tags: impl Fn(&str) -> Option<&'t str>) -> bool {
+        let names = [KeyName::AwsResourceTag, KeyName::S3BucketTag];
+        names.into_iter().any(|name| self.may_favour(name, |_| None, &tags))
+    }
+
+    /// Whether the document may allow more if the condition key `name` has the values `tags` than if it has
+    /// the values `other_tags`.
+    fn may_favour<'t>(
+        &self,
+        name: KeyName,
+        tags: impl Fn(&str) -> Option<&'t str>,
+        other_tags: impl Fn(&str) -> Option<&'t str>,
+    ) -> bool {
+        if self.text.to_ascii_lowercase().contains(&format!("${{{}", name.text().to_ascii_lowercase())) {
             // The tag is used as a variable, so its effect depends on the request.
             return true;
         }
         self.statements.iter().any(|statement| {
-            let on_tags = |condition: &&Condition| condition.key.name == KeyName::S3ExistingObjectTag;
+            let on_tags = |condition: &&Condition| condition.key.name == name;
             statement.conditions.iter().filter(on_tags).any(|condition| {
                 let value = tags(&condition.key.detail);
                 let other_value = other_tags(&condition.key.detail);

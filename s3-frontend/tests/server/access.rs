@@ -745,6 +745,50 @@ fn policies_ask_for_the_tags_of_buckets() {
     });
 }
 
+#[test]
+fn disabling_abac_is_refused_while_that_would_lift_a_restriction() {
+    with_bucket(|fixture, mut root| async move {
+        let abac = |status: &str| format!("<AbacStatus><Status>{status}</Status></AbacStatus>");
+        let tagged = |class: &str| {
+            format!("<Tagging><TagSet><Tag><Key>Class</Key><Value>{class}</Value></Tag></TagSet></Tagging>")
+        };
+        let reading = |effect: &str, operator: &str, key: &str| {
+            json!({ "Effect": effect, "Action": "s3:GetObject", "Resource": "arn:aws:s3:::bucket/*",
+                    "Condition": { operator: { format!("{key}/class"): "secret" } } })
+        };
+        root.put("/bucket/key", "content").await.expect(200);
+        root.put("/bucket?tagging", tagged("secret")).await.expect(204);
+        let denial = reading("Deny", "StringEquals", "aws:ResourceTag");
+        let everything = json!({ "Effect": "Allow", "Action": "s3:*", "Resource": "*" });
+        let mut alice = user_with(&fixture, "alice", [everything, denial.clone()]).await;
+        // A bucket that has never had ABAC is not affected.
+        alice.get("/bucket/key").await.expect(200);
+        root.put("/bucket?abac", abac("Disabled")).await.expect(200);
+
+        root.put("/bucket?abac", abac("Enabled")).await.expect(200);
+        put_policy(&fixture, "only-grants", [reading("Allow", "StringEquals", "s3:BucketTag")]).await;
+        let exception = policy_of([reading("Allow", "StringNotEquals", "s3:BucketTag")]);
+        let inline = [("UserName", "alice"), ("PolicyName", "own"), ("PolicyDocument", &exception)];
+        root.query("iam", "PutUserPolicy", &inline).await.expect(200);
+        let key = json!({ "user": "alice", "accessKey": "limited", "policy": exception });
+        identities(&fixture, json!({ "addKey": key })).await;
+        let mut of_bucket = denial.clone();
+        of_bucket["Principal"] = json!("*");
+        root.put("/bucket?policy", policy_of([of_bucket])).await.expect(204);
+        let (_, mut tenant) = account(&fixture, "tenant").await;
+        let foreign = [("PolicyName", "foreign"), ("PolicyDocument", &policy_of([denial]))];
+        tenant.query("iam", "CreatePolicy", &foreign).await.expect(200);
+
+        let refusal = alice.put("/bucket?abac", abac("Disabled")).await.expect_error(400, "InvalidRequest");
+        let named = "s policy, the policy of access key limited, policy alice, policy own of user alice.";
+        assert!(refusal.text().contains(named), "{}", refusal.text());
+        alice.get("/bucket/key").await.expect_error(403, "AccessDenied");
+
+        root.put("/bucket?tagging", tagged("open")).await.expect(204);
+        alice.put("/bucket?abac", abac("Disabled")).await.expect(200);
+    });
+}
+
 /// The policy is the one that docs/reference/permissions.md recommends.
 #[test]
 fn a_policy_can_protect_a_tag_of_a_bucket() {

@@ -619,6 +619,10 @@ fn setting_differences(
             .extend(wanted.get(BLOCK).map(|block| changed(BLOCK, block.clone())).or_else(|| removed(BLOCK)));
     }
     suspend_after_lifecycle(&mut changes[first..]);
+    // ABAC is disabled last, because the server refuses that while a policy depends on the bucket's tags.
+    changes[first..].sort_by_key(|change| {
+        matches!(&change.action, Action::SetBucket { setting, value, .. } if setting == "abac" && value["Status"] == "Disabled")
+    });
     if present.contains_key("object-lock") && !wanted.contains_key("object-lock") {
         note(&format!(
             "bucket {bucket}: object lock cannot be removed; without it in the file, no new object is locked by default"

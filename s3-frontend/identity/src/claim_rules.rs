@@ -189,8 +189,7 @@ pub fn scalars(claim: &Value) -> impl Iterator<Item = String> {
     })
 }
 
-/// Returns the names in a claim, which is either a list or a comma-separated string. Leading slashes are
-/// removed, because Keycloak writes groups as paths.
+/// Returns the names in a claim, which is either a list or a comma-separated string.
 fn names_in(claims: &Map<String, Value>, claim: &str) -> Vec<String> {
     // An empty name means that the claim is disabled. Do not look it up, because the provider could send a
     // claim whose name is empty.
@@ -202,8 +201,13 @@ fn names_in(claims: &Map<String, Value>, claim: &str) -> Vec<String> {
         Some(Value::Array(names)) => names.iter().filter_map(Value::as_str).collect(),
         _ => Vec::new(),
     };
-    let names = names.into_iter().map(|name| name.trim().trim_start_matches('/'));
-    names.filter(|name| !name.is_empty()).map(str::to_owned).collect()
+    names.into_iter().filter_map(plain_name).map(str::to_owned).collect()
+}
+
+/// Returns a name from a claim without white space around it, or `None` if nothing is left. Leading slashes
+/// are removed, because Keycloak writes groups as paths.
+pub(crate) fn plain_name(name: &str) -> Option<&str> {
+    Some(name.trim().trim_start_matches('/')).filter(|name| !name.is_empty())
 }
 
 #[cfg(test)]

@@ -3,7 +3,10 @@
 use crate::claim_rules::{
     ClaimRules, ConfiguredProviders, FACTS, GROUPS_CLAIM, GROUPS_KEY, TokenFacts, scalars,
 };
+use crate::former_claims::{FORMER_GROUPS, FORMER_POLICIES};
 use crate::person::{DIRECTORY, Profile};
+use buckets_policy::{KNOWN_GROUPS_SUFFIX, UNKNOWN_MEMBERSHIPS, UNTRUSTED_GROUPS};
+use std::collections::BTreeSet;
 
 impl ConfiguredProviders {
     /// Returns the claim rules that are configured for the provider and client of `profile`.
@@ -42,25 +45,49 @@ impl ClaimRules {
         // Keep the profile's policies if the same claim is still configured as the policy claim. Deriving
         // them again could lose policies, because a large claim may have been dropped from the `TokenFacts`.
         if today.policy_claim != facts.sources.policy_claim || today.policy_claim.is_empty() {
-            profile.policies = self.policies(&facts.claims);
+            let former = std::mem::replace(&mut profile.policies, self.policies(&facts.claims));
+            // Without a policy claim, the former policies were role policies, which the operator has replaced.
+            if !facts.sources.policy_claim.is_empty() {
+                profile.conditions.extend(former.into_iter().map(|name| (FORMER_POLICIES.to_owned(), name)));
+            }
         }
         let has_other_groups = today.group_claim != facts.sources.group_claim
             || today.trusts_groups != facts.sources.trusts_groups;
         facts.sources = today.clone();
         if has_other_groups {
-            profile.groups = self.groups(&facts.claims);
-            profile.conditions.retain(|(key, _)| !key.starts_with(GROUPS_KEY));
-            let listed = facts.claims.get(GROUPS_CLAIM).into_iter().flat_map(scalars);
-            let listed = listed.filter(|group| !profile.groups.contains(group));
-            profile.conditions.extend(listed.map(|group| (today.key_of_groups().to_owned(), group)));
-            let is_unknown = |claim: &str| {
-                facts.elsewhere.contains(claim) || facts.is_partial && !facts.claims.contains_key(claim)
-            };
-            profile.conditions.extend(today.doubts(is_unknown));
+            self.replace_groups(&mut profile, &facts);
         }
         profile.conditions.retain(|(key, _)| key != FACTS);
         profile.conditions.push(facts.to_pair());
         profile
+    }
+
+    /// Gives `profile` the groups of today's group claim. The profile's former groups grant nothing any more,
+    /// but the denials for them still apply, and former groups that were unknown stay unknown.
+    fn replace_groups(&self, profile: &mut Profile, facts: &TokenFacts) {
+        let former = std::mem::replace(&mut profile.groups, self.groups(&facts.claims));
+        let mut untrusted: BTreeSet<String> = former.iter().cloned().collect();
+        let mut doubts = BTreeSet::new();
+        for (key, value) in profile.conditions.extract_if(.., |(key, _)| key.starts_with(GROUPS_KEY)) {
+            if key == GROUPS_KEY || key == UNTRUSTED_GROUPS {
+                untrusted.insert(value);
+            } else if key == UNKNOWN_MEMBERSHIPS || key.ends_with(KNOWN_GROUPS_SUFFIX) {
+                doubts.insert((key, String::new()));
+            }
+        }
+        doubts.extend(self.sources.doubts(|claim| {
+            facts.elsewhere.contains(claim) || facts.is_partial && !facts.claims.contains_key(claim)
+        }));
+        let listed: BTreeSet<String> = facts.claims.get(GROUPS_CLAIM).into_iter().flat_map(scalars).collect();
+        for (key, groups) in [
+            (self.sources.key_of_groups(), Vec::from_iter(&listed)),
+            (UNTRUSTED_GROUPS, untrusted.difference(&listed).collect()),
+            (FORMER_GROUPS, former.iter().collect()),
+        ] {
+            let further = groups.into_iter().filter(|group| !profile.groups.contains(group));
+            profile.conditions.extend(further.map(|group| (key.to_owned(), group.clone())));
+        }
+        profile.conditions.extend(doubts);
     }
 
     /// Applies the rules to a profile stored by version 0.3.0, which does not record which claims its

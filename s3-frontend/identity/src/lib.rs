@@ -28,6 +28,7 @@ mod current_claim_rules;
 pub mod directory;
 mod edit;
 mod error;
+pub mod former_claims;
 mod group;
 mod holders;
 mod names;

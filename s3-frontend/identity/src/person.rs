@@ -207,7 +207,7 @@ pub fn of_directory(records: &Records) -> impl Iterator<Item = Person> {
     list_from(records, row::<Person>(DIRECTORY), "").map(|(_, person)| person)
 }
 
-fn hash(parts: &[&str]) -> String {
+pub(crate) fn hash(parts: &[&str]) -> String {
     let text = serde_json::Value::from(parts).to_string();
     let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
     digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()

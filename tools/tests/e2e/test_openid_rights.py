@@ -114,6 +114,45 @@ def test_sessions_and_keys_follow_the_settings_of_their_provider(issuer):
             assert is_reported == (expected == "InvalidAccessKeyId")
 
 
+def test_changing_a_claim_lifts_no_denial(issuer):
+    no_writes = {"Effect": "Deny", "Action": "s3:PutObject", "Resource": "*"}
+    people = {
+        "in-a-group": {"roles": ["/interns"]},
+        "named-by-jwt-groups": {"roles": "guests,other"},
+        "named-by-aws-groups": {"roles": ["visitors"]},
+        "with-a-policy": {"policy": ["staff", "no-writes"]},
+        "with-unknown-groups": {"_claim_names": {"roles": "src1"}},
+        "unrestricted": {"roles": ["engineers"], "groups": ["interns"]},
+    }
+    expected = dict.fromkeys(people, {"read"}) | {"unrestricted": {"write"}}
+
+    def sign_in_all(suffix):
+        claims = {name: {"sub": name + suffix, "policy": "staff", **own} for name, own in people.items()}
+        return {name: session_and_key(node, token_of(issuer, **claims[name])) for name in people}
+
+    def rights(credentials):
+        return {name: {may(node, keys) for keys in both} for name, both in credentials.items()}
+
+    with Server("data") as node:
+        restart(start(node), {}, section(issuer, 'group_claim = ""'))
+        add_group(node, "visitors", READ)
+        iam = add_group(node, "interns", no_writes)
+        conditions = [{"jwt:groups": "guests"}, {"aws:groups": "visitors"}]
+        denials = [no_writes | {"Condition": {"ForAnyValue:StringEquals": condition}} for condition in conditions]
+        iam.create_policy(PolicyName="staff", PolicyDocument=document(READ | {"Action": "s3:*"}, *denials))
+        iam.create_policy(PolicyName="no-writes", PolicyDocument=document(no_writes))
+        # A claim that has never named the groups has no effect.
+        assert may(node, exchange(node.endpoint, token_of(issuer, policy="staff", roles=["interns"], groups=["interns"]))) == "write"
+
+        restart(node, {}, section(issuer, 'group_claim = "roles"'))
+        earlier = sign_in_all("")
+        assert rights(earlier) == expected
+        for number, settings in enumerate(('group_claim = ""', 'group_claim = "teams"', 'role_policy = "staff"')):
+            restart(node, {}, section(issuer, settings))
+            assert rights(earlier) == rights(sign_in_all(str(number))) == expected, settings
+        assert may(node, exchange(node.endpoint, token_of(issuer, sub="in-a-group", policy="staff"))) == "write"
+
+
 @pytest.mark.parametrize("has_key", [True, False])
 def test_a_revocation_ends_the_sessions_and_tokens_from_before(issuer, has_key):
     with Server("data", **variables(issuer)) as node:

@@ -5,14 +5,45 @@
 //! - If an identity provider has not reported which groups a caller belongs to, the caller is subject to the
 //!   denials of every group in the account, and gets no permissions from a group that the provider has not
 //!   reported.
+//! - The denials of the groups and policies that a [former claim](crate::former_claims) names stay in force.
 
-use super::{Caller, CallerError, PolicyText, PolicyTexts, check_not_denied, managed_text};
-use crate::record::{Group, Permissions, Records, in_account, list_of_account};
+use super::{Caller, CallerError, GROUPS_KEY, PolicyText, PolicyTexts, check_not_denied, managed_text};
+use crate::former_claims::{FORMER_GROUPS, FORMER_POLICIES};
+use crate::policy::policy_text;
+use crate::record::{Group, Permissions, Records, get_of_account, in_account, list_of_account};
 use crate::session::SessionOf;
 use buckets_policy::UNKNOWN_MEMBERSHIPS;
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 impl Caller {
+    /// Adds the denials of the groups and policies that a former claim names. In conditions, such a group
+    /// counts like a disabled group.
+    pub(super) fn with_denials_of_former_claims(mut self, records: &Records) -> Result<Caller, CallerError> {
+        let SessionOf::Federated { groups: present, .. } = &self.lineage.of else { return Ok(self) };
+        let names_under = |wanted: &str| -> BTreeSet<String> {
+            let pairs = self.lineage.claims.iter().filter(|(key, _)| key == wanted);
+            pairs.map(|(_, name)| name.clone()).collect()
+        };
+        let mut groups = names_under(FORMER_GROUPS);
+        groups.retain(|name| !present.iter().any(|(known, _)| known == name));
+        let mut attached = names_under(FORMER_POLICIES);
+        let account = self.identity.account.clone();
+        attached.retain(|name| policy_text(records, &account, name).is_some());
+        let mut texts = PolicyTexts::collect(records, &account, &Permissions::default())?;
+        let policies = Permissions { attached, ..Permissions::default() };
+        texts.add_denials(&policies, ", which a former policy_claim names")?;
+        for name in &groups {
+            let Some(group) = get_of_account::<Group>(records, &account, name) else { continue };
+            check_not_denied::<Group>(records, &in_account(&account, name))?;
+            let of = format!(" of group {name}, which a former group_claim names");
+            texts.add_denials(&group.permissions, &of)?;
+            self.add_membership(GROUPS_KEY, name, &Group { is_disabled: true, ..group });
+        }
+        self.add_policies(texts)?;
+        Ok(self)
+    }
+
     /// Adds the denials of all groups, if the caller's claims show that its group memberships are unknown.
     pub(super) fn with_denials_of_unknown_groups(mut self, records: &Records) -> Result<Caller, CallerError> {
         let is_unknown = self.lineage.claims.iter().any(|(key, _)| key == UNKNOWN_MEMBERSHIPS);

@@ -77,6 +77,7 @@ impl Caller {
         }
         Caller::of_session(records, session, root_key)?
             .with_claims(claims)
+            .with_denials_of_former_claims(records)?
             .with_denials_of_unknown_groups(records)
     }
 
@@ -96,7 +97,10 @@ impl Caller {
         if has_none {
             caller.limits.push(vec![parse(NOTHING, "of people without permissions", PolicyKind::Session)?]);
         }
-        caller.with_conditions_of(profile).with_denials_of_unknown_groups(records)
+        caller
+            .with_conditions_of(profile)
+            .with_denials_of_former_claims(records)?
+            .with_denials_of_unknown_groups(records)
     }
 
     /// Adds the condition keys of a profile. Groups that exist locally are left out, because loading the

@@ -6,6 +6,7 @@
 
 use buckets_identity::claim_rules::{FACTS, TokenFacts};
 use buckets_identity::directory::{is_dn, normalized_dn};
+use buckets_identity::former_claims::{FORMER_GROUPS, FORMER_POLICIES};
 use buckets_identity::{
     Caller, DEFAULT_ACCOUNT, Group, Records, Session, SessionOf, SignedIn, list_of_account,
     openid_provider_arn,
@@ -57,6 +58,7 @@ pub(super) fn for_keys(who: &SignedIn) -> Claims {
     let giving: BTreeSet<&String> = who.groups.iter().collect();
     claims.extend(groups(who).iter().filter(|(group, _)| !giving.contains(group)).map(as_claim));
     claims.extend(doubts(who));
+    claims.extend(of_former_claims(who));
     claims.extend(facts(who).as_ref().map(TokenFacts::to_pair));
     claims
 }
@@ -145,7 +147,9 @@ fn with_groups(who: &SignedIn, session: &Session, groups: &Groups) -> Claims {
 fn without_groups(who: &SignedIn, session: &Session) -> Claims {
     let mut claims = of_provider(who, &session.account, |claim| SESSION_CLAIMS.contains(&claim));
     claims.extend(doubts(who));
-    if !matches!(session.of, SessionOf::Federated { .. }) {
+    if matches!(session.of, SessionOf::Federated { .. }) {
+        claims.extend(of_former_claims(who));
+    } else {
         claims.extend(who.claims.iter().cloned());
         // A role's session is not a member of any local group, so it has no unknown memberships.
         claims.retain(|(key, _)| key != UNKNOWN_MEMBERSHIPS);
@@ -159,7 +163,19 @@ fn facts(who: &SignedIn) -> Option<TokenFacts> {
 
 /// Returns the condition keys which indicate that the provider's token omitted groups.
 fn doubts(who: &SignedIn) -> Claims {
+    if who.token_claims.iter().any(|(claim, _)| claim == UNKNOWN_MEMBERSHIPS) {
+        // The token has omitted a former group claim.
+        let keys = [format!("{}{KNOWN_GROUPS_SUFFIX}", groups_key(who)), UNKNOWN_MEMBERSHIPS.to_owned()];
+        return keys.map(|key| (key, String::new())).into();
+    }
     facts(who).map(|facts| facts.doubts()).unwrap_or_default()
+}
+
+/// Returns the condition keys for the groups and policies whose denials apply because a former claim names
+/// them.
+fn of_former_claims(who: &SignedIn) -> Claims {
+    let is_former = |(claim, _): &&(String, String)| claim == FORMER_GROUPS || claim == FORMER_POLICIES;
+    who.token_claims.iter().filter(is_former).cloned().collect()
 }
 
 /// Returns the condition keys `PROVIDER:CLAIM` for the claims of the provider's token, and
@@ -197,9 +213,10 @@ fn groups(who: &SignedIn) -> Groups {
     let in_token = |wanted: &'static str| {
         who.token_claims.iter().filter(move |(claim, _)| claim == wanted).map(|(_, group)| group.clone())
     };
-    // Keep the values of the `groups` claim as untrusted groups, so that a `Deny` on them holds even if
-    // permissions come from another claim.
-    let mut groups: Groups = in_token("groups").map(|group| (group, UNTRUSTED_GROUPS)).collect();
+    // Keep the values of the `groups` claim and of former group claims as untrusted groups, so that a `Deny`
+    // on them holds even if permissions come from another claim.
+    let untrusted = in_token("groups").chain(in_token(UNTRUSTED_GROUPS));
+    let mut groups: Groups = untrusted.map(|group| (group, UNTRUSTED_GROUPS)).collect();
     let trusted = who.groups.iter().filter(|name| !is_user(name)).map(spelled).chain(in_token("jwt:groups"));
     groups.extend(trusted.map(|group| (group, groups_key(who))));
     groups

@@ -141,7 +141,9 @@ async fn sign_in(call: &Call<'_>, given: Credentials, access_token: Option<Strin
         }
     };
     let result = result.and_then(|who| people::sign_in::unless_revoked(call, who));
+    let result = result.map(|who| who.with_former_claims(&call.access.callers.records()));
     if let Ok(who) = &result {
+        Box::pin(people::sign_in::record_claims(call, who)).await;
         Box::pin(people::sign_in::update_keys(call, who)).await;
     }
     result.map_err(|error| {

@@ -5,7 +5,7 @@ use crate::admin::claims;
 use crate::admin::identity_change::{ChangeError, change};
 use buckets_identity::directory::{DIRECTORY_NAMES, TYPED_NAME};
 use buckets_identity::person::{Person, Profile};
-use buckets_identity::{Records, SignInError, SignInResult, SignedIn, get};
+use buckets_identity::{Records, SignInError, SignInResult, SignedIn, former_claims, get};
 use buckets_s3_core::server::call::Call;
 
 pub(super) fn profile_of(who: SignedIn) -> Profile {
@@ -58,6 +58,23 @@ pub(in crate::admin) fn unless_revoked(call: &Call<'_>, who: SignedIn) -> SignIn
     Ok(who)
 }
 
+/// Records from which claims the groups and policies of this sign-in come, so that their denials outlast a
+/// change of the configuration. A failure does not fail the sign-in, and the next sign-in tries again.
+pub(in crate::admin) async fn record_claims(call: &Call<'_>, who: &SignedIn) {
+    let names = who.unrecorded_claims(&call.access.callers.records());
+    if names.is_empty() || call.store.topology().level < former_claims::LEVEL {
+        return;
+    }
+    let recorded = change(call, |edit| {
+        edit.record_claims(&names);
+        Ok(())
+    });
+    if let Err(error) = recorded.await {
+        let error = describe(error);
+        tracing::warn!(error, "a sign-in could not record which claims name groups and policies");
+    }
+}
+
 /// Updates a person's access keys with the groups and claims that the provider reported at a sign-in. The
 /// update happens even if the sign-in is then refused for lack of permissions, so that the keys lose their
 /// permissions too. A failed update does not fail the sign-in, because refusing the sign-in would not reduce
@@ -71,14 +88,18 @@ pub(in crate::admin) async fn update_keys(call: &Call<'_>, who: &SignedIn) {
         return;
     }
     if let Err(error) = change(call, |edit| edit.update_person(&profile)).await {
-        let error = match error {
-            ChangeError::Refused(error) => error.to_string(),
-            ChangeError::Store(error) => error.to_string(),
-        };
+        let error = describe(error);
         tracing::warn!(
             person = profile.name(),
             error,
             "a sign-in could not update the rights of access keys"
         );
+    }
+}
+
+fn describe(error: ChangeError) -> String {
+    match error {
+        ChangeError::Refused(error) => error.to_string(),
+        ChangeError::Store(error) => error.to_string(),
     }
 }

@@ -126,6 +126,10 @@ def test_a_change_of_the_dialect_changes_the_meaning_of_unchanged_policies():
         for dialect, expected in (("minio", True), ("aws", False), ("minio", False)):
             restart(node, wanted | {"policyDialect": dialect})
             assert [reads_version(key) for key in ("app", "limited")] == [expected, expected], dialect
+            for other in ("minio", "aws"):
+                (file := node.directory / "other.json").write_text(json.dumps(wanted | {"policyDialect": other}))
+                is_reported = "access key limited differs" in node.control("apply", file, "--dry-run").stderr
+                assert is_reported == ((other == "minio") != expected), (dialect, other)
 
 
 def check_the_rule_without_records(node):

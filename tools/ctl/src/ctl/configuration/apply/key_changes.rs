@@ -5,15 +5,16 @@
 //! - A user with a declared key gets no generated key.
 
 use super::{Action, Change};
-use crate::ctl::configuration::Configuration;
 use crate::ctl::configuration::given_keys::GivenKey;
-use buckets_admin_api::{Definition, IdentityRequest, KeyInfo};
+use crate::ctl::configuration::{Configuration, STORED_FORM};
+use buckets_admin_api::{Definition, IDENTITIES_PATH, IdentityRequest, KeyInfo};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_policy::{PolicyKind, minio};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Fetches the existing keys of an account. Listing keys requires an additional permission, so the request is
-/// skipped if the file declares no keys.
+/// skipped if the file declares no keys. The policies are in the stored form, because the text that the author
+/// wrote does not show whether a policy has the meaning of MinIO or the meaning of AWS.
 pub(in crate::ctl::configuration) fn present(
     client: &AdminClient,
     account: Option<&str>,
@@ -22,7 +23,10 @@ pub(in crate::ctl::configuration) fn present(
     if wanted.read_keys.is_empty() {
         return Ok(Vec::new());
     }
-    client.identities(&IdentityRequest::ListKeys { account: account.map(str::to_owned), user: None })
+    let request = json!(IdentityRequest::ListKeys { account: account.map(str::to_owned), user: None });
+    let answer =
+        client.send_with("POST", IDENTITIES_PATH, &[], STORED_FORM, request.to_string().as_bytes())?;
+    serde_json::from_slice(&answer).map_err(|error| client.answer(error.to_string()))
 }
 
 /// Returns the changes that create the declared keys that are not in `present`. A key that exists with a
@@ -77,8 +81,8 @@ pub(in crate::ctl::configuration) fn differing(
             Err(AdminClientError::Refused { status: 403, .. }) => true,
             answer => answer?,
         };
-        let has_policy = policy.as_ref().map(|policy| as_written(&policy.to_string()))
-            == key.policy.as_deref().map(as_written);
+        let has_policy = policy.as_ref().map(|policy| with_dialect(&policy.to_string()))
+            == key.policy.as_deref().map(with_dialect);
         let what = match (has_policy, has_secret) {
             (true, true) => continue,
             (false, true) => "policy",
@@ -95,6 +99,13 @@ pub(in crate::ctl::configuration) fn differing(
 /// Returns a key's policy as it was originally written, undoing any translation by the server.
 pub(in crate::ctl::configuration) fn as_written(policy: &str) -> Value {
     serde_json::from_str(&minio::original(policy, PolicyKind::Session)).unwrap_or_default()
+}
+
+/// Returns a key's policy as it was written, and whether it was translated from MinIO's dialect.
+fn with_dialect(policy: &str) -> (Value, bool) {
+    let written = as_written(policy);
+    let is_translated = serde_json::from_str::<Value>(policy).is_ok_and(|stored| stored != written);
+    (written, is_translated)
 }
 
 /// Rewrites `changes` so that the users selected by `is_chosen` are created without a generated key. These

@@ -68,11 +68,16 @@ pub struct Report {
     pub verdict: Cell<Option<Verdict>>,
     /// If true, requests for `/ready` panic.
     pub has_bug: Cell<bool>,
+    /// If true, the server treats root's requests as the requests of the node's own set-up.
+    pub serves_set_up: bool,
 }
 
 pub struct SharedReport(pub Rc<Report>, pub Env);
 
 impl NodeAdmin for SharedReport {
+    fn serves_set_up(&self) -> bool {
+        self.0.serves_set_up
+    }
     fn ready(&self) -> Result<(), String> {
         assert!(!self.0.has_bug.get(), "a bug for a test");
         self.0.unready.borrow().clone().map_or(Ok(()), Err)

@@ -1,6 +1,7 @@
 """A start applies what has changed in the declaration, and leaves alone what an operator has changed."""
 
 import base64
+import contextlib
 import copy
 import json
 import re
@@ -12,8 +13,9 @@ import old_disks
 from deployment import Deployment
 from operator_shell import Shell
 from server_command import Server
-from test_declared import SECRET, declaration, declare, names, policy
+from test_declared import SECRET, declaration, declare, names, policy, spawn_until
 from test_old_disks import opened
+from test_provider_groups import client
 
 NEW_SECRET = "the-replacing-secret"
 
@@ -103,6 +105,54 @@ def test_a_changed_part_is_applied_and_the_other_parts_keep_what_the_operator_di
         del wanted["keys"][0]["policy"]
         restart(node, wanted)
         assert exported(node)["policies"] == wanted["policies"] and not may_write(node)
+
+
+def test_the_previous_file_takes_back_what_an_interrupted_start_has_allowed():
+    wanted = declaration()
+    wanted["users"]["app"]["groups"] = []
+    # The limit keeps the start from ending.
+    wanted["buckets"]["photos"]["limits"] = {"requestsPerSecond": 1}
+    wider = copy.deepcopy(wanted)
+    wider["users"]["app"]["groups"] = ["apps"]
+    wider["buckets"]["photos"]["settings"] |= {"policy": "public", "versioning": {"Status": "Suspended"}}
+    with Server("data") as node:
+        restart(node, wanted)
+        assert node.terminate() == 0
+        declare(node, wider)
+        spawn_until(node, "declared: user app: groups")
+        node.kill()
+        declare(node, wanted)
+        iam = client(node.start().endpoint, node.access_key, node.secret_key, service="iam")
+        assert iam.list_groups_for_user(UserName="app")["Groups"] == []
+
+
+@pytest.mark.long
+def test_nodes_that_start_at_once_with_different_files_end_with_one_of_them():
+    def variant(number):
+        """Each variant lets another user write, and tags the buckets with its number."""
+        wanted = declaration(10)
+        wanted["users"] = {f"user{user}": {"policies": ["readwrite"] if user == number else []} for user in range(3)}
+        wanted["keys"] = [{"user": name, "accessKey": name, "secretKey": SECRET} for name in wanted["users"]]
+        for bucket in wanted["buckets"].values():
+            bucket["settings"]["tagging"] = {"TagSet": {"Tag": {"Key": "file", "Value": str(number)}}}
+        return wanted
+
+    with contextlib.ExitStack() as stack:
+        nodes = [stack.enter_context(Server()) for _ in range(3)]
+        for numbers in ([None] * 3, range(3)):
+            for node, number in zip(nodes, numbers, strict=True):
+                node.folders = [f"{other.endpoint}{other.disks[0]}" for other in nodes]
+                declare(node, variant(number))
+                node.spawn()
+            for node in nodes:
+                node.wait_ready(120)
+            tags = {nodes[0].client().get_bucket_tagging(Bucket=name)["TagSet"][0]["Value"] for name in variant(0)["buckets"]}
+            writers = {str(number) for number in range(3) if may_write(nodes[0], f"user{number}")}
+            assert len(tags) == 1 and writers == tags - {"None"}
+            for node in nodes:
+                assert "without a part of its declaration" not in str(node.info().get("attention"))
+            for node in nodes:
+                node.kill()
 
 
 def test_a_change_of_the_dialect_changes_the_meaning_of_unchanged_policies():

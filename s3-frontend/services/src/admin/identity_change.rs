@@ -2,13 +2,13 @@
 
 use super::unique_arns;
 use buckets_engine::api::{AccountId, IdentityChange, ObjectError};
-use buckets_identity::{Edit, IdentityError, Problem, RecordChange, account_of_record};
+use buckets_identity::{Edit, IdentityError, Problem, RecordChange, Records, account_of_record};
 use buckets_s3_core::protocol::s3::error::S3Error;
 use buckets_s3_core::server::call::Call;
 use bytes::Bytes;
 
 /// The maximum number of attempts to make a change while other requests change the same records.
-const ATTEMPTS_MAX: usize = 20;
+pub(super) const ATTEMPTS_MAX: usize = 20;
 
 /// Why a change of identity records failed.
 #[derive(Debug)]
@@ -53,6 +53,15 @@ pub(crate) async fn change<T>(
     call: &Call<'_>,
     decide: impl Fn(&mut Edit<'_>) -> Result<T, IdentityError>,
 ) -> Result<T, ChangeError> {
+    change_with_others(call, |edit, _| Ok((decide(edit).map_err(ChangeError::Refused)?, Vec::new()))).await
+}
+
+/// Like [`change`], but `decide` may also return changes of records that [`Edit`] does not know. These
+/// changes are made in the same step.
+pub(super) async fn change_with_others<T>(
+    call: &Call<'_>,
+    decide: impl Fn(&mut Edit<'_>, &Records) -> Result<(T, Vec<IdentityChange>), ChangeError>,
+) -> Result<T, ChangeError> {
     let root = call.options.root_key.load().access_key.clone();
     let random = || call.env.random_u64();
     let seal = |name: &str, secret: &str| call.store.encrypt_secret(name, secret);
@@ -61,7 +70,7 @@ pub(crate) async fn change<T>(
     for _ in 0..ATTEMPTS_MAX {
         let records = call.access.callers.records();
         let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root);
-        let decided = decide(&mut edit).map_err(ChangeError::Refused)?;
+        let (decided, others) = decide(&mut edit, &records)?;
         let ineffective = edit.take_ineffective();
         let replaced_keys = edit.take_replaced_keys();
         let changes = edit.into_changes().map_err(ChangeError::Refused)?;
@@ -75,7 +84,7 @@ pub(crate) async fn change<T>(
             let needs_no_buckets_of = removed.and_then(AccountId::parse);
             IdentityChange { name, present, next, needs_no_buckets_of }
         });
-        match call.store.change_identities(changes.chain([turn.clone()]).collect()).await {
+        match call.store.change_identities(changes.chain(others).chain([turn.clone()]).collect()).await {
             Ok(()) => {
                 for statement in ineffective {
                     tracing::warn!(

@@ -5,7 +5,7 @@
 
 use super::setup::Setup;
 use super::stores::{Mood, Stores};
-use crate::fixture::{ACCESS_KEY, SECRET_KEY, SharedReport, node_options};
+use crate::fixture::{ACCESS_KEY, Report, SECRET_KEY, SharedReport, node_options};
 use crate::sites::world::options_of_site;
 use arc_swap::ArcSwap;
 use buckets_disk::FormatMode;
@@ -38,6 +38,8 @@ pub struct Deployment {
     pub stores: Arc<Stores>,
     /// The node that is stopped, paused or cut off. Clients use the others.
     pub avoided: Option<usize>,
+    /// Whether the nodes that start from now on treat root's requests as the requests of their own set-up.
+    pub serves_set_up: bool,
     founded: TopologyJson,
     options: NodeOptions,
     further_cores: usize,
@@ -129,8 +131,16 @@ impl Deployment {
         options.remotes = Some(stores.clone());
         let further_cores = setup.further_cores;
         let metrics = Arc::new(Metrics::new(1 + further_cores));
-        let mut deployment =
-            Deployment { nodes, stores, avoided: None, founded, options, further_cores, metrics };
+        let mut deployment = Deployment {
+            nodes,
+            stores,
+            avoided: None,
+            serves_set_up: false,
+            founded,
+            options,
+            further_cores,
+            metrics,
+        };
 
         let sets = vec![Vec::from_iter(disks.iter().map(|disk| disk.uuid))];
         for (number, disk) in disks.iter().enumerate() {
@@ -202,9 +212,10 @@ impl Deployment {
             let started = stores.clone();
             let metrics = self.metrics.clone();
             let options = options.clone();
+            let report = Rc::new(Report { serves_set_up: self.serves_set_up, ..Report::default() });
             machine.env(core).spawn(async move {
                 let store = node::start(env.clone(), setup).await.unwrap();
-                let report = Box::new(SharedReport(Rc::default(), env.clone()));
+                let report = Box::new(SharedReport(report, env.clone()));
                 let server = Server::new(env.clone(), store.clone(), report, metrics, core, options);
                 server.spawn(env.listen(SocketAddr::from(([0, 0, 0, 0], S3_PORT))).unwrap(), None);
                 server.work_on_jobs();

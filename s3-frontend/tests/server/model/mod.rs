@@ -23,6 +23,7 @@ mod operations;
 mod permissions;
 mod plan;
 mod racing_commits;
+mod racing_declarations;
 mod reading;
 mod removal;
 mod returned_node;

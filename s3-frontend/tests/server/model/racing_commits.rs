@@ -88,7 +88,7 @@ impl Clients {
     }
 }
 
-fn wait_until(simulation: &Simulation, step: Duration, is_done: impl Fn() -> bool) {
+pub fn wait_until(simulation: &Simulation, step: Duration, is_done: impl Fn() -> bool) {
     let began = simulation.now();
     while !is_done() {
         assert!(simulation.now().since(began) < Duration::from_secs(300), "it waits in vain");

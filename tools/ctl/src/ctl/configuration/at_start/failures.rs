@@ -35,11 +35,14 @@ impl Failure {
         Failure::new("reading what exists", error)
     }
 
+    /// Whether the request has lost a race, such as the race for the claim.
+    pub(super) fn is_conflict(&self) -> bool {
+        matches!(&*self.error, CtlError::Client(AdminClientError::Refused { status: 409, code, .. }) if code == "OperationAborted")
+    }
+
     pub(super) fn is_temporary(&self) -> bool {
         match &*self.error {
-            CtlError::Client(AdminClientError::Refused { status: 409, code, .. }) => {
-                code == "OperationAborted"
-            }
+            CtlError::Client(AdminClientError::Refused { status: 409, .. }) => self.is_conflict(),
             CtlError::Client(error) => error.is_temporary(),
             _ => false,
         }

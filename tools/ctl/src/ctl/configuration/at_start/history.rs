@@ -6,12 +6,14 @@
 //!   interrupted change.
 //! - A former form is recorded as the last form even if it was not applied, because the operator may apply it
 //!   by hand. A return to the narrower form must then count as a change.
+//! - A pass that may change something holds the claim of its declaration, and checks that claim before each
+//!   change and at its end. So starts with different declarations end as if one had followed the other.
 
 use super::parts::Parts;
 use crate::ctl::configuration::{AccountSettings, Configuration, DEFAULT_ACCOUNT};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_policy::{PolicyKind, minio};
-use buckets_s3::declared_format::{Changes, Comparison, ITEMS_MAX, Item, PATH, Request};
+use buckets_s3::declared_format::{Changes, Comparison, ITEMS_MAX, Item, PATH, Request, SECRET_KEY};
 use serde::Serialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -28,7 +30,6 @@ pub(super) const KEY: &str = "access key";
 
 pub(super) const DEFAULT_ENCRYPTION: &str = "defaultEncryption";
 pub(super) const BUCKET_POLICY: &str = "settings/policy";
-pub(super) const SECRET_KEY: &str = "secretKey";
 pub(super) const KEY_POLICY: &str = "policy";
 
 /// Returns the name under which an item is recorded. Stored records depend on these names, and on the names
@@ -53,6 +54,8 @@ pub(super) struct History {
     changes: BTreeMap<String, Changes>,
     /// The names of the items that this pass has dealt with.
     handled: BTreeSet<String>,
+    /// The digest of the declaration, if this pass has taken the claim.
+    pub(super) claim: Option<String>,
     /// Whether the deployment keeps no records yet, because its upgrade is not finished.
     pub(super) waits_for_upgrade: bool,
 }
@@ -66,16 +69,37 @@ impl History {
         for (name, wanted) in &wanted.accounts {
             history.add_account(Some(name), wanted);
         }
-        for items in history.items.chunks(ITEMS_MAX) {
-            let answer = send(root, &Request::Compare(items.to_vec()))?;
-            let comparison: Comparison =
-                serde_json::from_slice(&answer).map_err(|error| root.answer(error.to_string()))?;
-            history.waits_for_upgrade |= comparison.is_none();
-            for (item, changes) in items.iter().zip(comparison.unwrap_or_default()) {
-                history.changes.extend(changes.map(|changes| (item.name.clone(), changes)));
-            }
+        history.compare(root, Request::Compare)?;
+        if !history.waits_for_upgrade && history.items.iter().any(|item| history.is_due(item)) {
+            let claim = hex::encode(Sha256::digest(json!(history.items).to_string()));
+            send(root, &Request::Claim(claim.clone()))?;
+            history.compare(root, |items| Request::Begin { claim: claim.clone(), items })?;
+            history.claim = Some(claim);
         }
         Ok(history)
+    }
+
+    /// Fetches the changes of all items with the requests that `request` makes.
+    fn compare(
+        &mut self,
+        root: &AdminClient,
+        request: impl Fn(Vec<Item>) -> Request,
+    ) -> Result<(), AdminClientError> {
+        for items in self.items.chunks(ITEMS_MAX) {
+            let answer = send(root, &request(items.to_vec()))?;
+            let comparison: Comparison =
+                serde_json::from_slice(&answer).map_err(|error| root.answer(error.to_string()))?;
+            self.waits_for_upgrade |= comparison.is_none();
+            for (item, changes) in items.iter().zip(comparison.unwrap_or_default()) {
+                self.changes.extend(changes.map(|changes| (item.name.clone(), changes)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the item has changed parts, or no record.
+    fn is_due(&self, item: &Item) -> bool {
+        self.changes(&item.name).is_none_or(|changes| !changes.is_empty())
     }
 
     fn add_account(&mut self, account: Option<&str>, wanted: &Configuration) {
@@ -132,15 +156,28 @@ impl History {
         self.handled.insert(item.to_owned());
     }
 
-    /// Records the declared forms of the handled items.
+    pub(super) fn item(&self, name: &str) -> Option<&Item> {
+        self.items.iter().find(|item| item.name == name)
+    }
+
+    /// Fails if another declaration has taken the claim from this pass.
+    pub(super) fn check_claim(&self, root: &AdminClient) -> Result<(), AdminClientError> {
+        let Some(claim) = &self.claim else { return Ok(()) };
+        send(root, &Request::CheckClaim(claim.clone())).map(drop)
+    }
+
+    /// Records the declared forms of the handled items. Fails if the pass has lost its claim.
     pub(super) fn record(&self, root: &AdminClient) -> Result<(), AdminClientError> {
-        let is_due = |item: &&Item| {
-            !self.waits_for_upgrade
-                && self.handled.contains(&item.name)
-                && self.changes(&item.name).is_none_or(|changes| !changes.is_empty())
-        };
-        let due: Vec<Item> = self.items.iter().filter(is_due).cloned().collect();
-        due.chunks(ITEMS_MAX).try_for_each(|items| send(root, &Request::Record(items.to_vec())).map(drop))
+        let Some(claim) = &self.claim else { return Ok(()) };
+        let is_done = |item: &&Item| self.handled.contains(&item.name) && self.is_due(item);
+        let done: Vec<Item> = self.items.iter().filter(is_done).cloned().collect();
+        if done.is_empty() {
+            return self.check_claim(root);
+        }
+        for items in done.chunks(ITEMS_MAX) {
+            send(root, &Request::Record { claim: claim.clone(), items: items.to_vec() })?;
+        }
+        Ok(())
     }
 }
 

@@ -4,17 +4,15 @@
 //! that was removed, or whose secret was replaced, does not come back from the old file of a node.
 
 use super::failures::Failure;
-use super::history::{self, KEY_POLICY, SECRET_KEY, item_name};
+use super::history::{self, KEY_POLICY, item_name};
 use super::parts::Rule;
 use super::{Account, Pass, Planned, sites, within_limits};
-use crate::ctl::configuration::STORED_FORM;
 use crate::ctl::configuration::apply::{Action, Change, key_changes};
 use crate::ctl::configuration::given_keys::GivenKey;
-use buckets_admin_api::{IDENTITIES_PATH, IdentityRequest, KeyInfo};
-use buckets_client::{AdminClient, AdminClientError};
-use buckets_s3::declared_format::{Changes, Request};
+use buckets_admin_api::{IdentityRequest, KeyInfo};
+use buckets_s3::declared_format::{Changes, Item, Request, SECRET_KEY};
 use buckets_s3::minio_format::widening::Statements;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 impl Pass<'_> {
     /// Changes the keys that exist. Returns the changes that create the other keys, whose users may not exist
@@ -25,7 +23,8 @@ impl Pass<'_> {
             return Ok(Vec::new());
         }
         let root = self.root;
-        let list = || stored_keys(root, account.name).map_err(Failure::reading);
+        let list =
+            || within_limits(|| key_changes::present(root, account.name, wanted)).map_err(Failure::reading);
         let present = list()?;
         let mut missing = key_changes::missing(root, account.name, wanted, &present);
         let mut planned = Vec::new();
@@ -44,7 +43,10 @@ impl Pass<'_> {
                 } else {
                     self.keep_removed(&what);
                 }
-            } else if let Some(request) = existing.and_then(|existing| update(key, existing, changes)) {
+            } else if let Some(existing) = existing
+                && let Some(declared) = self.history.item(&item)
+                && let Some(request) = update(self.history.claim.as_deref(), declared, key, existing, changes)
+            {
                 let changed = sites::check(self.is_current).and_then(|()| history::send(root, &request));
                 let changed = changed.map_err(|error| Failure::new(&format!("{what}: change"), error));
                 if self.failures.tolerate(changed)?.is_none() {
@@ -59,22 +61,18 @@ impl Pass<'_> {
     }
 }
 
-/// Lists the keys of an account with their policies in the stored form. The text that the author wrote does
-/// not show whether a policy has the meaning of MinIO or the meaning of AWS.
-fn stored_keys(root: &AdminClient, account: Option<&str>) -> Result<Vec<KeyInfo>, AdminClientError> {
-    let request = json!(IdentityRequest::ListKeys { account: account.map(str::to_owned), user: None });
-    let body = request.to_string();
-    let answer =
-        within_limits(|| root.send_with("POST", IDENTITIES_PATH, &[], STORED_FORM, body.as_bytes()))?;
-    serde_json::from_slice(&answer).map_err(|error| root.answer(error.to_string()))
-}
-
 fn creates(change: &Change, key: &str) -> bool {
     matches!(&change.action, Action::Identity(IdentityRequest::AddKey { access_key: Some(created), .. }) if created == key)
 }
 
 /// Returns the request that applies the changed parts of an existing key, or `None` if no part is applied.
-fn update(wanted: &GivenKey<String>, present: &KeyInfo, changes: Option<&Changes>) -> Option<Request> {
+fn update(
+    claim: Option<&str>,
+    item: &Item,
+    wanted: &GivenKey<String>,
+    present: &KeyInfo,
+    changes: Option<&Changes>,
+) -> Option<Request> {
     let secret_key = (Rule::new(changes, SECRET_KEY) == Rule::Apply).then(|| wanted.secret_key.clone());
     let policy = wanted.policy.as_ref().map(Value::to_string);
     let applies_policy = match Rule::new(changes, KEY_POLICY) {
@@ -91,7 +89,9 @@ fn update(wanted: &GivenKey<String>, present: &KeyInfo, changes: Option<&Changes
     };
     let policy = applies_policy.then(|| policy.unwrap_or_default());
     let access_key = wanted.access_key.clone();
-    (secret_key.is_some() || policy.is_some()).then_some(Request::ChangeKey {
+    (secret_key.is_some() || policy.is_some()).then(|| Request::ChangeKey {
+        claim: claim.map(str::to_owned),
+        item: item.clone(),
         access_key,
         secret_key,
         policy,

@@ -4,7 +4,7 @@
 //!
 //! A pass asks which parts of the declaration have changed, reads what exists, applies the changes, and
 //! records the declared forms. After an error the pass is repeated, because another node may have created the
-//! same item first.
+//! same item first, or may have begun to apply another declaration.
 //!
 //! What must hold:
 //! - Any number of nodes may run passes concurrently, and each node may be killed at any moment. An identity
@@ -45,6 +45,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 const PASS_PAUSE: Duration = Duration::from_millis(100);
+/// The longest pause after a pass that has lost a race.
+const CONFLICT_PAUSE_MAX: Duration = Duration::from_secs(15);
 /// The delay before each retry of a rate-limited request, in milliseconds. A pause of one second suffices
 /// even for the lowest possible rate limit, which is one request per second.
 const LIMIT_PAUSES_MS: [u64; 3] = [100, 1000, 1000];
@@ -78,7 +80,9 @@ fn apply_changes(node: &OwnNode, declaration: &Declaration, refusal: Option<&str
     let mut failures = Failures::default();
     let mut is_new = node.has_never_served().then_some(true);
     let mut warned = Instant::now();
+    let mut conflict_pause = PASS_PAUSE;
     loop {
+        let began = Instant::now();
         failures.begin_pass();
         let mut pass = Pass {
             root,
@@ -98,6 +102,11 @@ fn apply_changes(node: &OwnNode, declaration: &Declaration, refusal: Option<&str
                 return pass.conclude(node, &accounts.unwrap_or_default());
             }
             Ok(_) => {}
+            Err(failure) if failure.is_conflict() => {
+                // Lets the other node finish its pass, so that two nodes do not keep taking the claim in turns.
+                conflict_pause = (2 * conflict_pause).max(began.elapsed()).min(CONFLICT_PAUSE_MAX);
+                std::thread::sleep(conflict_pause);
+            }
             Err(Failure { error, .. }) if warned.elapsed() >= WARNING_INTERVAL => {
                 warned = Instant::now();
                 tracing::warn!(%error, "not ready: the declared buckets and identities wait for the deployment; see `bucketsctl info`");
@@ -332,6 +341,7 @@ impl<'a> Pass<'a> {
 
     fn change(&self, owner: &AdminClient, Change { what, action }: Change) -> Result<(), Failure> {
         sites::check(self.is_current)
+            .and_then(|()| self.history.check_claim(self.root))
             .and_then(|()| within_limits(|| perform(self.root, owner, action.clone())))
             .map_err(|error| Failure::new(&what, error))?;
         tracing::info!("declared: {what}");

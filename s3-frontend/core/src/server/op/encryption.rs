@@ -157,6 +157,25 @@ pub(crate) async fn check_of_upload(call: &Call<'_>, upload: UploadId) -> S3Resu
     }
 }
 
+/// Fails if a part would store the bytes of a source with SSE-S3 or SSE-KMS without encryption. CopyObject
+/// encrypts such a copy, but the encryption of a multipart upload is fixed before its sources are known.
+pub(crate) async fn check_copied_part(
+    call: &Call<'_>,
+    upload: UploadId,
+    source: Option<&EncryptionScheme>,
+) -> S3Result<()> {
+    if !matches!(source, Some(EncryptionScheme::S3 | EncryptionScheme::Kms { .. }))
+        || call.store.upload_settings(call.bucket(), call.key(), upload).await?.encryption.is_some()
+    {
+        return Ok(());
+    }
+    Err(Code::InvalidRequest.with_message(
+        "The source is encrypted, but this multipart upload would store its copy without encryption. Create the upload \
+         with x-amz-server-side-encryption (aws s3 cp --sse AES256), or give the target bucket a default encryption. For \
+         a copy without encryption, download the object and upload it again.",
+    ))
+}
+
 fn method_not_supported(method: &str) -> S3Error {
     let message = "x-amz-server-side-encryption header is not supported for this operation.";
     S3Error::invalid_argument(message, METHOD, method)

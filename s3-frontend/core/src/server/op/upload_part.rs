@@ -52,6 +52,7 @@ pub(crate) async fn upload_part_copy(call: &Call<'_>) -> S3Result<Response> {
     let upload = requested_upload(call)?;
     encryption::check_of_upload(call, upload).await?;
     let object = source.open(call).await?;
+    encryption::check_copied_part(call, upload, object.info().encryption.as_ref()).await?;
     let range = match write_condition::header(call.head, "x-amz-copy-source-range")? {
         None => 0..object.info().size,
         Some(text) => source_range(text, object.info().size)?,

@@ -2,7 +2,7 @@
 
 use super::objects::{Source, some_encryption};
 use crate::client::Request;
-use crate::model::history::{Body, Object};
+use crate::model::history::{Body, Encryption, Object};
 use crate::model::reading::{plain_etag, with_key};
 use crate::model::run::{Run, describe};
 use crate::model::state::{Target, Upload};
@@ -36,7 +36,7 @@ fn path_of(target: &Target, upload: &Upload) -> String {
 }
 
 /// Adds a part to an upload. `fill` puts `body` or its copy source into the request. `is_certain` is true if
-/// the part's source cannot change.
+/// the part's source can neither change nor be refused.
 fn add_part(
     run: &mut Run,
     target: &Target,
@@ -102,7 +102,11 @@ pub fn copy_part(run: &mut Run, target: &Target) -> Option<()> {
             .named_in(request)
             .header("x-amz-copy-source-range", &format!("bytes={first}-{}", whole.len() - 1)),
     };
-    let sent = add_part(run, target, &mut upload, Body(whole.slice(first..)), source.is_certain, fill);
+    // An upload without encryption refuses a source with SSE-S3, which a bucket's default may have caused.
+    let may_be_encrypted = source.object.encryption == Encryption::Managed
+        || run.state.bucket(target).has_had_default_encryption;
+    let is_certain = source.is_certain && !(may_be_encrypted && upload.object.encryption == Encryption::None);
+    let sent = add_part(run, target, &mut upload, Body(whole.slice(first..)), is_certain, fill);
     run.state.bucket(target).uploads.push(upload);
     sent
 }

@@ -225,6 +225,23 @@ def test_both_modes_have_the_same_probes_and_restrictions():
 
 
 @pytest.mark.parametrize("mode", ["", "distributed"])
+def test_a_node_trusts_the_proxies_that_the_values_name(mode):
+    def variables(values):
+        (container,) = rendered_pod(mode, values)["containers"]
+        return {entry["name"]: entry["value"] for entry in container["env"] if entry["name"] == "BUCKETS_TRUSTED_PROXIES"}
+
+    assert variables("{}") == {}
+    office = {"IpAddress": {"aws:SourceIp": "192.0.2.0/24"}}
+    listing = {"Effect": "Allow", "Principal": "*", "Action": "s3:ListBucket", "Resource": "arn:aws:s3:::office", "Condition": office}
+    for proxies, expected in (("[10.0.0.0/8, 127.0.0.1]", 200), ("[10.0.0.0/8]", 403)):
+        with Server("data", **variables(f"trustedProxies: {proxies}")) as node:
+            s3 = node.start().client()
+            s3.create_bucket(Bucket="office")
+            s3.put_bucket_policy(Bucket="office", Policy=json.dumps({"Version": "2012-10-17", "Statement": [listing]}))
+            assert httpx.get(f"{node.endpoint}/office", headers={"X-Forwarded-For": "192.0.2.1"}).status_code == expected
+
+
+@pytest.mark.parametrize("mode", ["", "distributed"])
 def test_the_platform_may_choose_the_user(mode):
     openshift = ["--api-versions", "security.openshift.io/v1"]
     nulls = "securityContext: {runAsUser: null, runAsGroup: null, fsGroup: null}"

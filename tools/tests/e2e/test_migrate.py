@@ -183,11 +183,13 @@ def test_settings_that_act_on_objects_come_last(nodes):
         ours.get_bucket_lifecycle_configuration(Bucket="logs")
     # Replaces the version `null` there, and adds one here.
     theirs.put_object(Bucket="logs", Key="k", Body=b"again")
-    migrate(source.endpoint, destination, "--bucket", "logs", "--finish")
+    migrate(source.endpoint, destination, "--bucket", "logs", "--finish", problems=["logs/k, version null", "--finish"])
+    assert len(versions(ours, "logs")[0]) == 3
+    migrate(source.endpoint, destination, "--bucket", "logs", "--finish", "--delete", "--delete-versions")
     assert ours.get_bucket_versioning(Bucket="logs")["Status"] == "Suspended"
     assert ours.get_bucket_lifecycle_configuration(Bucket="logs")["Rules"][0]["ID"] == "old"
     (there, _), (here, _) = versions(theirs, "logs"), versions(ours, "logs")
-    assert len(there) == 2 and len(here) == 3 and [here[0], here[2]] == there
+    assert len(there) == 2 and here == there
 
 
 def with_all_extensions(node, bucket):

@@ -430,13 +430,14 @@ def test_only_what_has_an_equal_copy_is_freed(written, drives, node):
         ours.meta.events.unregister("before-sign.s3.PutObject", pretend)
     (drives / "d6/plain/replaced").rename(drives / "elsewhere")
     (drives / "d6/plain/replaced").symlink_to(drives / "elsewhere")
-    expected = {"history/k": "no copy", "plain/tagged": "x-amz-tagging", "plain/replaced": "symbolic link"}
+    expected = {"plain/replaced": "symbolic link"}
     expected |= {f"nested/{key}": "other bytes" for key in written.nested[1:]}
     before = {path: state for path, state in files(drives, "d?/[hnp]*/**/*").items() if any(f"/{key}/" in f"{path}/" for key in expected)}
 
     summary, messages = foreseen_and_done(drives, node, *only, *FREE, status=1)
     assert set(messages) == set(expected) and all(why in messages[key] for key, why in expected.items()), messages
-    assert summary["freed"]["keys"] == 2 and (drives / "elsewhere/xl.meta").exists()
+    assert (summary["versions"], summary["updated"]) == (2, 1) and ours.get_object_tagging(Bucket="plain", Key="tagged")["TagSet"]
+    assert summary["freed"]["keys"] == 4 and (drives / "elsewhere/xl.meta").exists()
     after = files(drives, "d?/[hnp]*/**/*")
     assert after.items() >= before.items() and set(after) - set(before) <= {drives / "d6/plain/replaced"}
 

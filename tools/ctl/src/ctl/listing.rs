@@ -1,5 +1,6 @@
 //! Lists the objects of a bucket and their versions, page by page.
 
+use super::object_attributes::Attributes;
 use buckets_client::s3::listing::{self, Entry};
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError};
@@ -29,14 +30,30 @@ pub(super) struct Version {
     /// The storage class, or `None` for `STANDARD`.
     #[serde(skip_serializing)]
     pub(super) storage_class: Option<String>,
+    /// The tags and the lock, as far as the listing shows them. `None` if it shows no metadata.
+    #[serde(skip_serializing)]
+    pub(super) attributes: Option<Attributes>,
 }
 
 impl From<Entry> for Version {
     fn from(entry: Entry) -> Version {
+        let headers = entry.user_metadata.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let attributes = (!entry.user_metadata.is_empty() || entry.user_tags.is_some())
+            .then(|| Attributes::new(headers, entry.user_tags.as_deref().unwrap_or_default()));
         let Entry {
             key, version_id, is_latest, last_modified, size, etag, migrated_from, storage_class, ..
         } = entry;
-        Version { key, version_id, is_latest, last_modified, size, etag, migrated_from, storage_class }
+        Version {
+            key,
+            version_id,
+            is_latest,
+            last_modified,
+            size,
+            etag,
+            migrated_from,
+            storage_class,
+            attributes,
+        }
     }
 }
 
@@ -46,6 +63,8 @@ pub(super) struct Listing<'a> {
     pub(super) bucket: &'a str,
     /// Only keys that begin with this prefix are listed.
     pub(super) prefix: &'a str,
+    /// Only keys after this key are listed.
+    pub(super) start_after: &'a str,
     /// Whether to list only keys that have no `/` after the prefix.
     pub(super) is_shallow: bool,
     /// Whether to list all versions and delete markers. Not every server supports this.
@@ -71,12 +90,15 @@ impl Page {
         listing: &Listing<'_>,
         after: Option<&Marker>,
     ) -> Result<Page, AdminClientError> {
-        let Listing { bucket, prefix, is_shallow, has_versions, has_metadata } = *listing;
+        let Listing { bucket, prefix, start_after, is_shallow, has_versions, has_metadata } = *listing;
         let mut query = vec![("encoding-type", "url"), ("prefix", prefix)];
         query.push(if has_versions { ("versions", "") } else { ("list-type", "2") });
         query.extend(is_shallow.then_some(("delimiter", "/")));
         query.extend(has_metadata.then_some(("metadata", "true")));
         query.extend(after.iter().flat_map(|marker| marker.query(has_versions)));
+        if after.is_none() && !start_after.is_empty() {
+            query.push((if has_versions { "key-marker" } else { "start-after" }, start_after));
+        }
         let document = client.send("GET", &escape_path(&format!("/{bucket}")), &query, b"")?;
         let page = listing::Page::read_after(&document, after).map_err(|what| client.answer(what))?;
         let versions = page.entries.into_iter().map(Version::from).collect();

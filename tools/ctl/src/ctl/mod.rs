@@ -33,6 +33,7 @@ pub mod mc;
 mod migrate;
 mod new_disks;
 mod node;
+mod object_attributes;
 mod output;
 mod overview;
 mod past_time;
@@ -256,6 +257,11 @@ enum Command {
     /// Run it again until it has little left to copy: each time, it only copies what is missing. Then stop the applications that write to the
     /// source, and run it a last time with --finish. "Migrating from MinIO" in docs/reference/minio.md has all steps.
     Migrate(migrate::MigrateArgs),
+    /// Compare this deployment with the source of a migration, and name each difference
+    ///
+    /// The command compares keys, versions, sizes, ETags, tags, locks and bucket settings, and changes nothing. It exits with 0 if both sides
+    /// agree, and with 3 if they differ. `bucketsctl migrate --finish` runs the same comparison.
+    Compare(migrate::CompareArgs),
     /// Free the files of MinIO that a node serves in place
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
@@ -411,6 +417,7 @@ impl Cli {
             Command::Apply(args) => configuration::apply(args, out),
             Command::Restore(args) => backup::restore(args, out),
             Command::Migrate(args) => migrate::run(args, out),
+            Command::Compare(args) => migrate::compare(args, out),
             Command::Volume(command) => volume::run(command, out),
             Command::MasterKey(command) => master_key::run(command, out),
             Command::Secret(command) => secret::run(command, out),

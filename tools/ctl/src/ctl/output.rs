@@ -20,7 +20,7 @@ pub(super) enum Confirmation<'a> {
 }
 
 /// The user's confirmation of an irreversible action.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(super) struct Consent {
     /// Do not ask for confirmation, although the action cannot be undone; required without a terminal
     #[arg(long)]

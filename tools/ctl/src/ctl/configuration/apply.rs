@@ -649,10 +649,13 @@ fn suspend_after_lifecycle(changes: &mut [Change]) {
 }
 
 /// Returns whether a setting has to be changed. The order of the grants in an access control list is ignored,
-/// because it has no meaning and the server chooses its own order.
+/// because it has no meaning and the server chooses its own order. So is a disabled bucket key, which is the default.
 pub(super) fn differs(wanted: &Value, present: Option<&Value>) -> bool {
-    let with_sorted_grants = |value: &Value| {
+    let normalized = |value: &Value| {
         let mut value = value.clone();
+        if let Some(Value::Object(rule)) = value.get_mut("Rule") {
+            rule.retain(|name, value| name != "BucketKeyEnabled" || *value != "false");
+        }
         if let Some(Value::Array(grants)) = value.pointer_mut("/AccessControlList/Grant") {
             grants.sort_by_cached_key(|grant| {
                 let grantee = &grant["Grantee"];
@@ -661,7 +664,7 @@ pub(super) fn differs(wanted: &Value, present: Option<&Value>) -> bool {
         }
         value
     };
-    present.is_none_or(|present| with_sorted_grants(wanted) != with_sorted_grants(present))
+    present.is_none_or(|present| normalized(wanted) != normalized(present))
 }
 
 /// The element of an encryption rule that lists the blocked encryption types.

@@ -243,6 +243,11 @@ impl SourceBucket {
         self.versioning().is_some()
     }
 
+    /// Returns whether the source is known to be MinIO.
+    pub(in crate::ctl) fn is_of_minio(&self) -> bool {
+        self.targets.is_minio
+    }
+
     /// Returns whether the source's version listing may omit keys, as that of SeaweedFS does. MinIO's version
     /// listing is known to include every key that its ordinary listing has.
     pub(in crate::ctl) fn may_omit_versions(&self) -> bool {

@@ -3,13 +3,18 @@
 
 use buckets_tools_node::text::escape::tell;
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 
 thread_local! {
     static KEPT: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
+    /// The notes that were printed. A migration reads its source again to compare it, and repeats no note.
+    static PRINTED: RefCell<BTreeSet<String>> = const { RefCell::new(BTreeSet::new()) };
 }
 
 pub(in crate::ctl) fn note(text: &str) {
-    tell(format_args!("bucketsctl: {text}"));
+    if PRINTED.with_borrow_mut(|printed| printed.insert(text.to_owned())) {
+        tell(format_args!("bucketsctl: {text}"));
+    }
     KEPT.with_borrow_mut(|kept| {
         if let Some(kept) = kept {
             kept.push(text.to_owned());

@@ -3,18 +3,16 @@
 //! What must hold:
 //! - Each copy names its original in a header, which the destination includes in its listings. The listings
 //!   therefore show which versions are missing, and distinguish copies from objects that other clients wrote.
-//! - Versions are copied oldest first, and each becomes the newest at the destination. So wherever a run was
-//!   interrupted, the missing versions are those after the last copied one.
-//! - Only archived versions are ever skipped. They count as missing until they have a copy. If a later run
-//!   copies one, the newest version is copied again afterwards, so that it stays the newest at the
-//!   destination.
+//! - Versions are copied oldest first, and each becomes the newest at the destination. A version counts as
+//!   missing until it has a copy. If an old version is copied late, such as an archived one, the newest
+//!   version is copied again afterwards, so that it stays the newest at the destination.
 //! - The current object is replaced or deleted only if it is an unmodified copy.
 //! - A copy made with `--free-source` may be the only one. The absence of its key at the source does not
 //!   prove that the key was deleted.
 
 use crate::ctl::listing::Version;
 use buckets_engine::api::{INTELLIGENT_TIERING, LABELLED_CLASSES};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 /// The versions of one key on one server.
 #[derive(Debug, Default)]
@@ -25,6 +23,23 @@ pub(super) struct Key {
     is_deleted: bool,
     /// The number of delete markers that are not reproduced at the destination.
     pub(super) left_out_markers: usize,
+}
+
+/// The objects of a key at the destination, by the time of their originals. An object that names no original is
+/// found by its ETag.
+struct Copies<'k>(HashMap<&'k str, Vec<&'k Version>>);
+
+impl<'k> Copies<'k> {
+    /// Returns the copies of `original`, newest first.
+    fn of(&self, original: &Version) -> impl Iterator<Item = &'k Version> {
+        let candidates = [&original.last_modified, &original.etag].map(|clue| self.0.get(clue.as_str()));
+        candidates
+            .into_iter()
+            .flatten()
+            .flat_map(|copies| copies.iter().rev())
+            .copied()
+            .filter(|copy| copy.is_copy_of(original))
+    }
 }
 
 /// The work needed to bring one key up to date at the destination.
@@ -51,12 +66,11 @@ const DELETED_THERE: &str = "the source no longer has it; if it was deleted ther
 /// operator has to decide. With `may_delete`, the copy is deleted even if the source has no trace of the key,
 /// not even a delete marker. A copy with the `MOVED` mark is kept in that case.
 pub(super) fn plan(source: &Key, here: &Key, may_delete: bool) -> Result<Option<Step>, &'static str> {
-    let copied = source.objects.iter().rposition(|original| here.has_copy_of(original));
-    let (older, newer) = source.objects.split_at(copied.map_or(0, |at| at + 1));
-    let is_passed_over = |original: &&Version| original.may_be_archived() && !here.has_copy_of(original);
-    let mut missing: Vec<Version> = older.iter().filter(is_passed_over).chain(newer).cloned().collect();
-    if newer.is_empty() && !missing.is_empty() {
-        missing.extend(older.last().cloned());
+    let copies = here.by_original();
+    let lacks_copy = |original: &&Version| copies.of(original).next().is_none();
+    let mut missing: Vec<Version> = source.objects.iter().filter(lacks_copy).cloned().collect();
+    if !missing.is_empty() {
+        missing.extend(source.objects.last().filter(|newest| !lacks_copy(newest)).cloned());
     }
     let wanted = source.current();
     let current = here.current();
@@ -64,7 +78,8 @@ pub(super) fn plan(source: &Key, here: &Key, may_delete: bool) -> Result<Option<
         && !current.is_own_copy()
         && !source.objects.iter().any(|original| current.is_copy_of(original))
     {
-        return if source.objects.is_empty() { Ok(None) } else { Err(WRITTEN_HERE) };
+        let is_changed_there = !source.objects.is_empty() && (source.is_deleted || !missing.is_empty());
+        return if is_changed_there { Err(WRITTEN_HERE) } else { Ok(None) };
     }
     match (wanted, current) {
         (None, Some(current)) if source.is_empty() && current.is_moved() => return Ok(None),
@@ -145,14 +160,54 @@ impl Key {
         Key { objects: listed, is_deleted, left_out_markers }
     }
 
-    fn has_copy_of(&self, original: &Version) -> bool {
-        self.objects.iter().rev().any(|copy| copy.is_copy_of(original))
+    fn by_original(&self) -> Copies<'_> {
+        let mut copies: HashMap<&str, Vec<&Version>> = HashMap::new();
+        for copy in &self.objects {
+            let clue =
+                if copy.migrated_from.is_some() { copy.time_of_original() } else { Some(copy.etag.as_str()) };
+            copies.entry(clue.unwrap_or_default()).or_default().push(copy);
+        }
+        Copies(copies)
+    }
+
+    /// Returns the object versions, oldest first.
+    pub(super) fn objects(&self) -> &[Version] {
+        &self.objects
+    }
+
+    /// Pairs each object version with each of its copies in `here`. An object that names no original is paired
+    /// only with the newest version that has its size and ETag.
+    pub(super) fn pairs<'k>(&'k self, here: &'k Key) -> Vec<(&'k Version, &'k Version)> {
+        let copies = here.by_original();
+        let mut paired = HashSet::new();
+        let mut pairs = Vec::new();
+        for original in self.objects.iter().rev() {
+            for copy in copies.of(original).filter(|copy| paired.insert(copy.version_id.as_str())) {
+                pairs.push((original, copy));
+                if copy.migrated_from.is_none() {
+                    break;
+                }
+            }
+        }
+        pairs
+    }
+
+    /// Returns the copies in `here` whose originals this key no longer has, unless `--free-source` has removed
+    /// these originals.
+    pub(super) fn copies_of_removed<'k>(&self, here: &'k Key) -> Vec<&'k Version> {
+        let paired: HashSet<&str> =
+            self.pairs(here).into_iter().map(|(_, copy)| copy.version_id.as_str()).collect();
+        here.objects
+            .iter()
+            .filter(|copy| copy.follows_source() && !paired.contains(copy.version_id.as_str()))
+            .collect()
     }
 
     /// Returns the noncurrent versions that have no copy in `here` and whose bodies may be archived.
     pub(super) fn archived_without_copy(&self, here: &Key) -> Vec<Version> {
         let old = &self.objects[..self.objects.len() - usize::from(self.current().is_some())];
-        old.iter().filter(|old| old.may_be_archived() && !here.has_copy_of(old)).cloned().collect()
+        let copies = here.by_original();
+        old.iter().filter(|old| old.may_be_archived() && copies.of(old).next().is_none()).cloned().collect()
     }
 
     pub(super) fn leave_out(&mut self, version: &Version) {
@@ -263,6 +318,12 @@ impl Version {
         self.is_own_copy() && !self.is_moved()
     }
 
+    /// The version id of this copy's original, which is `null` if the original had no id.
+    pub(super) fn id_of_original(&self) -> &str {
+        let id = self.migrated_from.as_deref().and_then(|name| name.split('/').nth(2));
+        id.filter(|id| !id.is_empty()).unwrap_or("null")
+    }
+
     /// When the original of this copy was written, by the clock of the source.
     fn time_of_original(&self) -> Option<&str> {
         self.migrated_from.as_deref()?.split('/').nth(1).filter(|time| !time.is_empty())
@@ -352,6 +413,10 @@ mod tests {
             ("-", "X", ""),
             ("AB", "A", "B"),
             ("ab", "aX-", "b"),
+            ("a", "aX", ""),
+            // An old version has no copy.
+            ("abc", "ac", "bc"),
+            ("abc-", "bc-", "ac-"),
         ] {
             assert_eq!(planned(source, here, false).as_deref(), Ok(expected), "{source} {here}");
             let after = format!("{}{expected}", here.trim_end_matches('-'));
@@ -368,6 +433,7 @@ mod tests {
         let mut appended = copies("a");
         appended.objects[0].size = Some(9);
         assert_eq!(plan(&original("a"), &appended, true), Ok(None));
+        assert_eq!(planned("a-", "aX", true), Err(WRITTEN_HERE));
         assert_eq!(plan(&original("b"), &appended, true), Err(WRITTEN_HERE));
     }
 

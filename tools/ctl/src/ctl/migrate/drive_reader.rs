@@ -6,10 +6,9 @@
 use super::compare;
 use crate::ctl::configuration::SourceBucket;
 use crate::ctl::listing::Version;
-use buckets_client::sigv4::escape;
+use crate::ctl::object_attributes::Attributes;
 use buckets_client::{AdminClientError, Response};
 use buckets_minio_drives::{Body, Drives, Key, Object};
-use percent_encoding::percent_decode_str;
 use std::fmt::Display;
 use std::io::Read;
 use std::ops::Range;
@@ -79,6 +78,10 @@ impl<'a> DriveReader<'a> {
             size: version.object.as_deref().map(Object::bytes),
             etag: version.object.as_ref().map(|object| object.etag.clone()).unwrap_or_default(),
             storage_class: version.object.as_deref().and_then(storage_class),
+            attributes: version.object.as_deref().map(|object| {
+                let headers = object.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+                Attributes::new(headers, object.headers.get(TAGGING).map_or("", String::as_str))
+            }),
             ..Version::default()
         };
         compare::Key::from_versions(self.key.versions.iter().enumerate().map(listed).collect())
@@ -126,14 +129,9 @@ impl<'a> DriveReader<'a> {
     /// Returns the `x-amz-tagging` header for a version, if it has tags. The tags are re-encoded, because
     /// MinIO stores them exactly as the client sent them.
     pub(super) fn tagging(&self, version: &Version) -> Result<Option<(String, String)>, AdminClientError> {
-        let text = |text: &str| escape(&percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy());
-        let tag = |tag: &str| {
-            let (name, value) = tag.split_once('=').unwrap_or((tag, ""));
-            format!("{}={}", text(name), text(value))
-        };
         let stored = self.object(version)?.headers.get(TAGGING).map_or("", String::as_str);
-        let tags: Vec<_> = stored.split('&').filter(|tag| !tag.is_empty()).map(tag).collect();
-        Ok((!tags.is_empty()).then(|| (TAGGING.to_owned(), tags.join("&"))))
+        let tags = Attributes::new(std::iter::empty(), stored).tagging();
+        Ok((!tags.is_empty()).then(|| (TAGGING.to_owned(), tags)))
     }
 
     pub(super) fn begin(&mut self, version: &Version, range: Range<u64>) -> Result<(), AdminClientError> {

@@ -6,20 +6,22 @@
 //! - Without `--delete-unrecorded`, a key that is missing at the source counts as deleted only if this same
 //!   source bucket once contained it, and `--free-source` cannot have removed it.
 
+use super::Migration;
 use super::compare::{Key, Step, plan};
+use super::comparison::is_unchecked;
 use super::copy::Links;
 use super::keys::{Keys, Pair, Pairs};
 use super::source::{Reader, Source};
-use super::{Job, Migration};
+use super::workers::Job;
 use crate::ctl::configuration::SourceBucket;
-use crate::ctl::listing::{Listing, Page, Version};
+use crate::ctl::listing::{Listing, Marker, Page, Version};
 use crate::ctl::progress::show_progress;
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_minio_drives::Drives;
 use buckets_tools_node::text::escape::tell;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
+use std::thread;
 
 const LEFTOVERS: &str = "some drives have a version that was deleted or never completed; it is not copied, and the files of this key stay";
 const NEWER_HERE: &str = "the object here is a copy of a newer one than the source has; to replace it, delete that version here, then run the command again";
@@ -29,6 +31,16 @@ const NEWER_BUCKET: &str = "the bucket at the source was created after this obje
 const UNMARKED: &str =
     "an earlier release has copied it, and has not recorded whether --free-source removed it";
 const EMPTIED: &str = "the bucket at the source is empty, as after --free-source or the loss of its files";
+
+const GONE_FROM_DRIVES: &str = "the drives no longer have it; if it was deleted there, delete it here, too";
+
+/// What a walk over both listings does about a difference.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Mode {
+    Copy,
+    /// Names the difference, and writes nothing.
+    Compare,
+}
 
 /// Which listings are compared.
 #[derive(Clone, Copy, PartialEq)]
@@ -45,119 +57,192 @@ pub(super) enum Pass {
 pub(super) struct Examined {
     /// The copies and deletion to perform, or `None` if there is nothing to do.
     pub(super) step: Option<Step>,
-    /// The ETag of the destination's current object, or `None` if there is no current object.
-    pub(super) current: Option<String>,
+    /// The versions at the source and at the destination from which `step` follows.
+    pub(super) there: Key,
+    pub(super) here: Key,
     /// Whether unreadable archived versions were reported and excluded from `step`.
     pub(super) lacks_archived: bool,
 }
 
+/// One walk over the listings of a bucket.
+struct Walk<'w, 'b> {
+    bucket: &'b SourceBucket,
+    mode: Mode,
+    pass: Pass,
+    jobs: &'w SyncSender<Job<'b>>,
+    /// The last key that the walk has passed.
+    after: String,
+}
+
+impl<'b> Walk<'_, 'b> {
+    /// Returns a job for a key whose versions are not known yet.
+    fn job(&self, key: &str) -> Job<'b> {
+        let Walk { bucket, mode, pass, .. } = *self;
+        let (key, after) = (key.to_owned(), self.after.clone());
+        Job {
+            bucket,
+            mode,
+            pass,
+            after,
+            key,
+            there: Key::default(),
+            is_whole: false,
+            here: None,
+            is_emptied: false,
+        }
+    }
+
+    fn send(&self, job: Job<'b>) -> Result<(), String> {
+        self.jobs.send(job).map_err(|_| "all threads that copy objects have stopped".to_owned())
+    }
+}
+
 impl<'a> Migration<'a> {
-    /// Compares the listings of a bucket on both sides, and queues a job for each key that may need work.
-    pub(super) fn compare<'b>(
+    /// Walks the listings of a bucket on both sides, from the key `after` on, and queues a job for each key that
+    /// may differ.
+    pub(super) fn walk<'b>(
         &self,
         bucket: &'b SourceBucket,
+        mode: Mode,
         pass: Pass,
+        after: &str,
         jobs: &SyncSender<Job<'b>>,
-    ) -> Result<(), String> {
+    ) {
         let has_versions = bucket.has_versions() && pass == Pass::Everything;
-        let listing = Listing { bucket: &bucket.name, has_versions, ..Listing::default() };
-        let here = || self.keys(self.destination, Listing { has_metadata: true, ..listing });
-        let mut there = match self.source {
-            Source::Server(client) => self.keys(client, listing),
-            Source::Drives(drives) => return self.walk(drives, bucket, here(), jobs),
-        };
-        let is_emptied = there.peek()?.is_none() && has_several_copies(here())?;
-        let mut pairs = Pairs::new(there, here());
+        let listing =
+            Listing { bucket: &bucket.name, start_after: after, has_versions, ..Listing::default() };
+        let mut walk = Walk { bucket, mode, pass, jobs, after: after.to_owned() };
+        let walked = thread::scope(|scope| {
+            let here = Keys::fetched_ahead(scope, self.pages_here(listing));
+            match self.source {
+                Source::Server(client) => {
+                    // Only MinIO's listings show tags and locks.
+                    let of_source = Listing { has_metadata: bucket.is_of_minio(), ..listing };
+                    let mut there = Keys::fetched_ahead(scope, self.pages_there(client, of_source));
+                    let is_emptied = after.is_empty()
+                        && there.peek()?.is_none()
+                        && has_several_copies(Keys::new(self.pages_here(listing)))?;
+                    self.walk_server(&mut walk, Pairs::new(there, here), is_emptied)
+                }
+                Source::Drives(drives) => self.walk_drives(&mut walk, drives, here),
+            }
+        });
+        if mode == Mode::Compare && (self.is_stopped() || walked.is_err()) {
+            self.comparison.note_unfinished(&bucket.name, walk.after);
+        }
+        if let Err(why) = walked
+            && !self.is_stopped()
+        {
+            self.report(&bucket.name, why);
+        }
+    }
+
+    fn walk_server(
+        &self,
+        walk: &mut Walk<'_, '_>,
+        mut pairs: Pairs<'_>,
+        is_emptied: bool,
+    ) -> Result<(), String> {
+        let Walk { bucket, mode, pass, .. } = *walk;
         while !self.is_stopped() {
             let Some(Pair { key, there, here }) = pairs.next()? else { break };
             // In a versioned bucket, the source's entries for this key count as complete only if they include
             // the newest version. The source may return that version at another position of its listing.
-            let is_whole =
-                has_versions && there.iter().any(|version| version.is_latest) || !bucket.has_versions();
+            let is_whole = pass == Pass::Everything && there.iter().any(|version| version.is_latest)
+                || !bucket.has_versions();
             let is_listed = !there.is_empty();
             let there = Key::from_versions(there);
-            let job = match (pass, here) {
+            match (pass, here) {
                 (Pass::LeftOut, here) => {
-                    if here.is_some_and(|here| here.has_current_of(&there)) || !is_listed {
-                        continue;
+                    let is_found = here.is_some_and(|here| here.has_current_of(&there)) || !is_listed;
+                    if !is_found && !self.problems.has(&format!("{}/{key}", bucket.name)) {
+                        walk.send(Job { there, is_whole, is_emptied, ..walk.job(&key) })?;
                     }
-                    let reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
-                    if reported.contains(&format!("{}/{key}", bucket.name)) {
-                        continue;
-                    }
-                    Job { bucket, pass, key, there, is_whole, here: None, is_emptied }
                 }
                 (Pass::Everything, Some(here))
-                    if (is_whole || !is_listed) && plan(&there, &here, self.may_delete) == Ok(None) =>
+                    if (is_whole || !is_listed) && self.is_settled(bucket, mode, &there, &here) =>
                 {
-                    self.count(&there);
-                    continue;
+                    self.count(mode, &there, &here);
                 }
-                (Pass::Everything, here) => Job {
-                    bucket,
-                    pass,
-                    key,
-                    there,
-                    is_whole: is_whole || !is_listed && !bucket.may_omit_versions(),
-                    here,
-                    is_emptied,
-                },
-            };
-            send(jobs, job)?;
+                (Pass::Everything, here) => {
+                    let is_whole = is_whole || !is_listed && !bucket.may_omit_versions();
+                    walk.send(Job { there, is_whole, here, is_emptied, ..walk.job(&key) })?;
+                }
+            }
+            // Other servers may list their keys out of order, so their comparison continues with a whole bucket.
+            if bucket.is_of_minio() {
+                walk.after = key;
+            }
         }
         Ok(())
     }
 
+    /// Returns whether the listings alone show that a key needs no work.
+    fn is_settled(&self, bucket: &SourceBucket, mode: Mode, there: &Key, here: &Key) -> bool {
+        let looks_for_removed = bucket.has_versions() && (mode == Mode::Compare || self.deletes_versions);
+        let is_equal = |(original, copy): &(&Version, &Version)| {
+            !self.may_differ_in_attributes(bucket, original, copy)
+                && !(mode == Mode::Compare && self.reads_twice && is_unchecked(original, copy))
+        };
+        plan(there, here, self.may_delete) == Ok(None)
+            && there.pairs(here).iter().all(is_equal)
+            && (!looks_for_removed || there.copies_of_removed(here).is_empty())
+    }
+
     /// Queues a job for each key on the drives, whose versions the worker threads then read. Keys that exist
     /// only at the destination are kept, because `--free-source` may have removed them from the drives.
-    fn walk<'b>(
+    fn walk_drives(
         &self,
+        walk: &mut Walk<'_, '_>,
         drives: &Drives,
-        bucket: &'b SourceBucket,
         mut here: Keys<'_>,
-        jobs: &SyncSender<Job<'b>>,
     ) -> Result<(), String> {
-        for key in drives.keys(&bucket.name, "").take_while(|_| !self.is_stopped()) {
+        let Walk { bucket, mode, .. } = *walk;
+        let only_here = |key: &str, copies: Key| {
+            if mode == Mode::Compare && self.is_gone_from_drives(&copies) {
+                self.report_key(bucket, key, "", GONE_FROM_DRIVES.to_owned());
+            }
+        };
+        let start = walk.after.clone();
+        for key in drives.keys(&bucket.name, "") {
             match key {
+                _ if self.is_stopped() => return Ok(()),
+                Ok(key) if key <= start => {}
                 Ok(key) => {
-                    let there = Key::default();
-                    let here = Some(here.skip_to(&key)?);
-                    send(
-                        jobs,
-                        Job {
-                            bucket,
-                            pass: Pass::Everything,
-                            key,
-                            there,
-                            is_whole: false,
-                            here,
-                            is_emptied: false,
-                        },
-                    )?;
+                    let here = Some(here.skip_to(Some(&key), only_here)?);
+                    walk.send(Job { here, ..walk.job(&key) })?;
+                    walk.after = key;
                 }
                 Err((prefix, why)) => self.report(&format!("{}/{prefix}", bucket.name), why),
             }
         }
-        Ok(())
+        if mode == Mode::Compare { here.skip_to(None, only_here).map(drop) } else { Ok(()) }
+    }
+
+    /// Returns whether the copies of a key that the drives do not have are a difference.
+    fn is_gone_from_drives(&self, here: &Key) -> bool {
+        !self.frees_source && here.current().is_some_and(Version::follows_source)
     }
 
     /// Determines what must be copied or deleted for a job's key.
     pub(super) fn examine(
         &self,
         links: &mut Links<'a>,
-        Job { bucket, pass, key, mut there, is_whole, here, is_emptied }: Job<'_>,
+        Job { bucket, mode, pass, key, mut there, is_whole, here, is_emptied, .. }: Job<'_>,
         path: &str,
     ) -> Result<Examined, String> {
         match &mut links.source {
             Reader::Drives(reader) => {
                 reader.load(bucket, &key)?;
-                if reader.key.leftovers > 0 {
+                if reader.key.leftovers > 0 && (mode == Mode::Copy || self.is_dry_run) {
                     show_progress("");
                     tell(format_args!("bucketsctl: {}/{key}: {LEFTOVERS}", bucket.name));
                 }
                 there = reader.listed();
                 if there.is_empty() {
-                    return Ok(Examined::default());
+                    let is_gone =
+                        mode == Mode::Compare && here.is_some_and(|here| self.is_gone_from_drives(&here));
+                    return if is_gone { Err(GONE_FROM_DRIVES.to_owned()) } else { Ok(Examined::default()) };
                 }
             }
             &mut Reader::Server(client, _) => {
@@ -167,19 +252,30 @@ impl<'a> Migration<'a> {
                     return Ok(Examined::default());
                 }
                 if !is_whole {
+                    let listing = Listing { has_metadata: bucket.is_of_minio(), ..listing_of(bucket, &key) };
                     // Lists the key again, but keeps the earlier entries if nothing is found: SeaweedFS lists
                     // no versions of an object that represents a folder.
-                    there = Some(self.keys(client, listing_of(bucket, &key)).find(&key, false)?)
+                    there = Some(Keys::new(self.pages_there(client, listing)).find(&key, false)?)
                         .filter(|found| !found.is_empty())
                         .unwrap_or(there);
                 }
             }
         }
-        let here = here.map_or_else(|| self.find_here(bucket, &key), Ok)?;
+        let mut here = here.map_or_else(|| self.find_here(bucket, &key), Ok)?;
+        let doubt = doubt_of_deletion(bucket, &here, is_emptied)
+            .filter(|_| there.is_empty() && !self.deletes_unrecorded);
+        if mode == Mode::Copy && self.deletes_versions && bucket.has_versions() {
+            let removed = there.copies_of_removed(&here);
+            if !removed.is_empty() {
+                doubt.map_or(Ok(()), |why| Err(doubted(why)))?;
+                self.destroy_copies(links, path, &there, &removed)?;
+                here = self.find_here(bucket, &key)?;
+            }
+        }
         let lacks_archived = self.leave_out_archived(links, (bucket, &key), path, &mut there, &here)?;
-        let step = plan(&there, &here, self.may_delete);
+        let step = plan(&there, &here, self.may_delete && mode == Mode::Copy);
         if pass == Pass::Everything || step != Ok(None) {
-            self.count(&there);
+            self.count(mode, &there, &here);
         }
         // If the destination has a copy of a newer original, the source is probably outdated or a different
         // one. A server with versioning is exempt: it may have removed the newer version, whose copy stays at
@@ -188,14 +284,8 @@ impl<'a> Migration<'a> {
         if may_be_outdated && !there.is_empty() && step != Ok(None) && here.has_newer_than(&there) {
             return Err(NEWER_HERE.to_owned());
         }
-        if there.is_empty()
-            && step != Ok(None)
-            && !self.deletes_unrecorded
-            && let Some(why) = doubt_of_deletion(bucket, &here, is_emptied)
-        {
-            return Err(format!(
-                "{why}, so this may be the only copy; if it was deleted there, add --delete --delete-unrecorded"
-            ));
+        if let Some(why) = doubt.filter(|_| step != Ok(None)) {
+            return Err(doubted(why));
         }
         if matches!(step, Ok(Some(_)))
             && !bucket.has_versions()
@@ -203,11 +293,7 @@ impl<'a> Migration<'a> {
         {
             return Err(MOVED_HERE.to_owned());
         }
-        Ok(Examined {
-            step: step?,
-            current: here.current().map(|current| current.etag.clone()),
-            lacks_archived,
-        })
+        Ok(Examined { step: step?, there, here, lacks_archived })
     }
 
     /// Reports the archived noncurrent versions that the source cannot read, and removes them from `there`.
@@ -243,7 +329,10 @@ impl<'a> Migration<'a> {
     }
 
     /// Counts a compared key, and its delete markers and storage classes that are not copied.
-    fn count(&self, there: &Key) {
+    fn count(&self, mode: Mode, there: &Key, here: &Key) {
+        if mode == Mode::Compare {
+            return self.comparison.count(there, here, self.reads_twice);
+        }
         self.tally.keys.fetch_add(1, Ordering::Relaxed);
         self.tally.left_out_markers.fetch_add(there.left_out_markers as u64, Ordering::Relaxed);
         self.tally.left_out_classes.fetch_add(there.with_storage_class() as u64, Ordering::Relaxed);
@@ -251,17 +340,28 @@ impl<'a> Migration<'a> {
 
     /// Lists the versions of a key that the destination has at this moment.
     pub(super) fn find_here(&self, bucket: &SourceBucket, key: &str) -> Result<Key, String> {
-        self.keys(self.destination, Listing { has_metadata: true, ..listing_of(bucket, key) }).find(key, true)
+        Keys::new(self.pages_here(listing_of(bucket, key))).find(key, true)
     }
 
-    fn keys<'k>(&'k self, client: &'k AdminClient, listing: Listing<'k>) -> Keys<'k> {
-        Keys::new(move |after| match self.retry(|| Page::fetch(client, &listing, after)) {
-            // A dry run has not created the bucket at the destination, so a missing bucket counts as empty.
-            Err(AdminClientError::Refused { status: 404, .. }) if self.is_dry_run && listing.has_metadata => {
+    /// Returns a function that fetches the pages of a listing at the source.
+    pub(super) fn pages_there(
+        &self,
+        client: &AdminClient,
+        listing: Listing<'_>,
+    ) -> impl FnMut(Option<&Marker>) -> Result<Page, String> + Send {
+        move |after| self.retry(|| Page::fetch(client, &listing, after)).map_err(|error| error.to_string())
+    }
+
+    /// Returns a function that fetches the pages of a listing at the destination, with their metadata.
+    fn pages_here(&self, listing: Listing<'_>) -> impl FnMut(Option<&Marker>) -> Result<Page, String> + Send {
+        let listing = Listing { has_metadata: true, ..listing };
+        move |after| match self.retry(|| Page::fetch(self.destination, &listing, after)) {
+            // A run that writes nothing has not created the bucket, so a missing bucket counts as empty.
+            Err(AdminClientError::Refused { status: 404, .. }) if self.is_dry_run => {
                 Ok(Page { versions: Vec::new(), folders: Vec::new(), next: None })
             }
             fetched => fetched.map_err(|error| error.to_string()),
-        })
+        }
     }
 }
 
@@ -293,12 +393,12 @@ fn doubt_of_deletion(bucket: &SourceBucket, here: &Key, is_emptied: bool) -> Opt
     }
 }
 
+fn doubted(why: &str) -> String {
+    format!("{why}, so this may be the only copy; if it was deleted there, add --delete --delete-unrecorded")
+}
+
 /// Returns the narrowest listing request that includes `key`.
 fn listing_of<'l>(bucket: &'l SourceBucket, key: &'l str) -> Listing<'l> {
     let has_versions = bucket.has_versions();
-    Listing { bucket: &bucket.name, prefix: key, has_versions, is_shallow: true, has_metadata: false }
-}
-
-fn send<'b>(jobs: &SyncSender<Job<'b>>, job: Job<'b>) -> Result<(), String> {
-    jobs.send(job).map_err(|_| "all threads that copy objects have stopped".to_owned())
+    Listing { bucket: &bucket.name, prefix: key, has_versions, is_shallow: true, ..Listing::default() }
 }

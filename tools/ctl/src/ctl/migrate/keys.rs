@@ -5,11 +5,13 @@
 //!   `a.txt`, repeats the last key of a page, and omits keys between pages of versions.
 //! - A listing therefore never proves that a key is absent from the source. In a `Pair`, an empty `there` or
 //!   a `here` of `None` means that the key's state on that side is unknown, not that the key is missing.
-//! - Only one page of each side is held in memory.
+//! - Only a few pages of each side are held in memory.
 
 use super::compare::Key;
 use crate::ctl::listing::{Marker, Page, Version};
 use std::collections::VecDeque;
+use std::sync::mpsc::sync_channel;
+use std::thread::Scope;
 
 type Fetch<'f> = dyn FnMut(Option<&Marker>) -> Result<Page, String> + 'f;
 
@@ -30,6 +32,25 @@ impl<'f> Keys<'f> {
         let listed = VecDeque::new();
         let held_back = Vec::new();
         Keys { fetch: Box::new(fetch), listed, held_back, marker: None, is_last_page: false }
+    }
+
+    /// Like `new`, but a thread fetches the next page while the caller works on the present one.
+    pub(super) fn fetched_ahead(
+        scope: &'f Scope<'f, '_>,
+        mut fetch: impl FnMut(Option<&Marker>) -> Result<Page, String> + Send + 'f,
+    ) -> Keys<'f> {
+        let (fetched, pages) = sync_channel(1);
+        scope.spawn(move || {
+            let mut marker = None;
+            loop {
+                let page = fetch(marker.as_ref());
+                marker = page.as_ref().ok().and_then(|page| page.next.clone());
+                if fetched.send(page).is_err() || marker.is_none() {
+                    return;
+                }
+            }
+        });
+        Keys::new(move |_| pages.recv().map_err(|_| "the listing has ended early".to_owned())?)
     }
 
     /// Returns the next key without consuming it, or `None` at the end of the listing.
@@ -65,12 +86,19 @@ impl<'f> Keys<'f> {
         self.listed.drain(..count).collect()
     }
 
-    /// Skips all smaller keys and returns the versions of `key`. The listing must be sorted.
-    pub(super) fn skip_to(&mut self, key: &str) -> Result<Key, String> {
-        while self.peek()?.is_some_and(|next| next < key) {
-            self.listed.pop_front();
+    /// Consumes `key` and returns its versions. The listing must be sorted. Each smaller key is passed to
+    /// `skipped`, and so are all remaining keys if `key` is `None`.
+    pub(super) fn skip_to(
+        &mut self,
+        key: Option<&str>,
+        mut skipped: impl FnMut(&str, Key),
+    ) -> Result<Key, String> {
+        while let Some(next) =
+            self.peek()?.filter(|next| key.is_none_or(|key| *next < key)).map(str::to_owned)
+        {
+            skipped(&next, Key::from_versions(self.take(&next)));
         }
-        Ok(Key::from_versions(self.take(key)))
+        Ok(Key::from_versions(key.map(|key| self.take(key)).unwrap_or_default()))
     }
 
     /// Searches the listing for `key` and returns its versions. If `is_sorted` is true, the search stops at

@@ -10,7 +10,7 @@ use super::compare::plan_later_writes;
 use super::copy::Links;
 use super::drive_reader::listed_time;
 use super::source::{Reader, Source};
-use super::{Migration, Tally};
+use super::{Migration, TaskArgs};
 use crate::ctl::CtlError;
 use crate::ctl::configuration::SourceBucket;
 use buckets_admin_api::{MIGRATED_VERSION_PATH, MigratedVersion};
@@ -18,7 +18,6 @@ use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, element};
 use buckets_minio_drives::Drives;
 use buckets_tools_node::volume::{Receipts, Volume};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
 const NS_PER_MS: i128 = 1_000_000;
@@ -58,17 +57,7 @@ pub(in crate::ctl) fn copy(
 ) -> Result<(), CtlError> {
     let source = Source::Drives(drives);
     let Source::Drives(drives) = &source else { unreachable!("it was just made of drives") };
-    let migration = Migration {
-        source: &source,
-        destination,
-        is_dry_run: false,
-        may_delete: false,
-        deletes_unrecorded: false,
-        frees_source: false,
-        is_stopped: Arc::default(),
-        tally: Tally::default(),
-        reported: Mutex::default(),
-    };
+    let migration = Migration::new(&source, destination, &TaskArgs::default());
     let mut links = migration.links();
     for bucket in buckets {
         tracing::info!(bucket = bucket.name, "merging MinIO's later writes");

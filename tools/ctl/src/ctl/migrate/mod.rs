@@ -6,10 +6,15 @@
 //!   next run copies the rest.
 //! - Objects that other clients have written to the destination are preserved.
 //! - Anything that cannot be copied is reported immediately, and does not delay other objects.
+//! - `--finish` succeeds only after a [comparison] has found no difference.
 //! - Memory use does not grow with the number of objects, apart from the names of keys with reported
 //!   problems.
 
+mod args;
+mod attributes;
 mod compare;
+mod compare_command;
+mod comparison;
 mod copy;
 mod drive_reader;
 mod dry_run;
@@ -21,36 +26,32 @@ mod key_plan;
 mod keys;
 pub(super) mod later_writes;
 mod live;
+mod read_back;
+mod removed_versions;
 mod source;
 mod space;
+mod summary;
+mod workers;
+
+pub(super) use args::MigrateArgs;
+pub(super) use compare_command::{CompareArgs, run as compare};
 
 use super::configuration::{Outcome, SourceBucket};
-use super::output::Consent;
-use super::progress::{interruption, pace, show_progress};
-use super::{CtlError, Output, ServerArgs, bucket_name};
-use buckets_admin_api::FlushMode;
-use buckets_client::sigv4::escape_path;
+use super::progress::{interruption, show_progress};
+use super::{CtlError, Output};
+use args::TaskArgs;
+use buckets_admin_api::{FlushMode, LiveMigration};
 use buckets_client::{AdminClient, AdminClientError, retry};
-use buckets_tools_node::keys::credentials::{self, CredentialsError};
-use buckets_tools_node::text::age::duration;
-use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
-use compare::{Key, Step};
-use copy::{Links, Original};
-use dry_run::Foreseen;
-use key_plan::{Examined, Pass};
-use serde::Serialize;
+use comparison::{Comparison, Problems};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use source::Source;
-use std::collections::HashSet;
 use std::fmt::Display;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc::sync_channel;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use summary::{Summary, Tally};
 
 /// How long to wait for data from a server. This also suffices for a slow CompleteMultipartUpload, because
 /// Buckets then sends keep-alive data every ten seconds, starting after twenty seconds.
@@ -59,202 +60,28 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// server may have closed the connection. Later pauses start at this value and double each time.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(32);
-/// The capacity of the queue of keys that wait for a worker thread.
-const JOBS_AHEAD: usize = 1000;
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
-
-#[derive(Debug, clap::Args)]
-pub(super) struct MigrateArgs {
-    #[command(flatten)]
-    task: TaskArgs,
-    #[command(flatten)]
-    server: ServerArgs,
-}
-
-#[derive(Debug, clap::Args)]
-#[command(group(clap::ArgGroup::new("decisive").args(["finish", "live", "from_disks"]).multiple(true)))]
-struct TaskArgs {
-    /// URL of the server that has the objects, such as http://minio:9000
-    #[arg(value_name = "SOURCE", required_unless_present = "from_disks", requires = "source_credentials")]
-    source: Option<String>,
-    /// File with the keys for the source, in two lines: `access_key = "..."` and `secret_key = "..."`.
-    /// Temporary keys need a third line, `session_token = "..."`
-    #[arg(long, value_name = "FILE")]
-    source_credentials: Option<PathBuf>,
-    /// Instead of a server, read the drives of a MinIO that is stopped, such as '/mnt/disk{1...16}'. Name the
-    /// drives of all its pools
-    #[arg(long, value_name = "PATTERN", num_args = 1.., conflicts_with_all = ["source", "source_credentials", "live", "mirror", "paused", "delete"])]
-    from_disks: Vec<String>,
-    /// File with MinIO's static key for the encrypted data on its drives, as NAME:KEY [default:
-    /// MINIO_KMS_SECRET_KEY]
-    #[arg(long, value_name = "FILE", conflicts_with = "source")]
-    source_kms_key: Option<PathBuf>,
-    /// Remove each object from MinIO's drives after all its versions have been copied and read back, to make
-    /// room for the copies on the same disks
-    #[arg(long, conflicts_with = "source")]
-    free_source: bool,
-    #[command(flatten)]
-    consent: Consent,
-    /// Region with which requests to the source are signed at first; the source may then report a different
-    /// region for each bucket
-    #[arg(long, value_name = "NAME", default_value = "us-east-1")]
-    source_region: String,
-    /// A bucket to copy; may be repeated [default: all]
-    #[arg(long, value_name = "BUCKET", value_delimiter = ',', value_parser = bucket_name)]
-    bucket: Vec<String>,
-    /// Also copy the users, groups, policies and access keys of MinIO. The keys keep their secrets
-    #[arg(long)]
-    users: bool,
-    /// Delete copies of objects that were deleted at the source
-    #[arg(long)]
-    delete: bool,
-    /// Also delete the copies that --delete keeps and reports because the source may have lost their
-    /// originals. They may be the only copies
-    #[arg(long, requires = "delete", conflicts_with_all = ["from_disks", "live"])]
-    delete_unrecorded: bool,
-    /// Let applications use this deployment at once: it reads objects that are not copied yet from the
-    /// source, and a job copies everything in the background. Nothing else may write to the source from then
-    /// on
-    #[arg(long, conflicts_with = "delete")]
-    live: bool,
-    /// Also write the changes of applications to the source until --finish, so that the applications can
-    /// switch back to the source
-    #[arg(long, requires = "live")]
-    mirror: bool,
-    /// Keep the copy job paused, so that applications may write to the source until they are switched to this
-    /// deployment. Then run the command again without this flag
-    #[arg(long, requires = "live", conflicts_with = "finish")]
-    paused: bool,
-    /// For the last run, when no application writes to the source any more: afterwards, buckets also get
-    /// their quotas, lifecycle rules, default retention, notifications, replication rules and access logs,
-    /// unless problems were reported. In a live migration, the command waits for the copy job, and then ends
-    /// the migration
-    #[arg(long)]
-    finish: bool,
-    /// Finish, or begin with --live, even if problems were reported, for example with objects that you do not
-    /// need. With --from-disks, also continue if a whole set or pool is missing
-    #[arg(long, requires = "decisive")]
-    ignore_problems: bool,
-    /// Change nothing, only say what would be done. The objects that would be copied are read, to find any
-    /// that cannot be copied
-    #[arg(long)]
-    dry_run: bool,
-    /// Objects that are copied at the same time
-    #[arg(long, value_name = "N", default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=1000))]
-    parallel: u16,
-}
 
 /// The state that all threads of a migration run share.
 struct Migration<'a> {
     source: &'a Source,
     destination: &'a AdminClient,
+    /// Whether nothing is written, as in a dry run and in `bucketsctl compare`.
     is_dry_run: bool,
     may_delete: bool,
     deletes_unrecorded: bool,
+    deletes_versions: bool,
     frees_source: bool,
+    /// Whether this run is to leave no difference, so that it also makes the checks that cost a request for
+    /// each version.
+    is_final: bool,
+    reads_twice: bool,
+    /// The number of worker threads.
+    parallel: u16,
     /// Set when a signal interrupts the command.
     is_stopped: Arc<AtomicBool>,
     tally: Tally,
-    /// `BUCKET/KEY` of each key with a reported problem, in buckets that get a second pass (`Pass::LeftOut`)
-    /// because their version listing may omit keys. The second pass skips these keys.
-    reported: Mutex<HashSet<String>>,
-}
-
-/// Counters of the work done so far.
-#[derive(Default)]
-struct Tally {
-    /// The number of keys compared.
-    keys: AtomicU64,
-    /// The number of versions copied.
-    versions: AtomicU64,
-    bytes: AtomicU64,
-    deleted: AtomicU64,
-    /// The number of keys removed from MinIO's drives. `freed_bytes` is the size of their files.
-    freed_keys: AtomicU64,
-    freed_bytes: AtomicU64,
-    /// The number of delete markers at the source that are not copied. `left_out_classes` counts the versions
-    /// whose storage class is not copied.
-    left_out_markers: AtomicU64,
-    left_out_classes: AtomicU64,
-    problems: AtomicU64,
-}
-
-/// A key that a worker thread must examine, and possibly copy or delete.
-struct Job<'b> {
-    bucket: &'b SourceBucket,
-    pass: Pass,
-    key: String,
-    /// The versions of the key in the source's listing.
-    there: Key,
-    /// Whether `there` is known to contain all of the key's versions at the source. An empty `there` never
-    /// proves that the key is absent, even if this is true.
-    is_whole: bool,
-    /// The versions of the key at the destination, or `None` if they have not been listed yet.
-    here: Option<Key>,
-    /// Whether the source bucket is empty although the destination holds several copies from it, which
-    /// suggests that the source has lost its objects.
-    is_emptied: bool,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Summary {
-    keys: u64,
-    versions: u64,
-    bytes: u64,
-    deleted: u64,
-    /// The keys and bytes removed from MinIO's drives. Present only with `--free-source`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    freed: Option<Freed>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    left_out: Option<LeftOut>,
-    /// The number of problems. Each one is described on standard error.
-    problems: u64,
-    is_interrupted: bool,
-    is_dry_run: bool,
-}
-
-/// The number of keys and bytes removed from MinIO's drives.
-#[derive(Clone, Copy, Serialize)]
-struct Freed {
-    keys: u64,
-    bytes: u64,
-}
-
-/// Counts of the delete markers and storage classes at the source that the copies do not preserve.
-#[derive(Clone, Copy, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct LeftOut {
-    delete_markers: u64,
-    storage_classes: u64,
-}
-
-impl TaskArgs {
-    fn open_source(&self, ca: Option<&Path>) -> Result<Source, CtlError> {
-        let (Some(url), Some(file)) = (&self.source, &self.source_credentials) else {
-            let drives = from_disks::open(&self.from_disks, self.source_kms_key.as_deref())?;
-            from_disks::check_stopped(&drives, self.free_source)?;
-            if self.free_source || !self.ignore_problems {
-                from_disks::check_complete(&drives, self.free_source)?;
-            }
-            return Ok(Source::Drives(drives));
-        };
-        let (keys, token) = credentials::load_foreign(file).map_err(|error| match error {
-            CredentialsError::NotFound { path } => {
-                CtlError::Other(format!("{} does not exist", path.display()))
-            }
-            error => error.into(),
-        })?;
-        let source = AdminClient::with_ca(url, keys, &self.source_region, ca)?;
-        if self.live && token.is_some() {
-            return Err(CtlError::Other(
-                "a live migration needs keys that do not expire, without a session_token".to_owned(),
-            ));
-        }
-        let source =
-            source.with_session_token(token).following_redirects(ca).with_answer_timeout(ANSWER_TIMEOUT);
-        Ok(Source::Server(Box::new(source)))
-    }
+    comparison: Comparison,
+    problems: Problems,
 }
 
 pub(super) fn run(
@@ -276,15 +103,8 @@ pub(super) fn run(
         ))?;
     }
     let migration = Migration {
-        source: &source,
-        destination: &destination,
-        is_dry_run: args.dry_run,
-        may_delete: args.delete,
-        deletes_unrecorded: args.delete_unrecorded,
-        frees_source: args.free_source,
         is_stopped: interruption(&[SIGINT, SIGTERM])?,
-        tally: Tally::default(),
-        reported: Mutex::default(),
+        ..Migration::new(&source, &destination, &args)
     };
 
     if args.live {
@@ -307,7 +127,7 @@ pub(super) fn run(
     let began = Instant::now();
     let found = match others {
         Some(others) => others,
-        None => source.buckets(args.bucket, &|name, why| migration.report(name, why))?,
+        None => source.buckets(args.bucket.clone(), &|name, why| migration.report(name, why))?,
     };
     migration.check_encryption(&found)?;
     if args.users {
@@ -319,33 +139,78 @@ pub(super) fn run(
             buckets.push(bucket);
         }
     }
-    migration.copy_objects(&buckets, Pass::Everything, args.parallel, began);
-    if !args.dry_run && buckets.iter().any(SourceBucket::may_omit_versions) {
-        migration.copy_objects(&buckets, Pass::LeftOut, args.parallel, began);
-    }
+    migration.copy_buckets(&buckets);
     if args.finish && !migration.is_stopped() {
-        // The final settings, such as lifecycle rules, are held back after problems: another run is needed,
-        // and the settings would act on the objects which that run copies.
-        if migration.summary().problems == 0 || args.ignore_problems {
-            for bucket in &buckets {
-                migration.apply_settings(bucket, true, out)?;
-            }
-        } else {
-            let why = "buckets did not get the settings that wait for the objects, such as quotas, lifecycle rules and default retention; \
-                       solve the other problems, or add --ignore-problems";
-            migration.report("--finish", why);
-        }
+        migration.finish_copy(&args, &live, buckets, out)?;
     }
     migration.summarize(args.finish, args.finish && args.ignore_problems, began.elapsed(), out)
 }
 
 impl<'a> Migration<'a> {
+    fn new(source: &'a Source, destination: &'a AdminClient, args: &TaskArgs) -> Migration<'a> {
+        Migration {
+            source,
+            destination,
+            is_dry_run: args.dry_run,
+            may_delete: args.delete,
+            deletes_unrecorded: args.delete_unrecorded,
+            deletes_versions: args.delete_versions,
+            frees_source: args.free_source,
+            is_final: args.finish,
+            reads_twice: args.read_twice,
+            parallel: args.parallel,
+            is_stopped: Arc::default(),
+            tally: Tally::default(),
+            comparison: Comparison::default(),
+            problems: Problems::default(),
+        }
+    }
+
+    /// Ends a run with `--finish` that has copied `copied`: compares both sides, and then applies the settings
+    /// that have waited for the objects. The buckets in `live` are left out.
+    fn finish_copy(
+        &self,
+        args: &TaskArgs,
+        live: &[LiveMigration],
+        copied: Vec<SourceBucket>,
+        out: &mut Output<'_>,
+    ) -> Result<(), CtlError> {
+        // The buckets are read again, because their settings may have changed while the objects were copied.
+        let buckets = if self.is_dry_run { copied } else { self.other_buckets(args, live)? };
+        if !self.is_dry_run {
+            self.compare_buckets(&buckets);
+            if args.users {
+                self.compare_users()?;
+            }
+        }
+        if self.is_stopped() {
+            return Ok(());
+        }
+        // The final settings, such as lifecycle rules, are held back after problems: another run is needed,
+        // and the settings would act on the objects which that run copies.
+        if self.summary().problems > 0 && !args.ignore_problems {
+            let why = "buckets did not get the settings that wait for the objects, such as quotas, lifecycle rules and default retention; \
+                       solve the other problems, or add --ignore-problems";
+            self.report("--finish", why);
+            return Ok(());
+        }
+        for bucket in &buckets {
+            if self.apply_settings(bucket, true, out)? && !self.is_dry_run {
+                self.compare_settings(bucket);
+            }
+        }
+        Ok(())
+    }
+
     fn is_stopped(&self) -> bool {
         self.is_stopped.load(Ordering::Relaxed)
     }
 
-    /// Counts a problem and prints it to standard error.
+    /// Counts a problem and prints it to standard error, unless this run has reported the same problem before.
     fn report(&self, name: &str, why: impl Display) {
+        if !self.problems.add(name, &why.to_string()) {
+            return;
+        }
         self.tally.problems.fetch_add(1, Ordering::Relaxed);
         show_progress("");
         buckets_tools_node::text::escape::tell(format_args!("bucketsctl: {name}: {why}"));
@@ -380,129 +245,6 @@ impl<'a> Migration<'a> {
         }
     }
 
-    /// Copies the missing objects of `buckets`, using `parallel` worker threads.
-    fn copy_objects(&self, buckets: &[SourceBucket], pass: Pass, parallel: u16, began: Instant) {
-        let (jobs, queue) = sync_channel::<Job<'_>>(JOBS_AHEAD);
-        let queue = Mutex::new(queue);
-        let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).recv().ok();
-        let work = &|| {
-            let mut links = self.links();
-            while let Some(job) = next() {
-                self.work(&mut links, job);
-            }
-        };
-        thread::scope(|scope| {
-            let workers: Vec<_> = (0..parallel).map(|_| scope.spawn(work)).collect();
-            scope.spawn(move || {
-                for bucket in
-                    buckets.iter().filter(|bucket| pass == Pass::Everything || bucket.may_omit_versions())
-                {
-                    if let Err(why) = self.compare(bucket, pass, &jobs) {
-                        self.report(&bucket.name, why);
-                    }
-                }
-            });
-            while !workers.iter().all(thread::ScopedJoinHandle::is_finished) {
-                thread::sleep(PROGRESS_INTERVAL);
-                let Summary { keys, versions, bytes, .. } = self.summary();
-                let per_second = ByteSize((bytes as f64 / began.elapsed().as_secs_f64()) as u64);
-                let copied = if self.is_dry_run {
-                    "to copy".to_owned()
-                } else {
-                    format!("copied, {}", pace(per_second, None))
-                };
-                let bytes = ByteSize(bytes);
-                show_progress(&format!("{keys} keys compared, {versions} versions ({bytes}) {copied}"));
-            }
-            show_progress("");
-        });
-    }
-
-    /// Brings one key up to date at the destination, and reports any failure.
-    fn work(&self, links: &mut Links<'a>, job: Job<'_>) {
-        let bucket = job.bucket;
-        let key = job.key.clone();
-        if let Err((version, why)) = self.bring_up_to_date(links, job) {
-            self.report_key(bucket, &key, &version, why);
-        }
-    }
-
-    /// Reports a problem with a key, or with one of its versions if `version` is not empty.
-    fn report_key(&self, bucket: &SourceBucket, key: &str, version: &str, why: String) {
-        if self.is_stopped() {
-            return;
-        }
-        let name = format!("{}/{key}", bucket.name);
-        self.report(
-            &if version.is_empty() { name.clone() } else { format!("{name}, version {version}") },
-            why,
-        );
-        if bucket.may_omit_versions() {
-            self.reported.lock().unwrap_or_else(PoisonError::into_inner).insert(name);
-        }
-    }
-
-    /// Copies, deletes or frees one key as needed. An error contains the id of the failed version (possibly
-    /// empty) and the reason.
-    fn bring_up_to_date(&self, links: &mut Links<'a>, job: Job<'_>) -> Result<(), (String, String)> {
-        if self.is_stopped() {
-            return Ok(());
-        }
-        let bucket = job.bucket;
-        let key = job.key.clone();
-        let path = escape_path(&format!("/{}/{key}", bucket.name));
-        let Examined { step, current, lacks_archived } =
-            self.examine(links, job, &path).map_err(|why| (String::new(), why))?;
-        let mut foreseen: Vec<Foreseen> = Vec::new();
-        match step {
-            Some(step) if self.is_dry_run => foreseen = self.foresee(links, &path, step)?,
-            Some(step) => self.carry_out(links, &path, &step, current)?,
-            None => {}
-        }
-        if self.frees_source && !lacks_archived && !self.is_stopped() {
-            self.free(links, bucket, &key, &path, &foreseen)
-                .map_err(|why| (String::new(), format!("not freed: {why}")))?;
-        }
-        Ok(())
-    }
-
-    /// Performs the copies and the deletion in `step`. `current` is the ETag of the current object at the
-    /// destination.
-    fn carry_out(
-        &self,
-        links: &mut Links<'a>,
-        path: &str,
-        step: &Step,
-        mut current: Option<String>,
-    ) -> Result<(), (String, String)> {
-        let reason = |error| match error {
-            AdminClientError::Refused { status: 412, .. } => {
-                "it was changed while it was copied; the next run compares it again".to_owned()
-            }
-            error => error.to_string(),
-        };
-        for version in &step.missing {
-            if self.is_stopped() {
-                return Ok(());
-            }
-            // A failure skips all newer versions too, so that the copied history has no gaps.
-            let copied = self.copy(
-                links,
-                &Original { path, version, current: current.as_deref(), is_moved: self.frees_source },
-            );
-            current = Some(copied.map_err(|error| (version.version_id.clone(), reason(error)))?);
-            self.tally.versions.fetch_add(1, Ordering::Relaxed);
-        }
-        if let Some(etag) = current
-            && step.deletes
-            && !self.is_stopped()
-        {
-            self.delete(links, path, &etag).map_err(|error| (String::new(), reason(error)))?;
-            self.tally.deleted.fetch_add(1, Ordering::Relaxed);
-        }
-        Ok(())
-    }
-
     /// Retries a request with exponential backoff until the request succeeds, fails permanently or runs out
     /// of retries, or until the command is interrupted.
     fn retry<T>(&self, request: impl FnMut() -> Result<T, AdminClientError>) -> Result<T, AdminClientError> {
@@ -518,65 +260,5 @@ impl<'a> Migration<'a> {
     fn pass(&self, bytes: usize) -> io::Result<()> {
         self.tally.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         if self.is_stopped() { Err(io::Error::other("interrupted")) } else { Ok(()) }
-    }
-
-    fn summary(&self) -> Summary {
-        let Tally { keys, versions, bytes, deleted, freed_keys, freed_bytes, problems, .. } = &self.tally;
-        let delete_markers = self.tally.left_out_markers.load(Ordering::Relaxed);
-        let storage_classes = self.tally.left_out_classes.load(Ordering::Relaxed);
-        let left_out =
-            (delete_markers + storage_classes > 0).then_some(LeftOut { delete_markers, storage_classes });
-        let [keys, versions, bytes, deleted, freed_keys, freed_bytes, problems] =
-            [keys, versions, bytes, deleted, freed_keys, freed_bytes, problems]
-                .map(|count| count.load(Ordering::Relaxed));
-        let freed = self.frees_source.then_some(Freed { keys: freed_keys, bytes: freed_bytes });
-        let is_interrupted = self.is_stopped();
-        let is_dry_run = self.is_dry_run;
-        Summary { keys, versions, bytes, deleted, freed, left_out, problems, is_interrupted, is_dry_run }
-    }
-
-    /// Prints a summary of the run and the operator's next step, and returns the exit code.
-    fn summarize(
-        &self,
-        is_finish: bool,
-        ignores_problems: bool,
-        elapsed: Duration,
-        out: &mut Output<'_>,
-    ) -> Result<Exit, CtlError> {
-        let summary = self.summary();
-        let Summary { keys, versions, deleted, problems, is_interrupted, is_dry_run, .. } = summary;
-        let bytes = ByteSize(summary.bytes);
-        let time = duration(elapsed.as_secs());
-        let next = match problems {
-            _ if is_interrupted => "interrupted; run the same command again to copy the rest".to_owned(),
-            // Does not suggest another run, because the final settings have been applied and would act on
-            // that run's copies.
-            1.. if ignores_problems && !is_dry_run => format!(
-                "finished despite {problems} problems, see the messages; if you do not need what they name, let the applications use this deployment"
-            ),
-            1.. => format!(
-                "{problems} problems, see the messages; solve them, then run the same command again"
-            ),
-            0 if is_dry_run => "nothing was changed".to_owned(),
-            0 if is_finish => "done; now let the applications use this deployment".to_owned(),
-            0 if matches!(self.source, Source::Drives(_)) => "next: run the same command with --finish".to_owned(),
-            0 => "next: run the same command again, until it has little left to copy; then stop the applications that write, and add --finish"
-                .to_owned(),
-        };
-        out.show(&summary, |out| {
-            let would = if is_dry_run { "would have " } else { "" };
-            writeln!(
-                out,
-                "{would}copied {versions} versions ({bytes}) and deleted {deleted} objects, of {keys} keys, in {time}"
-            )?;
-            if let Some(Freed { keys, bytes }) = summary.freed {
-                writeln!(out, "{would}removed {keys} keys ({}) from MinIO's drives", ByteSize(bytes))?;
-            }
-            if let Some(LeftOut { delete_markers, storage_classes }) = summary.left_out {
-                writeln!(out, "copies do not keep {delete_markers} old delete markers, and the storage classes of {storage_classes} versions")?;
-            }
-            writeln!(out, "{next}")
-        })?;
-        Ok(if is_interrupted || problems > 0 { Exit::Error } else { Exit::Ok })
     }
 }

@@ -124,9 +124,10 @@ impl<'a> S3Connection<'a> {
         let client = self.client;
         self.with_connection(client, |connection| {
             // The last bytes of the request are held back in `end` until `source` has confirmed the end of
-            // its body.
+            // its body. A short request is held back as a whole, and so takes only one write.
+            let is_short = length < SHORT_BODY_BYTES_MAX as u64;
             let mut end = client.head(request, Payload::Unsigned(length));
-            let mut sent = if length > 0 { connection.send(&std::mem::take(&mut end)) } else { Ok(()) };
+            let mut sent = if is_short { Ok(()) } else { connection.send(&std::mem::take(&mut end)) };
             let mut left = length;
             while sent.is_ok() {
                 let block = source.next_block()?;
@@ -140,9 +141,10 @@ impl<'a> S3Connection<'a> {
                 };
                 left = rest;
                 pass(block.len()).map_err(|error| client.broken(error))?;
-                match left {
-                    0 => end = block.to_vec(),
-                    _ => sent = connection.send(block),
+                if is_short || left == 0 {
+                    end.extend_from_slice(block);
+                } else {
+                    sent = connection.send(block);
                 }
             }
             // The response is read even if sending failed: a server may refuse a request before it has the

@@ -34,14 +34,17 @@ pub fn sign(request: &Request<'_>, credentials: &Credentials, region: &str, now:
     sign_with(request, &payload_hash(request.body), credentials, region, now)
 }
 
-/// Signs a request at the time `now`, but leaves its body unsigned (`UNSIGNED-PAYLOAD`).
+/// Signs a request at the time `now`, but leaves its body unsigned. If the request has `x-amz-trailer`, the
+/// body must have the framing `aws-chunked`.
 pub fn sign_head(
     request: &Request<'_>,
     credentials: &Credentials,
     region: &str,
     now: OffsetDateTime,
 ) -> Signed {
-    sign_with(request, UNSIGNED_PAYLOAD, credentials, region, now)
+    let has_trailer = request.headers.iter().any(|(name, _)| *name == "x-amz-trailer");
+    let payload = if has_trailer { "STREAMING-UNSIGNED-PAYLOAD-TRAILER" } else { UNSIGNED_PAYLOAD };
+    sign_with(request, payload, credentials, region, now)
 }
 
 fn sign_with(

@@ -3,20 +3,21 @@
 //! What must hold: `format.json` determines where a drive belongs. The order of the paths does not matter.
 
 use crate::encryption::StaticKey;
-use crate::files::{is_absence, may_exist};
+use crate::file_tree::FileTree;
+use crate::files::{SYSTEM, is_absence, may_exist};
 use crate::folder::LargeFolders;
 use serde_json::Value;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The folder of MinIO's own files.
-pub(crate) const SYSTEM: &str = ".minio.sys";
-
 /// The drives of one deployment.
 pub struct Drives {
+    deployment: String,
     /// The erasure sets of all pools that were found.
     pub(crate) sets: Vec<Set>,
+    /// The folder whose files are the objects, if the objects are not erasure-coded. There are no sets then.
+    pub(crate) tree: Option<FileTree>,
     /// The number of pools of which at least one drive was found.
     pub(crate) pools: usize,
     pub(crate) static_key: Option<StaticKey>,
@@ -103,13 +104,37 @@ impl Drives {
         };
         let sets = pools.iter().copied().flatten().map(set).collect();
         Ok(Drives {
+            deployment: found[0].0.deployment.clone(),
             sets,
+            tree: None,
             pools: pools.len(),
             static_key,
             large_folders: LargeFolders::default(),
             skipped,
             failed,
         })
+    }
+
+    /// A tree for which MinIO has recorded no id is identified by its path.
+    pub(crate) fn from_tree(tree: FileTree, static_key: Option<StaticKey>) -> Drives {
+        let format = fs::read(tree.root.join(SYSTEM).join("format.json")).unwrap_or_default();
+        let format: Value = serde_json::from_slice(&format).unwrap_or_default();
+        let id = format["id"].as_str().filter(|id| !id.is_empty());
+        Drives {
+            deployment: id.map_or_else(|| tree.root.display().to_string(), str::to_owned),
+            sets: Vec::new(),
+            tree: Some(tree),
+            pools: 0,
+            static_key,
+            large_folders: LargeFolders::default(),
+            skipped: Vec::new(),
+            failed: None,
+        }
+    }
+
+    /// The id of MinIO's deployment, which its admin API also reports.
+    pub fn deployment(&self) -> &str {
+        &self.deployment
     }
 
     /// The paths without a readable drive, each with the reason.
@@ -119,7 +144,8 @@ impl Drives {
 
     /// The folders of the drives that were found.
     pub fn roots(&self) -> impl Iterator<Item = &Path> {
-        self.sets.iter().flat_map(|set| &set.drives).map(|drive| drive.root.as_path())
+        let drives = self.sets.iter().flat_map(|set| &set.drives).map(|drive| drive.root.as_path());
+        drives.chain(self.tree.iter().map(|tree| tree.root.as_path()))
     }
 
     /// Returns the number of drives that MinIO had in the pools that were found, including missing drives.
@@ -155,7 +181,7 @@ impl Format {
         let json: Value = serde_json::from_slice(&text).unwrap_or_default();
         if json["format"] == "fs" {
             return Err(io::Error::other(
-                "it has MinIO's former format of plain files (FS mode); copy the files with rclone, as docs/reference/minio-fs-mode.md describes",
+                "it has MinIO's former format of plain files (FS mode), which is read only if it is the only drive",
             ));
         }
         let parse = || {

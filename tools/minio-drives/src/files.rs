@@ -5,6 +5,9 @@ use std::fs::{self, Metadata};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+/// The folder of MinIO's own files.
+pub(crate) const SYSTEM: &str = ".minio.sys";
+
 /// Returns whether the error means that the file does not exist.
 pub(crate) fn is_absence(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)

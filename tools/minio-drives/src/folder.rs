@@ -2,7 +2,8 @@
 //!
 //! File systems list names in arbitrary order, so each page of a listing would have to sort a whole folder.
 //! Large folders are therefore cached. The cache needs no invalidation: no names are added while MinIO is
-//! stopped, and the stale name of a removed key just yields no versions.
+//! stopped, and the stale name of a removed key just yields no versions. Folders of plain files may change,
+//! and are not cached.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -25,6 +26,12 @@ pub(crate) fn path_of(key: &str) -> String {
 pub(crate) enum Kind {
     Link,
     NotUtf8,
+    /// A device, a socket or a named pipe among plain files.
+    Special,
+    /// Data of Buckets among plain files.
+    LeftOut,
+    /// A file that is the body of a key.
+    File,
     /// A folder that represents a key, provided that it contains an `xl.meta`.
     Key,
     /// A folder that may contain longer keys.

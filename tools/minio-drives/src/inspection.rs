@@ -1,8 +1,9 @@
 //! Checks that a server makes before it takes over MinIO's drives: their format, their encryption key, and
 //! the state of MinIO that would be left behind.
 
-use crate::drives::{Drives, SYSTEM};
+use crate::drives::Drives;
 use crate::encryption::WRONG_KEY;
+use crate::files::SYSTEM;
 use crate::key::{Key, META};
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -11,7 +11,7 @@ use crate::drives::{Drives, Set};
 use crate::erasure::{Place, Shard};
 use crate::files::{is_absence, is_file};
 use crate::folder::path_of;
-use crate::object::Object;
+use crate::object::{Object, Store};
 use crate::xl_meta::{self, Record};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,7 +46,7 @@ pub struct Key {
 
 /// An object or a delete marker.
 pub struct Version {
-    /// A UUID, or `null`.
+    /// A UUID, or `null`. Empty for a file, which cannot have versions.
     pub id: String,
     /// When the version was written, in nanoseconds since the Unix epoch.
     pub modified_unix_ns: i64,
@@ -85,6 +85,9 @@ struct Write {
 impl Drives {
     /// Reads the metadata of a key from all drives. If no drive stores the key, the result has no versions.
     pub fn key(&self, bucket: &str, name: &str) -> io::Result<Key> {
+        if let Some(tree) = &self.tree {
+            return self.key_of_file(tree, bucket, name);
+        }
         let mut key = Key { bucket: bucket.to_owned(), name: name.to_owned(), ..Key::default() };
         let mut writes = Vec::new();
         let mut failure = None;
@@ -142,7 +145,9 @@ impl Drives {
             } else {
                 write.holders.iter().map(shard).collect()
             };
-            Arc::new(Object::new((&key.bucket, &key.name), record, layout, shards, self.static_key.as_ref()))
+            let store = Store::Shards(layout.clone(), shards);
+            let name = (key.bucket.as_str(), key.name.as_str());
+            Arc::new(Object::new(name, record, layout.parts.clone(), store, self.static_key.as_ref()))
         });
         Version { id: record.name(), modified_unix_ns: record.modified_unix_ns, object }
     }

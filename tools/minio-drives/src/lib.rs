@@ -11,9 +11,18 @@
 //! MinIO has processed each part of a body in this order: optional compression, optional encryption, and
 //! erasure coding.
 //!
+//! [`Drives`] also reads a volume of MinIO's former FS mode, and a folder of plain files. There, each object
+//! is one file, and has neither versions nor erasure coding.
+//!
+//! ```text
+//! VOLUME/.minio.sys/...                          settings and users, stored as files
+//! VOLUME/.minio.sys/buckets/BUCKET/KEY/fs.json   the metadata of the key
+//! VOLUME/BUCKET/KEY                              the body
+//! ```
+//!
 //! What must hold:
 //! - Only [`Drives::remove`] changes the drives.
-//! - Every byte of a body that is returned has passed a checksum. Data that cannot be read results in an
+//! - Every byte of a shard that is returned has passed a checksum. Data that cannot be read results in an
 //!   error, never in a guess.
 //! - A file system error is never mistaken for a missing file.
 //! - No error contains a secret.
@@ -23,8 +32,11 @@ mod config;
 mod drives;
 mod encryption;
 mod erasure;
+mod file_keys;
+mod file_tree;
 mod files;
 mod folder;
+mod fs_json;
 #[cfg(feature = "fuzz")]
 #[doc(hidden)]
 pub mod fuzz;
@@ -33,6 +45,7 @@ mod key;
 mod object;
 mod removal;
 mod s2;
+mod stored_file;
 mod strays;
 mod system;
 mod walk;

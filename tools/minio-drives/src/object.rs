@@ -6,6 +6,7 @@
 use crate::encryption::{self, Method, PACKAGE_BYTES, PACKAGE_CONTENT_BYTES, Sealed, Secret, StaticKey};
 use crate::erasure::{self, Shard, Spare};
 use crate::s2;
+use crate::stored_file::StoredFile;
 use crate::xl_meta::{Layout, Part, Record};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -21,8 +22,11 @@ const CHECKSUMS: [(usize, &str, usize); 5] =
 
 /// The metadata of an object and the location of its body.
 pub struct Object {
-    /// The ETag, without quotes.
+    /// The ETag, without quotes. A file whose MD5 is not known has a text instead that changes whenever the
+    /// file changes.
     pub etag: String,
+    /// Whether `etag` is such a text, and so says nothing about the bytes of the body.
+    pub lacks_etag: bool,
     /// The sizes of the object's parts in bytes, as they were uploaded.
     pub parts: Vec<u64>,
     /// The object's metadata, tags, locks, encryption and checksum, keyed by lowercase S3 header name.
@@ -31,12 +35,21 @@ pub struct Object {
     pub obstacle: Option<String>,
     /// The name of the remote tier that stores the body, if the body was moved to a tier.
     pub tier: Option<String>,
-    layout: Layout,
-    shards: Vec<Shard>,
+    stored_parts: Vec<Part>,
+    store: Store,
     key: Option<Secret>,
     has_key_per_part: bool,
     /// A frame index for each part if the body is compressed. Empty otherwise.
     frames: Vec<s2::Index>,
+}
+
+/// Where the parts of a body are stored, after compression and encryption.
+pub(crate) enum Store {
+    Shards(Layout, Vec<Shard>),
+    /// One file has all parts, one after the other.
+    File(StoredFile),
+    /// The object stands for a folder, and has no parts.
+    Nothing,
 }
 
 /// A reader for the body of an object.
@@ -51,8 +64,8 @@ impl Object {
     pub(crate) fn new(
         (bucket, name): (&str, &str),
         record: &Record,
-        layout: &Layout,
-        shards: Vec<Shard>,
+        stored_parts: Vec<Part>,
+        store: Store,
         static_key: Option<&StaticKey>,
     ) -> Object {
         let sealed = Sealed(&record.internal);
@@ -66,7 +79,7 @@ impl Object {
         if !matches!(compression, None | Some(b"klauspost/compress/s2" | b"golang/snappy/LZ77")) {
             obstacle = Some("it is compressed in an unknown way".to_owned());
         }
-        let parts = part_sizes(record, layout, compression.is_some(), method.is_some());
+        let parts = part_sizes(record, &stored_parts, compression.is_some(), method.is_some());
         if parts.is_none() {
             obstacle = Some("the sizes of its parts are not known".to_owned());
         }
@@ -74,10 +87,11 @@ impl Object {
             obstacle = Some("its body is in a remote tier; start MinIO, and migrate from its URL".to_owned());
         }
         let mut headers = record.headers.clone();
-        let etag = etag(
-            headers.remove("etag").unwrap_or_default(),
-            if method == Some(Method::S3) { key } else { None },
-        );
+        let key_of_etag = if method == Some(Method::S3) { key } else { None };
+        let (etag, lacks_etag) = match (headers.remove("etag"), &store) {
+            (None, Store::File(file)) => (file.state.fingerprint(), true),
+            (stored, _) => (etag(stored.unwrap_or_default(), key_of_etag), false),
+        };
         if let Some(method) = method {
             let name = if method == Method::Kms { "aws:kms" } else { "AES256" };
             headers.insert("x-amz-server-side-encryption".to_owned(), name.to_owned());
@@ -91,15 +105,16 @@ impl Object {
         }
         Object {
             etag,
+            lacks_etag,
             parts: parts.unwrap_or_default(),
             headers,
             obstacle,
             tier: record.tier(),
-            layout: layout.clone(),
-            shards,
             key,
             has_key_per_part: record.internal.contains_key("encrypted-multipart"),
-            frames: compression.iter().flat_map(|_| &layout.parts).map(|_| s2::Index::default()).collect(),
+            frames: compression.iter().flat_map(|_| &stored_parts).map(|_| s2::Index::default()).collect(),
+            stored_parts,
+            store,
         }
     }
 
@@ -137,37 +152,44 @@ impl Object {
     /// Reads the whole body to verify its shards. If the object was stored with parity, this fails unless a
     /// spare shard confirms that the shards used have the right indexes.
     pub fn check_shards(&self) -> io::Result<()> {
-        let check = if self.layout.has_parity { Spare::Required } else { Spare::IfThereIsOne };
-        for part in &self.layout.parts {
-            io::copy(&mut erasure::read(&self.layout, *part, &self.shards, 0, check), &mut io::sink())?;
+        let Store::Shards(layout, shards) = &self.store else { return Ok(()) };
+        let check = if layout.has_parity { Spare::Required } else { Spare::IfThereIsOne };
+        for part in &layout.parts {
+            io::copy(&mut erasure::read(layout, *part, shards, 0, check), &mut io::sink())?;
         }
         Ok(())
     }
 
     fn read_part(&self, at: usize, start: u64) -> io::Result<Box<dyn Read>> {
-        let part = self.layout.parts[at];
-        let Some(index) = self.frames.get(at) else { return self.read_decrypted(part, start) };
+        let Some(index) = self.frames.get(at) else { return self.read_decrypted(at, start) };
         let frame = index.before(start);
-        let compressed = self.read_decrypted(part, frame.compressed)?;
+        let compressed = self.read_decrypted(at, frame.compressed)?;
         skip(s2::decompress(compressed, frame, index.clone()), start - frame.plain)
     }
 
-    fn read_decrypted(&self, part: Part, start: u64) -> io::Result<Box<dyn Read>> {
-        let Some(mut key) = self.key else { return self.read_stored(part, start) };
+    fn read_decrypted(&self, at: usize, start: u64) -> io::Result<Box<dyn Read>> {
+        let Some(mut key) = self.key else { return self.read_stored(at, start) };
         if self.has_key_per_part {
-            key = encryption::derive(&key, &part.number.to_le_bytes());
+            key = encryption::derive(&key, &self.stored_parts[at].number.to_le_bytes());
         }
         let package = start / PACKAGE_CONTENT_BYTES;
-        let stored = self.read_stored(part, package * PACKAGE_BYTES)?;
+        let stored = self.read_stored(at, package * PACKAGE_BYTES)?;
         skip(encryption::decrypt(key, stored, package as u32), start % PACKAGE_CONTENT_BYTES)
     }
 
-    fn read_stored(&self, part: Part, start: u64) -> io::Result<Box<dyn Read>> {
-        let block_bytes = self.layout.block_bytes;
-        skip(
-            erasure::read(&self.layout, part, &self.shards, start / block_bytes, Spare::IfThereIsOne),
-            start % block_bytes,
-        )
+    fn read_stored(&self, at: usize, start: u64) -> io::Result<Box<dyn Read>> {
+        let part = self.stored_parts[at];
+        match &self.store {
+            Store::Shards(layout, shards) => skip(
+                erasure::read(layout, part, shards, start / layout.block_bytes, Spare::IfThereIsOne),
+                start % layout.block_bytes,
+            ),
+            Store::File(file) => {
+                let offset: u64 = self.stored_parts[..at].iter().map(|part| part.stored_bytes).sum();
+                Ok(Box::new(file.read(offset + start..offset + part.stored_bytes)?))
+            }
+            Store::Nothing => unreachable!("a folder has no parts"),
+        }
     }
 }
 
@@ -203,15 +225,15 @@ impl Read for Body {
     }
 }
 
-fn part_sizes(record: &Record, layout: &Layout, is_compressed: bool, is_encrypted: bool) -> Option<Vec<u64>> {
+fn part_sizes(record: &Record, parts: &[Part], is_compressed: bool, is_encrypted: bool) -> Option<Vec<u64>> {
     if is_compressed
-        && layout.parts.len() == 1
+        && parts.len() == 1
         && let Some(bytes) =
             record.internal.get("actual-size").and_then(|text| str::from_utf8(text).ok()?.parse().ok())
     {
         return Some(vec![bytes]);
     }
-    let sizes = layout.parts.iter().map(|part| match (is_compressed, is_encrypted) {
+    let sizes = parts.iter().map(|part| match (is_compressed, is_encrypted) {
         (true, _) => part.uploaded_bytes,
         (false, true) => encryption::decrypted_bytes(part.stored_bytes),
         (false, false) => Some(part.stored_bytes),

@@ -26,6 +26,9 @@ impl Drives {
     }
 
     fn parts_to_remove(&self, key: &Key) -> io::Result<Vec<PathBuf>> {
+        if self.has_files() {
+            return Err(io::Error::other("plain files are never removed"));
+        }
         if let Some(why) = &self.failed {
             return Err(io::Error::other(format!("{why}; repair or unmount this drive")));
         }

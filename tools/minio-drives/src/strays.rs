@@ -3,8 +3,8 @@
 //!
 //! What must hold: paths that cannot be examined are reported, too.
 
-use crate::drives::{Drives, SYSTEM};
-use crate::files::{found, may_exist};
+use crate::drives::Drives;
+use crate::files::{SYSTEM, found, may_exist};
 use crate::folder::FOLDER_SUFFIX;
 use crate::key::{FREED_META, META, OLD_META};
 use crate::removal::is_part;

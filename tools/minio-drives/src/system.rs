@@ -1,7 +1,9 @@
 //! MinIO's own objects: the list of pools, the settings of buckets, and users.
 
-use crate::drives::{Drives, SYSTEM};
+use crate::drives::Drives;
 use crate::encryption::decrypt_file;
+use crate::file_keys::check_mounted;
+use crate::files::SYSTEM;
 use crate::xl_meta::next;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
@@ -19,6 +21,15 @@ const SETTINGS: [(&str, &str); 8] = [
     ("notification", "NotificationConfigXML"),
     ("replication", "ReplicationConfigXML"),
     ("policy", "PolicyConfigJSON"),
+];
+/// The name of each setting in S3's API, and the file in which FS mode stored the setting until May 2020, when
+/// `.metadata.bin` replaced these files.
+const SETTING_FILES: [(&str, &str); 5] = [
+    ("encryption", "bucket-encryption.xml"),
+    ("lifecycle", "lifecycle.xml"),
+    ("tagging", "tagging.xml"),
+    ("notification", "notification.xml"),
+    ("policy", "policy.json"),
 ];
 const IDENTITIES: &str = "config/iam/";
 /// For each kind of IAM entry: its folder, the path suffix after the entry's name, and the name of the file
@@ -72,8 +83,19 @@ impl Drives {
 
     /// Returns the configuration documents of a bucket, keyed by their names in the S3 API.
     pub fn settings(&self, bucket: &str) -> io::Result<BTreeMap<&'static str, Vec<u8>>> {
+        if let Some(tree) = &self.tree {
+            check_mounted(tree, bucket)?;
+        }
         let Some(fields) = self.record(&format!("buckets/{bucket}/.metadata.bin"))? else {
-            return Ok(BTreeMap::new());
+            let mut documents = BTreeMap::new();
+            if !self.has_files() {
+                return Ok(documents);
+            }
+            for (name, file) in SETTING_FILES {
+                let document = self.file(&format!("buckets/{bucket}/{file}"))?;
+                documents.extend(document.filter(|document| !document.is_empty()).map(|found| (name, found)));
+            }
+            return Ok(documents);
         };
         let document = |(name, field): (&'static str, &str)| {
             Some((name, fields[field].as_slice().filter(|document| !document.is_empty())?.to_vec()))

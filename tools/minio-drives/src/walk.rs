@@ -6,8 +6,9 @@
 //! - Only the names in the folders above the current key, and in a few cached large folders, are held in
 //!   memory.
 
-use crate::drives::{Drives, SYSTEM};
-use crate::files::{found, is_absence, is_dir, is_file, may_exist};
+use crate::drives::Drives;
+use crate::file_tree::{FileTree, LINK, SPECIAL};
+use crate::files::{SYSTEM, found, is_absence, is_dir, is_file, may_exist};
 use crate::folder::{Entry, FOLDER_SUFFIX, Folder, Kind, Names, Sets, path_of};
 use crate::key::{FREED_META, META, OLD_META};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ use std::sync::Arc;
 const SMALL_FOLDER_NAMES_MAX: usize = 1000;
 /// The maximum length of a file name, in bytes.
 const NAME_BYTES_MAX: usize = 255;
+const KEY_BYTES_MAX: usize = 1024;
 
 /// An iterator over the keys that begin with a prefix. Each error comes with the prefix of the keys that it
 /// affects.
@@ -46,9 +48,12 @@ struct Level {
 }
 
 impl Drives {
-    /// Returns the names of the buckets, and separately the names of folders that exist on too few drives to
-    /// count as buckets.
+    /// Returns the names of the buckets, and separately the names that do not count as buckets, such as
+    /// folders that exist on too few drives.
     pub fn buckets(&self) -> io::Result<(Vec<String>, Vec<String>)> {
+        if let Some(tree) = &self.tree {
+            return self.buckets_of_files(tree);
+        }
         let mut buckets = BTreeSet::new();
         let mut others = BTreeSet::new();
         for set in &self.sets {
@@ -86,7 +91,7 @@ impl Drives {
     /// Returns whether Buckets keeps its own data in this top-level folder of a drive. A MinIO bucket may
     /// contain keys that look like such data, so a folder for which MinIO has a bucket settings file never
     /// counts.
-    fn is_ours(&self, root: &Path, name: &str) -> bool {
+    pub(crate) fn is_ours(&self, root: &Path, name: &str) -> bool {
         let has_settings =
             |root: &Path| may_exist(&root.join(format!("{SYSTEM}/buckets/{name}/.metadata.bin")));
         root.join(name).join(".buckets.sys").exists() && !self.roots().any(has_settings)
@@ -118,7 +123,7 @@ fn is_folder_name(name: &str) -> bool {
 }
 
 /// Returns whether `name` is a valid bucket name under the lax rules of early MinIO releases.
-fn is_bucket_name(name: &str) -> bool {
+pub(crate) fn is_bucket_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte);
     name.len() >= 3
         && name.starts_with(|first: char| first.is_ascii_alphanumeric())
@@ -134,14 +139,26 @@ impl Iterator for Keys<'_> {
                 Some(top) => (top, Kind::Folder, Sets::ALL),
                 None => self.next_entry().map(|(key, entry)| (key, entry.kind, entry.sets))?,
             };
-            let error = match kind {
-                Kind::Link => {
+            let error = match (kind, &self.drives.tree) {
+                (Kind::LeftOut, _) | (Kind::Key, Some(_)) => continue,
+                (Kind::File | Kind::Folder, Some(_)) if key.len() > KEY_BYTES_MAX => io::Error::other(
+                    format!("its path is longer than a key may be, which is {KEY_BYTES_MAX} bytes"),
+                ),
+                (Kind::File, _) => return Some(Ok(key)),
+                (Kind::Special, _) => io::Error::other(SPECIAL),
+                (Kind::Link, Some(_)) => io::Error::other(LINK),
+                (Kind::Link, None) => {
                     io::Error::other("it is a symbolic link on a drive, and those are not followed")
                 }
-                Kind::NotUtf8 => io::Error::other("its name is not UTF-8"),
-                Kind::Key if self.is_key(&key, sets) => return Some(Ok(key)),
-                Kind::Key => continue,
-                Kind::Folder => match self.enter(&key, sets) {
+                (Kind::NotUtf8, _) => io::Error::other("its name is not UTF-8"),
+                (Kind::Key, None) if self.is_key(&key, sets) => return Some(Ok(key)),
+                (Kind::Key, None) => continue,
+                (Kind::Folder, Some(tree)) => match self.enter_tree(tree, &key) {
+                    Ok(true) => return Some(Ok(key)),
+                    Ok(false) => continue,
+                    Err(error) => error,
+                },
+                (Kind::Folder, None) => match self.enter(&key, sets) {
                     None => continue,
                     Some(error) => error,
                 },
@@ -212,6 +229,22 @@ impl Keys<'_> {
         };
         self.levels.push(Level { path: path.to_owned(), folder, next: 0 });
         error
+    }
+
+    /// Like `enter`, for a folder of files. Returns whether the folder is empty, and is therefore a key itself.
+    fn enter_tree(&mut self, tree: &FileTree, path: &str) -> io::Result<bool> {
+        // File systems make this folder by themselves, and only root may read it.
+        let is_lost_and_found = path.rsplit('/').nth(1) == Some("lost+found");
+        let names = match tree.path_of(&self.bucket, path).and_then(|path| tree.list(&path)) {
+            Err(error) if is_absence(&error) && !path.is_empty() => return Ok(false),
+            Err(error) if is_lost_and_found && error.kind() == io::ErrorKind::PermissionDenied => {
+                return Ok(false);
+            }
+            names => names?,
+        };
+        let is_key = names.is_empty() && !is_lost_and_found && path != self.prefix;
+        self.levels.push(Level { path: path.to_owned(), folder: Folder::new(names), next: 0 });
+        Ok(is_key && path.as_bytes() >= self.from.as_slice())
     }
 
     /// Reads at most `max` names of a folder. Only the erasure sets in `sets` are read, because the other

@@ -1,115 +1,132 @@
-"""A volume in MinIO's FS mode is refused with the name of a page, and the commands of that page copy the volume.
+"""`bucketsctl migrate --from-disks` copies a volume in MinIO's FS mode, and only reads the volume. fs_mode.py builds the volumes."""
 
-No registry of packages has a MinIO that still writes this format, so the volume is built as MinIO's `fs-v1.go` lays it out.
-"""
-
-import contextlib
-import hashlib
 import json
 import os
-import re
 
+import boto3
 import pytest
 
-from bucketsd import run
+from bucketsd import ACCESS_KEY, run
 from errors import refused
-from guide_pages import Terminal, steps_of
+from fs_mode import convert, empty_volume, put, write
+from guide_pages import steps_of
+from operator_shell import Shell
+from other_stores import run_minio
 from programs import program
 from server_command import Server
+from test_migrate_disks import MIB, SETTINGS, SSE_S3, STATIC_KEY, client_of, mc, put_parts, shown, text
+from test_plain_files import NAMES, migrate, objects_of, state_of
 
-PAGE = "docs/reference/minio-fs-mode.md"
 COMPRESSED = {"X-Minio-Internal-compression": "klauspost/compress/s2", "X-Minio-Internal-actual-size": "5000"}
-SSE_S3 = {"X-Minio-Internal-Server-Side-Encryption-S3-Sealed-Key": "a2V5", "X-Minio-Internal-Server-Side-Encryption-Iv": "aXY="}
+SEALED = {"X-Minio-Internal-Server-Side-Encryption-S3-Sealed-Key": "a2V5", "X-Minio-Internal-Server-Side-Encryption-Iv": "aXY="}
 SSE_C = {"X-Minio-Internal-Server-Side-Encryption-Sealed-Key": "a2V5", "X-Minio-Internal-Server-Side-Encryption-Iv": "aXY="}
-NOT_PLAIN = {"log.txt": COMPRESSED, "deep/er/secret": SSE_S3, "a*": SSE_C, "[x]{y,z}?\\": SSE_S3, "ends ": SSE_C, "#x/fs.json": COMPRESSED}
-NOT_PLAIN |= dict.fromkeys(["ends\u00a0", "ends\u3000", "a\tb", "ab\nends", "ends\r", "-r", "a\u201bb"], COMPRESSED)
-# The first keys would match the keys above, if those were taken for patterns.
-PLAIN_KEYS = ["ab", "ends", "old/log.txt", "cat.jpg", ".hidden", "grüße/a b+c%20&.txt", "wide／slash", "tab\there", "fs.json"]
-# By default, rclone escapes or normalizes these names.
-PLAIN_KEYS += ["q\u201bx", "q\u201b\u201bx", "dir\u201b/\u201b", "a\u2409b", "line\nfeed", "\uff0e", "\u00e9", "e\u0301"]
 
 
-def empty_volume(folder):
-    (folder / ".minio.sys").mkdir(parents=True)
-    (folder / ".minio.sys/format.json").write_text(json.dumps({"version": "1", "format": "fs", "fs": {"version": "2"}}))
-    return folder
+@pytest.fixture
+def node():
+    with Server("data") as server:
+        yield server.start()
 
 
-def write(path, data):
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_bytes(data)
+def test_a_volume_that_a_node_refuses_is_copied_as_the_refusal_advises(node, tmp_path):
+    volume = empty_volume(tmp_path / "my volume")
+    objects = {name: name.encode() for name in [*NAMES, "fs.json", "policy", ".buckets.sys/backup"]} | {"empty": b""}
+    for key, data in objects.items():
+        put(volume, f"photos/{key}", data, {"content-type": "text/x-own", "X-Amz-Meta-Owner": "ann", "X-Amz-Tagging": "kind=pet"})
+    put(volume, "photos/no-md5", b"no md5", {"etag": "0" * 32 + "-1", "content-encoding": "gzip"})
+    (volume / "photos/empty-folder").mkdir()
+    (volume / "unused").mkdir()
+    write(volume / "dropped/by/hand.txt", b"by hand")
+    write(volume / "README", b"in no bucket")
+    # Until May 2020, each setting had its own file.
+    statement = {"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": ["s3:GetObject"], "Resource": ["arn:aws:s3:::dropped/*"]}
+    write(volume / ".minio.sys/buckets/dropped/policy.json", json.dumps({"Version": "2012-10-17", "Statement": [statement]}).encode())
+    before = state_of(volume)
 
-
-def put(volume, key, data, metadata):
-    write(volume / "photos" / key, data)
-    described = {"version": "1.0.2", "meta": {"etag": hashlib.md5(data).hexdigest(), **metadata}}
-    write(volume / ".minio.sys/buckets/photos" / key / "fs.json", json.dumps(described, separators=(",", ":")).encode())
-
-
-def files_of(volume):
-    return {path: path.read_bytes() for path in volume.rglob("*") if path.is_file()}
-
-
-def objects_of(s3, bucket):
-    keys = [entry["Key"] for entry in s3.list_objects_v2(Bucket=bucket).get("Contents", [])]
-    return {key: s3.get_object(Bucket=bucket, Key=key)["Body"].read() for key in keys}
-
-
-def test_each_refusal_names_the_page(tmp_path):
-    volume = empty_volume(tmp_path / "volume")
-    before = files_of(volume)
-    with Server(str(volume)) as on_volume, Server("data") as node:
-        refusals = [on_volume.refusal()]
+    freeing = run("bucketsctl", "migrate", "--from-disks", volume, "--free-source", "--yes", environment=node.environment())
+    assert freeing.returncode == 1 and "leave out --free-source" in freeing.stderr
+    with Server(str(volume)) as on_volume:
+        refusal = on_volume.refusal()
         on_volume.variables["BUCKETS_MINIO_VOLUME"] = "on"
-        refusals.append(on_volume.refusal())
-        refusals.append(run("bucketsctl", "migrate", "--from-disks", volume, environment=node.start().environment()).stderr)
-    for refusal in refusals:
-        assert PAGE in refusal and not re.search("URL|VOLUME=on", refusal), refusal
-    assert files_of(volume) == before
+        assert on_volume.refusal() == refusal and "docs/reference/minio-fs-mode.md" in refusal
+    assert "README: left out" in Shell(node).follow(refusal, "bucketsctl migrate")
+
+    s3 = node.client()
+    expected = {"photos": objects | {"no-md5": b"no md5", "empty-folder/": b""}, "unused": {}, "dropped": {"by/hand.txt": b"by hand"}}
+    assert {bucket["Name"]: objects_of(s3, bucket["Name"]) for bucket in s3.list_buckets()["Buckets"]} == expected
+    head = s3.head_object(Bucket="photos", Key="a")
+    assert (head["ContentType"], head["Metadata"]) == ("text/x-own", {"owner": "ann"})
+    assert s3.get_object_tagging(Bucket="photos", Key="a")["TagSet"] == [{"Key": "kind", "Value": "pet"}]
+    assert s3.head_object(Bucket="photos", Key="no-md5")["ContentEncoding"] == "gzip"
+    head = s3.head_object(Bucket="dropped", Key="by/hand.txt")
+    assert (head["ContentType"], list(head["Metadata"])) == ("text/plain", ["mtime"])
+    assert "dropped/*" in s3.get_bucket_policy(Bucket="dropped")["Policy"]
+    with refused(404, "NoSuchBucketPolicy"):
+        s3.get_bucket_policy(Bucket="photos")
+    assert state_of(volume) == before
+
+
+def test_each_object_that_cannot_be_decoded_is_named_and_not_copied(node, tmp_path):
+    volume = empty_volume(tmp_path / "volume")
+    marks = {"compressed": COMPRESSED, "sealed": SEALED, "of-client": SSE_C, "rotten": {"etag": "0" * 32}, "damaged": {}, "emptied": {}}
+    marks["unknown"] = COMPRESSED | {"X-Minio-Internal-compression": "other"}
+    for key, meta in (marks | {"good": {}}).items():
+        put(volume, f"photos/{key}", bytes(100), meta)
+    put(volume, "photos/short", b"short", {"etag": "0" * 32 + "-1"}, [{"number": 1, "size": 6, "actualSize": 6}])
+    write(volume / ".minio.sys/buckets/photos/damaged/fs.json", b'{"version":"1.0.2","meta":{')
+    write(volume / ".minio.sys/buckets/photos/emptied/fs.json", b"")
+    write(tmp_path / "outside/secret", b"secret")
+    (volume / "photos/link").symlink_to(tmp_path / "outside/secret")
+    (volume / "linked").symlink_to(tmp_path / "outside")
+    for bucket in ("unmounted", "missing"):
+        put(volume, f"{bucket}/key", b"key", {})
+        (volume / bucket / "key").unlink()
+    (volume / "missing").rmdir()
+
+    _, messages = migrate(node, volume, "--finish", status=1)
+    reasons = {"compressed": "compressed", "sealed": "MINIO_KMS_SECRET_KEY", "of-client": "SSE-C", "rotten": "BadDigest", "link": "link"}
+    reasons |= {"damaged": "fs.json is damaged", "emptied": "fs.json is damaged", "unknown": "compressed", "short": "size"}
+    assert all(f"photos/{key}" in messages for key in reasons), messages
+    assert "link" in messages["linked"] and "is empty" in messages["unmounted"] and "is missing" in messages["missing"]
+    _, messages = migrate(node, volume, "--bucket", "photos", status=1)
+    assert all(why in messages[f"photos/{key}"] for key, why in reasons.items()), messages
+    assert objects_of(node.client(), "photos") == {"good": bytes(100)}
 
 
 @pytest.mark.long
-def test_the_commands_of_the_page_copy_the_plain_files_and_name_the_others(tmp_path):
-    volume = empty_volume(tmp_path / "volume")
-    plain = {key: key.encode() for key in PLAIN_KEYS} | {"empty": b"", "large": os.urandom(9 << 20)}
-    for key, data in plain.items():
-        put(volume, key, data, {"content-type": "text/x-own", "X-Amz-Meta-Owner": "ann", "X-Amz-Tagging": "kind=pet"})
-    for key, marks in NOT_PLAIN.items():
-        put(volume, key, os.urandom(100), marks)
-    (volume / "photos/link").symlink_to("cat.jpg")
-    # Nothing may be removed from the volume through a link to a folder.
-    put(volume, "linked/secret", os.urandom(100), SSE_S3)
-    (volume / "photos/linked").rename(volume / ".elsewhere")
-    (volume / "photos/linked").symlink_to("../.elsewhere")
-    (volume / "photos/empty-folder").mkdir()
-    (volume / "unused").mkdir()
-    # MinIO also served files that it had not written, which have no `fs.json`.
-    write(volume / "dropped/by/hand", b"by hand")
-    expected = {"photos": plain | {"link": plain["cat.jpg"]}, "unused": {}, "dropped": {"by/hand": b"by hand"}}
-    before = files_of(volume)
+def test_the_command_of_the_page_copies_what_minio_showed(node, tmp_path):
+    settings = {name: value for name, value in SETTINGS.items() if "STORAGE_CLASS" not in name}
+    with run_minio(program("minio"), tmp_path, "drive", **settings) as (url, _):
+        theirs = client_of(url)
+        theirs.create_bucket(Bucket="bodies")
+        for key, body, more in [
+            ("small", b"hello", {"Tagging": "a=b c", "Metadata": {"x": "y z"}, "CacheControl": "no-cache"}),
+            ("compressed.txt", text(2 * MIB + 1), {}),
+            ("sealed/plain", os.urandom(200_000), SSE_S3),
+            ("sealed/compressed.txt", text(100_000), SSE_S3),
+            ("sealed/kms", b"kms", {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "static"}),
+        ]:
+            theirs.put_object(Bucket="bodies", Key=key, Body=body, **more)
+        put_parts(theirs, "bodies", "parts", [os.urandom(5 * MIB + 1), b"end"])
+        put_parts(theirs, "bodies", "sealed/parts.txt", [text(5 * MIB), text(70_000)], **SSE_S3)
+        theirs.put_bucket_tagging(Bucket="bodies", Tagging={"TagSet": [{"Key": "team", "Value": "a"}]})
+        users = ["admin user add m alice alice-secret", "admin policy attach m readonly --user alice"]
+        mc(url, tmp_path, *users, "ilm rule add --expire-days 300 m/bodies")
+        expected = shown(theirs, "bodies")
+    volume = convert(tmp_path / "drive", tmp_path / "volume")
+    before = state_of(volume)
 
-    prepare, find, copy = (step.commands for step in steps_of("../reference/minio-fs-mode"))
-    with Server("data") as node, contextlib.closing(Terminal([program("rclone")])) as terminal:
-        node.access_key, node.secret_key = "admin", "choose-a-password"
-        node.start()
-        assert terminal.run(prepare.replace("http://localhost:9000", node.endpoint)) == ("", [])
-        for bucket in expected:
-            named, failures = terminal.run(find.replace("photos", bucket).replace("/data", str(volume)))
-            assert failures == [], named
-            if bucket == "photos":
-                keys = (terminal.home / "photos.not-plain").read_bytes().decode().split("\0")[:-1]
-                assert set(keys) == {*NOT_PLAIN, "linked/secret"} and named == "".join(f"{key}\n" for key in keys)
-            else:
-                assert "No such file or directory" in named
-            output, failures = terminal.run(copy.replace("photos", bucket).replace("/data", str(volume)))
-            assert failures == [] and ": 0 differences found" in output, output
+    (step,) = steps_of("../reference/minio-fs-mode")
+    Shell(node, MINIO_KMS_SECRET_KEY=STATIC_KEY, MINIO_ROOT_USER=ACCESS_KEY).run(step.commands.replace("/data", str(volume)))
 
-        node.kill()
-        s3 = node.start().client(retries=3)
-        assert {bucket["Name"]: objects_of(s3, bucket["Name"]) for bucket in s3.list_buckets()["Buckets"]} == expected
-        head = s3.head_object(Bucket="photos", Key="cat.jpg")
-        assert (head["ContentType"], list(head["Metadata"])) == ("image/jpeg", ["mtime"])
-        assert s3.get_object_tagging(Bucket="photos", Key="cat.jpg")["TagSet"] == []
-        with refused(404, "NoSuchBucketPolicy"):
-            s3.get_bucket_policy(Bucket="photos")
-    assert files_of(volume) == before
+    node.kill()
+    s3 = node.start().client(retries=3)
+    assert shown(s3, "bodies") == expected
+    assert s3.get_bucket_tagging(Bucket="bodies")["TagSet"] == [{"Key": "team", "Value": "a"}]
+    assert s3.get_bucket_lifecycle_configuration(Bucket="bodies")["Rules"][0]["Expiration"]["Days"] == 300
+    keys = {"aws_access_key_id": "alice", "aws_secret_access_key": "alice-secret"}
+    alice = boto3.client("s3", endpoint_url=node.endpoint, region_name="us-east-1", **keys)
+    assert alice.get_object(Bucket="bodies", Key="small")["Body"].read() == b"hello"
+    with refused(403, "AccessDenied"):
+        alice.put_object(Bucket="bodies", Key="small", Body=b"")
+    assert state_of(volume) == before

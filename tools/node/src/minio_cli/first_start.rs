@@ -21,6 +21,7 @@ use crate::format::{self, FormatDisksError, FormatPlan, FormatRequest, Obstacle}
 use crate::keys::credentials::{Credentials, write_secret};
 use crate::keys::master_keys::{self, MASTER_KEYS_FILE};
 use crate::local_disks::{self, DiskLock, first_start_mark, system_dir};
+use crate::text::escape::shell_path;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_engine::format::DiskSizes;
@@ -167,9 +168,10 @@ fn create(folders: &[Endpoint], minio: MinioData) -> Result<(), ServerError> {
             && let Some(example) = crate::bucket_folders::other_file(folder)
         {
             tracing::warn!(
-                "{} has other files, such as {}: they are left alone and do not become buckets or objects; use `mc mb` and `mc mirror` for that",
+                "{} has other files, such as {}: they are left alone and do not become buckets or objects; to copy them into a bucket, run `bucketsctl migrate --from-disks {} --into BUCKET --finish`",
                 path.display(),
-                example
+                example,
+                shell_path(path)
             );
         }
     }

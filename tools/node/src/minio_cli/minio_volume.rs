@@ -69,8 +69,9 @@ impl Start<'_> {
         if has_plain_files(Path::new(&folder)) {
             return Err(ServerError::MinioVolume(format!(
                 "{folder} has MinIO's former format of plain files (FS mode), which Buckets cannot serve in place. Nothing was changed. \
-                 Start Buckets on another folder, and copy the files with rclone, which needs no MinIO. docs/reference/minio-fs-mode.md has \
-                 the commands, which skip compressed and encrypted files, and lists what the copy leaves out"
+                 Start Buckets on another folder, and copy the volume with `bucketsctl migrate --from-disks {} --users --finish`, \
+                 as docs/reference/minio-fs-mode.md describes",
+                crate::text::escape::shell_path(Path::new(&folder))
             )));
         }
         let environment = environment()?;

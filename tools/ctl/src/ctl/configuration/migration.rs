@@ -135,11 +135,18 @@ pub(in crate::ctl) fn stored_buckets(
     named: Vec<String>,
     report: &dyn Fn(&str, &dyn Display),
 ) -> Result<Vec<SourceBucket>, CtlError> {
+    if let Some(name) = drives.plain_bucket() {
+        let bucket = [(name.to_owned(), Bucket::default())].into();
+        return Ok(translated(bucket, BTreeMap::new(), false));
+    }
     let (all, others) = drives.buckets().map_err(|error| CtlError::Other(error.to_string()))?;
     if named.is_empty() {
-        others.iter().for_each(|name| {
-            note(&format!("{name}: left out, because too few drives have this folder for a bucket"))
-        });
+        let why = if drives.has_files() {
+            "it is no bucket"
+        } else {
+            "too few drives have this folder for a bucket"
+        };
+        others.iter().for_each(|name| note(&format!("{name}: left out, because {why}")));
     }
     let mut buckets = BTreeMap::new();
     for name in if named.is_empty() { all.clone() } else { named } {
@@ -341,6 +348,10 @@ impl SourceBucket {
     /// Returns the settings that the destination bucket should have at the current stage of the migration.
     fn wanted(&self, present: Option<&Bucket>, is_copied: bool) -> Bucket {
         let mut wanted = self.bucket.clone();
+        // A folder of plain files has no settings, so the bucket keeps those that it has.
+        if wanted.settings.is_none() {
+            return wanted;
+        }
         let held_back: Vec<&str> = SETTINGS
             .iter()
             .filter(|setting| {

@@ -27,9 +27,12 @@ pub(super) struct TaskArgs {
     #[arg(long, value_name = "FILE")]
     pub(super) source_credentials: Option<PathBuf>,
     /// Instead of a server, read the drives of a MinIO that is stopped, such as '/mnt/disk{1...16}'. Name the
-    /// drives of all its pools
+    /// drives of all its pools. With --into, read a folder of plain files
     #[arg(long, value_name = "PATTERN", num_args = 1.., conflicts_with_all = ["source", "source_credentials", "live", "mirror", "paused", "delete"])]
     pub(super) from_disks: Vec<String>,
+    /// Copy the plain files in the folder of --from-disks into this bucket, which is created if it is missing
+    #[arg(long, value_name = "BUCKET", requires = "from_disks", conflicts_with_all = ["source", "bucket", "users", "free_source", "source_kms_key"])]
+    pub(super) into: Option<String>,
     /// File with MinIO's static key for the encrypted data on its drives, as NAME:KEY [default:
     /// MINIO_KMS_SECRET_KEY]
     #[arg(long, value_name = "FILE", conflicts_with = "source")]
@@ -97,13 +100,16 @@ pub(super) struct TaskArgs {
 
 impl TaskArgs {
     pub(super) fn open_source(&self, ca: Option<&Path>) -> Result<Source, CtlError> {
+        if let Some(bucket) = &self.into {
+            return Ok(Source::Drives(Box::new(from_disks::open_plain(&self.from_disks, bucket)?)));
+        }
         let (Some(url), Some(file)) = (&self.source, &self.source_credentials) else {
             let drives = from_disks::open(&self.from_disks, self.source_kms_key.as_deref())?;
             from_disks::check_stopped(&drives, self.free_source)?;
             if self.free_source || !self.ignore_problems {
                 from_disks::check_complete(&drives, self.free_source)?;
             }
-            return Ok(Source::Drives(drives));
+            return Ok(Source::Drives(Box::new(drives)));
         };
         let (keys, token) = credentials::load_foreign(file).map_err(|error| match error {
             CredentialsError::NotFound { path } => {

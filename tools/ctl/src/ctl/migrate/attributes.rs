@@ -45,6 +45,7 @@ impl<'a> Migration<'a> {
         copy: &Version,
     ) -> bool {
         match self.listed_attributes(bucket, original) {
+            _ if self.source.is_plain() => false,
             Some(there) => is_locked(there) || there.tags != copy.attributes.clone().unwrap_or_default().tags,
             None => self.is_final,
         }

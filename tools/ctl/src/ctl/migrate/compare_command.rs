@@ -21,6 +21,9 @@ pub(in crate::ctl) struct CompareArgs {
     /// Instead of a server, read the folders that `bucketsctl migrate --from-disks` has read
     #[arg(long, value_name = "PATTERN", num_args = 1.., conflicts_with_all = ["source", "source_credentials"])]
     from_disks: Vec<String>,
+    /// Compare the plain files in the folder of --from-disks with this bucket
+    #[arg(long, value_name = "BUCKET", requires = "from_disks", conflicts_with_all = ["source", "bucket", "users", "source_kms_key"])]
+    into: Option<String>,
     /// File with MinIO's static key for the encrypted data on its drives, as NAME:KEY [default:
     /// MINIO_KMS_SECRET_KEY]
     #[arg(long, value_name = "FILE", conflicts_with = "source")]
@@ -64,6 +67,7 @@ pub(in crate::ctl) fn run(args: CompareArgs, out: &mut Output<'_>) -> Result<Exi
         source: args.source,
         source_credentials: args.source_credentials,
         from_disks: args.from_disks,
+        into: args.into,
         source_kms_key: args.source_kms_key,
         source_region: args.source_region,
         bucket: args.bucket,

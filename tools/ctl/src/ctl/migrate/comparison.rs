@@ -48,11 +48,11 @@ pub(super) struct Compared {
 }
 
 impl Comparison {
-    /// Counts a key. If `reads_twice` is true, no body stays unchecked.
-    pub(super) fn count(&self, there: &Key, here: &Key, reads_twice: bool) {
+    /// Counts a key. If `is_checked` is true, no body stays unchecked.
+    pub(super) fn count(&self, there: &Key, here: &Key, is_checked: bool) {
         self.keys.fetch_add(u64::from(!there.is_empty()), Ordering::Relaxed);
         self.versions.fetch_add(there.objects().len() as u64, Ordering::Relaxed);
-        if !reads_twice {
+        if !is_checked {
             let unchecked =
                 there.pairs(here).into_iter().filter(|(original, copy)| is_unchecked(original, copy));
             self.unchecked_bodies.fetch_add(unchecked.count() as u64, Ordering::Relaxed);

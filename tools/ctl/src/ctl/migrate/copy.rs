@@ -7,10 +7,12 @@
 //!   the source reports, if the source reports one.
 //! - A multipart copy is completed only if its ETag equals the source's ETag, or if two reads of the source
 //!   yield the same ETag. Copies with SSE-KMS are exempt from this check.
+//! - A file for which no ETag is known is read once, and each request has a checksum of what was read.
 //! - No whole body is held in memory.
 
 use super::Migration;
 use super::source::Reader;
+use super::trailer::forward_checked;
 use crate::ctl::copy_headers::{Headers, RETENTION, borrowed, is_metadata, retained_until};
 use crate::ctl::listing::Version;
 use base64::Engine;
@@ -146,12 +148,30 @@ impl<'a> Migration<'a> {
         let found = links.source.begin(path, original.version)?;
         let mut headers = original.describe(&links.source, &found)?;
         headers.push(original.condition());
-        headers.extend(checksums(&found));
+        let checksums = checksums(&found);
+        let has_checksum = !checksums.is_empty();
+        headers.extend(checksums);
         let headers = borrowed(&headers);
         let put = S3Request { method: "PUT", path, headers: &headers, ..S3Request::default() };
         let length = original.length(&found);
-        let written = links.destination.forward(&put, &mut links.source, length, |bytes| self.pass(bytes))?;
-        Ok(etag_of(&written).to_owned())
+        Ok(etag_of(&self.send_body(links, &put, length, has_checksum)?).to_owned())
+    }
+
+    /// Sends `put` with the body that the source has opened. A file gets a checksum in a trailer, unless `put`
+    /// already `has_checksum`.
+    fn send_body(
+        &self,
+        links: &mut Links<'a>,
+        put: &S3Request<'_>,
+        length: u64,
+        has_checksum: bool,
+    ) -> Result<Response, AdminClientError> {
+        let pass = |bytes| self.pass(bytes);
+        if self.source.has_files() && !has_checksum && length > 0 {
+            forward_checked(&mut links.destination, put, &mut links.source, length, pass)
+        } else {
+            links.destination.forward(put, &mut links.source, length, pass)
+        }
     }
 
     /// Copies a body with a multipart upload. The original part sizes are used where possible, so that the
@@ -205,7 +225,7 @@ impl<'a> Migration<'a> {
 
     /// Uploads an object in parts. The inner result is `Ok` with the ETag of the copy. If the ETag computed
     /// from the parts differs from `expected`, the upload is aborted and the inner result is `Err` with the
-    /// computed ETag. The ETags are not compared if the copy uses SSE-KMS.
+    /// computed ETag. The ETags are not compared if the copy uses SSE-KMS, or if the original has no ETag.
     fn upload(
         &self,
         links: &mut Links<'a>,
@@ -225,7 +245,7 @@ impl<'a> Migration<'a> {
         let id = id.ok_or_else(|| self.destination.answer("it does not name the new upload".to_owned()))?;
         let uploaded = self.upload_parts(links, original, found, parts, &id).and_then(|etags| {
             let computed = etag_of_parts(&etags);
-            if computed == expected || has_kms_key(&created) {
+            if computed == expected || has_kms_key(&created) || links.source.lacks_etag(original.version) {
                 self.complete(original, &id, &etags).map(Ok)
             } else {
                 Ok(Err(computed))
@@ -259,7 +279,7 @@ impl<'a> Migration<'a> {
             let put = S3Request { method: "PUT", path, query: &query, ..S3Request::default() };
             let written = self.attempt(links, |links| {
                 links.source.begin_range(path, original.version, etag_of(found), range.clone())?;
-                links.destination.forward(&put, &mut links.source, bytes, |bytes| self.pass(bytes))
+                self.send_body(links, &put, bytes, false)
             });
             etags.push(etag_of(&written?).to_owned());
         }

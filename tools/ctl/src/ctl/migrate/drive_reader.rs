@@ -7,11 +7,12 @@ use super::compare;
 use crate::ctl::configuration::SourceBucket;
 use crate::ctl::listing::Version;
 use crate::ctl::object_attributes::Attributes;
-use buckets_client::{AdminClientError, Response};
+use buckets_client::{AdminClientError, Response, content_type};
 use buckets_minio_drives::{Body, Drives, Key, Object};
 use std::fmt::Display;
 use std::io::Read;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 use time::OffsetDateTime;
 use time::macros::format_description;
@@ -23,6 +24,8 @@ pub(super) struct DriveReader<'a> {
     pub(super) drives: &'a Drives,
     /// The key that was loaded most recently.
     pub(super) key: Key,
+    /// The name of `key`.
+    name: String,
     reading: Option<Reading>,
     block: Vec<u8>,
 }
@@ -52,14 +55,30 @@ fn storage_class(object: &Object) -> Option<String> {
     class.filter(|class| !matches!(class.as_str(), "" | "STANDARD")).cloned()
 }
 
+/// Returns the content type for the extension of a key. The common extensions get the same types as with `mc`
+/// and SFTP.
+fn guessed_type(key: &str) -> &'static str {
+    match content_type(Path::new(key)) {
+        unknown @ "application/octet-stream" => mime_guess::from_path(key).first_raw().unwrap_or(unknown),
+        common => common,
+    }
+}
+
 impl<'a> DriveReader<'a> {
     pub(super) fn new(drives: &'a Drives) -> DriveReader<'a> {
-        DriveReader { drives, key: Key::default(), reading: None, block: vec![0; BLOCK_BYTES] }
+        DriveReader {
+            drives,
+            key: Key::default(),
+            name: String::new(),
+            reading: None,
+            block: vec![0; BLOCK_BYTES],
+        }
     }
 
     /// Reads the versions of a key from the drives. The other methods then operate on this key.
     pub(super) fn load(&mut self, bucket: &SourceBucket, key: &str) -> Result<(), String> {
         (self.key, self.reading) = (Key::default(), None);
+        key.clone_into(&mut self.name);
         let key = self.drives.key(&bucket.name, key).map_err(|error| error.to_string())?;
         if !bucket.has_versions() && key.versions.len() > 1 {
             return Err(
@@ -122,6 +141,9 @@ impl<'a> DriveReader<'a> {
             (!value.is_empty() || name.starts_with("x-amz-meta-")).then(|| (name.clone(), value))
         };
         let mut headers: Vec<_> = object.headers.iter().filter_map(shown).collect();
+        if self.drives.has_files() && !object.headers.contains_key("content-type") {
+            headers.push(("content-type".to_owned(), guessed_type(&self.name).to_owned()));
+        }
         headers.push(("etag".to_owned(), format!("\"{}\"", object.etag)));
         Ok(Response { status: 200, length: object.bytes(), headers, body: Vec::new() })
     }

@@ -1,15 +1,39 @@
-//! `bucketsctl migrate --from-disks`: finds the drives of MinIO, and refuses them if reading or freeing them is not safe.
+//! `bucketsctl migrate --from-disks`: finds the drives of MinIO or a folder of plain files, and refuses them if
+//! reading or freeing them is not safe.
 
 use crate::ctl::CtlError;
 use crate::ctl::target::variable;
-use buckets_minio_drives::{Drives, StaticKey};
+use buckets_minio_drives::{Drives, StaticKey, has_plain_files, may_exist};
 use buckets_ring::endpoint::expand_pattern;
 use buckets_tools_node::text::escape::tell;
 use buckets_tools_node::volume::Record;
 use buckets_tools_node::volume::running_minio::{self, DriveUse};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 const KEY_VARIABLE: &str = "MINIO_KMS_SECRET_KEY";
+
+/// Opens the only folder in `folders` as the plain files of `bucket`. The folder's name is no pattern.
+pub(super) fn open_plain(folders: &[String], bucket: &str) -> Result<Drives, CtlError> {
+    let [folder] = folders else { return Err(CtlError::Other("--into takes only one folder".to_owned())) };
+    if !buckets_s3::is_bucket_name(bucket) {
+        return Err(CtlError::Other(format!(
+            "{bucket} cannot be the name of a bucket; use 3 to 63 lowercase letters, digits, dots and hyphens"
+        )));
+    }
+    Drives::open_plain(Path::new(folder), bucket)
+        .map_err(|error| CtlError::Other(format!("{folder}: {error}")))
+}
+
+/// Names the data of Buckets that the walks over a folder of plain files have left out.
+pub(super) fn tell_left_out(drives: &Drives) {
+    for path in BTreeSet::from_iter(drives.take_left_out()) {
+        tell(format_args!(
+            "bucketsctl: {}: left out, because it belongs to a node of Buckets",
+            path.display()
+        ));
+    }
+}
 
 /// Opens the MinIO drives that `patterns` expand to. `key_file` contains MinIO's static KMS key.
 pub(super) fn open(patterns: &[String], key_file: Option<&Path>) -> Result<Drives, CtlError> {
@@ -31,8 +55,18 @@ pub(super) fn open(patterns: &[String], key_file: Option<&Path>) -> Result<Drive
             served.display()
         )));
     }
-    let drives =
-        Drives::open(&paths, static_key(key_file)?).map_err(|error| CtlError::Other(error.to_string()))?;
+    let key = static_key(key_file)?;
+    let drives = match &paths[..] {
+        [volume] if has_plain_files(volume) => Drives::open_fs_mode(volume, key),
+        [folder] if folder.is_dir() && !may_exist(&folder.join(".minio.sys")) => {
+            return Err(CtlError::Other(format!(
+                "no drive of MinIO was found: {} has no .minio.sys; check whether it is mounted, or, to copy plain files, add --into BUCKET",
+                folder.display()
+            )));
+        }
+        _ => Drives::open(&paths, key),
+    };
+    let drives = drives.map_err(|error| CtlError::Other(error.to_string()))?;
     drives
         .skipped()
         .iter()
@@ -64,8 +98,13 @@ pub(in crate::ctl) fn check_stopped(drives: &Drives, is_freed: bool) -> Result<(
 }
 
 /// Fails if too many drives are missing to see all keys and all of their versions. If `is_freed` is true
-/// (`--free-source`), more than half of the drives of each set must also be present.
+/// (`--free-source`), more than half of the drives of each set must also be present, and the objects must
+/// not be plain files.
 pub(super) fn check_complete(drives: &Drives, is_freed: bool) -> Result<(), CtlError> {
+    if is_freed && drives.has_files() {
+        let why = "a volume in MinIO's FS mode is only read; leave out --free-source";
+        return Err(CtlError::Other(why.to_owned()));
+    }
     let gaps = drives.gaps().join(", and ");
     let why = match (gaps.is_empty(), is_freed) {
         (false, false) => format!(

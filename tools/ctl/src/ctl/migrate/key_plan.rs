@@ -199,8 +199,15 @@ impl<'a> Migration<'a> {
     ) -> Result<(), String> {
         let Walk { bucket, mode, .. } = *walk;
         let only_here = |key: &str, copies: Key| {
-            if mode == Mode::Compare && self.is_gone_from_drives(&copies) {
-                self.report_key(bucket, key, "", GONE_FROM_DRIVES.to_owned());
+            if mode != Mode::Compare || !self.is_gone_from_drives(&copies) {
+                return;
+            }
+            match drives.has_files().then(|| drives.key(&bucket.name, key)) {
+                // A folder is listed as a key only while it is empty, and is not gone when it gets files.
+                Some(Ok(found)) if key.ends_with('/') && !found.versions.is_empty() => {}
+                // A file in a folder that cannot be read may still exist.
+                Some(Err(why)) => self.report_key(bucket, key, "", why.to_string()),
+                _ => self.report_key(bucket, key, "", GONE_FROM_DRIVES.to_owned()),
             }
         };
         let start = walk.after.clone();
@@ -280,7 +287,9 @@ impl<'a> Migration<'a> {
         // If the destination has a copy of a newer original, the source is probably outdated or a different
         // one. A server with versioning is exempt: it may have removed the newer version, whose copy stays at
         // the destination.
-        let may_be_outdated = matches!(self.source, Source::Drives(_)) || !bucket.has_versions();
+        // Files are exempt, too, because programs give a file any time.
+        let may_be_outdated =
+            !self.source.has_files() && (matches!(self.source, Source::Drives(_)) || !bucket.has_versions());
         if may_be_outdated && !there.is_empty() && step != Ok(None) && here.has_newer_than(&there) {
             return Err(NEWER_HERE.to_owned());
         }
@@ -331,7 +340,8 @@ impl<'a> Migration<'a> {
     /// Counts a compared key, and its delete markers and storage classes that are not copied.
     fn count(&self, mode: Mode, there: &Key, here: &Key) {
         if mode == Mode::Compare {
-            return self.comparison.count(there, here, self.reads_twice);
+            // The destination has checked each plain file against a checksum.
+            return self.comparison.count(there, here, self.reads_twice || self.source.is_plain());
         }
         self.tally.keys.fetch_add(1, Ordering::Relaxed);
         self.tally.left_out_markers.fetch_add(there.left_out_markers as u64, Ordering::Relaxed);

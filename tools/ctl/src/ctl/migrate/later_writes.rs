@@ -55,7 +55,7 @@ pub(in crate::ctl) fn copy(
     times: Times,
     report: &dyn Fn(String),
 ) -> Result<(), CtlError> {
-    let source = Source::Drives(drives);
+    let source = Source::Drives(Box::new(drives));
     let Source::Drives(drives) = &source else { unreachable!("it was just made of drives") };
     let migration = Migration::new(&source, destination, &TaskArgs::default());
     let mut links = migration.links();

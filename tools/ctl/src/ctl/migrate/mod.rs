@@ -1,5 +1,6 @@
-//! `bucketsctl migrate`: copies buckets with all their objects from another S3 server or from MinIO's drives,
-//! and also copies MinIO's users. With `--live`, the deployment does the copying: see [`live`].
+//! `bucketsctl migrate`: copies buckets with all their objects from another S3 server, from MinIO's drives
+//! or from a folder of plain files, and also copies MinIO's users. With `--live`, the deployment does the
+//! copying: see [`live`].
 //!
 //! What must hold:
 //! - The only state is the objects on both sides. A run can therefore be interrupted at any time, and the
@@ -31,6 +32,7 @@ mod removed_versions;
 mod source;
 mod space;
 mod summary;
+mod trailer;
 mod workers;
 
 pub(super) use args::MigrateArgs;
@@ -142,6 +144,9 @@ pub(super) fn run(
     migration.copy_buckets(&buckets);
     if args.finish && !migration.is_stopped() {
         migration.finish_copy(&args, &live, buckets, out)?;
+    }
+    if let Source::Drives(drives) = &source {
+        from_disks::tell_left_out(drives);
     }
     migration.summarize(args.finish, args.finish && args.ignore_problems, began.elapsed(), out)
 }

@@ -16,7 +16,7 @@ use std::ops::Range;
 
 pub(super) enum Source {
     Server(Box<AdminClient>),
-    Drives(Drives),
+    Drives(Box<Drives>),
 }
 
 /// One thread's reader for the source. Paths have the form `/BUCKET/KEY`, escaped.
@@ -55,6 +55,16 @@ impl Source {
         }
     }
 
+    /// Returns whether each object is one file, as in a folder of plain files and in MinIO's FS mode.
+    pub(super) fn has_files(&self) -> bool {
+        matches!(self, Source::Drives(drives) if drives.has_files())
+    }
+
+    /// Returns whether the source is a folder of plain files, which have neither tags nor ETags.
+    pub(super) fn is_plain(&self) -> bool {
+        matches!(self, Source::Drives(drives) if drives.plain_bucket().is_some())
+    }
+
     pub(super) fn copy_users(
         &self,
         destination: &AdminClient,
@@ -77,6 +87,11 @@ impl Reader<'_> {
             Reader::Server(_, connection) => connection.close(),
             Reader::Drives(drives) => drives.close(),
         }
+    }
+
+    /// Returns whether `version` is a file for which no ETag is known.
+    pub(super) fn lacks_etag(&self, version: &Version) -> bool {
+        matches!(self, Reader::Drives(drives) if drives.object(version).is_ok_and(|object| object.lacks_etag))
     }
 
     /// Returns whether the key has a current object. Only `NoSuchKey` proves that it has none, because a

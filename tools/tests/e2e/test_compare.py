@@ -81,9 +81,13 @@ def proxy(url, before):
 def test_each_change_between_two_runs_is_named_and_then_copied(sides):
     theirs, ours, only = sides.theirs, sides.ours, ("--bucket", "vault")
     theirs.create_bucket(Bucket="vault", ObjectLockEnabledForBucket=True)
-    shared = policy_of(("Allow", "s3:GetObject", "vault/*"), Principal="*", Condition={"StringEquals": {"s3:ExistingObjectTag/t": "shared"}})
+    is_shared = {"StringEquals": {"s3:ExistingObjectTag/t": "shared"}}
+    shared = policy_of(("Allow", "s3:GetObject", "vault/*"), Principal="*", Condition=is_shared)
     theirs.put_bucket_policy(Bucket="vault", Policy=json.dumps(shared))
-    put = lambda key, body=b"x", **more: theirs.put_object(Bucket="vault", Key=key, Body=body, **more)["VersionId"]
+
+    def put(key, body=b"x", **more):
+        return theirs.put_object(Bucket="vault", Key=key, Body=body, **more)["VersionId"]
+
     for key in ("private", "untagged", "same"):
         put(key, Tagging="t=shared")
     for key in ("held", "deleted", "replaced"):
@@ -105,7 +109,8 @@ def test_each_change_between_two_runs_is_named_and_then_copied(sides):
     theirs.delete_object(Bucket="vault", Key="deleted")
     theirs.delete_object(Bucket="vault", Key="erased", VersionId=erased)
     put("replaced", b"y"), put("new")
-    ours.delete_object(Bucket="vault", Key="gap", VersionId=ours.list_object_versions(Bucket="vault", Prefix="gap")["Versions"][1]["VersionId"])
+    older = ours.list_object_versions(Bucket="vault", Prefix="gap")["Versions"][1]["VersionId"]
+    ours.delete_object(Bucket="vault", Key="gap", VersionId=older)
     ours.put_object(Bucket="vault", Key="only-here", Body=b"x")
     theirs.put_bucket_tagging(Bucket="vault", Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
     before = versions(ours, "vault")
@@ -179,7 +184,9 @@ def test_bodies_without_a_hash_are_counted_and_read_twice(sides):
     assert compare(sides.node, sides.url, *only, "--read-twice", status=0)[0]["uncheckedBodies"] == 0
 
     damaging = sides.node.client()
-    damaging.meta.events.register("before-sign.s3.PutObject", lambda request, **_: request.headers.add_header("x-buckets-migrated-from", name))
+    damaging.meta.events.register(
+        "before-sign.s3.PutObject", lambda request, **_: request.headers.add_header("x-buckets-migrated-from", name)
+    )
     damaging.put_object(Bucket="sealed", Key="kms", Body=b"wrong")
     assert compare(sides.node, sides.url, *only, status=0)[0]["uncheckedBodies"] == 1
     assert "sealed/kms: its copy has other bytes" in migrate(sides.node, sides.url, *only, "--finish", "--read-twice", status=1).stderr
@@ -199,12 +206,12 @@ def test_the_drives_are_compared_like_the_server(tmp_path):
             theirs.delete_object(Bucket="files", Key="gone")
         shutil.rmtree(tmp_path / "minio/files/the-last")
         assert list(compare(node, tmp_path / "minio", status=3)[1]) == ["files/gone", "files/tagged", "files/the-last"]
-        finish = lambda: run("bucketsctl", "migrate", "--from-disks", tmp_path / "minio", "--finish", environment=node.environment())
-        done = finish()
+        finish = ["bucketsctl", "migrate", "--from-disks", tmp_path / "minio", "--finish"]
+        done = run(*finish, environment=node.environment())
         assert done.returncode == 1 and "files/gone: the drives no longer have it" in done.stderr and "files/tagged" not in done.stderr
         for key in ("gone", "the-last"):
             node.client().delete_object(Bucket="files", Key=key)
-        assert finish().returncode == 0
+        run(*finish, environment=node.environment(), check=True)
         assert node.client().get_object_tagging(Bucket="files", Key="tagged")["TagSet"] == [{"Key": "a", "Value": "b"}]
 
 

@@ -45,7 +45,7 @@ pub(crate) struct Drive {
 }
 
 /// The contents of a drive's `format.json`.
-struct Format {
+pub(crate) struct Format {
     deployment: String,
     drive: String,
     /// The IDs of the drives in each erasure set of this drive's pool.
@@ -82,6 +82,16 @@ impl Drives {
             }
             found.push((format, root));
         }
+        let is_healing = |root: &Path| may_exist(&root.join(SYSTEM).join("buckets/.healing.bin"));
+        Ok(Drives { static_key, failed, ..Drives::group(found, is_healing, skipped)? })
+    }
+
+    /// Groups the drives that were `found` into erasure sets. Fails if there is no drive.
+    pub(crate) fn group(
+        found: Vec<(Format, PathBuf)>,
+        is_healing: impl Fn(&Path) -> bool,
+        skipped: Vec<String>,
+    ) -> io::Result<Drives> {
         let mut pools = Vec::new();
         for (format, _) in &found {
             if !pools.contains(&&format.pool) {
@@ -94,8 +104,7 @@ impl Drives {
         }
         let drive = |(position, id): (usize, &String)| {
             let (_, root) = found.iter().find(|(format, _)| format.drive == *id)?;
-            let is_healing = may_exist(&root.join(SYSTEM).join("buckets/.healing.bin"));
-            Some(Drive { root: root.clone(), position, is_healing })
+            Some(Drive { root: root.clone(), position, is_healing: is_healing(root) })
         };
         let set = |ids: &Vec<String>| Set {
             drives: ids.iter().enumerate().filter_map(drive).collect(),
@@ -105,10 +114,10 @@ impl Drives {
         Ok(Drives {
             sets,
             pools: pools.len(),
-            static_key,
+            static_key: None,
             large_folders: LargeFolders::default(),
             skipped,
-            failed,
+            failed: None,
         })
     }
 
@@ -152,7 +161,11 @@ impl Format {
     fn read(root: &Path) -> io::Result<Format> {
         let text = fs::read(root.join(SYSTEM).join("format.json"))
             .map_err(|error| io::Error::new(error.kind(), format!("{SYSTEM}/format.json: {error}")))?;
-        let json: Value = serde_json::from_slice(&text).unwrap_or_default();
+        Format::parse(&text)
+    }
+
+    pub(crate) fn parse(text: &[u8]) -> io::Result<Format> {
+        let json: Value = serde_json::from_slice(text).unwrap_or_default();
         if json["format"] == "fs" {
             return Err(io::Error::other(
                 "it has MinIO's former format of plain files (FS mode); copy the files with rclone, as docs/reference/minio-fs-mode.md describes",

@@ -12,7 +12,7 @@ use ring::aead::{AES_256_GCM, Aad, Algorithm, CHACHA20_POLY1305, LessSafeKey, No
 use ring::hmac;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::io::{self, Read};
+use std::io::{self, BufRead, Read};
 
 const TAG_BYTES: usize = 16;
 const PACKAGE_HEADER_BYTES: usize = 16;
@@ -156,8 +156,21 @@ pub(crate) fn decrypt_file(
     let name = header["keyid"].as_str().unwrap_or_default();
     let key = data_key(static_key, name, &decoded(&header["kmskey"]), &context)?;
     let algorithm = if header["algorithm"] == "AES-256-GCM" { &AES_256_GCM } else { &CHACHA20_POLY1305 };
-    let nonce =
-        |sequence: usize| [decoded(&header["nonce"]), (sequence as u32).to_le_bytes().to_vec()].concat();
+    let mut content = Vec::new();
+    let mut decrypted = decrypt_fragments(algorithm, key, decoded(&header["nonce"]), rest);
+    decrypted.read_to_end(&mut content).map_err(|_| unknown())?;
+    Ok(content)
+}
+
+/// Returns a reader that decrypts a stream of fragments in the format of
+/// <https://github.com/secure-io/sio-go>. The reader fails if the stream ends before its last fragment.
+pub(crate) fn decrypt_fragments(
+    algorithm: &'static Algorithm,
+    key: Secret,
+    nonce: Vec<u8>,
+    mut stream: impl BufRead,
+) -> impl Read {
+    let nonce = move |sequence: u32| [&nonce[..], &sequence.to_le_bytes()].concat();
     // The associated data of each fragment is a byte that marks the last fragment, followed by the
     // authentication tag of an empty message. This closure computes that tag.
     let tag = || {
@@ -166,16 +179,21 @@ pub(crate) fn decrypt_file(
             .seal_in_place_separate_tag(nonce, Aad::empty(), &mut [])
             .ok()
     };
-    let tag = tag().ok_or_else(unknown)?;
-    let fragments = rest.chunks(FRAGMENT_BYTES + TAG_BYTES);
-    let count = fragments.len();
-    let mut content = Vec::new();
-    for (sequence, fragment) in (1..).zip(fragments) {
-        let bound = [&[if sequence == count { 0x80 } else { 0 }], tag.as_ref()].concat();
-        content
-            .extend(open(algorithm, &key, &nonce(sequence), &bound, fragment.to_vec()).ok_or_else(unknown)?);
-    }
-    Ok(content)
+    let tag = tag();
+    let mut sequence = 0_u32;
+    let mut is_last = false;
+    Blocks::new(move || {
+        if is_last {
+            return Ok(None);
+        }
+        let damaged = || io::Error::other("the encrypted data is damaged or incomplete");
+        let mut fragment = Vec::new();
+        stream.by_ref().take((FRAGMENT_BYTES + TAG_BYTES) as u64).read_to_end(&mut fragment)?;
+        is_last = stream.fill_buf()?.is_empty();
+        sequence = sequence.checked_add(1).ok_or_else(damaged)?;
+        let bound = [&[if is_last { 0x80 } else { 0 }], tag.as_ref().ok_or_else(damaged)?.as_ref()].concat();
+        open(algorithm, &key, &nonce(sequence), &bound, fragment).map(Some).ok_or_else(damaged)
+    })
 }
 
 /// Unseals a data key. `sealed` contains the encrypted key, 16 bytes from which the sealing key is derived,

@@ -17,7 +17,7 @@ const CACHED_BYTES_MAX: usize = 32 << 20;
 const CACHED_FOLDERS_MIN: usize = 8;
 
 /// Returns the path of a key's folder, relative to its bucket.
-pub(crate) fn path_of(key: &str) -> String {
+pub fn path_of(key: &str) -> String {
     key.strip_suffix('/').map_or_else(|| key.to_owned(), |name| format!("{name}{FOLDER_SUFFIX}"))
 }
 

@@ -30,6 +30,9 @@ pub(crate) const FREED_META: &str = "xl.meta.buckets-freed";
 /// The metadata file that MinIO wrote instead of `xl.meta` until 2020.
 pub(crate) const OLD_META: &str = "xl.json";
 
+/// Takes the root of a drive and the folder of a key on that drive, and returns what [`read_meta`] returns.
+type ReadMeta<'r> = &'r dyn Fn(&Path, &Path) -> Option<(bool, io::Result<Vec<u8>>)>;
+
 /// The versions and files of one key, collected from all drives.
 #[derive(Default)]
 pub struct Key {
@@ -85,11 +88,16 @@ struct Write {
 impl Drives {
     /// Reads the metadata of a key from all drives. If no drive stores the key, the result has no versions.
     pub fn key(&self, bucket: &str, name: &str) -> io::Result<Key> {
+        self.key_from(bucket, name, &|_, folder| read_meta(folder))
+    }
+
+    /// Like [`Drives::key`], but gets the metadata file of each drive from `read`.
+    pub(crate) fn key_from(&self, bucket: &str, name: &str, read: ReadMeta<'_>) -> io::Result<Key> {
         let mut key = Key { bucket: bucket.to_owned(), name: name.to_owned(), ..Key::default() };
         let mut writes = Vec::new();
         let mut failure = None;
         for set in &self.sets {
-            writes.extend(key.read_set(set, &mut failure)?);
+            writes.extend(key.read_set(set, read, &mut failure)?);
         }
         let layouts = writes.iter().filter_map(|write| write.record().layout.as_ref());
         key.body_folders = layouts.map(|layout| layout.folder).collect();
@@ -207,14 +215,19 @@ impl Key {
 
     /// Reads the key's metadata from the drives of one set, and groups the records by version. If a file
     /// cannot be used, the reason is stored in `failure`.
-    fn read_set(&mut self, set: &Set, failure: &mut Option<io::Error>) -> io::Result<Vec<Write>> {
+    fn read_set(
+        &mut self,
+        set: &Set,
+        read: ReadMeta<'_>,
+        failure: &mut Option<io::Error>,
+    ) -> io::Result<Vec<Write>> {
         let mut writes = BTreeMap::<(Uuid, i64), Vec<Write>>::new();
         let mut unknown = set.size - set.drives.len();
         let mut failed = 0;
         let mut unread = 0;
         for drive in &set.drives {
             let folder = self.folder(&drive.root);
-            let Some((is_freed, content)) = read_meta(&folder) else {
+            let Some((is_freed, content)) = read(&drive.root, &folder) else {
                 unknown += usize::from(drive.is_healing);
                 continue;
             };

@@ -1,5 +1,5 @@
 //! Reads the drives of a stopped MinIO, for `bucketsctl migrate --from-disks` and for a node that serves
-//! these drives in place.
+//! these drives in place. [`RemoteDrives`] reads the metadata that a running MinIO sends from its drives.
 //!
 //! ```text
 //! DRIVE/.minio.sys/format.json          the drive's place in a set of a pool
@@ -31,9 +31,11 @@ pub mod fuzz;
 mod inspection;
 mod key;
 mod object;
+mod remote_drives;
 mod removal;
 mod s2;
 mod strays;
+mod support_archive;
 mod system;
 mod walk;
 mod xl_meta;
@@ -41,7 +43,9 @@ mod xl_meta;
 pub use drives::Drives;
 pub use encryption::StaticKey;
 pub use files::may_exist;
+pub use folder::path_of;
 pub use inspection::has_plain_files;
 pub use key::{Key, Version};
 pub use object::{Body, Object};
+pub use remote_drives::{MetadataFile, RemoteDrives};
 pub use walk::{Keys, is_storable};

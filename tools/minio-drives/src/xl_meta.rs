@@ -108,6 +108,14 @@ pub(crate) fn parse(file: &[u8], position: usize) -> io::Result<Vec<Record>> {
     Ok(records)
 }
 
+/// Returns the beginning of an `xl.meta` file, without the inline shards. [`parse`] finds the same versions in
+/// the result as in the whole file.
+pub(crate) fn without_shards(file: &[u8]) -> &[u8] {
+    let mut rest = file.get(8..).unwrap_or_default();
+    let _versions_and_checksum = (next(&mut rest), next(&mut rest));
+    &file[..file.len() - rest.len()]
+}
+
 pub(crate) fn too_old() -> io::Error {
     io::Error::other("it has a format that MinIO wrote until 2021; start MinIO, and migrate from its URL")
 }

@@ -86,6 +86,10 @@ pub(super) struct TaskArgs {
     /// need. With --from-disks, also continue if a whole set or pool is missing
     #[arg(long, requires = "decisive")]
     pub(super) ignore_problems: bool,
+    /// Do not search for the keys that MinIO does not list, such as a/b beside an object a. They are neither
+    /// copied nor reported. The search needs MinIO's right admin:InspectData
+    #[arg(long, conflicts_with = "from_disks")]
+    pub(super) lose_unlisted_keys: bool,
     /// Change nothing, only say what would be done. The objects that would be copied are read, to find any
     /// that cannot be copied
     #[arg(long)]

@@ -1,6 +1,7 @@
 //! `bucketsctl compare`: runs the [comparison](super::comparison) alone.
 
 use super::comparison::{Compared, Difference};
+use super::unlisted::Searched;
 use super::{ANSWER_TIMEOUT, Migration, TaskArgs};
 use crate::ctl::progress::interruption;
 use crate::ctl::{CtlError, Output, ServerArgs, bucket_name};
@@ -37,6 +38,10 @@ pub(in crate::ctl) struct CompareArgs {
     /// Read the bodies whose ETags are no hashes from both sides, and compare their bytes
     #[arg(long)]
     read_twice: bool,
+    /// Do not search for the keys that MinIO does not list, such as a/b beside an object a. They may then be
+    /// missing although both sides agree
+    #[arg(long, conflicts_with = "from_disks")]
+    lose_unlisted_keys: bool,
     /// Continue an interrupted comparison after the position that it has printed
     #[arg(long, value_name = "BUCKET/KEY")]
     after: Option<String>,
@@ -54,6 +59,9 @@ struct Verdict {
     agrees: bool,
     #[serde(flatten)]
     compared: Compared,
+    /// Present only after a search for keys that MinIO does not list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    search: Option<Searched>,
     differences: Vec<Difference>,
     /// The value for `--after`, if the comparison has not come to its end.
     continue_after: Option<String>,
@@ -68,6 +76,7 @@ pub(in crate::ctl) fn run(args: CompareArgs, out: &mut Output<'_>) -> Result<Exi
         source_region: args.source_region,
         bucket: args.bucket,
         read_twice: args.read_twice,
+        lose_unlisted_keys: args.lose_unlisted_keys,
         parallel: args.parallel,
         finish: true,
         dry_run: true,
@@ -108,7 +117,9 @@ pub(in crate::ctl) fn run(args: CompareArgs, out: &mut Output<'_>) -> Result<Exi
         None => (Exit::Ok, "both sides agree".to_owned()),
     };
     let compared = migration.comparison.result().unwrap_or_default();
-    out.show(&Verdict { agrees: exit == Exit::Ok, compared, differences, continue_after }, |out| {
+    let search = migration.search.result();
+    out.show(&Verdict { agrees: exit == Exit::Ok, compared, search, differences, continue_after }, |out| {
+        search.map_or(Ok(()), |search| search.write(out))?;
         compared.write(out)?;
         writeln!(out, "{conclusion}")
     })?;

@@ -52,6 +52,24 @@ fn storage_class(object: &Object) -> Option<String> {
     class.filter(|class| !matches!(class.as_str(), "" | "STANDARD")).cloned()
 }
 
+/// Returns the versions of a key as MinIO lists them, but without the name of the key.
+pub(super) fn listed_versions(key: &Key) -> Vec<Version> {
+    let listed = |(at, version): (usize, &buckets_minio_drives::Version)| Version {
+        version_id: version.id.clone(),
+        is_latest: at == 0,
+        last_modified: listed_time(version.modified_unix_ns.into()),
+        size: version.object.as_deref().map(Object::bytes),
+        etag: version.object.as_ref().map(|object| object.etag.clone()).unwrap_or_default(),
+        storage_class: version.object.as_deref().and_then(storage_class),
+        attributes: version.object.as_deref().map(|object| {
+            let headers = object.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+            Attributes::new(headers, object.headers.get(TAGGING).map_or("", String::as_str))
+        }),
+        ..Version::default()
+    };
+    key.versions.iter().enumerate().map(listed).collect()
+}
+
 impl<'a> DriveReader<'a> {
     pub(super) fn new(drives: &'a Drives) -> DriveReader<'a> {
         DriveReader { drives, key: Key::default(), reading: None, block: vec![0; BLOCK_BYTES] }
@@ -71,20 +89,7 @@ impl<'a> DriveReader<'a> {
     }
 
     pub(super) fn listed(&self) -> compare::Key {
-        let listed = |(at, version): (usize, &buckets_minio_drives::Version)| Version {
-            version_id: version.id.clone(),
-            is_latest: at == 0,
-            last_modified: listed_time(version.modified_unix_ns.into()),
-            size: version.object.as_deref().map(Object::bytes),
-            etag: version.object.as_ref().map(|object| object.etag.clone()).unwrap_or_default(),
-            storage_class: version.object.as_deref().and_then(storage_class),
-            attributes: version.object.as_deref().map(|object| {
-                let headers = object.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-                Attributes::new(headers, object.headers.get(TAGGING).map_or("", String::as_str))
-            }),
-            ..Version::default()
-        };
-        compare::Key::from_versions(self.key.versions.iter().enumerate().map(listed).collect())
+        compare::Key::from_versions(listed_versions(&self.key))
     }
 
     pub(super) fn has_object(&self) -> bool {

@@ -122,6 +122,9 @@ impl<'a> Migration<'a> {
                     let is_emptied = after.is_empty()
                         && there.peek()?.is_none()
                         && has_several_copies(Keys::new(self.pages_here(listing)))?;
+                    if pass == Pass::Everything {
+                        self.add_unlisted_keys(&mut there, client, bucket, after)?;
+                    }
                     self.walk_server(&mut walk, Pairs::new(there, here), is_emptied)
                 }
                 Source::Drives(drives) => self.walk_drives(&mut walk, drives, here),
@@ -262,6 +265,11 @@ impl<'a> Migration<'a> {
             }
         }
         let mut here = here.map_or_else(|| self.find_here(bucket, &key), Ok)?;
+        if there.is_empty()
+            && self.has_unlisted_versions(links, bucket, path, &here).map_err(|error| error.to_string())?
+        {
+            return Ok(Examined::default());
+        }
         let doubt = doubt_of_deletion(bucket, &here, is_emptied)
             .filter(|_| there.is_empty() && !self.deletes_unrecorded);
         if mode == Mode::Copy && self.deletes_versions && bucket.has_versions() {

@@ -15,6 +15,9 @@ use std::thread::Scope;
 
 type Fetch<'f> = dyn FnMut(Option<&Marker>) -> Result<Page, String> + 'f;
 
+/// Returns the versions of the next key, or `None` after the last key.
+type NextKey<'f> = dyn FnMut() -> Result<Option<Vec<Version>>, String> + 'f;
+
 /// Iterates over the keys of a bucket, fetching pages of its listing as needed.
 pub(super) struct Keys<'f> {
     /// Gets the page after a marker.
@@ -25,13 +28,15 @@ pub(super) struct Keys<'f> {
     held_back: Vec<Version>,
     marker: Option<Marker>,
     is_last_page: bool,
+    /// The versions of the next key to merge into the listing, and the source of further such keys.
+    merged: Option<(Vec<Version>, Box<NextKey<'f>>)>,
 }
 
 impl<'f> Keys<'f> {
     pub(super) fn new(fetch: impl FnMut(Option<&Marker>) -> Result<Page, String> + 'f) -> Keys<'f> {
         let listed = VecDeque::new();
         let held_back = Vec::new();
-        Keys { fetch: Box::new(fetch), listed, held_back, marker: None, is_last_page: false }
+        Keys { fetch: Box::new(fetch), listed, held_back, marker: None, is_last_page: false, merged: None }
     }
 
     /// Like `new`, but a thread fetches the next page while the caller works on the present one.
@@ -53,6 +58,15 @@ impl<'f> Keys<'f> {
         Keys::new(move |_| pages.recv().map_err(|_| "the listing has ended early".to_owned())?)
     }
 
+    /// Adds the keys that `next` returns to the listing, unless the listing has them. Both must be sorted.
+    pub(super) fn merge(
+        &mut self,
+        mut next: impl FnMut() -> Result<Option<Vec<Version>>, String> + 'f,
+    ) -> Result<(), String> {
+        self.merged = next()?.map(|versions| (versions, Box::new(next) as Box<NextKey<'f>>));
+        Ok(())
+    }
+
     /// Returns the next key without consuming it, or `None` at the end of the listing.
     pub(super) fn peek(&mut self) -> Result<Option<&str>, String> {
         while self.listed.is_empty() && !self.is_last_page {
@@ -70,6 +84,15 @@ impl<'f> Keys<'f> {
             (self.held_back, complete) = all.into_iter().partition(goes_on);
             complete.sort_by(|one, other| one.key.cmp(&other.key));
             (self.listed, self.is_last_page, self.marker) = (complete.into(), next.is_none(), next);
+        }
+        while let Some((versions, mut next)) = self
+            .merged
+            .take_if(|(versions, _)| self.listed.front().is_none_or(|first| versions[0].key <= first.key))
+        {
+            if self.listed.front().is_none_or(|first| versions[0].key < first.key) {
+                versions.into_iter().rev().for_each(|version| self.listed.push_front(version));
+            }
+            self.merged = next()?.map(|versions| (versions, next));
         }
         Ok(self.listed.front().map(|version| version.key.as_str()))
     }
@@ -189,6 +212,19 @@ mod tests {
     fn a_key_that_comes_late_is_not_taken_for_missing_here() {
         assert_eq!(paired("a/b a.txt", "a.txt a/b"), "a.txt:1+ a/b:1+");
         assert_eq!(paired("a/b a/c|a/d|a.txt b", "a.txt a/b"), "a.txt:0+ a/b:1+ a/c:1- a.txt:1? a/d:1- b:1-");
+    }
+
+    #[test]
+    fn merged_keys_appear_once_and_in_order() {
+        let mut listing = keys("b|d d|f");
+        let version = |key: &str| Version { key: key.to_owned(), ..Version::default() };
+        let mut more = ["a", "c", "d", "e", "g", "h"].into_iter();
+        listing.merge(move || Ok(more.next().map(|key| vec![version(key)]))).unwrap();
+        let mut found = String::new();
+        while let Some(key) = listing.peek().unwrap().map(str::to_owned) {
+            found.extend(listing.take(&key).into_iter().map(|version| version.key));
+        }
+        assert_eq!(found, "abcddefgh");
     }
 
     #[test]

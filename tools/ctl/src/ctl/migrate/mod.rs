@@ -31,6 +31,7 @@ mod removed_versions;
 mod source;
 mod space;
 mod summary;
+mod unlisted;
 mod workers;
 
 pub(super) use args::MigrateArgs;
@@ -52,6 +53,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use summary::{Summary, Tally};
+use unlisted::SearchTally;
 
 /// How long to wait for data from a server. This also suffices for a slow CompleteMultipartUpload, because
 /// Buckets then sends keep-alive data every ten seconds, starting after twenty seconds.
@@ -71,6 +73,7 @@ struct Migration<'a> {
     deletes_unrecorded: bool,
     deletes_versions: bool,
     frees_source: bool,
+    loses_unlisted_keys: bool,
     /// Whether this run is to leave no difference, so that it also makes the checks that cost a request for
     /// each version.
     is_final: bool,
@@ -80,6 +83,7 @@ struct Migration<'a> {
     /// Set when a signal interrupts the command.
     is_stopped: Arc<AtomicBool>,
     tally: Tally,
+    search: SearchTally,
     comparison: Comparison,
     problems: Problems,
 }
@@ -156,11 +160,13 @@ impl<'a> Migration<'a> {
             deletes_unrecorded: args.delete_unrecorded,
             deletes_versions: args.delete_versions,
             frees_source: args.free_source,
+            loses_unlisted_keys: args.lose_unlisted_keys,
             is_final: args.finish,
             reads_twice: args.read_twice,
             parallel: args.parallel,
             is_stopped: Arc::default(),
             tally: Tally::default(),
+            search: SearchTally::default(),
             comparison: Comparison::default(),
             problems: Problems::default(),
         }

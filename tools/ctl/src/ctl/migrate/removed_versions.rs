@@ -43,7 +43,13 @@ impl<'a> Migration<'a> {
     }
 }
 
-fn is_removed(links: &mut Links<'_>, path: &str, there: &Key, id: &str) -> Result<bool, AdminClientError> {
+/// Returns whether the source has removed the version `id`. `there` is the source's listing of the key.
+pub(super) fn is_removed(
+    links: &mut Links<'_>,
+    path: &str,
+    there: &Key,
+    id: &str,
+) -> Result<bool, AdminClientError> {
     if id == "null" && there.objects().iter().any(|version| version.version_id == id) {
         return Ok(true);
     }

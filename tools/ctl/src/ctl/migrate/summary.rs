@@ -3,6 +3,7 @@
 use super::Migration;
 use super::comparison::Compared;
 use super::source::Source;
+use super::unlisted::Searched;
 use crate::ctl::{CtlError, Output};
 use buckets_tools_node::text::age::duration;
 use buckets_tools_node::text::size::ByteSize;
@@ -44,6 +45,9 @@ pub(super) struct Summary {
     deleted_versions: u64,
     /// The number of copies whose tags or locks were brought up to date.
     updated: u64,
+    /// Present only after a search for keys that MinIO does not list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    search: Option<Searched>,
     /// Present only after a comparison.
     #[serde(skip_serializing_if = "Option::is_none")]
     compared: Option<Compared>,
@@ -96,6 +100,7 @@ impl Migration<'_> {
             deleted,
             deleted_versions,
             updated,
+            search: self.search.result(),
             compared,
             freed,
             left_out,
@@ -150,6 +155,9 @@ impl Migration<'_> {
             }
             if let Some(LeftOut { delete_markers, storage_classes }) = summary.left_out {
                 writeln!(out, "copies do not keep {delete_markers} old delete markers, and the storage classes of {storage_classes} versions")?;
+            }
+            if let Some(search) = summary.search {
+                search.write(out)?;
             }
             if let Some(compared) = summary.compared {
                 compared.write(out)?;

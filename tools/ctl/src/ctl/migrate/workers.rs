@@ -95,7 +95,7 @@ impl<'a> Migration<'a> {
             }
             scope.spawn(move || walk(&jobs));
             while end.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                show_progress(&progress());
+                show_progress(&self.search.progress().unwrap_or_else(&progress));
             }
             show_progress("");
         });

@@ -6,7 +6,6 @@ Four nodes of Buckets share four small ext4 file systems with one MinIO. In a co
 import contextlib
 import datetime
 import hashlib
-import json
 import os
 import re
 import shlex
@@ -21,6 +20,7 @@ from guide_pages import Terminal, steps_of
 from other_stores import run_minio
 from programs import program
 from server_command import NODE_PORT_OFFSET, Server, is_free
+from test_migrate_unlisted import histories, write_histories
 
 pytestmark = [pytest.mark.long, pytest.mark.seconds(1200)]
 
@@ -31,7 +31,6 @@ LARGE_BYTES = 12 * MIB
 MINIO_KEYS = ("minio-admin", "minio-password")
 APPLICATION_KEYS = ("shop", "secret-of-shop")
 NO_ROOM = "the source does not fit"
-SAVE = "Save the keys that are still hidden"
 
 
 def blocks(heading):
@@ -128,28 +127,17 @@ class Operator:
     def switch(self, bucket):
         """Goes as far as the point at which the applications use Buckets."""
         assert NO_ROOM not in self.run(*blocks("Check that the bucket fits"), bucket)
-        assert self.hidden_keys(bucket) == (["a/b"] if bucket == "photos" else [])
-        begin, read_hidden, _ = blocks("Move the bucket")
-        self.run(begin, bucket)
-        if bucket == "photos":
-            self.run(read_hidden)
-
-    def hidden_keys(self, bucket):
-        return self.run(*blocks("Look for hidden keys"), bucket).splitlines()
-
-    def still_hidden_keys(self, bucket):
-        return self.run(blocks("Compare the bucket")[1], bucket).splitlines()
+        self.run(blocks("Move the bucket")[0], bucket)
 
     def finish(self, bucket):
         self.run(blocks("Move the bucket")[-1], bucket)
 
     def differences(self, bucket):
-        """The keys that the comparison of versions names, and the keys that the comparison of bytes names."""
-        output, failures = self.attempt(blocks("Compare the bucket")[0], bucket)
-        versions = {json.loads(line)[0] for line in output.splitlines() if line.startswith("[")}
-        bodies = set(re.findall(r"ERROR : (\S+): ", output)) | set(re.findall(r"^\w+$", output, re.MULTILINE))
-        assert "nothing is missing" in output and len(failures) == bool(bodies), output
-        return versions, bodies
+        """The keys that the comparison names."""
+        output, failures = self.attempt(*blocks("Compare the bucket"), bucket)
+        keys = set(re.findall(rf"^bucketsctl: {bucket}/([^:,]+)", output, re.MULTILINE))
+        assert "nothing is missing" in output and len(failures) == bool(keys) and ("both sides agree" in output) != bool(keys), output
+        return keys
 
     def delete(self, bucket):
         _, delete, show_trash = blocks("Delete the bucket in MinIO")
@@ -161,7 +149,7 @@ class Operator:
 def test_buckets_that_fit_only_one_at_a_time_are_moved_by_the_commands_of_the_page(tmp_path):
     with contextlib.ExitStack() as stack:
         drives = stack.enter_context(small_drives(tmp_path))
-        terminal = stack.enter_context(contextlib.closing(Terminal([BINARIES / "bucketsctl", *map(program, ("mc", "rclone", "jq"))])))
+        terminal = stack.enter_context(contextlib.closing(Terminal([BINARIES / "bucketsctl", program("mc")])))
         nodes = [stack.enter_context(Server()) for _ in drives]
         while_minio_runs = stack.enter_context(contextlib.ExitStack())
         # MinIO first empties its trash five minutes after its start. The variable shortens only the later waits.
@@ -181,9 +169,7 @@ def test_buckets_that_fit_only_one_at_a_time_are_moved_by_the_commands_of_the_pa
         application.put_object(Bucket="photos", Key="new", Body=b"new")
         expected["photos", "new", "null"] = hashlib.sha256(b"new").hexdigest()
         operator.finish("photos")
-        assert operator.differences("photos") == (set(), set())
-        assert operator.still_hidden_keys("photos") == ["a/b"]
-        operator.run(blocks(SAVE)[0])
+        assert operator.differences("photos") == set()
         operator.delete("photos")
 
         # MinIO leaves the subfolder alone, even when it is told to heal everything or to remove that folder.
@@ -193,7 +179,7 @@ def test_buckets_that_fit_only_one_at_a_time_are_moved_by_the_commands_of_the_pa
 
         operator.switch("papers")
         operator.finish("papers")
-        assert operator.differences("papers") == (set(), set())
+        assert operator.differences("papers") == set()
         operator.run("mc mb --with-versioning old/replica")
         operator.run('mc replicate add old/papers --remote-bucket "$MC_HOST_old/replica" --replicate delete,delete-marker')
         operator.run(blocks("Delete the bucket in MinIO")[0], "papers")
@@ -211,14 +197,14 @@ def test_buckets_that_fit_only_one_at_a_time_are_moved_by_the_commands_of_the_pa
         operator.finish("orders")
         minio.put_object(Bucket="orders", Key="late", Body=b"late")
         expected["orders", "late", "null"] = hashlib.sha256(b"late").hexdigest()
-        assert operator.differences("orders") == ({"large0", "late"}, {"large0", "large1", "late"})
+        assert operator.differences("orders") == {"large0", "large1", "late"}
         operator.run("mc cp old/orders/late new/orders/late")
-        assert operator.differences("orders") == ({"large0"}, {"large0", "large1"})
+        assert operator.differences("orders") == {"large0", "large1"}
         operator.delete("orders")
 
         operator.switch("archive")
         operator.finish("archive")
-        assert operator.differences("archive") == (set(), set())
+        assert operator.differences("archive") == set()
         assert "WORM protected" in operator.attempt(blocks("Delete the bucket in MinIO")[1], "archive")[0]
 
         while_minio_runs.close()
@@ -242,81 +228,35 @@ def test_buckets_that_fit_only_one_at_a_time_are_moved_by_the_commands_of_the_pa
         assert application.head_object(Bucket="archive", Key="kept")["ObjectLockMode"] == "COMPLIANCE"
 
 
-def histories(s3, bucket):
-    """The bodies of each key's versions, oldest first. `None` at the end stands for a delete marker."""
-    listing = s3.list_object_versions(Bucket=bucket)
-    found = {}
-    for entry in reversed(listing["Versions"]):
-        body = s3.get_object(Bucket=bucket, Key=entry["Key"], VersionId=entry["VersionId"])["Body"].read()
-        found.setdefault(entry["Key"], []).append(body)
-    for marker in listing.get("DeleteMarkers", []):
-        assert marker["IsLatest"]
-        found[marker["Key"]].append(None)
-    return found
-
-
-def write_histories(s3, bucket, bodies_of_keys):
-    for key, bodies in bodies_of_keys.items():
-        for body in bodies:
-            if body is None:
-                s3.delete_object(Bucket=bucket, Key=key)
-            else:
-                s3.put_object(Bucket=bucket, Key=key, Body=body)
-
-
-def test_no_version_of_a_hidden_key_is_lost(tmp_path):
+def test_no_version_of_an_unlisted_key_is_lost(tmp_path):
     below = {"a/b/c": [b"c"], "a/b": [b"1", os.urandom(MIB), b"3"], "a/gone": [b"gone", None]}
     hiding = {"a": [b"a"]}
     listed = {"a.txt": [b"old", b"new"], "folder/": [b""], "deleted": [b"deleted", None], "grüße/line\nfeed ": [b"odd"]}
     with contextlib.ExitStack() as stack:
-        terminal = stack.enter_context(contextlib.closing(Terminal([BINARIES / "bucketsctl", *map(program, ("mc", "rclone", "jq"))])))
+        terminal = stack.enter_context(contextlib.closing(Terminal([BINARIES / "bucketsctl", program("mc")])))
         node = stack.enter_context(Server("data"))
         node.access_key, node.secret_key = "admin", "choose-a-password"
         node.start()
-
-        @contextlib.contextmanager
-        def running_minio():
-            settings = {"MINIO_ROOT_USER": MINIO_KEYS[0], "MINIO_ROOT_PASSWORD": MINIO_KEYS[1]}
-            with run_minio(program("minio"), tmp_path, "disk{1...4}", **settings) as store:
-                operator = Operator(terminal, tmp_path, store.url, node)
-                operator.set_up()
-                yield operator, node.client(*MINIO_KEYS, endpoint=store.url, retries=3)
-
-        copy_listed, copy_rest, check = blocks("Move a versioned bucket with hidden keys")
-        compare_by_name, copy_by_name, create, link, save, copy_current = blocks(SAVE)
-        with running_minio() as (operator, minio):
+        settings = {"MINIO_ROOT_USER": MINIO_KEYS[0], "MINIO_ROOT_PASSWORD": MINIO_KEYS[1]}
+        with run_minio(program("minio"), tmp_path, "disk{1...4}", **settings) as store:
+            operator = Operator(terminal, tmp_path, store.url, node)
+            operator.set_up()
+            minio = node.client(*MINIO_KEYS, endpoint=store.url, retries=3)
             operator.run("mc mb --with-versioning old/early old/late; mc mb old/plain")
             write_histories(minio, "early", listed | below | hiding)
-            assert operator.hidden_keys("early") == sorted(below)
-            operator.run(copy_listed, "early")
-            write_histories(minio, "early", {"a/b": [b"4"]})
-            operator.run(copy_listed, "early")
-
+            operator.switch("early")
             # In these buckets, an application hides keys just before it switches.
             for bucket in ("late", "plain"):
                 write_histories(minio, bucket, listed | {key: below[key] for key in ("a/b", "a/gone")})
                 operator.switch(bucket)
                 write_histories(minio, bucket, hiding | {"a/b/c": below["a/b/c"]})
+            for bucket in ("early", "late", "plain"):
                 operator.finish(bucket)
-                assert operator.differences(bucket) == (set(), set())
-            assert operator.still_hidden_keys("plain") == ["a/b", "a/b/c"]
-            assert operator.attempt(compare_by_name, "plain")[1]
-            operator.run(copy_by_name + compare_by_name, "plain")
-            assert operator.still_hidden_keys("late") == sorted(below)
-            operator.run(create + link, "late")
-
-        operator.run(copy_rest, "early")
-        saved = operator.run(save, "late")
-        assert all(f" {key}\n" in saved for key in below), saved
-        with running_minio() as (operator, minio):
-            operator.run(check, "early")
-            operator.run(copy_current, "late")
-            for bucket in ("early", "late", "late-hidden"):
+                assert operator.differences(bucket) == set()
                 operator.run(blocks("Delete the bucket in MinIO")[1], bucket)
 
         node.kill()
         s3 = node.start().client(retries=3)
-        assert histories(s3, "early") == listed | below | hiding | {"a/b": [*below["a/b"], b"4"]}
-        assert histories(s3, "late") == listed | hiding | {"a/b": [b"3"]}
-        assert histories(s3, "late-hidden") == below | hiding
-        assert histories(s3, "plain")["a/b"] == [b"3"]
+        everything = listed | below | hiding
+        assert histories(s3, "early") == histories(s3, "late") == everything
+        assert histories(s3, "plain") == {key: bodies[-1:] for key, bodies in everything.items() if bodies[-1] is not None}

@@ -176,7 +176,8 @@ impl Display for Glob {
 
 fn write_range(out: &mut fmt::Formatter<'_>, range: &RangeInclusive<char>) -> fmt::Result {
     let escape = |end: char| if "-]\\^".contains(end) { "\\" } else { "" };
-    let (first, last) = (*range.start(), *range.end());
+    let first = *range.start();
+    let last = *range.end();
     if first != last {
         write!(out, "[{}{first}-{}{last}]", escape(first), escape(last))
     } else if "*?[\\.".contains(first) {

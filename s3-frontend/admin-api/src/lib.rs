@@ -64,6 +64,11 @@
 //! GET    migrations                            -> [LiveMigration]
 //! GET    migrated-version?bucket&key&version   -> MigratedVersion
 //! POST   migrations     MigrationRequest       -> 204: begins or finishes the live migration of a bucket; 409 if that is impossible
+//! GET    migration-records?bucket              -> BucketMigration
+//! POST   migration-records  MigrationRecordChange -> 204: records that copying has begun or finished
+//! GET    migration-notes?bucket or ?source     -> Notes
+//! POST   migration-notes?bucket or ?source  [NoteChange] -> 204
+//! GET    deployment-id                         -> the id of the deployment, as a string
 //! POST   scrub          ScrubChange            -> ScrubChanged: starts, pauses or resumes a scrub of all disks
 //! POST   verify         VerifyRequest          -> one step of a verification: see VerifyRequest
 //! DELETE master-keys/former                    -> 204
@@ -92,6 +97,7 @@ mod identity;
 mod lifecycle;
 mod measurements;
 mod migration;
+mod migration_records;
 mod new_disks;
 mod notification_targets;
 mod partitions;
@@ -133,6 +139,11 @@ pub use measurements::{
 pub use migration::{
     FormerServer, LeftToMigrate, LiveMigration, MIGRATED_VERSION_PATH, MIGRATION_LACKS_SPACE,
     MIGRATIONS_PATH, MigratedVersion, MigrationRequest,
+};
+pub use migration_records::{
+    BucketMigration, DEPLOYMENT_ID_PATH, LEADS_TO_ANOTHER_STORE, LEADS_TO_ITSELF, MIGRATION_NOTES_PATH,
+    MIGRATION_RECORDS_PATH, MigrationRecord, MigrationRecordChange, NOTE_CHANGES_MAX, NoteChange, Notes,
+    OWN_SOURCE_STATUS, SENDER_HEADER, SourceIdentity,
 };
 pub use new_disks::{ADMIT_PATH, DISKS_PARAMETER, DISPENSABLE_PATH, NEW_DISK_SETTINGS_PATH, NewDiskSettings};
 pub use notification_targets::{NOTIFICATION_TARGETS_PATH, NotificationTargetChange, NotificationTargetInfo};

@@ -1,6 +1,7 @@
 //! Live migrations, in which a bucket serves the objects of its former server while a batch job copies them.
 
 use crate::batch::BatchJob;
+use crate::migration_records::SourceIdentity;
 use crate::remote_location::{RemoteKeys, RemoteLocation};
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +19,7 @@ pub const MIGRATION_LACKS_SPACE: &str = "the space that is left is kept for clie
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 pub enum MigrationRequest {
     /// Makes an empty bucket serve the objects of another server. If the bucket already does so, its
-    /// credentials are replaced, and its unfinished job is resumed unless `paused` is set.
+    /// addresses and credentials are replaced, and its unfinished job is resumed unless `paused` is set.
     Begin {
         bucket: String,
         /// The bucket of the former server.
@@ -31,11 +32,21 @@ pub enum MigrationRequest {
         /// Whether the job starts paused, because applications may still be writing to the former server.
         #[serde(default)]
         paused: bool,
+        /// The identity of the former server. The nodes use its addresses besides the endpoint of `location`.
+        #[serde(default)]
+        source: SourceIdentity,
+        /// Whether a running migration continues even if `source` is not known to be the same store.
+        #[serde(default)]
+        replace_source: bool,
     },
     /// Makes an empty bucket serve the objects that MinIO has stored under the same bucket name in the node's
     /// folders. This request is allowed only during the initial import of these folders. The migration
     /// finishes automatically.
-    BeginOnVolume { bucket: String },
+    BeginOnVolume {
+        bucket: String,
+        #[serde(default)]
+        source: SourceIdentity,
+    },
     /// Disconnects the bucket from its former server. Changes that have not been mirrored yet will never be
     /// mirrored.
     Finish {
@@ -63,6 +74,9 @@ pub struct LiveMigration {
 #[serde(rename_all = "camelCase")]
 pub struct FormerServer {
     pub location: RemoteLocation,
+    /// The identity of the former server, with all its addresses.
+    #[serde(default)]
+    pub source: SourceIdentity,
     /// Whether changes are also written to the former server.
     pub mirror: bool,
     /// Whether all keys of the former server have been imported.

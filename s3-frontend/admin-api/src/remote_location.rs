@@ -1,6 +1,7 @@
 //! The location of a remote store and the credentials for it. The two types are stored as JSON: see
 //! `docs/formats.md`.
 
+use crate::migration_records::SourceIdentity;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::Ipv6Addr;
@@ -36,6 +37,15 @@ pub struct RemoteLocation {
     pub prefix: String,
     /// The storage class or access tier that new objects get in the remote store.
     pub storage_class: Option<String>,
+}
+
+/// The stored address of the source of a live migration. Other readers take it for a [`RemoteLocation`].
+#[derive(Default, Serialize, Deserialize)]
+struct SourceAddress {
+    #[serde(flatten)]
+    location: RemoteLocation,
+    #[serde(default)]
+    source: SourceIdentity,
 }
 
 /// The credentials for a remote store.
@@ -124,6 +134,29 @@ impl RemoteLocation {
     /// Serializes the location to the JSON text that is stored.
     pub fn to_address(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
+    }
+
+    /// Like `to_address`, but includes the identity and the further addresses of a migration's source. Fails if
+    /// one of these addresses is not a valid endpoint.
+    pub fn to_address_with(&self, mut source: SourceIdentity) -> Result<String, String> {
+        for address in &mut source.addresses {
+            *address = checked_endpoint(address)?;
+        }
+        if source == SourceIdentity::default() {
+            return Ok(self.to_address());
+        }
+        Ok(serde_json::to_string(&SourceAddress { location: self.clone(), source }).unwrap_or_default())
+    }
+
+    /// Returns the identity in a stored address. The first of its addresses is the location's endpoint, if the
+    /// location has one.
+    pub fn source_in(address: &str) -> SourceIdentity {
+        let SourceAddress { location, mut source } = serde_json::from_str(address).unwrap_or_default();
+        if let Some(endpoint) = location.endpoint {
+            source.addresses.retain(|other| *other != endpoint);
+            source.addresses.insert(0, endpoint);
+        }
+        source
     }
 
     /// Parses the text that `to_address` produces.

@@ -1,8 +1,9 @@
 //! The complete response of [`crate::INFO_PATH`].
 
 use crate::backup::LastBackup;
-use crate::{ServerInfo, Verdict};
+use crate::{MigrationRecord, ServerInfo, Verdict};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
 /// When a deployment flushes a write.
@@ -48,6 +49,9 @@ pub struct ServerState {
     /// The SFTP server of the responding node; `null` if that node does not serve SFTP.
     #[serde(default)]
     pub sftp: Option<SftpInfo>,
+    /// The records of migrations, by bucket. Only a caller with `admin:ListTier` for a bucket sees its record.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub migrations: BTreeMap<String, MigrationRecord>,
 }
 
 /// The SFTP server of one node.
@@ -75,7 +79,14 @@ impl ServerState {
             }
             info.summary = format!("a power failure can lose or damage anything; {}", info.summary);
         }
-        ServerState { info, flush, lacks_only_flushes, last_backup: None, sftp: None }
+        ServerState {
+            info,
+            flush,
+            lacks_only_flushes,
+            last_backup: None,
+            sftp: None,
+            migrations: BTreeMap::new(),
+        }
     }
 
     /// Returns the verdict without regard to the `flush` mode, which is the operator's choice rather than a

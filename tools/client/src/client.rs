@@ -2,7 +2,10 @@
 //! connection.
 
 mod admin;
+mod migration_records;
 mod redirect;
+
+pub use migration_records::NotesOf;
 
 use crate::connection::{Connection, Response};
 use crate::credentials::Credentials;

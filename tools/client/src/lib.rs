@@ -27,7 +27,7 @@ pub mod sigv4;
 pub mod stream;
 mod trust;
 
-pub use client::{AdminClient, S3Request};
+pub use client::{AdminClient, NotesOf, S3Request};
 pub use connection::{Connection, Response};
 pub use content_type::content_type;
 pub use credentials::Credentials;

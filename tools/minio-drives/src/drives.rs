@@ -15,6 +15,7 @@ pub(crate) const SYSTEM: &str = ".minio.sys";
 
 /// The drives of one deployment.
 pub struct Drives {
+    deployment: String,
     /// The erasure sets of all pools that were found.
     pub(crate) sets: Vec<Set>,
     /// The number of pools of which at least one drive was found.
@@ -103,6 +104,7 @@ impl Drives {
         };
         let sets = pools.iter().copied().flatten().map(set).collect();
         Ok(Drives {
+            deployment: found[0].0.deployment.clone(),
             sets,
             pools: pools.len(),
             static_key,
@@ -110,6 +112,11 @@ impl Drives {
             skipped,
             failed,
         })
+    }
+
+    /// The id of MinIO's deployment, which its admin API also reports.
+    pub fn deployment(&self) -> &str {
+        &self.deployment
     }
 
     /// The paths without a readable drive, each with the reason.

@@ -81,6 +81,16 @@ impl Drives {
         Ok(SETTINGS.into_iter().filter_map(document).collect())
     }
 
+    /// Returns when a bucket was created, or `None` if that cannot be read.
+    pub fn created_unix_ns(&self, bucket: &str) -> Option<i128> {
+        let fields = self.record(&format!("buckets/{bucket}/.metadata.bin")).ok()??;
+        // MinIO stores a time as the extension 5 of MessagePack: seconds (8) and nanoseconds (4), big-endian.
+        let (5, time) = fields["Created"].as_ext()? else { return None };
+        let (seconds, nanoseconds) = time.split_first_chunk()?;
+        let nanoseconds = u32::from_be_bytes(nanoseconds.try_into().ok()?);
+        Some(i128::from(i64::from_be_bytes(*seconds)) * 1_000_000_000 + i128::from(nanoseconds))
+    }
+
     /// Returns the quota of a bucket as JSON, in the format of MinIO's admin API. The result is empty if the
     /// bucket never had a quota.
     pub fn quota(&self, bucket: &str) -> io::Result<Vec<u8>> {

@@ -4,12 +4,12 @@
 //! job, log, audit entry or error.
 
 use super::batch_jobs::{self, starter};
-use super::{AdminResult, check_deployment};
+use super::{AdminResult, check_deployment, migration_records};
 use crate::batch::migration::{is_on_volume, job_id, new_record};
 use crate::batch::record::{JobRecord, add, update};
 use buckets_admin_api::{
     BatchAction, BatchState, FormerServer, LeftToMigrate, LiveMigration, MigratedVersion, MigrationRequest,
-    RemoteKeys, RemoteLocation, RemoteService,
+    RemoteKeys, RemoteLocation, RemoteService, SourceIdentity,
 };
 use buckets_engine::api::{BucketInfo, ObjectError, RemoteAccess, RemoteUsage, VersionId};
 use buckets_engine::object;
@@ -46,6 +46,7 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<LiveMigration>> {
                 location: status
                     .and_then(|status| RemoteLocation::from_address(&status.address))
                     .unwrap_or_default(),
+                source: migration_records::live_source(call, bucket).unwrap_or_default(),
                 mirror: origin.mirrors,
                 has_all_keys: origin.has_all_keys,
                 left: status.and_then(|status| status.usage).map(left),
@@ -79,15 +80,17 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         ))
     })?;
     match request {
-        MigrationRequest::Begin { bucket, location, keys, mirror, paused } => {
+        MigrationRequest::Begin { bucket, location, keys, mirror, paused, source, replace_source } => {
             let refuse = |why: String| Code::InvalidRequest.with_message(why);
             let location = location.checked_with(&keys).map_err(refuse)?;
             call.note_details(|| json!({ "migration": { "begin": { "bucket": bucket, "location": location, "mirror": mirror } } }));
             if location.service != RemoteService::S3 {
                 return Err(refuse("The source of a migration must be an S3 server.".to_owned()).into());
             }
-            let access = RemoteAccess { address: location.to_address(), keys: keys.to_text() };
             let present = migrated_bucket(call, &bucket).await?;
+            let address = address_to_store(call, &present.info, &location, source, replace_source)?;
+            let source = RemoteLocation::source_in(&address);
+            let access = RemoteAccess { address, keys: keys.to_text() };
             // Mirroring stays on even if a repeated request omits it. Otherwise a forgotten option would
             // leave the source server out of date, and the operator could no longer switch back to that
             // server.
@@ -100,6 +103,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
                 call.check_all_objects(Action::GetObject, &present)?;
             }
             call.store.begin_migration(&present.info, access, mirror).await?;
+            migration_records::record_live(call, &present.info, source).await?;
             tracing::info!(by = call.caller_name(), client, bucket, %location, mirror, "a live migration has begun");
             run_job(
                 call,
@@ -108,7 +112,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
             )
             .await
         }
-        MigrationRequest::BeginOnVolume { bucket } => begin_on_volume(call, &bucket).await,
+        MigrationRequest::BeginOnVolume { bucket, source } => begin_on_volume(call, &bucket, source).await,
         MigrationRequest::Finish { bucket, ignore_problems } => {
             call.note_details(|| json!({ "migration": { "finish": { "bucket": bucket, "ignoreProblems": ignore_problems } } }));
             let present = migrated_bucket(call, &bucket).await?;
@@ -126,6 +130,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
                     return Err(Code::InvalidRequest.with_message(why).into());
                 }
             }
+            migration_records::record_before_end(call, &present.info).await?;
             call.store.end_migration(&present.info, ignore_problems).await?;
             tracing::info!(
                 by = call.caller_name(),
@@ -147,8 +152,44 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
     }
 }
 
+/// Returns the address that the nodes are to use for the source of `bucket`. Fails if the bucket is being
+/// migrated from another store, unless `replace_source` is set.
+fn address_to_store(
+    call: &Call<'_>,
+    bucket: &BucketInfo,
+    location: &RemoteLocation,
+    mut source: SourceIdentity,
+    replace_source: bool,
+) -> AdminResult<String> {
+    let invalid = |why: String| Code::InvalidRequest.with_message(why);
+    let conflict = |why: &str| Err(ObjectError::Conflict(why.to_owned()).into());
+    let named = RemoteLocation::source_in(&location.to_address_with(source.clone()).map_err(invalid)?);
+    if let Some(stored) = call.store.source_address(bucket) {
+        let former = RemoteLocation::from_address(&stored).unwrap_or_default();
+        let former_source = RemoteLocation::source_in(&stored);
+        let is_same_store =
+            named.is_same(&former_source) || (former == *location && named.addresses.is_empty());
+        let is_same_folder = (former.service, &former.bucket, &former.prefix)
+            == (location.service, &location.bucket, &location.prefix);
+        if !is_same_folder || !(is_same_store || replace_source) {
+            return conflict("the bucket uses another remote store");
+        }
+        if !replace_source {
+            source = source.completed_by(&former_source);
+        }
+    }
+    migration_records::check_size(&source)?;
+    if migration_records::keeps_records(call) {
+        Ok(location.to_address_with(source).map_err(invalid)?)
+    } else if named.addresses.len() > 1 {
+        conflict("a source can have several addresses only after `bucketsctl upgrade finish`")
+    } else {
+        Ok(location.to_address())
+    }
+}
+
 /// Begins the migration of a bucket from a MinIO volume. The job for it is added by [`crate::batch::volume`].
-async fn begin_on_volume(call: &Call<'_>, bucket: &str) -> AdminResult<()> {
+async fn begin_on_volume(call: &Call<'_>, bucket: &str, source: SourceIdentity) -> AdminResult<()> {
     call.note_details(|| json!({ "migration": { "beginOnVolume": { "bucket": bucket } } }));
     let present = migrated_bucket(call, bucket).await?;
     call.check_all_objects(Action::PutObject, &present)?;
@@ -160,7 +201,9 @@ async fn begin_on_volume(call: &Call<'_>, bucket: &str) -> AdminResult<()> {
     }
     let address = RemoteLocation::on_volume(bucket).to_address();
     let access = RemoteAccess { address, keys: RemoteKeys::Anonymous.to_text() };
-    Ok(call.store.begin_migration(&present.info, access, false).await?)
+    migration_records::check_size(&source)?;
+    call.store.begin_migration(&present.info, access, false).await?;
+    Ok(migration_records::record_live(call, &present.info, source).await?)
 }
 
 /// Reports where an object version is stored, so that the caller can tell whether the version may be removed

@@ -17,6 +17,7 @@ mod lifecycle_preview;
 mod limits;
 mod lost_partitions;
 mod measurements;
+mod migration_records;
 mod migrations;
 pub(super) mod minio;
 pub(super) mod new_disks;
@@ -61,6 +62,7 @@ use buckets_admin_api::{
     ADMIT_PATH, DISPENSABLE_PATH, MIGRATED_VERSION_PATH, MIGRATIONS_PATH, NEW_DISK_SETTINGS_PATH, SITES_PATH,
 };
 use buckets_admin_api::{BUCKET_RIGHTS_PATH, FlushMode, SECRET_KEY_PATH, SSO_KEYS_PATH, ServerState};
+use buckets_admin_api::{DEPLOYMENT_ID_PATH, MIGRATION_NOTES_PATH, MIGRATION_RECORDS_PATH};
 use buckets_admin_api::{LIFECYCLE_PREVIEW_PATH, REMOVE_OLDER_PARAMETER, SIGN_OUT_PATH};
 use buckets_engine::api::ObjectError;
 use buckets_identity::{IdentityError, Problem};
@@ -268,6 +270,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             let mut state = ServerState::new(info, flush);
             state.last_backup = backup::last_backup(call);
             state.sftp = call.node_admin.sftp();
+            state.migrations = Box::pin(migration_records::list_known(call)).await;
             to_json(&state)
         }
         (Method::Get, ACTIVITY_PATH) => {
@@ -351,7 +354,23 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
         (Method::Post, BATCH_JOBS_PATH) => to_json(&batch_jobs::answer(call, body).await?),
         (Method::Get, MIGRATIONS_PATH) => to_json(&migrations::list(call).await?),
         (Method::Get, MIGRATED_VERSION_PATH) => to_json(&migrations::version(call).await?),
-        (Method::Post, MIGRATIONS_PATH) => return migrations::answer(call, body).await.map(|()| None),
+        (Method::Post, MIGRATIONS_PATH) => {
+            return Box::pin(migrations::answer(call, body)).await.map(|()| None);
+        }
+        (Method::Get, MIGRATION_RECORDS_PATH) => to_json(&Box::pin(migration_records::show(call)).await?),
+        (Method::Post, MIGRATION_RECORDS_PATH) => {
+            return Box::pin(migration_records::answer(call, body)).await.map(|()| None);
+        }
+        (Method::Get, MIGRATION_NOTES_PATH) => {
+            to_json(&Box::pin(migration_records::notes::show(call)).await?)
+        }
+        (Method::Post, MIGRATION_NOTES_PATH) => {
+            return Box::pin(migration_records::notes::answer(call, body)).await.map(|()| None);
+        }
+        (Method::Get, DEPLOYMENT_ID_PATH) => {
+            call.caller.as_ref().ok_or_else(|| S3Error::from(Code::AccessDenied))?;
+            to_json(&call.store.deployment_id())
+        }
         (Method::Post, VERIFY_PATH) => {
             check(Action::Heal)?;
             call.notes.only_reads.set(Some(true));
@@ -403,6 +422,9 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             | PROFILE_PATH
             | BATCH_JOBS_PATH
             | MIGRATIONS_PATH
+            | MIGRATION_RECORDS_PATH
+            | MIGRATION_NOTES_PATH
+            | DEPLOYMENT_ID_PATH
             | MIGRATED_VERSION_PATH
             | BUCKETS_PATH
             | USAGE_HISTORY_PATH
@@ -466,6 +488,7 @@ fn refuse_unknown_parameters(call: &Call<'_>, path: &str) -> S3Result<()> {
         SNAPSHOTS_PATH => &["bucket", REMOVE_OLDER_PARAMETER],
         COMPRESSION_PATH => &["bucket", buckets_admin_api::KEEP_PARAMETER],
         unfinished_buckets::PATH => &["bucket"],
+        MIGRATION_NOTES_PATH => &["bucket", "source"],
         DISK_SPEED_PATH => &[BYTES_PARAMETER],
         ADMIT_PATH | DRAIN_PATH => &[NODE_PARAMETER],
         PROFILE_PATH => &[NODE_PARAMETER, SECONDS_PARAMETER],

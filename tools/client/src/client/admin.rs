@@ -547,7 +547,7 @@ impl AdminClient {
     }
 
     /// Sends a request like [`Self::send`], and parses the response as JSON.
-    fn ask<T: DeserializeOwned>(
+    pub(super) fn ask<T: DeserializeOwned>(
         &self,
         method: &str,
         path: &str,
@@ -559,7 +559,7 @@ impl AdminClient {
     }
 }
 
-fn to_json(request: &impl Serialize) -> Vec<u8> {
+pub(super) fn to_json(request: &impl Serialize) -> Vec<u8> {
     let Ok(json) = serde_json::to_vec(request) else { unreachable!("every request can be written as JSON") };
     json
 }

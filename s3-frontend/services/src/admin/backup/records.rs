@@ -6,6 +6,7 @@
 
 use super::format::{Record, Stage};
 use crate::admin::declared;
+use crate::admin::migration_records;
 use crate::admin::people;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -67,6 +68,7 @@ impl Kind {
             | "kms-key"
             | "sessions"
             | declared::KIND
+            | migration_records::KIND
             | RESTORE_RECORD
             | LAST_BACKUP_RECORD => Kind::NotCopied,
             kind if kind.starts_with("site") => Kind::NotCopied,

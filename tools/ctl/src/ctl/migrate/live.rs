@@ -214,6 +214,8 @@ impl Migration<'_> {
             keys,
             mirror: args.mirror,
             paused: args.paused,
+            source: Default::default(),
+            replace_source: false,
         })
     }
 

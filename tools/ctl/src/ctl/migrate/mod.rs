@@ -17,6 +17,7 @@ mod encryption;
 mod finish;
 mod free;
 pub(super) mod from_disks;
+pub(super) mod identity;
 mod key_plan;
 mod keys;
 pub(super) mod later_writes;

@@ -13,6 +13,7 @@ use crate::ctl::CtlError;
 use crate::ctl::configuration::notes::{note, with_notes};
 use crate::ctl::configuration::{Existing, Outcome, SourceBucket, copy_stored_users, stored_buckets};
 use crate::ctl::migrate::from_disks::check_stopped;
+use crate::ctl::migrate::identity::identity_of_drives;
 use buckets_admin_api::MigrationRequest;
 use buckets_client::{AdminClient, AdminClientError, retry};
 use buckets_minio_drives::Drives;
@@ -159,7 +160,8 @@ fn import_buckets(drives: &Drives, client: &AdminClient) -> Result<Import, CtlEr
             )));
         }
         import.problems.extend(problems);
-        client.change_migration(&MigrationRequest::BeginOnVolume { bucket: name.clone() })?;
+        let source = identity_of_drives(drives, name);
+        client.change_migration(&MigrationRequest::BeginOnVolume { bucket: name.clone(), source })?;
         import.buckets.push(name.clone());
         import.bucket_inodes.insert(name.clone(), drives.bucket_inodes(name));
     }

@@ -77,7 +77,7 @@ fn origin_of(bucket: &BucketInfo) -> Result<MigrationSource, ObjectError> {
 
 impl Store {
     /// Starts a live migration: the bucket, which must be empty, shows the objects of another server from now
-    /// on. If the bucket is already being migrated, only the access keys and `mirrors` are updated.
+    /// on. If the bucket is already being migrated, only the address, the access keys and `mirrors` are updated.
     pub async fn begin_migration(
         &self,
         bucket: &BucketInfo,

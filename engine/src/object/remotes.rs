@@ -272,14 +272,13 @@ impl Store {
         self.replace_record(&present, Some(self.checked(RemoteRecord::clone(&present), keys).await?)).await
     }
 
-    /// Replaces the credentials of a remote store. Fails with `Conflict` if `access` has a different address
-    /// than the store.
+    /// Replaces the address and the credentials of a remote store. The caller makes sure that the new address
+    /// leads to the same objects.
     pub(super) async fn change_access(&self, id: RemoteId, access: RemoteAccess) -> Result<(), ObjectError> {
-        if self.core.remote(id).await?.record.address == access.address {
-            self.change_keys(id, &access.keys).await
-        } else {
-            conflict("the bucket uses another remote store".into())
-        }
+        self.core.refresh_root().await?;
+        let present = self.core.remote(id).await?.record;
+        let next = RemoteRecord { address: access.address, ..RemoteRecord::clone(&present) };
+        self.replace_record(&present, Some(self.checked(next, &access.keys).await?)).await
     }
 
     /// If `is_draining` is true, starts moving all bodies of a tier back to the disks. If it is false, lets

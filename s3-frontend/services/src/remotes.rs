@@ -1,7 +1,8 @@
 //! Reports the state of remote stores to administrators and in metrics.
 
 use buckets_admin_api::{
-    Concern, GatewayCache, RemoteInfo, RemoteKind, RemoteLocation, RemoteUsage, ServerInfo, Severity,
+    Concern, GatewayCache, LEADS_TO_ANOTHER_STORE, LEADS_TO_ITSELF, RemoteInfo, RemoteKind, RemoteLocation,
+    RemoteUsage, ServerInfo, Severity,
 };
 use buckets_engine::api::{self, BucketRemote, Gateway, RemoteStatus};
 use buckets_engine::object::store::Store;
@@ -78,6 +79,12 @@ const DELETE_LOST_OBJECTS: &str = "make sure that all other stores answer, and d
 /// Returns a concern if the remote store cannot be used.
 fn of_failure(RemoteInfo { name, kind, failure, usage, location, .. }: &RemoteInfo) -> Option<Concern> {
     let cause = failure.as_ref()?;
+    if *kind == RemoteKind::Migration
+        && let Some(wrong) =
+            [LEADS_TO_ITSELF, LEADS_TO_ANOTHER_STORE].into_iter().find(|why| cause.contains(why))
+    {
+        return Some(of_wrong_address(name, wrong));
+    }
     let remove_tier = format!("bucketsctl tier remove {name} --force");
     let (severity, what, effect, if_gone) = match kind {
         RemoteKind::Tier if usage.is_some_and(|usage| usage.bytes == 0) => {
@@ -113,6 +120,25 @@ fn of_failure(RemoteInfo { name, kind, failure, usage, location, .. }: &RemoteIn
     let title = format!("{what} {name} cannot be used");
     let detail = format!("{effect}; the cause: {cause}; if it is gone for good: {if_gone}");
     Some(Concern { severity, title, detail, command: None, node: None, disk: None, is_job: false })
+}
+
+/// Returns the concern for a live migration whose address has been pointed away from the former server.
+fn of_wrong_address(bucket: &str, cause: &str) -> Concern {
+    let title =
+        format!("the live migration of the bucket {bucket} needs another address of its former server");
+    let detail = format!(
+        "{cause}, so what has not been copied yet cannot be read; keep the former server running, and repeat \
+         `bucketsctl migrate --live` with an address that still leads to that server"
+    );
+    Concern {
+        severity: Severity::Critical,
+        title,
+        detail,
+        command: None,
+        node: None,
+        disk: None,
+        is_job: false,
+    }
 }
 
 /// Returns a concern if the store of a tier keeps versions of deleted data.

@@ -14,7 +14,7 @@ use crate::s3::refusal::{is_late_error, s3_error};
 use crate::sigv4;
 use crate::stream::{self, ClientStream, TlsConfig};
 use crate::trust::Trust;
-use buckets_admin_api::AdminError;
+use buckets_admin_api::{AdminError, SENDER_HEADER};
 use redirect::Redirects;
 use std::fmt::Display;
 use std::io;
@@ -49,6 +49,8 @@ pub struct AdminClient {
     session_token: Option<String>,
     /// A description of where the credentials came from. It is added to the error if the server rejects them.
     origin: Option<String>,
+    /// The value of [`SENDER_HEADER`], if the server is the source of a migration.
+    sender: Option<String>,
     region: String,
     answer_timeout: Duration,
     /// The state for following redirects, or `None` if redirects are not followed.
@@ -115,10 +117,16 @@ impl AdminClient {
             is_anonymous: false,
             session_token: None,
             origin: None,
+            sender: None,
             region,
             answer_timeout: ANSWER_TIMEOUT,
             redirects: None,
         })
+    }
+
+    /// Returns a client whose requests fail if they reach the deployment with the id `destination`.
+    pub fn as_source_of(self, destination: String) -> AdminClient {
+        AdminClient { sender: Some(destination), ..self }
     }
 
     /// The URL of the server, such as `http://127.0.0.1:9000`.
@@ -234,7 +242,8 @@ impl AdminClient {
         let S3Request { method, path, query, headers, body } = *request;
         let AdminClient { authority: host, credentials, region, .. } = self;
         let token = self.session_token.as_deref().map(|token| ("x-amz-security-token", token));
-        let mut headers: Vec<_> = headers.iter().copied().chain(token).collect();
+        let sender = self.sender.as_deref().map(|sender| (SENDER_HEADER, sender));
+        let mut headers: Vec<_> = headers.iter().copied().chain(token).chain(sender).collect();
         // `accept-encoding` is not signed, because Google Cloud Storage and proxies rewrite that header.
         let to_sign: Vec<_> =
             headers.iter().copied().filter(|(name, _)| *name != "accept-encoding").collect();

@@ -151,7 +151,7 @@ impl Clients {
             return Ok(client.clone());
         }
         clients.retain(|_, (_, used)| used.elapsed() < UNUSED_AFTER);
-        let client = Arc::new(Client::new(access)?);
+        let client = Arc::new(Client::new(remote, access)?);
         clients.insert(remote, (client.clone(), Instant::now()));
         Ok(client)
     }
@@ -164,12 +164,14 @@ impl std::fmt::Debug for Client {
 }
 
 impl Client {
-    fn new(access: RemoteAccess) -> Result<Client, Failure> {
+    fn new(remote: RemoteId, access: RemoteAccess) -> Result<Client, Failure> {
         let read = RemoteLocation::from_address(&access.address).zip(RemoteKeys::from_text(&access.keys));
         let (location, keys) =
             read.ok_or(Failure::unavailable("this version cannot read its address or its keys"))?;
         let service = match location.service {
-            RemoteService::S3 => Service::S3(S3::new(&location, keys)?),
+            RemoteService::S3 => {
+                Service::S3(S3::new(remote, &location, RemoteLocation::source_in(&access.address), keys)?)
+            }
             RemoteService::Azure => Service::Azure(Azure::new(&location, keys)?),
             RemoteService::Gcs => Service::Google(Google::new(&location, keys)?),
             RemoteService::Volume => {

@@ -308,7 +308,7 @@ async fn serve_client<'a>(
     let Call { head, operation, resource, context, .. } = *call;
     let mut permit = None;
     let mut sender = None;
-    let mut result = match authenticate(call, body) {
+    let mut result = match super::own_requests::refuse(call).and_then(|()| authenticate(call, body)) {
         Ok(()) => {
             let result = match admit(shared, entry, call).await {
                 Ok(taken) => authorize_and_perform(routed, call, body, permit.insert(taken)).await,

@@ -26,6 +26,7 @@ mod minio_spelling;
 mod node_admin;
 pub mod op;
 mod options;
+mod own_requests;
 pub mod quota;
 mod redirect_options;
 mod replication_options;

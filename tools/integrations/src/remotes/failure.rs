@@ -3,6 +3,7 @@
 //! What must hold: a key counts as missing only if the store returns an error code that says so. A bare 404
 //! may refer to the bucket, or come from a proxy.
 
+use buckets_admin_api::{LEADS_TO_ITSELF, OWN_SOURCE_STATUS};
 use buckets_client::s3::refusal;
 use buckets_engine::api::{ObjectError, RemoteReply};
 use std::error::Error;
@@ -127,7 +128,7 @@ impl Failure {
                 400 => code.is_empty() || code.contains("Quota"),
                 403 => !OF_ALL_REQUESTS.contains(&&*code),
                 409 => code != "ContainerBeingDeleted",
-                status => !matches!(status, 401 | 404 | 407 | 408 | 429),
+                status => !matches!(status, 401 | 404 | 407 | 408 | OWN_SOURCE_STATUS | 429),
             },
             _ => false,
         };
@@ -167,6 +168,7 @@ impl From<Failure> for ObjectError {
 fn meaning(status: u16, code: &str) -> ObjectError {
     let said = if code.is_empty() { format!("HTTP {status}") } else { format!("HTTP {status} {code}") };
     let why = match (status, code) {
+        (OWN_SOURCE_STATUS, "" | "MisdirectedRequest") => LEADS_TO_ITSELF,
         (_, "NoSuchKey" | "NoSuchVersion" | "BlobNotFound") => return ObjectError::NoSuchKey,
         // Requested ranges lie within the object's known size, so a 416 (range not satisfiable) means that
         // the object has changed, just as a 412 does.
@@ -229,6 +231,7 @@ mod tests {
             (404, "", "unavailable: its answer is unexpected (HTTP 404)"),
             (404, "NoSuchBucket", "unavailable: its bucket does not exist"),
             (404, "ContainerNotFound", "unavailable: its bucket does not exist"),
+            (421, "", "unavailable: its address leads to this deployment itself"),
             (503, "SlowDown", "unavailable: it throttles"),
             (503, "ServerBusy", "unavailable: it throttles"),
             (429, "", "unavailable: it throttles"),

@@ -3,6 +3,7 @@
 //! `object_store` finds the credentials and signs the requests. We build the requests ourselves, because the
 //! paths of `object_store` cannot express every key, and it does not support versions, tags or locks.
 
+mod addresses;
 mod gateway;
 mod parts;
 
@@ -12,13 +13,14 @@ use super::listing::{self, Page, Pages, Query, unix_ms_of};
 use super::s3_headers::is_of_object;
 use super::transport::{self, Response, Transport, etag_of, in_path, token_of};
 use super::xml::Element;
+use addresses::Addresses;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use buckets_admin_api::{RemoteKeys, RemoteLocation};
+use buckets_admin_api::{RemoteKeys, RemoteLocation, SENDER_HEADER, SourceIdentity};
 use buckets_client::s3::PartList;
 use buckets_engine::api::{
-    ObjectError, ObjectLock, RemoteCondition, RemoteListing, RemoteObject, RemoteReply, RemoteRequest,
-    RemoteWrite, RemoteWritten, Retention, RetentionMode, S3Request, STORAGE_CLASS, TAGGING,
+    ObjectError, ObjectLock, RemoteCondition, RemoteId, RemoteListing, RemoteObject, RemoteReply,
+    RemoteRequest, RemoteWrite, RemoteWritten, Retention, RetentionMode, S3Request, STORAGE_CLASS, TAGGING,
 };
 use buckets_md5::Md5;
 use bytes::Bytes;
@@ -39,8 +41,9 @@ type Pairs<'a> = [(&'a str, &'a str)];
 
 pub(super) struct S3 {
     transport: Transport,
-    /// The URL of the bucket, without a trailing slash.
-    url: String,
+    addresses: Addresses,
+    /// The value of [`SENDER_HEADER`].
+    sender: String,
     region: String,
     /// The provider of credentials, or `None` if requests are sent unsigned.
     keys: Option<AwsCredentialProvider>,
@@ -57,7 +60,12 @@ pub(super) struct S3 {
 }
 
 impl S3 {
-    pub(super) fn new(location: &RemoteLocation, keys: RemoteKeys) -> Result<S3, Failure> {
+    pub(super) fn new(
+        remote: RemoteId,
+        location: &RemoteLocation,
+        source: SourceIdentity,
+        keys: RemoteKeys,
+    ) -> Result<S3, Failure> {
         let transport = Transport::new(&[])?;
         let bucket = in_path(&location.bucket);
         let region = location.region.clone().unwrap_or_else(|| "us-east-1".to_owned());
@@ -88,7 +96,8 @@ impl S3 {
                     token: None,
                 })))
             }
-            RemoteKeys::Environment => {
+            // The node's own credentials may go only to the one endpoint that `check_own_keys` checks.
+            RemoteKeys::Environment if source.addresses.len() <= 1 => {
                 transport::check_own_keys(location, "AWS_ENDPOINT_URL")?;
                 let builder =
                     AmazonS3Builder::from_env().with_bucket_name(&location.bucket).with_region(&region);
@@ -102,7 +111,8 @@ impl S3 {
         };
         Ok(S3 {
             transport,
-            url,
+            addresses: Addresses::new(url, &bucket, source),
+            sender: format!("{:016x}", remote.0),
             region,
             keys,
             storage_class: location.storage_class.clone(),
@@ -209,7 +219,7 @@ impl S3 {
         let headers: Vec<_> =
             headers.iter().copied().chain(md5.as_deref().map(|md5| ("content-md5", md5))).collect();
         let is_ascii = headers.iter().all(|(_, value)| value.is_ascii());
-        match self.transport.send(self.signed(method, key, query, &headers, body).await?).await {
+        match self.send_to_any(method, key, query, &headers, body).await {
             // Stores differ in how they sign non-ASCII header values, so this signature error does not mean
             // that the credentials are wrong.
             Err(Failure::Refused(403, code)) if !is_ascii && code == "SignatureDoesNotMatch" => {
@@ -227,13 +237,27 @@ impl S3 {
         headers: &Pairs<'_>,
         body: Bytes,
     ) -> Result<HttpRequest, Failure> {
+        self.signed_for(self.addresses.current_url(), method, key, query, headers, body).await
+    }
+
+    async fn signed_for(
+        &self,
+        url: &str,
+        method: Method,
+        key: &str,
+        query: &Pairs<'_>,
+        headers: &Pairs<'_>,
+        body: Bytes,
+    ) -> Result<HttpRequest, Failure> {
         // The HTTP client would resolve the path segments `.` and `..`, so the request would reach a
         // different key.
         if key.split('/').any(|segment| segment == "." || segment == "..") {
             return Err(Failure::unsupported("keys with . or .. between slashes"));
         }
+        let headers: Vec<_> =
+            headers.iter().copied().chain([(SENDER_HEADER, self.sender.as_str())]).collect();
         let mut request =
-            transport::request(method, &format!("{}/{}", self.url, in_path(key)), query, headers, body)?;
+            transport::request(method, &format!("{url}/{}", in_path(key)), query, &headers, body)?;
         if let Some(keys) = &self.keys {
             let keys = keys.get_credential().await.map_err(Failure::of_sign_in)?;
             self.sign(&mut request, &keys).ok_or_else(Failure::unusable_keys)?;

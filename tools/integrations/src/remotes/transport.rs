@@ -179,8 +179,7 @@ impl Transport {
     }
 
     async fn repeat(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
-        let is_conditional = !request.method().is_safe()
-            && CONDITIONS.iter().any(|name| request.headers().contains_key(*name));
+        let is_conditional = is_conditional_write(&request);
         let range_bytes = range_bytes(&request);
         let seconds = request.body().content_length() as u64 / WRITTEN_BYTES_PER_SECOND
             + range_bytes / READ_BYTES_PER_SECOND;
@@ -229,6 +228,10 @@ impl Transport {
         // success status is therefore reported as 500.
         Err(Failure::refused(if head.status.is_success() { 500 } else { head.status.as_u16() }, code))
     }
+}
+
+pub(super) fn is_conditional_write(request: &HttpRequest) -> bool {
+    !request.method().is_safe() && CONDITIONS.iter().any(|name| request.headers().contains_key(*name))
 }
 
 /// Returns whether the request is a CompleteMultipartUpload or a CopyObject. These requests take long, and

@@ -34,6 +34,7 @@ pub(crate) const STATUSES: &[(u16, &str)] = &[
     (412, "Precondition Failed"),
     (413, "Content Too Large"),
     (416, "Range Not Satisfiable"),
+    (421, "Misdirected Request"),
     (422, "Unprocessable Content"),
     (426, "Upgrade Required"),
     (431, "Request Header Fields Too Large"),

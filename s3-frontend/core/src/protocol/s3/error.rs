@@ -90,6 +90,7 @@ codes! {
     MaxPostPreDataLengthExceededError 400 "Your POST request fields preceding the upload file were too large."
     MetadataTooLarge 400 "Your metadata headers exceed the maximum allowed metadata size"
     MethodNotAllowed 405 "The specified method is not allowed against this resource."
+    MisdirectedRequest 421 "This address leads to the destination of the migration itself. Name an address that still leads to the source."
     MissingContentLength 411 "You must provide the Content-Length HTTP header."
     MissingRequestBodyError 400 "Request Body is empty"
     MissingSecurityHeader 400 "Your request was missing a required header"

@@ -226,7 +226,7 @@ def test_what_would_lose_data_or_show_keys_is_refused(minio, tmp_path):
         with Wire(node) as wire:
             assert wire.request("DELETE", "/new", headers={"x-minio-force-delete": "true"}).status in (400, 409, 501)
         assert [key for key, *_ in listed(ours, "new")[0]] == ["here", "there"]
-        assert "it is being migrated from" in migrate(node, node.endpoint, "--live", "--finish", status=1).stderr
+        assert "this deployment itself" in migrate(node, node.endpoint, "--live", "--finish", status=1).stderr
         assert post("migrations", {"finish": {"bucket": "new", "ignoreProblems": True}}, **as_user) == 403
         assert post("migrations", {"finish": {"bucket": "new", "ignoreProblems": True}}) == 204
         assert jobs(node)["new"]["state"] == "cancelled"
@@ -332,7 +332,7 @@ def test_rules_with_transitions_follow_once_their_class_exists(node, minio):
         add_tier(node)
         migrate(node, source.endpoint, "--finish")
         assert node.client().get_bucket_lifecycle_configuration(Bucket="photos")["Rules"] == [rule]
-        assert "changed" not in migrate(node, source.endpoint, "--finish").stdout
+        node.control("compare", source.endpoint, "--source-credentials", node.directory / "source.toml", check=True)
 
 
 @pytest.mark.long

@@ -272,12 +272,13 @@ def test_settings_that_act_on_objects_wait_until_problems_are_solved(nodes):
     migrate(*finish, problems=["unfinished/k", "--finish"])
     with refused(404, "NoSuchLifecycleConfiguration"):
         ours.get_bucket_lifecycle_configuration(Bucket="unfinished")
-    migrate(*finish, "--ignore-problems", problems=["unfinished/k"])
-    assert ours.get_bucket_lifecycle_configuration(Bucket="unfinished")["Rules"][0]["ID"] == "old"
     # The rules would act on the copies of another run.
     line, environment = command(*finish, "--ignore-problems")
-    said = run("bucketsctl", *(word for word in line if word != "--json"), environment=environment, timeout=120).stdout
+    done = run("bucketsctl", *(word for word in line if word != "--json"), environment=environment, timeout=120)
+    said = done.stdout
+    assert (done.returncode, [line.split(": ")[1] for line in done.stderr.splitlines()]) == (1, ["unfinished/k"])
     assert "finished despite" in said and "again" not in said, said
+    assert ours.get_bucket_lifecycle_configuration(Bucket="unfinished")["Rules"][0]["ID"] == "old"
 
 
 @pytest.mark.long

@@ -249,7 +249,7 @@ def test_everything_is_copied_and_the_drives_stay_as_they_are(written, node):
     assert summary == planned | {"isDryRun": False} and files(written.directory) == before
     assert {bucket: shown(ours, bucket) for bucket in written.buckets} == written.buckets
     assert sorted(shown(ours, "nested")) == sorted(written.nested)
-    assert from_disks(written.directory, node, "--finish")[0]["versions"] == 0
+    assert from_disks(written.directory, node, "--reopen")[0]["versions"] == 0
 
     assert ours.get_bucket_tagging(Bucket="history")["TagSet"] == [{"Key": "team", "Value": "a"}]
     assert ours.get_bucket_lifecycle_configuration(Bucket="history")["Rules"][0]["NoncurrentVersionExpiration"] == {"NoncurrentDays": 300}
@@ -341,7 +341,8 @@ def test_older_drives_do_not_replace_what_was_freed(drives, node):
         client_of(url).create_bucket(Bucket="plain")
         client_of(url).put_object(Bucket="plain", Key="replaced", Body=b"of another MinIO")
     from_disks(newer, node, *FREE, patterns=["minio"])
-    _, messages = from_disks(drives, node, "--bucket", "plain", *FREE, status=1)
+    assert "--replace-source" in from_disks(drives, node, "--bucket", "plain", *FREE, status=1)[1]["plain"]
+    _, messages = from_disks(drives, node, "--bucket", "plain", *FREE, "--replace-source", status=1)
     assert list(messages) == ["plain/replaced"] and "a newer one" in messages["plain/replaced"]
     assert node.client().get_object(Bucket="plain", Key="replaced")["Body"].read() == b"of another MinIO"
     assert len(list(drives.glob("d?/plain/replaced/xl.meta"))) == 6
@@ -459,6 +460,7 @@ def test_an_interrupted_removal_is_completed(written, drives, node, renamed, rem
 @pytest.mark.long
 def test_the_drives_and_the_server_are_the_same_source(written, drives, node):
     from_disks(drives, node, "--users", "--finish")
+    from_disks(drives, node, "--reopen")
     with run_minio(program("minio"), drives, "d{1...6}", **SETTINGS) as (url, _):
         (drives / "keys.toml").touch(0o600)
         (drives / "keys.toml").write_text(f'access_key = "{ACCESS_KEY}"\nsecret_key = "{SECRET_KEY}"\n')

@@ -66,6 +66,7 @@ def test_quotas_and_kms_keys_are_kept_and_excluded_prefixes_are_named(node, tmp_
         if way == "url":
             assert "its quota is set after the objects" in migrate(node, url).stderr
             migrate(node, url, "--finish")
+            migrate(node, url, "--reopen")
             again = migrate(node, url, "--finish")
             assert "quota" not in again.stdout
             said = again.stderr

@@ -240,9 +240,11 @@ def test_nothing_is_copied_while_the_search_for_live_migrations_is_throttled(des
 
     class Throttling(Service):
         def do_GET(self):
-            self.send_response(statuses.pop(0) if self.path.endswith("/migrations") else 404)
-            self.send_header("content-length", "0")
+            body = b'"id"' if self.path.endswith("/deployment-id") else b""
+            self.send_response(statuses.pop(0) if self.path.endswith("/migrations") else 200 if body else 404)
+            self.send_header("content-length", str(len(body)))
             self.end_headers()
+            self.wfile.write(body)
 
     with Throttling.run() as url:
         line, environment = command(url, destination)

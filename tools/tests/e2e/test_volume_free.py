@@ -233,14 +233,14 @@ def test_migrate_destroys_nothing_for_a_source_on_an_empty_damaged_or_outdated_d
         time.sleep(1)
         with minio(tmp_path, "unmounted") as theirs:
             theirs.create_bucket(Bucket="docs")
-            assert migrate_with_delete(theirs, node, tmp_path) == ["docs/report"]
+            assert migrate_with_delete(theirs, node, tmp_path, "--replace-source") == ["docs/report"]
         with minio(tmp_path, "outdated") as theirs:
-            assert migrate_with_delete(theirs, node, tmp_path) == ["docs/report"]
+            assert migrate_with_delete(theirs, node, tmp_path, "--replace-source") == ["docs/report"]
         assert body(ours, "docs", "report") == b"newer"
 
         with minio(tmp_path) as theirs:
             theirs.put_object(Bucket="docs", Key="second", Body=b"body")
-            assert migrate_with_delete(theirs, node, tmp_path) == []
+            assert migrate_with_delete(theirs, node, tmp_path, "--replace-source") == []
         (tmp_path / "d1/docs/second/xl.meta").write_bytes(b"damaged")
         with minio(tmp_path) as theirs:
             assert migrate_with_delete(theirs, node, tmp_path) == ["docs/second"]

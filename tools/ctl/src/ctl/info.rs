@@ -133,6 +133,11 @@ fn write_text(out: &mut dyn Write, server: &ServerState, rate: Option<&RepairRat
     }
     writeln!(out, "{}", stored_line(info))?;
     writeln!(out, "{}", backup_line(server.last_backup.as_ref(), unix_ms()))?;
+    if !server.migrations.is_empty() {
+        let finished = server.migrations.values().filter(|record| record.is_finished).count();
+        let open = server.migrations.len() - finished;
+        writeln!(out, "migrations of buckets: {finished} finished, {open} not finished")?;
+    }
     writeln!(
         out,
         "version {}, up {}, deployment {}, topology generation {}",

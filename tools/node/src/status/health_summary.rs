@@ -22,6 +22,7 @@ use std::collections::BTreeSet;
 /// says what happens without that level.
 const UNTIL_UPGRADE: &[(u16, &str)] = &[
     (12, "signing out of the console does not end the session"),
+    (12, "no new migration can begin"),
     (12, "the lasting keys of OpenID Connect lapse only if a period is set"),
     (12, "a start applies a change to a declared part only if it is a policy or membership that allows less"),
 ];

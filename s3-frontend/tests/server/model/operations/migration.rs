@@ -8,7 +8,9 @@ use crate::model::reading::WRITE;
 use crate::model::run::{Caller, Run, admin, describe, json_of};
 use crate::model::state::{Migration, Target, Versioning, key_name};
 use crate::model::stores::{keys, location};
-use buckets_admin_api::{FormerServer, LiveMigration, MIGRATIONS_PATH};
+use buckets_admin_api::{
+    BucketMigration, FormerServer, LiveMigration, MIGRATION_RECORDS_PATH, MIGRATIONS_PATH,
+};
 use buckets_engine::api::RemoteWrite;
 use serde_json::json;
 
@@ -33,6 +35,16 @@ pub fn begin_request(target: &Target, migration: Migration, paused: bool) -> Req
 fn former_server(run: &mut Run, target: &Target) -> Option<FormerServer> {
     let all: Vec<LiveMigration> = json_of(run.get(target.site, MIGRATIONS_PATH));
     all.into_iter().find(|migration| migration.bucket == target.bucket)?.from
+}
+
+/// Checks the record of a bucket's migration, whichever nodes have crashed while the migration began or ended.
+fn check_record(run: &mut Run, target: &Target, is_finished: bool) {
+    let path = format!("{MIGRATION_RECORDS_PATH}?bucket={}", target.bucket);
+    let known: BucketMigration = json_of(run.get(target.site, &path));
+    if known.keeps_records || !is_finished {
+        let state = known.record.map(|record| (record.is_live, record.is_finished));
+        assert_eq!(state, Some((true, is_finished)), "the record of {}", target.bucket);
+    }
 }
 
 /// Gives the former server of a bucket new objects, and returns the versions of each key.
@@ -88,6 +100,7 @@ pub fn migrate(run: &mut Run, target: &Target) -> Option<()> {
     let migration = if run.random.one_in(3) { Migration::Mirrored } else { Migration::Plain };
     let request = begin_request(target, migration, run.random.one_in(2));
     run.insist(target.site, &request).expect(204);
+    check_record(run, target, false);
     let bucket = run.state.bucket(target);
     bucket.migration = Some(migration);
     bucket.was_migrated = true;
@@ -126,6 +139,7 @@ pub fn finish(run: &mut Run, target: &Target) -> Option<()> {
             reply => Err(describe(&request, Some(&reply))),
         }
     });
+    check_record(run, target, true);
     let server = run.sites[target.site].stores.named(&target.bucket);
     let bucket = run.state.bucket(target);
     bucket.migration = None;

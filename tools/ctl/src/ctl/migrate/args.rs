@@ -1,10 +1,10 @@
 //! The command line of `bucketsctl migrate`, and the source that it names.
 
 use super::source::Source;
-use super::{ANSWER_TIMEOUT, from_disks};
+use super::{ANSWER_TIMEOUT, from_disks, pauses};
 use crate::ctl::output::Consent;
 use crate::ctl::{CtlError, ServerArgs, bucket_name};
-use buckets_client::AdminClient;
+use buckets_client::{AdminClient, AdminClientError, retry};
 use buckets_tools_node::keys::credentials::{self, CredentialsError};
 use std::path::{Path, PathBuf};
 
@@ -65,6 +65,10 @@ pub(super) struct TaskArgs {
     /// on
     #[arg(long, conflicts_with = "delete")]
     pub(super) live: bool,
+    /// A further URL of the source, such as another of its nodes, which this deployment uses when SOURCE fails;
+    /// may be repeated
+    #[arg(long, value_name = "URL", value_delimiter = ',', requires = "live")]
+    pub(super) source_address: Vec<String>,
     /// Also write the changes of applications to the source until --finish, so that the applications can
     /// switch back to the source
     #[arg(long, requires = "live")]
@@ -86,6 +90,14 @@ pub(super) struct TaskArgs {
     /// need. With --from-disks, also continue if a whole set or pool is missing
     #[arg(long, requires = "decisive")]
     pub(super) ignore_problems: bool,
+    /// Migrate buckets again whose migration was finished, as after a rehearsal. Objects that were deleted here
+    /// come back
+    #[arg(long)]
+    pub(super) reopen: bool,
+    /// Migrate buckets from this source although they came from another store, or although the source is not
+    /// known to be the same store. Its objects replace the copies that have the same keys
+    #[arg(long)]
+    pub(super) replace_source: bool,
     /// Change nothing, only say what would be done. The objects that would be copied are read, to find any
     /// that cannot be copied
     #[arg(long)]
@@ -96,7 +108,12 @@ pub(super) struct TaskArgs {
 }
 
 impl TaskArgs {
-    pub(super) fn open_source(&self, ca: Option<&Path>) -> Result<Source, CtlError> {
+    /// Opens the source of a migration into `destination`.
+    pub(super) fn open_source(
+        &self,
+        ca: Option<&Path>,
+        destination: &AdminClient,
+    ) -> Result<Source, CtlError> {
         let (Some(url), Some(file)) = (&self.source, &self.source_credentials) else {
             let drives = from_disks::open(&self.from_disks, self.source_kms_key.as_deref())?;
             from_disks::check_stopped(&drives, self.free_source)?;
@@ -105,6 +122,17 @@ impl TaskArgs {
             }
             return Ok(Source::Drives(drives));
         };
+        Ok(Source::Server(Box::new(self.connect(url, file, ca, destination)?)))
+    }
+
+    /// Returns a client for the source at `url`, whose requests fail if they reach `destination`.
+    pub(super) fn connect(
+        &self,
+        url: &str,
+        file: &Path,
+        ca: Option<&Path>,
+        destination: &AdminClient,
+    ) -> Result<AdminClient, CtlError> {
         let (keys, token) = credentials::load_foreign(file).map_err(|error| match error {
             CredentialsError::NotFound { path } => {
                 CtlError::Other(format!("{} does not exist", path.display()))
@@ -119,6 +147,9 @@ impl TaskArgs {
         }
         let source =
             source.with_session_token(token).following_redirects(ca).with_answer_timeout(ANSWER_TIMEOUT);
-        Ok(Source::Server(Box::new(source)))
+        let is_busy = |error: &AdminClientError| {
+            matches!(error, AdminClientError::Refused { .. }) && error.is_temporary()
+        };
+        Ok(source.as_source_of(retry(pauses(), is_busy, || destination.deployment_id())?))
     }
 }

@@ -73,12 +73,14 @@ pub(in crate::ctl) fn run(args: CompareArgs, out: &mut Output<'_>) -> Result<Exi
         dry_run: true,
         ..TaskArgs::default()
     };
-    let source = task.open_source(args.server.access.ca.as_deref())?;
+    let ca = args.server.access.ca.clone();
     let destination = args.server.connect()?.with_answer_timeout(ANSWER_TIMEOUT);
+    let source = task.open_source(ca.as_deref(), &destination)?;
     let migration = Migration {
         is_stopped: interruption(&[SIGINT, SIGTERM])?,
         ..Migration::new(&source, &destination, &task)
     };
+    migration.refuse_own_address()?;
     let buckets = source.buckets(task.bucket.clone(), &|name, why| migration.report(name, why))?;
     let after = args.after.as_deref().map_or(("", ""), |after| after.split_once('/').unwrap_or((after, "")));
     if args.after.is_some() && buckets.iter().all(|bucket| bucket.name != after.0) {

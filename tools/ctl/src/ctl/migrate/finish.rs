@@ -6,7 +6,6 @@
 //! - The command does not wait indefinitely for work that makes no progress, and it reports everything that
 //!   it leaves behind.
 
-use super::live::is_source;
 use super::{Migration, TaskArgs};
 use crate::ctl::CtlError;
 use crate::ctl::job::progress_of;
@@ -47,15 +46,16 @@ impl Migration<'_> {
         {
             self.report(name, "it is not in a live migration");
         }
-        // Whether any migration uses the source URL given on the command line. If none does, the user may
-        // have spelled the URL differently, so a bucket with another source URL may be reported as a problem
-        // instead of being skipped.
-        let is_source_known =
-            all.iter().filter_map(|live| live.from.as_ref()).any(|from| is_source(args, from));
+        // Whether any migration uses the source given on the command line. If none does, the user may have
+        // named a wrong address, so a bucket with another source may be reported as a problem instead of being
+        // skipped.
+        let is_source_known = all
+            .iter()
+            .any(|live| live.from.as_ref().is_some_and(|from| self.is_source(args, &live.bucket, from)));
         for LiveMigration { bucket, from, .. } in all {
             let ended = match from {
                 None => continue,
-                Some(from) if is_source(args, &from) => self.finish(args, &bucket),
+                Some(from) if self.is_source(args, &bucket, &from) => self.finish(args, &bucket),
                 Some(from) if args.bucket.is_empty() && (is_source_known || !is_all) => {
                     tell(format_args!(
                         "bucketsctl: {bucket}: left out, because it is being migrated from {}",

@@ -5,11 +5,14 @@
 
 use super::drive_reader::listed_time;
 use super::source::Source;
-use buckets_admin_api::{OWN_SOURCE_STATUS, SourceIdentity};
+use super::{Migration, TaskArgs};
+use crate::ctl::CtlError;
+use buckets_admin_api::{FormerServer, OWN_SOURCE_STATUS, SourceIdentity};
 use buckets_client::{AdminClient, AdminClientError, S3Connection, S3Request, element};
 use buckets_minio_drives::Drives;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::path::Path;
 
 /// What a server reveals about its identity to the keys that a migration has.
 #[derive(Default)]
@@ -22,8 +25,8 @@ pub(super) struct ServerIdentity {
 
 impl ServerIdentity {
     /// The identity of a server that does not answer.
-    pub(super) fn of_address(client: &AdminClient) -> ServerIdentity {
-        ServerIdentity { address: client.url().to_ascii_lowercase(), ..ServerIdentity::default() }
+    fn of_address(client: &AdminClient) -> ServerIdentity {
+        ServerIdentity { address: normalized(&client.url()), ..ServerIdentity::default() }
     }
 
     /// Asks a server. What the keys may not read stays unknown.
@@ -55,6 +58,12 @@ impl ServerIdentity {
         Ok(identity)
     }
 
+    /// Returns whether `other` is known to be the same store.
+    fn is_same(&self, other: &ServerIdentity) -> bool {
+        let mut buckets = self.created.keys().map(String::as_str).chain([""]);
+        buckets.any(|bucket| self.of_bucket(bucket).is_same(&other.of_bucket(bucket)))
+    }
+
     pub(super) fn of_bucket(&self, bucket: &str) -> SourceIdentity {
         SourceIdentity {
             deployment: self.deployment.clone(),
@@ -64,6 +73,11 @@ impl ServerIdentity {
     }
 }
 
+/// Returns a URL as the deployment stores it.
+fn normalized(url: &str) -> String {
+    url.trim_end_matches('/').to_ascii_lowercase()
+}
+
 /// Returns the identity of a bucket on MinIO's drives, which matches the identity that the running MinIO reports.
 pub(in crate::ctl) fn identity_of_drives(drives: &Drives, bucket: &str) -> SourceIdentity {
     SourceIdentity {
@@ -71,6 +85,101 @@ pub(in crate::ctl) fn identity_of_drives(drives: &Drives, bucket: &str) -> Sourc
         bucket_created: drives.created_unix_ns(bucket).map(listed_time),
         addresses: drives.roots().take(1).map(|root| root.display().to_string()).collect(),
     }
+}
+
+impl Migration<'_> {
+    /// Fails if the address of the source leads to the destination. A source that does not answer is no error
+    /// here, because a live migration can be ended without its source.
+    pub(super) fn refuse_own_address(&self) -> Result<(), CtlError> {
+        let Source::Server(client) = self.source else { return Ok(()) };
+        match ServerIdentity::fetch(client) {
+            Ok(identity) => drop(self.server_identity.set(identity)),
+            Err(AdminClientError::Refused { status: OWN_SOURCE_STATUS, .. }) => {
+                return Err(leads_here(client));
+            }
+            Err(_) => {}
+        }
+        Ok(())
+    }
+
+    fn server_identity(&self, client: &AdminClient) -> Result<&ServerIdentity, AdminClientError> {
+        if let Some(identity) = self.server_identity.get() {
+            return Ok(identity);
+        }
+        let identity = self.retry(|| ServerIdentity::fetch(client))?;
+        Ok(self.server_identity.get_or_init(|| identity))
+    }
+
+    /// Returns the identity of the source of a bucket.
+    pub(super) fn identity_of(&self, bucket: &str) -> Result<SourceIdentity, AdminClientError> {
+        Ok(match self.source {
+            Source::Server(client) => self.server_identity(client)?.of_bucket(bucket),
+            Source::Drives(drives) => identity_of_drives(drives, bucket),
+        })
+    }
+
+    /// Fails unless each `--source-address` of a run that begins live migrations leads to the source.
+    pub(super) fn check_further_addresses(&self, args: &TaskArgs, ca: Option<&Path>) -> Result<(), CtlError> {
+        let (Source::Server(first), Some(file), false) = (self.source, &args.source_credentials, args.finish)
+        else {
+            return Ok(());
+        };
+        for url in &args.source_address {
+            let client = args.connect(url, file, ca, self.destination)?;
+            let other = match ServerIdentity::fetch(&client) {
+                Err(AdminClientError::Refused { status: OWN_SOURCE_STATUS, .. }) => {
+                    return Err(leads_here(&client));
+                }
+                other => other?,
+            };
+            if !self.server_identity(first)?.is_same(&other) {
+                return Err(CtlError::Other(format!(
+                    "{url} is not known to lead to the same store as {}; check the address, and that the keys may list the buckets",
+                    first.url()
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the identity of a live migration's source with all its addresses. A run that names only one of the
+    /// addresses in `from`, the running migration, keeps the others.
+    pub(super) fn live_identity(
+        &self,
+        args: &TaskArgs,
+        bucket: &str,
+        from: Option<&FormerServer>,
+    ) -> Result<SourceIdentity, AdminClientError> {
+        let mut identity = self.identity_of(bucket)?;
+        let known = from.map_or(&[][..], |from| &from.source.addresses[..]);
+        let keeps_known = args.source_address.is_empty()
+            && !args.replace_source
+            && identity.addresses.iter().all(|address| known.contains(address));
+        for address in if keeps_known { known } else { &args.source_address[..] } {
+            let address = normalized(address);
+            if !identity.addresses.contains(&address) {
+                identity.addresses.push(address);
+            }
+        }
+        Ok(identity)
+    }
+
+    /// Returns whether the command names the source of a bucket's running live migration. If the source does not
+    /// answer, its address decides.
+    pub(super) fn is_source(&self, args: &TaskArgs, bucket: &str, from: &FormerServer) -> bool {
+        let Source::Server(client) = self.source else { return false };
+        let by_address = ServerIdentity::of_address(client);
+        let named = self.server_identity.get().unwrap_or(&by_address).of_bucket(bucket);
+        let is_replaced = args.replace_source && args.bucket.iter().any(|name| name == bucket);
+        !from.location.is_on_volume() && (named.is_same(&from.source) || is_replaced)
+    }
+}
+
+fn leads_here(client: &AdminClient) -> CtlError {
+    CtlError::Other(format!(
+        "{} leads to this deployment itself; name an address that still leads to the source",
+        client.url()
+    ))
 }
 
 impl Source {

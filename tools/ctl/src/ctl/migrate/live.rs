@@ -12,7 +12,7 @@ use crate::ctl::configuration::SourceBucket;
 use crate::ctl::listing::{Listing, Page};
 use crate::ctl::{CtlError, Output};
 use buckets_admin_api::{FormerServer, LiveMigration, MigrationRequest, RemoteKeys, RemoteLocation};
-use buckets_client::{AdminClient, AdminClientError};
+use buckets_client::AdminClientError;
 use buckets_tools_node::text::escape::tell;
 use buckets_tools_node::verdict::Exit;
 use serde::Serialize;
@@ -81,27 +81,36 @@ impl Migration<'_> {
         Ok(if is_interrupted || problems > 0 { Exit::Error } else { Exit::Ok })
     }
 
-    /// Returns the live migrations, running or finished, of the buckets that the command selects.
+    /// Returns the running live migrations of the buckets that the command selects, and the finished ones that
+    /// the command leaves out.
     pub(super) fn live_buckets(&self, args: &TaskArgs) -> Result<Vec<LiveMigration>, CtlError> {
         let mut all = match self.destination.migrations() {
-            // A plain copy does not require admin permissions, so a denied request only causes a warning.
+            // A plain copy needs no admin permissions. `admit` then refuses the buckets of live migrations.
             Err(AdminClientError::Refused { status: 403, code, .. })
                 if !args.live && code == "AccessDenied" =>
             {
-                tell(format_args!(
-                    "bucketsctl: without admin:ListTier, buckets of a live migration are not recognized; copying to one brings back deleted objects"
-                ));
                 Vec::new()
             }
             Err(error @ AdminClientError::Refused { .. }) if error.is_temporary() => {
                 self.retry(|| self.destination.migrations())?
             }
-            // An older server does not support this request, and has no live migrations.
-            Err(AdminClientError::Refused { status: 400..500, .. }) if !args.live => Vec::new(),
             all => all?,
         };
         all.retain(|live| args.bucket.is_empty() || args.bucket.contains(&live.bucket));
-        Ok(all)
+        // A finished bucket is left out only by a run that may continue or end other migrations. Otherwise its
+        // record decides, which may also say that the migration has been reopened.
+        let leaves_out = !args.reopen && (args.finish || all.iter().any(|live| live.from.is_some()));
+        let mut kept = Vec::new();
+        for live in all {
+            let is_reopened = || {
+                let known = self.retry(|| self.destination.migration_of(&live.bucket));
+                known.is_ok_and(|known| known.record.is_some_and(|record| !record.is_finished))
+            };
+            if live.from.is_some() || (leaves_out && !is_reopened()) {
+                kept.push(live);
+            }
+        }
+        Ok(kept)
     }
 
     /// Returns the source's buckets that the command selects, except those in `live`.
@@ -125,6 +134,7 @@ impl Migration<'_> {
         let (running, finished): (Vec<_>, Vec<_>) =
             self.live_buckets(args)?.into_iter().partition(|live| live.from.is_some());
         let mut buckets = self.other_buckets(args, &finished)?;
+        self.admit(args, &buckets)?;
         self.check_encryption(
             buckets.iter().filter(|bucket| running.iter().all(|live| live.bucket != bucket.name)),
         )?;
@@ -136,7 +146,7 @@ impl Migration<'_> {
         for bucket in buckets.iter_mut().take_while(|_| !self.is_stopped()) {
             let from =
                 running.iter().find(|live| live.bucket == bucket.name).and_then(|live| live.from.as_ref());
-            if let Err(why) = self.check_destination(args, &bucket.name, from) {
+            if let Err(why) = self.check_destination(&bucket.name, from) {
                 self.report(&bucket.name, why);
                 continue;
             }
@@ -155,7 +165,7 @@ impl Migration<'_> {
                 self.report(&bucket.name, "its migration has not begun, because it lacks settings; solve that, or add --ignore-problems");
                 continue;
             }
-            match self.begin(args, bucket) {
+            match self.begin(args, bucket, from) {
                 Ok(()) => begun.push(bucket.name.clone()),
                 Err(error) => self.report(&bucket.name, error),
             }
@@ -163,40 +173,38 @@ impl Migration<'_> {
         Ok(begun)
     }
 
-    /// Fails unless the bucket is new, empty, or being migrated from this source.
-    fn check_destination(
-        &self,
-        args: &TaskArgs,
-        bucket: &str,
-        from: Option<&FormerServer>,
-    ) -> Result<(), String> {
+    /// Fails unless the bucket is new, empty, or being migrated from a server.
+    fn check_destination(&self, bucket: &str, from: Option<&FormerServer>) -> Result<(), String> {
         if let Some(from) = from {
-            return if is_source(args, from) {
-                Ok(())
-            } else {
+            return if from.location.is_on_volume() {
                 Err(format!("it is being migrated from {}", from.location))
+            } else {
+                Ok(())
             };
         }
         let listing = Listing { bucket, has_versions: true, ..Listing::default() };
         match self.retry(|| Page::fetch(self.destination, &listing, None)) {
-            Ok(page) if page.versions.is_empty() => match [self.source.server().and_then(AdminClient::info), self.destination.info()] {
-                [Ok(there), Ok(here)] if there.deployment_id == here.deployment_id => Err("the source is this deployment itself".to_owned()),
-                _ => Ok(()),
-            },
+            Ok(page) if page.versions.is_empty() => Ok(()),
             Ok(_) => Err("it has objects here already; a live migration needs an empty bucket, so continue without --live".to_owned()),
             Err(AdminClientError::Refused { status: 404, .. }) => Ok(()),
             Err(error) => Err(error.to_string()),
         }
     }
 
-    fn begin(&self, args: &TaskArgs, bucket: &SourceBucket) -> Result<(), AdminClientError> {
+    fn begin(
+        &self,
+        args: &TaskArgs,
+        bucket: &SourceBucket,
+        from: Option<&FormerServer>,
+    ) -> Result<(), AdminClientError> {
         if self.is_dry_run {
             return Ok(());
         }
+        let source = self.live_identity(args, &bucket.name, from)?;
         let region =
             Some(bucket.location()).filter(|location| !location.is_empty()).unwrap_or(&args.source_region);
         let location = RemoteLocation {
-            endpoint: Some(endpoint(args)),
+            endpoint: source.addresses.first().cloned(),
             region: Some(region.to_owned()),
             bucket: bucket.name.clone(),
             ..RemoteLocation::default()
@@ -214,16 +222,22 @@ impl Migration<'_> {
             keys,
             mirror: args.mirror,
             paused: args.paused,
-            source: Default::default(),
-            replace_source: false,
+            source,
+            replace_source: args.replace_source,
         })
     }
 
-    /// Sends a migration request with retries. Status 409 is not retried, unless its code is
-    /// `OperationAborted`.
     pub(super) fn change(&self, request: &MigrationRequest) -> Result<(), AdminClientError> {
+        self.retry_change(|| self.destination.change_migration(request))
+    }
+
+    /// Sends a change with retries. Status 409 is not retried, unless its code is `OperationAborted`.
+    pub(super) fn retry_change(
+        &self,
+        send: impl Fn() -> Result<(), AdminClientError>,
+    ) -> Result<(), AdminClientError> {
         let is_final = |error: &AdminClientError| matches!(error, AdminClientError::Refused { status: 409, code, .. } if code != "OperationAborted");
-        self.retry(|| match self.destination.change_migration(request) {
+        self.retry(|| match send() {
             Err(error) if is_final(&error) => Ok(Err(error)),
             changed => changed.map(Ok),
         })?
@@ -237,17 +251,4 @@ pub(super) fn leave_out(live: &LiveMigration) {
         None => "its live migration was finished",
     };
     tell(format_args!("bucketsctl: {}: left out, because {why}", live.bucket));
-}
-
-/// The URL of the source, as the deployment stores it.
-fn endpoint(args: &TaskArgs) -> String {
-    args.source.as_deref().unwrap_or_default().trim_end_matches('/').to_owned()
-}
-
-/// Returns whether the source URL on the command line is the endpoint of `from`.
-pub(super) fn is_source(args: &TaskArgs, from: &FormerServer) -> bool {
-    from.location
-        .endpoint
-        .as_ref()
-        .is_some_and(|known| known.trim_end_matches('/').eq_ignore_ascii_case(&endpoint(args)))
 }

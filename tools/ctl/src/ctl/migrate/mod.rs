@@ -2,8 +2,9 @@
 //! and also copies MinIO's users. With `--live`, the deployment does the copying: see [`live`].
 //!
 //! What must hold:
-//! - The only state is the objects on both sides. A run can therefore be interrupted at any time, and the
-//!   next run copies the rest.
+//! - Only the objects on both sides say what is left to copy. A run can therefore be interrupted at any time,
+//!   and the next run copies the rest.
+//! - The deployment's [records] decide whether a run may touch a bucket.
 //! - Objects that other clients have written to the destination are preserved.
 //! - Anything that cannot be copied is reported immediately, and does not delay other objects.
 //! - `--finish` succeeds only after a [comparison] has found no difference.
@@ -20,6 +21,7 @@ mod drive_reader;
 mod dry_run;
 mod encryption;
 mod finish;
+pub(super) mod former_copies;
 mod free;
 pub(super) mod from_disks;
 pub(super) mod identity;
@@ -28,6 +30,7 @@ mod keys;
 pub(super) mod later_writes;
 mod live;
 mod read_back;
+mod records;
 mod removed_versions;
 mod source;
 mod space;
@@ -45,12 +48,13 @@ use buckets_admin_api::{FlushMode, LiveMigration};
 use buckets_client::{AdminClient, AdminClientError, retry};
 use buckets_tools_node::verdict::Exit;
 use comparison::{Comparison, Problems};
+use identity::ServerIdentity;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use source::Source;
 use std::fmt::Display;
 use std::io::{self, Write};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use summary::{Summary, Tally};
 
@@ -80,6 +84,8 @@ struct Migration<'a> {
     parallel: u16,
     /// Set when a signal interrupts the command.
     is_stopped: Arc<AtomicBool>,
+    /// The identity of the source, once a source that is a server has answered.
+    server_identity: OnceLock<ServerIdentity>,
     tally: Tally,
     comparison: Comparison,
     problems: Problems,
@@ -89,8 +95,10 @@ pub(super) fn run(
     MigrateArgs { task: args, server }: MigrateArgs,
     out: &mut Output<'_>,
 ) -> Result<Exit, CtlError> {
-    let source = args.open_source(server.access.ca.as_deref())?;
+    let ca = server.access.ca.clone();
+    let ca = ca.as_deref();
     let destination = server.connect()?.with_answer_timeout(ANSWER_TIMEOUT);
+    let source = args.open_source(ca, &destination)?;
     // Fails early if the destination flushes in the background. If the credentials may not query the state,
     // this check is skipped and the server rejects each copy instead.
     if destination.state().is_ok_and(|state| state.flush == FlushMode::Background) {
@@ -107,6 +115,8 @@ pub(super) fn run(
         is_stopped: interruption(&[SIGINT, SIGTERM])?,
         ..Migration::new(&source, &destination, &args)
     };
+    migration.refuse_own_address()?;
+    migration.check_further_addresses(&args, ca)?;
 
     if args.live {
         return migration.run_live(&args, out);
@@ -131,20 +141,30 @@ pub(super) fn run(
         None => source.buckets(args.bucket.clone(), &|name, why| migration.report(name, why))?,
     };
     migration.check_encryption(&found)?;
+    let mut records = migration.admit(&args, &found)?;
     if args.users {
         migration.show(source.copy_users(&destination, args.dry_run)?, out)?;
     }
     let mut buckets = Vec::new();
     for bucket in found {
-        if migration.apply_settings(&bucket, false, out)? {
+        if migration.apply_settings(&bucket, false, out)?
+            && migration.record_new_bucket(&mut records, &bucket.name)
+        {
             buckets.push(bucket);
         }
     }
     migration.copy_buckets(&buckets);
     if args.finish && !migration.is_stopped() {
         migration.finish_copy(&args, &live, buckets, out)?;
+        migration.record_end(&args, records)?;
     }
     migration.summarize(args.finish, args.finish && args.ignore_problems, began.elapsed(), out)
+}
+
+/// The pauses between the retries of a request.
+fn pauses() -> impl Iterator<Item = Duration> {
+    let longer = |pause: &Duration| Some((2 * *pause).max(PAUSE_MIN)).filter(|pause| *pause <= PAUSE_MAX);
+    std::iter::successors(Some(Duration::ZERO), longer)
 }
 
 impl<'a> Migration<'a> {
@@ -161,6 +181,7 @@ impl<'a> Migration<'a> {
             reads_twice: args.read_twice,
             parallel: args.parallel,
             is_stopped: Arc::default(),
+            server_identity: OnceLock::new(),
             tally: Tally::default(),
             comparison: Comparison::default(),
             problems: Problems::default(),
@@ -249,12 +270,10 @@ impl<'a> Migration<'a> {
     /// Retries a request with exponential backoff until the request succeeds, fails permanently or runs out
     /// of retries, or until the command is interrupted.
     fn retry<T>(&self, request: impl FnMut() -> Result<T, AdminClientError>) -> Result<T, AdminClientError> {
-        let longer = |pause: &Duration| Some((2 * *pause).max(PAUSE_MIN)).filter(|pause| *pause <= PAUSE_MAX);
-        let pauses = std::iter::successors(Some(Duration::ZERO), longer);
         let may_pass = |error: &AdminClientError| {
             error.is_temporary() && !matches!(error, AdminClientError::Unsuitable(_))
         };
-        retry(pauses, |error| may_pass(error) && !self.is_stopped(), request)
+        retry(pauses(), |error| may_pass(error) && !self.is_stopped(), request)
     }
 
     /// Adds `bytes` to the count of copied bytes. Fails if the command was interrupted.

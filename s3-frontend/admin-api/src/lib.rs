@@ -143,7 +143,7 @@ pub use migration::{
 pub use migration_records::{
     BucketMigration, DEPLOYMENT_ID_PATH, LEADS_TO_ANOTHER_STORE, LEADS_TO_ITSELF, MIGRATION_NOTES_PATH,
     MIGRATION_RECORDS_PATH, MigrationRecord, MigrationRecordChange, NOTE_CHANGES_MAX, NoteChange, Notes,
-    OWN_SOURCE_STATUS, SENDER_HEADER, SourceIdentity,
+    OWN_SOURCE_STATUS, SENDER_HEADER, SourceIdentity, wrong_address_in,
 };
 pub use new_disks::{ADMIT_PATH, DISKS_PARAMETER, DISPENSABLE_PATH, NEW_DISK_SETTINGS_PATH, NewDiskSettings};
 pub use notification_targets::{NOTIFICATION_TARGETS_PATH, NotificationTargetChange, NotificationTargetInfo};

@@ -25,6 +25,11 @@ pub const LEADS_TO_ITSELF: &str = "its address leads to this deployment itself";
 /// The failure of a migration's source whose address leads to a store with another identity.
 pub const LEADS_TO_ANOTHER_STORE: &str = "its address leads to another store";
 
+/// Returns the part of an error message that says that the address of a source leads somewhere else.
+pub fn wrong_address_in(error: &str) -> Option<&'static str> {
+    [LEADS_TO_ITSELF, LEADS_TO_ANOTHER_STORE].into_iter().find(|cause| error.contains(cause))
+}
+
 /// Everything by which a migration can recognize the store that a bucket comes from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -117,7 +122,8 @@ mod tests {
     fn the_strongest_shared_evidence_decides() {
         let identity = |text: &str| {
             let mut words = text.split(' ').map(|word| (word != "-").then(|| word.to_owned()));
-            let (deployment, bucket_created) = (words.next().unwrap(), words.next().unwrap());
+            let deployment = words.next().unwrap();
+            let bucket_created = words.next().unwrap();
             SourceIdentity { deployment, bucket_created, addresses: words.flatten().collect() }
         };
         for (one, other, is_same) in [

@@ -1,8 +1,8 @@
 //! Reports the state of remote stores to administrators and in metrics.
 
 use buckets_admin_api::{
-    Concern, GatewayCache, LEADS_TO_ANOTHER_STORE, LEADS_TO_ITSELF, RemoteInfo, RemoteKind, RemoteLocation,
-    RemoteUsage, ServerInfo, Severity,
+    Concern, GatewayCache, RemoteInfo, RemoteKind, RemoteLocation, RemoteUsage, ServerInfo, Severity,
+    wrong_address_in,
 };
 use buckets_engine::api::{self, BucketRemote, Gateway, RemoteStatus};
 use buckets_engine::object::store::Store;
@@ -80,8 +80,7 @@ const DELETE_LOST_OBJECTS: &str = "make sure that all other stores answer, and d
 fn of_failure(RemoteInfo { name, kind, failure, usage, location, .. }: &RemoteInfo) -> Option<Concern> {
     let cause = failure.as_ref()?;
     if *kind == RemoteKind::Migration
-        && let Some(wrong) =
-            [LEADS_TO_ITSELF, LEADS_TO_ANOTHER_STORE].into_iter().find(|why| cause.contains(why))
+        && let Some(wrong) = wrong_address_in(cause)
     {
         return Some(of_wrong_address(name, wrong));
     }

@@ -125,7 +125,7 @@ impl AdminClient {
     }
 
     /// Returns a client whose requests fail if they reach the deployment with the id `destination`.
-    pub fn as_source_of(self, destination: String) -> AdminClient {
+    pub fn for_migration_into(self, destination: String) -> AdminClient {
         AdminClient { sender: Some(destination), ..self }
     }
 

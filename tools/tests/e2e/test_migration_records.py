@@ -12,7 +12,7 @@ from errors import refused
 from other_stores import run_minio
 from programs import program
 from relay import Relay
-from test_live_migration import body_of, client_of, migrate
+from test_live_migration import body_of, client_of, jobs, migrate, wait_for_job
 from test_old_disks import opened
 from wire import Wire
 
@@ -191,8 +191,10 @@ def test_an_address_that_is_pointed_elsewhere_is_named_and_never_believed(node, 
         for ask in (lambda: ours.get_object(Bucket=bucket, Key="a"), lambda: ours.list_objects_v2(Bucket=bucket)):
             with refused(503):
                 ask()
-        detail = wait_until(concern, 60, node.info)["detail"]
-        assert "repeat `bucketsctl migrate --live` with an address" in detail and "--ignore-problems" not in detail
+        node.control("job", "resume", jobs(node)[bucket]["id"], check=True)
+        wait_for_job(node, bucket, lambda job: wrong in job.get("why", ""))
+        assert "repeat `bucketsctl migrate --live` with an address" in wait_until(concern, 60, node.info)["detail"]
+        assert not any("--ignore-problems" in one["detail"] for one in node.info()["attention"] if bucket in one["title"])
         for arguments in (live, (*live, "--finish", "--ignore-problems"), live[:2]):
             said = migrate(node, address, *arguments, status=1).stderr
             assert wrong == "another store" or f"{address} leads to this deployment itself" in said

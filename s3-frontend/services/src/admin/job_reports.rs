@@ -6,7 +6,7 @@
 use super::batch_jobs;
 use crate::batch::migration::{is_on_volume, job_id};
 use buckets_admin_api::{
-    BatchAction, BatchJob, BatchState, Concern, MIGRATION_LACKS_SPACE, ServerInfo, Severity,
+    BatchAction, BatchJob, BatchState, Concern, MIGRATION_LACKS_SPACE, ServerInfo, Severity, wrong_address_in,
 };
 use buckets_s3_core::server::call::Call;
 
@@ -17,6 +17,15 @@ pub(super) async fn with_jobs(call: &Call<'_>, mut info: ServerInfo) -> ServerIn
         let is_converted = bucket.as_ref().is_some_and(|bucket| is_on_volume(&call.store, bucket));
         let origin = bucket.and_then(|bucket| bucket.settings.migration_source());
         let is_needed = origin.is_some_and(|origin| job_id(origin) == job.id);
+        // The concern about the wrong address says how to go on. The job's concern would offer to give up.
+        let remotes = info.remotes.iter().filter(|remote| remote.name == job.task.objects.bucket);
+        if is_needed
+            && remotes
+                .filter_map(|remote| remote.failure.as_deref())
+                .any(|why| wrong_address_in(why).is_some())
+        {
+            continue;
+        }
         info.attention.extend(if is_needed && is_converted {
             of_conversion(&job)
         } else {

@@ -18,6 +18,7 @@ mod disk;
 mod event;
 mod first_files;
 mod format;
+mod former_copies;
 mod gateway;
 mod identity;
 mod ignored_settings;

@@ -185,6 +185,8 @@ pub(super) fn of_failing_work(info: &ServerInfo, failing: &FailingWork) -> Conce
     let delete = "if objects cannot be read, `bucketsctl verify` names them and says what brings them back; delete only those that \
                   are lost for good";
     let advice = match work.as_str() {
+        // The objects are intact at the source, and another concern says how to reach the source again.
+        _ if buckets_admin_api::wrong_address_in(error).is_some() => String::new(),
         work::RELOCATE => format!("; {delete}"),
         work::RECODE => revert_recoding(info).map_or_else(String::new, |revert| format!("; {delete}; {revert}")),
         work::QUEUE_MOVES | work::DROP_MOVED => format!("; {delete}; {REVERT_MOVES}"),

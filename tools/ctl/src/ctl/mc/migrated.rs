@@ -3,7 +3,7 @@
 //! on MinIO.
 
 use super::remote::{Remote, tolerate, with_retries};
-use crate::ctl::migrate::former_copies::has_migrated_objects;
+use crate::ctl::former_copies::has_migrated_objects;
 use buckets_client::AdminClientError;
 
 /// Stores a bucket's policy, unless the bucket was migrated from another server. Returns whether the policy

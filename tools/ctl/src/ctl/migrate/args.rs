@@ -1,10 +1,10 @@
 //! The command line of `bucketsctl migrate`, and the source that it names.
 
 use super::source::Source;
-use super::{ANSWER_TIMEOUT, from_disks, pauses};
+use super::{ANSWER_TIMEOUT, from_disks};
 use crate::ctl::output::Consent;
 use crate::ctl::{CtlError, ServerArgs, bucket_name};
-use buckets_client::{AdminClient, AdminClientError, retry};
+use buckets_client::AdminClient;
 use buckets_tools_node::keys::credentials::{self, CredentialsError};
 use std::path::{Path, PathBuf};
 
@@ -108,12 +108,7 @@ pub(super) struct TaskArgs {
 }
 
 impl TaskArgs {
-    /// Opens the source of a migration into `destination`.
-    pub(super) fn open_source(
-        &self,
-        ca: Option<&Path>,
-        destination: &AdminClient,
-    ) -> Result<Source, CtlError> {
+    pub(super) fn open_source(&self, ca: Option<&Path>) -> Result<Source, CtlError> {
         let (Some(url), Some(file)) = (&self.source, &self.source_credentials) else {
             let drives = from_disks::open(&self.from_disks, self.source_kms_key.as_deref())?;
             from_disks::check_stopped(&drives, self.free_source)?;
@@ -122,17 +117,11 @@ impl TaskArgs {
             }
             return Ok(Source::Drives(drives));
         };
-        Ok(Source::Server(Box::new(self.connect(url, file, ca, destination)?)))
+        self.open_server(url, file, ca)
     }
 
-    /// Returns a client for the source at `url`, whose requests fail if they reach `destination`.
-    pub(super) fn connect(
-        &self,
-        url: &str,
-        file: &Path,
-        ca: Option<&Path>,
-        destination: &AdminClient,
-    ) -> Result<AdminClient, CtlError> {
+    /// Opens the server at `url` with the keys in `file`.
+    pub(super) fn open_server(&self, url: &str, file: &Path, ca: Option<&Path>) -> Result<Source, CtlError> {
         let (keys, token) = credentials::load_foreign(file).map_err(|error| match error {
             CredentialsError::NotFound { path } => {
                 CtlError::Other(format!("{} does not exist", path.display()))
@@ -147,9 +136,6 @@ impl TaskArgs {
         }
         let source =
             source.with_session_token(token).following_redirects(ca).with_answer_timeout(ANSWER_TIMEOUT);
-        let is_busy = |error: &AdminClientError| {
-            matches!(error, AdminClientError::Refused { .. }) && error.is_temporary()
-        };
-        Ok(source.as_source_of(retry(pauses(), is_busy, || destination.deployment_id())?))
+        Ok(Source::Server(Box::new(source)))
     }
 }

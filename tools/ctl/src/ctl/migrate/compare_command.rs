@@ -73,9 +73,9 @@ pub(in crate::ctl) fn run(args: CompareArgs, out: &mut Output<'_>) -> Result<Exi
         dry_run: true,
         ..TaskArgs::default()
     };
-    let ca = args.server.access.ca.clone();
+    let source = task.open_source(args.server.access.ca.as_deref())?;
     let destination = args.server.connect()?.with_answer_timeout(ANSWER_TIMEOUT);
-    let source = task.open_source(ca.as_deref(), &destination)?;
+    let source = source.apart_from(&destination)?;
     let migration = Migration {
         is_stopped: interruption(&[SIGINT, SIGTERM])?,
         ..Migration::new(&source, &destination, &task)

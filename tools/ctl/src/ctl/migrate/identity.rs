@@ -5,10 +5,10 @@
 
 use super::drive_reader::listed_time;
 use super::source::Source;
-use super::{Migration, TaskArgs};
+use super::{Migration, TaskArgs, pauses};
 use crate::ctl::CtlError;
 use buckets_admin_api::{FormerServer, OWN_SOURCE_STATUS, SourceIdentity};
-use buckets_client::{AdminClient, AdminClientError, S3Connection, S3Request, element};
+use buckets_client::{AdminClient, AdminClientError, S3Connection, S3Request, element, retry};
 use buckets_minio_drives::Drives;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -125,10 +125,11 @@ impl Migration<'_> {
             return Ok(());
         };
         for url in &args.source_address {
-            let client = args.connect(url, file, ca, self.destination)?;
-            let other = match ServerIdentity::fetch(&client) {
+            let source = args.open_server(url, file, ca)?.apart_from(self.destination)?;
+            let client = source.server()?;
+            let other = match ServerIdentity::fetch(client) {
                 Err(AdminClientError::Refused { status: OWN_SOURCE_STATUS, .. }) => {
-                    return Err(leads_here(&client));
+                    return Err(leads_here(client));
                 }
                 other => other?,
             };
@@ -183,6 +184,16 @@ fn leads_here(client: &AdminClient) -> CtlError {
 }
 
 impl Source {
+    /// Makes each request to this source fail if the request reaches `destination`.
+    pub(super) fn apart_from(self, destination: &AdminClient) -> Result<Source, AdminClientError> {
+        let Source::Server(client) = self else { return Ok(self) };
+        let is_busy = |error: &AdminClientError| {
+            matches!(error, AdminClientError::Refused { .. }) && error.is_temporary()
+        };
+        let id = retry(pauses(), is_busy, || destination.deployment_id())?;
+        Ok(Source::Server(Box::new(client.for_migration_into(id))))
+    }
+
     /// Returns the name under which the deployment keeps the notes about the users of this source.
     pub(super) fn store_name(&self) -> Result<String, AdminClientError> {
         let identity = match self {

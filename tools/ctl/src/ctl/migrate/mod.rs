@@ -21,7 +21,6 @@ mod drive_reader;
 mod dry_run;
 mod encryption;
 mod finish;
-pub(super) mod former_copies;
 mod free;
 pub(super) mod from_disks;
 pub(super) mod identity;
@@ -97,8 +96,9 @@ pub(super) fn run(
 ) -> Result<Exit, CtlError> {
     let ca = server.access.ca.clone();
     let ca = ca.as_deref();
+    let source = args.open_source(ca)?;
     let destination = server.connect()?.with_answer_timeout(ANSWER_TIMEOUT);
-    let source = args.open_source(ca, &destination)?;
+    let source = source.apart_from(&destination)?;
     // Fails early if the destination flushes in the background. If the credentials may not query the state,
     // this check is skipped and the server rejects each copy instead.
     if destination.state().is_ok_and(|state| state.flush == FlushMode::Background) {

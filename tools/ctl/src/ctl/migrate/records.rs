@@ -6,10 +6,10 @@
 //! - A bucket has its record before the run copies an object into it.
 //! - No check is skipped. A caller who may not read a record may not write copies either.
 
-use super::former_copies::has_migrated_objects;
 use super::{Migration, TaskArgs};
 use crate::ctl::CtlError;
 use crate::ctl::configuration::SourceBucket;
+use crate::ctl::former_copies::has_migrated_objects;
 use buckets_admin_api::{BucketMigration, MigrationRecord, MigrationRecordChange, SourceIdentity};
 use buckets_client::AdminClientError;
 use std::collections::BTreeMap;

@@ -1,13 +1,10 @@
 //! Recognizes a migrated bucket by its objects, which needs neither a record nor admin permissions.
 
-use crate::ctl::listing::{Listing, Page, Version};
+use super::listing::{Listing, Page, Version};
 use buckets_client::{AdminClient, AdminClientError, element};
 
 /// Returns whether a bucket has objects that have `migrated_from` metadata or are older than the bucket.
-pub(in crate::ctl) fn has_migrated_objects(
-    client: &AdminClient,
-    bucket: &str,
-) -> Result<bool, AdminClientError> {
+pub(super) fn has_migrated_objects(client: &AdminClient, bucket: &str) -> Result<bool, AdminClientError> {
     let buckets = match client.send("GET", "/", &[], b"") {
         Err(AdminClientError::Refused { code, .. }) if code == "AccessDenied" => Vec::new(),
         buckets => buckets?,

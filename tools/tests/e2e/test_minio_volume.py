@@ -157,6 +157,8 @@ def test_everything_is_served_before_and_after_it_is_freed(node, written, tmp_pa
     assert minio_files(tmp_path) == before and "bucketsctl volume free" in attention(node)
     copied = run("bucketsctl", "migrate", "--from-disks", *node.folders, "--free-source", "--yes", environment=node.environment())
     assert copied.returncode == 1 and "in place" in copied.stderr
+    deployment = json.loads((tmp_path / "d1/.minio.sys/format.json").read_text())["id"]
+    assert node.info()["migrations"]["plain"]["source"]["deployment"] == deployment
 
     # The bodies that the pause holds up can be read back, but only from MinIO's files. If they were freed, the last check would fail.
     early = volume(node, "free", status=None)

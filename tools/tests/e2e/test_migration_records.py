@@ -16,13 +16,19 @@ from test_live_migration import body_of, client_of, jobs, migrate, wait_for_job
 from test_old_disks import opened
 from wire import Wire
 
-PUBLIC = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::rerun/*"}]}
+PUBLIC = {
+    "Version": "2012-10-17",
+    "Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::rerun/*"}],
+}
 
 
 @pytest.fixture(scope="module")
 def minios(tmp_path_factory):
     """Two MinIOs with the same keys."""
-    with run_minio(program("minio"), tmp_path_factory.mktemp("one")) as one, run_minio(program("minio"), tmp_path_factory.mktemp("two")) as two:
+    with (
+        run_minio(program("minio"), tmp_path_factory.mktemp("one")) as one,
+        run_minio(program("minio"), tmp_path_factory.mktemp("two")) as two,
+    ):
         yield one, two
 
 
@@ -58,7 +64,12 @@ def balancer(url):
 def admin(node, method, path, request=None, **keys):
     path, _, query = path.partition("?")
     with Wire(node, **keys) as wire:
-        answer = wire.request(method, f"/buckets/admin/v1/{path}", urllib.parse.parse_qsl(query), body=b"" if request is None else json.dumps(request).encode())
+        answer = wire.request(
+            method,
+            f"/buckets/admin/v1/{path}",
+            urllib.parse.parse_qsl(query),
+            body=b"" if request is None else json.dumps(request).encode(),
+        )
     return answer.status, json.loads(answer.body or "null")
 
 
@@ -159,7 +170,8 @@ def test_a_live_migration_uses_another_address_of_its_store_and_no_other_store(n
     for minio, body in zip(minios, (b"first", b"second"), strict=True):
         live = *fill(client_of(minio, node), "moving", body), "--live", "--paused"
     with balancer(minios[0].url) as (one, point_one), balancer(minios[0].url) as (two, point_two):
-        assert f"{minios[1].url} is not known to lead to the same store" in migrate(node, one, *live, "--source-address", minios[1].url, status=1).stderr
+        said = migrate(node, one, *live, "--source-address", minios[1].url, status=1).stderr
+        assert f"{minios[1].url} is not known to lead to the same store" in said
         migrate(node, one, *live, "--source-address", two)
         # A run that names no further addresses keeps them.
         migrate(node, one, *live)
@@ -241,7 +253,12 @@ def test_migrations_of_an_earlier_release_can_finish_but_no_new_one_begins(minio
         with Wire(node) as wire:
             assert wire.request("PUT", "/old-copied/earlier", body=b"first", headers={"x-buckets-migrated-from": "copy"}).status == 200
         keys = {"kind": "accessKey", "accessKey": ACCESS_KEY, "secretKey": SECRET_KEY}
-        begin = {"bucket": "old-served", "location": {"service": "s3", "endpoint": url, "bucket": "old-served"}, "keys": keys, "paused": True}
+        begin = {
+            "bucket": "old-served",
+            "location": {"service": "s3", "endpoint": url, "bucket": "old-served"},
+            "keys": keys,
+            "paused": True,
+        }
         assert admin(node, "POST", "migrations", {"begin": begin})[0] == 204
 
         assert "--reopen" in migrate(node, url, *copied, status=1).stderr

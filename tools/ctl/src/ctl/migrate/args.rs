@@ -68,6 +68,10 @@ pub(super) struct TaskArgs {
     /// on
     #[arg(long, conflicts_with = "delete")]
     pub(super) live: bool,
+    /// A further URL of the source, such as another of its nodes, which this deployment uses when SOURCE fails;
+    /// may be repeated
+    #[arg(long, value_name = "URL", value_delimiter = ',', requires = "live")]
+    pub(super) source_address: Vec<String>,
     /// Also write the changes of applications to the source until --finish, so that the applications can
     /// switch back to the source
     #[arg(long, requires = "live")]
@@ -93,6 +97,14 @@ pub(super) struct TaskArgs {
     /// copied nor reported. The search needs MinIO's right admin:InspectData
     #[arg(long, conflicts_with = "from_disks")]
     pub(super) lose_unlisted_keys: bool,
+    /// Migrate buckets again whose migration was finished, as after a rehearsal. Objects that were deleted here
+    /// come back
+    #[arg(long)]
+    pub(super) reopen: bool,
+    /// Migrate buckets from this source although they came from another store, or although the source is not
+    /// known to be the same store. Its objects replace the copies that have the same keys
+    #[arg(long)]
+    pub(super) replace_source: bool,
     /// Change nothing, only say what would be done. The objects that would be copied are read, to find any
     /// that cannot be copied
     #[arg(long)]
@@ -115,6 +127,11 @@ impl TaskArgs {
             }
             return Ok(Source::Drives(Box::new(drives)));
         };
+        self.open_server(url, file, ca)
+    }
+
+    /// Opens the server at `url` with the keys in `file`.
+    pub(super) fn open_server(&self, url: &str, file: &Path, ca: Option<&Path>) -> Result<Source, CtlError> {
         let (keys, token) = credentials::load_foreign(file).map_err(|error| match error {
             CredentialsError::NotFound { path } => {
                 CtlError::Other(format!("{} does not exist", path.display()))

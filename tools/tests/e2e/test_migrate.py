@@ -45,11 +45,12 @@ def command(source, destination, *arguments):
 
 
 def migrate(source, destination, *arguments, problems=()):
-    """Returns the summary. `problems`: what it must report, and nothing else but the policies that it has written out."""
+    """Returns the summary. `problems`: what it must report, and nothing else but rewritten policies and MinIO's origins."""
     line, environment = command(source, destination, *arguments)
     done = run("bucketsctl", *line, environment=environment, timeout=120)
     assert done.returncode == (1 if problems else 0), f"{done.stdout}\n{done.stderr}"
-    reported = [line.split(": ")[1] for line in done.stderr.splitlines() if "is changed to keep the access" not in line]
+    expected = ("is changed to keep the access", "CORS: MinIO allows all origins")
+    reported = [line.split(": ")[1] for line in done.stderr.splitlines() if not any(text in line for text in expected)]
     assert sorted(reported) == sorted(problems), done.stderr
     return json.loads(done.stdout)
 

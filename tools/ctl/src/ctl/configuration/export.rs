@@ -11,9 +11,8 @@ use buckets_client::{AdminClient, AdminClientError, retry};
 use buckets_s3::minio_format::buckets::add_missing_filters;
 use buckets_s3::minio_format::policy::translate_bucket_policy;
 use buckets_s3::setting_list::Extension;
-use buckets_tools_node::minio_cli::Environment;
 use buckets_tools_node::verdict::Exit;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -111,9 +110,6 @@ pub(in crate::ctl) fn export(args: ExportArgs, out: &mut Output<'_>) -> Result<E
     }
     if is_minio {
         translate_from_minio(&mut configuration.buckets);
-        note(
-            "buckets without CORS rules get a rule for all origins, because MinIO allows requests from all websites",
-        );
     }
     write_json(out, &configuration)?;
     Ok(Exit::Ok)
@@ -152,36 +148,10 @@ pub(super) fn is_of_minio(buckets: &Value) -> bool {
 
 /// Translates the settings of MinIO buckets so that they have the same effect in Buckets.
 pub(super) fn translate_from_minio(buckets: &mut BTreeMap<String, Bucket>) {
-    // If `MINIO_API_CORS_ALLOW_ORIGIN` limits the origins, add no CORS rule, because a bucket's rule would
-    // override that variable.
-    if Environment::load(&|name| std::env::var(name).ok()).is_ok_and(|minio| minio.limits_origins()) {
-        // This message is printed directly rather than recorded with `note`, because it describes no change:
-        // the buckets behave as they did in MinIO.
-        buckets_tools_node::text::escape::tell(
-            "bucketsctl: the buckets get no CORS rule for all origins, because MINIO_API_CORS_ALLOW_ORIGIN is set",
-        );
-    } else {
-        allow_all_websites(buckets);
-    }
     for (name, bucket) in buckets {
         let Some(settings) = &mut bucket.settings else { continue };
         translate_bucket_policy(name, settings).iter().for_each(|text| note(text));
         settings.get_mut("lifecycle").into_iter().for_each(add_missing_filters);
-    }
-}
-
-/// Adds a CORS rule for all origins to each bucket that has no CORS rules. For a bucket without rules, MinIO
-/// allows every origin by default, whereas Buckets allows none by default.
-fn allow_all_websites(buckets: &mut BTreeMap<String, Bucket>) {
-    let rule = json!({
-        "AllowedOrigin": "*",
-        "AllowedMethod": ["GET", "PUT", "POST", "DELETE", "HEAD"],
-        "AllowedHeader": "*",
-        "ExposeHeader": "*",
-    });
-    for bucket in buckets.values_mut() {
-        let settings = bucket.settings.get_or_insert_default();
-        settings.entry("cors".to_owned()).or_insert_with(|| json!({ "CORSRule": rule }));
     }
 }
 
@@ -468,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn buckets_of_minio_get_a_rule_for_all_websites() {
+    fn minio_is_recognized_by_the_owner_of_its_buckets() {
         let listed = |owner: &str| {
             let text = format!(
                 "<ListAllMyBucketsResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Owner><ID>{owner}</ID>\
@@ -477,14 +447,5 @@ mod tests {
             xml::to_json(text.as_bytes()).unwrap().1
         };
         assert!(is_of_minio(&listed(MINIO_OWNER)) && !is_of_minio(&listed("another")));
-        let own = Some([("cors".to_owned(), json!("own"))].into());
-        let own = Bucket { settings: own, ..Bucket::default() };
-        let mut buckets = BTreeMap::from([("a".to_owned(), Bucket::default()), ("b".to_owned(), own)]);
-        allow_all_websites(&mut buckets);
-        let cors = |bucket: &str| &buckets[bucket].settings.as_ref().unwrap()["cors"];
-        assert_eq!(cors("b"), "own");
-        let document = xml::to_xml("CORSConfiguration", cors("a"));
-        let text = String::from_utf8(document).unwrap();
-        assert!(text.contains("<CORSRule>") && text.contains("<AllowedOrigin>*</AllowedOrigin>"), "{text}");
     }
 }

@@ -208,11 +208,6 @@ impl SourceBucket {
         setting.is_some_and(|setting| setting["Rule"].get("ApplyServerSideEncryptionByDefault").is_some())
     }
 
-    /// Removes the CORS rules, so that the destination's default decides which origins may send requests.
-    pub(in crate::ctl) fn remove_cors(&mut self) {
-        self.bucket.settings.get_or_insert_default().remove("cors");
-    }
-
     /// Drops the snapshot schedule, and tells the user how to set it afterwards. A bucket cannot have
     /// snapshots during a live migration, and finishing such a migration does not read the source's settings
     /// again.

@@ -138,6 +138,7 @@ impl Migration<'_> {
         self.check_encryption(
             buckets.iter().filter(|bucket| running.iter().all(|live| live.bucket != bucket.name)),
         )?;
+        self.compare_origins(&buckets, true);
         if args.users {
             self.show(self.source.copy_users(self.destination, self.is_dry_run)?, out)?;
         }

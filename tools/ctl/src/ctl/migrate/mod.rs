@@ -28,6 +28,7 @@ mod key_plan;
 mod keys;
 pub(super) mod later_writes;
 mod live;
+mod origins;
 mod read_back;
 mod records;
 mod removed_versions;
@@ -142,6 +143,7 @@ pub(super) fn run(
     };
     migration.check_encryption(&found)?;
     let mut records = migration.admit(&args, &found)?;
+    migration.compare_origins(&found, args.finish);
     if args.users {
         migration.show(source.copy_users(&destination, args.dry_run)?, out)?;
     }

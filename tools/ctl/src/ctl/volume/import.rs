@@ -11,7 +11,7 @@
 use super::{failure, merge};
 use crate::ctl::CtlError;
 use crate::ctl::configuration::notes::{note, with_notes};
-use crate::ctl::configuration::{Existing, Outcome, SourceBucket, copy_stored_users, stored_buckets};
+use crate::ctl::configuration::{Existing, Outcome, copy_stored_users, stored_buckets};
 use crate::ctl::migrate::from_disks::check_stopped;
 use crate::ctl::migrate::identity::identity_of_drives;
 use buckets_admin_api::MigrationRequest;
@@ -120,7 +120,7 @@ fn import_buckets(drives: &Drives, client: &AdminClient) -> Result<Import, CtlEr
         note(&format!("only {} of MinIO's {} drives are read", drives.roots().count(), drives.expected()));
     }
     let reported = RefCell::new(Vec::new());
-    let mut buckets = stored_buckets(drives, Vec::new(), &|name, why| {
+    let buckets = stored_buckets(drives, Vec::new(), &|name, why| {
         reported.borrow_mut().push((name.to_owned(), why.to_string()))
     })?;
     for (name, why) in reported.into_inner() {
@@ -132,9 +132,6 @@ fn import_buckets(drives: &Drives, client: &AdminClient) -> Result<Import, CtlEr
         }
         import.problems.push(problem);
     }
-    // No CORS rules are stored, because the node already allows the same origins as MinIO did. A per-bucket
-    // rule would override later changes to `MINIO_API_CORS_ALLOW_ORIGIN`.
-    buckets.iter_mut().for_each(SourceBucket::remove_cors);
     for (done, bucket) in buckets.iter().enumerate() {
         if done % PROGRESS_BUCKETS == 0 {
             tracing::info!(done, all = buckets.len(), "importing MinIO's buckets");

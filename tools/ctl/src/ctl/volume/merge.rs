@@ -54,10 +54,7 @@ pub(super) fn run(volume: &Volume, client: &AdminClient) -> Result<(), CtlError>
     }
     let existing = creation_times(client)?;
     let mut buckets = Vec::new();
-    for mut bucket in
-        stored_buckets(&drives, Vec::new(), &|name, why| report(format!("bucket {name}: {why}")))?
-    {
-        bucket.remove_cors();
+    for bucket in stored_buckets(&drives, Vec::new(), &|name, why| report(format!("bucket {name}: {why}")))? {
         let is_known = known.contains(&bucket.name);
         if is_known
             && !existing

@@ -49,6 +49,9 @@ pub struct ServerState {
     /// The SFTP server of the responding node; `null` if that node does not serve SFTP.
     #[serde(default)]
     pub sftp: Option<SftpInfo>,
+    /// Whether the responding node follows MinIO where MinIO and AWS differ; `null` from an older node.
+    #[serde(default)]
+    pub is_as_minio: Option<bool>,
     /// The records of migrations, by bucket. Only a caller with `admin:ListTier` for a bucket sees its record.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub migrations: BTreeMap<String, MigrationRecord>,
@@ -85,6 +88,7 @@ impl ServerState {
             lacks_only_flushes,
             last_backup: None,
             sftp: None,
+            is_as_minio: None,
             migrations: BTreeMap::new(),
         }
     }

@@ -264,8 +264,9 @@ def test_a_quota_that_only_the_destination_has_stays(nodes):
 def test_settings_that_act_on_objects_wait_until_problems_are_solved(nodes):
     source, destination = nodes
     theirs, ours = (node.client() for node in nodes)
+    theirs.create_bucket(Bucket="unfinished")
+    migrate(source.endpoint, destination, "--bucket", "unfinished")
     for client, body in ((theirs, b"theirs"), (ours, b"ours")):
-        client.create_bucket(Bucket="unfinished")
         client.put_object(Bucket="unfinished", Key="k", Body=body)
     rule = {"ID": "old", "Status": "Enabled", "Filter": {"Prefix": ""}, "Expiration": {"Days": 7}}
     theirs.put_bucket_lifecycle_configuration(Bucket="unfinished", LifecycleConfiguration={"Rules": [rule]})
@@ -457,8 +458,8 @@ def test_keys_that_lose_their_rights_at_minio_lose_them_here(destination, minio)
     line, environment = command(source, destination, "--users")
     line.remove("--json")
     done = run("bucketsctl", *line, environment=environment, check=True)
-    assert "access key removed: MinIO does not have it" in done.stderr
-    for name, code in (("disabled", "InvalidAccessKeyId"), ("limited", "AccessDenied")):
+    assert "changed access key removed: disable" in done.stdout
+    for name, code in (("disabled", "InvalidAccessKeyId"), ("removed", "InvalidAccessKeyId"), ("limited", "AccessDenied")):
         with refused(403, code):
             destination.client(name, "secret-of-app").create_bucket(Bucket="new")
     assert "changed" not in run("bucketsctl", *line, environment=environment, check=True).stdout

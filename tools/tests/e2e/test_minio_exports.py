@@ -493,7 +493,7 @@ def test_an_older_archive_weakens_no_bucket(node, ours):
     assert replaced()[1:] == [("data", "lifecycle.xml"), ("locked", "object-lock.xml")]
 
 
-def test_migrate_and_apply_name_what_allows_more(node, ours, minio, tmp_path):
+def test_migrate_keeps_what_was_narrowed_and_apply_names_what_allows_more(node, ours, minio, tmp_path):
     everything, denial = statement("Allow", "s3:*"), statement("Deny", "s3:GetObject", "data/private")
     (tmp_path / "all.json").write_text(document(everything))
     (tmp_path / "deny.json").write_text(document(everything, denial))
@@ -509,7 +509,7 @@ def test_migrate_and_apply_name_what_allows_more(node, ours, minio, tmp_path):
 
     def migrate():
         notes = run("bucketsctl", *line, environment=environment, check=True).stderr
-        return set(re.findall("bucketsctl: (.*): this change allows more", notes))
+        return set(re.findall("bucketsctl: (.*): it differs from the source only by a change here", notes))
 
     assert migrate() == set()
     (tmp_path / "wide.json").write_text(node.control("export", check=True).stdout)
@@ -517,9 +517,10 @@ def test_migrate_and_apply_name_what_allows_more(node, ours, minio, tmp_path):
     (tmp_path / "narrow.json").write_text(node.control("export", check=True).stdout)
     ours.mc("admin user svcacct edit s app --policy deny.json")
     wider = {"policy staff: document", "user anna: policies", "bucket data: policy"}
-    assert migrate() == wider | {"access key app"}
-    assert migrate() == set()
+    assert migrate() == {"policy staff: document", "user anna: policies/staff", "bucket data: policy", "access key app: policy"}
+    assert node.control("export", check=True).stdout == (tmp_path / "narrow.json").read_text()
 
+    node.control("apply", tmp_path / "wide.json", check=True)
     narrowed = node.control("apply", tmp_path / "narrow.json", check=True).stdout
     assert "changed policy staff: document" in narrowed and "allows more" not in narrowed
     assert set(json.loads(node.control("apply", tmp_path / "wide.json", "--dry-run", "--json").stdout)["allowingMore"]) == wider

@@ -379,10 +379,12 @@ def test_they_work_as_at_minio_and_come_along(providers, tmp_path, kind):
             store = store_of(node, tmp_path)
             first, second = (node.beside("migrate", url, "--source-credentials", keys, "--users") for _ in range(2))
             assert "access key" in first and "changed" not in second
+            assert "done;" in node.beside("migrate", url, "--source-credentials", keys, "--users", "--finish")
             check(store)
         with Server("data") as node:
             done = run("bucketsctl", "migrate", url, "--source-credentials", keys, "--users", environment=node.start().environment())
             assert done.returncode == 0 and re.search("is left out: .* configured here", done.stderr), done
+            assert "done;" in node.beside("migrate", url, "--source-credentials", keys, "--users", "--finish")
         stop_minio(pid)
 
     with Server("data", **variables) as node:

@@ -270,6 +270,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             let mut state = ServerState::new(info, flush);
             state.last_backup = backup::last_backup(call);
             state.sftp = call.node_admin.sftp();
+            state.is_as_minio = Some(call.options.is_as_minio());
             state.migrations = Box::pin(migration_records::list_known(call)).await;
             to_json(&state)
         }

@@ -8,12 +8,12 @@ use super::archive::{self, Files};
 use super::policy::{BUILT_IN, differences, equals_builtin, translate_in_parts};
 use super::service_account::{ServiceAccount, SignOn, is_enabled};
 use buckets_admin_api::{
-    GroupDefinition, Identities, IdentityRequest, KeyInfo, PolicyDefinition, SsoKeyRequest, UserDefinition,
+    GroupDefinition, Identities, IdentityRequest, PolicyDefinition, SsoKeyRequest, UserDefinition,
 };
 use buckets_policy::PolicyKind;
 use buckets_s3_core::text_file::json::check_names;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -371,17 +371,35 @@ impl Export {
         self.users.contains_key(access_key) || self.service_accounts.contains_key(access_key)
     }
 
-    /// Whether `key` is the enabled local copy of a MinIO service account that has since been disabled in
-    /// MinIO, or whose policy or expiration has changed there. `caller` is the user who made the export.
-    pub fn is_outdated(&self, caller: &str, key: &KeyInfo) -> bool {
-        let Some(account) = self.service_accounts.get(&key.access_key) else { return false };
-        let policy = key.policy.as_deref().and_then(|text| serde_json::from_str::<Value>(text).ok());
-        let is_same = account.is_enabled()
-            && account.expires_unix_ms() == key.expires_unix_ms
-            && account.policy() == Ok(policy);
-        let is_copy = key.user.as_deref().unwrap_or(caller) == account.parent && !self.is_of_person(account);
-        key.is_enabled && is_copy && !is_same
+    /// Returns the secret of an access key if the key belongs to a person from an identity provider.
+    pub fn secret_of_person(&self, access_key: &str) -> Option<&str> {
+        self.service_accounts
+            .get(access_key)
+            .filter(|key| self.is_of_person(key))
+            .map(|key| key.secret_key.as_str())
     }
+
+    /// Returns the limits of all service accounts, keyed by access key. A key whose policy cannot be translated
+    /// counts as disabled.
+    pub fn key_limits(&self) -> BTreeMap<&str, KeyLimits> {
+        let limits = |key: &ServiceAccount| {
+            let policy = key.policy();
+            let enabled = key.is_enabled() && policy.is_ok();
+            KeyLimits { enabled, policy: policy.ok().flatten(), expires_unix_ms: key.expires_unix_ms() }
+        };
+        self.service_accounts.iter().map(|(access_key, key)| (access_key.as_str(), limits(key))).collect()
+    }
+}
+
+/// What restricts an access key, besides the permissions of its user.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct KeyLimits {
+    pub enabled: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires_unix_ms: Option<u64>,
 }
 
 fn with_policies<'a>((name, attached): (&'a String, &'a AttachedPolicies)) -> Option<(&'a str, &'a str)> {

@@ -59,10 +59,13 @@ async fn check_classes(call: &Call<'_>, classes: &[&str]) -> S3Result<()> {
     for class in present.iter().flat_map(|present| &present.rules).flat_map(classes_of) {
         unknown.remove(class);
     }
-    let Some(class) = unknown.first() else { return Ok(()) };
-    Err(Code::InvalidStorageClass.with_message(format!(
+    unknown.first().map_or(Ok(()), |class| Err(missing_class(class)))
+}
+
+pub(super) fn missing_class(class: &str) -> S3Error {
+    Code::InvalidStorageClass.with_message(format!(
         "The storage class of a transition must be that of a set or a tier, and {class} is neither: see `bucketsctl tier list`"
-    )))
+    ))
 }
 
 pub(crate) async fn put_bucket_lifecycle(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {

@@ -2,7 +2,7 @@
 
 use crate::protocol::json::to_json;
 use crate::protocol::limits::SMALL_XML_BYTES_MAX;
-use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::logging::Logging;
 use crate::server::authorize::Subject;
 use crate::server::call::Call;
@@ -27,6 +27,10 @@ pub(crate) async fn put_bucket_logging(call: &Call<'_>, body: &mut RequestBody<'
     Ok(call.empty(200))
 }
 
+pub(super) fn missing_target(target: &str) -> S3Error {
+    Code::InvalidTargetBucketForLogging.with_detail("TargetBucket", target)
+}
+
 /// Checks that the target bucket has the same owner, and that the caller may write to it. At AWS, the target
 /// must instead grant access to the logging service. Here the deployment writes the logs itself, so the
 /// caller who directs them to a bucket needs the permission.
@@ -35,7 +39,7 @@ async fn check_target(call: &Call<'_>, Logging { target, prefix, .. }: &Logging)
     match call.bucket_access(target).await {
         Ok(bucket) if bucket.info.owner == owner => {}
         Err(error) if error.code != Code::NoSuchBucket => return Err(error),
-        _ => return Err(Code::InvalidTargetBucketForLogging.with_detail("TargetBucket", target)),
+        _ => return Err(missing_target(target)),
     }
     call.check(Action::PutObject, Subject { bucket: target, key: prefix, version: None, is_new: true }).await
 }

@@ -49,6 +49,7 @@ pub(super) mod redirect;
 pub(crate) mod rename_object;
 pub(crate) mod restore_object;
 mod select_object;
+pub mod setting_checks;
 pub mod setting_documents;
 pub(crate) mod settings;
 pub mod snapshots;

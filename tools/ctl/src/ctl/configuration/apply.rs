@@ -651,20 +651,22 @@ fn suspend_after_lifecycle(changes: &mut [Change]) {
 /// Returns whether a setting has to be changed. The order of the grants in an access control list is ignored,
 /// because it has no meaning and the server chooses its own order. So is a disabled bucket key, which is the default.
 pub(super) fn differs(wanted: &Value, present: Option<&Value>) -> bool {
-    let normalized = |value: &Value| {
-        let mut value = value.clone();
-        if let Some(Value::Object(rule)) = value.get_mut("Rule") {
-            rule.retain(|name, value| name != "BucketKeyEnabled" || *value != "false");
-        }
-        if let Some(Value::Array(grants)) = value.pointer_mut("/AccessControlList/Grant") {
-            grants.sort_by_cached_key(|grant| {
-                let grantee = &grant["Grantee"];
-                [&grantee["ID"], &grantee["URI"], &grant["Permission"]].map(Value::to_string)
-            });
-        }
-        value
-    };
     present.is_none_or(|present| normalized(wanted) != normalized(present))
+}
+
+/// Returns a setting with sorted grants, and without a disabled bucket key.
+pub(super) fn normalized(value: &Value) -> Value {
+    let mut value = value.clone();
+    if let Some(Value::Object(rule)) = value.get_mut("Rule") {
+        rule.retain(|name, value| name != "BucketKeyEnabled" || *value != "false");
+    }
+    if let Some(Value::Array(grants)) = value.pointer_mut("/AccessControlList/Grant") {
+        grants.sort_by_cached_key(|grant| {
+            let grantee = &grant["Grantee"];
+            [&grantee["ID"], &grantee["URI"], &grant["Permission"]].map(Value::to_string)
+        });
+    }
+    value
 }
 
 /// The element of an encryption rule that lists the blocked encryption types.
@@ -798,7 +800,7 @@ pub(super) fn perform(
 }
 
 /// Returns the name of the root element of a setting's XML document.
-fn root_of(setting: &str) -> &'static str {
+pub(super) fn root_of(setting: &str) -> &'static str {
     match SETTINGS.iter().find(|known| known.name == setting).map(|known| known.api) {
         Some(Api::S3(root)) => root,
         _ => unreachable!("a file or a source has only the settings of the list, and not {setting}"),

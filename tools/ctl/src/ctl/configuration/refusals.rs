@@ -1,32 +1,83 @@
-//! Predicts, for a dry run of `bucketsctl migrate`, which changes the server would reject. Names, secrets and
-//! policies are validated with the server's own checks.
+//! Predicts which changes of a migration the server would reject, with the server's own checks.
 
-use super::apply::Action;
-use buckets_admin_api::{Definition, IdentityRequest};
-use buckets_client::AdminClientError;
+use super::apply::{Action, root_of};
+use super::xml;
+use buckets_admin_api::{
+    Definition, IdentityRequest, RemoteKind, Remotes, ReplicationTargetInfo, ServerState,
+};
+use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_engine::api::INTELLIGENT_TIERING;
 use buckets_identity::{IdentityError, check_access_key, check_name, check_new_policy, check_secret_key};
 use buckets_policy::PolicyKind;
-use serde_json::Value;
+use buckets_ring::MemberState;
+use buckets_s3::setting_checks::{self, Needed};
+use std::collections::BTreeSet;
+use std::sync::OnceLock;
 
-/// Elements of lifecycle rules that only MinIO supports.
-const ONLY_AT_MINIO: [&str; 3] =
-    ["/DelMarkerExpiration", "/AllVersionsExpiration", "/Expiration/ExpiredObjectAllVersions"];
+/// What a run knows about its destination. Each fact is fetched on first use, and is `None` if the caller may not
+/// read it. A change is not predicted to fail because of an unknown fact.
+#[derive(Default)]
+pub(super) struct Foresight {
+    /// The buckets that the run creates if they are missing.
+    buckets: BTreeSet<String>,
+    state: OnceLock<Option<ServerState>>,
+    remotes: OnceLock<Option<Remotes>>,
+    replication_targets: OnceLock<Option<Vec<ReplicationTargetInfo>>>,
+}
 
-/// Fails if `action` contains an invalid name, secret key or policy, or a lifecycle element that only MinIO
-/// supports. The server would reject such a change in any state. Other reasons for a rejection are not
-/// detected.
-pub(super) fn foresee(action: &Action) -> Result<(), AdminClientError> {
-    let checked = match action {
-        Action::Identity(request) | Action::Define(request) => check_identity(request),
-        Action::SetBucket { name, setting, value } if setting == "policy" => {
-            check_new_policy(&value.to_string(), PolicyKind::Bucket(name))
-        }
-        Action::SetBucket { setting, value, .. } if setting == "lifecycle" => {
-            return check_lifecycle(&value["Rule"]);
-        }
-        _ => Ok(()),
-    };
-    checked.map_err(|error| AdminClientError::Unsuitable(error.message))
+impl Foresight {
+    pub(super) fn new(buckets: BTreeSet<String>) -> Foresight {
+        Foresight { buckets, ..Foresight::default() }
+    }
+
+    /// Fails if `action` contains an invalid name, secret key, policy or setting, or names a storage class,
+    /// replication target or bucket that the destination lacks. Missing permissions are not detected.
+    pub(super) fn check(&self, client: &AdminClient, action: &Action) -> Result<(), AdminClientError> {
+        let checked = match action {
+            Action::Identity(request) | Action::Define(request) => {
+                check_identity(request).map_err(|error| error.message)
+            }
+            Action::SetBucket { name, setting, value } if setting == "policy" => {
+                check_new_policy(&value.to_string(), PolicyKind::Bucket(name)).map_err(|error| error.message)
+            }
+            Action::SetBucket { setting, value, .. } => {
+                let is_as_minio = self.state(client).and_then(|state| state.is_as_minio).unwrap_or(true);
+                let exists = |needed: Needed<'_>| self.exists(client, needed).unwrap_or(true);
+                setting_checks::check(setting, &xml::to_xml(root_of(setting), value), is_as_minio, &exists)
+            }
+            _ => Ok(()),
+        };
+        checked.map_err(AdminClientError::Unsuitable)
+    }
+
+    fn state(&self, client: &AdminClient) -> Option<&ServerState> {
+        self.state.get_or_init(|| client.state().ok()).as_ref()
+    }
+
+    fn exists(&self, client: &AdminClient, needed: Needed<'_>) -> Option<bool> {
+        Some(match needed {
+            Needed::StorageClass(class) => {
+                let remotes = self.remotes.get_or_init(|| client.remotes().ok()).as_ref()?;
+                let mut tiers = remotes.remotes.iter().filter(|remote| remote.kind == RemoteKind::Tier);
+                let mut sets =
+                    self.state(client)?.info.sets.iter().filter(|set| set.state == MemberState::Active);
+                tiers.any(|tier| tier.name == class && !tier.is_being_emptied)
+                    || sets.any(|set| set.class.as_deref() == Some(class))
+                    || class == INTELLIGENT_TIERING && remotes.intelligent_tiering.is_some()
+            }
+            Needed::ReplicationTarget(name) => {
+                let targets = self.replication_targets.get_or_init(|| client.replication_targets().ok());
+                targets.as_ref()?.iter().any(|target| target.name == name)
+            }
+            Needed::Bucket(name) => {
+                let location =
+                    || client.send("GET", &format!("/{}", escape_path(name)), &[("location", "")], b"");
+                self.buckets.contains(name)
+                    || !matches!(location(), Err(AdminClientError::Refused { status: 404, .. }))
+            }
+        })
+    }
 }
 
 fn check_identity(request: &IdentityRequest) -> Result<(), IdentityError> {
@@ -51,19 +102,5 @@ fn check_identity(request: &IdentityRequest) -> Result<(), IdentityError> {
             check_new_policy(&policy.document.to_string(), PolicyKind::Identity)
         }
         _ => Ok(()),
-    }
-}
-
-/// Fails if a lifecycle rule uses an element that only MinIO supports. `rules` is one rule or an array of
-/// rules.
-fn check_lifecycle(rules: &Value) -> Result<(), AdminClientError> {
-    if let Value::Array(rules) = rules {
-        return rules.iter().try_for_each(check_lifecycle);
-    }
-    let is_used =
-        |element: &&str| rules.pointer(element).is_some_and(|value| value != "" && value != "false");
-    match ONLY_AT_MINIO.into_iter().find(is_used) {
-        Some(element) => Err(AdminClientError::Unsuitable(format!("{} is not supported", &element[1..]))),
-        None => Ok(()),
     }
 }

@@ -50,7 +50,11 @@ impl ServerIdentity {
         if matches!(listed.header("server"), Some("MinIO" | "Buckets"))
             || element(&listed.body, "DisplayName").is_some_and(|name| name == "minio")
         {
-            let info = client.send("GET", "/minio/admin/v3/info", &[], b"").unwrap_or_default();
+            let info = match client.send("GET", "/minio/admin/v3/info", &[], b"") {
+                // Without its id, the source would get another record, which lacks what was removed here.
+                Err(error) if error.is_temporary() => return Err(error),
+                info => info.unwrap_or_default(),
+            };
             let info: Value = serde_json::from_slice(&info).unwrap_or_default();
             identity.deployment =
                 info["deploymentID"].as_str().filter(|id| !id.is_empty()).map(str::to_owned);

@@ -34,6 +34,11 @@ struct LiveSummary {
 impl Migration<'_> {
     /// Begins or finishes live migrations.
     pub(super) fn run_live(&self, args: &TaskArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+        if args.finish && args.users {
+            self.show(self.source.copy_users(self.destination, self.is_dry_run)?, out)?;
+        } else if args.finish {
+            self.compare_former_users();
+        }
         let buckets = if args.finish { self.finish_all(args, true)? } else { self.begin_all(args, out)? };
         let lacking_bytes = if args.finish { 0 } else { self.warn_of_lacking_space(&buckets) };
         let Summary { problems, is_interrupted, is_dry_run, .. } = self.summary();

@@ -21,6 +21,7 @@ mod drive_reader;
 mod dry_run;
 mod encryption;
 mod finish;
+mod former_users;
 mod free;
 pub(super) mod from_disks;
 pub(super) mod identity;
@@ -206,6 +207,9 @@ impl<'a> Migration<'a> {
             if args.users {
                 self.compare_users()?;
             }
+        }
+        if !args.users {
+            self.compare_former_users();
         }
         if self.is_stopped() {
             return Ok(());

@@ -19,7 +19,7 @@ impl Migration<'_> {
     /// Tells the operator if only one of the two servers allows all origins. If that server is the
     /// destination, and `is_last` says that applications switch after this run, that is a problem.
     pub(super) fn compare_origins(&self, buckets: &[SourceBucket], is_last: bool) {
-        if !buckets.iter().any(|bucket| bucket.may_be_of_minio) {
+        if !buckets.iter().any(SourceBucket::is_of_minio) {
             return;
         }
         let there = match self.source {

@@ -60,11 +60,12 @@ impl Source {
         destination: &AdminClient,
         is_dry_run: bool,
     ) -> Result<Vec<Outcome>, CtlError> {
+        let name = &self.store_name()?;
         match self {
-            Source::Server(client) => copy_users(client, destination, is_dry_run),
+            Source::Server(client) => copy_users(client, name, destination, is_dry_run),
             Source::Drives(drives) => {
                 let root = variable("MINIO_ROOT_USER").unwrap_or_default();
-                copy_stored_users(drives, &root, destination, Existing::Update, is_dry_run)
+                copy_stored_users(drives, name, &root, destination, Existing::Update, is_dry_run)
             }
         }
     }

@@ -73,7 +73,9 @@ fn run(volume: &Volume, client: &AdminClient) -> Result<(), CtlError> {
         import.users_unreadable = drives.identities().err().map(|error| error.to_string());
         if import.users_unreadable.is_none() {
             let root = &client.credentials().access_key;
-            import.problems.extend(problems_of(copy_stored_users(&drives, root, client, existing, false)?)?);
+            let source = identity_of_drives(&drives, "");
+            let outcomes = copy_stored_users(&drives, source.name(), root, client, existing, false)?;
+            import.problems.extend(problems_of(outcomes)?);
         }
         let mut ignored = ignored_settings(&drives).map_err(failure)?;
         ignored.retain(|setting| !import.problems.contains(setting));

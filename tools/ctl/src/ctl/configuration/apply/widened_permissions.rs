@@ -1,5 +1,5 @@
-//! Determines which changes widen the permissions of an existing policy, bucket policy, user, group, role or
-//! key.
+//! Determines which changes widen the permissions of an existing policy, bucket policy, user, group or
+//! role.
 //!
 //! What must hold:
 //! - In case of doubt, a change counts as widening.
@@ -7,7 +7,7 @@
 
 use super::{Action, Change};
 use crate::ctl::configuration::Configuration;
-use buckets_admin_api::{Definition, GroupDefinition, IdentityRequest, KeyInfo};
+use buckets_admin_api::{Definition, GroupDefinition, IdentityRequest};
 use buckets_policy::BUILTIN_POLICIES;
 use buckets_s3::minio_format::widening::Statements;
 use serde_json::{Value, json};
@@ -23,33 +23,14 @@ pub(in crate::ctl::configuration) fn among(
     changes.iter().filter(is_wider).map(|change| change.what.clone()).collect()
 }
 
-/// Returns the descriptions of the changes that recreate one of the `replaced` keys with a wider policy or a
-/// later expiry.
-pub(in crate::ctl::configuration) fn among_keys(changes: &[Change], replaced: &[KeyInfo]) -> Vec<String> {
-    let is_wider = |change: &&Change| {
-        let Action::Identity(IdentityRequest::AddKey { access_key, policy, expires_unix_ms, .. }) =
-            &change.action
-        else {
-            return false;
-        };
-        let Some(key) = replaced.iter().find(|key| Some(&key.access_key) == access_key.as_ref()) else {
-            return false;
-        };
-        let has_wider_policy = match (&key.policy, policy) {
-            (Some(before), Some(after)) => {
-                Statements::of([before]).widening(&Statements::of([after])).is_some()
-            }
-            (before, _) => before.is_some(),
-        };
-        has_wider_policy || expires_unix_ms.unwrap_or(u64::MAX) > key.expires_unix_ms.unwrap_or(u64::MAX)
-    };
-    changes.iter().filter(is_wider).map(|change| change.what.clone()).collect()
-}
-
 /// Returns whether an action widens the permissions of an existing policy, bucket policy, user, group or
 /// role. Returns `None` if the action creates something new. Also returns `None` for all other actions,
 /// including changes to ACLs and public access blocks.
-fn allows_more(action: &Action, wanted: &Configuration, present: &Configuration) -> Option<bool> {
+pub(in crate::ctl::configuration) fn allows_more(
+    action: &Action,
+    wanted: &Configuration,
+    present: &Configuration,
+) -> Option<bool> {
     let policy_of = |bucket: &str| {
         let settings = present.buckets.get(bucket)?.settings.as_ref();
         Some(settings.and_then(|settings| settings.get("policy")).unwrap_or(&Value::Null))
@@ -87,7 +68,8 @@ fn allows_more(action: &Action, wanted: &Configuration, present: &Configuration)
     )
 }
 
-fn is_wider(before: &Value, after: &Value) -> bool {
+/// Returns whether the policy document `after` may allow something that `before` does not.
+pub(in crate::ctl::configuration) fn is_wider(before: &Value, after: &Value) -> bool {
     Statements::of([before.to_string()]).widening(&Statements::of([after.to_string()])).is_some()
 }
 

@@ -104,7 +104,7 @@ fn of_settings(
 }
 
 /// Removes the defaults that the server adds to a document: rule ids, and flags that are `false`.
-fn without_defaults(value: &Value) -> Value {
+pub(in crate::ctl::configuration) fn without_defaults(value: &Value) -> Value {
     match value {
         Value::Array(items) => items.iter().map(without_defaults).collect(),
         Value::Object(fields) => fields

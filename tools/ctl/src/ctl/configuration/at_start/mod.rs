@@ -20,13 +20,13 @@
 
 mod bucket_updates;
 mod buckets;
-mod comparison;
+pub(super) mod comparison;
 mod declaration;
 mod failures;
 mod history;
 mod identities;
 mod keys;
-mod parts;
+pub(super) mod parts;
 mod report;
 mod sites;
 

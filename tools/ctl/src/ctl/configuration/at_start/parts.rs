@@ -15,10 +15,10 @@ const LISTS: [&str; 2] = ["groups", "policies"];
 const MAPS: [&str; 3] = ["inlinePolicies", "settings", "tags"];
 
 #[derive(Clone, Default, PartialEq)]
-pub(super) struct Parts(pub(super) BTreeMap<String, Value>);
+pub(in crate::ctl::configuration) struct Parts(pub(in crate::ctl::configuration) BTreeMap<String, Value>);
 
 impl Parts {
-    pub(super) fn split(item: &impl Serialize) -> Parts {
+    pub(in crate::ctl::configuration) fn split(item: &impl Serialize) -> Parts {
         let mut parts = BTreeMap::new();
         let Value::Object(fields) = json!(item) else { unreachable!("each kind of item is a struct") };
         for (field, value) in fields {
@@ -37,7 +37,7 @@ impl Parts {
     }
 
     /// Returns the item that has these parts. All other fields of the item have their default values.
-    pub(super) fn join<T: DeserializeOwned>(&self) -> T {
+    pub(in crate::ctl::configuration) fn join<T: DeserializeOwned>(&self) -> T {
         let mut lists: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         let mut item = Value::Object(Map::new());
         for (part, value) in &self.0 {
@@ -57,7 +57,7 @@ impl Parts {
     }
 
     /// Gives `part` the form that it has in `wanted`.
-    pub(super) fn adopt(&mut self, part: &str, wanted: &Parts) {
+    pub(in crate::ctl::configuration) fn adopt(&mut self, part: &str, wanted: &Parts) {
         match wanted.0.get(part) {
             Some(value) => self.0.insert(part.to_owned(), value.clone()),
             None => self.0.remove(part),

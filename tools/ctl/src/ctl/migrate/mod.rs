@@ -22,6 +22,7 @@ mod drive_reader;
 mod dry_run;
 mod encryption;
 mod finish;
+mod former_users;
 mod free;
 pub(super) mod from_disks;
 pub(super) mod identity;
@@ -29,6 +30,7 @@ mod key_plan;
 mod keys;
 pub(super) mod later_writes;
 mod live;
+mod origins;
 mod read_back;
 mod records;
 mod removed_versions;
@@ -148,6 +150,7 @@ pub(super) fn run(
     };
     migration.check_encryption(&found)?;
     let mut records = migration.admit(&args, &found)?;
+    migration.compare_origins(&found, args.finish);
     if args.users {
         migration.show(source.copy_users(&destination, args.dry_run)?, out)?;
     }
@@ -215,6 +218,9 @@ impl<'a> Migration<'a> {
             if args.users {
                 self.compare_users()?;
             }
+        }
+        if !args.users {
+            self.compare_former_users();
         }
         if self.is_stopped() {
             return Ok(());

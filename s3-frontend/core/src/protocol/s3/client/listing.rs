@@ -1,7 +1,9 @@
 //! Parses the responses to ListObjects, ListObjectsV2 and ListObjectVersions.
 //!
-//! What must hold: a truncated document, or a document that is not a listing, is an error and is never
-//! mistaken for an empty bucket.
+//! What must hold:
+//! - A truncated document, or a document that is not a listing, is an error and is never mistaken for an
+//!   empty bucket.
+//! - The next page skips no key, whether or not the server has URL-encoded its marker.
 
 use crate::protocol::s3::xml::reader::referenced_character;
 use percent_encoding::percent_decode_str;
@@ -153,12 +155,12 @@ impl Listing {
         // Not every server URL-encodes keys, so decode them only if the response declares an encoding.
         if field("EncodingType").is_some_and(|encoding| !encoding.trim().is_empty()) {
             let keys = listing.entries.iter_mut().map(|entry| &mut entry.key);
-            for key in keys.chain(&mut listing.folders).chain(&mut next_key) {
-                // AWS and MinIO write a space as `+`.
-                let bytes: Vec<u8> = percent_decode_str(&key.replace('+', " ")).collect();
+            for key in keys.chain(&mut listing.folders) {
+                let bytes = url_decoded(key);
                 listing.has_invalid_key |= str::from_utf8(&bytes).is_err();
                 *key = String::from_utf8_lossy(&bytes).into_owned();
             }
+            next_key = next_key.map(|sent| listing.key_of_marker(sent));
         }
         if !listing.is_truncated {
             return Ok(listing);
@@ -176,6 +178,26 @@ impl Listing {
         }
         Ok(listing)
     }
+
+    /// Returns the key that the marker `sent` names, in a listing that declares an encoding. Older releases of
+    /// Ceph encode the keys but not the marker, so the keys of the page decide whether to decode the marker.
+    fn key_of_marker(&self, sent: String) -> String {
+        let Ok(decoded) = String::from_utf8(url_decoded(&sent)) else { return sent };
+        let listed = || self.entries.iter().map(|entry| &entry.key).chain(&self.folders);
+        let readings = [&sent, &decoded];
+        // A marker normally names the last key of the page.
+        let named = listed().filter(|key| readings.contains(key)).max();
+        // MinIO encodes its marker, and appends the state of its listing to the key.
+        let of_minio = || decoded.contains("[minio_cache:").then_some(&decoded);
+        // Of the readings that do not lead back into this page, the smaller one cannot skip a key.
+        let smaller = || readings.into_iter().filter(|reading| listed().all(|key| key <= *reading)).min();
+        named.or_else(of_minio).or_else(smaller).unwrap_or(&decoded).clone()
+    }
+}
+
+fn url_decoded(text: &str) -> Vec<u8> {
+    // AWS and MinIO write a space as `+`.
+    percent_decode_str(&text.replace('+', " ")).collect()
 }
 
 fn is_true(text: &str) -> bool {
@@ -352,6 +374,38 @@ mod tests {
             <Contents><Key> a&amp;b </Key><Size>1</Size></Contents></ListBucketResult>";
         let Page { entries, next, .. } = Page::read(document).unwrap();
         assert_eq!((entries[0].key.as_str(), next.unwrap().key.as_str()), (" a&b ", " a&b "));
+    }
+
+    #[test]
+    fn a_marker_skips_no_key_whether_or_not_it_is_encoded() {
+        for (keys, marker, expected) in [
+            ("h%253A1", "h%3A1", "h%3A1"),
+            ("h%253A1", "h%253A1", "h%3A1"),
+            ("h%3A1", "h%3A1", "h:1"),
+            ("a%2Bb", "a+b", "a+b"),
+            ("a+b", "a+b", "a b"),
+            ("a%25FF", "a%FF", "a%FF"),
+            // Both readings are keys of the page.
+            ("h%253A h%3A", "h%3A", "h:"),
+            ("a+b a%2Bb", "a+b", "a+b"),
+            // The marker is not a key of the page.
+            ("h%253A1", "h%3A2", "h%3A2"),
+            ("h%3A1", "h%3A2", "h:2"),
+            ("", "h%3A2", "h%3A2"),
+            ("a", "a%5Bminio_cache%3Av2%2Creturn%3A%5D", "a[minio_cache:v2,return:]"),
+        ] {
+            let version = |key| format!("<Version><Key>{key}</Key><Size>1</Size></Version>");
+            let versions: String = keys.split_whitespace().map(version).collect();
+            let document = format!(
+                "<ListVersionsResult><EncodingType>url</EncodingType><IsTruncated>true</IsTruncated>\
+                 <NextKeyMarker>{marker}</NextKeyMarker>{versions}</ListVersionsResult>"
+            );
+            assert_eq!(
+                Page::read(document.as_bytes()).unwrap().next.unwrap().key,
+                expected,
+                "{keys} {marker}"
+            );
+        }
     }
 
     #[test]

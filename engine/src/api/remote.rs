@@ -270,7 +270,7 @@ pub enum RemoteRequest {
         version: Option<String>,
         /// The reply includes the body if the body is at most this long.
         body_bytes_max: u64,
-        /// Whether to also fetch the object's tags and the size of its first part, which a migration needs.
+        /// Whether to also fetch the object's tags and the sizes of its parts, which a migration needs.
         is_migrated: bool,
     },
     /// Reads a range of a body. The reply is [`RemoteReply::Bytes`].
@@ -424,8 +424,9 @@ pub struct RemoteObject {
     pub is_encrypted: bool,
     /// With SSE-KMS, the id of the object's key in the remote store.
     pub kms_key_id: Option<String>,
-    /// The size of the first part, if the object was uploaded in parts and the request asked for this size.
-    pub first_part_bytes: Option<u64>,
+    /// The sizes of the parts in which the object was uploaded. Empty if the request did not ask for the sizes,
+    /// or if the store does not report them.
+    pub part_sizes: Vec<u64>,
     /// The object's checksum, if it has one and the request asked for it.
     pub checksum: Option<Checksum>,
     /// The algorithm and kind of the object's checksum, as reported by a listing.

@@ -225,8 +225,18 @@ async fn describe(
     // The ETag is not used to verify a body from a volume, because the volume verifies its own bytes and its
     // ETags may come from other servers.
     let is_md5 = etag.kind == ETagKind::Md5 && !there.is_encrypted && !is_on_volume;
-    let is_intact = |body: &Bytes| !is_md5 || md5::Md5::digest(body)[..] == etag.digest;
-    let inline = there.body.take().filter(|body| !body.is_empty() && encryption.is_none() && is_intact(body));
+    let inline = match there.body.take().filter(|body| !body.is_empty() && encryption.is_none()) {
+        Some(body) if is_on_volume => Some(body),
+        Some(body) if is_md5 => (md5::Md5::digest(&body)[..] == etag.digest).then_some(body),
+        // The ETag cannot confirm this body, so a second read has to.
+        Some(body) => {
+            let (version, token) = (listed.id.clone(), Some(there.token.clone()));
+            let read = RemoteRequest::Read { key: key.to_owned(), version, token, range: 0..there.size };
+            let again = remote.ask(core, read).await.and_then(|reply| remote.bytes_of(reply, there.size));
+            again.ok().filter(|again| *again == body)
+        }
+        None => None,
+    };
     let form = RemoteForm::Native {
         key: key.to_owned(),
         version: listed.id.clone(),
@@ -291,19 +301,22 @@ async fn new_key(
     }
 }
 
-/// Divides a remote body into as many parts as its ETag indicates, or, if the ETag has no part count, into
-/// enough parts for `PART_BYTES_MAX`. All parts but the last are assumed to be as long as the first part on
-/// the source server. If that length is unknown or impossible, the body is divided evenly.
+/// Divides a remote body into the parts in which it was uploaded. If their sizes are unknown or impossible, the
+/// body is divided evenly: into as many parts as its ETag indicates, or, if the ETag has no part count, into
+/// enough parts for `PART_BYTES_MAX`.
 fn extents_of(there: &RemoteObject, etag: ETag) -> Vec<Extent> {
+    let sizes = &there.part_sizes;
+    if sizes.len() == usize::from(etag.parts())
+        && sizes.iter().all(|size| (1..=PART_BYTES_MAX).contains(size))
+        && sizes.iter().sum::<u64>() == there.size
+    {
+        return sizes.iter().copied().map(Extent::plain).collect();
+    }
     let count = match etag.parts() {
         0 => there.size.div_ceil(PART_BYTES_MAX),
         parts => u64::from(parts).min(there.size),
     };
-    let fits = |first: &u64| {
-        (1..=PART_BYTES_MAX).contains(first)
-            && (1..=PART_BYTES_MAX).contains(&there.size.saturating_sub((count - 1) * first))
-    };
-    let each = there.first_part_bytes.filter(fits).unwrap_or(there.size / count);
+    let each = there.size / count;
     (1..count).map(|_| each).chain([there.size - (count - 1) * each]).map(Extent::plain).collect()
 }
 

@@ -17,8 +17,8 @@ use base64::prelude::BASE64_STANDARD;
 use buckets_admin_api::{RemoteKeys, RemoteLocation};
 use buckets_client::s3::PartList;
 use buckets_engine::api::{
-    ObjectError, ObjectLock, RemoteCondition, RemoteListing, RemoteObject, RemoteReply, RemoteRequest,
-    RemoteWrite, RemoteWritten, Retention, RetentionMode, S3Request, STORAGE_CLASS, TAGGING,
+    ObjectLock, RemoteCondition, RemoteListing, RemoteObject, RemoteReply, RemoteRequest, RemoteWrite,
+    RemoteWritten, Retention, RetentionMode, S3Request, STORAGE_CLASS, TAGGING,
 };
 use buckets_md5::Md5;
 use bytes::Bytes;
@@ -340,20 +340,7 @@ impl S3 {
                 .headers
                 .extend((!tags.is_empty()).then(|| (TAGGING.to_owned(), transport::query_of(&tags))));
         }
-        if object.token.split_once('-').is_some_and(|(_, parts)| parts != "1") {
-            object.first_part_bytes = match self.ask(Method::HEAD, of, &[("partNumber", "1")], &[]).await {
-                Ok(part) => part.header("content-length").and_then(|length| length.parse().ok()),
-                // Not every store supports requests by part number. The size of the first part then stays
-                // unknown.
-                Err(failure)
-                    if failure.has_status(400)
-                        || !matches!(ObjectError::from(failure.clone()), ObjectError::Unavailable(_)) =>
-                {
-                    None
-                }
-                Err(failure) => return Err(failure),
-            };
-        }
+        object.part_sizes = self.part_sizes(of, &object.token, object.size).await?;
         Ok(())
     }
 

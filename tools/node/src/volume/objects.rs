@@ -50,7 +50,7 @@ pub(super) fn described(version: &Version, object: &Object) -> Result<RemoteObje
         lock: lock_of(object)?,
         is_encrypted: object.headers.contains_key("x-amz-server-side-encryption"),
         kms_key_id: object.headers.get("x-amz-server-side-encryption-aws-kms-key-id").cloned(),
-        first_part_bytes: object.parts.first().copied(),
+        part_sizes: object.parts.clone(),
         ..listed(version)
     };
     described.headers.extend(headers_of(object)?);

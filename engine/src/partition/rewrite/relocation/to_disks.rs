@@ -1,11 +1,14 @@
 //! Writes the misplaced parts of a record to the disks of a storage class.
+//!
+//! What must hold: bytes from the source server of a migration are committed only if they match the object's
+//! ETag, or if two reads have returned the same bytes. A source volume verifies its own bytes.
 
 use super::examine::Misplaced;
 use super::pieces::{self, Piece, Pieces, PiecesStream, Source};
 use crate::api::{
-    BodyError, BodySource, ChecksumAlgorithm, CopyForm, ETagDigest, ObjectError, ReservedSpace,
+    BodyError, BodySource, ChecksumAlgorithm, CopyForm, ETag, ETagDigest, ObjectError, ReservedSpace,
 };
-use crate::body::block_reader::BlockReader;
+use crate::body::block_reader::{BlockReader, BlockStream};
 use crate::body::compression::CompressingStream;
 use crate::body::encryption::{DataKey, EncryptingBody};
 use crate::chunk::{Located, drop_part, lenders, write_part};
@@ -14,13 +17,13 @@ use crate::core::background::backlog::Work;
 use crate::core::background::priority::{Class, Pacer};
 use crate::core::led_partitions::latches::KeyLatch;
 use crate::core::raft::groups::Lead;
-use crate::digest::BodyDigest;
+use crate::digest::{BodyDigest, multipart_md5};
 use crate::marks::{self, Mark};
 use crate::net::message::Refusal;
 use crate::partition::classes::Location;
 use crate::partition::proposal::Proposal;
 use crate::partition::references;
-use crate::partition::rewrite::{check_disks, commit_copies, leave_at};
+use crate::partition::rewrite::{check_disks, commit_copies, leave_at, settle};
 use crate::partition::version::KeyView;
 use crate::placement::migration_room;
 use crate::records::manifest::{BodyPart, ChunkOwner, Manifest, Part, RemoteForm};
@@ -38,6 +41,98 @@ const BATCH_BYTES: u64 = 64 << 20;
 const BATCH_PARTS_MAX: usize = 128;
 /// This many adjacent bytes of a large body go to the same partition.
 const SPREAD_BYTES: u64 = 128 << 20;
+/// The size of the largest multipart body that is fetched from a source server in one batch, and so read only
+/// once.
+const ONE_BATCH_BYTES_MAX: u64 = 1 << 30;
+
+/// How the bytes of a piece are checked while they are written.
+#[derive(Clone, Copy)]
+enum Check {
+    /// The reader of the piece verifies the bytes.
+    ByReader,
+    /// The bytes must have this MD5.
+    Md5([u8; 16]),
+    /// The MD5 of the bytes is returned, and the caller checks it.
+    ByCaller,
+}
+
+/// Returns the ETag of the object that `piece` belongs to, if the piece is read from the source server of a
+/// migration. The flag tells whether that ETag is the MD5 of exactly this piece.
+fn etag_at_source(core: &Core, piece: &Piece) -> Option<(ETag, bool)> {
+    let Source::Stored(Located::Remote(part), _) = &piece.source else { return None };
+    let RemoteForm::Native { token, has_md5, .. } = &part.body().form else { return None };
+    let is_md5 = *has_md5 && piece.extent.size == part.body().stored_len();
+    core.remote_on_volume(part.remote).is_none().then(|| (ETag::of_token(token), is_md5))
+}
+
+/// Returns the check for a piece that is committed without the rest of its body. If no ETag states the MD5 of
+/// the piece, this reads the piece to compute the MD5.
+async fn check_of(core: &Rc<Core>, piece: &Piece) -> Result<Check, Refusal> {
+    match etag_at_source(core, piece) {
+        None => Ok(Check::ByReader),
+        Some((etag, true)) => Ok(Check::Md5(etag.digest)),
+        Some((_, false)) => {
+            let mut digest = BodyDigest::new(ETagDigest::Md5, None, ChecksumAlgorithm::Md5);
+            let mut blocks = PiecesStream::new(core, [piece]);
+            while let Some(block) = blocks.next().await? {
+                for slice in block.chunks(64 << 10) {
+                    digest.update(slice);
+                    core.env.yield_if_needed().await;
+                }
+            }
+            Ok(Check::Md5(digest.finish(None, None)?.etag.digest))
+        }
+    }
+}
+
+/// Fetches a whole multipart body from the source server of a migration, and commits it in one batch if the
+/// MD5s of its parts yield its ETag. Returns false, and keeps nothing, if the body has to move piece by piece
+/// instead: it is too large or too slow for one batch, space is short, or it does not match its ETag.
+async fn move_multipart_body(core: &Rc<Core>, group: GroupId, body: &Misplaced) -> Result<bool, Refusal> {
+    let [Some(part)] = &body.parts[..] else { return Ok(false) };
+    if part.remote().is_none() || part.body_len() > ONE_BATCH_BYTES_MAX {
+        return Ok(false);
+    }
+    let mut pieces = Pieces::new(core, &body.owner);
+    let first = pieces.at(Some(part), 0).await?;
+    let Some((etag, _)) = etag_at_source(core, &first) else { return Ok(false) };
+    let Source::Stored(Located::Remote(stored), _) = &first.source else { return Ok(false) };
+    if !(1..=BATCH_PARTS_MAX).contains(&usize::from(etag.parts()))
+        || part.body_len() != stored.body().stored_len()
+    {
+        return Ok(false);
+    }
+    let began = core.env.now();
+    let mut written = Vec::<(Piece, BodyPart)>::new();
+    let fetch = async {
+        let mut digests = Vec::new();
+        let mut offset = 0;
+        while offset < part.body_len() {
+            let piece = pieces.at(Some(part), offset).await?;
+            if core.env.now().since(began) > times::LOAN_ASKED_AFTER / 4 {
+                return Ok(false);
+            }
+            let Some(space) = reserve_space(core, body, &piece).await? else { return Ok(false) };
+            let pacer = Pacer::begin(core, Class::Maintenance(Work::Relocation));
+            let (copy, md5) =
+                write(core, group, body, (&piece, Check::ByCaller), CopyForm::Plain, offset).await?;
+            offset += piece.extent.size;
+            digests.extend(md5);
+            written.push((piece, copy));
+            drop(space);
+            pacer.pause_at_most(times::MOVE_PART_PAUSE_MAX).await;
+        }
+        Ok::<_, Refusal>(multipart_md5(digests.iter()) == etag.digest)
+    };
+    if matches!(fetch.await, Ok(true)) {
+        return commit(core, group, body, written).await.map(|_| true);
+    }
+    // After an error, too, the body moves piece by piece, which keeps the pieces that arrive before the next
+    // error.
+    let copies: Vec<BodyPart> = written.into_iter().map(|(_, copy)| copy).collect();
+    settle(core, &body.owner, &copies, &[]).await;
+    Ok(false)
+}
 
 /// Decides whether the copy of `body` is compressed. Data that is compressed on a source volume stays
 /// compressed, because its copy has to fit into the same space.
@@ -85,6 +180,9 @@ pub(super) async fn move_body(
     body: &Misplaced,
     form: CopyForm,
 ) -> Result<(), Refusal> {
+    if Box::pin(move_multipart_body(core, group, body)).await? {
+        return Ok(());
+    }
     let mut pieces = Pieces::new(core, &body.owner);
     let mut written = Vec::<(Piece, BodyPart)>::new();
     let mut moved = 0;
@@ -111,8 +209,12 @@ pub(super) async fn move_body(
                 refused => return commit(core, group, body, written).await.and(refused.map(drop)),
             };
             let pacer = Pacer::begin(core, Class::Maintenance(Work::Relocation));
-            match write(core, group, body, &piece, form, moved).await {
-                Ok(copy) => {
+            let copied = match check_of(core, &piece).await {
+                Ok(check) => write(core, group, body, (&piece, check), form, moved).await,
+                Err(refusal) => Err(refusal),
+            };
+            match copied {
+                Ok((copy, _)) => {
                     moved += piece.extent.size;
                     written.push((piece, copy));
                 }
@@ -164,16 +266,16 @@ async fn commit(
     Ok(used.len() == copies.len())
 }
 
-/// Writes a copy of `piece`, and returns the part that replaces the piece in the record. `before` is the
-/// number of bytes that have moved before this piece.
+/// Writes a copy of `piece`. Returns the part that replaces the piece in the record, and the MD5 of the piece
+/// if `check` needs it. `before` is the number of bytes that have moved before this piece.
 async fn write(
     core: &Rc<Core>,
     group: GroupId,
     body: &Misplaced,
-    piece: &Piece,
+    (piece, check): (&Piece, Check),
     form: CopyForm,
     before: u64,
-) -> Result<BodyPart, Refusal> {
+) -> Result<(BodyPart, Option<[u8; 16]>), Refusal> {
     let number = core.env.random_u64();
     let size = piece.extent.size;
     let home = match &body.target {
@@ -190,18 +292,10 @@ async fn write(
     core.lead(group)?;
     check_disks(core, core.map.group_for(owner.bucket, &owner.key))?;
     core.check_reserve(owner.bucket, &owner.key)?;
-    let (is_native, md5) = match &piece.source {
-        Source::Stored(Located::Remote(part), _) => match part.body().form {
-            // Earlier releases assumed that the ETags on a volume are MD5 digests, so the stored `has_md5` is
-            // not trusted for a volume.
-            RemoteForm::Native { .. } if core.remote_on_volume(part.remote).is_some() => (true, None),
-            RemoteForm::Native { has_md5, .. } => {
-                (true, (has_md5 && size == body.manifest.size).then_some(body.manifest.etag.digest))
-            }
-            RemoteForm::Encrypted(_) => (false, None),
-        },
-        _ => (false, None),
-    };
+    let is_native = matches!(
+        &piece.source,
+        Source::Stored(Located::Remote(part), _) if matches!(part.body().form, RemoteForm::Native { .. })
+    );
     let data_key = match body.manifest.encryption.as_ref() {
         Some(sealed) if is_native => Some(
             core.data_key(sealed, &body.manifest.sealed_owner(body.owner.bucket, &body.owner.key), None)
@@ -216,8 +310,10 @@ async fn write(
         Some(core.wait_to_copy_body().await)
     };
     let mut source = BlockReader::new(PiecesStream::new(core, [piece]));
-    let mut digest =
-        md5.map_or_else(BodyDigest::off, |_| BodyDigest::new(ETagDigest::Md5, md5, ChecksumAlgorithm::Md5));
+    let mut digest = match check {
+        Check::ByReader => BodyDigest::off(),
+        Check::Md5(_) | Check::ByCaller => BodyDigest::new(ETagDigest::Md5, None, ChecksumAlgorithm::Md5),
+    };
     let written = if is_native && form != CopyForm::Plain {
         Box::pin(write_compressed(core, owner, data_key.as_ref(), size, &mut source, &mut digest)).await
     } else {
@@ -226,11 +322,15 @@ async fn write(
     let written = written.map_err(|error| {
         if let ObjectError::Body(BodyError::Source(error)) = error { *error } else { error }
     })?;
-    if md5.is_some() && digest.finish(None, None).is_err() {
+    let md5 = match check {
+        Check::ByReader => None,
+        Check::Md5(_) | Check::ByCaller => digest.finish(None, None).ok().map(|digests| digests.etag.digest),
+    };
+    if matches!(check, Check::Md5(expected) if md5 != Some(expected)) {
         drop_part(core, &written).await;
         let key = body.owner.key.escape_debug();
         return Err(ObjectError::Unavailable(format!(
-            "the former server has sent a body for {key} that does not match its ETag"
+            "the former server has sent a body for {key} that does not match its ETag, or that differs between two reads"
         ))
         .into());
     }
@@ -239,13 +339,14 @@ async fn write(
         uncompressed_len: written.uncompressed_len.or(piece.extent.uncompressed_len),
         ..written
     };
-    match &home {
-        Some(home) => Ok(leave_at(core, home, copy, None, &body.owner)
+    let copy = match &home {
+        Some(home) => leave_at(core, home, copy, None, &body.owner)
             .await?
             .unwrap_or_else(|_| unreachable!("it has no digest"))
-            .into()),
-        None => Ok(copy.into()),
-    }
+            .into(),
+        None => copy.into(),
+    };
+    Ok((copy, md5))
 }
 
 async fn write_compressed(

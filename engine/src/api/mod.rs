@@ -47,7 +47,7 @@ pub use lock::{
 pub use order::Order;
 pub(crate) use order::OrderKind;
 pub use remote::{
-    BucketRemote, CLASS_BODY_BYTES_MIN, CopyForm, CopyFormAnswer, Gateway, INTELLIGENT_TIERING,
+    BucketRemote, CLASS_BODY_BYTES_MIN, CatchUp, CopyForm, CopyFormAnswer, Gateway, INTELLIGENT_TIERING,
     IntelligentTiering, LABELLED_CLASSES, MIGRATED_FROM, MigrationSource, REMOTES_MAX,
     REPLICATION_TARGET_PREFIX, RemoteAccess, RemoteAnswer, RemoteCondition, RemoteEntry, RemoteId,
     RemoteListing, RemoteObject, RemoteReply, RemoteRequest, RemoteStatus, RemoteUsage, RemoteVersion,

@@ -457,3 +457,20 @@ pub struct RemoteVersion {
     /// The modification time in Unix milliseconds.
     pub modified_unix_ms: u64,
 }
+
+/// What a live migration has found and done when it compared one key with its source once more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CatchUp {
+    /// The source has no change that the bucket lacks. Clients may have changed the key in the bucket.
+    Settled,
+    /// The source had changes that the bucket lacked. The bucket has them now, but may still be fetching
+    /// bodies.
+    Copied,
+    /// The source has removed the key's newest version without a delete marker, and no client has changed the
+    /// key in the bucket. The bucket keeps the version.
+    Removed,
+    /// Both sides have changed the key. The bucket's current version stays current.
+    Conflict,
+    /// No record tells which side has changed the key, because the key was migrated below format level 12.
+    Unknown,
+}

@@ -5,14 +5,15 @@ use super::overlay::{self, Side};
 use super::remote_objects::{listing_of, page_of};
 use super::store::Store;
 use crate::api::{
-    BucketInfo, BucketRemote, ListEntry, ListPage, ListRequest, MigrationSource, ObjectError, RemoteAccess,
-    RemoteEntry, RemoteListing, RemoteUsage, RemoteVersion, ReservedSpace, SourceVolume, VersionId,
-    Versioning,
+    BucketInfo, BucketRemote, CatchUp, ListEntry, ListPage, ListRequest, MigrationSource, ObjectError,
+    RemoteAccess, RemoteEntry, RemoteListing, RemoteUsage, RemoteVersion, ReservedSpace, SourceVolume,
+    VersionId, Versioning,
 };
 use crate::net::message::results::{KeyVersions, Lookup};
 use crate::net::message::{LayerRows, partition_op};
 use crate::partition::borrowing;
 use crate::placement::migration_room;
+use crate::records::format_level::LEVEL_OF_BASELINES;
 use buckets_ring::id::BucketId;
 use futures::future::LocalBoxFuture;
 use futures::{StreamExt, stream};
@@ -239,6 +240,26 @@ impl Store {
             return Err(ObjectError::Conflict("the key is longer than S3 allows".into()));
         }
         Ok(borrowing::ask(&self.core, partition_op::TakeOver { bucket, key: key.to_owned(), listed }).await?)
+    }
+
+    /// Compares `key` with the migration source, and copies what only the source has changed since the key was
+    /// copied up. The source's clock is `clock_offset_ms` ahead of the clocks of this deployment. `unlisted` has
+    /// the key's versions at the source, newest first, in case the source does not list the key.
+    pub async fn catch_up(
+        &self,
+        bucket: &BucketInfo,
+        key: &str,
+        unlisted: Vec<RemoteVersion>,
+        clock_offset_ms: i64,
+    ) -> Result<CatchUp, ObjectError> {
+        self.copy_up(bucket.id, key, Vec::new()).await?;
+        if self.core.map.topology().level < LEVEL_OF_BASELINES {
+            return Ok(CatchUp::Unknown);
+        }
+        let clock_offset_ms = clock_offset_ms.cast_unsigned();
+        let catch_up =
+            partition_op::CatchUp { bucket: bucket.id, key: key.to_owned(), unlisted, clock_offset_ms };
+        Ok(borrowing::ask(&self.core, catch_up).await?)
     }
 
     /// Records that all keys were copied up, so that no key is looked up at the migration source again.

@@ -76,17 +76,21 @@ async fn mirror_bucket(store: &Store, id: BucketId) -> Result<(), ObjectError> {
                 },
                 None => None,
             };
-            let mirrored = stream::iter(keys).map(async |changed| match &target {
-                Some((bucket, remote))
-                    if !mirror(store, group, bucket, remote, &changed)
-                        .await
-                        .map_err(|error| named(bucket, &changed, &error))? =>
-                {
-                    Ok(())
-                }
-                _ => changed.end(core, group).await.or_else(|refusal| {
+            let mirrored = stream::iter(keys).map(async |changed| -> Result<(), ObjectError> {
+                let ended = match &target {
+                    Some((bucket, remote)) => {
+                        let mirrored = mirror(store, group, bucket, remote, &changed).await;
+                        match mirrored.map_err(|error| named(bucket, &changed, &error))? {
+                            Mirrored::Later => Ok(()),
+                            Mirrored::Written(token) => changed.end_with(core, group, Some(&token)).await,
+                            Mirrored::Deleted => changed.end_with(core, group, None).await,
+                        }
+                    }
+                    None => changed.end(core, group).await,
+                };
+                ended.or_else(|refusal| {
                     if matches!(refusal, Refusal::NotLeader) { Ok(()) } else { Err(refusal.into()) }
-                }),
+                })
             });
             result = result.and(
                 mirrored.buffer_unordered(MIRRORED_AT_ONCE).collect::<Vec<_>>().await.into_iter().collect(),
@@ -102,15 +106,23 @@ fn named(bucket: &BucketInfo, changed: &ChangedKey, error: &ObjectError) -> Obje
     ObjectError::Conflict(format!("{}/{}: {error}", bucket.name, changed.key.escape_debug()))
 }
 
-/// Mirrors one changed key to the migration source. Returns false if the key cannot be mirrored yet and must
-/// be retried later.
+/// The outcome of an attempt to mirror a key.
+enum Mirrored {
+    /// The key cannot be mirrored yet, and must be retried later.
+    Later,
+    /// The source has stored the current object, and has given it this ETag.
+    Written(String),
+    Deleted,
+}
+
+/// Mirrors one changed key to the migration source.
 async fn mirror(
     store: &Store,
     group: GroupId,
     bucket: &BucketInfo,
     remote: &Remote,
     changed: &ChangedKey,
-) -> Result<bool, ObjectError> {
+) -> Result<Mirrored, ObjectError> {
     let core = &store.core;
     let key = changed.key.clone();
     let found = existing(store.find(&bucket.name, &key, None, Purpose::Body).await)?;
@@ -127,15 +139,15 @@ async fn mirror(
         .chain(&null)
         .any(|found| found.manifest.parts().iter().any(|part| part.remote() == Some(remote.id())))
     {
-        return Ok(false);
+        return Ok(Mirrored::Later);
     }
     if core.is_unconfirmed_site() {
-        return Ok(false);
+        return Ok(Mirrored::Later);
     }
     changed.confirm(core, group).await?;
     let written = match found {
-        Some(found) => write(store, remote, key.clone(), found).await,
-        None => remote.ask(core, RemoteRequest::Delete(key.clone())).await.map(drop),
+        Some(found) => write(store, remote, key.clone(), found).await.map(Mirrored::Written),
+        None => remote.ask(core, RemoteRequest::Delete(key.clone())).await.map(|_| Mirrored::Deleted),
     };
     if changed.confirm(core, group).await.is_err() {
         let again = partition_op::MirrorAgain { bucket: bucket.id, key };
@@ -146,7 +158,7 @@ async fn mirror(
             }
         }
     }
-    written.map(|()| true)
+    written
 }
 
 fn existing(found: Result<Found, ObjectError>) -> Result<Option<Found>, ObjectError> {
@@ -158,7 +170,7 @@ fn existing(found: Result<Found, ObjectError>) -> Result<Option<Found>, ObjectEr
     }
 }
 
-async fn write(store: &Store, remote: &Remote, key: String, found: Found) -> Result<(), ObjectError> {
+async fn write(store: &Store, remote: &Remote, key: String, found: Found) -> Result<String, ObjectError> {
     let core = &store.core;
     let object = store.reader(&key, found)?;
     let mut info = object.info().clone();
@@ -180,7 +192,7 @@ async fn write(store: &Store, remote: &Remote, key: String, found: Found) -> Res
         None => {}
     }
     let write = RemoteWrite { key, headers: info.headers, condition: RemoteCondition::Always };
-    remote_objects::write_stored(core, remote, write, &object).await.map(drop)
+    remote_objects::write_stored(core, remote, write, &object).await
 }
 
 impl Store {

@@ -1,4 +1,5 @@
-//! The queue of changes that still have to be mirrored to the source server of a bucket's migration.
+//! Records the changes of a bucket that is being migrated: in the baseline of each key, and in the queue of
+//! changes that still have to be mirrored to the source server.
 //!
 //! What must hold:
 //! - While a bucket is mirrored, each change of a key's current object adds a `ToMirror` row (`F`) in the
@@ -7,13 +8,16 @@
 //!   changes have their own rows.
 
 use super::latch;
+use super::ops::catch_up::hash_of_state;
 use super::proposal::Proposal;
 use super::scan::read_page;
 use super::version::{KeyTransaction, KeyView};
-use crate::api::{BucketSettings, MigrationSource, RemoteId, Versioning};
+use crate::api::{BucketSettings, ETag, MigrationSource, RemoteId, Versioning};
 use crate::core::Core;
+use crate::core::raft::groups::Lead;
 use crate::net::message::Refusal;
-use crate::records::manifest::{decode_number, encode_number};
+use crate::records::format_level::LEVEL_OF_BASELINES;
+use crate::records::manifest::{Baseline, decode_number, encode_number};
 use crate::records::rows::{self, RowKind};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
@@ -24,6 +28,7 @@ const PAGE_ROWS: usize = 256;
 
 /// A key that has changed.
 pub(crate) struct ChangedKey {
+    bucket: BucketId,
     pub(crate) key: String,
     /// The queue rows of the key, each with the remote store that the change has to be mirrored to.
     rows: Vec<(Bytes, RemoteId)>,
@@ -32,23 +37,45 @@ pub(crate) struct ChangedKey {
 
 /// Records in the proposal that the current object of a key changes, and therefore differs from the object at
 /// the migration's source.
-pub(super) fn note_change(
+pub(super) async fn note_change(
     key: &KeyTransaction<'_>,
     proposal: &mut Proposal,
     settings: &BucketSettings,
     source: MigrationSource,
-) {
+) -> Result<(), Refusal> {
     let name = key.key.as_bytes();
     // In an unversioned bucket, a write can happen without the key having been copied from the source first.
     // A whiteout therefore has to hide the source's object.
-    if !source.has_all_keys && settings.versioning == Versioning::Off {
-        proposal.batch.put(rows::whiteout(key.bucket, name), encode_number(0));
+    let is_blind = !source.has_all_keys && settings.versioning == Versioning::Off;
+    let baseline = match key.whiteout().await? {
+        Some(whiteout) => whiteout.baseline,
+        None if is_blind || source.has_all_keys => {
+            let has_level = key.core.map.topology().level >= LEVEL_OF_BASELINES;
+            has_level.then(|| Baseline { is_blind, ..Baseline::default() })
+        }
+        None => None,
+    };
+    if let Some(mut baseline) = baseline {
+        if baseline.changes == 0 {
+            baseline.changed_unix_ms = key.core.wall_unix_ms();
+        }
+        baseline.changes += 1;
+        key.put_baseline(proposal, Some(baseline));
+    } else if is_blind {
+        key.put_baseline(proposal, None);
     }
     if source.mirrors {
         let row = rows::to_mirror(key.bucket, name, ObjectId::from_random(key.core.env.random_id()));
         proposal.batch.put(row, encode_number(source.remote.0));
         proposal.add_sums(rows::mirror_sums(source.remote), [1, 0]);
     }
+    Ok(())
+}
+
+/// Whether a change of `key` waits to be mirrored.
+pub(super) async fn is_waiting(key: KeyView<'_>, lead: &Lead) -> Result<bool, Refusal> {
+    let row = |byte| rows::to_mirror(key.bucket, key.key.as_bytes(), ObjectId::from_bytes([byte; 16]));
+    Ok(!read_page(key.core, lead, key.group, row(0)..row(0xff), 1).await?.0.is_empty())
 }
 
 /// Returns the first bucket after `after` that has changes waiting to be mirrored in this partition.
@@ -82,7 +109,7 @@ pub(crate) async fn changed_keys(
         let row = (row, RemoteId(decode_number("mirrored change", &remote).unwrap_or_default()));
         match keys.last_mut().filter(|last| last.key == key) {
             Some(last) => last.rows.push(row),
-            None => keys.push(ChangedKey { key, rows: vec![row], term: lead.term }),
+            None => keys.push(ChangedKey { bucket, key, rows: vec![row], term: lead.term }),
         }
     }
     Ok((keys, next))
@@ -102,7 +129,7 @@ pub(super) async fn mirror_again(
     let key = KeyView::new(core, group, &lead.view, bucket, key).under(&lead, &latch);
     let open = key.open_bucket().await?;
     if let Some(source) = open.settings.migration_source() {
-        note_change(&key, &mut proposal, &open.settings, source);
+        note_change(&key, &mut proposal, &open.settings, source).await?;
     }
     if proposal.batch.is_empty() { Ok(()) } else { key.commit(&mut proposal).await }
 }
@@ -114,10 +141,34 @@ impl ChangedKey {
         core.confirm_leader(group, self.term).await
     }
 
-    /// Removes the queue rows of this key.
-    pub(crate) async fn end(self, core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+    /// Records that the source has received an object with the ETag `token`, or a deletion if `token` is
+    /// `None`, and removes the queue rows of this key.
+    pub(crate) async fn end_with(
+        self,
+        core: &Rc<Core>,
+        group: GroupId,
+        token: Option<&str>,
+    ) -> Result<(), Refusal> {
+        let lead = core.lead(group)?;
+        let key =
+            KeyView::new(core, group, &lead.view, self.bucket, &self.key).begin_in_background(&lead).await;
         let mut proposal = Proposal::default();
-        for (row, remote) in self.rows {
+        if let Some(mut baseline) = key.whiteout().await?.and_then(|whiteout| whiteout.baseline) {
+            let state = hash_of_state(token.map(ETag::of_token));
+            let [first, _] = baseline.mirrored;
+            baseline.mirrored = [if first == 0 { state } else { first }, state];
+            key.put_baseline(&mut proposal, Some(baseline));
+        }
+        self.commit(core, group, proposal).await
+    }
+
+    /// Removes the queue rows of this key, which needs no mirroring any more.
+    pub(crate) async fn end(self, core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+        self.commit(core, group, Proposal::default()).await
+    }
+
+    async fn commit(&self, core: &Rc<Core>, group: GroupId, mut proposal: Proposal) -> Result<(), Refusal> {
+        for (row, remote) in self.rows.iter().cloned() {
             proposal.batch.delete(row);
             proposal.add_sums(rows::mirror_sums(remote), [-1, 0]);
         }

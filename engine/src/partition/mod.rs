@@ -226,6 +226,10 @@ async fn serve_other(
             core.check_space(group)?;
             Box::pin(ops::copy_up::take_over(core, group, (bucket, &key), listed, false)).await
         },
+        CatchUp { bucket, key, unlisted, clock_offset_ms } => {
+            core.check_space(group)?;
+            Box::pin(ops::catch_up::catch_up(core, group, (bucket, &key), unlisted, clock_offset_ms.cast_signed())).await
+        },
         MirrorAgain { bucket, key } => {
             Box::pin(mirrored::mirror_again(core, group, bucket, &key)).await
         },

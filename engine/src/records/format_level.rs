@@ -60,6 +60,9 @@ pub(crate) const LEVEL_OF_LAGS: u16 = 10;
 /// The format level from which chunks have checksums for the slices of their blocks.
 pub(crate) const LEVEL_OF_SLICES: u16 = 10;
 
+/// The format level from which the whiteout of a migrated key holds its [`super::manifest::Baseline`].
+pub(crate) const LEVEL_OF_BASELINES: u16 = 12;
+
 impl Feature {
     const fn since(level: u16, name: &'static str) -> Feature {
         assert!(level <= LEVEL_NEWEST);

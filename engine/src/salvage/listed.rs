@@ -4,7 +4,7 @@
 use super::folders::Folders;
 use crate::api::{Epoch, Layer, RemoteId, Usage};
 use crate::partition::{as_inherited, inherited_id};
-use crate::records::manifest::{Manifest, SHARED_PARTS, decode_number};
+use crate::records::manifest::{Manifest, SHARED_PARTS, Whiteout};
 use crate::records::rows::{self, RowKind};
 use buckets_index::salvage::Row;
 use buckets_meta::parse_sums;
@@ -85,7 +85,7 @@ impl Fork<'_> {
         for &Layer { bucket, epoch } in above.iter().chain(self.nearer) {
             let whiteout = rows::whiteout(bucket, listed.key.as_bytes());
             let whiteout = folders.row_of(bucket, &listed.key, &whiteout).await;
-            let since = whiteout.value.and_then(|since| decode_number("covered key", &since).ok());
+            let since = whiteout.value.and_then(|record| Some(Whiteout::decode(&record).ok()?.since.get()));
             if since.is_some_and(|since| since < epoch) {
                 return false;
             }

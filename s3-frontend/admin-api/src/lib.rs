@@ -64,6 +64,7 @@
 //! GET    migrations                            -> [LiveMigration]
 //! GET    migrated-version?bucket&key&version   -> MigratedVersion
 //! POST   migrations     MigrationRequest       -> 204: begins or finishes the live migration of a bucket; 409 if that is impossible
+//! POST   migrations/catch-up CatchUpRequest    -> CatchUp: copies what only the former server has changed in a key
 //! POST   scrub          ScrubChange            -> ScrubChanged: starts, pauses or resumes a scrub of all disks
 //! POST   verify         VerifyRequest          -> one step of a verification: see VerifyRequest
 //! DELETE master-keys/former                    -> 204
@@ -131,8 +132,9 @@ pub use measurements::{
     WARNINGS_PATH,
 };
 pub use migration::{
-    FormerServer, LeftToMigrate, LiveMigration, MIGRATED_VERSION_PATH, MIGRATION_LACKS_SPACE,
-    MIGRATIONS_PATH, MigratedVersion, MigrationRequest,
+    CATCH_UP_PATH, CatchUp, CatchUpRequest, FORMER_VERSIONS_MAX, FormerServer, FormerVersion, LeftToMigrate,
+    LiveMigration, MIGRATED_VERSION_PATH, MIGRATION_LACKS_SPACE, MIGRATIONS_PATH, MigratedVersion,
+    MigrationRequest,
 };
 pub use new_disks::{ADMIT_PATH, DISKS_PARAMETER, DISPENSABLE_PATH, NEW_DISK_SETTINGS_PATH, NewDiskSettings};
 pub use notification_targets::{NOTIFICATION_TARGETS_PATH, NotificationTargetChange, NotificationTargetInfo};

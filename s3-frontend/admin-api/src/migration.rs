@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 pub const MIGRATIONS_PATH: &str = "/buckets/admin/v1/migrations";
 /// GET with the parameters `bucket`, `key` and `version`: [`MigratedVersion`].
 pub const MIGRATED_VERSION_PATH: &str = "/buckets/admin/v1/migrated-version";
+/// POST: [`CatchUpRequest`], answered with [`CatchUp`].
+pub const CATCH_UP_PATH: &str = "/buckets/admin/v1/migrations/catch-up";
 
 /// [`BatchJob::why`] of a live migration that is paused for lack of space.
 pub const MIGRATION_LACKS_SPACE: &str = "the space that is left is kept for clients; all objects are served as long as the former server runs; \
@@ -99,4 +101,49 @@ pub enum MigratedVersion {
     /// The version is a delete marker, or was removed from this deployment, possibly together with its
     /// bucket.
     NoObject,
+}
+
+/// Compares one key of a bucket that is being migrated with the former server, and copies what only the former
+/// server has changed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct CatchUpRequest {
+    pub bucket: String,
+    pub key: String,
+    /// The milliseconds by which the former server's clock is ahead of the deployment's clock.
+    #[serde(default)]
+    pub clock_offset_ms: i64,
+    /// At most [`FORMER_VERSIONS_MAX`] versions of the key, newest first. They count only if the former server
+    /// does not list the key.
+    #[serde(default)]
+    pub versions: Vec<FormerVersion>,
+}
+
+/// The maximum number of versions in a [`CatchUpRequest`].
+pub const FORMER_VERSIONS_MAX: usize = 1000;
+
+/// A version or delete marker on the former server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct FormerVersion {
+    pub id: String,
+    pub is_delete_marker: bool,
+    pub modified_unix_ms: u64,
+}
+
+/// The outcome of a [`CatchUpRequest`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "camelCase")]
+pub enum CatchUp {
+    /// The former server has no change that the bucket lacks. Clients may have changed the key in the bucket.
+    Settled,
+    /// The changes of the former server were copied. Their bodies are fetched in the background.
+    Copied,
+    /// The former server has removed the key's newest version without a delete marker, and no client has
+    /// changed the key in the bucket. The bucket keeps the version.
+    Removed,
+    /// Both sides have changed the key. The bucket's current version stays current.
+    Conflict,
+    /// No record tells which side has changed the key, because the key was migrated below format level 12.
+    Unknown,
 }

@@ -58,6 +58,7 @@ fn requests(job: &str) -> Vec<Request> {
         post("identities", json!({ "limit": { "of": { "bucket": "bucket" }, "limits": {} } })),
         post("remotes", json!({ "setGatewayCache": { "bucket": "bucket", "seconds": 1 } })),
         post("migrations", json!({ "finish": { "bucket": "bucket" } })),
+        post("migrations/catch-up", json!({ "bucket": "bucket", "key": "key" })),
         post("batch-jobs", json!({ "start": task() })),
         post("batch-jobs", json!({ "resume": { "job": job } })),
         post("batch-jobs", json!({ "cancel": { "job": job } })),

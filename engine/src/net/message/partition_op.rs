@@ -349,6 +349,16 @@ requests! {
         /// Queues a key to be written to the migration source again. A former leader was still mirroring the
         /// key to that server, and its outdated write may have arrived after a newer write.
         MirrorAgain { bucket: BucketId, key: String } -> (),
+        /// Compares a key with the source server of its bucket's migration, and copies what only the source
+        /// has changed since the key's copy-up.
+        CatchUp {
+            bucket: BucketId,
+            key: String,
+            /// The versions of the key, newest first, in case the source server does not list the key.
+            unlisted: Vec<RemoteVersion>,
+            /// The milliseconds by which the source's clock is ahead, in two's complement.
+            clock_offset_ms: u64,
+        } -> crate::api::CatchUp,
         /// An operation of the replication between sites.
         Site { bucket: BucketId, op: Box<SiteOp> },
     }
@@ -414,6 +424,7 @@ impl PartitionOp {
             PartitionOp::Get { bucket, key, .. }
             | PartitionOp::GetAt { bucket, key, .. }
             | PartitionOp::TakeOver { bucket, key, .. }
+            | PartitionOp::CatchUp { bucket, key, .. }
             | PartitionOp::MirrorAgain { bucket, key }
             | PartitionOp::Put { bucket, key, .. }
             | PartitionOp::SetHeader { bucket, key, .. }

@@ -6,8 +6,8 @@
 use super::reply::{Heartbeat, LowerLayer, Reply, RootRemains, SmallBody};
 use super::typed::in_reply;
 use crate::api::{
-    BucketSettings, Deleted, ListEntry, LostKeys, ObjectError, PartsPage, PutOutcome, RemovedVersion,
-    SiteBacklog, UploadsPage, Usage, VersionId,
+    BucketSettings, CatchUp, Deleted, ListEntry, LostKeys, ObjectError, PartsPage, PutOutcome,
+    RemovedVersion, SiteBacklog, UploadsPage, Usage, VersionId,
 };
 use crate::map::NodeIndex;
 use crate::records::manifest::{ChunkOwner, Manifest, RenameRecord, UploadRecord};
@@ -280,6 +280,13 @@ in_reply! {
     BarrierEnd { [BarrierEnd::Held] = [Reply::Bool(true)], [BarrierEnd::Broken] = [Reply::Bool(false)] }
     Vec<EpochSums> { [sums] = [Reply::Sums(sums)] }
     KeyVersions { [KeyVersions::MayExist] = [Reply::Bool(true)], [KeyVersions::Absent] = [Reply::Bool(false)] }
+    CatchUp {
+        [CatchUp::Settled] = [Reply::Attempt(0)],
+        [CatchUp::Copied] = [Reply::Attempt(1)],
+        [CatchUp::Removed] = [Reply::Attempt(2)],
+        [CatchUp::Conflict] = [Reply::Attempt(3)],
+        [CatchUp::Unknown] = [Reply::Attempt(4)],
+    }
 
     // Sites.
     EntryDigests { [EntryDigests { entries, more }] = [Reply::Entries { entries, more }] }

@@ -69,6 +69,7 @@ wire! { enum PartitionOp "partition operation" {
     52 => TakeOver { bucket, key, listed },
     53 => MirrorAgain { bucket, key },
     54 => Site { bucket, op },
+    55 => CatchUp { bucket, key, unlisted, clock_offset_ms },
 } }
 
 wire! { enum SiteOp "operation between sites" {

@@ -1076,6 +1076,16 @@ fn every_request_survives() {
             .chain(sharing::requests())
             .chain(remotes::requests())
             .chain(sites::requests())
+            .chain([Request::Partition {
+                group: GroupId(5),
+                op: PartitionOp::CatchUp {
+                    bucket: BUCKET,
+                    key: "key".to_owned(),
+                    unlisted: Vec::new(),
+                    clock_offset_ms: 7,
+                },
+                from: ReadFrom::NewestLog,
+            }])
             .chain([Request::ChunkReadShared {
                 disk: 513,
                 chunk: ChunkId { object: OBJECT, number: 3 },
@@ -1090,7 +1100,7 @@ fn every_request_survives() {
     // gaps, and a new variant does not compile without a number.
     assert_eq!(numbers(requests().iter().map(encode_request), 2), first_to_without(38, &[9, 10]));
     let partition = |request: &&Request| matches!(request, Request::Partition { .. });
-    assert_eq!(numbers(requests().iter().filter(partition).map(encode_request), 7), first_to(54));
+    assert_eq!(numbers(requests().iter().filter(partition).map(encode_request), 7), first_to(55));
     let root = |request: &&Request| matches!(request, Request::Root(_));
     assert_eq!(numbers(requests().iter().filter(root).map(encode_request), 3), first_to_without(22, &[20]));
 }

@@ -5,8 +5,9 @@
 //! - Before a key is read, or a write depends on its contents, the key receives all its versions and then a
 //!   whiteout row (`G`), which hides the source server's key. From then on, the source server is asked only
 //!   for the bodies of these versions. So a deleted object never comes back.
-//! - Nobody else writes to the source server, and only keys with a whiteout are mirrored to it. So a copy-up
-//!   is invisible to clients.
+//! - Only keys with a whiteout are mirrored to the source server, so a copy-up is invisible to clients.
+//! - The whiteout records what was imported, so that [`super::catch_up`] can find what others have written
+//!   to the source server since.
 //! - Older versions are added first, and the current version is in the same batch as the whiteout. A repeated
 //!   attempt skips the versions that already exist.
 //! - A body from an earlier migration may still be kept for its copies. No new version may get the id of such
@@ -14,6 +15,7 @@
 //! - The source server may use one version id for several keys. So neither the cache nor garbage collection
 //!   identifies a migrated body by that id alone.
 
+use super::catch_up::fingerprint_of;
 use crate::api::{
     BucketSettings, DefaultEncryption, ETag, ETagKind, Encryption, Epoch, LABELLED_CLASSES, ObjectError,
     Order, RemoteEntry, RemoteListing, RemoteObject, RemoteRequest, RemoteVersion, STORAGE_CLASS, Versioning,
@@ -29,9 +31,12 @@ use crate::partition::bucket::state_of;
 use crate::partition::classes::{Location, lender_beside};
 use crate::partition::proposal::Proposal;
 use crate::partition::transition::{Cause, NewVersion, Transition};
-use crate::partition::version::{KeyView, lend_new};
+use crate::partition::version::{KeyTransaction, KeyView, lend_new};
 use crate::partition::{latch, lock_clock};
-use crate::records::manifest::{Body, ChunkOwner, Extent, Manifest, RemoteForm, SealedKey, encode_number};
+use crate::records::format_level::LEVEL_OF_BASELINES;
+use crate::records::manifest::{
+    Baseline, Body, ChunkOwner, Extent, Fingerprint, Manifest, RemoteForm, SealedKey,
+};
 use crate::records::remote::DEFAULT_ENCRYPTION_RECORD;
 use crate::records::rows;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
@@ -42,21 +47,34 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// The number of versions of one key that are fetched concurrently and added in one batch.
-const VERSIONS_AT_ONCE: usize = 16;
+pub(super) const VERSIONS_AT_ONCE: usize = 16;
 /// The size of the largest part that clients can upload, in bytes. It is used to estimate the part sizes of a
 /// remote body.
 const PART_BYTES_MAX: u64 = 5 << 30;
 
 /// A version from the migration's source server, with the records that have to be written for it.
-struct Migrated {
+pub(super) struct Migrated {
     /// The version as the source server knows it.
     original: RemoteVersion,
+    pub(super) fingerprint: Fingerprint,
     /// The ids that an earlier attempt may have given to this version.
-    ids: [ObjectId; 2],
-    manifest: Manifest,
+    pub(super) ids: [ObjectId; 2],
+    pub(super) manifest: Manifest,
     inline: Option<Bytes>,
     /// The record that points to the version's body on the source server.
     remote: Option<Manifest>,
+}
+
+/// Which id a version `null` gets. That version may have different bytes in each migration.
+#[derive(Clone, Copy)]
+pub(super) enum NullId {
+    /// The id that is unique to this migration.
+    OfMigration,
+    /// The usual id, for a key that needs several batches: an older release may resume the copy-up after a
+    /// batch, and would recognize only the usual id.
+    Usual,
+    /// A random id, for a version that may replace a version `null` of this migration.
+    Random,
 }
 
 /// Serves [`crate::net::message::PartitionOp::TakeOver`]. If `is_written` is set, the key gets a whiteout
@@ -78,14 +96,15 @@ pub(in crate::partition) async fn take_over(
     }
     let remote = core.remote(origin.remote).await?;
     if listed.is_empty() {
-        listed = versions_there(core, &remote, key, settings.versioning).await?;
+        listed = versions_there(core, &remote, key, settings.versioning, Vec::new()).await?;
     }
     let mut batches = listed.chunks(VERSIONS_AT_ONCE).rev().peekable();
-    let is_one_batch = listed.len() <= VERSIONS_AT_ONCE;
+    let null_id = if listed.len() <= VERSIONS_AT_ONCE { NullId::OfMigration } else { NullId::Usual };
+    let mut baseline = Baseline::default();
     let mut originals = Vec::new();
     loop {
         let described = stream::iter(batches.next().unwrap_or_default().iter().rev())
-            .map(|version| describe(own, &remote, &settings, version, is_one_batch));
+            .map(|version| describe(own, &remote, &settings, version, null_id));
         let versions: Vec<Option<Migrated>> = described.buffered(VERSIONS_AT_ONCE).try_collect().await?;
         let versions: Vec<_> = versions.into_iter().flatten().collect();
         let is_last = batches.peek().is_none();
@@ -104,7 +123,8 @@ pub(in crate::partition) async fn take_over(
             let is_covered = own.is_covered(Epoch::PRESENT).await?;
             return Ok(if is_covered { KeyVersions::MayExist } else { KeyVersions::Absent });
         }
-        if !add(own, &lead, &remote, versions, is_last).await? {
+        versions.iter().for_each(|version| baseline.push(version.fingerprint));
+        if !add(own, &lead, &remote, versions, is_last.then_some(&baseline)).await? {
             return Ok(KeyVersions::MayExist);
         }
         if is_last {
@@ -116,12 +136,14 @@ pub(in crate::partition) async fn take_over(
     }
 }
 
-/// Returns the versions of a key on the source server, newest first.
-async fn versions_there(
+/// Returns the versions of a key on the source server, newest first. `unlisted` has the versions that were
+/// found in another way, which count if the server does not list the key.
+pub(super) async fn versions_there(
     core: &Rc<Core>,
     remote: &Remote,
     key: &str,
     versioning: Versioning,
+    unlisted: Vec<RemoteVersion>,
 ) -> Result<Vec<RemoteVersion>, ObjectError> {
     let version = |id| vec![RemoteVersion { id, is_delete_marker: false, modified_unix_ms: 0 }];
     if versioning == Versioning::Off {
@@ -145,7 +167,19 @@ async fn versions_there(
     // Some servers omit objects from their listings, so the key is also requested directly.
     let describe =
         RemoteRequest::Describe { key: key.to_owned(), version: None, body_bytes_max: 0, is_migrated: false };
+    let newest = unlisted.first();
     match remote.describe(core, describe).await {
+        Ok(object)
+            if newest
+                .is_some_and(|newest| newest.id.as_deref() == object.version.as_deref().or(Some("null"))) =>
+        {
+            Ok(unlisted)
+        }
+        Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. })
+            if newest.is_some_and(|newest| newest.is_delete_marker) =>
+        {
+            Ok(unlisted)
+        }
         Ok(object) => refused
             .map_or_else(|| Ok(version(Some(object.version.unwrap_or_else(|| "null".to_owned())))), Err),
         Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => Ok(Vec::new()),
@@ -163,30 +197,33 @@ fn ids_for(KeyView { bucket, key, .. }: KeyView<'_>, remote: &Remote, id: &str) 
 
 /// Fetches the metadata of one version from the source server, and builds its records. Returns `None` if the
 /// server does not have the version.
-async fn describe(
+pub(super) async fn describe(
     own: KeyView<'_>,
     remote: &Remote,
     settings: &BucketSettings,
     listed: &RemoteVersion,
-    is_one_batch: bool,
+    null_id: NullId,
 ) -> Result<Option<Migrated>, Refusal> {
     let KeyView { core, key, .. } = own;
     let id = listed.id.as_deref().unwrap_or("null");
     let ids @ [usual, of_migration] = ids_for(own, remote, id);
-    // The `null` version may have different bytes in each migration, so it gets the id that is unique to this
-    // migration. The exception is a key that needs several batches: an older release may resume the copy-up
-    // after a batch, and would recognize only the usual id. Any version also gets the unique id if a body is
-    // still kept under the usual id.
-    let needs_new_id = id == "null" && is_one_batch || own.kept(usual).await?.is_some();
-    if needs_new_id && id != "null" {
-        marks::reach(Mark::MigratedIdIsInUse);
-    }
-    let object = if needs_new_id { of_migration } else { usual };
+    // Any version gets the id that is unique to this migration if a body is still kept under the usual id.
+    let object = match (id, null_id) {
+        ("null", NullId::Random) => ObjectId::from_random(core.env.random_id()),
+        ("null", NullId::OfMigration) => of_migration,
+        _ if own.kept(usual).await?.is_none() => usual,
+        ("null", NullId::Usual) => of_migration,
+        _ => {
+            marks::reach(Mark::MigratedIdIsInUse);
+            of_migration
+        }
+    };
     let marker =
         Manifest { is_null: id == "null", ..Manifest::delete_marker(object, listed.modified_unix_ms) };
     if listed.is_delete_marker {
         return Ok(Some(Migrated {
             original: listed.clone(),
+            fingerprint: fingerprint_of(id, &marker, listed.modified_unix_ms),
             ids,
             manifest: marker,
             inline: None,
@@ -260,6 +297,7 @@ async fn describe(
     };
     Ok(Some(Migrated {
         original: RemoteVersion { modified_unix_ms: manifest.modified_unix_ms, ..listed.clone() },
+        fingerprint: fingerprint_of(id, &manifest, there.modified_unix_ms),
         ids,
         manifest,
         inline: inline.map(|body| [object.as_bytes(), &body[..]].concat().into()),
@@ -320,16 +358,15 @@ fn extents_of(there: &RemoteObject, etag: ETag) -> Vec<Extent> {
     (1..count).map(|_| each).chain([there.size - (count - 1) * each]).map(Extent::plain).collect()
 }
 
-/// Adds migrated versions to the key, oldest first. Returns false if the key already has a whiteout, or the
-/// migration no longer copies up keys.
+/// Adds migrated versions to the key, oldest first. The last batch comes with the `baseline` of all batches.
+/// Returns false if the key already has a whiteout, or the migration no longer copies up keys.
 async fn add(
     own: KeyView<'_>,
     lead: &Lead,
     remote: &Remote,
     versions: Vec<Migrated>,
-    is_last: bool,
+    baseline: Option<&Baseline>,
 ) -> Result<bool, Refusal> {
-    let KeyView { core, group, bucket, key, .. } = own;
     let own = own.begin(lead).await?;
     let open = own.open_bucket().await?;
     if open.settings.migration_source_with_keys().is_none() || own.is_covered(Epoch::PRESENT).await? {
@@ -346,14 +383,43 @@ async fn add(
     let mut order = newest.map_or(first, |newest| newest.order().next());
     let mut added = Vec::with_capacity(versions.len());
     let mut has_newest = false;
-    for Migrated { ids: [usual, of_migration], mut manifest, inline, remote: record, .. } in versions {
+    for version in versions {
         if has_own {
             break;
         }
         has_newest = false;
+        let [usual, of_migration] = version.ids;
         if own.indexed_version(usual).await?.is_some() || own.indexed_version(of_migration).await?.is_some() {
             continue;
         }
+        added.push(version.into_new(&own, &mut proposal, remote, order).await?);
+        order = order.next();
+        has_newest = baseline.is_some();
+    }
+    own.apply(&mut proposal, &open, Transition::add(added, has_newest, Cause::Migration)).await?;
+    if let Some(baseline) = baseline {
+        let baseline =
+            if has_own { Baseline { changes: 1, ..Baseline::default() } } else { baseline.clone() };
+        let has_level = own.core.map.topology().level >= LEVEL_OF_BASELINES;
+        own.put_baseline(&mut proposal, has_level.then_some(baseline));
+    }
+    if !proposal.batch.is_empty() {
+        own.commit(&mut proposal).await?;
+    }
+    Ok(true)
+}
+
+impl Migrated {
+    /// Returns the version that the key gets at `order`, and adds the record of its remote body to `proposal`.
+    pub(super) async fn into_new(
+        self,
+        own: &KeyTransaction<'_>,
+        proposal: &mut Proposal,
+        remote: &Remote,
+        order: Order,
+    ) -> Result<NewVersion, Refusal> {
+        let Migrated { mut manifest, inline, remote: record, .. } = self;
+        let KeyView { core, group, bucket, key, .. } = **own;
         own.check_nothing_kept(manifest.object).await?;
         let owner = ChunkOwner::of_version(bucket, key, manifest.object);
         if let Some(mut record) = record {
@@ -366,24 +432,14 @@ async fn add(
                 part.shown_sizes = sizes;
             }
             record.object = lender.version;
-            lend_new(&mut proposal, &lender, &record, &[(id, loan)]);
+            lend_new(proposal, &lender, &record, &[(id, loan)]);
             manifest.body = Body::of_part(part);
             proposal.add_parts(manifest.parts(), || owner.clone());
         }
         if manifest.lock.retention.is_some() {
-            lock_clock::put_clock(&mut proposal.batch, core, lead, group).await?;
+            lock_clock::put_clock(&mut proposal.batch, core, own.lead, group).await?;
         }
         manifest.set_order(order);
-        order = order.next();
-        added.push(NewVersion { manifest, inline });
-        has_newest = is_last;
+        Ok(NewVersion { manifest, inline })
     }
-    own.apply(&mut proposal, &open, Transition::add(added, has_newest, Cause::Migration)).await?;
-    if is_last {
-        proposal.batch.put(rows::whiteout(bucket, key.as_bytes()), encode_number(0));
-    }
-    if !proposal.batch.is_empty() {
-        own.commit(&mut proposal).await?;
-    }
-    Ok(true)
 }

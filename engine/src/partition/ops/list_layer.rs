@@ -12,7 +12,7 @@ use crate::net::message::results::Listed;
 use crate::net::message::{LayerRows, ReadFrom, Refusal};
 use crate::partition::bucket::{bucket_exists, state_of};
 use crate::partition::scan::{decoded, next_row};
-use crate::records::manifest::{Manifest, ManifestSummary, decode_number};
+use crate::records::manifest::{Manifest, ManifestSummary, Whiteout};
 use crate::records::rows::{self, RowKind};
 use buckets_meta::ViewScan;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
@@ -103,7 +103,7 @@ async fn list(
             break false;
         };
         let since = match kind {
-            RowKind::Whiteout => Epoch::from(decoded(decode_number("covered key", &record))?),
+            RowKind::Whiteout => decoded(Whiteout::decode(&record))?.since,
             _ => decoded(ManifestSummary::decode(&record))?.epoch(),
         };
         let Some(key) = String::from_utf8(key).ok() else {

@@ -1,6 +1,7 @@
 //! The execution of client requests on the partition's leader.
 
 pub(super) mod append;
+pub(super) mod catch_up;
 pub(super) mod copy_up;
 pub(super) mod damaged_renames;
 pub(super) mod delete;

@@ -172,7 +172,7 @@ impl KeyTransaction<'_> {
         if let Some(source) = settings.migration_source()
             && transition.is_mirrored()
         {
-            mirrored::note_change(self, proposal, settings, source);
+            mirrored::note_change(self, proposal, settings, source).await?;
         }
         follow_ups::deduplicate(self, proposal, settings, transition);
         Ok(())

@@ -6,7 +6,7 @@ use crate::api::Epoch;
 use crate::net::message::Refusal;
 use crate::partition::proposal::Proposal;
 use crate::partition::scan::{decoded, next_row};
-use crate::records::manifest::{Loan, Manifest, decode_number};
+use crate::records::manifest::{Baseline, Loan, Manifest, Whiteout};
 use crate::records::rows;
 use bytes::Bytes;
 use std::ops::Bound;
@@ -33,14 +33,22 @@ impl KeyView<'_> {
     /// Returns whether the key has a whiteout that was written in a snapshot epoch earlier than `before`. A
     /// whiteout hides the object of a fork's source, or of a migration source.
     pub(in crate::partition) async fn is_covered(&self, before: Epoch) -> Result<bool, Refusal> {
-        let Some(since) = self.read(&rows::whiteout(self.bucket, self.key.as_bytes())).await? else {
-            return Ok(false);
-        };
-        Ok(Epoch::from(decoded(decode_number("covered key", &since))?) < before)
+        Ok(self.whiteout().await?.is_some_and(|whiteout| whiteout.since < before))
+    }
+
+    pub(in crate::partition) async fn whiteout(&self) -> Result<Option<Whiteout>, Refusal> {
+        let record = self.read(&rows::whiteout(self.bucket, self.key.as_bytes())).await?;
+        record.map(|record| decoded(Whiteout::decode(&record))).transpose()
     }
 }
 
 impl KeyTransaction<'_> {
+    /// Writes the whiteout of a key that is being migrated.
+    pub(in crate::partition) fn put_baseline(&self, proposal: &mut Proposal, baseline: Option<Baseline>) {
+        let row = rows::whiteout(self.bucket, self.key.as_bytes());
+        proposal.batch.put(row, Whiteout::of_migration(baseline).encode());
+    }
+
     /// Removes a `Preserved` row, and ends its loan.
     pub(in crate::partition) async fn forget_preserved(
         &self,

@@ -4,14 +4,14 @@
 //! job, log, audit entry or error.
 
 use super::batch_jobs::{self, starter};
-use super::{AdminResult, check_deployment};
+use super::{AdminResult, check_deployment, read_json};
 use crate::batch::migration::{is_on_volume, job_id, new_record};
 use crate::batch::record::{JobRecord, add, update};
 use buckets_admin_api::{
-    BatchAction, BatchState, FormerServer, LeftToMigrate, LiveMigration, MigratedVersion, MigrationRequest,
-    RemoteKeys, RemoteLocation, RemoteService,
+    BatchAction, BatchState, CatchUp, CatchUpRequest, FORMER_VERSIONS_MAX, FormerServer, LeftToMigrate,
+    LiveMigration, MigratedVersion, MigrationRequest, RemoteKeys, RemoteLocation, RemoteService,
 };
-use buckets_engine::api::{BucketInfo, ObjectError, RemoteAccess, RemoteUsage, VersionId};
+use buckets_engine::api::{self, BucketInfo, ObjectError, RemoteAccess, RemoteUsage, VersionId};
 use buckets_engine::object;
 use buckets_policy::Action;
 use buckets_s3_core::protocol::limits::{KEY_BYTES_MAX, SMALL_XML_BYTES_MAX};
@@ -22,6 +22,9 @@ use buckets_s3_core::server::request_body::RequestBody;
 use serde_json::json;
 use std::rc::Rc;
 use std::sync::Arc;
+
+/// The maximum size of a `CatchUpRequest`.
+const CATCH_UP_BYTES_MAX: usize = 256 << 10;
 
 /// Lists the buckets that are being migrated, and the buckets that still have the job of a finished
 /// migration.
@@ -161,6 +164,35 @@ async fn begin_on_volume(call: &Call<'_>, bucket: &str) -> AdminResult<()> {
     let address = RemoteLocation::on_volume(bucket).to_address();
     let access = RemoteAccess { address, keys: RemoteKeys::Anonymous.to_text() };
     Ok(call.store.begin_migration(&present.info, access, false).await?)
+}
+
+/// Copies what only the source server has changed in one key.
+pub(super) async fn catch_up(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<CatchUp> {
+    check_deployment(call, Action::SetTier)?;
+    let CatchUpRequest { bucket, key, clock_offset_ms, versions } =
+        read_json(body, CATCH_UP_BYTES_MAX).await?;
+    call.note_details(|| json!({ "migration": { "catchUp": { "bucket": bucket, "key": key } } }));
+    let present = call.administered_bucket(Action::SetTier, &bucket).await?;
+    call.check_all_objects(Action::PutObject, &present)?;
+    // Only `bucketsctl volume` accepts what MinIO has written to its volume since the conversion began.
+    if is_on_volume(&call.store, &present.info) {
+        return Err(Code::InvalidRequest.with_message("This bucket is on MinIO's volume.").into());
+    }
+    if versions.len() > FORMER_VERSIONS_MAX {
+        return Err(Code::InvalidRequest.with_message("The request names too many versions.").into());
+    }
+    let unlisted = Vec::from_iter(versions.into_iter().map(|version| api::RemoteVersion {
+        id: Some(version.id),
+        is_delete_marker: version.is_delete_marker,
+        modified_unix_ms: version.modified_unix_ms,
+    }));
+    Ok(match call.store.catch_up(&present.info, &key, unlisted, clock_offset_ms).await? {
+        api::CatchUp::Settled => CatchUp::Settled,
+        api::CatchUp::Copied => CatchUp::Copied,
+        api::CatchUp::Removed => CatchUp::Removed,
+        api::CatchUp::Conflict => CatchUp::Conflict,
+        api::CatchUp::Unknown => CatchUp::Unknown,
+    })
 }
 
 /// Reports where an object version is stored, so that the caller can tell whether the version may be removed

@@ -58,7 +58,8 @@ use buckets_admin_api::{
     WARNINGS_PATH, WORKERS_PATH,
 };
 use buckets_admin_api::{
-    ADMIT_PATH, DISPENSABLE_PATH, MIGRATED_VERSION_PATH, MIGRATIONS_PATH, NEW_DISK_SETTINGS_PATH, SITES_PATH,
+    ADMIT_PATH, CATCH_UP_PATH, DISPENSABLE_PATH, MIGRATED_VERSION_PATH, MIGRATIONS_PATH,
+    NEW_DISK_SETTINGS_PATH, SITES_PATH,
 };
 use buckets_admin_api::{BUCKET_RIGHTS_PATH, FlushMode, SECRET_KEY_PATH, SSO_KEYS_PATH, ServerState};
 use buckets_admin_api::{LIFECYCLE_PREVIEW_PATH, REMOVE_OLDER_PARAMETER, SIGN_OUT_PATH};
@@ -351,6 +352,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
         (Method::Post, BATCH_JOBS_PATH) => to_json(&batch_jobs::answer(call, body).await?),
         (Method::Get, MIGRATIONS_PATH) => to_json(&migrations::list(call).await?),
         (Method::Get, MIGRATED_VERSION_PATH) => to_json(&migrations::version(call).await?),
+        (Method::Post, CATCH_UP_PATH) => to_json(&migrations::catch_up(call, body).await?),
         (Method::Post, MIGRATIONS_PATH) => return migrations::answer(call, body).await.map(|()| None),
         (Method::Post, VERIFY_PATH) => {
             check(Action::Heal)?;
@@ -404,6 +406,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             | BATCH_JOBS_PATH
             | MIGRATIONS_PATH
             | MIGRATED_VERSION_PATH
+            | CATCH_UP_PATH
             | BUCKETS_PATH
             | USAGE_HISTORY_PATH
             | COMPRESSION_PATH

@@ -2,6 +2,7 @@
 //! `s3-frontend/tests/server/model` tests all of them together and under faults.
 
 mod borrowers;
+mod catch_up;
 mod gateways;
 mod new_class_sets;
 mod removal;

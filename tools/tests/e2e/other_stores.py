@@ -9,7 +9,7 @@ import pathlib
 import ssl
 import subprocess
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from bucketsd import ACCESS_KEY, SECRET_KEY, clean_environment, free_port, wait_until
@@ -57,11 +57,11 @@ def serving(command: list[str], directory: pathlib.Path, ready_url: str, environ
 
 
 @contextlib.contextmanager
-def run_minio(program: str, directory: pathlib.Path, disks: str = "minio", *pools: str, **settings: str) -> Iterator[Store]:
+def run_minio(program: str, directory: pathlib.Path, disks: str = "minio", *pools: str, flags: Sequence[str] = (), **settings: str) -> Iterator[Store]:
     """`disks` is a folder or a pattern of folders, like each further pool. `settings` are further variables of its environment."""
     address = f"127.0.0.1:{free_port()}"
     folders = [str(directory / pattern) for pattern in (disks, *pools)]
-    command = [program, "server", *folders, "--address", address, "--console-address", f"127.0.0.1:{free_port()}"]
+    command = [program, *flags, "server", *folders, "--address", address, "--console-address", f"127.0.0.1:{free_port()}"]
     with serving(command, directory, f"http://{address}/minio/health/cluster", MINIO_ENVIRONMENT | settings) as pid:
         yield Store(f"http://{address}", pid)
 

@@ -441,13 +441,14 @@ def test_a_body_that_never_arrives_is_named_and_can_be_given_up(node, minio):
     node.control("job", "pause", check=True)
     migrate(node, minio.url, "--live")
     wait_for_job(node, "photos", lambda job: job["workedMs"] > 0)
-    theirs.put_object(Bucket="photos", Key="changed", Body=os.urandom(400_000))
+    theirs.delete_object(Bucket="photos", Key="changed")
     node.control("job", "resume", check=True)
     assert "1 bodies are left" in wait_for_job(node, "photos", lambda job: "why" in job)["why"]
     with pytest.raises((ClientError, BotoCoreError)):
         body_of(ours, "photos", "changed")
     done = migrate(node, minio.url, "--finish", "--ignore-problems", status=1)
     assert "finished the live migration of photos" in done.stdout and "still fetched from the source" in done.stderr
+    assert "photos/changed" in done.stderr
 
 
 @pytest.mark.long

@@ -55,15 +55,14 @@ pub(super) struct TaskArgs {
     pub(super) delete: bool,
     /// Also delete the copies that --delete keeps and reports because the source may have lost their
     /// originals. They may be the only copies
-    #[arg(long, requires = "delete", conflicts_with_all = ["from_disks", "live"])]
+    #[arg(long, requires = "delete", conflicts_with = "from_disks")]
     pub(super) delete_unrecorded: bool,
     /// Also destroy the copies of old versions that the source no longer has. They may be the only copies
-    #[arg(long, requires = "delete")]
+    #[arg(long, requires = "delete", conflicts_with = "live")]
     pub(super) delete_versions: bool,
     /// Let applications use this deployment at once: it reads objects that are not copied yet from the
-    /// source, and a job copies everything in the background. Nothing else may write to the source from then
-    /// on
-    #[arg(long, conflicts_with = "delete")]
+    /// source, and a job copies everything in the background
+    #[arg(long)]
     pub(super) live: bool,
     /// Also write the changes of applications to the source until --finish, so that the applications can
     /// switch back to the source
@@ -75,8 +74,8 @@ pub(super) struct TaskArgs {
     pub(super) paused: bool,
     /// For the last run, when no application writes to the source any more: copies the rest, and fails unless
     /// both sides then agree. Buckets also get their quotas, lifecycle rules, default retention, notifications,
-    /// replication rules and access logs, unless problems were reported. In a live migration, the command waits for the copy job, and then ends
-    /// the migration
+    /// replication rules and access logs, unless problems were reported. In a live migration, the command
+    /// waits for the copy job, compares both sides, and then ends the migration
     #[arg(long)]
     pub(super) finish: bool,
     /// With --finish, read the bodies whose ETags are no hashes from both sides, and compare their bytes

@@ -21,6 +21,8 @@ pub(super) struct Key {
     objects: Vec<Version>,
     /// Whether the newest version is a delete marker.
     is_deleted: bool,
+    /// All delete markers, in the order of the listing.
+    pub(super) markers: Vec<Version>,
     /// The number of delete markers that are not reproduced at the destination.
     pub(super) left_out_markers: usize,
 }
@@ -136,7 +138,7 @@ pub(super) fn plan_later_writes(
 }
 
 /// Truncates a timestamp from a listing to whole seconds.
-fn second(time: &str) -> &str {
+pub(super) fn second(time: &str) -> &str {
     time.split(['.', 'Z']).next().unwrap_or_default()
 }
 
@@ -149,15 +151,15 @@ impl Key {
         let is_deleted = listed.get(latest).is_some_and(|latest| latest.size.is_none());
         let mut seen = HashSet::new();
         listed.retain(|version| seen.insert(version.name()));
-        let markers = listed.extract_if(.., |version| version.size.is_none()).count();
-        let left_out_markers = markers.saturating_sub(usize::from(is_deleted && !listed.is_empty()));
+        let markers = listed.extract_if(.., |version| version.size.is_none()).collect::<Vec<_>>();
+        let left_out_markers = markers.len().saturating_sub(usize::from(is_deleted && !listed.is_empty()));
         let begins_with_oldest = latest > 0
             && matches!(&listed[..], [first, .., last] if last.is_latest || first.last_modified < last.last_modified);
         if !begins_with_oldest {
             listed.reverse();
         }
         listed.sort_by_key(|version| version.is_latest);
-        Key { objects: listed, is_deleted, left_out_markers }
+        Key { objects: listed, is_deleted, markers, left_out_markers }
     }
 
     fn by_original(&self) -> Copies<'_> {

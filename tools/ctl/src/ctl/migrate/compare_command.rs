@@ -1,6 +1,7 @@
 //! `bucketsctl compare`: runs the [comparison](super::comparison) alone.
 
 use super::comparison::{Compared, Difference};
+use super::key_plan::Mode;
 use super::{ANSWER_TIMEOUT, Migration, TaskArgs};
 use crate::ctl::progress::interruption;
 use crate::ctl::{CtlError, Output, ServerArgs, bucket_name};
@@ -18,7 +19,8 @@ pub(in crate::ctl) struct CompareArgs {
     /// File with the keys for the source, as for `bucketsctl migrate`
     #[arg(long, value_name = "FILE")]
     source_credentials: Option<PathBuf>,
-    /// Instead of a server, read the folders that `bucketsctl migrate --from-disks` has read
+    /// Instead of a server, read the folders that `bucketsctl migrate --from-disks` has read, or the
+    /// volume of MinIO that the node has converted in place
     #[arg(long, value_name = "PATTERN", num_args = 1.., conflicts_with_all = ["source", "source_credentials"])]
     from_disks: Vec<String>,
     /// File with MinIO's static key for the encrypted data on its drives, as NAME:KEY [default:
@@ -75,20 +77,21 @@ pub(in crate::ctl) fn run(args: CompareArgs, out: &mut Output<'_>) -> Result<Exi
     };
     let source = task.open_source(args.server.access.ca.as_deref())?;
     let destination = args.server.connect()?.with_answer_timeout(ANSWER_TIMEOUT);
-    let migration = Migration {
+    let mut migration = Migration {
         is_stopped: interruption(&[SIGINT, SIGTERM])?,
         ..Migration::new(&source, &destination, &task)
     };
-    let buckets = source.buckets(task.bucket.clone(), &|name, why| migration.report(name, why))?;
+    let mut buckets = source.buckets(task.bucket.clone(), &|name, why| migration.report(name, why))?;
     let after = args.after.as_deref().map_or(("", ""), |after| after.split_once('/').unwrap_or((after, "")));
     if args.after.is_some() && buckets.iter().all(|bucket| bucket.name != after.0) {
         return Err(CtlError::Other(format!("--after: {} is not among the buckets to compare", after.0)));
     }
+    migration.converted = migration.read_conversion(&mut buckets)?;
     if args.users {
         migration.compare_users()?;
     }
     buckets.iter().for_each(|bucket| migration.compare_settings(bucket));
-    migration.compare_buckets_after(&buckets, after);
+    migration.walk_buckets(&buckets, Mode::Compare, after);
 
     let differences = migration.problems.all();
     let continue_after = migration.comparison.unfinished();

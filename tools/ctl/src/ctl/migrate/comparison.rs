@@ -154,11 +154,11 @@ pub(super) fn is_unchecked(original: &Version, copy: &Version) -> bool {
 impl<'a> Migration<'a> {
     /// Compares the objects of `buckets`, and reports each difference.
     pub(super) fn compare_buckets(&self, buckets: &[SourceBucket]) {
-        self.compare_buckets_after(buckets, ("", ""));
+        self.walk_buckets(buckets, Mode::Compare, ("", ""));
     }
 
-    /// Like [`Migration::compare_buckets`], but begins after a key of a bucket.
-    pub(super) fn compare_buckets_after(&self, buckets: &[SourceBucket], (first, after): (&str, &str)) {
+    /// Compares the objects of `buckets` in this mode, and begins after a key of a bucket.
+    pub(super) fn walk_buckets(&self, buckets: &[SourceBucket], mode: Mode, (first, after): (&str, &str)) {
         self.comparison.has_begun.store(true, Ordering::Relaxed);
         let began = Instant::now();
         let progress = || {
@@ -173,9 +173,9 @@ impl<'a> Migration<'a> {
         self.with_workers(progress, |jobs| {
             for bucket in buckets.iter().filter(|bucket| bucket.name.as_str() >= first) {
                 let after = if bucket.name == first { after } else { "" };
-                self.walk(bucket, Mode::Compare, Pass::Everything, after, jobs);
+                self.walk(bucket, mode, Pass::Everything, after, jobs);
                 if bucket.may_omit_versions() {
-                    self.walk(bucket, Mode::Compare, Pass::LeftOut, after, jobs);
+                    self.walk(bucket, mode, Pass::LeftOut, after, jobs);
                 }
                 if self.is_stopped() {
                     break;
@@ -193,6 +193,9 @@ impl<'a> Migration<'a> {
             return Ok(());
         }
         let path = escape_path(&format!("/{name}"));
+        if self.is_converted(links, &job, &path).map_err(|why| (String::new(), why))? {
+            return Ok(());
+        }
         let Examined { step, there, here, .. } =
             self.examine(links, job, &path).map_err(|why| (String::new(), why))?;
         if let Some(step) = step {
@@ -202,9 +205,20 @@ impl<'a> Migration<'a> {
             return Err((copy.id_of_original().to_owned(), REMOVED_THERE.to_owned()));
         }
         self.update_attributes(links, (bucket, Mode::Compare), &path, &there, &here)?;
-        for (original, copy) in there.pairs(&here) {
+        self.read_unchecked(links, &path, &there, &here)
+    }
+
+    /// With `--read-twice`, compares the bytes of the copies that no ETag confirms.
+    pub(super) fn read_unchecked(
+        &self,
+        links: &mut Links<'a>,
+        path: &str,
+        there: &Key,
+        here: &Key,
+    ) -> Result<(), (String, String)> {
+        for (original, copy) in there.pairs(here) {
             if self.reads_twice && is_unchecked(original, copy) {
-                let read = self.attempt(links, |links| self.read_both(links, &path, original, copy));
+                let read = self.attempt(links, |links| self.read_both(links, path, original, copy));
                 read.map_err(|error| (original.version_id.clone(), error.to_string()))?;
             }
         }

@@ -1,7 +1,9 @@
-//! `bucketsctl migrate --finish` for live migrations: waits until no work is left, and then ends the
-//! migrations.
+//! `bucketsctl migrate --finish` for live migrations: waits until no work is left,
+//! [compares both sides](super::last_writes), and then ends the migrations.
 //!
 //! What must hold:
+//! - Without `--ignore-problems`, a bucket is cut from its source only after a comparison that has found
+//!   nothing to copy and no difference.
 //! - Keys are abandoned only with `--ignore-problems`, and never while the job may still import them.
 //! - The command does not wait indefinitely for work that makes no progress, and it reports everything that
 //!   it leaves behind.
@@ -23,8 +25,18 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long to wait for a change in the number of bytes that a live migration has left to fetch. The wait is
 /// long because that number only changes after a whole part has arrived.
 const BODIES_PATIENCE: Duration = Duration::from_secs(120);
+/// If no body has arrived for this long, both sides are compared early. A body never arrives if its object was
+/// replaced at the source, and the comparison imports the new object instead.
+const REPLACED_BODIES_PATIENCE: Duration = Duration::from_secs(5);
+/// The maximum number of comparisons of one bucket that find something to copy.
+const ROUNDS_MAX: u32 = 3;
 /// How long to wait for the number of unmirrored changes to reach a new minimum.
 const MIRROR_PATIENCE: Duration = Duration::from_secs(30);
+
+const USERS_DIFFER: &str = "its migration goes on, because the users differ; to copy them again, run the command with --live \
+                            instead of --finish, or add --ignore-problems";
+const BUCKETS_DIFFER: &str = "its migration goes on, because it differs from the source; solve that, or add --ignore-problems; \
+                              to copy its settings again, run the command with --live instead of --finish";
 
 /// Tracks the number of changes that still have to be mirrored to the source. Tracking starts once the wait
 /// for keys and bodies is over.
@@ -52,9 +64,15 @@ impl Migration<'_> {
         // instead of being skipped.
         let is_source_known =
             all.iter().filter_map(|live| live.from.as_ref()).any(|from| is_source(args, from));
+        let problems = self.summary().problems;
+        if args.users && is_source_known {
+            self.compare_users().unwrap_or_else(|error| self.report("--users", error));
+        }
+        let differ_in_users = self.summary().problems > problems && !args.ignore_problems;
         for LiveMigration { bucket, from, .. } in all {
             let ended = match from {
                 None => continue,
+                Some(from) if is_source(args, &from) && differ_in_users => Err(USERS_DIFFER.to_owned()),
                 Some(from) if is_source(args, &from) => self.finish(args, &bucket),
                 Some(from) if args.bucket.is_empty() && (is_source_known || !is_all) => {
                     tell(format_args!(
@@ -80,6 +98,16 @@ impl Migration<'_> {
         if self.is_dry_run {
             return Ok(());
         }
+        let problems = self.summary().problems;
+        // Returns whether the comparison has changed the bucket. Fails if the bucket differs from its source.
+        let compare = |from: &FormerServer, job: Option<&BatchJob>| {
+            let has_copied = self.copy_last_writes(bucket, from, job);
+            let differs = self.summary().problems > problems && !args.ignore_problems;
+            if differs { Err(BUCKETS_DIFFER.to_owned()) } else { Ok(has_copied) }
+        };
+        let mut rounds = 0;
+        let mut is_compared = false;
+        let mut may_compare_early = true;
         let mut backlog = None;
         let mut bytes_left = None;
         let mut bytes_left_since = Instant::now();
@@ -107,7 +135,33 @@ impl Migration<'_> {
                     ));
                 }
                 let is_stalled = left.bodies > 0 && has_waited;
-                if self.is_fetched(args, bucket, (&from, job), left, is_stalled)? {
+                let is_fetched = self.is_fetched(args, bucket, (&from, job), left, is_stalled)?;
+                // The keys that a cancelled job has not reached are given up, and a comparison would import them.
+                let is_given_up = !from.has_all_keys && job.is_none_or(|job| job.state != BatchState::Failed);
+                if !is_fetched {
+                    let is_waiting = bytes_left_since.elapsed() > REPLACED_BODIES_PATIENCE;
+                    if may_compare_early
+                        && is_waiting
+                        && from.has_all_keys
+                        && from.failure.is_none()
+                        && !lacks_space
+                    {
+                        may_compare_early = false;
+                        compare(&from, job)?;
+                    }
+                } else if !is_compared && !is_given_up {
+                    is_compared = !compare(&from, job)?;
+                    rounds += u32::from(!is_compared);
+                    if rounds >= ROUNDS_MAX {
+                        let why = "something still writes to it at the source; stop that, and run the command again";
+                        if !args.ignore_problems {
+                            return Err(why.to_owned());
+                        }
+                        self.report(bucket, why);
+                        is_compared = true;
+                    }
+                    continue;
+                } else {
                     let backlog = backlog.get_or_insert_with(|| Backlog::new(left.changes));
                     if backlog.is_over(left.changes) {
                         return self.end(

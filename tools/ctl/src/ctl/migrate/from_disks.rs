@@ -23,14 +23,6 @@ pub(super) fn open(patterns: &[String], key_file: Option<&Path>) -> Result<Drive
         let expanded = expand_pattern(pattern).map_err(|error| CtlError::Other(error.to_string()))?;
         paths.extend(expanded.into_iter().map(PathBuf::from));
     }
-    // Drives that a node serves in place are rejected: copying would bring back deleted objects, and freeing
-    // would remove bodies that the node still reads.
-    if let Some(served) = paths.iter().find(|path| Record::is_served(path)) {
-        return Err(CtlError::Other(format!(
-            "a node serves {} in place, so MinIO's files are outdated; migrate from that node's URL, or see `bucketsctl volume --help`",
-            served.display()
-        )));
-    }
     let drives =
         Drives::open(&paths, static_key(key_file)?).map_err(|error| CtlError::Other(error.to_string()))?;
     drives
@@ -43,6 +35,18 @@ pub(super) fn open(patterns: &[String], key_file: Option<&Path>) -> Result<Drive
         tell(format_args!("bucketsctl: {found} of MinIO's {expected} drives were found"));
     }
     Ok(drives)
+}
+
+/// Fails if a node serves the drives in place: copying would bring back deleted objects, and freeing would remove
+/// bodies that the node still reads.
+pub(super) fn check_not_served(drives: &Drives) -> Result<(), CtlError> {
+    match drives.roots().find(|path| Record::is_served(path)) {
+        Some(served) => Err(CtlError::Other(format!(
+            "a node serves {} in place, so MinIO's files are outdated; migrate from that node's URL, or see `bucketsctl volume --help`",
+            served.display()
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Fails if a MinIO process is using the drives. If `is_freed` is true, which means that files will be

@@ -11,6 +11,7 @@ use super::compare::{Key, Step, plan};
 use super::comparison::is_unchecked;
 use super::copy::Links;
 use super::keys::{Keys, Pair, Pairs};
+use super::last_writes::Live;
 use super::source::{Reader, Source};
 use super::workers::Job;
 use crate::ctl::configuration::SourceBucket;
@@ -27,7 +28,7 @@ const LEFTOVERS: &str = "some drives have a version that was deleted or never co
 const NEWER_HERE: &str = "the object here is a copy of a newer one than the source has; to replace it, delete that version here, then run the command again";
 const MOVED_HERE: &str = "the object here came with --free-source, and may be the only copy; to replace it, delete it here, then run the command again";
 const NO_MARKER: &str = "the source has neither a version nor a delete marker of it, as after --free-source";
-const NEWER_BUCKET: &str = "the bucket at the source was created after this object, as happens on a drive that is new or not mounted";
+pub(super) const NEWER_BUCKET: &str = "the bucket at the source was created after this object, as happens on a drive that is new or not mounted";
 const UNMARKED: &str =
     "an earlier release has copied it, and has not recorded whether --free-source removed it";
 const EMPTIED: &str = "the bucket at the source is empty, as after --free-source or the loss of its files";
@@ -40,6 +41,8 @@ pub(super) enum Mode {
     Copy,
     /// Names the difference, and writes nothing.
     Compare,
+    /// Lets the deployment copy what only the source of a live migration has changed, and names the rest.
+    CatchUp(Live),
 }
 
 /// Which listings are compared.
@@ -121,7 +124,8 @@ impl<'a> Migration<'a> {
                     let mut there = Keys::fetched_ahead(scope, self.pages_there(client, of_source));
                     let is_emptied = after.is_empty()
                         && there.peek()?.is_none()
-                        && has_several_copies(Keys::new(self.pages_here(listing)))?;
+                        && (matches!(mode, Mode::CatchUp(_))
+                            || has_several_copies(Keys::new(self.pages_here(listing)))?);
                     self.walk_server(&mut walk, Pairs::new(there, here), is_emptied)
                 }
                 Source::Drives(drives) => self.walk_drives(&mut walk, drives, here),
@@ -179,6 +183,9 @@ impl<'a> Migration<'a> {
 
     /// Returns whether the listings alone show that a key needs no work.
     fn is_settled(&self, bucket: &SourceBucket, mode: Mode, there: &Key, here: &Key) -> bool {
+        if let Mode::CatchUp(live) = mode {
+            return self.is_imported(bucket, live, there, here);
+        }
         let looks_for_removed = bucket.has_versions() && (mode == Mode::Compare || self.deletes_versions);
         let is_equal = |(original, copy): &(&Version, &Version)| {
             !self.may_differ_in_attributes(bucket, original, copy)
@@ -330,7 +337,7 @@ impl<'a> Migration<'a> {
 
     /// Counts a compared key, and its delete markers and storage classes that are not copied.
     fn count(&self, mode: Mode, there: &Key, here: &Key) {
-        if mode == Mode::Compare {
+        if mode != Mode::Copy {
             return self.comparison.count(there, here, self.reads_twice);
         }
         self.tally.keys.fetch_add(1, Ordering::Relaxed);
@@ -393,7 +400,7 @@ fn doubt_of_deletion(bucket: &SourceBucket, here: &Key, is_emptied: bool) -> Opt
     }
 }
 
-fn doubted(why: &str) -> String {
+pub(super) fn doubted(why: &str) -> String {
     format!("{why}, so this may be the only copy; if it was deleted there, add --delete --delete-unrecorded")
 }
 

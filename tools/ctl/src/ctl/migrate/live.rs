@@ -16,12 +16,15 @@ use buckets_client::{AdminClient, AdminClientError};
 use buckets_tools_node::text::escape::tell;
 use buckets_tools_node::verdict::Exit;
 use serde::Serialize;
+use std::sync::atomic::Ordering;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct LiveSummary {
     /// The buckets whose migration has begun or, with `--finish`, has ended.
     buckets: Vec<String>,
+    /// The number of keys whose last changes at the source `--finish` has copied.
+    late_keys: u64,
     /// The number of problems. Each one is described on standard error.
     problems: u64,
     is_interrupted: bool,
@@ -34,6 +37,9 @@ struct LiveSummary {
 impl Migration<'_> {
     /// Begins or finishes live migrations.
     pub(super) fn run_live(&self, args: &TaskArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+        if args.delete && !args.finish {
+            return Err(CtlError::Other("with --live, --delete needs --finish".to_owned()));
+        }
         let buckets = if args.finish { self.finish_all(args, true)? } else { self.begin_all(args, out)? };
         let lacking_bytes = if args.finish { 0 } else { self.warn_of_lacking_space(&buckets) };
         let Summary { problems, is_interrupted, is_dry_run, .. } = self.summary();
@@ -42,7 +48,7 @@ impl Migration<'_> {
             _ if is_dry_run => &["nothing was changed"],
             1.. if args.ignore_problems && !args.finish => &[
                 "there were problems, see the messages; applications may use the buckets that are named above",
-                "nothing else may write to these buckets at the source while their jobs run; next: --finish",
+                "next: when none of them writes to the source any more, run the same command with --finish",
             ],
             1.. if args.ignore_problems => {
                 &["there were problems, see the messages; keep the source if you need what they name"]
@@ -59,13 +65,14 @@ impl Migration<'_> {
                 "next: when none of them writes to the source any more, run the same command without --paused",
             ],
             0 => &[
-                "now point the applications to this deployment; nothing else may write to the source any more, because such writes may be lost",
+                "now point the applications to this deployment; what they still write to the source appears here only with --finish",
                 "`bucketsctl job list` shows the progress; keep the source running",
-                "next: run the same command with --finish, which waits until everything is here",
+                "next: when nothing writes to the source any more, run the same command with --finish, which waits until everything is here",
             ],
         };
         let lacking_bytes = (lacking_bytes > 0).then_some(lacking_bytes);
-        let summary = LiveSummary { buckets, problems, is_interrupted, is_dry_run, lacking_bytes };
+        let late_keys = self.tally.late_keys.load(Ordering::Relaxed);
+        let summary = LiveSummary { buckets, late_keys, problems, is_interrupted, is_dry_run, lacking_bytes };
         out.show(&summary, |out| {
             let what = match (args.finish, is_dry_run) {
                 (true, true) => "would finish",
@@ -73,6 +80,9 @@ impl Migration<'_> {
                 (false, true) => "would begin",
                 (false, false) => "began",
             };
+            if late_keys > 0 {
+                writeln!(out, "copied the changes of {late_keys} keys that reached the source late")?;
+            }
             for bucket in &summary.buckets {
                 writeln!(out, "{what} the live migration of {bucket}")?;
             }

@@ -15,6 +15,7 @@ mod attributes;
 mod compare;
 mod compare_command;
 mod comparison;
+mod converted;
 mod copy;
 mod drive_reader;
 mod dry_run;
@@ -24,6 +25,7 @@ mod free;
 pub(super) mod from_disks;
 mod key_plan;
 mod keys;
+mod last_writes;
 pub(super) mod later_writes;
 mod live;
 mod read_back;
@@ -82,6 +84,8 @@ struct Migration<'a> {
     tally: Tally,
     comparison: Comparison,
     problems: Problems,
+    /// Set if `bucketsctl compare` reads a volume that the destination serves in place.
+    converted: Option<converted::Converted>,
 }
 
 pub(super) fn run(
@@ -89,6 +93,9 @@ pub(super) fn run(
     out: &mut Output<'_>,
 ) -> Result<Exit, CtlError> {
     let source = args.open_source(server.access.ca.as_deref())?;
+    if let Source::Drives(drives) = &source {
+        from_disks::check_not_served(drives)?;
+    }
     let destination = server.connect()?.with_answer_timeout(ANSWER_TIMEOUT);
     // Fails early if the destination flushes in the background. If the credentials may not query the state,
     // this check is skipped and the server rejects each copy instead.
@@ -163,6 +170,7 @@ impl<'a> Migration<'a> {
             tally: Tally::default(),
             comparison: Comparison::default(),
             problems: Problems::default(),
+            converted: None,
         }
     }
 

@@ -24,6 +24,8 @@ pub(super) struct Tally {
     pub(super) deleted_versions: AtomicU64,
     /// The number of copies whose tags or locks were brought up to date.
     pub(super) updated: AtomicU64,
+    /// The number of keys whose last changes at the source were copied at the end of a live migration.
+    pub(super) late_keys: AtomicU64,
     /// The number of keys removed from MinIO's drives. `freed_bytes` is the size of their files.
     pub(super) freed_keys: AtomicU64,
     pub(super) freed_bytes: AtomicU64,

@@ -110,6 +110,7 @@ impl<'a> Migration<'a> {
             _ if self.is_stopped() => Ok(()),
             Mode::Copy => self.bring_up_to_date(links, job),
             Mode::Compare => self.compare_key(links, job),
+            Mode::CatchUp(live) => self.catch_up(links, job, live).map_err(|why| (String::new(), why)),
         };
         if self.is_stopped() && mode == Mode::Compare {
             self.comparison.note_unfinished(&bucket.name, after);

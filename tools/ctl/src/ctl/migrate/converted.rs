@@ -1,0 +1,82 @@
+//! `bucketsctl compare` for a volume of MinIO that a node serves in place.
+//!
+//! Clients have been using the buckets since the conversion began. The conversion's receipts tell their changes
+//! from keys that are missing.
+//!
+//! What must hold: a key may differ only if each of its versions has its receipts, and MinIO has not touched the
+//! key's files since the conversion began.
+
+use super::Migration;
+use super::copy::Links;
+use super::source::{Reader, Source};
+use super::workers::Job;
+use crate::ctl::CtlError;
+use crate::ctl::configuration::SourceBucket;
+use crate::ctl::volume::Folders;
+use buckets_tools_node::volume::Receipts;
+use std::collections::HashMap;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+const CONVERTING: &str = "its conversion has not ended; `bucketsctl job list` shows the progress";
+
+/// The evidence of a finished conversion.
+pub(super) struct Converted {
+    began: SystemTime,
+    /// By bucket. A bucket is missing if its receipts prove nothing.
+    receipts: HashMap<String, Receipts>,
+}
+
+impl<'a> Migration<'a> {
+    /// If the source is a volume that the destination serves in place, reads the evidence of its conversion.
+    /// Reports the buckets that are still being converted, and removes them from `buckets`.
+    pub(super) fn read_conversion(
+        &self,
+        buckets: &mut Vec<SourceBucket>,
+    ) -> Result<Option<Converted>, CtlError> {
+        let Source::Drives(drives) = self.source else { return Ok(None) };
+        let Some(folders) = Folders::served_by(drives, self.destination)? else { return Ok(None) };
+        buckets.iter_mut().for_each(SourceBucket::remove_cors);
+        let running = self.destination.migrations()?;
+        let is_converting = |bucket: &mut SourceBucket| {
+            running.iter().any(|live| live.bucket == bucket.name && live.from.is_some())
+        };
+        buckets.extract_if(.., is_converting).for_each(|bucket| self.report(&bucket.name, CONVERTING));
+        let mut receipts = HashMap::new();
+        if Receipts::count_in(&self.destination.topology()?) {
+            for bucket in buckets.iter() {
+                receipts.extend(folders.receipts_of(&bucket.name)?.map(|found| (bucket.name.clone(), found)));
+            }
+        }
+        Ok(Some(Converted {
+            began: UNIX_EPOCH + Duration::from_millis(folders.imported_unix_ms()),
+            receipts,
+        }))
+    }
+
+    /// Returns whether the conversion has imported a job's key as the drives have it, so that only clients can
+    /// have made it differ. The bodies of such a key are still read with `--read-twice`.
+    pub(super) fn is_converted(
+        &self,
+        links: &mut Links<'a>,
+        job: &Job<'_>,
+        path: &str,
+    ) -> Result<bool, String> {
+        let Job { bucket, ref key, .. } = *job;
+        let (Some(converted), Reader::Drives(reader), Some(here)) =
+            (&self.converted, &mut links.source, &job.here)
+        else {
+            return Ok(false);
+        };
+        let Some(receipts) = converted.receipts.get(&bucket.name) else { return Ok(false) };
+        reader.load(bucket, key)?;
+        let versions = &reader.key.versions;
+        if reader.key.is_changed_after(converted.began)
+            || !versions.iter().all(|version| receipts.prove(&bucket.name, key, version))
+        {
+            return Ok(false);
+        }
+        let there = reader.listed();
+        self.comparison.count(&there, here, self.reads_twice);
+        self.read_unchecked(links, path, &there, here).map(|()| true).map_err(|(_, why)| why)
+    }
+}

@@ -1,0 +1,233 @@
+//! The [comparison](super::comparison) that ends a live migration.
+//!
+//! Clients have been using the bucket, so its listing differs from the source's even if nothing is missing. The
+//! walk therefore only finds the keys that differ. For each of them, the deployment decides which side has
+//! changed it, and copies what only the source has changed.
+//!
+//! What must hold:
+//! - This command writes no object to the bucket, so a deleted object never comes back.
+//! - A key is a difference unless a record or its times show that the source has not changed it.
+
+use super::Migration;
+use super::compare::{Key, second};
+use super::copy::Links;
+use super::drive_reader::listed_time;
+use super::key_plan::{Mode, NEWER_BUCKET, doubted};
+use super::workers::Job;
+use crate::ctl::configuration::SourceBucket;
+use crate::ctl::listing::Version;
+use buckets_admin_api::{
+    BatchJob, CATCH_UP_PATH, CatchUp, CatchUpRequest, FORMER_VERSIONS_MAX, FormerServer, FormerVersion,
+};
+use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, AdminClientError, S3Connection, S3Request};
+use std::sync::atomic::Ordering;
+use std::thread;
+use std::time::Duration;
+use time::OffsetDateTime;
+use time::format_description::well_known::{Rfc2822, Rfc3339};
+
+const BOTH_CHANGED: &str = "both the source and a client here have changed it, and the version here stays current; \
+                            make both sides agree, or keep this state with --ignore-problems";
+const GONE_THERE: &str = "the source no longer has it; if it was deleted there, --delete deletes it here";
+const NEWEST_GONE_THERE: &str = "the source has removed its newest version or delete marker; remove that here, too, \
+                                 or keep it with --ignore-problems";
+const UNKNOWN: &str = "it differs from the source, and no record tells which side has changed it, because it was migrated \
+                       before the upgrade was finished; make both sides agree, or keep this state with --ignore-problems";
+const NO_TRACE: &str = "the source has neither a version nor a delete marker of it";
+const EMPTIED: &str = "the bucket at the source is empty";
+const TOO_MANY_VERSIONS: &str = "the source does not list it, and it has too many versions to be copied";
+
+/// The pause before a conflict is checked again. A write of the mirror can look like a conflict for a moment.
+const CONFLICT_PAUSE: Duration = Duration::from_millis(200);
+
+/// What the comparison has to know about a bucket's live migration.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct Live {
+    /// Whether the job has imported all keys. Until then, the bucket's listing includes the source's listing.
+    has_all_keys: bool,
+    mirrors: bool,
+    /// The milliseconds by which the source's clock is ahead of the deployment's clock.
+    clock_offset_ms: i64,
+    /// When the migration began, by the deployment's clock, or 0 if that is not known.
+    began_unix_ms: u64,
+}
+
+impl<'a> Migration<'a> {
+    /// Compares a bucket with its source, and copies what only the source has changed. Returns whether that
+    /// has changed the bucket.
+    pub(super) fn copy_last_writes(&self, name: &str, from: &FormerServer, job: Option<&BatchJob>) -> bool {
+        let changes = || self.tally.late_keys.load(Ordering::Relaxed);
+        let before = changes();
+        let not_compared = |why: &dyn std::fmt::Display| {
+            self.report(name, format_args!("it cannot be compared with the source: {why}"));
+        };
+        match self.source.buckets(vec![name.to_owned()], &|_, why| not_compared(why)) {
+            Ok(mut buckets) => {
+                let live = Live {
+                    has_all_keys: from.has_all_keys,
+                    mirrors: from.mirror,
+                    clock_offset_ms: self.clock_offset_ms(name).unwrap_or(0),
+                    began_unix_ms: job.map_or(0, |job| job.started_unix_ms),
+                };
+                self.walk_buckets(&buckets, Mode::CatchUp(live), ("", ""));
+                for bucket in &mut buckets {
+                    bucket.leave_out_schedule();
+                    self.compare_settings(bucket);
+                }
+            }
+            Err(error) => not_compared(&error),
+        }
+        changes() > before
+    }
+
+    /// Returns by how much the source's clock is ahead. The header `Date` has whole seconds, so clocks that
+    /// differ by one second count as equal.
+    fn clock_offset_ms(&self, bucket: &str) -> Option<i64> {
+        let path = format!("/{bucket}");
+        let now = |client: &AdminClient| {
+            let head = S3Request { method: "HEAD", path: &path, ..S3Request::default() };
+            let answer = S3Connection::new(client).exchange(&head).ok()?;
+            Some(OffsetDateTime::parse(answer.header("date")?, &Rfc2822).ok()?.unix_timestamp())
+        };
+        let [before, there, after] =
+            [self.destination, self.source.server().ok()?, self.destination].map(now);
+        let (before, there, after) = (before?, there?, after?);
+        Some(if (before - 1..=after + 1).contains(&there) {
+            0
+        } else {
+            (there - before.midpoint(after)) * 1000
+        })
+    }
+
+    /// Returns whether the listings show that the bucket has all that the source has of a key.
+    pub(super) fn is_imported(&self, bucket: &SourceBucket, live: Live, there: &Key, here: &Key) -> bool {
+        let is_same = |(original, copy): (&Version, &Version)| {
+            (original.size, &original.etag) == (copy.size, &copy.etag)
+                && second(&original.last_modified) == second(&copy.last_modified)
+                && !self.may_differ_in_attributes(bucket, original, copy)
+        };
+        let outline = |key: &Key| (key.objects().len(), key.markers.len(), key.current().is_some());
+        live.has_all_keys
+            && outline(there) == outline(here)
+            && there.objects().iter().zip(here.objects()).all(is_same)
+    }
+
+    /// Lets the deployment copy what only the source has changed in a key, and fails with any other difference.
+    pub(super) fn catch_up(&self, links: &mut Links<'a>, job: Job<'_>, live: Live) -> Result<(), String> {
+        let Job { bucket, ref key, ref there, .. } = job;
+        let mut versions = if bucket.has_versions() { former_versions(there) } else { Vec::new() };
+        let has_too_many = versions.len() > FORMER_VERSIONS_MAX;
+        if has_too_many {
+            versions.clear();
+        }
+        let request = CatchUpRequest {
+            bucket: bucket.name.clone(),
+            key: key.clone(),
+            clock_offset_ms: live.clock_offset_ms,
+            versions,
+        };
+        let mut outcome = self.ask_to_catch_up(&request).map_err(|error| error.to_string())?;
+        if outcome == CatchUp::Conflict && live.mirrors {
+            thread::sleep(CONFLICT_PAUSE);
+            outcome = self.ask_to_catch_up(&request).map_err(|error| error.to_string())?;
+        }
+        let path = escape_path(&format!("/{}/{key}", bucket.name));
+        match outcome {
+            CatchUp::Settled if has_too_many && self.find_here(bucket, key)?.objects().len() < 2 => {
+                return Err(TOO_MANY_VERSIONS.to_owned());
+            }
+            CatchUp::Settled => return Ok(()),
+            CatchUp::Conflict => return Err(BOTH_CHANGED.to_owned()),
+            CatchUp::Unknown => return self.judge_by_time(links, &job, live, &path),
+            CatchUp::Removed => self.follow_removal(links, &job, &path)?,
+            CatchUp::Copied => {}
+        }
+        self.tally.late_keys.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn ask_to_catch_up(&self, request: &CatchUpRequest) -> Result<CatchUp, AdminClientError> {
+        let invalid = |error: serde_json::Error| self.destination.answer(error.to_string());
+        let body = serde_json::to_vec(request).map_err(invalid)?;
+        // A key that cannot be migrated gets one of these statuses, and a retry would not help.
+        let answer = self.retry(|| match self.destination.send("POST", CATCH_UP_PATH, &[], &body) {
+            Err(error @ AdminClientError::Refused { status: 409 | 501, .. }) => Ok(Err(error)),
+            answer => answer.map(Ok),
+        })??;
+        serde_json::from_slice(&answer).map_err(invalid)
+    }
+
+    /// Deletes a key that only the source has removed, if the flags allow that.
+    fn follow_removal(&self, links: &mut Links<'a>, job: &Job<'_>, path: &str) -> Result<(), String> {
+        // The listing from before the deployment's answer names an object that no client had replaced.
+        let current = job.here.as_ref().and_then(Key::current);
+        let Some(current) = current.filter(|_| job.there.is_empty()) else {
+            return Err(NEWEST_GONE_THERE.to_owned());
+        };
+        let created = job.bucket.created.as_deref();
+        let doubt = if created.is_some_and(|created| second(&current.last_modified) < second(created)) {
+            Some(NEWER_BUCKET)
+        } else if job.bucket.has_versions() {
+            Some(NO_TRACE)
+        } else {
+            job.is_emptied.then_some(EMPTIED)
+        };
+        match doubt.filter(|_| !self.deletes_unrecorded) {
+            Some(why) => Err(doubted(why)),
+            None if self.may_delete => {
+                self.delete(links, path, &current.etag).map_err(|error| error.to_string())
+            }
+            None => Err(GONE_THERE.to_owned()),
+        }
+    }
+
+    /// Judges a key of which the deployment has no record. The key passes only if every version that the source
+    /// has written since the migration began is here, and no object from before that time is current only here.
+    fn judge_by_time(
+        &self,
+        links: &mut Links<'a>,
+        job: &Job<'_>,
+        live: Live,
+        path: &str,
+    ) -> Result<(), String> {
+        let Job { bucket, ref key, ref there, .. } = *job;
+        let here = self.find_here(bucket, key)?;
+        let began_unix_ms = i128::from(live.began_unix_ms) + i128::from(live.clock_offset_ms);
+        let began = listed_time(began_unix_ms * 1_000_000);
+        let pairs = there.pairs(&here);
+        let is_lost = |original: &Version| {
+            original.last_modified >= began && pairs.iter().all(|(paired, _)| *paired != original)
+        };
+        let is_mirrored = live.mirrors
+            && (here.has_current_of(there) || here.current().is_none() && there.current().is_none());
+        let is_deleted_there = there.current().is_none()
+            && here.current().is_some_and(|current| {
+                live.began_unix_ms == 0
+                    || second(&current.last_modified) < second(&began)
+                    || pairs.iter().any(|(_, copy)| *copy == current)
+            });
+        if is_deleted_there || !is_mirrored && there.objects().iter().any(is_lost) {
+            return Err(UNKNOWN.to_owned());
+        }
+        let compared = self.update_attributes(links, (bucket, Mode::Compare), path, there, &here);
+        compared.map_err(|(_, why)| why)
+    }
+}
+
+/// Returns the versions and delete markers of a key, newest first.
+fn former_versions(there: &Key) -> Vec<FormerVersion> {
+    let mut all = Vec::from_iter(there.objects().iter().rev().chain(&there.markers));
+    all.sort_by(|one, other| {
+        (other.is_latest, &other.last_modified).cmp(&(one.is_latest, &one.last_modified))
+    });
+    let former = |version: &Version| {
+        let modified = OffsetDateTime::parse(&version.last_modified, &Rfc3339);
+        FormerVersion {
+            id: version.version_id.clone(),
+            is_delete_marker: version.size.is_none(),
+            modified_unix_ms: modified.map_or(0, |time| (time.unix_timestamp_nanos() / 1_000_000) as u64),
+        }
+    };
+    all.into_iter().map(former).collect()
+}

@@ -8,7 +8,6 @@
 //!   changes have their own rows.
 
 use super::latch;
-use super::ops::catch_up::hash_of_state;
 use super::proposal::Proposal;
 use super::scan::read_page;
 use super::version::{KeyTransaction, KeyView};
@@ -17,7 +16,7 @@ use crate::core::Core;
 use crate::core::raft::groups::Lead;
 use crate::net::message::Refusal;
 use crate::records::format_level::LEVEL_OF_BASELINES;
-use crate::records::manifest::{Baseline, decode_number, encode_number};
+use crate::records::manifest::{Baseline, decode_number, encode_number, hash_of_state};
 use crate::records::rows::{self, RowKind};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;

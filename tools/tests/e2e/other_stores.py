@@ -57,7 +57,9 @@ def serving(command: list[str], directory: pathlib.Path, ready_url: str, environ
 
 
 @contextlib.contextmanager
-def run_minio(program: str, directory: pathlib.Path, disks: str = "minio", *pools: str, flags: Sequence[str] = (), **settings: str) -> Iterator[Store]:
+def run_minio(
+    program: str, directory: pathlib.Path, disks: str = "minio", *pools: str, flags: Sequence[str] = (), **settings: str
+) -> Iterator[Store]:
     """`disks` is a folder or a pattern of folders, like each further pool. `settings` are further variables of its environment."""
     address = f"127.0.0.1:{free_port()}"
     folders = [str(directory / pattern) for pattern in (disks, *pools)]

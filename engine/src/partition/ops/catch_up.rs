@@ -12,7 +12,7 @@
 use super::copy_up::{Migrated, NullId, VERSIONS_AT_ONCE, describe, versions_there};
 use crate::api::{
     CatchUp, ETag, ObjectError, ObjectLock, Order, RemoteListing, RemoteVersion, Retention, RetentionMode,
-    STORAGE_CLASS, TAGGING, VersionId, Versioning,
+    TAGGING, VersionId, Versioning,
 };
 use crate::core::Core;
 use crate::core::raft::groups::Lead;
@@ -23,13 +23,12 @@ use crate::partition::proposal::Proposal;
 use crate::partition::transition::{Cause, Transition};
 use crate::partition::version::{FoundVersion, KeyTransaction, KeyView};
 use crate::partition::{latch, lock_clock, mirrored};
-use crate::records::manifest::{Baseline, Fingerprint, Manifest, Whiteout};
+use crate::records::manifest::{Baseline, Manifest, Whiteout, hash_of_state, hash_of_tags};
 use crate::records::rows;
 use buckets_ring::id::{BucketId, GroupId};
 use futures::future::try_join_all;
 use std::collections::BTreeSet;
 use std::rc::Rc;
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The merge of one key.
 struct Merge<'a> {
@@ -272,7 +271,8 @@ async fn merge_attributes(
     if known.lock != print.lock
         && let Some(lock) = extended(merged.lock, there.manifest.lock, own.core.wall_unix_ms())
     {
-        (merged.lock, known.lock) = (lock, print.lock);
+        merged.lock = lock;
+        known.lock = print.lock;
     }
     let is_merged = (known.tags, known.lock) == (print.tags, print.lock);
     let mut proposal = Proposal::default();
@@ -305,45 +305,6 @@ fn extended(here: ObjectLock, there: ObjectLock, now_unix_ms: u64) -> Option<Obj
         return None;
     };
     Some(ObjectLock { retention, legal_hold: here.legal_hold.max(there.legal_hold) })
-}
-
-/// Returns the fingerprint of the source's version `id`. `described_unix_ms` is the modification time from the
-/// version's own description, which does not depend on whether the version was found by a listing.
-pub(super) fn fingerprint_of(id: &str, version: &Manifest, described_unix_ms: u64) -> Fingerprint {
-    let mut identity = xxh3_64(id.as_bytes());
-    if version.is_null {
-        let numbers = [hash_of_state(Some(version.etag)), version.size, described_unix_ms];
-        identity = xxh3_64_with_seed(numbers.map(u64::to_le_bytes).as_flattened(), identity);
-        for (name, value) in
-            version.headers.iter().filter(|(name, _)| name != TAGGING && name != STORAGE_CLASS)
-        {
-            identity = identity.wrapping_add(xxh3_64_with_seed(value.as_bytes(), xxh3_64(name.as_bytes())));
-        }
-    }
-    let ObjectLock { retention, legal_hold } = version.lock;
-    let lock = [
-        retention.map_or(0, |retention| retention.until_unix_ms),
-        u64::from(retention.is_some_and(|retention| retention.mode == RetentionMode::Compliance)),
-        u64::from(legal_hold == Some(true)),
-    ];
-    Fingerprint {
-        identity,
-        tags: hash_of_tags(&version.headers),
-        lock: xxh3_64(lock.map(u64::to_le_bytes).as_flattened()),
-        modified_unix_ms: version.modified_unix_ms,
-    }
-}
-
-/// Hashes the tags among `headers`, regardless of their order.
-fn hash_of_tags(headers: &[(String, String)]) -> u64 {
-    let tags =
-        headers.iter().filter(|(name, _)| name == TAGGING).flat_map(|(_, tags)| tags.split_terminator('&'));
-    tags.fold(0, |sum, tag| sum.wrapping_add(xxh3_64(tag.as_bytes())))
-}
-
-/// Hashes the ETag of a key's current object, or its absence. The result is never 0.
-pub(in crate::partition) fn hash_of_state(etag: Option<ETag>) -> u64 {
-    etag.map_or(1, |etag| xxh3_64(&etag.digest) | 2)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 //!   whiteout row (`G`), which hides the source server's key. From then on, the source server is asked only
 //!   for the bodies of these versions. So a deleted object never comes back.
 //! - Only keys with a whiteout are mirrored to the source server, so a copy-up is invisible to clients.
-//! - The whiteout records what was imported, so that [`super::catch_up`] can find what others have written
+//! - The whiteout records what was imported, so that the end of the migration can find what others have written
 //!   to the source server since.
 //! - Older versions are added first, and the current version is in the same batch as the whiteout. A repeated
 //!   attempt skips the versions that already exist.
@@ -15,7 +15,6 @@
 //! - The source server may use one version id for several keys. So neither the cache nor garbage collection
 //!   identifies a migrated body by that id alone.
 
-use super::catch_up::fingerprint_of;
 use crate::api::{
     BucketSettings, DefaultEncryption, ETag, ETagKind, Encryption, Epoch, LABELLED_CLASSES, ObjectError,
     Order, RemoteEntry, RemoteListing, RemoteObject, RemoteRequest, RemoteVersion, STORAGE_CLASS, Versioning,
@@ -35,7 +34,7 @@ use crate::partition::version::{KeyTransaction, KeyView, lend_new};
 use crate::partition::{latch, lock_clock};
 use crate::records::format_level::LEVEL_OF_BASELINES;
 use crate::records::manifest::{
-    Baseline, Body, ChunkOwner, Extent, Fingerprint, Manifest, RemoteForm, SealedKey,
+    Baseline, Body, ChunkOwner, Extent, Fingerprint, Manifest, RemoteForm, SealedKey, fingerprint_of,
 };
 use crate::records::remote::DEFAULT_ENCRYPTION_RECORD;
 use crate::records::rows;
@@ -267,7 +266,8 @@ pub(super) async fn describe(
         Some(body) if is_md5 => (md5::Md5::digest(&body)[..] == etag.digest).then_some(body),
         // The ETag cannot confirm this body, so a second read has to.
         Some(body) => {
-            let (version, token) = (listed.id.clone(), Some(there.token.clone()));
+            let version = listed.id.clone();
+            let token = Some(there.token.clone());
             let read = RemoteRequest::Read { key: key.to_owned(), version, token, range: 0..there.size };
             let again = remote.ask(core, read).await.and_then(|reply| remote.bytes_of(reply, there.size));
             again.ok().filter(|again| *again == body)

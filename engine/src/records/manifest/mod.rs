@@ -21,7 +21,7 @@ pub use part::{BodyPart, Borrowed, Gap, Part, Parts, Placement};
 pub use remote::{Extent, RemoteBody, RemoteForm};
 pub(crate) use remote::{PIECE_BYTES, piece_key, piece_prefix, tier_folder};
 pub(crate) use v1::{get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme};
-pub(crate) use whiteout::{Baseline, Fingerprint, Whiteout};
+pub(crate) use whiteout::{Baseline, Fingerprint, Whiteout, fingerprint_of, hash_of_state, hash_of_tags};
 
 // Keeps the former name of this public type available.
 pub use extensions::ManifestExtensions as Sharing;

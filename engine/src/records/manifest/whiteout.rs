@@ -1,9 +1,10 @@
 //! The record of a whiteout row (`G`), which hides the object that a fork's source or a migration's source has
 //! under a key.
 
-use super::BadRecord;
-use crate::api::Epoch;
+use super::{BadRecord, Manifest};
+use crate::api::{ETag, Epoch, ObjectLock, RetentionMode, STORAGE_CLASS, TAGGING};
 use bytes::Bytes;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// A baseline has the fingerprints of at most this many versions, the newest of its key.
 const VERSIONS_MAX: usize = 1000;
@@ -45,6 +46,45 @@ pub(crate) struct Fingerprint {
     /// A hash of the retention and the legal hold.
     pub(crate) lock: u64,
     pub(crate) modified_unix_ms: u64,
+}
+
+/// Returns the fingerprint of the source's version `id`. `described_unix_ms` is the modification time from the
+/// version's own description, which does not depend on whether the version was found by a listing.
+pub(crate) fn fingerprint_of(id: &str, version: &Manifest, described_unix_ms: u64) -> Fingerprint {
+    let mut identity = xxh3_64(id.as_bytes());
+    if version.is_null {
+        let numbers = [hash_of_state(Some(version.etag)), version.size, described_unix_ms];
+        identity = xxh3_64_with_seed(numbers.map(u64::to_le_bytes).as_flattened(), identity);
+        for (name, value) in
+            version.headers.iter().filter(|(name, _)| name != TAGGING && name != STORAGE_CLASS)
+        {
+            identity = identity.wrapping_add(xxh3_64_with_seed(value.as_bytes(), xxh3_64(name.as_bytes())));
+        }
+    }
+    let ObjectLock { retention, legal_hold } = version.lock;
+    let lock = [
+        retention.map_or(0, |retention| retention.until_unix_ms),
+        u64::from(retention.is_some_and(|retention| retention.mode == RetentionMode::Compliance)),
+        u64::from(legal_hold == Some(true)),
+    ];
+    Fingerprint {
+        identity,
+        tags: hash_of_tags(&version.headers),
+        lock: xxh3_64(lock.map(u64::to_le_bytes).as_flattened()),
+        modified_unix_ms: version.modified_unix_ms,
+    }
+}
+
+/// Hashes the tags among `headers`, regardless of their order.
+pub(crate) fn hash_of_tags(headers: &[(String, String)]) -> u64 {
+    let tags =
+        headers.iter().filter(|(name, _)| name == TAGGING).flat_map(|(_, tags)| tags.split_terminator('&'));
+    tags.fold(0, |sum, tag| sum.wrapping_add(xxh3_64(tag.as_bytes())))
+}
+
+/// Hashes the ETag of a key's current object, or its absence. The result is never 0.
+pub(crate) fn hash_of_state(etag: Option<ETag>) -> u64 {
+    etag.map_or(1, |etag| xxh3_64(&etag.digest) | 2)
 }
 
 impl Baseline {

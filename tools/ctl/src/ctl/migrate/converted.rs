@@ -8,13 +8,15 @@
 
 use super::Migration;
 use super::copy::Links;
+use super::from_disks::check_server;
 use super::source::{Reader, Source};
 use super::workers::Job;
 use crate::ctl::CtlError;
 use crate::ctl::configuration::SourceBucket;
-use crate::ctl::volume::Folders;
-use buckets_tools_node::volume::Receipts;
+use buckets_ring::Endpoint;
+use buckets_tools_node::volume::{Receipts, Record, may_be_abandoned};
 use std::collections::HashMap;
+use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const CONVERTING: &str = "its conversion has not ended; `bucketsctl job list` shows the progress";
@@ -34,7 +36,13 @@ impl<'a> Migration<'a> {
         buckets: &mut Vec<SourceBucket>,
     ) -> Result<Option<Converted>, CtlError> {
         let Source::Drives(drives) = self.source else { return Ok(None) };
-        let Some(folders) = Folders::served_by(drives, self.destination)? else { return Ok(None) };
+        if !drives.roots().any(Record::is_served) {
+            return Ok(None);
+        }
+        let folder = |root: &Path| root.canonicalize().ok()?.to_str()?.parse().ok();
+        let folders: Vec<Endpoint> = drives.roots().filter_map(folder).collect();
+        check_server(&folders, self.destination)?;
+        let Some(import) = Record::find(&folders).and_then(|record| record.import) else { return Ok(None) };
         buckets.iter_mut().for_each(SourceBucket::remove_cors);
         let running = self.destination.migrations()?;
         let is_converting = |bucket: &mut SourceBucket| {
@@ -43,14 +51,14 @@ impl<'a> Migration<'a> {
         buckets.extract_if(.., is_converting).for_each(|bucket| self.report(&bucket.name, CONVERTING));
         let mut receipts = HashMap::new();
         if Receipts::count_in(&self.destination.topology()?) {
-            for bucket in buckets.iter() {
-                receipts.extend(folders.receipts_of(&bucket.name)?.map(|found| (bucket.name.clone(), found)));
+            // A version of an abandoned bucket may have receipts but no body.
+            for bucket in buckets.iter().filter(|bucket| !may_be_abandoned(&folders, &bucket.name)) {
+                let found = Receipts::read(&folders, &bucket.name)
+                    .map_err(|error| CtlError::Other(error.to_string()))?;
+                receipts.insert(bucket.name.clone(), found);
             }
         }
-        Ok(Some(Converted {
-            began: UNIX_EPOCH + Duration::from_millis(folders.imported_unix_ms()),
-            receipts,
-        }))
+        Ok(Some(Converted { began: UNIX_EPOCH + Duration::from_millis(import.unix_ms), receipts }))
     }
 
     /// Returns whether the conversion has imported a job's key as the drives have it, so that only clients can

@@ -2,8 +2,12 @@
 
 use crate::ctl::CtlError;
 use crate::ctl::target::variable;
+use buckets_client::AdminClient;
 use buckets_minio_drives::{Drives, StaticKey};
 use buckets_ring::endpoint::expand_pattern;
+use buckets_ring::format::FORMAT_FILE;
+use buckets_ring::{Endpoint, FormatJson};
+use buckets_tools_node::local_disks::system_dir;
 use buckets_tools_node::text::escape::tell;
 use buckets_tools_node::volume::Record;
 use buckets_tools_node::volume::running_minio::{self, DriveUse};
@@ -46,6 +50,22 @@ pub(super) fn check_not_served(drives: &Drives) -> Result<(), CtlError> {
             served.display()
         ))),
         None => Ok(()),
+    }
+}
+
+/// Fails unless the server belongs to the deployment in `folders`. A server of another deployment lacks the
+/// converted keys, so it would look as if clients had deleted all keys.
+pub(in crate::ctl) fn check_server(folders: &[Endpoint], client: &AdminClient) -> Result<(), CtlError> {
+    let format = |folder: &Endpoint| {
+        FormatJson::parse(&std::fs::read(system_dir(folder).join(FORMAT_FILE)).ok()?).ok()
+    };
+    let format = folders
+        .iter()
+        .find_map(format)
+        .ok_or_else(|| CtlError::Other("none of the folders is formatted".to_owned()))?;
+    match client.info()?.deployment_id {
+        found if found == format.deployment => Ok(()),
+        found => Err(CtlError::OtherServer { found, expected: format.deployment }),
     }
 }
 

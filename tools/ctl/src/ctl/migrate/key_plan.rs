@@ -11,7 +11,6 @@ use super::compare::{Key, Step, plan};
 use super::comparison::is_unchecked;
 use super::copy::Links;
 use super::keys::{Keys, Pair, Pairs};
-use super::last_writes::Live;
 use super::source::{Reader, Source};
 use super::workers::Job;
 use crate::ctl::configuration::SourceBucket;
@@ -43,6 +42,18 @@ pub(super) enum Mode {
     Compare,
     /// Lets the deployment copy what only the source of a live migration has changed, and names the rest.
     CatchUp(Live),
+}
+
+/// What the comparison has to know about a bucket's live migration.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct Live {
+    /// Whether the job has imported all keys. Until then, the bucket's listing includes the source's listing.
+    pub(super) has_all_keys: bool,
+    pub(super) mirrors: bool,
+    /// The milliseconds by which the source's clock is ahead of the deployment's clock.
+    pub(super) clock_offset_ms: i64,
+    /// When the migration began, by the deployment's clock, or 0 if that is not known.
+    pub(super) began_unix_ms: u64,
 }
 
 /// Which listings are compared.

@@ -12,7 +12,7 @@ use super::Migration;
 use super::compare::{Key, second};
 use super::copy::Links;
 use super::drive_reader::listed_time;
-use super::key_plan::{Mode, NEWER_BUCKET, doubted};
+use super::key_plan::{Live, Mode, NEWER_BUCKET, doubted};
 use super::workers::Job;
 use crate::ctl::configuration::SourceBucket;
 use crate::ctl::listing::Version;
@@ -40,18 +40,6 @@ const TOO_MANY_VERSIONS: &str = "the source does not list it, and it has too man
 
 /// The pause before a conflict is checked again. A write of the mirror can look like a conflict for a moment.
 const CONFLICT_PAUSE: Duration = Duration::from_millis(200);
-
-/// What the comparison has to know about a bucket's live migration.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) struct Live {
-    /// Whether the job has imported all keys. Until then, the bucket's listing includes the source's listing.
-    has_all_keys: bool,
-    mirrors: bool,
-    /// The milliseconds by which the source's clock is ahead of the deployment's clock.
-    clock_offset_ms: i64,
-    /// When the migration began, by the deployment's clock, or 0 if that is not known.
-    began_unix_ms: u64,
-}
 
 impl<'a> Migration<'a> {
     /// Compares a bucket with its source, and copies what only the source has changed. Returns whether that
@@ -90,9 +78,9 @@ impl<'a> Migration<'a> {
             let answer = S3Connection::new(client).exchange(&head).ok()?;
             Some(OffsetDateTime::parse(answer.header("date")?, &Rfc2822).ok()?.unix_timestamp())
         };
-        let [before, there, after] =
-            [self.destination, self.source.server().ok()?, self.destination].map(now);
-        let (before, there, after) = (before?, there?, after?);
+        let before = now(self.destination)?;
+        let there = now(self.source.server().ok()?)?;
+        let after = now(self.destination)?;
         Some(if (before - 1..=after + 1).contains(&there) {
             0
         } else {
@@ -162,7 +150,7 @@ impl<'a> Migration<'a> {
     fn follow_removal(&self, links: &mut Links<'a>, job: &Job<'_>, path: &str) -> Result<(), String> {
         // The listing from before the deployment's answer names an object that no client had replaced.
         let current = job.here.as_ref().and_then(Key::current);
-        let Some(current) = current.filter(|_| job.there.is_empty()) else {
+        let (Some(current), true) = (current, job.there.is_empty()) else {
             return Err(NEWEST_GONE_THERE.to_owned());
         };
         let created = job.bucket.created.as_deref();
@@ -173,12 +161,12 @@ impl<'a> Migration<'a> {
         } else {
             job.is_emptied.then_some(EMPTIED)
         };
-        match doubt.filter(|_| !self.deletes_unrecorded) {
-            Some(why) => Err(doubted(why)),
-            None if self.may_delete => {
+        match doubt {
+            Some(why) if !self.deletes_unrecorded => Err(doubted(why)),
+            _ if self.may_delete => {
                 self.delete(links, path, &current.etag).map_err(|error| error.to_string())
             }
-            None => Err(GONE_THERE.to_owned()),
+            _ => Err(GONE_THERE.to_owned()),
         }
     }
 

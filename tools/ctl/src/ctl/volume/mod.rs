@@ -8,20 +8,18 @@ mod read_back;
 mod space_estimate;
 mod walk;
 
-use super::migrate::from_disks::check_stopped;
+use super::migrate::from_disks::{check_server, check_stopped};
 use super::{Confirmation, Consent, CtlError, Output, ServerArgs, bucket_name};
 use buckets_admin_api::MigrationRequest;
 use buckets_client::AdminClient;
 use buckets_minio_drives::Drives;
+use buckets_ring::Endpoint;
 use buckets_ring::endpoint::expand_pattern;
-use buckets_ring::format::FORMAT_FILE;
-use buckets_ring::{Endpoint, FormatJson};
 use buckets_tools_node::keys::credentials::write_secret;
-use buckets_tools_node::local_disks::system_dir;
 use buckets_tools_node::minio_cli::static_key;
 use buckets_tools_node::verdict::Exit;
 use buckets_tools_node::volume::{
-    Receipts, Record, last_write, marks_of_abandoned, may_be_abandoned, paths_of, unmodified_mark,
+    Record, last_write, marks_of_abandoned, may_be_abandoned, paths_of, unmodified_mark,
 };
 use std::fmt::Display;
 use std::fs;
@@ -74,7 +72,7 @@ pub(super) struct FolderArgs {
 }
 
 /// The folders of a node that was first started on MinIO's volume.
-pub(super) struct Folders {
+struct Folders {
     all: Vec<Endpoint>,
     record: Record,
 }
@@ -148,47 +146,10 @@ impl FolderArgs {
 }
 
 impl Folders {
-    /// Returns the folders of `drives` if a node serves them in place. Fails unless `client` leads to that node.
-    pub(super) fn served_by(drives: &Drives, client: &AdminClient) -> Result<Option<Folders>, CtlError> {
-        if !drives.roots().any(Record::is_served) {
-            return Ok(None);
-        }
-        let patterns = drives.roots().map(|root| root.to_string_lossy().into_owned()).collect();
-        let folders = FolderArgs { patterns }.find()?;
-        folders.check_server(client).map(|()| Some(folders))
-    }
-
-    /// When the conversion began, or 0 before the node has finished its first start.
-    pub(super) fn imported_unix_ms(&self) -> u64 {
-        self.record.import.as_ref().map_or(0, |import| import.unix_ms)
-    }
-
-    /// Returns the receipts of a bucket, or `None` if its conversion may have been abandoned. A version of such a
-    /// bucket may have receipts but no body.
-    pub(super) fn receipts_of(&self, bucket: &str) -> Result<Option<Receipts>, CtlError> {
-        (!self.may_be_abandoned(bucket))
-            .then(|| Receipts::read(&self.all, bucket))
-            .transpose()
-            .map_err(failure)
-    }
-
-    /// Fails unless the server belongs to the deployment in these folders. A server of another deployment lacks
-    /// the converted keys, so it would look as if clients had deleted all keys.
-    fn check_server(&self, client: &AdminClient) -> Result<(), CtlError> {
-        let format =
-            |folder: &Endpoint| FormatJson::parse(&fs::read(system_dir(folder).join(FORMAT_FILE)).ok()?).ok();
-        let format =
-            self.all.iter().find_map(format).ok_or_else(|| failure("none of the folders is formatted"))?;
-        match client.info()?.deployment_id {
-            found if found == format.deployment => Ok(()),
-            found => Err(CtlError::OtherServer { found, expected: format.deployment }),
-        }
-    }
-
-    /// Connects to the server of these folders, for a command that changes them.
+    /// Connects to the server, and checks that it belongs to the deployment in these folders.
     fn connect(&self, server: ServerArgs) -> Result<AdminClient, CtlError> {
         let client = server.connect()?;
-        self.check_server(&client)?;
+        check_server(&self.all, &client)?;
         // Removes the marker file which shows that the deployment contains only data from MinIO. While that
         // marker exists, the node may restart the conversion from scratch, which must not happen after
         // `volume free` or `volume abandon`.

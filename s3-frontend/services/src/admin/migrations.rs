@@ -168,7 +168,7 @@ async fn begin_on_volume(call: &Call<'_>, bucket: &str) -> AdminResult<()> {
 
 /// Copies what only the source server has changed in one key.
 pub(super) async fn catch_up(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<CatchUp> {
-    check_deployment(call, Action::SetTier)?;
+    call.check_deployment_admin()?;
     let CatchUpRequest { bucket, key, clock_offset_ms, versions } =
         read_json(body, CATCH_UP_BYTES_MAX).await?;
     call.note_details(|| json!({ "migration": { "catchUp": { "bucket": bucket, "key": key } } }));

@@ -64,6 +64,7 @@
 //! GET    migrations                            -> [LiveMigration]
 //! GET    migrated-version?bucket&key&version   -> MigratedVersion
 //! POST   migrations     MigrationRequest       -> 204: begins or finishes the live migration of a bucket; 409 if that is impossible
+//! POST   migrations/catch-up CatchUpRequest    -> CatchUp: copies what only the former server has changed in a key
 //! GET    migration-records?bucket              -> BucketMigration
 //! POST   migration-records  MigrationRecordChange -> 204: records that copying has begun or finished
 //! GET    migration-notes?bucket or ?source     -> Notes
@@ -137,8 +138,9 @@ pub use measurements::{
     WARNINGS_PATH,
 };
 pub use migration::{
-    FormerServer, LeftToMigrate, LiveMigration, MIGRATED_VERSION_PATH, MIGRATION_LACKS_SPACE,
-    MIGRATIONS_PATH, MigratedVersion, MigrationRequest,
+    CATCH_UP_PATH, CatchUp, CatchUpRequest, FORMER_VERSIONS_MAX, FormerServer, FormerVersion, LeftToMigrate,
+    LiveMigration, MIGRATED_VERSION_PATH, MIGRATION_LACKS_SPACE, MIGRATIONS_PATH, MigratedVersion,
+    MigrationRequest,
 };
 pub use migration_records::{
     BucketMigration, DEPLOYMENT_ID_PATH, LEADS_TO_ANOTHER_STORE, LEADS_TO_ITSELF, MIGRATION_NOTES_PATH,

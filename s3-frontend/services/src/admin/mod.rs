@@ -59,7 +59,8 @@ use buckets_admin_api::{
     WARNINGS_PATH, WORKERS_PATH,
 };
 use buckets_admin_api::{
-    ADMIT_PATH, DISPENSABLE_PATH, MIGRATED_VERSION_PATH, MIGRATIONS_PATH, NEW_DISK_SETTINGS_PATH, SITES_PATH,
+    ADMIT_PATH, CATCH_UP_PATH, DISPENSABLE_PATH, MIGRATED_VERSION_PATH, MIGRATIONS_PATH,
+    NEW_DISK_SETTINGS_PATH, SITES_PATH,
 };
 use buckets_admin_api::{BUCKET_RIGHTS_PATH, FlushMode, SECRET_KEY_PATH, SSO_KEYS_PATH, ServerState};
 use buckets_admin_api::{DEPLOYMENT_ID_PATH, MIGRATION_NOTES_PATH, MIGRATION_RECORDS_PATH};
@@ -355,6 +356,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
         (Method::Post, BATCH_JOBS_PATH) => to_json(&batch_jobs::answer(call, body).await?),
         (Method::Get, MIGRATIONS_PATH) => to_json(&migrations::list(call).await?),
         (Method::Get, MIGRATED_VERSION_PATH) => to_json(&migrations::version(call).await?),
+        (Method::Post, CATCH_UP_PATH) => to_json(&Box::pin(migrations::catch_up(call, body)).await?),
         (Method::Post, MIGRATIONS_PATH) => {
             return Box::pin(migrations::answer(call, body)).await.map(|()| None);
         }
@@ -427,6 +429,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             | MIGRATION_NOTES_PATH
             | DEPLOYMENT_ID_PATH
             | MIGRATED_VERSION_PATH
+            | CATCH_UP_PATH
             | BUCKETS_PATH
             | USAGE_HISTORY_PATH
             | COMPRESSION_PATH

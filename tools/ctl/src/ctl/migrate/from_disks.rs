@@ -3,8 +3,12 @@
 
 use crate::ctl::CtlError;
 use crate::ctl::target::variable;
+use buckets_client::AdminClient;
 use buckets_minio_drives::{Drives, StaticKey, has_plain_files, may_exist};
 use buckets_ring::endpoint::expand_pattern;
+use buckets_ring::format::FORMAT_FILE;
+use buckets_ring::{Endpoint, FormatJson};
+use buckets_tools_node::local_disks::system_dir;
 use buckets_tools_node::text::escape::tell;
 use buckets_tools_node::volume::Record;
 use buckets_tools_node::volume::running_minio::{self, DriveUse};
@@ -47,14 +51,6 @@ pub(super) fn open(patterns: &[String], key_file: Option<&Path>) -> Result<Drive
         let expanded = expand_pattern(pattern).map_err(|error| CtlError::Other(error.to_string()))?;
         paths.extend(expanded.into_iter().map(PathBuf::from));
     }
-    // Drives that a node serves in place are rejected: copying would bring back deleted objects, and freeing
-    // would remove bodies that the node still reads.
-    if let Some(served) = paths.iter().find(|path| Record::is_served(path)) {
-        return Err(CtlError::Other(format!(
-            "a node serves {} in place, so MinIO's files are outdated; migrate from that node's URL, or see `bucketsctl volume --help`",
-            served.display()
-        )));
-    }
     let key = static_key(key_file)?;
     let drives = match &paths[..] {
         [volume] if has_plain_files(volume) => Drives::open_fs_mode(volume, key),
@@ -77,6 +73,34 @@ pub(super) fn open(patterns: &[String], key_file: Option<&Path>) -> Result<Drive
         tell(format_args!("bucketsctl: {found} of MinIO's {expected} drives were found"));
     }
     Ok(drives)
+}
+
+/// Fails if a node serves the drives in place: copying would bring back deleted objects, and freeing would remove
+/// bodies that the node still reads.
+pub(super) fn check_not_served(drives: &Drives) -> Result<(), CtlError> {
+    match drives.roots().find(|path| Record::is_served(path)) {
+        Some(served) => Err(CtlError::Other(format!(
+            "a node serves {} in place, so MinIO's files are outdated; migrate from that node's URL, or see `bucketsctl volume --help`",
+            served.display()
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Fails unless the server belongs to the deployment in `folders`. A server of another deployment lacks the
+/// converted keys, so it would look as if clients had deleted all keys.
+pub(in crate::ctl) fn check_server(folders: &[Endpoint], client: &AdminClient) -> Result<(), CtlError> {
+    let format = |folder: &Endpoint| {
+        FormatJson::parse(&std::fs::read(system_dir(folder).join(FORMAT_FILE)).ok()?).ok()
+    };
+    let format = folders
+        .iter()
+        .find_map(format)
+        .ok_or_else(|| CtlError::Other("none of the folders is formatted".to_owned()))?;
+    match client.info()?.deployment_id {
+        found if found == format.deployment => Ok(()),
+        found => Err(CtlError::OtherServer { found, expected: format.deployment }),
+    }
 }
 
 /// Fails if a MinIO process is using the drives. If `is_freed` is true, which means that files will be

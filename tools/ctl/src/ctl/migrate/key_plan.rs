@@ -27,7 +27,7 @@ const LEFTOVERS: &str = "some drives have a version that was deleted or never co
 const NEWER_HERE: &str = "the object here is a copy of a newer one than the source has; to replace it, delete that version here, then run the command again";
 const MOVED_HERE: &str = "the object here came with --free-source, and may be the only copy; to replace it, delete it here, then run the command again";
 const NO_MARKER: &str = "the source has neither a version nor a delete marker of it, as after --free-source";
-const NEWER_BUCKET: &str = "the bucket at the source was created after this object, as happens on a drive that is new or not mounted";
+pub(super) const NEWER_BUCKET: &str = "the bucket at the source was created after this object, as happens on a drive that is new or not mounted";
 const UNMARKED: &str =
     "an earlier release has copied it, and has not recorded whether --free-source removed it";
 const EMPTIED: &str = "the bucket at the source is empty, as after --free-source or the loss of its files";
@@ -40,6 +40,20 @@ pub(super) enum Mode {
     Copy,
     /// Names the difference, and writes nothing.
     Compare,
+    /// Lets the deployment copy what only the source of a live migration has changed, and names the rest.
+    CatchUp(Live),
+}
+
+/// What the comparison has to know about a bucket's live migration.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct Live {
+    /// Whether the job has imported all keys. Until then, the bucket's listing includes the source's listing.
+    pub(super) has_all_keys: bool,
+    pub(super) mirrors: bool,
+    /// The milliseconds by which the source's clock is ahead of the deployment's clock.
+    pub(super) clock_offset_ms: i64,
+    /// When the migration began, by the deployment's clock, or 0 if that is not known.
+    pub(super) began_unix_ms: u64,
 }
 
 /// Which listings are compared.
@@ -121,7 +135,8 @@ impl<'a> Migration<'a> {
                     let mut there = Keys::fetched_ahead(scope, self.pages_there(client, of_source));
                     let is_emptied = after.is_empty()
                         && there.peek()?.is_none()
-                        && has_several_copies(Keys::new(self.pages_here(listing)))?;
+                        && (matches!(mode, Mode::CatchUp(_))
+                            || has_several_copies(Keys::new(self.pages_here(listing)))?);
                     if pass == Pass::Everything {
                         self.add_unlisted_keys(&mut there, client, bucket, after)?;
                     }
@@ -182,6 +197,9 @@ impl<'a> Migration<'a> {
 
     /// Returns whether the listings alone show that a key needs no work.
     fn is_settled(&self, bucket: &SourceBucket, mode: Mode, there: &Key, here: &Key) -> bool {
+        if let Mode::CatchUp(live) = mode {
+            return self.is_imported(bucket, live, there, here);
+        }
         let looks_for_removed = bucket.has_versions() && (mode == Mode::Compare || self.deletes_versions);
         let is_equal = |(original, copy): &(&Version, &Version)| {
             !self.may_differ_in_attributes(bucket, original, copy)
@@ -347,7 +365,7 @@ impl<'a> Migration<'a> {
 
     /// Counts a compared key, and its delete markers and storage classes that are not copied.
     fn count(&self, mode: Mode, there: &Key, here: &Key) {
-        if mode == Mode::Compare {
+        if mode != Mode::Copy {
             // The destination has checked each plain file against a checksum.
             return self.comparison.count(there, here, self.reads_twice || self.source.is_plain());
         }
@@ -411,7 +429,7 @@ fn doubt_of_deletion(bucket: &SourceBucket, here: &Key, is_emptied: bool) -> Opt
     }
 }
 
-fn doubted(why: &str) -> String {
+pub(super) fn doubted(why: &str) -> String {
     format!("{why}, so this may be the only copy; if it was deleted there, add --delete --delete-unrecorded")
 }
 

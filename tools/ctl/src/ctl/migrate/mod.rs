@@ -17,6 +17,7 @@ mod attributes;
 mod compare;
 mod compare_command;
 mod comparison;
+mod converted;
 mod copy;
 mod drive_reader;
 mod dry_run;
@@ -28,6 +29,7 @@ pub(super) mod from_disks;
 pub(super) mod identity;
 mod key_plan;
 mod keys;
+mod last_writes;
 pub(super) mod later_writes;
 mod live;
 mod origins;
@@ -96,6 +98,8 @@ struct Migration<'a> {
     search: SearchTally,
     comparison: Comparison,
     problems: Problems,
+    /// Set if `bucketsctl compare` reads a volume that the destination serves in place.
+    converted: Option<converted::Converted>,
 }
 
 pub(super) fn run(
@@ -105,6 +109,9 @@ pub(super) fn run(
     let ca = server.access.ca.clone();
     let ca = ca.as_deref();
     let source = args.open_source(ca)?;
+    if let Source::Drives(drives) = &source {
+        from_disks::check_not_served(drives)?;
+    }
     let destination = server.connect()?.with_answer_timeout(ANSWER_TIMEOUT);
     let source = source.apart_from(&destination)?;
     // Fails early if the destination flushes in the background. If the credentials may not query the state,
@@ -199,6 +206,7 @@ impl<'a> Migration<'a> {
             search: SearchTally::default(),
             comparison: Comparison::default(),
             problems: Problems::default(),
+            converted: None,
         }
     }
 

@@ -8,16 +8,14 @@ mod read_back;
 mod space_estimate;
 mod walk;
 
-use super::migrate::from_disks::check_stopped;
+use super::migrate::from_disks::{check_server, check_stopped};
 use super::{Confirmation, Consent, CtlError, Output, ServerArgs, bucket_name};
 use buckets_admin_api::MigrationRequest;
 use buckets_client::AdminClient;
 use buckets_minio_drives::Drives;
+use buckets_ring::Endpoint;
 use buckets_ring::endpoint::expand_pattern;
-use buckets_ring::format::FORMAT_FILE;
-use buckets_ring::{Endpoint, FormatJson};
 use buckets_tools_node::keys::credentials::write_secret;
-use buckets_tools_node::local_disks::system_dir;
 use buckets_tools_node::minio_cli::static_key;
 use buckets_tools_node::verdict::Exit;
 use buckets_tools_node::volume::{
@@ -148,24 +146,15 @@ impl FolderArgs {
 }
 
 impl Folders {
-    /// Connects to the server, and checks that it belongs to the deployment in these folders. A server of
-    /// another deployment lacks the converted keys, so it would look as if clients had deleted all keys.
+    /// Connects to the server, and checks that it belongs to the deployment in these folders.
     fn connect(&self, server: ServerArgs) -> Result<AdminClient, CtlError> {
-        let format =
-            |folder: &Endpoint| FormatJson::parse(&fs::read(system_dir(folder).join(FORMAT_FILE)).ok()?).ok();
-        let format =
-            self.all.iter().find_map(format).ok_or_else(|| failure("none of the folders is formatted"))?;
         let client = server.connect()?;
-        match client.info()?.deployment_id {
-            found if found == format.deployment => {
-                // Removes the marker file which shows that the deployment contains only data from MinIO.
-                // While that marker exists, the node may restart the conversion from scratch, which must not
-                // happen after `volume free` or `volume abandon`.
-                unmodified_mark::end(&self.all).map_err(failure)?;
-                Ok(client)
-            }
-            found => Err(CtlError::OtherServer { found, expected: format.deployment }),
-        }
+        check_server(&self.all, &client)?;
+        // Removes the marker file which shows that the deployment contains only data from MinIO. While that
+        // marker exists, the node may restart the conversion from scratch, which must not happen after
+        // `volume free` or `volume abandon`.
+        unmodified_mark::end(&self.all).map_err(failure)?;
+        Ok(client)
     }
 
     /// Opens MinIO's drives, and fails unless keys can be safely removed from them.

@@ -246,6 +246,7 @@ def test_everything_is_copied_and_the_drives_stay_as_they_are(written, node):
     assert ours.list_buckets()["Buckets"] == []
     summary, _ = from_disks(written.directory, node, "--users", "--finish")
     assert summary["leftOut"] == {"deleteMarkers": 1, "storageClasses": 0}
+    assert summary.pop("compared")["versions"] == summary["versions"]
     assert summary == planned | {"isDryRun": False} and files(written.directory) == before
     assert {bucket: shown(ours, bucket) for bucket in written.buckets} == written.buckets
     assert sorted(shown(ours, "nested")) == sorted(written.nested)

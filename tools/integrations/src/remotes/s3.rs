@@ -19,8 +19,8 @@ use base64::prelude::BASE64_STANDARD;
 use buckets_admin_api::{RemoteKeys, RemoteLocation, SENDER_HEADER, SourceIdentity};
 use buckets_client::s3::PartList;
 use buckets_engine::api::{
-    ObjectLock, RemoteCondition, RemoteId, RemoteListing, RemoteObject, RemoteReply,
-    RemoteRequest, RemoteWrite, RemoteWritten, Retention, RetentionMode, S3Request, STORAGE_CLASS, TAGGING,
+    ObjectLock, RemoteCondition, RemoteId, RemoteListing, RemoteObject, RemoteReply, RemoteRequest,
+    RemoteWrite, RemoteWritten, Retention, RetentionMode, S3Request, STORAGE_CLASS, TAGGING,
 };
 use buckets_md5::Md5;
 use bytes::Bytes;

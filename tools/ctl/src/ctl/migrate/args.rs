@@ -61,7 +61,7 @@ pub(super) struct TaskArgs {
     #[arg(long, requires = "delete", conflicts_with = "from_disks")]
     pub(super) delete_unrecorded: bool,
     /// Also destroy the copies of old versions that the source no longer has. They may be the only copies
-    #[arg(long, requires = "delete", conflicts_with = "live")]
+    #[arg(long, requires = "delete")]
     pub(super) delete_versions: bool,
     /// Let applications use this deployment at once: it reads objects that are not copied yet from the
     /// source, and a job copies everything in the background

@@ -53,10 +53,11 @@ impl<'a> Migration<'a> {
 
     /// Returns the attributes from the source's listing, if that listing is known to show them all.
     fn listed_attributes<'v>(&self, bucket: &SourceBucket, original: &'v Version) -> Option<&'v Attributes> {
-        original
-            .attributes
-            .as_ref()
-            .filter(|_| bucket.is_of_minio() || matches!(self.source, Source::Drives(_)))
+        if bucket.is_of_minio() || matches!(self.source, Source::Drives(_)) {
+            original.attributes.as_ref()
+        } else {
+            None
+        }
     }
 
     /// Gives the copies in `here` the tags and locks of their originals, or in a comparison fails if they differ.
@@ -112,7 +113,8 @@ impl<'a> Migration<'a> {
             let differences = Vec::from_iter(updates.iter().map(|update| update.difference).chain(conflict));
             return if differences.is_empty() { Ok(()) } else { Err(unreadable(differences.join("; "))) };
         }
-        for Update { subresource, document, .. } in updates.iter().filter(|_| !self.is_dry_run) {
+        let due = if self.is_dry_run { &[] } else { &updates[..] };
+        for Update { subresource, document, .. } in due {
             let mut md5 = ChecksumHasher::new(ChecksumAlgorithm::Md5);
             md5.update(document.as_bytes());
             let md5 = STANDARD.encode(md5.finish());

@@ -137,6 +137,16 @@ pub(super) fn plan_later_writes(
     Ok(Some(Step { missing, deletes }))
 }
 
+/// Returns whether the ETags of a copy and of its original leave open that their bytes differ.
+pub(super) fn is_unchecked(original: &Version, copy: &Version) -> bool {
+    let (digest, parts) = original.etag.split_once('-').unwrap_or((&original.etag, ""));
+    let is_md5 = digest.len() == 32 && digest.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let encryption = original.attributes.as_ref().and_then(|attributes| attributes.encryption.as_deref());
+    // MinIO's ETag of an encrypted object is the MD5 of its body only with SSE-S3, and only for a single part.
+    let is_of_ciphertext = encryption.is_some_and(|method| method != "AES256" || !parts.is_empty());
+    original.etag != copy.etag || !is_md5 || is_of_ciphertext
+}
+
 /// Truncates a timestamp from a listing to whole seconds.
 pub(super) fn second(time: &str) -> &str {
     time.split(['.', 'Z']).next().unwrap_or_default()
@@ -322,7 +332,11 @@ impl Version {
 
     /// The version id of this copy's original, which is `null` if the original had no id.
     pub(super) fn id_of_original(&self) -> &str {
-        let id = self.migrated_from.as_deref().and_then(|name| name.split('/').nth(2));
+        // A live migration keeps the id itself.
+        let id = self
+            .migrated_from
+            .as_deref()
+            .map_or(Some(self.version_id.as_str()), |name| name.split('/').nth(2));
         id.filter(|id| !id.is_empty()).unwrap_or("null")
     }
 

@@ -1,8 +1,8 @@
 //! `bucketsctl compare`: runs the [comparison](super::comparison) alone.
 
 use super::comparison::{Compared, Difference};
-use super::unlisted::Searched;
 use super::key_plan::Mode;
+use super::unlisted::Searched;
 use super::{ANSWER_TIMEOUT, Migration, TaskArgs};
 use crate::ctl::progress::interruption;
 use crate::ctl::{CtlError, Output, ServerArgs, bucket_name};

@@ -8,13 +8,11 @@
 //! - An unchanged object of MinIO costs no request there, and memory grows only with the number of differences.
 
 use super::Migration;
-use super::compare::{Key, Step};
+use super::compare::{Key, Step, is_unchecked};
 use super::copy::Links;
-use super::key_plan::{Examined, Mode, Pass};
-use super::workers::Job;
+use super::key_plan::{Examined, Job, Mode, Pass};
 use crate::ctl::CtlError;
 use crate::ctl::configuration::{Outcome, SourceBucket};
-use crate::ctl::listing::Version;
 use crate::ctl::progress::pace;
 use buckets_client::sigv4::escape_path;
 use serde::Serialize;
@@ -24,7 +22,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-const REMOVED_THERE: &str =
+pub(super) const REMOVED_THERE: &str =
     "the source no longer has this version; --delete --delete-versions destroys its copy";
 
 /// What a run has compared so far.
@@ -141,16 +139,6 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns whether the ETags of a copy and of its original leave open that their bytes differ.
-pub(super) fn is_unchecked(original: &Version, copy: &Version) -> bool {
-    let (digest, parts) = original.etag.split_once('-').unwrap_or((&original.etag, ""));
-    let is_md5 = digest.len() == 32 && digest.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let encryption = original.attributes.as_ref().and_then(|attributes| attributes.encryption.as_deref());
-    // MinIO's ETag of an encrypted object is the MD5 of its body only with SSE-S3, and only for a single part.
-    let is_of_ciphertext = encryption.is_some_and(|method| method != "AES256" || !parts.is_empty());
-    original.etag != copy.etag || !is_md5 || is_of_ciphertext
-}
-
 impl<'a> Migration<'a> {
     /// Compares the objects of `buckets`, and reports each difference.
     pub(super) fn compare_buckets(&self, buckets: &[SourceBucket]) {
@@ -201,7 +189,9 @@ impl<'a> Migration<'a> {
         if let Some(step) = step {
             return Err(difference(&step, &there, &here));
         }
-        if let Some(copy) = there.copies_of_removed(&here).first().filter(|_| bucket.has_versions()) {
+        if bucket.has_versions()
+            && let Some(copy) = there.copies_of_removed(&here).first()
+        {
             return Err((copy.id_of_original().to_owned(), REMOVED_THERE.to_owned()));
         }
         self.update_attributes(links, (bucket, Mode::Compare), &path, &there, &here)?;

@@ -9,8 +9,8 @@
 use super::Migration;
 use super::copy::Links;
 use super::from_disks::check_server;
+use super::key_plan::Job;
 use super::source::{Reader, Source};
-use super::workers::Job;
 use crate::ctl::CtlError;
 use crate::ctl::configuration::SourceBucket;
 use buckets_ring::Endpoint;

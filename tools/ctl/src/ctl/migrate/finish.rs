@@ -32,7 +32,8 @@ const ROUNDS_MAX: u32 = 3;
 /// How long to wait for the number of unmirrored changes to reach a new minimum.
 const MIRROR_PATIENCE: Duration = Duration::from_secs(30);
 
-const USERS_DIFFER: &str = "its migration goes on, because the users differ; solve that, or add --ignore-problems";
+const USERS_DIFFER: &str =
+    "its migration goes on, because the users differ; solve that, or add --ignore-problems";
 const BUCKETS_DIFFER: &str = "its migration goes on, because it differs from the source; solve that, or add --ignore-problems; \
                               to copy its settings again, run the command with --live instead of --finish";
 
@@ -74,7 +75,12 @@ impl Migration<'_> {
             let ended = match from {
                 None => continue,
                 Some(from) if self.is_source(args, &bucket, &from) => {
- if differ_in_users { Err(USERS_DIFFER.to_owned()) } else { self.finish(args, &bucket) } }
+                    if differ_in_users {
+                        Err(USERS_DIFFER.to_owned())
+                    } else {
+                        self.finish(args, &bucket)
+                    }
+                }
                 Some(from) if args.bucket.is_empty() && (is_source_known || !is_all) => {
                     tell(format_args!(
                         "bucketsctl: {bucket}: left out, because it is being migrated from {}",

@@ -7,12 +7,10 @@
 //!   source bucket once contained it, and `--free-source` cannot have removed it.
 
 use super::Migration;
-use super::compare::{Key, Step, plan};
-use super::comparison::is_unchecked;
+use super::compare::{Key, Step, is_unchecked, plan};
 use super::copy::Links;
 use super::keys::{Keys, Pair, Pairs};
 use super::source::{Reader, Source};
-use super::workers::Job;
 use crate::ctl::configuration::SourceBucket;
 use crate::ctl::listing::{Listing, Marker, Page, Version};
 use crate::ctl::progress::show_progress;
@@ -66,6 +64,26 @@ pub(super) enum Pass {
     LeftOut,
 }
 
+/// A key that a worker thread must examine, and possibly copy or delete.
+pub(super) struct Job<'b> {
+    pub(super) bucket: &'b SourceBucket,
+    pub(super) mode: Mode,
+    pub(super) pass: Pass,
+    /// The key after which an interrupted comparison has to continue, so that it does not skip this job.
+    pub(super) after: String,
+    pub(super) key: String,
+    /// The versions of the key in the source's listing.
+    pub(super) there: Key,
+    /// Whether `there` is known to contain all of the key's versions at the source. An empty `there` never
+    /// proves that the key is absent, even if this is true.
+    pub(super) is_whole: bool,
+    /// The versions of the key at the destination, or `None` if they have not been listed yet.
+    pub(super) here: Option<Key>,
+    /// Whether the source bucket is empty although the destination holds several copies from it, which
+    /// suggests that the source has lost its objects.
+    pub(super) is_emptied: bool,
+}
+
 /// The result of examining a key: the work that is needed to bring it up to date.
 #[derive(Default)]
 pub(super) struct Examined {
@@ -92,7 +110,8 @@ impl<'b> Walk<'_, 'b> {
     /// Returns a job for a key whose versions are not known yet.
     fn job(&self, key: &str) -> Job<'b> {
         let Walk { bucket, mode, pass, .. } = *self;
-        let (key, after) = (key.to_owned(), self.after.clone());
+        let key = key.to_owned();
+        let after = self.after.clone();
         Job {
             bucket,
             mode,
@@ -295,8 +314,8 @@ impl<'a> Migration<'a> {
         {
             return Ok(Examined::default());
         }
-        let doubt = doubt_of_deletion(bucket, &here, is_emptied)
-            .filter(|_| there.is_empty() && !self.deletes_unrecorded);
+        let needs_record = there.is_empty() && !self.deletes_unrecorded;
+        let doubt = if needs_record { doubt_of_deletion(bucket, &here, is_emptied) } else { None };
         if mode == Mode::Copy && self.deletes_versions && bucket.has_versions() {
             let removed = there.copies_of_removed(&here);
             if !removed.is_empty() {
@@ -319,7 +338,9 @@ impl<'a> Migration<'a> {
         if may_be_outdated && !there.is_empty() && step != Ok(None) && here.has_newer_than(&there) {
             return Err(NEWER_HERE.to_owned());
         }
-        if let Some(why) = doubt.filter(|_| step != Ok(None)) {
+        if let Some(why) = doubt
+            && step != Ok(None)
+        {
             return Err(doubted(why));
         }
         if matches!(step, Ok(Some(_)))

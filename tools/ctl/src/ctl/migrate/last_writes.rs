@@ -10,10 +10,10 @@
 
 use super::Migration;
 use super::compare::{Key, second};
+use super::comparison::REMOVED_THERE;
 use super::copy::Links;
 use super::drive_reader::listed_time;
-use super::key_plan::{Live, Mode, NEWER_BUCKET, doubted};
-use super::workers::Job;
+use super::key_plan::{Job, Live, Mode, NEWER_BUCKET, doubted};
 use crate::ctl::configuration::SourceBucket;
 use crate::ctl::listing::Version;
 use buckets_admin_api::{
@@ -21,6 +21,7 @@ use buckets_admin_api::{
 };
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, S3Connection, S3Request};
+use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
@@ -125,7 +126,7 @@ impl<'a> Migration<'a> {
             CatchUp::Settled if has_too_many && self.find_here(bucket, key)?.objects().len() < 2 => {
                 return Err(TOO_MANY_VERSIONS.to_owned());
             }
-            CatchUp::Settled => return Ok(()),
+            CatchUp::Settled => return self.follow_removed_versions(links, &job, live, &path),
             CatchUp::Conflict => return Err(BOTH_CHANGED.to_owned()),
             CatchUp::Unknown => return self.judge_by_time(links, &job, live, &path),
             CatchUp::Removed => self.follow_removal(links, &job, &path)?,
@@ -167,6 +168,37 @@ impl<'a> Migration<'a> {
                 self.delete(links, path, &current.etag).map_err(|error| error.to_string())
             }
             _ => Err(GONE_THERE.to_owned()),
+        }
+    }
+
+    /// Fails if the source has removed an old version that was imported, or destroys the copy if the flags allow
+    /// that. An imported version has kept its time, so a version from before the migration is not a client's.
+    fn follow_removed_versions(
+        &self,
+        links: &mut Links<'a>,
+        job: &Job<'_>,
+        live: Live,
+        path: &str,
+    ) -> Result<(), String> {
+        let Job { bucket, ref there, ref here, .. } = *job;
+        let began = listed_time(i128::from(live.began_unix_ms) * 1_000_000);
+        let originals: HashSet<_> = there
+            .objects()
+            .iter()
+            .map(|original| (&original.etag, second(&original.last_modified)))
+            .collect();
+        let is_removed = |copy: &&Version| {
+            !copy.is_latest
+                && copy.last_modified < began
+                && !originals.contains(&(&copy.etag, second(&copy.last_modified)))
+        };
+        let removed = Vec::from_iter(here.iter().flat_map(Key::objects).filter(is_removed));
+        match removed.first() {
+            Some(copy) if bucket.has_versions() && !self.deletes_versions => {
+                Err(format!("version {}: {REMOVED_THERE}", copy.version_id))
+            }
+            Some(_) if bucket.has_versions() => self.destroy_copies(links, path, there, &removed),
+            _ => Ok(()),
         }
     }
 

@@ -1,10 +1,10 @@
 //! The threads that bring the keys of a walk up to date, or only name their differences.
 
 use super::Migration;
-use super::compare::{Key, Step};
+use super::compare::Step;
 use super::copy::{Links, Original};
 use super::dry_run::Foreseen;
-use super::key_plan::{Examined, Mode, Pass};
+use super::key_plan::{Examined, Job, Mode, Pass};
 use super::summary::Summary;
 use crate::ctl::configuration::SourceBucket;
 use crate::ctl::progress::{pace, show_progress};
@@ -20,26 +20,6 @@ use std::time::{Duration, Instant};
 /// The capacity of the queue of keys that wait for a worker thread.
 const JOBS_AHEAD: usize = 1000;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
-
-/// A key that a worker thread must examine, and possibly copy or delete.
-pub(super) struct Job<'b> {
-    pub(super) bucket: &'b SourceBucket,
-    pub(super) mode: Mode,
-    pub(super) pass: Pass,
-    /// The key after which an interrupted comparison has to continue, so that it does not skip this job.
-    pub(super) after: String,
-    pub(super) key: String,
-    /// The versions of the key in the source's listing.
-    pub(super) there: Key,
-    /// Whether `there` is known to contain all of the key's versions at the source. An empty `there` never
-    /// proves that the key is absent, even if this is true.
-    pub(super) is_whole: bool,
-    /// The versions of the key at the destination, or `None` if they have not been listed yet.
-    pub(super) here: Option<Key>,
-    /// Whether the source bucket is empty although the destination holds several copies from it, which
-    /// suggests that the source has lost its objects.
-    pub(super) is_emptied: bool,
-}
 
 impl<'a> Migration<'a> {
     /// Copies what `buckets` lack at the destination.

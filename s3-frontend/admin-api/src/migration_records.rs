@@ -71,13 +71,19 @@ impl SourceIdentity {
 }
 
 /// The record of the migration of one bucket.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MigrationRecord {
     pub source: SourceIdentity,
     /// Whether the nodes copy the objects, as in a live migration and on MinIO's volume.
     pub is_live: bool,
     pub is_finished: bool,
+    /// Whether the migration was finished and reopened, so that clients may have left objects in the bucket.
+    #[serde(default)]
+    pub was_rehearsed: bool,
+    /// Whether the bucket may have copies from another store than `source`.
+    #[serde(default)]
+    pub had_other_source: bool,
 }
 
 /// What the deployment knows about the migration of a bucket, which need not exist.

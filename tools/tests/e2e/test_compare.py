@@ -7,6 +7,7 @@ import http.server
 import json
 import shutil
 import threading
+import time
 import types
 import urllib.error
 import urllib.request
@@ -228,3 +229,74 @@ def test_tags_and_locks_of_a_server_that_does_not_list_them_are_copied_at_the_en
         migrate(sides.node, source.endpoint, "--finish")
     assert sides.ours.get_object_legal_hold(Bucket="other", Key="k")["LegalHold"] == {"Status": "ON"}
     assert sides.ours.get_object_tagging(Bucket="other", Key="k")["TagSet"] == [{"Key": "a", "Value": "2"}]
+
+
+@pytest.fixture
+def fresh(tmp_path):
+    """A MinIO with the bucket `first`, and a node, that no other test uses."""
+    with run_minio(program("minio"), tmp_path) as (url, _), Server("data") as node:
+        theirs = client_of(url)
+        theirs.create_bucket(Bucket="first")
+        for key in ("a", "b"):
+            theirs.put_object(Bucket="first", Key=key, Body=b"x")
+        yield types.SimpleNamespace(url=url, node=node.start(), theirs=theirs, ours=node.client())
+
+
+def test_a_live_migration_names_whole_buckets_and_changes_nothing_after_its_end(fresh):
+    node, url, admin = fresh.node, fresh.url, minio_admin(fresh.url.removeprefix("http://"))
+    admin.user_add("alice", "her-password")
+    fresh.theirs.put_bucket_tagging(Bucket="first", Tagging={"TagSet": [{"Key": name, "Value": "x"} for name in "abcdefgh"]})
+    migrate(node, url, "--live", "--users", "--paused")
+    assert "still needs the source" in compare(node, url, status=3)[1]["first"]
+    migrate(node, url, "--live")
+    fresh.theirs.create_bucket(Bucket="later")
+    assert "later: the source has this bucket" in migrate(node, url, "--live", "--users", "--finish", status=1).stderr
+    migrate(node, url, "--live")
+    migrate(node, url, "--live", "--users", "--finish")
+    for _ in range(4):
+        compare(node, url, "--users", status=0)
+
+    before = node.beside("user", "list")
+    admin.user_remove("alice")
+    for flags in (["--finish"], []):
+        migrate(node, url, "--live", "--users", *flags)
+    assert node.beside("user", "list") == before
+    fresh.ours.put_object(Bucket="first", Key="a", Body=b"newer")
+    assert "delete" not in compare(node, url, status=3)[1]["first/a"]
+
+
+def test_what_a_rehearsal_has_left_is_named_at_the_real_switch(fresh):
+    node, url = fresh.node, fresh.url
+    for flags in ([], ["--finish"]):
+        migrate(node, url, "--live", *flags)
+    fresh.theirs.delete_object(Bucket="first", Key="a")
+    fresh.ours.put_object(Bucket="first", Key="trial", Body=b"x")
+    migrate(node, url, "--reopen")
+    said = migrate(node, url, "--delete", "--finish", status=1).stderr
+    for key in ("a", "trial"):
+        assert f"first/{key}: it is left from before --reopen" in said
+        fresh.ours.delete_object(Bucket="first", Key=key)
+    migrate(node, url, "--delete", "--finish")
+
+
+def test_a_bucket_that_the_source_has_removed_is_named(fresh):
+    fresh.theirs.create_bucket(Bucket="removed")
+    migrate(fresh.node, fresh.url)
+    fresh.theirs.delete_bucket(Bucket="removed")
+    assert list(compare(fresh.node, fresh.url, status=3)[1]) == ["removed"]
+    assert "removed: the source no longer has this bucket" in migrate(fresh.node, fresh.url, "--finish", status=1).stderr
+    fresh.ours.delete_bucket(Bucket="removed")
+    migrate(fresh.node, fresh.url, "--finish")
+
+
+def test_a_second_source_does_not_delete_the_copies_of_the_first(fresh, tmp_path):
+    (tmp_path / "second").mkdir()
+    with run_minio(program("minio"), tmp_path / "second") as (second, _):
+        client_of(second).create_bucket(Bucket="first")
+        client_of(second).put_object(Bucket="first", Key="of-second", Body=b"x")
+        time.sleep(1)
+        fresh.theirs.put_object(Bucket="first", Key="newer-than-the-second-bucket", Body=b"x")
+        migrate(fresh.node, fresh.url)
+        migrate(fresh.node, second, "--replace-source", status=1)
+        assert "copies from another store" in migrate(fresh.node, second, "--delete", "--finish", status=1).stderr
+    assert fresh.ours.list_objects_v2(Bucket="first")["KeyCount"] == 4

@@ -150,9 +150,9 @@ def test_settings_and_users_that_have_changed_at_the_source_are_named(node, url)
     assert "differs from the source" in migrate(node, url, "--live", "--finish", status=1).stderr
     migrate(node, url, "--live")
     minio_admin(url.removeprefix("http://")).user_add("late", "late-secret")
-    assert "the users differ" in migrate(node, url, "--live", "--finish", "--users", status=1).stderr
-    migrate(node, url, "--live", "--users")
-    assert "finished the live migration" in migrate(node, url, "--live", "--finish", "--users").stdout
+    assert "the users differ" in migrate(node, url, "--live", "--finish", status=1).stderr
+    said = migrate(node, url, "--live", "--finish", "--users").stdout
+    assert "access key late" in said and "finished the live migration" in said
 
 
 @contextlib.contextmanager

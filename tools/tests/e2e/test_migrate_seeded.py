@@ -340,7 +340,7 @@ def live(trial):
             node.kill()
             node.start()
             trial.change()
-            # Only a run without `--finish` copies the users and settings again.
+            # Only a run without `--finish` copies the settings again.
             trial.ctl(node, "migrate", *source, "--live")
             last = trial.ctl(node, "migrate", *source, "--live", "--finish", "--delete", "--delete-unrecorded")
         trial.judge(node, last)

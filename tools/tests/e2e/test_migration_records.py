@@ -156,8 +156,8 @@ def test_the_drives_and_the_url_are_one_source_even_without_admin_rights_there(n
             return (403, {}, b"") if self.path.startswith("/minio/admin") else super().respond(body)
 
     with run_minio(program("minio"), tmp_path) as minio, WithoutAdmin.before(minio.url) as url:
-        for bucket, source in (("by-id", minio.url), ("by-time", url)):
-            migrate(node, source, *fill(client_of(minio, node), bucket))
+        migrate(node, minio.url, *fill(client_of(minio, node), "by-id"))
+        migrate(node, url, *fill(client_of(minio, node), "by-time"), "--lose-unlisted-keys")
     before = node.info()["migrations"]
     assert "deployment" in before["by-id"]["source"] and "deployment" not in before["by-time"]["source"]
     node.control("migrate", "--from-disks", tmp_path / "minio", "--finish", check=True)

@@ -108,7 +108,7 @@ fn find(
     if let Some(source) = live_source(call, bucket) {
         // The address of a bucket on MinIO's volume has no identity, so only the stored record has one.
         let stored = stored.filter(|record| record.is_live && source.addresses.is_empty());
-        return Ok(stored.or(Some(MigrationRecord { source, is_live: true, is_finished: false })));
+        return Ok(stored.or(Some(MigrationRecord { source, is_live: true, ..MigrationRecord::default() })));
     }
     let had_job = || {
         let id = bucket.id.to_string();
@@ -116,7 +116,7 @@ fn find(
             job.shown.task.action == BatchAction::Migrate {} && job.buckets.get(&bucket.name) == Some(&id)
         })
     };
-    let ended = || MigrationRecord { source: SourceIdentity::default(), is_live: true, is_finished: true };
+    let ended = || MigrationRecord { is_live: true, is_finished: true, ..MigrationRecord::default() };
     Ok(stored.or_else(|| had_job().then(ended)))
 }
 
@@ -185,7 +185,15 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         MigrationRecordChange::Begin { bucket, source, present } => {
             check_size(&source)?;
             let info = existing_destination(call, &bucket).await?;
-            let next = MigrationRecord { source, is_live: false, is_finished: false };
+            let former = present.clone().unwrap_or_default();
+            let is_other = former.source != SourceIdentity::default() && !former.source.is_same(&source);
+            let next = MigrationRecord {
+                source,
+                is_live: false,
+                is_finished: false,
+                was_rehearsed: former.was_rehearsed || former.is_finished,
+                had_other_source: former.had_other_source || is_other,
+            };
             let found = find(call, &records, &info)?;
             // A repeated request finds the record that it has written.
             let is_expected = found == present || found.as_ref() == Some(&next);
@@ -227,7 +235,7 @@ pub(super) async fn record_live(
     if !keeps_records(call) {
         return Ok(());
     }
-    let record = MigrationRecord { source, is_live: true, is_finished: false };
+    let record = MigrationRecord { source, is_live: true, ..MigrationRecord::default() };
     store(call, &call.access.callers.records(), bucket, &record).await
 }
 
@@ -235,7 +243,7 @@ pub(super) async fn record_live(
 /// earlier format level, or if a crash followed its beginning.
 pub(super) async fn record_before_end(call: &Call<'_>, bucket: &BucketInfo) -> Result<(), ObjectError> {
     match find(call, &call.access.callers.records(), bucket)? {
-        Some(MigrationRecord { source, is_live: true, is_finished: false }) => {
+        Some(MigrationRecord { source, is_live: true, is_finished: false, .. }) => {
             record_live(call, bucket, source).await
         }
         _ => Ok(()),

@@ -660,6 +660,10 @@ pub(super) fn normalized(value: &Value) -> Value {
     if let Some(Value::Object(rule)) = value.get_mut("Rule") {
         rule.retain(|name, value| name != "BucketKeyEnabled" || *value != "false");
     }
+    if let Some(Value::Array(tags)) = value.pointer_mut("/TagSet/Tag") {
+        // MinIO returns the tags of a bucket in a random order.
+        tags.sort_by_cached_key(|tag| tag["Key"].to_string());
+    }
     if let Some(Value::Array(grants)) = value.pointer_mut("/AccessControlList/Grant") {
         grants.sort_by_cached_key(|grant| {
             let grantee = &grant["Grantee"];

@@ -294,7 +294,7 @@ pub(super) fn listed_buckets(document: &Value) -> &[Value] {
     }
 }
 
-pub(super) fn bucket_names(client: &AdminClient) -> Result<Vec<String>, CtlError> {
+pub(in crate::ctl) fn bucket_names(client: &AdminClient) -> Result<Vec<String>, CtlError> {
     let mut names = Vec::new();
     let mut tokens = Vec::<String>::new();
     loop {

@@ -27,7 +27,7 @@ mod refusals;
 mod stored_policies;
 
 pub(super) use apply::{ApplyArgs, apply};
-pub(super) use export::{ExportArgs, export};
+pub(super) use export::{ExportArgs, bucket_names, export};
 pub(super) use migration::{
     Existing, Outcome, SourceBucket, copy_stored_users, copy_users, source_buckets, stored_buckets,
 };

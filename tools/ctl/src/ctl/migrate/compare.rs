@@ -53,7 +53,7 @@ pub(super) struct Step {
     pub(super) deletes: bool,
 }
 
-const WRITTEN_HERE: &str =
+pub(super) const WRITTEN_HERE: &str =
     "it was written here by somebody else; to replace it, delete it here, then run the command again";
 /// Marks a copy whose original is removed from the source after copying. The mark precedes the ETag in the
 /// original's name, which is stored with the copy.
@@ -80,8 +80,7 @@ pub(super) fn plan(source: &Key, here: &Key, may_delete: bool) -> Result<Option<
         && !current.is_own_copy()
         && !source.objects.iter().any(|original| current.is_copy_of(original))
     {
-        let is_changed_there = !source.objects.is_empty() && (source.is_deleted || !missing.is_empty());
-        return if is_changed_there { Err(WRITTEN_HERE) } else { Ok(None) };
+        return if source.objects.is_empty() { Ok(None) } else { Err(WRITTEN_HERE) };
     }
     match (wanted, current) {
         (None, Some(current)) if source.is_empty() && current.is_moved() => return Ok(None),
@@ -429,7 +428,6 @@ mod tests {
             ("-", "X", ""),
             ("AB", "A", "B"),
             ("ab", "aX-", "b"),
-            ("a", "aX", ""),
             // An old version has no copy.
             ("abc", "ac", "bc"),
             ("abc-", "bc-", "ac-"),
@@ -443,13 +441,12 @@ mod tests {
 
     #[test]
     fn what_others_have_written_is_not_replaced() {
-        for (source, here) in [("a", "X"), ("ab", "aX"), ("ab-", "aX")] {
+        for (source, here) in [("a", "X"), ("a", "aX"), ("ab", "aX"), ("ab-", "aX")] {
             assert_eq!(planned(source, here, true), Err(WRITTEN_HERE), "{source} {here}");
         }
         let mut appended = copies("a");
         appended.objects[0].size = Some(9);
         assert_eq!(plan(&original("a"), &appended, true), Ok(None));
-        assert_eq!(planned("a-", "aX", true), Err(WRITTEN_HERE));
         assert_eq!(plan(&original("b"), &appended, true), Err(WRITTEN_HERE));
     }
 

@@ -102,6 +102,11 @@ pub(in crate::ctl) fn run(args: CompareArgs, out: &mut Output<'_>) -> Result<Exi
         return Err(CtlError::Other(format!("--after: {} is not among the buckets to compare", after.0)));
     }
     migration.converted = migration.read_conversion(&mut buckets)?;
+    if migration.converted.is_none() {
+        migration
+            .find_removed_buckets(&task, &Vec::from_iter(buckets.iter().map(|bucket| bucket.name.as_str())));
+        migration.leave_out_live(&mut buckets)?;
+    }
     if args.users {
         migration.compare_users()?;
     }

@@ -8,7 +8,7 @@
 //! - An unchanged object of MinIO costs no request there, and memory grows only with the number of differences.
 
 use super::Migration;
-use super::compare::{Key, Step, is_unchecked};
+use super::compare::{Key, Step, WRITTEN_HERE, is_unchecked};
 use super::copy::Links;
 use super::key_plan::{Examined, Job, Mode, Pass};
 use crate::ctl::CtlError;
@@ -22,6 +22,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+const REPLACED_HERE: &str =
+    "a client has replaced it here since the migration was finished, or the source has replaced it";
+const LEFT_FROM_REHEARSAL: &str = "it is left from before --reopen, and the source does not have it; delete it here, or keep it with --ignore-problems";
 pub(super) const REMOVED_THERE: &str =
     "the source no longer has this version; --delete --delete-versions destroys its copy";
 
@@ -175,7 +178,7 @@ impl<'a> Migration<'a> {
     /// Fails with the first difference of a key. An error contains the id of the version that differs, which
     /// may be empty, and the difference.
     pub(super) fn compare_key(&self, links: &mut Links<'a>, job: Job<'_>) -> Result<(), (String, String)> {
-        let bucket = job.bucket;
+        let Job { bucket, past, .. } = job;
         let name = format!("{}/{}", bucket.name, job.key);
         if self.problems.has(&name) {
             return Ok(());
@@ -184,10 +187,23 @@ impl<'a> Migration<'a> {
         if self.is_converted(links, &job, &path).map_err(|why| (String::new(), why))? {
             return Ok(());
         }
-        let Examined { step, there, here, .. } =
-            self.examine(links, job, &path).map_err(|why| (String::new(), why))?;
+        let Examined { step, there, here, .. } = self.examine(links, job, &path).map_err(|why| {
+            (
+                String::new(),
+                if past.is_finished && why == WRITTEN_HERE { REPLACED_HERE.to_owned() } else { why },
+            )
+        })?;
         if let Some(step) = step {
-            return Err(difference(&step, &there, &here));
+            let (version, why) = difference(&step, &there, &here);
+            let hint = if past.is_finished {
+                "; a client may have changed it since the migration was finished"
+            } else {
+                ""
+            };
+            return Err((version, why + hint));
+        }
+        if past.is_left_from_rehearsal(&there, &here) {
+            return Err((String::new(), LEFT_FROM_REHEARSAL.to_owned()));
         }
         if bucket.has_versions()
             && let Some(copy) = there.copies_of_removed(&here).first()

@@ -30,6 +30,7 @@ const UNMARKED: &str =
     "an earlier release has copied it, and has not recorded whether --free-source removed it";
 const EMPTIED: &str = "the bucket at the source is empty, as after --free-source or the loss of its files";
 
+const OTHER_SOURCE: &str = "the source does not have it, but the bucket also has copies from another store";
 const GONE_FROM_DRIVES: &str = "the drives no longer have it; if it was deleted there, delete it here, too";
 
 /// What a walk over both listings does about a difference.
@@ -64,6 +65,16 @@ pub(super) enum Pass {
     LeftOut,
 }
 
+/// What the record of a bucket's migration tells about the objects at the destination.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Past {
+    /// Whether applications have been using the bucket since the migration finished.
+    pub(super) is_finished: bool,
+    /// Whether an object that is no copy is left from a rehearsal.
+    pub(super) is_after_rehearsal: bool,
+    had_other_source: bool,
+}
+
 /// A key that a worker thread must examine, and possibly copy or delete.
 pub(super) struct Job<'b> {
     pub(super) bucket: &'b SourceBucket,
@@ -82,6 +93,7 @@ pub(super) struct Job<'b> {
     /// Whether the source bucket is empty although the destination holds several copies from it, which
     /// suggests that the source has lost its objects.
     pub(super) is_emptied: bool,
+    pub(super) past: Past,
 }
 
 /// The result of examining a key: the work that is needed to bring it up to date.
@@ -102,14 +114,24 @@ struct Walk<'w, 'b> {
     mode: Mode,
     pass: Pass,
     jobs: &'w SyncSender<Job<'b>>,
+    past: Past,
     /// The last key that the walk has passed.
     after: String,
+}
+
+impl Past {
+    /// Returns whether a rehearsal has left a current object of which the source has no version.
+    pub(super) fn is_left_from_rehearsal(self, there: &Key, here: &Key) -> bool {
+        self.is_after_rehearsal
+            && there.current().is_none()
+            && here.current().is_some_and(|current| !current.is_moved())
+    }
 }
 
 impl<'b> Walk<'_, 'b> {
     /// Returns a job for a key whose versions are not known yet.
     fn job(&self, key: &str) -> Job<'b> {
-        let Walk { bucket, mode, pass, .. } = *self;
+        let Walk { bucket, mode, pass, past, .. } = *self;
         let key = key.to_owned();
         let after = self.after.clone();
         Job {
@@ -122,6 +144,7 @@ impl<'b> Walk<'_, 'b> {
             is_whole: false,
             here: None,
             is_emptied: false,
+            past,
         }
     }
 
@@ -144,8 +167,15 @@ impl<'a> Migration<'a> {
         let has_versions = bucket.has_versions() && pass == Pass::Everything;
         let listing =
             Listing { bucket: &bucket.name, start_after: after, has_versions, ..Listing::default() };
-        let mut walk = Walk { bucket, mode, pass, jobs, after: after.to_owned() };
+        let mut walk = Walk { bucket, mode, pass, jobs, past: Past::default(), after: after.to_owned() };
         let walked = thread::scope(|scope| {
+            let record =
+                self.stored_record(&bucket.name).map_err(|error| error.to_string())?.unwrap_or_default();
+            walk.past = Past {
+                is_finished: record.is_finished,
+                is_after_rehearsal: record.was_rehearsed && !record.is_finished,
+                had_other_source: record.had_other_source,
+            };
             let here = Keys::fetched_ahead(scope, self.pages_here(listing));
             match self.source {
                 Source::Server(client) => {
@@ -197,7 +227,7 @@ impl<'a> Migration<'a> {
                     }
                 }
                 (Pass::Everything, Some(here))
-                    if (is_whole || !is_listed) && self.is_settled(bucket, mode, &there, &here) =>
+                    if (is_whole || !is_listed) && self.is_settled(walk, &there, &here) =>
                 {
                     self.count(mode, &there, &here);
                 }
@@ -215,7 +245,11 @@ impl<'a> Migration<'a> {
     }
 
     /// Returns whether the listings alone show that a key needs no work.
-    fn is_settled(&self, bucket: &SourceBucket, mode: Mode, there: &Key, here: &Key) -> bool {
+    fn is_settled(&self, walk: &Walk<'_, '_>, there: &Key, here: &Key) -> bool {
+        let Walk { bucket, mode, past, .. } = *walk;
+        if mode == Mode::Compare && past.is_left_from_rehearsal(there, here) {
+            return false;
+        }
         if let Mode::CatchUp(live) = mode {
             return self.is_imported(bucket, live, there, here);
         }
@@ -237,9 +271,10 @@ impl<'a> Migration<'a> {
         drives: &Drives,
         mut here: Keys<'_>,
     ) -> Result<(), String> {
-        let Walk { bucket, mode, .. } = *walk;
+        let Walk { bucket, mode, past, .. } = *walk;
         let only_here = |key: &str, copies: Key| {
-            if mode != Mode::Compare || !self.is_gone_from_drives(&copies) {
+            let is_left = !self.frees_source && past.is_left_from_rehearsal(&Key::default(), &copies);
+            if mode != Mode::Compare || !is_left && !self.is_gone_from_drives(&copies) {
                 return;
             }
             match drives.has_files().then(|| drives.key(&bucket.name, key)) {
@@ -275,7 +310,7 @@ impl<'a> Migration<'a> {
     pub(super) fn examine(
         &self,
         links: &mut Links<'a>,
-        Job { bucket, mode, pass, key, mut there, is_whole, here, is_emptied, .. }: Job<'_>,
+        Job { bucket, mode, pass, key, mut there, is_whole, here, is_emptied, past, .. }: Job<'_>,
         path: &str,
     ) -> Result<Examined, String> {
         match &mut links.source {
@@ -315,7 +350,11 @@ impl<'a> Migration<'a> {
             return Ok(Examined::default());
         }
         let needs_record = there.is_empty() && !self.deletes_unrecorded;
-        let doubt = if needs_record { doubt_of_deletion(bucket, &here, is_emptied) } else { None };
+        let doubt = match needs_record {
+            false => None,
+            true if past.had_other_source => Some(OTHER_SOURCE),
+            true => doubt_of_deletion(bucket, &here, is_emptied),
+        };
         if mode == Mode::Copy && self.deletes_versions && bucket.has_versions() {
             let removed = there.copies_of_removed(&here);
             if !removed.is_empty() {

@@ -126,14 +126,18 @@ impl<'a> Migration<'a> {
             CatchUp::Settled if has_too_many && self.find_here(bucket, key)?.objects().len() < 2 => {
                 return Err(TOO_MANY_VERSIONS.to_owned());
             }
-            CatchUp::Settled => return self.follow_removed_versions(links, &job, live, &path),
+            CatchUp::Settled => return self.follow_removed_versions(links, &job, live, &path, false),
             CatchUp::Conflict => return Err(BOTH_CHANGED.to_owned()),
             CatchUp::Unknown => return self.judge_by_time(links, &job, live, &path),
             CatchUp::Removed => self.follow_removal(links, &job, &path)?,
             CatchUp::Copied => {}
         }
         self.tally.late_keys.fetch_add(1, Ordering::Relaxed);
-        Ok(())
+        if outcome == CatchUp::Copied {
+            self.follow_removed_versions(links, &job, live, &path, true)
+        } else {
+            Ok(())
+        }
     }
 
     fn ask_to_catch_up(&self, request: &CatchUpRequest) -> Result<CatchUp, AdminClientError> {
@@ -172,13 +176,14 @@ impl<'a> Migration<'a> {
     }
 
     /// Fails if the source has removed an old version that was imported, or destroys the copy if the flags allow
-    /// that. An imported version has kept its time, so a version from before the migration is not a client's.
+    /// that. `is_superseded` says that the version which was the newest in the listing may no longer be.
     fn follow_removed_versions(
         &self,
         links: &mut Links<'a>,
         job: &Job<'_>,
         live: Live,
         path: &str,
+        is_superseded: bool,
     ) -> Result<(), String> {
         let Job { bucket, ref there, ref here, .. } = *job;
         let began = listed_time(i128::from(live.began_unix_ms) * 1_000_000);
@@ -187,9 +192,11 @@ impl<'a> Migration<'a> {
             .iter()
             .map(|original| (&original.etag, second(&original.last_modified)))
             .collect();
+        // An imported version keeps its time, and its id has the hyphens that the ids of clients' writes lack.
+        let is_imported = |copy: &Version| copy.version_id.contains('-') || copy.last_modified < began;
         let is_removed = |copy: &&Version| {
-            !copy.is_latest
-                && copy.last_modified < began
+            (is_superseded || !copy.is_latest)
+                && is_imported(copy)
                 && !originals.contains(&(&copy.etag, second(&copy.last_modified)))
         };
         let removed = Vec::from_iter(here.iter().flat_map(Key::objects).filter(is_removed));

@@ -40,12 +40,8 @@ impl Migration<'_> {
         if args.delete && !args.finish {
             return Err(CtlError::Other("with --live, --delete needs --finish".to_owned()));
         }
-        if args.finish && args.users {
-            self.show(self.source.copy_users(self.destination, self.is_dry_run)?, out)?;
-        } else if args.finish {
-            self.compare_former_users();
-        }
-        let buckets = if args.finish { self.finish_all(args, true)? } else { self.begin_all(args, out)? };
+        let buckets =
+            if args.finish { self.finish_with_users(args, out)? } else { self.begin_all(args, out)? };
         let lacking_bytes = if args.finish { 0 } else { self.warn_of_lacking_space(&buckets) };
         let Summary { problems, is_interrupted, is_dry_run, .. } = self.summary();
         let next: &[&str] = match problems {
@@ -96,6 +92,26 @@ impl Migration<'_> {
         Ok(if is_interrupted || problems > 0 { Exit::Error } else { Exit::Ok })
     }
 
+    /// Copies or compares the users for the last time, and then finishes the migrations, whose buckets it returns.
+    fn finish_with_users(&self, args: &TaskArgs, out: &mut Output<'_>) -> Result<Vec<String>, CtlError> {
+        let all = self.live_buckets(args)?;
+        let is_running = |live: &LiveMigration| {
+            live.from.as_ref().is_some_and(|from| self.is_source(args, &live.bucket, from))
+        };
+        // After the end, MinIO's users no longer count: an operator may have removed them there.
+        if !all.iter().any(is_running) {
+            return self.finish_all(args, true);
+        }
+        if args.users {
+            self.show(self.source.copy_users(self.destination, self.is_dry_run)?, out)?;
+        } else {
+            self.compare_former_users();
+        }
+        let finished = self.finish_all(args, true)?;
+        self.find_left_buckets(args, &Vec::from_iter(all.into_iter().map(|live| live.bucket)));
+        Ok(finished)
+    }
+
     /// Returns the running live migrations of the buckets that the command selects, and the finished ones that
     /// the command leaves out.
     pub(super) fn live_buckets(&self, args: &TaskArgs) -> Result<Vec<LiveMigration>, CtlError> {
@@ -112,6 +128,7 @@ impl Migration<'_> {
             all => all?,
         };
         all.retain(|live| args.bucket.is_empty() || args.bucket.contains(&live.bucket));
+        all.retain(|live| args.into.as_ref().is_none_or(|only| *only == live.bucket));
         // A finished bucket is left out only by a run that may continue or end other migrations. Otherwise its
         // record decides, which may also say that the migration has been reopened.
         let leaves_out = !args.reopen && (args.finish || all.iter().any(|live| live.from.is_some()));
@@ -154,7 +171,7 @@ impl Migration<'_> {
             buckets.iter().filter(|bucket| running.iter().all(|live| live.bucket != bucket.name)),
         )?;
         self.compare_origins(&buckets, true);
-        if args.users {
+        if args.users && (!buckets.is_empty() || finished.is_empty()) {
             self.show(self.source.copy_users(self.destination, self.is_dry_run)?, out)?;
         }
         finished.iter().for_each(leave_out);

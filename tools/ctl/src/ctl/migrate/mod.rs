@@ -14,6 +14,7 @@
 
 mod args;
 mod attributes;
+mod bucket_list;
 mod compare;
 mod compare_command;
 mod comparison;
@@ -222,6 +223,8 @@ impl<'a> Migration<'a> {
         // The buckets are read again, because their settings may have changed while the objects were copied.
         let buckets = if self.is_dry_run { copied } else { self.other_buckets(args, live)? };
         if !self.is_dry_run {
+            let names = buckets.iter().map(|bucket| bucket.name.as_str());
+            self.find_removed_buckets(args, &Vec::from_iter(names));
             self.compare_buckets(&buckets);
             if args.users {
                 self.compare_users()?;

@@ -151,6 +151,14 @@ impl Migration<'_> {
         Ok(())
     }
 
+    /// Returns the record of a bucket, or `None` if there is none or the caller may not migrate into the bucket.
+    pub(super) fn stored_record(&self, bucket: &str) -> Result<Option<MigrationRecord>, AdminClientError> {
+        match self.retry(|| self.destination.migration_of(bucket)) {
+            Err(AdminClientError::Refused { status: 403, .. }) => Ok(None),
+            known => Ok(known?.record),
+        }
+    }
+
     fn change_record(&self, change: &MigrationRecordChange) -> Result<(), AdminClientError> {
         self.retry_change(|| self.destination.change_migration_record(change))
     }

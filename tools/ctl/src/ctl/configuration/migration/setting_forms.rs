@@ -24,7 +24,7 @@ pub(super) fn form(setting: &Setting, bucket: &Bucket, source: &Bucket) -> Optio
         // A bucket without ownership controls has access control lists, so their absence is a form, too.
         OWNERSHIP => value.cloned().unwrap_or_else(|| json!("none")),
         "policy" => value?.clone(),
-        "acl" => normalized(value?),
+        "acl" | "tagging" => normalized(value?),
         "lifecycle" => {
             let parsed = parse_lifecycle_xml(&xml::to_xml(root_of(setting.name), value?)).ok();
             let written = parsed.and_then(|rules| xml::to_json(&write_lifecycle_xml(&rules)));

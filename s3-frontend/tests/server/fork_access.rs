@@ -73,3 +73,37 @@ fn a_fork_has_the_blocks_and_the_quota_of_its_source() {
         assert_eq!(root.put("/fork/key", "too long").await.element("Code").as_deref(), Some("QuotaExceeded"));
     });
 }
+
+#[test]
+fn a_fork_serves_the_metadata_of_a_table_only_if_it_was_replaced_or_the_tag_allows_it() {
+    const FILE: &str = "orders/metadata/v1.metadata.json";
+    with_bucket(|_, mut root| async move {
+        let tagging = |source: &str| {
+            format!(
+                "<Tagging><TagSet><Tag><Key>shares-tables-with</Key><Value>{source}</Value></Tag></TagSet></Tagging>"
+            )
+        };
+        let (in_source, in_fork) = (format!("/bucket/{FILE}"), format!("/fork/{FILE}"));
+        root.put(&in_source, "s3://bucket/orders").await.expect(200);
+        root.send(fork()).await.expect(200);
+        root.send(Request::new("PUT", "/second").header("x-tigris-fork-source-bucket", "fork"))
+            .await
+            .expect(200);
+        root.get(&in_source).await.expect(200);
+        root.delete(&in_source).await.expect(204);
+        root.get(&in_fork).await.expect_error(400, "InvalidRequest");
+        root.get(&format!("/second/{FILE}")).await.expect_error(400, "InvalidRequest");
+        // New tags make the fork store the object itself, but the content still names the source.
+        root.put(&format!("{in_fork}?tagging"), tagging("bucket")).await.expect(200);
+        root.get(&in_fork).await.expect_error(400, "InvalidRequest");
+
+        for (source, status) in [("bucket", 200), ("another", 400)] {
+            root.put("/fork?tagging", tagging(source)).await.expect(204);
+            root.get(&in_fork).await.expect(status);
+        }
+        for path in [in_fork.as_str(), "/fork/new/metadata/v1.metadata.json"] {
+            root.put(path, "s3://fork/orders").await.expect(200);
+            assert_eq!(root.get(path).await.text(), "s3://fork/orders");
+        }
+    });
+}

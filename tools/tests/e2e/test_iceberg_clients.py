@@ -5,6 +5,7 @@ import sys
 
 import pyarrow
 import pytest
+from pyiceberg.table import StaticTable
 
 from bucketsd import BINARIES, DATA, REPOSITORY
 from iceberg_clients import duckdb, pyiceberg
@@ -95,3 +96,19 @@ def test_the_benchmark_runs():
     program("weed")
     done = subprocess.run([sys.executable, REPOSITORY / "benches/commits.py", BINARIES, DATA, "12"], capture_output=True, text=True)
     assert done.returncode == 0 and done.stdout.count("\n| 1") == 4, done.stdout + done.stderr
+
+
+def test_a_table_is_opened_in_a_fork_only_after_the_tag_that_the_refusal_names(server, s3, lake):
+    catalog = pyiceberg(server, lake)
+    catalog.create_namespace("sales")
+    table = catalog.create_table("sales.orders", ROWS.schema)
+    table.append(ROWS)
+    fork = f"{lake}-fork"
+    server.control("bucket", "fork", lake, fork, check=True)
+    # Every catalog that registers or purges a table begins by loading its metadata file like this.
+    in_fork = table.metadata_location.replace(f"s3://{lake}/", f"s3://{fork}/")
+    with pytest.raises(OSError, match=f"shares-tables-with={lake}"):
+        StaticTable.from_metadata(in_fork, catalog.properties)
+    s3.put_bucket_tagging(Bucket=fork, Tagging={"TagSet": [{"Key": "shares-tables-with", "Value": lake}]})
+    assert rows_of(StaticTable.from_metadata(in_fork, catalog.properties)) == rows_of(table)
+    server.control("bucket", "remove", fork, "--discard-fork", check=True)

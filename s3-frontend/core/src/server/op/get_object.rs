@@ -19,6 +19,7 @@ use crate::server::console;
 use crate::server::op::bucket_lifecycle::add_expiration;
 use crate::server::op::copy_object::parts_in;
 use crate::server::op::encryption;
+use crate::server::op::fork_tables;
 use crate::server::op::gateway::requested_part;
 use crate::server::op::put_object::checksum_headers;
 use crate::server::op::redirect;
@@ -49,6 +50,9 @@ pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
             opened => opened?,
         };
         call.authorize_found(object.info()).await?;
+        if fork_tables::is_metadata_file(call.key()) {
+            Box::pin(fork_tables::check_read(call, object.info())).await?;
+        }
         let seen = object.info().seen;
         encryption::check_key(object.info().encryption.as_ref(), key.as_ref())?;
         let visible = call.visible_details(object.info()).await?;

@@ -28,6 +28,7 @@ pub(crate) mod delete_objects;
 pub mod encryption;
 mod force_delete;
 mod fork_settings;
+mod fork_tables;
 mod gateway;
 pub(crate) mod get_object;
 pub(crate) mod get_object_attributes;

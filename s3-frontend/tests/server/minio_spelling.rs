@@ -148,11 +148,63 @@ fn an_object_that_was_stored_with_a_slash_keeps_its_key() {
         assert_eq!(root.get("/bucket//a").await.text(), "with");
         copy(&mut root, "bucket//a").await.expect(200);
         assert_eq!(root.get("/bucket/copy").await.text(), "with");
-        root.post("/bucket?delete", "<Delete><Object><Key>/a</Key></Object></Delete>").await.expect(200);
+        let exact = "<Delete><Object><Key>/a</Key><VersionId>null</VersionId></Object></Delete>";
+        root.post("/bucket?delete", exact).await.expect(200);
         assert_eq!(keys(&mut root).await, ["a", "copy"]);
         let replica = Request::new("PUT", "/bucket//a").header("x-amz-replication-status", "REPLICA");
         root.send(replica).await.expect(200);
         assert_eq!(keys(&mut root).await, ["/a", "a", "copy"]);
+    });
+}
+
+#[test]
+fn a_repeated_removal_does_not_reach_the_other_spelling() {
+    async fn put_exactly(root: &mut Client) {
+        let replica = Request::new("PUT", "/bucket//a").header("x-amz-replication-status", "REPLICA");
+        root.send(replica).await.expect(200);
+    }
+    async fn delete(root: &mut Client, objects: &str) -> Option<String> {
+        root.post("/bucket?delete", format!("<Delete>{objects}</Delete>")).await.expect(200).element("Code")
+    }
+    with_minio(|_, mut root| async move {
+        let refused = Some("InvalidRequest".to_owned());
+        put_exactly(&mut root).await;
+        root.put("/bucket/a", "other").await.expect(200);
+        for _ in 0..2 {
+            root.delete("/bucket//a").await.expect_error(400, "InvalidRequest");
+            assert_eq!(delete(&mut root, "<Object><Key>/a</Key></Object>").await, refused);
+            let rename =
+                Request::new("PUT", "/bucket/b?renameObject").header("x-amz-rename-source", "/bucket//a");
+            root.send(rename).await.expect_error(400, "InvalidRequest");
+        }
+        assert_eq!(keys(&mut root).await, ["/a", "a"]);
+
+        root.delete("/bucket//a?versionId=null").await.expect(204);
+        root.delete("/bucket//a?versionId=null").await.expect_error(400, "InvalidRequest");
+        assert_eq!(
+            delete(&mut root, "<Object><Key>/a</Key><VersionId>null</VersionId></Object>").await,
+            refused
+        );
+        assert_eq!(keys(&mut root).await, ["a"]);
+
+        // A client that empties the bucket names both keys.
+        put_exactly(&mut root).await;
+        assert_eq!(
+            delete(&mut root, "<Object><Key>/a</Key></Object><Object><Key>a</Key></Object>").await,
+            None
+        );
+        put_exactly(&mut root).await;
+        root.delete("/bucket//a").await.expect(204);
+        assert_eq!(keys(&mut root).await, [""; 0]);
+
+        put_exactly(&mut root).await;
+        root.put("/bucket/a", "other").await.expect(200);
+        let versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+        root.put("/bucket?versioning", versioning).await.expect(200);
+        for _ in 0..2 {
+            root.delete("/bucket//a").await.expect(204);
+        }
+        assert_eq!(keys(&mut root).await, ["a"]);
     });
 }
 

@@ -9,6 +9,7 @@
 
 use super::Shared;
 use super::call::{Call, FormSender};
+use super::repeated_removals::no_exact_key;
 use crate::protocol::http::head::Head;
 use crate::protocol::http::target::Target;
 use crate::protocol::s3::auth;
@@ -82,6 +83,9 @@ impl Call<'_> {
                 let message = format!("With {FORCE_DELETE}, write the key without the slashes before it.");
                 return Err(Code::InvalidRequest.with_message(message));
             }
+            if self.operation == Operation::DeleteObject && self.version_text() == Some("null") {
+                return Err(no_exact_key());
+            }
             self.resource = Resource::Object { bucket, key };
             // Record the effective key for the logs.
             self.notes.form.replace(Some(FormSender { caller: self.caller.clone(), key: key.to_owned() }));
@@ -96,17 +100,22 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// Returns the key that the client means. In MinIO mode, leading slashes are dropped unless an object or
-    /// delete marker has the key as it was sent.
-    pub(crate) async fn meant_key<'k>(&self, bucket: &str, sent: &'k str) -> S3Result<&'k str> {
+    /// Returns the key to which `sent` refers if no object has exactly that key, or `None` if `sent` has only
+    /// one meaning.
+    pub(super) fn other_spelling<'k>(&self, bucket: &str, sent: &'k str) -> Option<&'k str> {
         let without = without_leading_slashes(sent);
         // Keys from replication and migration are taken literally, because the other server may have objects
         // both with and without the leading slash.
         let is_of_server = is_replica(self.head) || self.header(MIGRATED_FROM).is_some();
         let is_invalid = || !is_bucket_name(bucket) || check_key(sent).is_err();
-        if !self.options.is_as_minio() || without == sent || is_of_server || is_invalid() {
-            return Ok(sent);
-        }
+        let is_literal = !self.options.is_as_minio() || without == sent || is_of_server || is_invalid();
+        (!is_literal).then_some(without)
+    }
+
+    /// Returns the key that the client means. In MinIO mode, leading slashes are dropped unless an object or
+    /// delete marker has the key as it was sent.
+    pub(crate) async fn meant_key<'k>(&self, bucket: &str, sent: &'k str) -> S3Result<&'k str> {
+        let Some(without) = self.other_spelling(bucket, sent) else { return Ok(sent) };
         match Box::pin(self.store.head(bucket, sent, None)).await {
             Ok(_) | Err(ObjectError::DeleteMarker { .. }) => Ok(sent),
             Err(ObjectError::NoSuchKey | ObjectError::NoSuchBucket) => Ok(without),

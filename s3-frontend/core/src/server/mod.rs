@@ -29,6 +29,7 @@ mod options;
 mod own_requests;
 pub mod quota;
 mod redirect_options;
+mod repeated_removals;
 mod replication_options;
 pub mod request_body;
 pub mod response;

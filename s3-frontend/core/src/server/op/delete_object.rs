@@ -15,6 +15,9 @@ pub(crate) async fn delete_object(call: &Call<'_>) -> S3Result<Response> {
         return Ok(call.empty(204));
     }
     let version = call.version()?;
+    if version.is_none() && call.key().starts_with('/') {
+        Box::pin(call.check_repeated_removal(call.key(), |_| false)).await?;
+    }
     let condition = write_condition::with_newest(call, write_condition::for_delete(call.head)?);
     let bypasses_governance = bypasses_governance(call.head);
     let deletion = Deletion { key: call.key().to_owned(), version, condition, bypasses_governance };

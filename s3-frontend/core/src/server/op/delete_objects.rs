@@ -14,6 +14,7 @@ use crate::server::call::Call;
 use crate::server::logs::requester::requester;
 use crate::server::minio_errors;
 use crate::server::op::write_condition;
+use crate::server::repeated_removals::no_exact_key;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use buckets_engine::api::{Deleted, Deletion, ObjectError, VersionId, WriteCondition};
@@ -32,7 +33,12 @@ pub(crate) async fn delete_objects(call: &Call<'_>, body: &mut RequestBody<'_>) 
     let bucket = call.bucket_access(call.bucket()).await?;
     call.check_expected_owner("x-amz-expected-bucket-owner", &bucket)?;
     for object in objects.iter_mut().filter(|object| object.key.starts_with('/')) {
-        object.key = call.meant_key(call.bucket(), &object.key).await?.to_owned();
+        let meant = call.meant_key(call.bucket(), &object.key).await?.to_owned();
+        if meant != object.key && object.version.as_deref() == Some("null") {
+            object.lacks_exact_key = true;
+        } else {
+            object.key = meant;
+        }
     }
     let results = delete(call, &call.store.only(bucket.info.id), &objects).await;
     call.note_details(|| details(&objects, &results));
@@ -94,11 +100,17 @@ async fn delete(call: &Call<'_>, store: &Store, objects: &[DeleteEntry]) -> Vec<
     let bypasses_governance = bypasses_governance(call.head);
     let deletion = |object: &DeleteEntry| Ok(Deletion { bypasses_governance, ..object.deletion()? });
     let mut read: Vec<S3Result<Deletion>> = objects.iter().map(deletion).collect();
-    for entry in &mut read {
+    for (entry, object) in read.iter_mut().zip(objects) {
         if let Ok(deletion) = entry
             && let Err(denied) = check(call, deletion).await
         {
             *entry = Err(denied);
+        }
+        if entry.is_ok()
+            && object.key.starts_with('/')
+            && let Err(ambiguous) = Box::pin(check_spelling(call, object, objects)).await
+        {
+            *entry = Err(ambiguous);
         }
         call.env.yield_if_needed().await;
     }
@@ -123,6 +135,22 @@ async fn check(call: &Call<'_>, deletion: &Deletion) -> S3Result<()> {
     Ok(())
 }
 
+/// Fails if the entry `object` of the request's `objects` could delete an object with another spelling of its key.
+async fn check_spelling(call: &Call<'_>, object: &DeleteEntry, objects: &[DeleteEntry]) -> S3Result<()> {
+    if object.lacks_exact_key {
+        return Err(no_exact_key());
+    }
+    if object.version.is_some() {
+        return Ok(());
+    }
+    let is_deleted = |key: &str| {
+        let is_certain =
+            |other: &DeleteEntry| other.version.is_none() && other.condition == WriteCondition::Always;
+        objects.iter().any(|other| other.key == key && is_certain(other))
+    };
+    call.check_repeated_removal(&object.key, is_deleted).await
+}
+
 pub(super) struct DeleteRequest {
     quiet: bool,
     objects: Vec<DeleteEntry>,
@@ -133,6 +161,8 @@ struct DeleteEntry {
     key: String,
     version: Option<String>,
     condition: WriteCondition,
+    /// Whether the entry names the version `null` of a key with extra slashes, and no object has that key.
+    lacks_exact_key: bool,
 }
 
 impl DeleteEntry {

@@ -51,6 +51,7 @@ pub(crate) async fn rename_object(call: &Call<'_>) -> S3Result<Response> {
             Ok(_) => return Err(is_ambiguous()),
         }
     }
+    call.check_repeated_removal(&from, |other| other == call.key()).await?;
     let customer_key = encryption::customer_key(call)?;
     let request = RenameRequest {
         bucket: call.bucket().to_owned(),

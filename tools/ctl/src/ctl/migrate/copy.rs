@@ -79,7 +79,9 @@ impl<'a> Migration<'a> {
             return Err(links.source.invalid("it has an object that it did not list".to_owned()));
         }
         let etag = format!("\"{etag}\"");
-        let headers = [("if-match", etag.as_str())];
+        let mut headers = vec![("if-match", etag.as_str())];
+        // With this header, a destination that behaves like MinIO takes the key's slashes literally.
+        headers.extend(path.contains("//").then_some((MIGRATED_FROM, "deleted")));
         let delete = S3Request { method: "DELETE", path, headers: &headers, ..S3Request::default() };
         match self.attempt(links, |links| links.destination.exchange(&delete)) {
             // The object is already gone, for example because an earlier attempt succeeded but its response

@@ -88,6 +88,8 @@ enum Target {
 /// A running audit log, and the thread that writes it.
 pub(crate) struct AuditWriter {
     pub(crate) log: AuditLog,
+    /// The log's file, or `None` for a webhook.
+    path: Option<PathBuf>,
     thread: JoinHandle<()>,
 }
 
@@ -123,14 +125,30 @@ impl AuditSection {
                 }
             }
         };
+        let path = match &target {
+            Target::File { path, .. } => Some(path.clone()),
+            Target::Webhook { .. } => None,
+        };
         let (log, entries) = AuditLog::new(scope, node, QUEUED_BYTES_MAX);
         let thread = std::thread::Builder::new().name("audit".to_owned());
         let thread = thread.spawn(move || write(target, &entries)).map_err(AuditError::Thread)?;
-        Ok(Some(AuditWriter { log, thread }))
+        Ok(Some(AuditWriter { log, path, thread }))
     }
 }
 
 impl AuditWriter {
+    /// Makes the writer open its file again. Returns a check of whether the file can be opened, which may block.
+    pub(crate) fn reopen(&self) -> impl FnOnce() -> Result<(), String> + Send + use<> {
+        self.log.reopen();
+        let path = self.path.clone();
+        move || {
+            let Some(path) = path else { return Ok(()) };
+            open(&path).map(drop).map_err(|error| {
+                format!("the audit log continues in the old file: {}: {error}", path.display())
+            })
+        }
+    }
+
     /// Writes the remaining lines, and waits for the thread to exit.
     pub(crate) fn end(self) {
         self.log.end();

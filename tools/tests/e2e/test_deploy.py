@@ -6,7 +6,6 @@ import pathlib
 import re
 import shlex
 import shutil
-import signal
 import subprocess
 import urllib.error
 import urllib.request
@@ -105,14 +104,6 @@ def settings_of(unit):
 def test_the_service_for_the_health_of_disks_may_open_them():
     # Each of these gives a unit a list of allowed devices: see systemd.exec(5).
     assert not settings_of("buckets-smart.service").keys() & {"ProtectClock", "PrivateDevices", "DeviceAllow", "DevicePolicy", "RootImage"}
-
-
-def test_a_reload_needs_no_other_program_than_the_shell():
-    command = shlex.split(settings_of("bucketsd.service")["ExecReload"].replace("$$", "$"))
-    # Under nohup, it would inherit that the signal is ignored.
-    with subprocess.Popen(["sleep", "60"], preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL)) as service:
-        subprocess.run(command, env={"PATH": "/nowhere", "MAINPID": str(service.pid)}, check=True)
-        assert service.wait() == -signal.SIGHUP
 
 
 def test_the_container_may_use_io_uring():

@@ -20,7 +20,7 @@ use std::fmt::Display;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::path::PathBuf;
-use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 
 /// How often the certificate files are checked for changes.
@@ -28,11 +28,14 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A warning is logged if a certificate expires in fewer than this many days.
 const DAYS_LEFT_MIN: u64 = 14;
 
+/// Takes a sentence for each group of files that a reload could not use.
+type Problems = Sender<String>;
+
 /// The certificates in use. A background thread reloads them until this value is dropped.
 pub(super) struct Certificates {
     pub(super) between_nodes: Option<Tls>,
     pub(super) for_clients: Option<ServedCertificates>,
-    reloads: SyncSender<()>,
+    reloads: Sender<Problems>,
 }
 
 impl Certificates {
@@ -49,30 +52,32 @@ impl Certificates {
     }
 
     /// Asks the background thread to reload all certificate files now, whether or not they have changed.
-    pub(super) fn reload(&self) {
-        // The result is ignored: sending fails only if a reload is already pending, or if there are no
-        // certificates.
-        let _ = self.reloads.try_send(());
+    /// The receiver yields the problems, and is disconnected when the reload has ended.
+    pub(super) fn reload(&self) -> Receiver<String> {
+        let (problems, reported) = mpsc::channel();
+        // Sending fails only if there are no certificates.
+        let _ = self.reloads.send(problems);
+        reported
     }
 }
 
-fn watch(mut nodes: Option<BetweenNodes>, mut clients: Option<ForClients>) -> io::Result<SyncSender<()>> {
-    let (reloads, requested) = mpsc::sync_channel(1);
+fn watch(mut nodes: Option<BetweenNodes>, mut clients: Option<ForClients>) -> io::Result<Sender<Problems>> {
+    let (reloads, requested) = mpsc::channel::<Problems>();
     if nodes.is_none() && clients.is_none() {
         return Ok(reloads);
     }
     std::thread::Builder::new().name("certificates".to_owned()).spawn(move || {
         loop {
-            let is_forced = match requested.recv_timeout(CHECK_INTERVAL) {
-                Ok(()) => true,
-                Err(RecvTimeoutError::Timeout) => false,
+            let request = match requested.recv_timeout(CHECK_INTERVAL) {
+                Ok(problems) => Some(problems),
+                Err(RecvTimeoutError::Timeout) => None,
                 Err(RecvTimeoutError::Disconnected) => return,
             };
             if let Some(nodes) = &mut nodes {
-                nodes.renew(is_forced);
+                nodes.renew(request.as_ref());
             }
             if let Some(clients) = &mut clients {
-                clients.renew(is_forced);
+                clients.renew(request.as_ref());
             }
         }
     })?;
@@ -97,9 +102,9 @@ impl BetweenNodes {
         Ok(loaded)
     }
 
-    fn renew(&mut self, is_forced: bool) {
+    fn renew(&mut self, request: Option<&Problems>) {
         let load = || self.files.load(self.host.as_deref());
-        let Some(newer) = self.watched.load_if_due(is_forced, load) else { return };
+        let Some(newer) = self.watched.load_if_due(request, load) else { return };
         self.current.renew(&newer);
         let days_left = newer.expires_unix_s().map(days_until);
         tracing::info!(days_left, "new connections between nodes use the reloaded files of [tls]");
@@ -143,7 +148,7 @@ impl ForClients {
         Ok(loaded)
     }
 
-    fn renew(&mut self, is_forced: bool) {
+    fn renew(&mut self, request: Option<&Problems>) {
         let mut is_renewed = false;
         for (number, watched) in self.watched.iter_mut().enumerate() {
             let load = || {
@@ -151,7 +156,7 @@ impl ForClients {
                 pairs[number] = self.files[number].read()?;
                 https::parse(&self.files, &pairs).map(|newer| (pairs, newer))
             };
-            if let Some((pairs, newer)) = watched.load_if_due(is_forced, load) {
+            if let Some((pairs, newer)) = watched.load_if_due(request, load) {
                 self.in_use = pairs;
                 self.current.renew(&newer);
                 is_renewed = true;
@@ -192,14 +197,21 @@ impl WatchedFiles {
         WatchedFiles { name, paths, loaded, last_seen: loaded, is_failure_logged: false }
     }
 
-    /// Calls `load` if `is_forced` is set, or if the files have changed and then stayed the same since the
+    /// Calls `load` if there is a `request` to reload, or if the files have changed and then stayed the same since the
     /// previous check. Changed files that fail to load are retried at the next check, because a certificate
     /// may not be valid yet.
     fn load_if_due<T, E: Display>(
         &mut self,
-        is_forced: bool,
+        request: Option<&Problems>,
         load: impl FnOnce() -> Result<T, E>,
     ) -> Option<T> {
+        let is_forced = request.is_some();
+        let report = |problem: String| {
+            if let Some(problems) = request {
+                // Sending fails if nobody waits for the result, as after SIGHUP.
+                let _ = problems.send(problem);
+            }
+        };
         let seen = hash_of(&self.paths);
         let is_settled = std::mem::replace(&mut self.last_seen, seen) == seen;
         self.is_failure_logged &= is_settled && !is_forced;
@@ -208,15 +220,20 @@ impl WatchedFiles {
             return None;
         }
         match load() {
-            Ok(_) if hash_of(&self.paths) != seen => None,
+            Ok(_) if hash_of(&self.paths) != seen => {
+                report(format!("the {} changed while they were read", self.name));
+                None
+            }
             Ok(newer) => {
                 self.loaded = seen;
                 Some(newer)
             }
             Err(error) => {
+                let problem = format!("the old {} stay in use: {error}", self.name);
                 if !std::mem::replace(&mut self.is_failure_logged, true) {
-                    tracing::error!("the old {} stay in use: {error}", self.name);
+                    tracing::error!("{problem}");
                 }
+                report(problem);
                 None
             }
         }
@@ -244,7 +261,7 @@ mod tests {
     fn a_file_is_loaded_once_it_has_settled_and_a_failure_is_retried() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let mut watched = WatchedFiles::new("files", vec![file.path().to_owned()]);
-        let mut is_loaded = |outcome: Result<(), &str>| watched.load_if_due(false, || outcome).is_some();
+        let mut is_loaded = |outcome: Result<(), &str>| watched.load_if_due(None, || outcome).is_some();
         for text in ["", "leaf", "leaf and intermediate"] {
             std::fs::write(&file, text).unwrap();
             assert!(!is_loaded(Ok(())), "{text}");

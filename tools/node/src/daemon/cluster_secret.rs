@@ -50,16 +50,16 @@ impl ClusterSecret {
     }
 
     /// Reloads the secrets from the cluster file. If that fails, the previous secrets stay in use.
-    pub(super) fn reload(&self) {
+    pub(super) fn reload(&self) -> Result<(), String> {
         let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         let present = self.secrets.load();
         match ClusterFile::load(&self.path) {
             Ok(file) if file.secrets == *present => self.reload_text(),
             Ok(file) if self.is_in_folders() && file.secrets.revision < present.revision => {
-                tracing::error!(
+                return Err(format!(
                     "the present secret stays in use, because {} is outdated",
                     self.path.display()
-                );
+                ));
             }
             Ok(file) => {
                 let accepts_other = file.secrets.other.is_some();
@@ -70,8 +70,9 @@ impl ClusterSecret {
                     "connections between nodes use the new secret from the cluster file"
                 );
             }
-            Err(error) => tracing::error!("the deployment's old secret stays in use: {error}"),
+            Err(error) => return Err(format!("the deployment's old secret stays in use: {error}")),
         }
+        Ok(())
     }
 
     fn is_in_folders(&self) -> bool {

@@ -27,6 +27,7 @@ mod network;
 mod new_folders;
 mod recent_warnings;
 mod refused_start;
+mod reload;
 mod renewal;
 mod restart;
 mod servers;
@@ -77,7 +78,8 @@ use joining::Joining;
 use log_writer::{LogStyle, LogWriter};
 use network::{gateway_address, network, renew_addresses};
 use recent_warnings::RecentWarnings;
-use renewal::{may_create_master_keys, renew_root_key, root_credentials, root_key};
+use reload::{Report, Requests, StartSettings};
+use renewal::{RootSources, may_create_master_keys, root_credentials, root_key};
 use restart::{Program, Signalled};
 use rustix::process::{Resource, getrlimit};
 use servers::{Service, Shared};
@@ -93,6 +95,8 @@ use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
+
+pub use reload::request_reload;
 
 /// Maximum number of connections to the `/metrics` address. Above the limit, the connection that has been
 /// idle longest is closed.
@@ -239,6 +243,7 @@ fn run_node(
 ) -> Result<(), DaemonError> {
     flush_mode::check_settings(flush, &config).map_err(DaemonError::Setup)?;
     let program = Program::running();
+    let start_settings = config.path.as_deref().and_then(StartSettings::read);
     let trace = Arc::<Trace>::default();
     start_log(&config, trace.clone())?;
     let io = buckets_env::real::choose_io(config.io)?;
@@ -301,6 +306,7 @@ fn run_node(
         None => root_credentials(&config, config.cluster.as_ref().map(|cluster| &cluster.file.credentials))?,
     };
     let root_key = Arc::new(ArcSwap::from_pointee(root_key(&root)));
+    let mut root_sources = RootSources::at_start(&config, &root, &origin);
 
     let (cores, sizing) = sizing::choose(&config);
     // Without a cluster file, this is the only node. The topology may already contain a name for it.
@@ -357,9 +363,12 @@ fn run_node(
     // and reopens the audit log. A process that runs on a terminal and has no cluster file, HTTPS or audit log
     // does not handle SIGHUP, so it exits when the terminal closes.
     let has_files = network.is_some() || config.https.is_some() || audit.is_some();
-    if has_files || !std::io::stderr().is_terminal() {
+    let reload_requests = if has_files || !std::io::stderr().is_terminal() {
         signals.add_signal(SIGHUP).map_err(DaemonError::Core)?;
-    }
+        Requests::listen()
+    } else {
+        None
+    };
     let s3_options = Options {
         audit: audit.as_ref().map(|writer| writer.log.clone()),
         identity_providers: Some(identity_providers),
@@ -485,19 +494,19 @@ fn run_node(
             Ok(Progress::Admitted) => announced.call_once(announce),
             Ok(Progress::Done) => set_up = None,
             Ok(Progress::Signal(Some(SIGHUP))) => {
-                if let Some(keys) = &options.master_keys {
-                    keys.reload();
-                }
+                let mut report = Report::begin(reload_requests.as_ref());
+                reload_in_background(&mut report, &options, &certificates, audit.as_ref());
                 if let Some(cluster) = &config.cluster {
-                    renew_addresses(cluster, &moved, &node_addresses);
+                    report.add(renew_addresses(cluster, &moved, &node_addresses));
                 }
-                reload(
-                    &config,
-                    &certificates,
-                    (origin != Origin::MinioEnvironment).then_some(&root_key),
-                    secret.as_ref(),
-                    audit.as_ref(),
-                );
+                report.add(root_sources.renew(&config, &root_key));
+                if let Some(secret) = &secret {
+                    report.add(secret.reload());
+                }
+                if let Some(settings) = &start_settings {
+                    report.add(settings.check_unchanged());
+                }
+                report.send();
             }
             Ok(Progress::Signal(other)) => break Ok(other),
             Err(error) => break Err(error),
@@ -586,24 +595,25 @@ fn node_options(
     })
 }
 
-/// Handles SIGHUP: reloads keys and certificates, and reopens the audit log. `root_key` is `None` if only a
-/// restart can change root's keys.
-fn reload(
-    config: &NodeConfig,
+/// Begins the steps of a reload that run on other threads: reading the master keys and the certificates, and
+/// reopening the audit log.
+fn reload_in_background(
+    report: &mut Report,
+    options: &NodeOptions,
     certificates: &Certificates,
-    root_key: Option<&ArcSwap<RootKey>>,
-    secret: Option<&ClusterSecret>,
     audit: Option<&AuditWriter>,
 ) {
-    certificates.reload();
-    if let Some(root_key) = root_key {
-        renew_root_key(config, root_key);
+    if let Some(is_read) = options.master_keys.as_ref().and_then(|keys| keys.reload()) {
+        report.add_running(move || match is_read.recv() {
+            Ok(true) => Vec::new(),
+            _ => vec!["the former master keys stay in use, and the node's log says why".to_owned()],
+        });
     }
-    if let Some(secret) = secret {
-        secret.reload();
-    }
+    let problems = certificates.reload();
+    report.add_running(move || problems.into_iter().collect());
     if let Some(writer) = audit {
-        writer.log.reopen();
+        let check = writer.reopen();
+        report.add_running(move || Vec::from_iter(check().err()));
     }
 }
 

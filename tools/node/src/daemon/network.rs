@@ -62,9 +62,13 @@ pub(super) fn network(
 
 /// Reloads `[addresses]` from the cluster file. If that fails, the previous addresses stay in use. `of_urls`
 /// holds the addresses that come from the URLs given to `bucketsd server`, and its entries override the file.
-pub(super) fn renew_addresses(cluster: &NodeCluster, of_urls: &Addresses, current: &ArcSwap<Addresses>) {
-    match ClusterFile::load(&cluster.file.path) {
-        Ok(file) => current.store(Arc::new(file.addresses.into_iter().chain(of_urls.clone()).collect())),
-        Err(error) => tracing::error!("the former addresses of the nodes stay in use: {error}"),
-    }
+pub(super) fn renew_addresses(
+    cluster: &NodeCluster,
+    of_urls: &Addresses,
+    current: &ArcSwap<Addresses>,
+) -> Result<(), String> {
+    let file = ClusterFile::load(&cluster.file.path)
+        .map_err(|error| format!("the former addresses of the nodes stay in use: {error}"))?;
+    current.store(Arc::new(file.addresses.into_iter().chain(of_urls.clone()).collect()));
+    Ok(())
 }

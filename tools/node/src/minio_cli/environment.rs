@@ -42,6 +42,12 @@ pub struct Environment<'a> {
     read: RefCell<BTreeSet<String>>,
 }
 
+/// Returns the root keys that a start would find in MinIO's variables now, because it reads their files again.
+pub(crate) fn newest_root_keys() -> Result<Option<Credentials>, ServerError> {
+    let variable = |name: &str| std::env::var(name).ok();
+    Environment::load(&variable)?.with_presets(Path::new("/"))?.root()
+}
+
 impl<'a> Environment<'a> {
     pub fn load(process: &'a dyn Fn(&str) -> Option<String>) -> Result<Environment<'a>, ServerError> {
         let mut environment = Environment {

@@ -35,6 +35,7 @@ mod volume_checks;
 pub use args::server_arguments;
 pub use defaults_mark::DefaultsMark;
 pub use environment::Environment;
+pub(crate) use environment::newest_root_keys;
 pub use error::ServerError;
 pub(crate) use key_files::{
     copy_to_new_disks, master_key_on_disks, master_keys_on_disks, remove_master_keys, report_disk_changes,

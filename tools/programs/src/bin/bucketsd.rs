@@ -36,6 +36,10 @@ const EXAMPLES: &str = "Examples:
 struct Cli {
     #[command(flatten)]
     daemon: DaemonArgs,
+    /// Do not start a node, but make the running node with this process ID reload its keys and certificates.
+    /// The exit code is 0 only if everything in the node's files has taken effect
+    #[arg(long, value_name = "PID", exclusive = true)]
+    reload: Option<i32>,
 }
 
 fn main() -> ExitCode {
@@ -65,7 +69,10 @@ fn run_node() -> ExitCode {
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     let ended = match server_arguments(std::env::args_os().skip(1)) {
         Some(arguments) => daemon::run_server_with(arguments, ctl::set_up::plan),
-        None => daemon::run_daemon(Cli::parse().daemon, ctl::set_up::plan),
+        None => match Cli::parse() {
+            Cli { reload: Some(pid), .. } => daemon::request_reload(pid),
+            Cli { daemon, .. } => daemon::run_daemon(daemon, ctl::set_up::plan),
+        },
     };
     match ended {
         Ok(()) => ExitCode::SUCCESS,

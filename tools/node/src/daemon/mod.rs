@@ -25,6 +25,7 @@ mod log_filter;
 mod log_writer;
 mod network;
 mod new_folders;
+mod private_files;
 mod recent_warnings;
 mod refused_start;
 mod reload;
@@ -270,6 +271,7 @@ fn run_node(
     let sftp = sftp.map(sftp::prepare).transpose()?;
     let Prepared { fetched, moved, ldap: ldap_options } =
         server.map(|server| server.prepare(&mut config)).transpose()?.unwrap_or_default();
+    private_files::check(&config)?;
     let certificates = Certificates::load(&config)?;
     let empty = empty_start::prepare(
         &mut config,

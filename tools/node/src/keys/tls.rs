@@ -117,7 +117,7 @@ impl TlsFiles {
 
     /// Returns whether the paths follow the layout of MinIO's certificates folder (`--certs-dir`), in which
     /// case MinIO's trust rules apply.
-    fn is_minio_folder(&self) -> bool {
+    pub(crate) fn is_minio_folder(&self) -> bool {
         self.certificate.ends_with(CERTIFICATE_FILE) && self.ca.ends_with(CA_DIR)
     }
 

@@ -40,6 +40,24 @@ pub(super) fn find(folder: &Path) -> Result<Vec<CertificateFiles>, ServerError> 
     Ok(found)
 }
 
+/// Fails if a folder in which [`find`] has found nothing holds a private key under another name, such as the
+/// `tls.key` of Kubernetes or the `privkey.pem` of certbot. Whoever put the key there expects HTTPS.
+pub(super) fn check_no_misnamed_key(folder: &Path) -> Result<(), ServerError> {
+    let is_key = |path: &PathBuf| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        path.is_file() && (name.ends_with(".key") || name.ends_with("key.pem"))
+    };
+    let Some(key) = pem_file::entries(folder).unwrap_or_default().into_iter().find(is_key) else {
+        return Ok(());
+    };
+    let what = format!(
+        "{} is not used, so clients would use plain HTTP; name the certificate {CERTIFICATE_FILE} and its key {KEY_FILE}, or for \
+         plain HTTP, remove the flag or the key",
+        key.display()
+    );
+    Err(ServerError::setting("--certs-dir", what))
+}
+
 /// Returns the CA folder and the certificate files that outgoing connections trust. As in MinIO, these
 /// include the node's own certificates.
 pub(super) fn trusted(folder: &Path) -> Result<Vec<PathBuf>, ServerError> {

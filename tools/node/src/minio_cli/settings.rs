@@ -170,11 +170,15 @@ impl Server {
                 let what = "URLs with https need a folder with public.crt and private.key";
                 return Err(ServerError::setting("--certs-dir", what));
             }
-            // Only a warning, because MinIO's Helm chart passes `--certs-dir` even without TLS.
-            (None, Some(folder)) => self.warnings.push(format!(
-                "--certs-dir: {} has no public.crt, so clients use plain HTTP",
-                folder.display()
-            )),
+            // An empty folder only causes a warning, because MinIO's Helm chart passes `--certs-dir` even
+            // without TLS.
+            (None, Some(folder)) => {
+                certificates::check_no_misnamed_key(folder)?;
+                self.warnings.push(format!(
+                    "--certs-dir: {} has no public.crt, so clients use plain HTTP",
+                    folder.display()
+                ));
+            }
             (None, None) => {}
         }
         Ok(())

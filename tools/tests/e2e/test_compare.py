@@ -251,15 +251,15 @@ def test_a_live_migration_names_whole_buckets_and_changes_nothing_after_its_end(
     migrate(node, url, "--live")
     fresh.theirs.create_bucket(Bucket="later")
     assert "later: the source has this bucket" in migrate(node, url, "--live", "--users", "--finish", status=1).stderr
-    migrate(node, url, "--live")
+    migrate(node, url, "--live", "--bucket", "later")
     migrate(node, url, "--live", "--users", "--finish")
     for _ in range(4):
         compare(node, url, "--users", status=0)
 
     before = node.beside("user", "list")
     admin.user_remove("alice")
-    for flags in (["--finish"], []):
-        migrate(node, url, "--live", "--users", *flags)
+    assert "nothing is left to do" in migrate(node, url, "--live", "--users", "--finish").stdout
+    assert "--reopen" in migrate(node, url, "--live", "--users", status=1).stderr
     assert node.beside("user", "list") == before
     fresh.ours.put_object(Bucket="first", Key="a", Body=b"newer")
     assert "delete" not in compare(node, url, status=3)[1]["first/a"]

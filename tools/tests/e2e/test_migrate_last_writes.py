@@ -16,7 +16,7 @@ from programs import program
 from server_command import Server
 from test_live_migration import ENABLED, FAR, body_of, described, migrate, versions, wait_for_job
 from test_migrate import minio_admin
-from test_migrate_disks import MIB, client_of
+from test_migrate_disks import MIB, client_of, mc
 from test_minio_volume import minio, node_on, wait_converted
 
 pytestmark = pytest.mark.long
@@ -145,6 +145,7 @@ def test_late_versions_markers_and_locks_arrive_and_no_lock_is_shortened(node, u
 def test_settings_and_users_that_have_changed_at_the_source_are_named(node, url):
     theirs = client_of(url)
     theirs.create_bucket(Bucket="orders")
+    minio_admin(url.removeprefix("http://")).user_add("early", "early-secret")
     begin(node, url, "orders", "--users")
     theirs.put_bucket_tagging(Bucket="orders", Tagging={"TagSet": [{"Key": "team", "Value": "sales"}]})
     assert "differs from the source" in migrate(node, url, "--live", "--finish", status=1).stderr
@@ -230,3 +231,22 @@ def test_a_converted_volume_is_compared(tmp_path):
         # Without receipts, nothing shows that these keys were ever converted.
         (tmp_path / "d1/.buckets.sys/minio-receipts-docs").unlink()
         assert differences(3) == {"docs/replaced", "docs/deleted", "docs/tagged"}
+
+
+def test_freeing_a_volume_ends_with_the_comparison_of_settings_and_users(tmp_path):
+    with minio(tmp_path) as theirs:
+        for bucket in ("docs", "changed", "removed"):
+            theirs.create_bucket(Bucket=bucket)
+            theirs.put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": [{"Key": "team", "Value": "sales"}]})
+        theirs.put_object(Bucket="docs", Key="a", Body=b"a")
+        minio_admin(theirs.meta.endpoint_url.removeprefix("http://")).user_add("leaver", "leaver-secret")
+        mc(theirs.meta.endpoint_url, tmp_path, "ilm rule add m/docs --expire-days 3 --expire-all-object-versions")
+    with node_on(tmp_path) as node:
+        wait_converted(node.start())
+        ours = node.client()
+        ours.delete_bucket_tagging(Bucket="changed")
+        ours.delete_bucket(Bucket="removed")
+        node.control("key", "remove", "leaver", check=True)
+        done = run("bucketsctl", "volume", "free", *node.folders, "--yes", environment=node.environment())
+        assert done.returncode == 1 and "removed 1 keys" in done.stdout and "done" not in done.stdout, done
+        assert "1 settings or users differ" in done.stdout and "ExpiredObjectAllVersions" in done.stderr, done

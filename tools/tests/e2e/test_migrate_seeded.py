@@ -205,8 +205,13 @@ def unless(statuses, request, **arguments):
 
 def read_version(s3, **version):
     """What must be equal, and the locks, which may be stronger in Buckets. `None` if there is no such object."""
-    if not (found := unless((404, 405), s3.get_object, **version)):
-        return None
+    try:
+        found = s3.get_object(**version)
+    except ClientError as error:
+        status = error.response["ResponseMetadata"]["HTTPStatusCode"]
+        assert status in (404, 405, 503), error
+        # A live migration lacks the body of a version that MinIO has removed too early. That differs from every version of MinIO.
+        return (("no body",), (False, False, 0)) if status == 503 else None
     metadata = {name.lower(): value for name, value in found["Metadata"].items()}
     tags = sorted((tag["Key"], tag["Value"]) for tag in s3.get_object_tagging(**version)["TagSet"])
     until = found.get("ObjectLockRetainUntilDate")
@@ -306,7 +311,7 @@ class Trial:
         details = {name: (their_objects.get(name), our_objects.get(name)) for name in keys}, others, last.stdout, last.stderr
 
         named = {name for name in names if re.search(rf"^bucketsctl: {re.escape(name)}(: |, version )", last.stderr, re.MULTILINE)}
-        assert named == keys, details
+        assert named == keys, f"{named ^ keys} {details}"
         assert all(re.search(pattern, last.stderr) for pattern in others), details
         assert (last.returncode != 0) == bool(keys or others), details
         assert self.kills > 0 and len(keys) < len(names) / 2, details
@@ -343,6 +348,8 @@ def live(trial):
             # Only a run without `--finish` copies the settings again.
             trial.ctl(node, "migrate", *source, "--live")
             last = trial.ctl(node, "migrate", *source, "--live", "--finish", "--delete", "--delete-unrecorded")
+            # A bucket whose migration goes on cannot be read without MinIO.
+            trial.ctl(node, "migrate", *source, "--live", "--finish", "--ignore-problems")
         trial.judge(node, last)
 
 

@@ -1,4 +1,4 @@
-//! `bucketsctl compare` for a volume of MinIO that a node serves in place.
+//! The comparison for a volume of MinIO that a node serves in place.
 //!
 //! Clients have been using the buckets since the conversion began. The conversion's receipts tell their changes
 //! from keys that are missing.
@@ -6,13 +6,15 @@
 //! What must hold: a key may differ only if each of its versions has its receipts, and MinIO has not touched the
 //! key's files since the conversion began.
 
-use super::Migration;
 use super::copy::Links;
 use super::from_disks::check_server;
 use super::key_plan::Job;
 use super::source::{Reader, Source};
+use super::{Migration, TaskArgs};
 use crate::ctl::CtlError;
-use crate::ctl::configuration::SourceBucket;
+use crate::ctl::configuration::{SourceBucket, bucket_names};
+use buckets_client::AdminClient;
+use buckets_minio_drives::Drives;
 use buckets_ring::Endpoint;
 use buckets_tools_node::volume::{Receipts, Record, may_be_abandoned};
 use std::collections::HashMap;
@@ -26,6 +28,30 @@ pub(super) struct Converted {
     began: SystemTime,
     /// By bucket. A bucket is missing if its receipts prove nothing.
     receipts: HashMap<String, Receipts>,
+}
+
+/// Compares what only `.minio.sys` holds once the objects are freed: the settings of the `imported` buckets and,
+/// if `has_users`, the users. Names each difference, and returns their number.
+pub(in crate::ctl) fn compare_settings_and_users(
+    drives: Drives,
+    imported: &[String],
+    has_users: bool,
+    destination: &AdminClient,
+) -> Result<u64, CtlError> {
+    let source = Source::Drives(Box::new(drives));
+    let task = TaskArgs { finish: true, dry_run: true, ..TaskArgs::default() };
+    let migration = Migration::new(&source, destination, &task);
+    // An imported bucket that is gone was removed by a client.
+    let mut names = bucket_names(destination)?;
+    names.retain(|name| imported.contains(name));
+    if !names.is_empty() {
+        let buckets = source.buckets(names, &|name, why| migration.report(name, why))?;
+        buckets.iter().for_each(|bucket| migration.compare_settings(bucket));
+    }
+    if has_users {
+        migration.compare_users()?;
+    }
+    Ok(migration.summary().problems)
 }
 
 impl<'a> Migration<'a> {

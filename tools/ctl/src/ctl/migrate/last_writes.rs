@@ -133,11 +133,7 @@ impl<'a> Migration<'a> {
             CatchUp::Copied => {}
         }
         self.tally.late_keys.fetch_add(1, Ordering::Relaxed);
-        if outcome == CatchUp::Copied {
-            self.follow_removed_versions(links, &job, live, &path, true)
-        } else {
-            Ok(())
-        }
+        self.follow_removed_versions(links, &job, live, &path, true)
     }
 
     fn ask_to_catch_up(&self, request: &CatchUpRequest) -> Result<CatchUp, AdminClientError> {
@@ -176,16 +172,16 @@ impl<'a> Migration<'a> {
     }
 
     /// Fails if the source has removed an old version that was imported, or destroys the copy if the flags allow
-    /// that. `is_superseded` says that the version which was the newest in the listing may no longer be.
+    /// that. `is_changed` says that this run has changed the key here since the job's listing.
     fn follow_removed_versions(
         &self,
         links: &mut Links<'a>,
         job: &Job<'_>,
         live: Live,
         path: &str,
-        is_superseded: bool,
+        is_changed: bool,
     ) -> Result<(), String> {
-        let Job { bucket, ref there, ref here, .. } = *job;
+        let Job { bucket, ref key, ref there, ref here, .. } = *job;
         let began = listed_time(i128::from(live.began_unix_ms) * 1_000_000);
         let originals: HashSet<_> = there
             .objects()
@@ -193,13 +189,26 @@ impl<'a> Migration<'a> {
             .map(|original| (&original.etag, second(&original.last_modified)))
             .collect();
         // An imported version keeps its time, and its id has the hyphens that the ids of clients' writes lack.
-        let is_imported = |copy: &Version| copy.version_id.contains('-') || copy.last_modified < began;
+        // MinIO gives a folder the id `null` even with versioning.
+        let is_imported = |copy: &Version| {
+            copy.version_id.contains('-')
+                || copy.last_modified < began
+                || key.ends_with('/') && copy.version_id == "null" && copy.size == Some(0)
+        };
         let is_removed = |copy: &&Version| {
-            (is_superseded || !copy.is_latest)
+            (is_changed || !copy.is_latest)
                 && is_imported(copy)
                 && !originals.contains(&(&copy.etag, second(&copy.last_modified)))
         };
-        let removed = Vec::from_iter(here.iter().flat_map(Key::objects).filter(is_removed));
+        let mut removed = Vec::from_iter(here.iter().flat_map(Key::objects).filter(is_removed));
+        if is_changed && !removed.is_empty() && bucket.has_versions() {
+            let now = self.find_here(bucket, key)?;
+            let is_old_version = |copy: &Version, found: &Version| {
+                !found.is_latest
+                    && (&found.version_id, &found.last_modified) == (&copy.version_id, &copy.last_modified)
+            };
+            removed.retain(|copy| now.objects().iter().any(|found| is_old_version(copy, found)));
+        }
         match removed.first() {
             Some(copy) if bucket.has_versions() && !self.deletes_versions => {
                 Err(format!("version {}: {REMOVED_THERE}", copy.version_id))

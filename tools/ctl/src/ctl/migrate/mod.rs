@@ -46,6 +46,7 @@ mod workers;
 
 pub(super) use args::MigrateArgs;
 pub(super) use compare_command::{CompareArgs, run as compare};
+pub(super) use converted::compare_settings_and_users;
 
 use super::configuration::{Outcome, SourceBucket};
 use super::progress::{interruption, show_progress};

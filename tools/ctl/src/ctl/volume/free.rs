@@ -6,6 +6,7 @@
 //!   it has [`Receipts`], which record that it was converted.
 //! - Buckets that were not imported, or were abandoned, are left untouched.
 //! - Nothing is removed unless the copies of the keys that are not converted yet will fit.
+//! - The command says that `.minio.sys` may be removed only after it has compared the settings and users there.
 //! - The command keeps no state. It can be interrupted at any time, and clients may keep working while it
 //!   runs.
 
@@ -13,6 +14,7 @@ use super::read_back::{Evidence, ReadBack, retried, stays};
 use super::space_estimate::Fit;
 use super::walk::for_each_key;
 use super::{Folders, failure};
+use crate::ctl::migrate::compare_settings_and_users;
 use crate::ctl::progress::show_progress;
 use crate::ctl::{Consent, CtlError, Output};
 use buckets_admin_api::{BatchState, LiveMigration};
@@ -48,6 +50,8 @@ struct Summary {
     waiting: u64,
     /// The number of problems. Each one is described on standard error.
     problems: u64,
+    /// The number of MinIO's settings and users that the deployment lacks. They are compared once no key waits.
+    differences: u64,
 }
 
 struct Freeing<'a> {
@@ -97,16 +101,25 @@ pub(super) fn run(
     let ended = freeing.free_all();
     show_progress("");
     ended?;
-    let summary @ Summary { keys, bytes, waiting, problems } = *freeing.summary();
+    let mut summary = *freeing.summary();
+    if summary.waiting == 0 {
+        let has_users = import.users_unreadable.is_none();
+        summary.differences = compare_settings_and_users(freeing.drives, &import.buckets, has_users, client)?;
+    }
+    let Summary { keys, bytes, waiting, problems, differences } = summary;
     out.show(&summary, |out| {
         writeln!(out, "removed {keys} keys ({}) from MinIO's folders", ByteSize(bytes))?;
+        if differences > 0 {
+            writeln!(out, "{differences} settings or users differ from MinIO's, see the messages; keep .minio.sys as long as you need them")?;
+        }
         match (waiting, problems) {
+            (0, 0) if differences > 0 => Ok(()),
             (0, 0) => writeln!(out, "done; when `bucketsctl info` says that the volume is converted, you can remove .minio.sys and the folders of the buckets"),
             (0, _) => writeln!(out, "{problems} problems, see the messages; these files stay"),
             _ => writeln!(out, "{waiting} keys are not converted yet; see `bucketsctl info`, then run the same command again"),
         }
     })?;
-    Ok(if waiting + problems == 0 { Exit::Ok } else { Exit::Error })
+    Ok(if waiting + problems + differences == 0 { Exit::Ok } else { Exit::Error })
 }
 
 impl Freeing<'_> {

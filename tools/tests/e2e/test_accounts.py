@@ -11,6 +11,7 @@ from botocore import UNSIGNED
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
+from bucketsd import wait_until
 from deployment import Deployment
 
 READER = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::ours/a/*"}]}
@@ -103,6 +104,8 @@ def test_everybody_sees_what_is_theirs_on_every_node(tmp_path):
         assert third.control("user", "quota", "alice", check=True).stdout == "alice: 3 B of 10 B used, 1 of 5 objects\n"
         assert third.control("user", "usage", check=True).stdout.rstrip().endswith("3 B of 10 B used, 1 of 5 objects")
         for node in [*deployment.nodes, gateway]:
+            # A new key takes a moment to reach a gateway.
+            wait_until(lambda node=node: read(node.client(*alice)) == b"x")
             wait_full(node.client(*alice), "empty", b"x" * 8)
         root.put_object(Bucket="ours", Key="large", Body=b"x" * 20)
         second.control("user", "quota", "alice", "--unlimited", check=True)

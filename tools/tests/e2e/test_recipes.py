@@ -56,7 +56,7 @@ def client(shell, node):
 @pytest.mark.parametrize(
     ("page", "text", "file"),
     [
-        ("reference/encryption", "openssl rand", "etc/master.keys"),
+        ("reference/encryption", "test -e /etc/buckets/master.keys", "etc/master.keys"),
         ("reference/tls", "-keyout ca.key", "ca.key"),
         ("reference/backup", "openssl rand", "passphrase"),
     ],

@@ -275,13 +275,21 @@ impl Directory {
 
     /// Connects to the directory, and binds as the lookup account if one is configured.
     async fn connect(&self) -> Result<Ldap, SignInError> {
-        let LdapSection { url, start_tls, bind_dn, .. } = &self.settings;
-        let mut settings = LdapConnSettings::new().set_conn_timeout(CONNECT_TIMEOUT).set_starttls(*start_tls);
+        let LdapSection { url, bind_dn, .. } = &self.settings;
+        let mut settings = LdapConnSettings::new()
+            .set_conn_timeout(CONNECT_TIMEOUT)
+            .set_starttls(self.settings.starts_tls());
         if let Some(tls) = &self.tls {
             settings = settings.set_config(tls.clone());
         }
         let (connection, mut ldap) =
-            LdapConnAsync::with_settings(settings, url).await.map_err(unavailable)?;
+            LdapConnAsync::with_settings(settings, url).await.map_err(|error| match error {
+                // Before the first bind, only the request for TLS can have a result.
+                LdapError::LdapResult { result } => SignInError::Unavailable(format!(
+                    "it does not offer TLS ({result}); give it a certificate, or send passwords unencrypted with `start_tls = false` in [ldap]"
+                )),
+                error => unavailable(error),
+            })?;
         // The task that drives the connection exits when `ldap` is dropped.
         tokio::spawn(connection.drive());
         if let Some(dn) = bind_dn {

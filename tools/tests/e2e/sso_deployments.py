@@ -144,6 +144,7 @@ class Deployments:
             sections.append(("[[openid]]", {"name": name, "issuer": provider.issuer, "audience": client, **settings}))
         if self.ldap:
             server = {"url": f"ldap://127.0.0.1:{self.directory.port}", "bind_dn": person_dn("otto"), "bind_password_file": "ldap.password"}
+            server["start_tls"] = False
             sections.append(("[ldap]", {**server, "users": "ou=people,dc=org", "groups": "ou=groups,dc=org", **self.ldap}))
         return "".join(f"{head}\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in body.items()) for head, body in sections)
 

@@ -71,7 +71,7 @@ def directory(tmp_path_factory):
     subprocess.run([slapd, "-Tadd", "-f", folder / "slapd.conf", "-l", folder / "entries"], env=environment, check=True)
     url = f"ldap://127.0.0.1:{port}"
     with running([slapd, "-f", folder / "slapd.conf", "-h", url, "-d", "0"], port, env=environment):
-        settings = f'[ldap]\nurl = "{url}"\nstart_tls = true\nusers = "ou=people,dc=org"\ngroups = "ou=groups,dc=org"\n'
+        settings = f'[ldap]\nurl = "{url}"\nusers = "ou=people,dc=org"\ngroups = "ou=groups,dc=org"\n'
         yield settings, f'ca_file = "{authority.pem}"\n'
 
 

@@ -26,11 +26,11 @@ pub struct LdapOptions {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LdapSection {
-    /// `ldaps://`, or `ldap://` with `start_tls` or on a network where nobody else listens. Example: `"ldaps://ldap.example.com"`.
+    /// The directory, with `ldaps://` or `ldap://`. Example: `"ldaps://ldap.example.com"`.
     pub url: String,
-    /// Whether a connection to `ldap://` changes to TLS before anything else is sent. Default: `false`.
-    #[serde(default)]
-    pub start_tls: bool,
+    /// Whether a connection to `ldap://` changes to TLS before anything else is sent. Without TLS, whoever
+    /// can read the network traffic sees the passwords of users. Default: `true`.
+    pub start_tls: Option<bool>,
     /// CAs to trust besides those of the machine. Example: `"ldap-ca.pem"`.
     pub ca_file: Option<PathBuf>,
     /// The account that looks up users and groups; without it, lookups are anonymous. Example:
@@ -82,7 +82,7 @@ impl LdapSection {
     pub(crate) fn shown(&self) -> Vec<(&'static str, String)> {
         let LdapSection {
             url,
-            start_tls,
+            start_tls: _,
             ca_file,
             bind_dn,
             bind_password_file,
@@ -97,7 +97,7 @@ impl LdapSection {
         } = self;
         vec![
             ("url", url.clone()),
-            ("start_tls", start_tls.to_string()),
+            ("start_tls", self.starts_tls().to_string()),
             ("ca_file", path_text(ca_file)),
             ("bind_dn", bind_dn.clone().unwrap_or_default()),
             ("bind_password_file", path_text(bind_password_file)),
@@ -152,16 +152,32 @@ impl LdapSection {
         self.group_filter.is_none() && self.group_member.eq_ignore_ascii_case("memberUid")
     }
 
+    /// Whether a connection begins without TLS, and changes to TLS before anything else is sent.
+    pub fn starts_tls(&self) -> bool {
+        !self.is_ldaps() && self.start_tls != Some(false)
+    }
+
+    /// Whether the connections to the directory are encrypted.
+    pub fn has_tls(&self) -> bool {
+        self.is_ldaps() || self.starts_tls()
+    }
+
+    fn is_ldaps(&self) -> bool {
+        self.url.to_ascii_lowercase().starts_with("ldaps:")
+    }
+
     pub(super) fn check(&self) -> Result<(), String> {
         let url =
             Url::parse(&self.url).ok().filter(|url| url.host_str().is_some_and(|host| !host.is_empty()));
         match (url.as_ref().map(Url::scheme), self.start_tls) {
-            (Some("ldaps"), false) | (Some("ldap"), true) => {}
-            (Some("ldaps"), true) => return Err("ldap.start_tls: expected a URL with ldap://".to_owned()),
-            (Some("ldap"), false) if self.ca_file.is_some() => {
+            (Some("ldaps"), None | Some(false)) | (Some("ldap"), None | Some(true)) => {}
+            (Some("ldaps"), Some(true)) => {
+                return Err("ldap.start_tls: expected a URL with ldap://".to_owned());
+            }
+            (Some("ldap"), Some(false)) if self.ca_file.is_some() => {
                 return Err("ldap.ca_file: expected a URL with ldaps://, or start_tls".to_owned());
             }
-            (Some("ldap"), false) => tracing::warn!(
+            (Some("ldap"), Some(false)) => tracing::warn!(
                 "ldap.url has no TLS: anybody who can read the network traffic sees the passwords of users"
             ),
             _ => return Err(format!("ldap.url: expected ldaps://HOST (found {:?})", self.url)),
@@ -194,7 +210,7 @@ impl LdapSection {
 
     /// Returns the TLS configuration for the directory, or `None` if TLS is not used.
     pub(super) fn tls(&self, options: LdapOptions) -> Result<Option<Arc<ClientConfig>>, IntegrationsError> {
-        if !self.start_tls && !self.url.to_ascii_lowercase().starts_with("ldaps:") {
+        if !self.has_tls() {
             return Ok(None);
         }
         let failed = |error: rustls::Error| IntegrationsError(format!("ldap: {error}"));

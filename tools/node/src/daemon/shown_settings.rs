@@ -103,8 +103,8 @@ fn ldap(directory: &LdapSection, options: LdapOptions) -> Entry {
         &[
             ("enable", "on"),
             ("server_addr", address.rsplit('@').next().unwrap_or_default()),
-            ("server_insecure", switch(scheme == "ldap" && !directory.start_tls)),
-            ("server_starttls", switch(directory.start_tls)),
+            ("server_insecure", switch(scheme == "ldap" && !directory.has_tls())),
+            ("server_starttls", switch(directory.starts_tls())),
             ("tls_skip_verify", switch(options.skips_verification)),
             ("lookup_bind_dn", directory.bind_dn.as_deref().unwrap_or_default()),
             ("user_dn_search_base_dn", &directory.users),

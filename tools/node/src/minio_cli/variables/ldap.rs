@@ -38,8 +38,7 @@ fn options(
     let mut options = LdapOptions::default();
     options.has_base_lists = true;
     options.uses_typed_names = true;
-    let has_tls = section.start_tls || section.url.starts_with("ldaps:");
-    options.skips_verification = directory.is_on("TLS_SKIP_VERIFY")? && has_tls;
+    options.skips_verification = directory.is_on("TLS_SKIP_VERIFY")? && section.has_tls();
     if options.skips_verification {
         warnings.push(format!(
             "{} is on: anybody who can change the network traffic can read passwords and sign in",
@@ -77,7 +76,7 @@ fn section(directory: &Instance<'_>) -> Result<LdapSection, ServerError> {
         ["GROUP_SEARCH_BASE_DN", "GROUP_SEARCH_FILTER"].iter().any(|key| directory.text(key).is_some());
     Ok(LdapSection {
         url: format!("{scheme}://{}", directory.required("SERVER_ADDR")?),
-        start_tls,
+        start_tls: Some(start_tls),
         ca_file: None,
         bind_dn,
         bind_password_file: None,

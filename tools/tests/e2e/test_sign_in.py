@@ -145,6 +145,7 @@ client_secret_file = "client-secret"
 
 [ldap]
 url = "ldap://127.0.0.1:{ldap}"
+start_tls = false
 bind_dn = "uid=otto,ou=people,dc=org"
 bind_password_file = "password"
 users = "ou=people,dc=org"
@@ -265,9 +266,11 @@ def test_a_provider_that_is_registered_with_iam_is_for_roles_only(site):
     registered = iam.create_open_id_connect_provider(Url=provider.issuer, ClientIDList=["other"])["OpenIDConnectProviderArn"]
     role = role_for(iam, provider, "ci", "other")
     token = provider.token("ci", client="other", policy="consoleAdmin")
-    assert client_of(node, sign_in(node, token, RoleArn=role)).get_object(Bucket="bucket", Key="key")["Body"].read() == b"x"
+    session = client_of(node, sign_in(node, token, RoleArn=role))
+    assert session.get_object(Bucket="bucket", Key="key")["Body"].read() == b"x"
     assert refusal(sign_in, node, token) == "AccessDenied"
     iam.delete_open_id_connect_provider(OpenIDConnectProviderArn=registered)
+    assert refusal(session.get_object, Bucket="bucket", Key="key") == "InvalidAccessKeyId"
     assert refusal(sign_in, node, token, RoleArn=role) == "InvalidIdentityToken"
 
 
@@ -359,3 +362,12 @@ def test_mc_shows_the_providers_without_their_secrets(site):
         assert {"type": kind, "name": name, "enabled": True} in ask(kind)
         settings = {shown["key"]: shown["value"] for shown in ask(f"{kind}/{name}")["info"]}
         assert settings[setting] == value and "password-of-otto" not in settings.values()
+
+
+def test_no_password_goes_to_a_directory_without_tls_by_default(tmp_path):
+    port = free_port()
+    settings = f'[ldap]\nurl = "ldap://127.0.0.1:{port}"\nusers = "ou=people,dc=org"\ngroups = "ou=groups,dc=org"\n'
+    form = {"Action": "AssumeRoleWithLDAPIdentity", "Version": "2011-06-15", "LDAPUsername": "anna", "LDAPPassword": "password-of-anna"}
+    with directory_server(tmp_path, port), Bucketsd().configure(settings) as node:
+        answer = httpx.post(node.format().start().endpoint, data=form).text
+        assert "IDPCommunicationError" in answer and "start_tls = false" in answer, answer

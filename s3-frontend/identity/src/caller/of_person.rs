@@ -9,7 +9,7 @@ use crate::claim_rules::{ConfiguredProviders, FACTS, TokenFacts};
 use crate::directory::{is_dn, normalized_dn};
 use crate::names::DEFAULT_ACCOUNT;
 use crate::person::{DIRECTORY, LEVEL, LEVEL_OF_DEFAULT_LAPSE, Person, Profile};
-use crate::record::{AccessKey, Records, get};
+use crate::record::{AccessKey, OpenIdProvider, Records, get, get_of_account};
 use crate::session::{Session, SessionOf};
 use buckets_policy::{PolicyKind, UNTRUSTED_GROUPS};
 use std::collections::BTreeSet;
@@ -50,7 +50,7 @@ impl Caller {
 
     /// Combines [`Caller::of_session`] and [`Caller::with_claims`]. If `providers` is given, a session from a
     /// sign-in without a role gets the rights that the current provider configuration grants. Fails if a
-    /// revocation has ended the session.
+    /// revocation, or the removal of the provider, has ended the session.
     #[doc(hidden)]
     pub fn of_session_with_providers(
         records: &Records,
@@ -61,6 +61,12 @@ impl Caller {
     ) -> Result<Caller, CallerError> {
         if is_revoked(records, &session.of, &claims, session.issued_unix_ms) {
             return Err(CallerError::Unknown);
+        }
+        if let Some(providers) = providers.filter(|providers| !providers.accepts_other_sessions)
+            && matches!(session.of, SessionOf::Role { .. })
+            && has_lost_provider(records, providers, &claims)
+        {
+            return Err(CallerError::Disabled);
         }
         if let Some(providers) = providers
             && let Some(former) = profile_of(&session.of, &claims)
@@ -147,6 +153,35 @@ impl Caller {
     }
 }
 
+/// Returns the value of the condition key `wanted` among the claims in a session token.
+fn value_of<'a>(conditions: &'a [(String, String)], wanted: &str) -> Option<&'a str> {
+    conditions.iter().find(|(key, _)| key == wanted).map(|(_, value)| value.as_str())
+}
+
+/// Returns the OpenID Connect provider from whose sign-in the session of a role descends.
+fn provider_of_role(conditions: &[(String, String)]) -> Option<&str> {
+    Some(value_of(conditions, "aws:FederatedProvider")?.split_once(":oidc-provider/")?.1)
+}
+
+/// Whether the session of a role descends from a sign-in with a provider and a client that are neither
+/// configured nor registered any more.
+fn has_lost_provider(
+    records: &Records,
+    configured: &ConfiguredProviders,
+    conditions: &[(String, String)],
+) -> bool {
+    let Some(provider) = provider_of_role(conditions) else { return false };
+    let audience = value_of(conditions, &format!("{provider}:aud"));
+    let is_audience = |client: &String| audience.is_none_or(|audience| audience == client);
+    let is_configured = configured
+        .openid
+        .iter()
+        .any(|client| client.names.iter().any(|name| name == provider) && is_audience(&client.audience));
+    !is_configured
+        && get_of_account::<OpenIdProvider>(records, DEFAULT_ACCOUNT, provider)
+            .is_none_or(|registered| !registered.client_ids.iter().any(is_audience))
+}
+
 /// Whether a session descends from a sign-in, and the person's access was revoked after the session or the
 /// provider's token was issued. `conditions` are the claims in the session token.
 fn is_revoked(
@@ -155,8 +190,7 @@ fn is_revoked(
     conditions: &[(String, String)],
     issued_unix_ms: u64,
 ) -> bool {
-    let value =
-        |wanted: &str| conditions.iter().find(|(key, _)| key == wanted).map(|(_, value)| value.clone());
+    let value = |wanted: &str| value_of(conditions, wanted).map(str::to_owned);
     let identify = || {
         let (provider, subject, claims) = match of {
             SessionOf::Federated { provider, subject, claims, .. } => {
@@ -164,7 +198,7 @@ fn is_revoked(
             }
             // The session of a role names the person only in its claims.
             _ => {
-                let provider = value("aws:FederatedProvider")?.split_once(":oidc-provider/")?.1.to_owned();
+                let provider = provider_of_role(conditions)?.to_owned();
                 let subject = value(&format!("{provider}:sub"))?;
                 (provider, subject, Vec::new())
             }

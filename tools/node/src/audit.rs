@@ -1,7 +1,7 @@
 //! The destination of the audit log, which is a file or a webhook, and the thread that writes the log.
 //!
-//! What must hold: lines are written whole, in the order in which their requests finished. Lines that cannot
-//! be written are counted.
+//! What must hold: lines are written whole, in the order in which their requests finished. Lines that the
+//! file or webhook does not take are counted, and go to the node's own log.
 
 use crate::text::escape::Escaped;
 use buckets_integrations::{IntegrationsError, PostError, Webhook};
@@ -143,12 +143,12 @@ fn open(path: &Path) -> io::Result<File> {
 }
 
 impl Target {
-    /// Writes whole lines, and counts the lines that are lost.
+    /// Writes whole lines, and diverts the lines that cannot be written.
     fn write(&mut self, lines: &[u8], entries: &AuditEntries) -> Result<(), String> {
         match self {
             // Escape control characters, because operators read the file in a terminal.
             Target::File { file, .. } => Escaped(file).write_all(lines).map_err(|error| {
-                entries.count_dropped(count(lines));
+                divert(lines, entries);
                 error.to_string()
             }),
             Target::Webhook { webhook, bytes_max } => send(webhook, bytes_max, lines, entries),
@@ -166,7 +166,7 @@ impl Target {
     }
 }
 
-/// Sends lines to a webhook. A single line that the webhook refuses as too long or unprocessable is dropped.
+/// Sends lines to a webhook. A single line that the webhook refuses as too long or unprocessable is diverted.
 /// After any other error, the lines are resent until the process begins to stop. If the webhook refuses a
 /// batch as too long, `bytes_max` is lowered for this and all later batches.
 fn send(
@@ -186,12 +186,12 @@ fn send(
             Err(PostError::Unprocessable) if count(first) > 1 => searched_bytes_max = first.len() / 2,
             Err(error @ (PostError::TooLong(_) | PostError::Unprocessable)) => {
                 searched_bytes_max = usize::MAX;
-                tracing::error!(%error, "audit.webhook rejects a line of the audit log: it is dropped");
-                entries.count_dropped(1);
+                tracing::error!(%error, "audit.webhook rejects a line of the audit log");
+                divert(first, entries);
                 lines = rest;
             }
             Err(error) if entries.is_ending() => {
-                entries.count_dropped(count(lines));
+                divert(lines, entries);
                 return Err(error.to_string());
             }
             Err(error) => {
@@ -214,10 +214,22 @@ fn first_lines(lines: &[u8], bytes_max: usize) -> usize {
     end.or_else(|| lines.iter().position(|byte| *byte == b'\n')).map_or(lines.len(), |end| end + 1)
 }
 
-/// Counts the log lines in `lines`. Empty lines are skipped, because they come from the newline that is
+/// Returns the log lines in `lines`. Empty lines are skipped, because they come from the newline that is
 /// inserted after a failed write.
+fn each_line(lines: &[u8]) -> impl Iterator<Item = &[u8]> {
+    lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty())
+}
+
 fn count(lines: &[u8]) -> u64 {
-    lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()).count() as u64
+    each_line(lines).count() as u64
+}
+
+/// Writes lines that are missing from the audit log to the node's own log, and counts them.
+fn divert(lines: &[u8], entries: &AuditEntries) {
+    for line in each_line(lines) {
+        tracing::error!(line = %String::from_utf8_lossy(line), "a line is missing from the audit log");
+    }
+    entries.count_dropped(count(lines));
 }
 
 /// Writes lines until the log ends.
@@ -233,13 +245,13 @@ fn write(mut target: Target, entries: &AuditEntries) {
             bytes.extend_from_slice(&line);
             next = if bytes.len() < WRITE_BYTES_MAX { entries.next_queued() } else { None };
         }
-        // During shutdown, drop further batches for a failing webhook, so that it does not delay the exit
+        // During shutdown, divert further batches for a failing webhook, so that it does not delay the exit
         // once for every batch.
         let gives_up = is_failing && entries.is_ending() && matches!(target, Target::Webhook { .. });
         let result = if bytes.is_empty() {
             Ok(())
         } else if gives_up {
-            entries.count_dropped(count(&bytes));
+            divert(&bytes, entries);
             Err("it does not answer".to_owned())
         } else {
             target.write(&bytes, entries)
@@ -247,7 +259,7 @@ fn write(mut target: Target, entries: &AuditEntries) {
         bytes.clear();
         if let Err(error) = &result {
             if !is_failing {
-                tracing::error!(error, "the audit log cannot be written: lines are dropped");
+                tracing::error!(error, "the audit log cannot be written: its lines go to this log");
             }
             if let Target::File { .. } = target {
                 // The last line may have been written only in part, so start the next write with a newline.

@@ -2,7 +2,7 @@
 
 import json
 
-from bucketsd import Bucketsd, wait_until
+from bucketsd import Bucketsd, free_port, wait_until
 from programs import Service
 
 
@@ -33,7 +33,7 @@ def test_lines_are_sent_until_they_are_accepted():
         for number in range(50):
             s3.put_object(Bucket="bucket", Key=f"{number:02}", Body=b"x")
             if number == 25:
-                # Its line is too long alone. It is lost, and nothing else.
+                # Its line is too long alone. Only that line goes to the node's log.
                 s3.put_object(Bucket="bucket", Key="k" * 1000, Body=b"x")
             if number == 40:
                 s3.put_object(Bucket="bucket", Key="unwanted", Body=b"x")
@@ -41,3 +41,15 @@ def test_lines_are_sent_until_they_are_accepted():
         assert [line.get("key") for line in Collector.lines] == [None] + [f"{number:02}" for number in range(50)]
         assert node.metric("buckets_audit_dropped_total") == 2
         assert node.terminate() == 0
+        diverted = [line for line in node.log().splitlines() if "a line is missing from the audit log" in line]
+        assert len(diverted) == 2 and "k" * 1000 in diverted[0] and '"key":"unwanted"' in diverted[1]
+
+
+def test_lines_that_wait_at_a_stop_go_to_the_log_of_the_node():
+    with Bucketsd().configure(f'[audit]\nlog = "changes"\nwebhook = "http://127.0.0.1:{free_port()}/"\n') as node:
+        s3 = node.format().start().client()
+        s3.create_bucket(Bucket="bucket")
+        for key in ("first", "second"):
+            s3.put_object(Bucket="bucket", Key=key, Body=b"x")
+        assert node.terminate() == 0
+        assert node.log().count("a line is missing from the audit log") == 3 and '"key":"second"' in node.log()

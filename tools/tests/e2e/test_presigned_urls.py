@@ -85,7 +85,9 @@ def test_headers_in_a_url_of_version_4(s3, wire, bucket):
 
     assert put([("x-amz-meta-color", "blue"), ("x-amz-checksum-crc32", "AAAAAA==")])[0] == 200
     assert s3.head_object(Bucket=bucket, Key="k")["Metadata"] == {"color": "blue"}
+    assert put([("x-amz-checksum-crc32", "jNwWgw==")])[0] == 200
     for name, value, code in (
+        ("x-amz-checksum-crc32", "NhCmhg==", b"BadDigest"),
         ("x-amz-acl", "public-read", b"AccessControlListNotSupported"),
         ("x-amz-storage-class", "GLACIER", b"InvalidStorageClass"),
     ):

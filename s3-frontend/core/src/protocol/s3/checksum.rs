@@ -139,8 +139,7 @@ pub fn decode(algorithm: ChecksumAlgorithm, text: &str) -> Option<Vec<u8>> {
     (value.len() == algorithm.value_bytes()).then_some(value)
 }
 
-/// Returns the checksum in a request's headers. As in S3, a checksum in the query of a presigned URL is
-/// ignored: SDKs put the checksum of an empty body there, because they do not have the body when they sign.
+/// Returns the checksum in a request's headers. See [`signed_in_url`] for a checksum in the query.
 pub(crate) fn header_value(head: &Head) -> S3Result<Option<(ChecksumAlgorithm, Vec<u8>)>> {
     let mut found = None;
     for names in ALL {
@@ -160,6 +159,19 @@ pub(crate) fn header_value(head: &Head) -> S3Result<Option<(ChecksumAlgorithm, V
             .with_message("The algorithm type you specified in x-amz-checksum- header is invalid."));
     }
     Ok(found)
+}
+
+/// Returns the checksum in the query of a presigned URL, unless it is the checksum of an empty body. SDKs put
+/// that value there by themselves, because they do not have the body when they sign.
+fn signed_in_url(head: &Head) -> S3Result<Option<(ChecksumAlgorithm, Vec<u8>)>> {
+    for names in ALL {
+        let Some(text) = head.header(names.header) else { continue };
+        let value = decode(names.algorithm, text).ok_or_else(|| invalid_value(names))?;
+        if value != ChecksumHasher::new(names.algorithm).finish() {
+            return Ok(Some((names.algorithm, value)));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns whether the header called `name` carries a checksum value, even of an unknown algorithm.
@@ -193,7 +205,10 @@ fn invalid_value(names: &Names) -> S3Error {
 
 /// The checksum to verify over an uploaded body. Its value comes in a header or in a trailer.
 pub(crate) fn for_upload(head: &Head) -> S3Result<Option<ChecksumRequest>> {
-    let in_header = header_value(head)?;
+    let in_header = match header_value(head)? {
+        None => signed_in_url(head)?,
+        sent => sent,
+    };
     let in_trailer = match head.header("x-amz-trailer") {
         Some(names) => Some(trailer_algorithm(names)?),
         None => None,

@@ -283,7 +283,7 @@ def test_a_migration_that_does_not_fit_warns_pauses_and_is_finished_on_more_disk
         for key, body in bodies.items():
             theirs.put_object(Bucket="films", Key=key, Body=body)
 
-        foreseen = migrate(node, minio.url, "--live", "--dry-run", "--json")
+        foreseen = migrate(node, minio.url, "--live", "--dry-run", "--json", status=1)
         assert json.loads(foreseen.stdout)["lackingBytes"] > 50 * MIB
         begun = migrate(node, minio.url, "--live")
         assert "the source does not fit" in begun.stderr

@@ -163,7 +163,8 @@ def test_buckets_that_fit_only_one_at_a_time_are_moved_by_the_commands_of_the_pa
         operator.set_up()
         operator.run("mc admin user add old {} {}; mc admin policy attach old readwrite --user shop".format(*APPLICATION_KEYS))
         application = nodes[1].client(*APPLICATION_KEYS, retries=3)
-        assert NO_ROOM in operator.run(*blocks("Check that the bucket fits"), "photos --bucket papers --bucket orders")
+        output, failures = operator.attempt(*blocks("Check that the bucket fits"), "photos --bucket papers --bucket orders")
+        assert NO_ROOM in output and len(failures) == 1, output
 
         operator.switch("photos")
         application.put_object(Bucket="photos", Key="new", Body=b"new")

@@ -89,7 +89,8 @@ impl Migration<'_> {
             }
             next.iter().try_for_each(|line| writeln!(out, "{line}"))
         })?;
-        Ok(if is_interrupted || problems > 0 { Exit::Error } else { Exit::Ok })
+        let would_not_fit = is_dry_run && lacking_bytes.is_some();
+        Ok(if is_interrupted || problems > 0 || would_not_fit { Exit::Error } else { Exit::Ok })
     }
 
     /// Copies or compares the users for the last time, and then finishes the migrations, whose buckets it returns.

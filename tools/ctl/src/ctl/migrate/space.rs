@@ -1,7 +1,7 @@
 //! `bucketsctl migrate --live`: estimates whether the source's objects fit into the deployment, before
 //! applications switch to the deployment.
 //!
-//! What must hold: a shortfall only causes a warning, because compression or disks that are added later may
+//! What must hold: a shortfall fails only a dry run, because compression or disks that are added later may
 //! make room. The estimate requests no further page of the source's listings after `LISTING_TIME_MAX`, so
 //! that it does not delay the command for long.
 

@@ -121,9 +121,7 @@ class Features:
         except (RefusedError, ClientError) as error:
             assert re.search(REFUSAL, str(error)), f"{bucket} fails for another reason: {error}"
             answer = "no"
-        if not settings.items() <= self.settings(original).items():
-            assert answer == "yes", f"a refusal has changed the settings of {original}"
-            answer = "replaces"
+        assert settings.items() <= self.settings(original).items(), f"{feature} has replaced settings of {original}"
         self.s3.put_object(Bucket=bucket, Key="key", Body=bucket.encode())
         assert self.s3.get_object(Bucket=bucket, Key="key")["Body"].read() == bucket.encode()
         return answer

@@ -6,7 +6,7 @@ import os
 import time
 import urllib.parse
 
-from bucketsd import Bucketsd, wait_until
+from bucketsd import REPOSITORY, Bucketsd, wait_until
 from errors import refused
 from wire import Wire
 
@@ -29,21 +29,11 @@ def rules(*, prefix="", delete_markers=True, target="other"):
     }
 
 
-# As docs/reference/replication.md says.
-ACTIONS = """ListBucket GetBucketVersioning GetObject PutObject PutObjectTagging PutObjectVersionTagging DeleteObject
-             AbortMultipartUpload ListMultipartUploadParts ReplicateObject ReplicateDelete ReplicateTags PutObjectRetention
-             PutObjectLegalHold GetObjectRetention""".split()
-
-
 def keys_for_copies(node, tmp_path):
     """The keys of a user who may do no more than the copies need, as they are written in a URL."""
-    statement = {
-        "Effect": "Allow",
-        "Action": [f"s3:{action}" for action in ACTIONS],
-        "Resource": [f"arn:aws:s3:::{BUCKET}", f"arn:aws:s3:::{BUCKET}/*"],
-    }
+    page = (REPOSITORY / "docs/reference/replication.md").read_text()
     policy = tmp_path / "policy.json"
-    policy.write_text(json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+    policy.write_text(page.split("<<'END'")[1].split("END")[0].replace(":::photos", f":::{BUCKET}"))
     node.control("policy", "put", "copies", policy, check=True)
     added = json.loads(node.control("user", "add", "copies", "--json", "--policy", "copies", check=True).stdout)
     return f"{added['accessKey']}:{urllib.parse.quote(added['secretKey'], safe='')}"

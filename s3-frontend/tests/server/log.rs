@@ -27,6 +27,8 @@ impl Log {
     pub fn record(&self, level: Level, work: impl FnOnce()) {
         let writer = self.clone();
         let subscriber = tracing_subscriber::fmt().with_max_level(level).with_ansi(false);
+        // With only one subscriber, `tracing` disables a line for all threads if another test's thread reaches it first.
+        let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
         tracing::subscriber::with_default(subscriber.with_writer(move || writer.clone()).finish(), work);
     }
 

@@ -578,6 +578,8 @@ impl Subscriber for Lines {
 #[test]
 fn a_disk_that_stays_full_does_not_log_each_attempt() {
     let lines = Lines::default();
+    // With only one subscriber, `tracing` disables a line for all threads if another test's thread reaches it first.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     tracing::subscriber::with_default(lines.clone(), || {
         let (_simulation, node) = crate::rig::formatted(8);
         let sim_disk = node.disk(crate::rig::PATH);

@@ -591,6 +591,8 @@ fn replicas_that_do_not_fit_on_a_new_disk_are_reported_once() {
     let log = Log::default();
     let writer = log.clone();
     let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone()).finish();
+    // With only one subscriber, `tracing` disables a line for all threads if another test's thread reaches it first.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     tracing::subscriber::with_default(subscriber, || {
         run(0, async |nodes, env| {
             let store = with_bucket(nodes, &env).await;

@@ -224,7 +224,7 @@ enum Command {
     /// Manage the master keys and the deployment's key for encryption
     #[command(subcommand)]
     MasterKey(master_key::MasterKeyCommand),
-    /// Replace the cluster's secret, or re-encrypt stored keys after you have changed it
+    /// Replace the cluster's secret, or re-encrypt the stored keys
     #[command(subcommand)]
     Secret(secret::SecretCommand),
     /// List, restore and limit old versions of objects
@@ -258,7 +258,7 @@ enum Command {
     /// Run it again until it has little left to copy: each time, it only copies what is missing. Then stop the applications that write to the
     /// source, and run it a last time with --finish. "Migrating from MinIO" in docs/reference/minio.md has all steps.
     Migrate(migrate::MigrateArgs),
-    /// Compare this deployment with the source of a migration, and name each difference
+    /// Name each difference from the source of a migration
     ///
     /// The command compares keys, versions, sizes, ETags, tags, locks and bucket settings, and changes nothing. It exits with 0 if both sides
     /// agree, and with 3 if they differ. `bucketsctl migrate --finish` runs the same comparison.

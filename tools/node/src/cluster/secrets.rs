@@ -42,8 +42,8 @@ mod tests {
         let secret = |byte| Secret::new(&[byte; 32]).unwrap();
         let file = |secrets: &str| {
             format!(
-                "# secret = in a comment\r\ndeployment = \"{}\"\r\n{secrets}ec = \"1+0\"\n[credentials]\naccess_key = \"root\"\n\
-                 secret_key = \"of the root\"\n[[pools]]\nendpoints = [\"http://a:9100/disk\"]\n# server defaults 3",
+                "# secret = in a comment\r\ndeployment = \"{}\"\r\n{secrets}ec = \"1+0\"\npartitions = 1\n[credentials]\n\
+                 access_key = \"root\"\nsecret_key = \"of the root\"\n[[pools]]\nendpoints = [\"http://a:9100/disk\"]\n# server defaults 3",
                 uuid::Uuid::max()
             )
         };

@@ -83,7 +83,8 @@ fn a_fork_serves_the_metadata_of_a_table_only_if_it_was_replaced_or_the_tag_allo
                 "<Tagging><TagSet><Tag><Key>shares-tables-with</Key><Value>{source}</Value></Tag></TagSet></Tagging>"
             )
         };
-        let (in_source, in_fork) = (format!("/bucket/{FILE}"), format!("/fork/{FILE}"));
+        let in_source = format!("/bucket/{FILE}");
+        let in_fork = format!("/fork/{FILE}");
         root.put(&in_source, "s3://bucket/orders").await.expect(200);
         root.send(fork()).await.expect(200);
         root.send(Request::new("PUT", "/second").header("x-tigris-fork-source-bucket", "fork"))

@@ -82,7 +82,7 @@ impl RootSources {
         let reason = if self.origin == Origin::MinioEnvironment {
             "the node takes root's keys from MinIO's variables, and only when it starts".to_owned()
         } else {
-            let section = of_cluster.as_ref().filter(|_| !own.has_keys()).unwrap_or(&own);
+            let section = if own.has_keys() { &own } else { of_cluster.as_ref().unwrap_or(&own) };
             let file = own.file.as_ref().unwrap_or(&config.credentials_file);
             let (root, origin) = credentials::find(|name: &str| std::env::var(name).ok(), section, file)
                 .map_err(|error| old_keys_stay(&error))?;

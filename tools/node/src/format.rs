@@ -13,7 +13,9 @@ mod fast_device;
 pub mod first_files;
 pub mod replace;
 
+use crate::config::NodeConfig;
 use crate::local_disks::{self, DirectoryState, DiskLock, LockError};
+use crate::mounts::{MissingMount, missing_mount};
 use crate::random;
 use crate::text::escape::tell;
 use crate::text::size::ByteSize;
@@ -146,6 +148,8 @@ pub enum Obstacle {
     /// The disk appears not to be mounted: its directory is on the file system that contains the mount point
     /// of another disk of the node.
     NotMounted,
+    /// The directory lies at or below a mount point at which nothing is mounted.
+    MissingMount(MissingMount),
     /// The disk's file system has no space for objects.
     TooSmall {
         /// Free space of the disk's file system in bytes, including the space that formatting would free.
@@ -205,6 +209,11 @@ impl fmt::Display for RefusedFormat {
                 "{disk} is not mounted, although other disks of this node are: mount it, too; or repeat with --force if it belongs on \
                  the file system where it is now"
             ),
+            Obstacle::MissingMount(missing) => write!(
+                f,
+                "{disk} seems to lack its disk: {missing}; mount the disk; if no disk belongs there any more, remove the mount point \
+                 from that file, or repeat with --force"
+            ),
             Obstacle::LostIdentity => write!(
                 f,
                 "{disk} is a disk of this deployment whose format.json cannot be used; check that the file is readable; only if it is damaged or \
@@ -237,6 +246,11 @@ pub enum FormatDisksError {
     NoParity(usize),
     #[error("nothing was formatted: {}", reasons(.0))]
     Refused(Vec<RefusedFormat>),
+    #[error(
+        "nothing was formatted: {0}; mount the disk, and start again; to create a new, empty deployment without that disk, start once \
+         with --format-unmounted"
+    )]
+    FirstStartUnmounted(MissingMount),
     #[error("nothing was formatted: the fast device {} {what}", folder.display())]
     FastDevice { folder: PathBuf, what: String },
     #[error("no disk of this deployment belongs at {endpoint}; its disks belong at: {}", list(known))]
@@ -323,6 +337,15 @@ pub fn plan(request: &FormatRequest) -> Result<FormatPlan, FormatDisksError> {
         .checked(request.force)
 }
 
+/// Fails if a node is about to found a deployment in `folders` although one of them seems to lack its disk.
+/// `--format-unmounted` of `config` turns the check off.
+pub(crate) fn check_mounted(config: &NodeConfig, folders: &[Endpoint]) -> Result<(), FormatDisksError> {
+    match folders.iter().find_map(|folder| missing_mount(Path::new(folder.path()))) {
+        Some(missing) if !config.formats_unmounted => Err(FormatDisksError::FirstStartUnmounted(missing)),
+        _ => Ok(()),
+    }
+}
+
 /// Whether a disk of an existing deployment is kept or formatted.
 enum Decision {
     Keep(KeptDisk),
@@ -371,8 +394,16 @@ impl FormatPlan {
             }
         }
         if !force {
-            let refuse = |endpoint| RefusedFormat { endpoint, obstacle: Obstacle::NotMounted };
-            refused.extend(self.unmounted().into_iter().map(refuse));
+            let unmounted = self.unmounted();
+            for endpoint in self.disks.iter().map(|disk| &disk.endpoint) {
+                let obstacle = if unmounted.contains(endpoint) {
+                    Some(Obstacle::NotMounted)
+                } else {
+                    missing_mount(Path::new(endpoint.path())).map(Obstacle::MissingMount)
+                };
+                refused
+                    .extend(obstacle.map(|obstacle| RefusedFormat { endpoint: endpoint.clone(), obstacle }));
+            }
         }
         for disks in file_systems.values() {
             let destroyed: u64 =

@@ -20,6 +20,7 @@ pub mod format;
 pub mod keys;
 pub mod local_disks;
 pub mod minio_cli;
+pub mod mounts;
 pub mod random;
 mod resolve;
 pub mod salvage_clients;

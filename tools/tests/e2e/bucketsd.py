@@ -171,7 +171,8 @@ class Bucketsd:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                env={**clean_environment(), **environment},
+                # A node must not remember the mounts of a test in the home directory of the developer.
+                env={**clean_environment(), "XDG_STATE_HOME": os.devnull, **environment},
             )
         return self
 

@@ -24,6 +24,7 @@ use buckets_engine::format::DiskSizes;
 use buckets_ring::endpoint::{NodeAddress, Scheme};
 use buckets_ring::{BlockChecksum, Coding, Endpoint};
 use buckets_tools_node::cluster::{self, ClusterFile, NewCluster};
+use buckets_tools_node::mounts::missing_mount;
 use buckets_tools_node::text::toml_file;
 use serde::Deserialize;
 use std::fs::{self, File};
@@ -297,6 +298,9 @@ fn create(directory: &Path, wanted: &Wanted) -> Result<(), LocalError> {
     }
     // Checks the settings before anything is created.
     let absolute = std::path::absolute(directory).map_err(at("created", directory))?;
+    if let Some(missing) = missing_mount(&absolute) {
+        return Err(LocalError::Unmounted(missing));
+    }
     let any_ports: Vec<u16> = (1..=u16::MAX).take(nodes).collect();
     compose(&absolute, &any_ports, disks, coding)?;
     let port = wanted.port.unwrap_or(PORT_DEFAULT);

@@ -15,6 +15,7 @@ pub mod status;
 use buckets_ring::Coding;
 use buckets_tools_node::cluster::ClusterError;
 use buckets_tools_node::format::FormatDisksError;
+use buckets_tools_node::mounts::MissingMount;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -25,6 +26,8 @@ pub enum LocalError {
         directory.display()
     )]
     NotOurs { directory: PathBuf, why: String },
+    #[error("no cluster was created: {0}; mount the disk, or name another directory with --dir")]
+    Unmounted(MissingMount),
     #[error(
         "the cluster in {} has {flag} {is}, not {wanted}; leave {flag} out, or name another directory with --dir",
         directory.display()

@@ -158,6 +158,10 @@ pub struct DaemonArgs {
     /// [default: BUCKETS_ADMIT_EMPTY_DISKS, or off]
     #[arg(long)]
     pub admit_empty_disks: bool,
+    /// With `server` or --dev, create a new deployment in empty folders even if their disks seem not to be
+    /// mounted; needed for one start only
+    #[arg(long)]
+    pub format_unmounted: bool,
     /// Serve SFTP, with MinIO's keys such as address=:8022 and ssh-private-key=FILE; may be repeated: see docs/reference/sftp.md
     #[arg(long, value_name = "KEY=VALUE")]
     pub sftp: Vec<String>,
@@ -165,7 +169,7 @@ pub struct DaemonArgs {
 
 impl From<NodeArgs> for DaemonArgs {
     fn from(node: NodeArgs) -> DaemonArgs {
-        DaemonArgs { node, flush: None, admit_empty_disks: false, sftp: Vec::new() }
+        DaemonArgs { node, ..DaemonArgs::default() }
     }
 }
 

@@ -176,6 +176,8 @@ pub struct NodeConfig {
     /// Whether the node was started with `bucketsd server`, or its disks contain a master key file that
     /// `bucketsd server` has stored there.
     pub is_server: bool,
+    /// Whether a first start formats its folders even if their disks seem not to be mounted.
+    pub formats_unmounted: bool,
 }
 
 /// HTTPS for S3 clients.
@@ -411,6 +413,7 @@ impl NodeArgs {
             dev: dev.is_some(),
             minio_volume: None,
             is_server: false,
+            formats_unmounted: false,
         })
     }
 }

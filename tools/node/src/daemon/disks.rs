@@ -39,6 +39,7 @@ pub(super) fn open(
     let locks = assembly.members.iter().map(|member| DiskLock::acquire(&member.endpoint));
     let locks = locks.collect::<Result<Vec<_>, _>>()?;
     let members: Vec<&Endpoint> = assembly.members.iter().map(|member| &member.endpoint).collect();
+    crate::mounts::remember(members.iter().map(|disk| Path::new(disk.path())));
     crate::bucket_folders::record(&members).map_err(DaemonError::Setup)?;
     // Remove the first-start marks regardless of how the node was started, because `bucketsd server` would
     // format a marked disk again.
@@ -162,6 +163,7 @@ fn create_dev_disks(config: &NodeConfig, flush: Option<FlushMode>) -> Result<(),
     if let Some(error) = found.into_iter().find_map(Result::err) {
         return Err(failed(error));
     }
+    format::check_mounted(config, &config.disks)?;
     let sync = || File::open(parent).and_then(|parent| parent.sync_all());
     std::fs::create_dir_all(parent)
         .and_then(|()| File::create(&unfinished))
@@ -172,7 +174,7 @@ fn create_dev_disks(config: &NodeConfig, flush: Option<FlushMode>) -> Result<(),
         coding: DEV_CODING,
         block_checksum: BlockChecksum::Xxh3,
         partitions: None,
-        force: is_unfinished,
+        force: is_unfinished || config.formats_unmounted,
         create_missing: true,
         sizes: DiskSizes::Dev,
     };

@@ -198,6 +198,7 @@ pub fn run_daemon(args: DaemonArgs, plan: Plan) -> Result<(), DaemonError> {
     let admits_empty_disks = args.admits_empty_disks(admit_empty_disks, env).map_err(DaemonError::Setup)?;
     let flush = flush_mode::wanted(args.flush, flush, env).map_err(DaemonError::Setup)?;
     let mut config = args.node.resolve_with(file, env)?;
+    config.formats_unmounted = args.format_unmounted;
     minio_cli::apply_without_server(&Environment::load(&env)?, &variable_names(), &mut config)?;
     run_node(config, flush, admits_empty_disks, sftp, None, plan)
 }

@@ -70,7 +70,8 @@ pub enum ServerError {
     #[error("{0} was mounted or formatted during this start, and is not changed; start again")]
     Appeared(String),
     #[error(
-        "nothing was formatted: {0} is not mounted, although other folders of this node are; mount a disk there, too"
+        "nothing was formatted: {0} is not mounted, although other folders of this node are; mount a disk there, too, or start once with \
+         --format-unmounted"
     )]
     NotMounted(String),
     #[error(

@@ -6,6 +6,7 @@
 //!   does not apply to another deployment that was copied into the folder.
 //! - If any folder of the node is formatted and not marked, no folder is formatted, because an empty folder
 //!   next to it may be a missing mount.
+//! - No deployment is founded in folders whose disks seem not to be mounted ([`crate::mounts`]).
 //! - Other files in a folder are never changed.
 
 use super::defaults_mark::DefaultsMark;
@@ -16,6 +17,7 @@ use super::minio_volume::{self, MinioData};
 use super::rendezvous::{Founding, Rendezvous};
 use super::secret;
 use crate::cluster::{self, CLUSTER_FILE, ClusterFile, SECRET_BYTES};
+use crate::config::NodeConfig;
 use crate::format::cluster::{ClusterFormatRequest, plan_cluster};
 use crate::format::{self, FormatDisksError, FormatPlan, FormatRequest, Obstacle};
 use crate::keys::credentials::{Credentials, write_secret};
@@ -68,11 +70,11 @@ fn is_unfinished(folder: &Endpoint) -> bool {
 /// Formats the folders of a single node.
 pub(super) fn format_local(
     folders: &[Endpoint],
-    fast_device: Option<&Path>,
+    config: &NodeConfig,
     coding: Coding,
-    needs_master_key: bool,
     minio: MinioData,
 ) -> Result<(), ServerError> {
+    format::check_mounted(config, folders)?;
     create(folders, minio)?;
     mark_and_clear(folders, "", minio)?;
     let plan = format::plan(&FormatRequest {
@@ -80,23 +82,22 @@ pub(super) fn format_local(
         coding,
         block_checksum: BlockChecksum::default(),
         partitions: u16::try_from(partitions(folders.len())).ok(),
-        force: false,
+        force: config.formats_unmounted,
         create_missing: false,
         sizes: DiskSizes::OnDemand,
     });
-    if let Ok(plan) = &plan {
-        // Writing the deployment's id into the marks is safe, because the plan found the folders empty and
-        // keeps them locked.
-        for folder in folders {
-            write_secret(&first_start_mark(folder), &plan.topology.deployment.to_string())
-                .map_err(|error| not_written(folder, error))?;
-        }
+    let plan = of_empty_folders(plan)?;
+    // Writing the deployment's id into the marks is safe, because the plan found the folders empty and keeps
+    // them locked.
+    for folder in folders {
+        write_secret(&first_start_mark(folder), &plan.topology.deployment.to_string())
+            .map_err(|error| not_written(folder, error))?;
     }
-    execute(plan, fast_device)?;
+    execute(plan, config.fast_device.as_deref())?;
     if minio == MinioData::Serve {
         minio_volume::record(folders)?;
     }
-    if needs_master_key {
+    if config.master_keys.is_none() {
         key_files::store(folders, MASTER_KEYS_FILE, &master_keys::generate())
     } else {
         Ok(())
@@ -107,7 +108,7 @@ pub(super) fn format_local(
 pub(super) fn format_node(
     layout: &Layout,
     node: &NodeAddress,
-    fast_device: Option<&Path>,
+    config: &NodeConfig,
     root: &Credentials,
 ) -> Result<(), ServerError> {
     let folders = layout.folders_of(Some(node));
@@ -124,6 +125,8 @@ pub(super) fn format_node(
     let key = secret::derive(root, &template);
     let recorded = folders.iter().find_map(recorded_founding).map_or_else(OnceLock::new, OnceLock::from);
     let record = |founding: &Founding| {
+        // The mounts are checked only here, because a node of a running deployment waits for its disks.
+        format::check_mounted(config, &folders)?;
         let mark = format!("{}\n{}", founding.id, STANDARD.encode(founding.secret.as_bytes()));
         mark_and_clear(&folders, &mark, MinioData::Refuse)
     };
@@ -135,7 +138,8 @@ pub(super) fn format_node(
     let text = compose(founding) + &DefaultsMark::Third.lines();
     let mut cluster = ClusterFile::parse(&path, &text)?;
     cluster.disk_sizes = DiskSizes::OnDemand;
-    execute(plan_cluster(&ClusterFormatRequest { cluster: &cluster, node, force: false }), fast_device)?;
+    let request = ClusterFormatRequest { cluster: &cluster, node, force: config.formats_unmounted };
+    execute(of_empty_folders(plan_cluster(&request))?, config.fast_device.as_deref())?;
     key_files::store(&folders, CLUSTER_FILE, &text)
 }
 
@@ -209,18 +213,23 @@ fn mark_and_clear(folders: &[Endpoint], text: &str, minio: MinioData) -> Result<
     Ok(())
 }
 
-/// Executes a format plan. Rewrites errors that recommend `--force`, which `bucketsd server` neither has nor
-/// needs.
-fn execute(
-    plan: Result<FormatPlan, FormatDisksError>,
-    fast_device: Option<&Path>,
-) -> Result<(), ServerError> {
+/// Returns the plan if it destroys nothing, which a plan with `force` does not promise. Rewrites the error for
+/// a missing mount, which recommends `--force`, because `bucketsd server` does not have that flag.
+fn of_empty_folders(plan: Result<FormatPlan, FormatDisksError>) -> Result<FormatPlan, ServerError> {
     if let Err(FormatDisksError::Refused(refused)) = &plan
         && let Some(disk) = refused.iter().find(|disk| matches!(disk.obstacle, Obstacle::NotMounted))
     {
         return Err(ServerError::NotMounted(disk.endpoint.path().to_owned()));
     }
-    let plan = plan?.with_fast_device(fast_device, false)?;
+    let plan = plan?;
+    match plan.disks.iter().find(|disk| disk.destroys.is_some()) {
+        Some(disk) => Err(ServerError::Appeared(disk.endpoint.path().to_owned())),
+        None => Ok(plan),
+    }
+}
+
+fn execute(plan: FormatPlan, fast_device: Option<&Path>) -> Result<(), ServerError> {
+    let plan = plan.with_fast_device(fast_device, false)?;
     for warning in plan.fast_device_warnings() {
         tracing::warn!("{warning}");
     }

@@ -4,7 +4,8 @@
 //! Invariants:
 //! - The command line determines the layout only at the first start. Afterwards the layout is read from the
 //!   disks.
-//! - By default, nothing is written outside the folders, so that a container needs no other volume.
+//! - By default, nothing that the node needs is written outside the folders, so that a container needs no
+//!   other volume.
 //! - Root's keys can be changed, because they are not needed to read stored data. They only authenticate the
 //!   nodes at the first start, and the stored secret between the nodes is random.
 
@@ -108,15 +109,7 @@ impl Server {
             }
             (None, None) => {
                 if first_start::is_due(&folders) {
-                    let coding = self.layout.coding()?;
-                    let fast_device = config.fast_device.as_deref();
-                    first_start::format_local(
-                        &folders,
-                        fast_device,
-                        coding,
-                        config.master_keys.is_none(),
-                        minio,
-                    )?;
+                    first_start::format_local(&folders, config, self.layout.coding()?, minio)?;
                     flush_mode::record(self.flush, &folders).map_err(refusal)?;
                 }
                 (None, None)
@@ -196,7 +189,7 @@ impl Server {
             RunningNodes { layout: &self.layout, own: node, root: &root, region: &config.region, trusted };
         loop {
             if first_start::is_due(folders) {
-                match first_start::format_node(&self.layout, node, config.fast_device.as_deref(), &root) {
+                match first_start::format_node(&self.layout, node, config, &root) {
                     Ok(()) | Err(ServerError::AlreadyFounded(_)) => {}
                     Err(error) => return Err(error),
                 }

@@ -103,6 +103,7 @@ impl Server {
         let mut config =
             args.daemon.node.complete(file, (Vec::new(), None), |name| environment.of_process(name))?;
         config.is_server = true;
+        config.formats_unmounted = args.daemon.format_unmounted;
         let mut layout = Layout::parse(&patterns, config.listen.port(), args.node_port_offset, environment)?;
         cluster_domain::keep_stored(&mut layout);
         let has_own_keys = [ACCESS_KEY_VARIABLE, SECRET_KEY_VARIABLE]

@@ -332,13 +332,9 @@ fn a_folder_that_has_served_prevents_all_formatting() {
         .iter()
         .for_each(|disk| fs::write(first_start_mark(disk), uuid::Uuid::nil().to_string()).unwrap());
     assert!(first_start::is_due(&disks[..3]) && !first_start::is_due(&disks));
-    let formatted = first_start::format_local(
-        &disks,
-        None,
-        "2+2".parse().unwrap(),
-        true,
-        super::minio_volume::MinioData::Refuse,
-    );
+    let (_, config) = configure("/data", &[]).unwrap();
+    let minio = super::minio_volume::MinioData::Refuse;
+    let formatted = first_start::format_local(&disks, &config, "2+2".parse().unwrap(), minio);
     assert!(matches!(formatted, Err(ServerError::Appeared(_))));
     assert!(disks.iter().all(|disk| system_dir(disk).exists()) && !first_start_mark(&disks[3]).exists());
 }

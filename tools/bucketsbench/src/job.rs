@@ -12,10 +12,8 @@ use buckets_tools::credentials::{self, Credentials, CredentialsError, Credential
 use buckets_tools::size::ByteSize;
 use clap::Parser;
 use std::ffi::OsString;
-use std::io::Write;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
-use std::sync::Once;
 use std::time::Duration;
 
 /// Limit of connections of one job, in all threads.
@@ -480,7 +478,7 @@ impl JobArgs {
                 let of_clients = || credentials::client_endpoint(&env, &origin);
                 let endpoint = self.endpoint.clone().or_else(of_clients);
                 if endpoint.is_none() {
-                    warn_of_ignored_endpoint(&env);
+                    check_default_endpoint(&env).map_err(invalid)?;
                 }
                 let endpoint = endpoint.as_deref().unwrap_or(DEFAULT_ENDPOINT);
                 (servers(endpoint, self.ca.as_deref()).map_err(invalid)?, Target::Servers)
@@ -547,19 +545,16 @@ impl JobArgs {
 /// The URL of the server if nothing names another one.
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:9000";
 
-/// Warns, once for all jobs, if `AWS_ENDPOINT_URL` names another server than the default one, which is used.
-fn warn_of_ignored_endpoint(env: impl Fn(&str) -> Option<String>) {
-    static WARNED: Once = Once::new();
-    if env("AWS_ENDPOINT_URL").is_some_and(|url| !["", DEFAULT_ENDPOINT].contains(&url.trim_end_matches('/')))
-    {
-        WARNED.call_once(|| {
-            let _ = writeln!(
-                std::io::stderr(),
-                "warning: AWS_ENDPOINT_URL is ignored, because it applies only to the keys in AWS_ACCESS_KEY_ID. Requests go \
-                 to {DEFAULT_ENDPOINT}; to choose the server, use --endpoint or BUCKETS_ENDPOINT"
-            );
-        });
+/// Fails if `AWS_ENDPOINT_URL` names another server than the default one, which would get the load.
+fn check_default_endpoint(env: impl Fn(&str) -> Option<String>) -> Result<(), String> {
+    let url = env("AWS_ENDPOINT_URL").unwrap_or_default();
+    if ["", DEFAULT_ENDPOINT, "http://localhost:9000"].contains(&url.trim_end_matches('/')) {
+        return Ok(());
     }
+    Err(format!(
+        "AWS_ENDPOINT_URL names another server than {DEFAULT_ENDPOINT}, but applies only to the keys in AWS_ACCESS_KEY_ID; to \
+         choose the server, use --endpoint or BUCKETS_ENDPOINT"
+    ))
 }
 
 /// Parses a comma-separated list of server URLs.
@@ -668,13 +663,13 @@ mod tests {
         };
         let place = |args: &[&str]| {
             let raw: Vec<OsString> = args.iter().map(OsString::from).collect();
-            Cli::parse_from(&raw).jobs(&raw, env, 7).unwrap().remove(0).place()
+            Cli::parse_from(&raw).jobs(&raw, env, 7).map(|mut jobs| jobs.remove(0).place())
         };
-        assert_eq!(place(&["bucketsbench"]), "http://127.0.0.1:9123");
-        assert_eq!(place(&["bucketsbench", "--sign=none"]), "http://127.0.0.1:9123");
+        assert_eq!(place(&["bucketsbench"]).unwrap(), "http://127.0.0.1:9123");
+        assert_eq!(place(&["bucketsbench", "--sign=none"]).unwrap(), "http://127.0.0.1:9123");
         // These keys may be of another server.
         let given = ["bucketsbench", "--access-key=mine", "--secret-key=my-secret"];
-        assert_eq!(place(&given), "http://127.0.0.1:9000");
+        assert!(place(&given).unwrap_err().to_string().contains("AWS_ENDPOINT_URL names another server"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-"""bucketsctl warns of flags and variables that seem to choose the server or the keys, but have no effect."""
+"""bucketsctl refuses settings that name another server than the one of its keys, and warns of other settings without effect."""
 
 import os
 import subprocess
@@ -45,7 +45,7 @@ def root_keys(node):
     return {"BUCKETS_ROOT_ACCESS_KEY": node.access_key, "BUCKETS_ROOT_SECRET_KEY": node.secret_key}
 
 
-def test_requests_still_go_to_the_default_address_but_with_a_warning(tmp_path):
+def test_no_request_goes_to_the_default_address_if_a_variable_names_another_server(tmp_path):
     if subprocess.run([*UNSHARE, "true"], capture_output=True).returncode != 0:
         pytest.skip("network namespaces are not allowed")
     with AtDefaultAddress().format() as node:
@@ -58,12 +58,13 @@ def test_requests_still_go_to_the_default_address_but_with_a_warning(tmp_path):
             return done.stderr
 
         other = "http://user:password@127.0.0.1:9123"
-        assert warnings("--credentials", file, AWS_ENDPOINT_URL=other) == (
-            "warning: AWS_ENDPOINT_URL is ignored, because it applies only to the keys in AWS_ACCESS_KEY_ID. "
-            "Requests go to http://127.0.0.1:9000; to choose the server, use --endpoint or BUCKETS_ENDPOINT\n"
-        )
-        for name, value in {"AWS_ENDPOINT_URL": other, "AWS_ENDPOINT_URL_S3": other, "MINIO_ADDRESS": ":9123", "AWS_PROFILE": "a"}.items():
-            assert warnings(**root_keys(node), **{name: value}).startswith(f"warning: {name} is ignored")
+        assert warnings(**root_keys(node), AWS_PROFILE="a").startswith("warning: AWS_PROFILE is ignored")
+        for name, value in {"AWS_ENDPOINT_URL": other, "AWS_ENDPOINT_URL_S3": other, "MINIO_ADDRESS": ":9123"}.items():
+            done = node.inside(BINARIES / "bucketsctl", "user", "add", "alice", **root_keys(node), **{name: value})
+            assert done.returncode == 1 and f"{name} names another server than http://127.0.0.1:9000" in done.stderr, done
+            assert "use --endpoint or BUCKETS_ENDPOINT" in done.stderr and "password" not in done.stderr
+            listed = node.inside(BINARIES / "bucketsctl", "user", "list", **root_keys(node))
+            assert listed.returncode == 0 and "alice" not in listed.stdout, listed
             assert warnings("--credentials", file, "--endpoint", node.endpoint, **{name: value}) == ""
             assert warnings("--credentials", file, BUCKETS_ENDPOINT=node.endpoint, **{name: value}) == ""
         for same in ("", "http://localhost:9000/"):
@@ -76,7 +77,9 @@ def test_requests_still_go_to_the_default_address_but_with_a_warning(tmp_path):
 
         bench = ["--credentials", file, "--bucket", "bench", "--rw", "put", "--ops", "1"]
         done = node.inside(BINARIES / "bucketsbench", *bench, AWS_ENDPOINT_URL=other)
-        assert done.returncode == 0 and done.stderr.count("warning: AWS_ENDPOINT_URL is ignored") == 1, done
+        assert done.returncode != 0 and "AWS_ENDPOINT_URL names another server" in done.stderr, done
+        done = node.inside(BINARIES / "bucketsbench", *bench, "--endpoint", node.endpoint, AWS_ENDPOINT_URL=other)
+        assert done.returncode == 0, done
 
 
 def test_other_settings_without_effect_are_named(server, tmp_path):
@@ -100,6 +103,7 @@ def test_other_settings_without_effect_are_named(server, tmp_path):
     assert "AWS_CA_BUNDLE is ignored" in warnings("--endpoint", https, **client_keys(server), AWS_CA_BUNDLE="ca.pem")
 
     (config := tmp_path / "node.toml").write_text(f'listen = "127.0.0.1:{free_port()}"\n')
-    assert "`listen` of --config is ignored" in warnings("--config", config, **client_keys(server), AWS_ENDPOINT_URL=server.endpoint)
+    refusal = warnings("--config", config, **client_keys(server), AWS_ENDPOINT_URL=server.endpoint)
+    assert "nothing was done: `listen` of --config names another server" in refusal
     config.write_text(f'listen = "127.0.0.1:{server.port}"\n')
     assert warnings("--config", config, **root_keys(server), AWS_ENDPOINT_URL=f"http://127.0.0.1:{free_port()}") == ""

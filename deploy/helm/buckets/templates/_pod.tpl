@@ -36,6 +36,8 @@ lifecycle:
 
 {{/* Stops a node only when the deployment can do without it. Takes the name of the Service. */}}
 {{- define "buckets.drain" -}}
+# These variables may name the store behind a gateway bucket or a tier, and bucketsctl would then refuse to choose a server.
+unset AWS_ENDPOINT_URL AWS_ENDPOINT_URL_S3
 unanswered=0
 while [ "$unanswered" -lt 20 ]; do
     nodes="$(bucketsctl node list --json)"

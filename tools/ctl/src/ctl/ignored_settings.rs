@@ -1,11 +1,13 @@
-//! Warns of flags and environment variables that seem to choose the server or the keys, but have no effect.
+//! Finds flags and environment variables that seem to choose the server or the keys, but have no effect.
 //!
 //! What must hold:
-//! - A warning changes neither the server nor the keys. Scripts rely on that choice, and root's keys must not
-//!   go to an address that was set for other programs, which may be that of another store.
-//! - A variable that a flag overrides, or that agrees with the choice, causes no warning.
-//! - No warning shows the value of a variable, because a URL may contain a password.
+//! - A command is refused if a setting names another server than the one that it would use. The command does
+//!   not follow that setting instead, because root's keys must not go to an address that was set for other
+//!   programs, which may be that of another store. The other settings cause a warning.
+//! - A variable that a flag overrides, or that agrees with the choice, causes no message.
+//! - No message shows the value of a variable, because a URL may contain a password.
 
+use super::CtlError;
 use super::local_endpoint::{DEFAULT_ENDPOINT, endpoint_of};
 use buckets_client::AdminClient;
 use buckets_tools_node::keys::credentials::Origin;
@@ -27,47 +29,69 @@ pub(super) struct Flags<'a> {
     pub(super) credentials: Option<&'a Path>,
 }
 
-/// Prints a line on standard error for each setting that `client` does not follow.
-pub(super) fn warn(client: &AdminClient, flags: &Flags<'_>, env: impl Fn(&str) -> Option<String>) {
+/// Fails if a setting names another server than that of `client`. Otherwise prints a line on standard error
+/// for each setting that `client` does not follow.
+pub(super) fn check(
+    client: &AdminClient,
+    flags: &Flags<'_>,
+    env: impl Fn(&str) -> Option<String>,
+) -> Result<(), CtlError> {
     let env = |name: &str| env(name).filter(|value| !value.is_empty());
-    let warnings = [about_server(client, flags, &env), about_keys(client, flags, &env)];
+    if let Some(setting) = names_other_server(client, flags, &env) {
+        let origin = client.origin().unwrap_or("elsewhere");
+        return Err(CtlError::Other(format!(
+            "nothing was done: {setting} names another server than {}, which goes with the keys from {origin}; {CHOOSE_SERVER}",
+            client.url()
+        )));
+    }
+    let warnings = [about_profile(client, flags, &env), about_keys(client, flags, &env)];
     for warning in warnings.into_iter().flatten().chain(about_connection(client, flags, &env)) {
         // The command has to run even if standard error is closed.
         let _ = writeln!(Escaped(io::stderr()), "warning: {warning}");
     }
+    Ok(())
 }
 
-fn about_server(
+/// Returns the name of a setting whose server is not the server of `client`.
+fn names_other_server(
     client: &AdminClient,
     flags: &Flags<'_>,
     env: &impl Fn(&str) -> Option<String>,
-) -> Option<String> {
+) -> Option<&'static str> {
     if flags.has_endpoint {
         return None;
     }
     let url = client.url();
-    let differs = |name: &str| env(name).is_some_and(|other| !is_same_server(&other, &url));
-    let ignored = if let Some(listen) = &flags.listen {
-        if is_same_server(&endpoint_of(listen), &url) {
-            return None;
-        }
-        format!("`listen` of --config is ignored, because the keys are from {}", client.origin()?)
-    } else if differs("AWS_ENDPOINT_URL") {
-        "AWS_ENDPOINT_URL is ignored, because it applies only to the keys in AWS_ACCESS_KEY_ID".to_owned()
-    } else if differs("AWS_ENDPOINT_URL_S3") {
-        "AWS_ENDPOINT_URL_S3 is ignored".to_owned()
-    } else if url != DEFAULT_ENDPOINT || env("AWS_ENDPOINT_URL").is_some() {
-        return None;
-    } else if !has_origin(client, &Origin::MinioEnvironment)
-        && env("MINIO_ADDRESS").is_some_and(|listen| !is_same_server(&endpoint_of(&listen), &url))
-    {
-        "MINIO_ADDRESS is ignored, because it applies only to the keys in MINIO_ROOT_USER".to_owned()
-    } else if env("AWS_PROFILE").is_some() {
-        "AWS_PROFILE is ignored".to_owned()
-    } else {
-        return None;
-    };
-    Some(format!("{ignored}. Requests go to {url}; {CHOOSE_SERVER}"))
+    let listens_elsewhere = |listen: &str| !is_same_server(&endpoint_of(listen), &url);
+    if let Some(listen) = &flags.listen {
+        return listens_elsewhere(listen).then_some("`listen` of --config");
+    }
+    let differs = |name: &&str| env(name).is_some_and(|other| !is_same_server(&other, &url));
+    if let Some(name) = ["AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"].into_iter().find(differs) {
+        return Some(name);
+    }
+    let is_ignored =
+        uses_default_server(client, flags, env) && !has_origin(client, &Origin::MinioEnvironment);
+    (is_ignored && listens_elsewhere(&env("MINIO_ADDRESS")?)).then_some("MINIO_ADDRESS")
+}
+
+/// Whether `client` uses the default address only because nothing that applies to its keys names a server.
+fn uses_default_server(
+    client: &AdminClient,
+    flags: &Flags<'_>,
+    env: &impl Fn(&str) -> Option<String>,
+) -> bool {
+    let is_named = flags.has_endpoint || flags.listen.is_some() || env("AWS_ENDPOINT_URL").is_some();
+    !is_named && client.url() == DEFAULT_ENDPOINT
+}
+
+fn about_profile(
+    client: &AdminClient,
+    flags: &Flags<'_>,
+    env: &impl Fn(&str) -> Option<String>,
+) -> Option<String> {
+    (uses_default_server(client, flags, env) && env("AWS_PROFILE").is_some())
+        .then(|| format!("AWS_PROFILE is ignored. Requests go to {DEFAULT_ENDPOINT}; {CHOOSE_SERVER}"))
 }
 
 fn about_keys(

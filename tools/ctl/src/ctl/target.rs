@@ -141,7 +141,7 @@ impl ServerArgs {
         let none = Credentials { access_key: String::new(), secret_key: String::new() };
         let client =
             self.access.client_with((none, Origin::Configuration), file.listen, file.region, &variable)?;
-        ignored_settings::warn(&client, &self.access.given(self.config.as_deref(), None), variable);
+        ignored_settings::check(&client, &self.access.given(self.config.as_deref(), None), variable)?;
         Ok(client.signed_in_with_ldap(user, password)?)
     }
 
@@ -164,10 +164,10 @@ impl ServerArgs {
         let without_aws = |name: &str| if name.starts_with("AWS_") { None } else { variable(name) };
         let config = self.config.as_deref();
         let own = self.access.client(config, None, without_aws);
-        let warn = |client: &AdminClient| {
-            ignored_settings::warn(client, &self.access.given(config, None), without_aws)
+        let checked = |client: AdminClient| {
+            ignored_settings::check(&client, &self.access.given(config, None), without_aws).map(|()| client)
         };
-        let Ok(shared) = self.access.client(config, None, variable) else { return own.inspect(warn) };
+        let Ok(shared) = self.access.client(config, None, variable) else { return own.and_then(checked) };
         let is_refused = |client: &AdminClient| {
             matches!(client.topology(), Err(AdminClientError::Refused { status: 400 | 403, .. }))
         };
@@ -175,7 +175,7 @@ impl ServerArgs {
             own.credentials() == shared.credentials() || own.url() != shared.url() || !is_refused(own)
         });
         let chosen = if prefers_own || is_refused(&shared) { own } else { Ok(shared) };
-        chosen.inspect(warn)
+        chosen.and_then(checked)
     }
 
     /// Returns the connection flags that the user has given, except `--endpoint`, as command-line arguments.
@@ -215,15 +215,15 @@ impl AccessArgs {
         self.endpoint.is_some() && self.endpoint != variable("BUCKETS_ENDPOINT")
     }
 
-    /// Creates the client, using the environment variables of this process, and warns of the settings that
-    /// have no effect.
+    /// Creates the client, using the environment variables of this process. Fails if a setting names
+    /// another server, and warns of the other settings that have no effect.
     pub(super) fn connect(
         self,
         config: Option<&Path>,
         cluster: Option<&ClusterFile>,
     ) -> Result<AdminClient, CtlError> {
         let client = self.client(config, cluster, variable)?;
-        ignored_settings::warn(&client, &self.given(config, cluster), variable);
+        ignored_settings::check(&client, &self.given(config, cluster), variable)?;
         Ok(client)
     }
 

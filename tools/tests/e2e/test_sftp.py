@@ -259,7 +259,10 @@ WRITES = {
     "in order": (CHANGE | TRUNCATE, [(0, b"ab"), (2, b"c")], b"abc"),
     "backwards": (CHANGE | TRUNCATE, [(4, b"e"), (2, b"cd"), (0, b"ab")], b"abcde"),
     "nothing": (CHANGE | TRUNCATE, [], b""),
-    "gap": (CHANGE | TRUNCATE, [(0, b"a"), (2, b"c")], None),
+    "gap": (CHANGE | TRUNCATE, [(0, b"a"), (2, b"c")], b"a\0c"),
+    "gap after a cut": (CHANGE, [0, (0, b"a"), (2, b"c"), 4], b"a\0c\0"),
+    "gap over old bytes": (CHANGE, [(0, b"a"), (2, b"cdefg")], None),
+    "gap over old bytes after a cut": (CHANGE, [3, (0, b"a"), (2, b"c")], None),
     "overlap": (CHANGE | TRUNCATE, [(0, b"ab"), (1, b"x"), (2, b"c")], None),
     "overlap ahead": (CHANGE | TRUNCATE, [(2, b"cd"), (3, b"x"), (0, b"ab")], None),
     "overlap from before": (CHANGE | TRUNCATE, [(2, b"cd"), (0, b"abx")], None),
@@ -272,7 +275,8 @@ WRITES = {
     "cut afterwards": (CHANGE, [(0, b"abc"), 3], b"abc"),
     "cut before": (CHANGE, [0, (0, b"abc")], b"abc"),
     "cut into new bytes": (CHANGE, [(0, b"abcdefg"), 3], None),
-    "shorter than announced": (CHANGE | TRUNCATE, [4, (0, b"abc")], None),
+    "shorter than announced": (CHANGE | TRUNCATE, [4, (0, b"abc")], b"abc\0"),
+    "shorter than announced, over old bytes": (CHANGE, [4, (0, b"abc")], None),
 }
 
 
@@ -318,7 +322,7 @@ def test_holes_of_a_new_file_become_zeros(sftp, s3, bucket):
             assert_same(s3.get_object(Bucket=bucket, Key=name)["Body"].read(), expected.getvalue())
 
 
-def test_zeros_are_limited_and_replace_nothing(sftp, s3, bucket):
+def test_zeros_are_limited_and_replace_nothing_without_truncation(sftp, s3, bucket):
     with sftp.raw() as raw:
         for step in (
             lambda handle: raw.set_size(handle, 5 << 40),
@@ -329,7 +333,7 @@ def test_zeros_are_limited_and_replace_nothing(sftp, s3, bucket):
             assert (step(handle), raw.close(handle)) == (FAILURE, FAILURE)
         handle = raw.open(f"/{bucket}/late")
         assert (raw.write(handle, 9 * MIB, b"b"), raw.write(handle, 0, b"a"), raw.close(handle)) == (OK, UNSUPPORTED, UNSUPPORTED)
-        handle = raw.open(f"/{bucket}/raced")
+        handle = raw.open(f"/{bucket}/raced", CHANGE)
         s3.put_object(Bucket=bucket, Key="raced", Body=b"other")
         assert (raw.write(handle, 1, b"a"), raw.close(handle)) == (OK, FAILURE)
         assert raw.write(raw.open(f"/{bucket}/raced", WRITE), len(b"other"), b"resumed") == UNSUPPORTED
@@ -347,11 +351,15 @@ def test_a_preset_size_may_exceed_the_limit_for_holes(sftp, s3, bucket):
     assert stored(s3, bucket) == {"preset": b"abc"}
 
 
-def test_a_last_hole_over_an_object_is_refused_before_close(sftp, s3, bucket):
+def test_a_hole_over_bytes_that_were_not_truncated_is_refused_before_close(sftp, s3, bucket):
     s3.put_object(Bucket=bucket, Key="file", Body=b"old")
     with sftp.raw() as raw:
+        for leave_hole in (lambda handle: raw.set_size(handle, MIB), lambda handle: raw.write(handle, 4, b"x")):
+            handle = raw.open(f"/{bucket}/file", CHANGE)
+            assert (raw.write(handle, 0, b"new"), leave_hole(handle), raw.close(handle)) == (OK, UNSUPPORTED, UNSUPPORTED)
+        # The limit on holes also applies to a file that replaces an object.
         handle = raw.open(f"/{bucket}/file")
-        assert (raw.write(handle, 0, b"new"), raw.set_size(handle, MIB), raw.close(handle)) == (OK, UNSUPPORTED, UNSUPPORTED)
+        assert (raw.write(handle, 17 << 30, b"x"), raw.close(handle)) == (FAILURE, FAILURE)
     assert stored(s3, bucket) == {"file": b"old"}
 
 

@@ -113,11 +113,24 @@ def test_sshfs_moves_files_with_holes(tmp_path):
             file.write(b"first bytes")
             file.truncate(17 << 30)
         put_with_sshfs(sftp, tmp_path / "huge", "/bucket/huge", succeeds=False)
-        with open(tmp_path / "image", "wb") as file:
-            file.write(b"first bytes")
-            file.truncate(MIB)
+
+
+@pytest.mark.parametrize("size", [MIB + 4 * KIB, 2 * MIB], ids=["data at the end", "a hole at the end"])
+def test_cp_onto_sshfs_replaces_an_object_with_a_file_that_has_holes(size, tmp_path):
+    with open(tmp_path / "image", "wb") as file:
+        for offset in (0, MIB):
+            file.seek(offset)
+            file.write(body(4 * KIB, offset))
+        file.truncate(size)
+    with Server("data") as node:
+        sftp = Sftp(node)
+        s3 = node.start().client()
+        s3.create_bucket(Bucket="bucket")
+        s3.put_object(Bucket="bucket", Key="image", Body=b"old")
         with mounted(sftp) as mount:
-            sftp.run("cp", "--sparse=always", tmp_path / "image", mount / "bucket/end", succeeds=False)
+            sftp.run("cp", "--sparse=always", tmp_path / "image", mount / "bucket/image")
+            wait_until(lambda: uploads(s3, "bucket") == [])
+        assert_same(s3.get_object(Bucket="bucket", Key="image")["Body"].read(), (tmp_path / "image").read_bytes())
 
 
 @pytest.mark.parametrize("choice", [0, 1], ids=["another host key", "ssh-rsa"])

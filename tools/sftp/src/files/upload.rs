@@ -4,9 +4,9 @@
 //! - The object gets exactly the bytes that a file system would contain. If that would require bytes of the
 //!   old object, the upload fails and the old object stays.
 //! - After one failure, all further writes and size changes of the file fail, and so does its CLOSE.
-//! - Gaps are filled with zeros, but a file with gaps never replaces an object. Gaps are also refused if the
-//!   client may expect them to contain bytes from another upload of the key on this node (see
-//!   `concurrent_uploads`).
+//! - Gaps are filled with zeros, but a file with gaps replaces an object only if the client has truncated the
+//!   file. Gaps are also refused if the client may expect them to contain bytes from another upload of the key
+//!   on this node (see `concurrent_uploads`). The write that leaves such a gap fails.
 //! - Bytes are accepted only if there is room for them, because many clients ignore the status of CLOSE.
 
 use crate::claims::Claim;
@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 
 pub(super) const NO_APPEND: &str =
     "Files are only written as a whole: they cannot be changed, appended to or resumed.";
-const GAPS_REPLACE_NOTHING: &str = "Files are only written as a whole: a file with gaps cannot replace another file. Remove the old file first.";
+const GAPS_NEED_TRUNCATION: &str = "Files are only written as a whole: a file with gaps replaces another file only if it is truncated first.";
 const EMPTYING_FLAGS: OpenFlags = OpenFlags::TRUNCATE.union(OpenFlags::EXCLUDE);
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
@@ -51,8 +51,9 @@ pub(super) struct Upload {
     set_size: u64,
     /// The size that the client has set before its first write, or 0.
     preset_size: u64,
-    /// Whether OPEN requested an empty file (`TRUNCATE` or `EXCLUDE`). If not, the client may rely on bytes
-    /// that it has written through another handle.
+    /// Whether the client has requested an empty file, with `TRUNCATE` or `EXCLUDE` at OPEN or by setting the
+    /// size 0. If not, the client may rely on the old object, or on bytes that it has written through another
+    /// handle.
     is_emptied: bool,
     rivalry: Rivalry,
     /// The total length of all writes.
@@ -165,7 +166,9 @@ impl Upload {
             return Err(Failure::unsupported(NO_APPEND));
         }
         let has_zeros = self.size > self.written_bytes;
-        if has_zeros || (offset > self.size && self.is_too_far_ahead(end)) {
+        // A write out of order cannot be told from a write after a hole. Over an object that the client may
+        // want to keep, both fail now, because the client might not notice a refusal at CLOSE.
+        if has_zeros || (offset > self.size && (self.keeps_old_object() || self.is_too_far_ahead(end))) {
             self.check_gaps_are_allowed()?;
         }
         self.written_bytes += data.len() as u64;
@@ -196,18 +199,23 @@ impl Upload {
         !self.is_emptied && self.rivalry.has_rivals()
     }
 
+    /// Whether a file system would show bytes of an old object in the gaps of this file.
+    fn keeps_old_object(&self) -> bool {
+        self.old.is_known_to_exist && !self.is_emptied
+    }
+
     fn check_gaps_are_allowed(&self) -> Outcome<()> {
         if self.may_continue_a_rival() {
             return Err(Failure::unsupported(NO_APPEND));
         }
-        if self.old.is_known_to_exist { Err(Failure::unsupported(GAPS_REPLACE_NOTHING)) } else { Ok(()) }
+        if self.keeps_old_object() { Err(Failure::unsupported(GAPS_NEED_TRUNCATION)) } else { Ok(()) }
     }
 
     /// Reserves the space to store a file of `length` bytes. Fails if the file does not fit or its gaps are
     /// too large.
     async fn claim_room(&mut self, s3: &Client, length: u64) -> Outcome<()> {
         let gap_bytes = length - self.written_bytes;
-        if !self.old.is_known_to_exist && length > self.preset_size && gap_bytes > GAP_BYTES_MAX {
+        if length > self.preset_size && gap_bytes > GAP_BYTES_MAX {
             let gib = GAP_BYTES_MAX >> 30;
             return Err(Failure::other(format!("The gaps of a file must not exceed {gib} GiB in total.")));
         }
@@ -287,6 +295,7 @@ impl Upload {
         let claimed = self.claim_room(s3, size).await;
         claimed.map_err(|failure| self.fail(failure))?;
         self.set_size = size;
+        self.is_emptied |= size == 0;
         // No bytes of the old object need to be tracked any further. Old bytes beyond the new size are
         // discarded. Old bytes below the new size are covered by the check for gaps, because `length`
         // includes the new size.
@@ -312,10 +321,10 @@ impl Upload {
         if !self.part.is_empty() || self.etags.is_empty() {
             self.send_part(s3).await?;
         }
-        // Forbid replacing an existing object if the file has gaps, or if the size of the old object is
-        // unknown and might exceed that of the new file.
-        let if_exists =
-            if has_gaps || self.old.kept_bytes.is_none() { IfExists::Fail } else { self.if_exists };
+        // Forbid replacing an existing object if zeros would stand for its bytes, or if the size of the old
+        // object is unknown and might exceed that of the new file.
+        let may_lose_bytes = (has_gaps && !self.is_emptied) || self.old.kept_bytes.is_none();
+        let if_exists = if may_lose_bytes { IfExists::Fail } else { self.if_exists };
         s3.complete_upload(&self.object, &self.id, &self.etags, if_exists, self.claim.quotas()).await?;
         self.claim.note_stored_file();
         self.rivalry.note_stored_file();

@@ -178,12 +178,6 @@ impl Times {
         self.for_retention(lag_ms).saturating_sub(self.expiry)
     }
 
-    /// Returns how far the lock clock is ahead of the running time, in milliseconds. This is the time that it
-    /// has gained by catching up.
-    pub(super) fn gained_ms(self) -> u64 {
-        self.lock - self.running
-    }
-
     /// How far [`Times::expiry`] is ahead of the running time plus this lag, in milliseconds.
     pub(super) fn expiry_ahead_ms(self, lag_ms: u64) -> u64 {
         self.expiry.saturating_sub(self.running.saturating_add(lag_ms))
@@ -222,6 +216,7 @@ pub(crate) fn maintain_lock_clocks(core: &Rc<Core>) {
             clocks.usual_ahead_ms.set(wall_ahead_ms(core));
         }
         clocks.write_lags.borrow_mut().retain(|group, lags| core.host.leader_term(*group) == Some(lags.term));
+        clocks.jumps.borrow_mut().retain(|group, jumps| core.host.leader_term(*group) == Some(jumps.term));
         // While the disks are idle, the interval between two stores of the clocks doubles, up to a day. So a
         // crash loses at most half of the time since the node started.
         let pause = stored_at.since(core.started).min(Duration::from_millis(core.options.day_ms));

@@ -11,14 +11,12 @@
 //! - A lag makes the period of a rule end earlier only if the wall clock has reached the end of the period,
 //!   and the partition has had a leader for the whole length of the period since the write.
 //! - A day without a row has no lag. Losing a row is therefore safe: it can only delay an expiry.
-//! - If a leader sees the date jump ahead, its earlier writes may have been dated too early. Their periods
-//!   are measured by the running time, even after the wall clock is trusted again. Only that leader knows of
-//!   the jump.
 
-use super::lock_clock::{self, JUMP_MS, Times};
+use super::clock_jumps;
+use super::lock_clock::{self, Times};
 use super::scan::read_rows;
 use crate::core::Core;
-use crate::core::led_partitions::lock_clocks::{WriteLags, WrittenDays};
+use crate::core::led_partitions::lock_clocks::WriteLags;
 use crate::core::raft::groups::Lead;
 use crate::net::message::Refusal;
 use crate::records::format_level::LEVEL_OF_LAGS;
@@ -32,8 +30,10 @@ use std::ops::{Bound, Range};
 /// The maximum number of days whose lags are kept. The earliest days are removed first.
 const DAYS_MAX: usize = 4096;
 
-/// Loads the lags of a partition into memory, once per term. [`of_write`] can return them afterwards.
+/// Loads the lags and the jumps of a partition into memory, once per term. [`of_write`] and [`calendar`] can
+/// use them afterwards.
 pub(super) async fn load(core: &Core, lead: &Lead, group: GroupId) -> Result<(), Refusal> {
+    clock_jumps::load(core, lead, group).await?;
     let all = &core.partitions.lock_clocks.write_lags;
     let is_loaded = || all.borrow().get(&group).is_some_and(|known| known.term >= lead.term);
     if is_loaded() {
@@ -47,8 +47,7 @@ pub(super) async fn load(core: &Core, lead: &Lead, group: GroupId) -> Result<(),
     // Another task may have loaded and changed the lags in the meantime, and its changes must not be
     // overwritten.
     if !is_loaded() {
-        all.borrow_mut()
-            .insert(group, WriteLags { term: lead.term, by_day: by_day.collect(), written_days: None });
+        all.borrow_mut().insert(group, WriteLags { term: lead.term, by_day: by_day.collect() });
     }
     Ok(())
 }
@@ -66,11 +65,12 @@ pub(super) async fn note(
     }
     load(core, lead, group).await?;
     let times = Times::read(core, lead, group).await?;
+    // The date may have been set back since the last check, and a later jump must be measured from there.
+    clock_jumps::with_newest(core, lead, group, times, |_| ());
     let lag_ms = times.lag_ms(core, written_unix_ms);
     let mut all = core.partitions.lock_clocks.write_lags.borrow_mut();
     let lags = all.get_mut(&group).filter(|lags| lags.term == lead.term).ok_or(Refusal::NotLeader)?;
     let day = days_after(written_unix_ms, 0, core.options.day_ms);
-    note_day(&mut lags.written_days, times, days_after(times.date, 0, core.options.day_ms));
     if !lags.by_day.contains_key(&day) {
         if lag_ms == 0 || core.map.topology().level < LEVEL_OF_LAGS {
             return Ok(());
@@ -97,31 +97,6 @@ pub(super) fn of_write(core: &Core, lead: &Lead, group: GroupId, written_unix_ms
     lags.and_then(|lags| lags.by_day.get(&day).copied()).unwrap_or(0)
 }
 
-/// Records that the leader has given a write a date on the day `today`.
-fn note_day(written_days: &mut Option<WrittenDays>, times: Times, today: u64) {
-    let days = written_days.get_or_insert(WrittenDays {
-        first_day: today,
-        last_day: today,
-        gained_ms: times.gained_ms(),
-        ahead_ms: times.date_ahead_ms,
-        last_day_before_jump: 0,
-        jumped_ms: 0,
-    });
-    note_jump(days, times);
-    days.first_day = days.first_day.min(today);
-    days.last_day = today;
-}
-
-/// Records a forward jump of the date, if there has been one since the last call.
-fn note_jump(days: &mut WrittenDays, times: Times) {
-    let jump_ms = times.date_ahead_ms.saturating_sub(days.ahead_ms);
-    days.ahead_ms = times.date_ahead_ms;
-    if jump_ms >= JUMP_MS {
-        days.last_day_before_jump = days.last_day_before_jump.max(days.last_day);
-        days.jumped_ms = days.jumped_ms.saturating_add(jump_ms);
-    }
-}
-
 /// Returns the calendar by which the days of lifecycle rules are counted for a write with this timestamp.
 pub(super) fn calendar(
     core: &Core,
@@ -130,18 +105,8 @@ pub(super) fn calendar(
     times: Times,
     written_unix_ms: u64,
 ) -> Calendar {
-    let day_ms = core.options.day_ms;
     let lag_ms = of_write(core, lead, group, written_unix_ms);
-    let usual = Calendar { credit_ms: times.credit_ms(lag_ms), ..Calendar::new(day_ms) };
-    let mut all = core.partitions.lock_clocks.write_lags.borrow_mut();
-    let lags = all.get_mut(&group).filter(|lags| lags.term == lead.term);
-    let Some(days) = lags.and_then(|lags| lags.written_days.as_mut()) else { return usual };
-    note_jump(days, times);
-    if !(days.first_day..=days.last_day_before_jump).contains(&days_after(written_unix_ms, 0, day_ms)) {
-        return usual;
-    }
-    // A write without a lag was dated by a lock clock that had already gained `days.gained_ms` on the running
-    // time, so at least that amount counts as its lag.
-    let delay_ms = times.expiry_ahead_ms(lag_ms.max(days.gained_ms)).min(days.jumped_ms);
-    Calendar { delay_ms, ..usual }
+    let jumped_ms = clock_jumps::since_write_ms(core, lead, group, times, written_unix_ms);
+    let delay_ms = times.expiry_ahead_ms(lag_ms).min(jumped_ms);
+    Calendar { credit_ms: times.credit_ms(lag_ms), delay_ms, ..Calendar::new(core.options.day_ms) }
 }

@@ -60,6 +60,9 @@ pub(crate) const LEVEL_OF_LAGS: u16 = 10;
 /// The format level from which chunks have checksums for the slices of their blocks.
 pub(crate) const LEVEL_OF_SLICES: u16 = 10;
 
+/// The format level from which a partition stores the forward jumps of its date.
+pub(crate) const LEVEL_OF_JUMPS: u16 = 12;
+
 /// The format level from which the whiteout of a migrated key holds its [`super::manifest::Baseline`].
 pub(crate) const LEVEL_OF_BASELINES: u16 = 12;
 

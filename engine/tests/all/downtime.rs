@@ -246,6 +246,37 @@ fn a_write_before_the_clock_is_set_gets_all_its_days() {
     }
 }
 
+/// The node restarts before the clock is set, afterwards, or at both times. Then the wall clock is steady for
+/// more than a week, so that it is trusted.
+#[test]
+fn a_write_before_the_clock_is_set_keeps_its_days_through_restarts() {
+    sweep(0..6, |seed| {
+        let mut machine = with_rules(seed, vec![expires_after("", 20)]);
+        machine.node.jump_wall_clock(-100 * DAY_MS as i64);
+        machine.shut_down_for(DAY * 100);
+        machine.put("before");
+        if seed % 2 == 1 {
+            machine.shut_down_for(Duration::ZERO);
+        }
+        machine.node.jump_wall_clock(100 * DAY_MS as i64);
+        match seed % 3 {
+            0 => machine.shut_down_for(Duration::ZERO),
+            1 => {
+                machine.simulation.run_for(Duration::from_secs(70));
+                machine.cut_power_for(Duration::ZERO);
+            }
+            _ => {}
+        }
+        machine.put("after");
+        for day in 1..20 {
+            machine.stay_on(DAY);
+            assert!(machine.exists("before", None) && machine.exists("after", None), "day {day}");
+        }
+        (0..3).for_each(|_| machine.stay_on(DAY));
+        assert!(!machine.exists("before", None) && !machine.exists("after", None));
+    });
+}
+
 #[test]
 fn earlier_downtime_delays_explicit_dates_but_no_default_retention() {
     sweep(0..2, |seed| {

@@ -13,6 +13,7 @@ pub(crate) struct LockClocks {
     /// added to `clocks` since then.
     pub(crate) absent: RefCell<BTreeMap<GroupId, u64>>,
     pub(crate) write_lags: RefCell<BTreeMap<GroupId, WriteLags>>,
+    pub(crate) jumps: RefCell<BTreeMap<GroupId, ClockJumps>>,
     /// How far the wall clock is ahead of the monotonic clock, in milliseconds, and since when this offset
     /// has been free of jumps.
     pub(crate) wall: Cell<Option<(u64, Instant)>>,
@@ -48,24 +49,19 @@ pub(crate) struct WriteLags {
     /// lag is how far the running time (`LockClock::running_ms_at`) was behind the date of the day's last
     /// write.
     pub(crate) by_day: BTreeMap<u64, u64>,
-    /// The days on which this leader has written, or `None` before the first write of the term. Kept only in
-    /// memory.
-    pub(crate) written_days: Option<WrittenDays>,
 }
 
-/// The range of days on which a leader has timestamped writes, and the jumps of the date since its first
-/// write. Each day is identified by its end, in Unix milliseconds.
-pub(crate) struct WrittenDays {
-    pub(crate) first_day: u64,
-    pub(crate) last_day: u64,
-    /// [`LockClock::gained_ms`] at the first write.
-    pub(crate) gained_ms: u64,
-    /// How far the date for new writes was ahead of the monotonic clock at the last check, in milliseconds.
+/// The forward jumps of the date that a partition gives to new writes. See `partition::clock_jumps`.
+pub(crate) struct ClockJumps {
+    /// The term in which the row was read.
+    pub(crate) term: u64,
+    /// The total length of the jumps that began on a day, in milliseconds. The key is the end of that day, in
+    /// Unix milliseconds.
+    pub(crate) by_day: BTreeMap<u64, u64>,
+    /// How far the date was ahead of the monotonic clock at the last check, in milliseconds.
     pub(crate) ahead_ms: u64,
-    /// The last day with a write before the date jumped ahead; 0 if the date has not jumped.
-    pub(crate) last_day_before_jump: u64,
-    /// The sum of the forward jumps of the date, in milliseconds.
-    pub(crate) jumped_ms: u64,
+    /// Whether the row of the partition has all of `by_day`.
+    pub(crate) is_stored: bool,
 }
 
 impl LockClock {

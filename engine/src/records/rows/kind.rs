@@ -168,6 +168,8 @@ row_kinds! {
     /// the partition's running time, which excludes downtime, was behind the wall clock when the retention
     /// began.
     RetentionLag = 0x81,
+    /// One row: for each day on which the date of new writes has jumped ahead, the length of the jumps.
+    ClockJumps = 0x82,
 }
 
 /// Which half gets a row when its partition splits.
@@ -272,6 +274,7 @@ impl RowKind {
             | Kind::LockClock
             | Kind::UploadClock
             | Kind::WriteLag
+            | Kind::ClockJumps
             | Kind::LostChunksSearch => Split::Both,
             Kind::VersionOrder | Kind::Usage | Kind::Sums | Kind::Closed | Kind::TakenRows => Split::Neither,
             Kind::RootDocument
@@ -315,6 +318,7 @@ impl RowKind {
             | Kind::LockClock
             | Kind::UploadClock
             | Kind::WriteLag
+            | Kind::ClockJumps
             | Kind::RetentionLag
             | Kind::LostChunksSearch
             | Kind::Usage

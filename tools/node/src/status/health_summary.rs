@@ -23,6 +23,7 @@ use std::collections::BTreeSet;
 const UNTIL_UPGRADE: &[(u16, &str)] = &[
     (12, "signing out of the console does not end the session"),
     (12, "no new migration can begin"),
+    (12, "an object that was written before the clock was set can expire early after a restart"),
     (12, "the lasting keys of OpenID Connect lapse only if a period is set"),
     (12, "a start applies a change to a declared part only if it is a policy or membership that allows less"),
 ];
@@ -522,7 +523,7 @@ fn of_repairs(info: &ServerInfo, can_repair: bool) -> Vec<Concern> {
     let mut found = Vec::new();
     if !info.unreadable.is_empty() {
         let detail = "bring back the disks that have their chunks, or the files that `bucketsctl disk check` names; if instead their \
-                      sectors or records are damaged, upload them again or delete them; the removal of a disk or a change of the erasure code may \
+                      sectors or records are damaged, restore them from a backup, upload them again or delete them; the removal of a disk or a change of the erasure code may \
                       wait for them; `bucketsctl verify` names all";
         found.push(concern(Severity::Critical, "some objects cannot be repaired", detail));
     }

@@ -199,13 +199,37 @@ def test_a_damaged_object_keeps_no_other_from_getting_parity():
         failing = failing_keys(node, SMALL)
         lost = failing_slices(node)
         add_disks(node, 3)
-        held = control(node, "set", "recode", "2+2", "--wait")
-        assert held.returncode == 1 and "waits for damaged objects" in held.stderr, held
+        ended = control(node, "set", "recode", "2+2", "--wait")
+        assert ended.returncode == 0 and all(f"{BUCKET}/{key}," in ended.stdout for key in {*failing, "large"}), ended
+        assert "all readable objects have the new code" in ended.stdout
         assert failing_slices(node) == lost
         assert failing_keys(node, SMALL) == failing
         for key, data in {**{key: SMALL[key] for key in failing}, "large": LARGE}.items():
             node.client().put_object(Bucket=BUCKET, Key=key, Body=data)
-        finished = control(node, "set", "recode", "2+2", "--wait")
-        assert finished.returncode == 0, finished
         wait_until(lambda: control(node, "info").returncode == 0, 120, lambda: control(node, "info"))
         assert failing_keys(node, {**SMALL, "large": LARGE}) == set()
+
+
+@pytest.mark.long
+def test_a_locked_damaged_version_holds_up_no_code_and_gets_parity_when_its_sector_is_rescued():
+    with Server("data") as node:
+        s3 = filled(node, {}, ObjectLockEnabledForBucket=True)
+        lock = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": "2099-01-01T00:00:00Z"}
+        version = s3.put_object(Bucket=BUCKET, Key="large", Body=LARGE, **lock)["VersionId"]
+        node.terminate()
+        undo = zero_sector(node, [middle_of(LARGE)])
+        node.start()
+        lost = failing_slices(node)
+        add_disks(node, 3)
+        ended = control(node, "set", "recode", "2+2", "--wait")
+        assert ended.returncode == 0 and f"{BUCKET}/large" in ended.stdout, ended
+        assert failing_slices(node) == lost != set() and named_by_verify(node) == {"large"}
+        with pytest.raises(ClientError, match="WORM|AccessDenied"):
+            node.client().delete_object(Bucket=BUCKET, Key="large", VersionId=version)
+
+        node.terminate()
+        undo()
+        node.start()
+        wait_until(lambda: node.metric("buckets_bytes_recoded_total") >= len(LARGE), tell=node.log_tail)
+        wait_until(lambda: control(node, "info").returncode == 0, tell=lambda: control(node, "info"))
+        assert failing_slices(node) == set()

@@ -14,7 +14,8 @@
 //! - Each row stores how many chunks are lost, so that a new leader also repairs the most endangered parts
 //!   first.
 //! - The row of a part with more damage than its code tolerates is kept, and the part is retried: see
-//!   [`damaged_parts`].
+//!   [`damaged_parts`]. If such a part has missed a change to a code with more parity, the part is rewritten
+//!   with that code before its row is removed.
 //! - Each part is charged to the throttle (the operator's limit on bytes per second) before it is written.
 
 mod damaged_parts;
@@ -32,6 +33,8 @@ use super::damaged_rows::note_kept;
 use super::moves::check_generation;
 use super::proposal::{Proposal, bytes_of, repair_work};
 use super::references::{self, find_with_chunks};
+use super::rewrite::check_may_rewrite;
+use super::rewrite::recode::write_parts;
 use super::scan::{read_page, read_repair};
 use super::version::KeyView;
 use crate::chunk::{is_intact, reconstruct};
@@ -411,6 +414,13 @@ async fn repair(
     tracing::debug!(%group, %object, present = ?written, ?reconstructed, ?chunks, "repaired chunks of a part");
     written.extend(reconstructed);
     let bits = bits_of(written.iter().copied());
+    if record.is_damaged && wanted & !bits == 0 && !core.map.has_all_parity(&part.placement) {
+        check_may_rewrite(core, group)?;
+        let pacer = Pacer::begin(core, Class::Repair);
+        Box::pin(write_parts(core, group, &record.owner, std::slice::from_ref(part), &pacer)).await?;
+        // The next attempt finds that nothing refers to the part any more, and removes the row.
+        return Ok(Outcome::Later);
+    }
     marks::reach(Mark::ChunksAreRepaired);
     count(&core.counters.chunks_repaired, written.len() as u64);
     count(&core.counters.bytes_repaired, bytes_of(part, bits));

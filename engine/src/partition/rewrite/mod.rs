@@ -10,6 +10,7 @@
 //! - No record refers to a copy that was abandoned, or that was placed with an outdated topology.
 //! - A copy is removed if no record refers to it, but never while its batch might still be committed.
 
+mod damaged_part;
 pub(super) mod deduplication;
 pub(super) mod joining;
 pub(super) mod packing;

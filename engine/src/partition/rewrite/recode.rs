@@ -12,11 +12,13 @@
 //!   ([`check_placement`](crate::partition::proposal::check_placement)), the partition records that its
 //!   leaders must know this topology, and passes over all records continue until one finds no part with the
 //!   former code. So no such part can remain, regardless of crashes.
-//! - A part that cannot be read keeps the former code, so its partition keeps the former places. All other
-//!   parts are rewritten.
+//! - A part that cannot be read keeps the former code, but gets places of the new code
+//!   ([`super::damaged_part`]). If that is impossible, its partition keeps the former places. All other parts
+//!   are rewritten.
 //! - No progress is stored on disk, because each part records how it is stored. Any leader can continue with
 //!   the remaining parts.
 
+use super::damaged_part::give_new_places;
 use super::{check_disks, check_may_rewrite, rewrite_parts};
 use crate::api::{ObjectError, Usage};
 use crate::chunk::{Wanted, copy_part};
@@ -208,7 +210,7 @@ struct Pass {
     failed: u64,
     /// The error of the first rewrite that failed.
     why: Option<Refusal>,
-    /// Number of parts that were skipped, because a repair has found them unreadable.
+    /// Number of parts that keep the former places, because a repair has found them unreadable.
     unreadable: u64,
 }
 
@@ -237,7 +239,14 @@ async fn write_again(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Resul
         let mut of_records: Vec<(ChunkOwner, Vec<Part>)> = Vec::new();
         for (owner, part) in parts {
             if core.partitions.repairs.unreadable_attempts((group, part.object)) > 0 {
-                pass.unreadable += 1;
+                wait_for_turn(core, group, code).await?;
+                match Box::pin(give_new_places(core, group, &owner, &part)).await {
+                    Ok(has_new_places) => pass.unreadable += u64::from(!has_new_places),
+                    Err(refusal) => {
+                        pass.failed += 1;
+                        pass.why.get_or_insert(refusal);
+                    }
+                }
                 continue;
             }
             match of_records.last_mut() {
@@ -282,7 +291,7 @@ fn has_room(core: &Core, parts: &[Part], next: &Part) -> bool {
 }
 
 /// Rewrites `parts`, which belong to one record, with the current erasure code.
-pub(super) async fn write_parts(
+pub(in crate::partition) async fn write_parts(
     core: &Rc<Core>,
     group: GroupId,
     owner: &ChunkOwner,

@@ -113,12 +113,12 @@ impl ChangeArgs {
             write_json(out, moves)?;
             return Ok(Exit::Ok);
         }
-        if let TopologyChange::RemoveDisks { accept_loss: true, .. } = change
-            && let Ok(info) = client.info()
-            && !info.unreadable.is_empty()
-        {
+        let leaves_damage = matches!(change, TopologyChange::RemoveDisks { accept_loss: true, .. })
+            || self.wait && !moves.recoded.is_empty();
+        let unreadable = if leaves_damage { client.info()?.unreadable } else { Vec::new() };
+        if !unreadable.is_empty() {
             writeln!(out, "these objects cannot be read (`bucketsctl verify` names all):")?;
-            info.unreadable.iter().try_for_each(|object| writeln!(out, "  {object}"))?;
+            unreadable.iter().try_for_each(|object| writeln!(out, "  {object}"))?;
         }
         match (self.dry_run, self.wait) {
             (true, _) => writeln!(
@@ -126,6 +126,9 @@ impl ChangeArgs {
                 "nothing was changed; to apply the change, repeat the command without --dry-run"
             )?,
             (false, true) if moves.recoded.is_empty() => writeln!(out, "done: all moves are finished")?,
+            (false, true) if !unreadable.is_empty() => {
+                writeln!(out, "done: all readable objects have the new code")?
+            }
             (false, true) => writeln!(out, "done: all objects have the new code")?,
             (false, false) if moves.moves.is_empty() && moves.recoded.is_empty() => writeln!(out, "done")?,
             (false, false) => {

@@ -171,7 +171,7 @@ pub(super) fn of_failing_work(info: &ServerInfo, failing: &FailingWork) -> Conce
     if work == work::RECODE_DAMAGED {
         let revert = revert_recoding(info).map_or_else(String::new, |revert| format!("; {revert}"));
         let detail = format!(
-            "these objects cannot be read, so they keep the old code: {error}. All others get the new code. Upload them again, or delete them and the snapshots that have them; \
+            "these objects cannot be read, so they keep the old code: {error}. All others get the new code. Restore them from a backup, upload them again, or delete them and the snapshots that have them; \
              `bucketsctl verify` names all{revert}"
         );
         return waits("the change of the erasure code waits for damaged objects", detail);

@@ -55,6 +55,30 @@ fn what_a_set_could_read_before_an_operation_is_readable_after_it() {
     sweep(0..10, |seed| run(seed, &deployments));
 }
 
+/// A damaged version may be locked for years, so that it can be neither overwritten nor deleted.
+#[test]
+fn a_change_to_a_code_with_enough_chunks_ends_although_the_damaged_versions_stay() {
+    let code = |k, m| Coding::new(k, m).unwrap();
+    sweep(0..8, |seed| {
+        let world =
+            World::damaged(seed, &[(1, Coding::SINGLE), (1, code(2, 1)), (3, code(2, 1)), (1, code(3, 1))]);
+        world.read_after_damage();
+        world.recode_on_more_disks();
+        if world.one_in(2) {
+            world.simulation.run_for(Duration::from_millis(world.below(30_000) as u64));
+            world.cut_power();
+            world.start();
+        }
+        assert!(world.wait_for_operations(END_TIMEOUT));
+        world.restart();
+        world.check_readable();
+        world.check_verify();
+        world.end_read_errors();
+        world.mend_versions();
+        world.check_that_operations_end();
+    });
+}
+
 /// Runs one seed on one of the `deployments`, each of which is a number of nodes and an erasure code.
 fn run(seed: u64, deployments: &[(usize, Coding)]) {
     let world = World::damaged(seed, deployments);

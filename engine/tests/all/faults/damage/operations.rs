@@ -238,6 +238,13 @@ impl World {
         self.change(Change::Recode { set: None, coding });
     }
 
+    /// Changes to 2+2, with so many disks that some chunks do not stay on their disks.
+    pub(super) fn recode_on_more_disks(&self) {
+        self.add_disks(0, 4 + self.below(3) - self.active_disks().1.len());
+        assert!(self.wait_for_operations(super::END_TIMEOUT));
+        assert!(self.change(Change::Recode { set: None, coding: Coding::new(2, 2).unwrap() }));
+    }
+
     fn move_to_tier(&self) {
         let added = self.with_store(async |store, _| store.add_tier("COLD", Cloud::access()).await.map(drop));
         self.note(format!("a tier is added: {added:?}"));

@@ -87,15 +87,16 @@ impl View {
 
     /// Scans all rows from `start` on. Unlike `scan`, it does not fail on undecided keys (whose last change
     /// might be uncommitted), but returns them as they are in the index. The returned `bool` is true if the
-    /// view has any undecided keys.
+    /// scanned range has any undecided keys.
     pub fn scan_shown(&self, start: Bytes) -> (ViewScan, bool) {
         self.scan_shown_to(start, Bound::Unbounded)
     }
 
     /// Like [`View::scan_shown`], but stops at `end`.
     pub fn scan_shown_to(&self, start: Bytes, end: Bound<Bytes>) -> (ViewScan, bool) {
-        let rows = self.index.scan(Bound::Included(start), end);
-        (ViewScan { disk: self.disk, rows, is_undecided: false }, self.undecided.is_some())
+        let scan = self.scan(Bound::Included(start), end);
+        let has_undecided = scan.is_undecided;
+        (ViewScan { is_undecided: false, ..scan }, has_undecided)
     }
 }
 

@@ -65,19 +65,10 @@ impl Store {
         })
     }
 
-    /// Returns all buckets, sorted by name. Some may be missing while the root group has no majority.
-    pub async fn buckets(&self) -> Result<Vec<Arc<BucketInfo>>, ObjectError> {
-        self.core.check_root()?;
-        self.core.refresh_root().await?;
-        let root = self.core.root.state.load();
-        Ok(root.buckets.values().map(|record| record.info.clone()).collect())
-    }
-
     /// Returns the bucket with this id, or `None` if there is none. Fails if this node cannot determine
     /// whether the bucket exists.
     pub async fn bucket_with_id(&self, id: BucketId) -> Result<Option<Arc<BucketInfo>>, ObjectError> {
-        self.core.check_root()?;
-        self.core.refresh_root().await?;
+        self.refresh().await?;
         let root = self.core.root.state.load();
         match root.buckets.values().find(|record| record.info.id == id) {
             None if root.is_partial => Err(unknown_bucket()),

@@ -319,11 +319,6 @@ impl Store {
         })
     }
 
-    /// All buckets that this node knows. Sends no requests.
-    pub fn cached_buckets(&self) -> Vec<Arc<BucketInfo>> {
-        self.core.root.state.load().buckets.values().map(|record| record.info.clone()).collect()
-    }
-
     /// Returns whether this is the only node, and its disks have been idle for `times::DISKS_REST_AFTER`.
     pub fn do_disks_rest(&self) -> bool {
         self.core.do_disks_rest()

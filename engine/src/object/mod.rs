@@ -15,6 +15,7 @@ mod forks;
 mod gateway;
 pub mod get;
 mod invariants;
+pub mod known_buckets;
 mod lazy_commit;
 pub mod lifecycle_preview;
 mod links;

@@ -1,9 +1,11 @@
 //! Half of the disks are permanently lost. An operator declares them lost, and the deployment continues.
 
-use super::{counters, run, run_fixed, run_nodes, run_partition, wait_until_complete, with_bucket};
+use super::{
+    counters, run, run_fixed, run_nodes, run_partition, wait_until, wait_until_complete, with_bucket,
+};
 use crate::model::nodes::{Nodes, PORT, Plan};
 use crate::model::{BUCKET, Content, HEAL_AFTER, check_content, put, read, upload};
-use buckets_engine::api::{ObjectError, WriteCondition};
+use buckets_engine::api::{BucketInfo, IdentityChange, ObjectError, WriteCondition};
 use buckets_engine::object::store::Store;
 use buckets_engine::report::HealDelay;
 use buckets_env::sim::{DiskFaults, Simulation, sweep};
@@ -15,6 +17,7 @@ use buckets_ring::topology::{FailureDomain, Partition, Throttle, TopologyJson};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 const OBJECTS: u64 = 24;
@@ -154,29 +157,75 @@ fn half_of_the_disks_can_be_replaced_without_loss() {
     });
 }
 
-/// Two nodes fail while a bucket is created, and the other two nodes restart.
+/// Two nodes fail while the root group commits `change`, and the other two nodes restart. Returns the store of
+/// a remaining node, and the failed nodes.
+async fn leave_undecided(
+    nodes: &Nodes,
+    env: &Env,
+    change: impl AsyncFnOnce(&Store) -> Result<(), ObjectError>,
+) -> (Store, [usize; 2]) {
+    let map = nodes.life(0).unwrap().map;
+    let preferred = map.voters(GroupId::ROOT).next().unwrap();
+    let leader = usize::from(map.core_of(preferred).unwrap().node);
+    // Wait until the preferred leader leads.
+    env.sleep(Duration::from_secs(10)).await;
+    let store = nodes.store(env, leader, 0).await;
+    let [lost, also_lost, left] = [1, 2, 3].map(|next| (leader + next) % 4);
+    nodes.crash(lost);
+    nodes.crash(also_lost);
+    assert!(change(&store).await.is_err());
+    for node in [leader, left] {
+        nodes.crash(node);
+        nodes.start(node);
+    }
+    (nodes.store(env, leader, 0).await, [lost, also_lost])
+}
+
+fn names(buckets: Vec<Arc<BucketInfo>>) -> Vec<String> {
+    buckets.iter().map(|bucket| bucket.name.clone()).collect()
+}
+
 #[test]
 fn without_a_majority_no_bucket_is_taken_for_removed() {
     sweep(0..3, |seed| {
         run(seed, four_nodes(), async |_, nodes, env| {
             with_bucket(nodes, &env).await;
-            let map = nodes.life(0).unwrap().map;
-            let preferred = map.voters(GroupId::ROOT).next().unwrap();
-            let leader = usize::from(map.core_of(preferred).unwrap().node);
-            // Wait until the preferred leader leads.
-            env.sleep(Duration::from_secs(10)).await;
-            let store = nodes.store(&env, leader, 0).await;
-            let [lost, also_lost, left] = [1, 2, 3].map(|next| (leader + next) % 4);
-            nodes.crash(lost);
-            nodes.crash(also_lost);
-            assert!(store.create_bucket("new", "here").await.is_err());
-            for node in [leader, left] {
-                nodes.crash(node);
-                nodes.start(node);
-            }
-            let store = nodes.store(&env, leader, 0).await;
+            let create = async |store: &Store| store.create_bucket("new", "here").await;
+            let (store, lost) = leave_undecided(nodes, &env, create).await;
             let found = store.bucket_with_id(BucketId::from_random([7; 16])).await;
             assert!(matches!(found, Err(ObjectError::Unavailable(_))), "{found:?}");
+            let listed = store.buckets().await.map(names);
+            assert!(matches!(listed, Err(ObjectError::Unavailable(_))), "{listed:?}");
+            store.refresh().await.unwrap();
+            assert_eq!(names(store.known_buckets().possibly_incomplete()), [BUCKET]);
+
+            for node in lost {
+                nodes.start(node);
+            }
+            wait_until(&env, "the list is complete", async || store.buckets().await.is_ok()).await;
+            let exists = store.bucket("new").await.is_ok();
+            assert_eq!(store.buckets().await.unwrap().len(), 1 + usize::from(exists));
+        });
+    });
+}
+
+/// Clients cause such changes all the time, and an operator needs the list for a last backup.
+#[test]
+fn without_a_majority_an_undecided_last_use_keeps_the_list_of_buckets_complete() {
+    sweep(0..3, |seed| {
+        run(seed, four_nodes(), async |_, nodes, env| {
+            let name = "key/default/alice".to_owned();
+            let record = IdentityChange {
+                name: name.clone(),
+                present: None,
+                next: Some("{}".into()),
+                needs_no_buckets_of: None,
+            };
+            with_bucket(nodes, &env).await.change_identities(vec![record]).await.unwrap();
+            let uses = [(name, env.unix_millis())];
+            let record_use = async |store: &Store| store.record_last_uses(&uses).await;
+            let (store, _) = leave_undecided(nodes, &env, record_use).await;
+            assert_eq!(store.buckets().await.map(names), Ok(vec![BUCKET.to_owned()]));
         });
     });
 }

@@ -90,9 +90,8 @@ async fn change(call: &Call<'_>, request: BatchRequest) -> AdminResult<BatchJobS
         }
     };
     let action = if to == BatchState::Running { Action::StartBatchJob } else { Action::CancelBatchJob };
-    // Listing the buckets also fetches the newest job records, which is needed because another node may have
-    // just added the job.
-    call.store.buckets().await?;
+    // Another node may have just added the job.
+    call.store.refresh().await?;
     let no_such_job = || missing(format!("There is no batch job {job}."));
     let Some(known) = list(call).into_iter().find(|known| known.id == job) else {
         check_deployment(call, action)?;

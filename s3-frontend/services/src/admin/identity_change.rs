@@ -42,8 +42,7 @@ where
     E: From<ObjectError> + From<S3Error>,
 {
     if call.caller.is_some() {
-        // Listing the buckets also fetches the newest identity records.
-        Box::pin(call.store.buckets()).await?;
+        Box::pin(call.store.refresh()).await?;
     }
     Ok(call.with_newest_caller()?)
 }

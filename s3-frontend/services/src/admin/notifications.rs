@@ -101,8 +101,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
 
 /// Returns the stored target with this name, after fetching the newest records from the root group.
 pub(super) async fn newest(call: &Call<'_>, name: &str) -> AdminResult<Option<StoredTarget>> {
-    // Listing the buckets also fetches the newest target records.
-    call.store.buckets().await?;
+    call.store.refresh().await?;
     Ok(StoredTarget::find(call, name))
 }
 

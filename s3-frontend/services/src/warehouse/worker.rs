@@ -47,8 +47,13 @@ async fn maintain_all(shared: &Shared, copied: &BTreeMap<BucketId, ETag>) -> BTr
     if catalogs.is_empty() {
         return BTreeMap::new();
     }
-    let buckets: BTreeMap<BucketId, Arc<BucketInfo>> =
-        shared.store.cached_buckets().into_iter().map(|bucket| (bucket.id, bucket)).collect();
+    let buckets: BTreeMap<BucketId, Arc<BucketInfo>> = shared
+        .store
+        .known_buckets()
+        .possibly_incomplete()
+        .into_iter()
+        .map(|bucket| (bucket.id, bucket))
+        .collect();
     let maintain = async |ListedCatalog { bucket: id, etag, .. }| {
         let result = match buckets.get(&id) {
             Some(_) if copied.get(&id) == Some(&etag) => Ok(()),

@@ -174,7 +174,9 @@ impl QuotaUsages {
 pub(crate) async fn usage_of_holders(store: Store) -> Result<HashMap<QuotaHolder, Usage>, ObjectError> {
     let usages = store.usage_of_all().await?;
     let mut holders = HashMap::<_, Usage>::new();
-    let counted = stream::iter(store.buckets().await?).map(async |bucket| {
+    store.refresh().await?;
+    // The quotas of users and accounts stay in force with the usage of the buckets that are known.
+    let counted = stream::iter(store.known_buckets().possibly_incomplete()).map(async |bucket| {
         let usage = usages.get(&bucket.id).copied().unwrap_or_default();
         // If the snapshots of one bucket cannot be counted, they are left out, so that the totals of all
         // users and accounts are still available.

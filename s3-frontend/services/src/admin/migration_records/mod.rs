@@ -127,7 +127,7 @@ pub(super) async fn list_known(call: &Call<'_>) -> BTreeMap<String, MigrationRec
     if named(&records, OF_BUCKETS).next().is_none() {
         return shown;
     }
-    for bucket in call.store.cached_buckets() {
+    for bucket in call.store.known_buckets().possibly_incomplete() {
         if let Ok(Some(record)) = stored(&records, &bucket)
             && call.is_admin_on(Action::ListTier, &bucket.name).await.unwrap_or(false)
         {
@@ -262,7 +262,8 @@ async fn store(
 
 /// Removes the records of the buckets that the root group confirms to be deleted.
 async fn remove_orphans(call: &Call<'_>, records: &Records) -> Result<(), ObjectError> {
-    let known: BTreeSet<BucketId> = call.store.cached_buckets().iter().map(|bucket| bucket.id).collect();
+    let known: BTreeSet<BucketId> =
+        call.store.known_buckets().possibly_incomplete().iter().map(|bucket| bucket.id).collect();
     let mut removals = Vec::new();
     for (name, _) in named(records, OF_BUCKETS) {
         if let Some(id) = name.split('/').nth(2).and_then(|id| id.parse().ok()).map(BucketId)

@@ -26,7 +26,8 @@ def test_disks_are_formatted_replaced_and_added_with_a_fast_device():
         command = ["format", "--disks", node.pattern, "--ec", "2+2", "--small-disks", "--fast-device", fast]
         assert "is no directory" in run("bucketsctl", *command).stderr and not os.listdir(node.disks[0])
         fast.mkdir()
-        assert "there is no redundancy" in run("bucketsctl", *command, check=True).stdout
+        assert "--fast-device-is-mirrored" in run("bucketsctl", *command).stderr and not os.listdir(fast)
+        run("bucketsctl", *command, "--fast-device-is-mirrored", check=True)
         s3 = node.start().client(retries=3)
         s3.create_bucket(Bucket="kept")
         s3.put_object(Bucket="kept", Key="object", Body=BODY)
@@ -60,8 +61,10 @@ def test_the_server_command_formats_with_a_fast_device_and_needs_the_flag_only_o
     with Server("disk{1...4}") as node:
         (fast := node.directory / "ssd").mkdir()
         node.arguments = ["--fast-device", fast]
+        assert "--fast-device-is-mirrored" in node.refused("bucketsd", *node.command())
+        node.arguments.append("--fast-device-is-mirrored")
         node.start().store_encrypted()
-        assert node.terminate() == 0 and "there is no redundancy" in node.log()
+        assert node.terminate() == 0
         assert json.loads((node.disks[0] / ".buckets.sys/format.json").read_text())["fastDevice"] == str(fast)
         node.arguments = []
         assert node.start().has_encrypted()

@@ -367,7 +367,7 @@ def test_a_bad_sector_of_a_pack_costs_only_the_bodies_in_it(stopped):
 def test_an_old_copy_of_the_fast_device_has_nothing_whole():
     with Server("data") as node:
         (fast := node.directory / "ssd").mkdir()
-        node.arguments = ["--fast-device", fast]
+        node.arguments = ["--fast-device", fast, "--fast-device-is-mirrored"]
         node.start().store_encrypted()
         node.terminate()
         subprocess.run(["cp", "-a", fast, old := node.directory / "old"], check=True)

@@ -37,6 +37,9 @@ pub(super) struct FormatArgs {
     /// Directory on an SSD for the logs and indexes of the disks; if the SSD is lost, the disks are lost, too
     #[arg(long, value_name = "DIR")]
     fast_device: Option<PathBuf>,
+    /// Use the fast device although it serves more disks than may fail, because it is a mirror (RAID 1)
+    #[arg(long)]
+    fast_device_is_mirrored: bool,
     /// When to flush writes: always, or background, which acknowledges writes before they are flushed. Use
     /// background only for data that can be recreated, because a power failure can lose or damage anything
     /// [default: BUCKETS_FLUSH, or always]
@@ -112,6 +115,7 @@ fn format_local(
         sizes: if args.small_disks { DiskSizes::Dev } else { DiskSizes::Full },
     };
     let plan = format::plan(&request)?.with_fast_device(args.fast_device.as_deref(), args.force)?;
+    plan.check_redundancy(args.fast_device_is_mirrored)?;
     let mut report = report(&plan, coding, request.block_checksum, None);
     format::execute(plan)?;
     flush_mode::record(flush, &request.disks).map_err(CtlError::Other)?;
@@ -132,6 +136,7 @@ fn format_node(args: &FormatArgs, path: &Path, out: &mut Output<'_>) -> Result<E
     let node = cluster.own_node(args.node.as_deref())?;
     let plan = plan_cluster(&ClusterFormatRequest { cluster: &cluster, node: &node, force: args.force })?;
     let plan = plan.with_fast_device(args.fast_device.as_deref(), args.force)?;
+    plan.check_redundancy(args.fast_device_is_mirrored)?;
     plan.check_level(plan.topology.level)?;
     let mut report = report(&plan, cluster.coding, cluster.block_checksum, Some(&node));
     report.warnings.extend(cluster.exposure());

@@ -94,6 +94,7 @@ impl Directories {
             }
         };
         let plan = plan.with_fast_device(fast_device.as_deref(), force)?;
+        plan.check_redundancy(fast.fast_device_is_mirrored)?;
         plan.fast_device_warnings().into_iter().for_each(tell);
         Ok(Directories { plan, cluster })
     }

@@ -85,12 +85,15 @@ pub(super) struct FastDeviceArgs {
     /// lost, too [default: `fast_device` of --config]
     #[arg(long, value_name = "DIR")]
     fast_device: Option<PathBuf>,
+    /// Use the fast device although it serves more disks than may fail, because it is a mirror (RAID 1)
+    #[arg(long)]
+    pub(super) fast_device_is_mirrored: bool,
 }
 
 impl FastDeviceArgs {
     /// Returns the fast device's directory from `--fast-device`, or else from the configuration file.
-    pub(super) fn resolve(self, own: &OwnDisksArgs) -> Result<Option<PathBuf>, CtlError> {
-        match (self.fast_device, own.config_path()) {
+    pub(super) fn resolve(&self, own: &OwnDisksArgs) -> Result<Option<PathBuf>, CtlError> {
+        match (self.fast_device.clone(), own.config_path()) {
             (None, Some(config)) => Ok(ConfigFile::load(&config)?.fast_device),
             (folder, _) => Ok(folder),
         }

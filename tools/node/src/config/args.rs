@@ -162,6 +162,10 @@ pub struct DaemonArgs {
     /// mounted; needed for one start only
     #[arg(long)]
     pub format_unmounted: bool,
+    /// Use the fast device although it serves more disks than may fail, because it is a mirror (RAID 1); needed
+    /// for the first start only
+    #[arg(long)]
+    pub fast_device_is_mirrored: bool,
     /// Serve SFTP, with MinIO's keys such as address=:8022 and ssh-private-key=FILE; may be repeated: see docs/reference/sftp.md
     #[arg(long, value_name = "KEY=VALUE")]
     pub sftp: Vec<String>,

@@ -178,6 +178,8 @@ pub struct NodeConfig {
     pub is_server: bool,
     /// Whether a first start formats its folders even if their disks seem not to be mounted.
     pub formats_unmounted: bool,
+    /// Whether a first start may let all data depend on the fast device.
+    pub is_fast_device_mirrored: bool,
 }
 
 /// HTTPS for S3 clients.
@@ -414,6 +416,7 @@ impl NodeArgs {
             minio_volume: None,
             is_server: false,
             formats_unmounted: false,
+            is_fast_device_mirrored: false,
         })
     }
 }

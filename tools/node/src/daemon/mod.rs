@@ -204,6 +204,7 @@ pub fn run_daemon(args: DaemonArgs, plan: Plan) -> Result<(), DaemonError> {
     let flush = flush_mode::wanted(args.flush, flush, env).map_err(DaemonError::Setup)?;
     let mut config = args.node.resolve_with(file, env)?;
     config.formats_unmounted = args.format_unmounted;
+    config.is_fast_device_mirrored = args.fast_device_is_mirrored;
     minio_cli::apply_without_server(&Environment::load(&env)?, &variable_names(), &mut config)?;
     run_node(config, flush, admits_empty_disks, sftp, None, plan)
 }

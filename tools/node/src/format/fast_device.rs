@@ -149,32 +149,43 @@ impl FormatPlan {
                 folder.display()
             ));
         }
-        if self.depends_on(folder) {
-            warnings.push(format!(
-                "if the fast device {} fails, all its disks are lost; if these disks hold more chunks of \
-                 an object than the object has parity chunks, there is no redundancy: use a mirror (RAID \
-                 1), or more nodes",
-                folder.display()
-            ));
-        }
         warnings
     }
 
-    /// Returns whether a failure of this fast device would lose data: some partition has more chunks on the
-    /// disks that use the device than it has parity chunks.
-    fn depends_on(&self, folder: &Path) -> bool {
+    /// Fails if the plan makes the loss of its fast device a loss of data that parity chunks should prevent, unless
+    /// the operator has said that the device `is_mirrored`.
+    pub fn check_redundancy(&self, is_mirrored: bool) -> Result<(), FormatDisksError> {
+        match &self.fast_device {
+            Some(folder) if !is_mirrored && self.begins_to_depend_on(folder) => Err(FormatDisksError::FastDevice {
+                folder: folder.clone(),
+                what: "would serve more disks than may fail, so its failure would lose data; use a mirror (RAID 1) and add \
+                       --fast-device-is-mirrored, or use more nodes".to_owned(),
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether only the disks of this plan make a failure of the fast device lose data: some partition
+    /// then has more chunks on the disks that use the device than it has parity chunks.
+    fn begins_to_depend_on(&self, folder: &Path) -> bool {
+        let former: BTreeSet<u16> = self.other_users_of(folder).map(|disk| disk.number).collect();
         let known = self.topology.disks().map(|(.., disk)| disk);
-        let users = known.filter(|disk| self.formats(&disk.endpoint)).chain(self.other_users_of(folder));
-        let users: BTreeSet<u16> = users.map(|disk| disk.number).collect();
+        let new = known.filter(|disk| self.formats(&disk.endpoint)).map(|disk| disk.number);
+        let users: BTreeSet<u16> = new.chain(former.iter().copied()).collect();
         // The partitions of newly added disks are not known yet. On a single node, assume the worst case: all
         // added disks hold chunks of the same partition.
         let is_added = |disk: &&PlannedDisk| disk.format.sets.is_empty() && disk.format.replaces.is_none();
         let has_one_node =
             self.topology.disks().all(|(.., disk)| disk.endpoint.node() == self.disks[0].endpoint.node());
         let added = if has_one_node { self.disks.iter().filter(is_added).count() } else { 0 };
-        self.topology.partitions.iter().flat_map(|partition| partition.layouts()).any(|(coding, places)| {
-            places.iter().filter(|place| users.contains(&place.disk)).count() + added
-                > usize::from(coding.m())
-        })
+        let loses_data = |users: &BTreeSet<u16>, added: usize| {
+            self.topology.partitions.iter().flat_map(|partition| partition.layouts()).any(
+                |(coding, places)| {
+                    let lost = places.iter().filter(|place| users.contains(&place.disk)).count() + added;
+                    coding.m() > 0 && lost > usize::from(coding.m())
+                },
+            )
+        };
+        loses_data(&users, added) && !loses_data(&former, 0)
     }
 }

@@ -93,7 +93,7 @@ pub(super) fn format_local(
         write_secret(&first_start_mark(folder), &plan.topology.deployment.to_string())
             .map_err(|error| not_written(folder, error))?;
     }
-    execute(plan, config.fast_device.as_deref())?;
+    execute(plan, config)?;
     if minio == MinioData::Serve {
         minio_volume::record(folders)?;
     }
@@ -139,7 +139,7 @@ pub(super) fn format_node(
     let mut cluster = ClusterFile::parse(&path, &text)?;
     cluster.disk_sizes = DiskSizes::OnDemand;
     let request = ClusterFormatRequest { cluster: &cluster, node, force: config.formats_unmounted };
-    execute(of_empty_folders(plan_cluster(&request))?, config.fast_device.as_deref())?;
+    execute(of_empty_folders(plan_cluster(&request))?, config)?;
     key_files::store(&folders, CLUSTER_FILE, &text)
 }
 
@@ -228,8 +228,9 @@ fn of_empty_folders(plan: Result<FormatPlan, FormatDisksError>) -> Result<Format
     }
 }
 
-fn execute(plan: FormatPlan, fast_device: Option<&Path>) -> Result<(), ServerError> {
-    let plan = plan.with_fast_device(fast_device, false)?;
+fn execute(plan: FormatPlan, config: &NodeConfig) -> Result<(), ServerError> {
+    let plan = plan.with_fast_device(config.fast_device.as_deref(), false)?;
+    plan.check_redundancy(config.is_fast_device_mirrored)?;
     for warning in plan.fast_device_warnings() {
         tracing::warn!("{warning}");
     }

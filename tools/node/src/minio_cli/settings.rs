@@ -104,6 +104,7 @@ impl Server {
             args.daemon.node.complete(file, (Vec::new(), None), |name| environment.of_process(name))?;
         config.is_server = true;
         config.formats_unmounted = args.daemon.format_unmounted;
+        config.is_fast_device_mirrored = args.daemon.fast_device_is_mirrored;
         let mut layout = Layout::parse(&patterns, config.listen.port(), args.node_port_offset, environment)?;
         cluster_domain::keep_stored(&mut layout);
         let has_own_keys = [ACCESS_KEY_VARIABLE, SECRET_KEY_VARIABLE]

@@ -1,5 +1,5 @@
-//! Reads CSV records. Empty lines and comments are not records. If a record has too few fields, the remaining
-//! fields have the value `MISSING`, or null in the MinIO dialect.
+//! Reads CSV records. Empty lines, lines of only spaces and tabs, and comments are not records. If a record has
+//! too few fields, the remaining fields have the value `MISSING`, or null in the MinIO dialect.
 
 mod parser;
 mod split;
@@ -204,7 +204,9 @@ impl Reader {
         let Some(end) = splitter.split(input, self.columns.fields_needed, &mut self.delimiters) else {
             return Ok(None);
         };
-        if self.drops_record {
+        let is_blank = splitter.is_blank(&input[..end]);
+        if self.drops_record || is_blank {
+            self.number -= u64::from(is_blank);
             run.spend(WORK_OF_LINE);
             return Ok(Some(end + 1));
         }
@@ -263,7 +265,10 @@ impl Reader {
 
     fn add(&mut self, run: &mut Run) -> Result<()> {
         self.place = Place::BetweenRecords;
-        if self.drops_record {
+        let is_blank = self.parser.is_blank();
+        if self.drops_record || is_blank {
+            self.number -= u64::from(is_blank);
+            self.header_text.clear();
             run.spend(WORK_OF_LINE);
             return Ok(());
         }

@@ -33,6 +33,8 @@ READABLE = {
     "no final line feed": (CLEAN[:-1], CSV),
     "no final line feed after a quote": (CLEAN.replace("7\n", '"7"'), CSV),
     "empty lines": ("\n" + CLEAN.replace("\n", "\n\r\n"), CSV),
+    "lines of spaces": ("  \n" + CLEAN.replace("\n", "\n \t \n") + " ", CSV),
+    "lines of spaces between long delimiters": (" ~|" + CLEAN.replace("\n", "~|  ~|"), csv_with(RecordDelimiter="~|")),
     "semicolons": (CLEAN.replace(",", ";"), csv_with(FieldDelimiter=";")),
     "tabs": (CLEAN.replace(",", "\t"), csv_with(FieldDelimiter="\t")),
     "all quoted": ("".join('"' + line.replace(",", '","') + '"\n' for line in CLEAN.splitlines()), CSV),

@@ -70,6 +70,8 @@ UNREADABLE_FOR_MINIO = {
     "byte order mark before a quote",
     "CR",
     "empty lines",
+    "lines of spaces",
+    "lines of spaces between long delimiters",
     "comments",
     "other comments",
     "capital header",

@@ -51,6 +51,8 @@ pub(super) struct Parser {
     /// The length of the prefix of `bytes` that belongs to earlier fields or was quoted, and so is never
     /// trimmed.
     kept: usize,
+    /// Whether the record has a quoted field.
+    has_quotes: bool,
     /// The concatenated fields without their quotes. `ends` contains the end offset of each field.
     pub(super) bytes: Vec<u8>,
     pub(super) ends: Vec<usize>,
@@ -73,6 +75,7 @@ impl Parser {
             state: State::FieldStart,
             bare_quote: None,
             kept: 0,
+            has_quotes: false,
             bytes: Vec::new(),
             ends: Vec::new(),
         }
@@ -82,6 +85,12 @@ impl Parser {
         self.bytes.clear();
         self.ends.clear();
         self.kept = 0;
+        self.has_quotes = false;
+    }
+
+    /// Whether the record that has been read is a line of only spaces and tabs, without delimiters and quotes.
+    pub(super) fn is_blank(&self) -> bool {
+        self.ends.len() == 1 && !self.has_quotes && self.bytes.iter().all(|byte| matches!(byte, b' ' | b'\t'))
     }
 
     /// Parses the text and markers that begin within the first `decidable` bytes of `input`, stopping at the
@@ -162,6 +171,7 @@ impl Parser {
     fn read_unquoted(&mut self, rest: &[u8], decidable: usize) -> usize {
         match (self.state, leading(&self.signs.quote, rest)) {
             (State::FieldStart, Some(length)) => {
+                self.has_quotes = true;
                 self.state = State::Quoted;
                 length
             }

@@ -44,6 +44,13 @@ impl Splitter {
         Some(end)
     }
 
+    /// Whether `line` has only spaces and tabs, none of which is the field delimiter or the quote.
+    #[inline]
+    pub(super) fn is_blank(self, line: &[u8]) -> bool {
+        let is_sign = |byte: u8| byte == self.field_delimiter || Some(byte) == self.quote;
+        line.iter().all(|byte| matches!(byte, b' ' | b'\t') && !is_sign(*byte))
+    }
+
     /// Splits a record that contains quotes. Returns `None` at an escape character or at text after a closing
     /// quote, which need the parser.
     fn split_quoted(self, input: &[u8], quote: u8, ends: &mut Vec<usize>) -> Option<usize> {

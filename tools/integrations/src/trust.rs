@@ -22,6 +22,10 @@ use std::time::{Duration, Instant};
 /// A TLS handshake rereads the CAs if the cached ones are older than this.
 const TIME_TO_LIVE: Duration = Duration::from_secs(3);
 
+/// If `SSL_CERT_FILE` has more certificates than this, the file is taken for a bundle of public CAs. Such
+/// bundles have over a hundred certificates.
+const OWN_CAS_MAX: usize = 16;
+
 /// The CA files and folders added by `trust_certificates`. Like the machine's own CAs, they apply to the
 /// whole process.
 static ADDED: OnceLock<Mutex<Vec<CaSource>>> = OnceLock::new();
@@ -54,17 +58,17 @@ pub(crate) fn client_config(more: Option<CaFile>) -> Result<ClientConfig, Error>
     verifying_config(more, HostName::Checked)
 }
 
-/// Like [`client_config`], but a certificate from one of the added CAs may be for any host. A certificate
-/// from one of the machine's CAs must still name the host, because anybody can obtain such a certificate for
-/// some host.
+/// Like [`client_config`], but a certificate from one of the operator's own CAs may be for any host. These are
+/// the added CAs, and those of a short `SSL_CERT_FILE`. A certificate from a public CA must still name the
+/// host, because anybody can obtain such a certificate for some host.
 pub(crate) fn client_config_for_any_host() -> Result<ClientConfig, Error> {
-    verifying_config(None, HostName::IgnoredForAddedCas)
+    verifying_config(None, HostName::IgnoredForOwnCas)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum HostName {
     Checked,
-    IgnoredForAddedCas,
+    IgnoredForOwnCas,
 }
 
 fn verifying_config(more: Option<CaFile>, host_name: HostName) -> Result<ClientConfig, Error> {
@@ -152,7 +156,8 @@ struct Cache {
 #[derive(Debug)]
 struct Trusted {
     verifier: Verifier,
-    added: Certificates,
+    /// The certificates that the operator has chosen, as opposed to the public CAs.
+    own: Certificates,
     read_at: Instant,
 }
 
@@ -164,10 +169,14 @@ impl RenewingVerifier {
         {
             return Ok(trusted.clone());
         }
-        let added = added();
-        let roots = cache.files.iter_mut().flat_map(CaFile::current).chain(added.clone());
-        let verifier = Verifier::new_with_extra_roots(roots, self.provider.clone())?;
-        Ok(cache.trusted.insert(Arc::new(Trusted { verifier, added, read_at: Instant::now() })).clone())
+        let mut own = added();
+        let of_files = Vec::from_iter(cache.files.iter_mut().flat_map(CaFile::current));
+        let verifier =
+            Verifier::new_with_extra_roots(of_files.iter().chain(&own).cloned(), self.provider.clone())?;
+        if self.host_name == HostName::IgnoredForOwnCas && of_files.len() <= OWN_CAS_MAX {
+            own.extend(of_files);
+        }
+        Ok(cache.trusted.insert(Arc::new(Trusted { verifier, own, read_at: Instant::now() })).clone())
     }
 }
 
@@ -181,9 +190,9 @@ impl ServerCertVerifier for RenewingVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let trusted = self.trusted()?;
-        if self.host_name == HostName::IgnoredForAddedCas {
+        if self.host_name == HostName::IgnoredForOwnCas {
             let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(trusted.added.iter().cloned());
+            roots.add_parsable_certificates(trusted.own.iter().cloned());
             let parsed = ParsedCertificate::try_from(certificate)?;
             let algorithms = self.provider.signature_verification_algorithms.all;
             if verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, algorithms)
@@ -197,7 +206,7 @@ impl ServerCertVerifier for RenewingVerifier {
             // has already checked the validity period when it returns this error.
             Err(Error::InvalidCertificate(CertificateError::Other(why)))
                 if format!("{why:?}").contains("CaUsedAsEndEntity")
-                    && trusted.added.iter().any(|known| known[..] == certificate[..]) =>
+                    && trusted.own.iter().any(|known| known[..] == certificate[..]) =>
             {
                 if self.host_name == HostName::Checked {
                     verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;

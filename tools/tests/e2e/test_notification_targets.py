@@ -193,7 +193,7 @@ def test_each_refusal_says_what_to_do(node, hook):
         ("reset it compression", "MINIO_COMPRESSION_ENABLE"),
         (f"set it notify_nsq:x nsqd_address={host}", "use notify_webhook"),
         (f"set it notify_redis:x address={host} key=a format=journal", "namespace or access"),
-        (f"set it notify_mqtt:x broker=tcp://ann:hidden@{host} topic=a", "tcp://HOST:PORT"),
+        (f"set it notify_mqtt:x broker=ws://ann:hidden@{host} topic=a", "tcp://HOST:PORT"),
         (f"set it notify_postgres:x connection_string=postgres://ann:hidden@{host} table=a.b", "search_path"),
         (f"set it notify_webhook:x endpoint={url} client_key=own.key", "files of a node"),
         (f"set it notify_amqp:x url=amqps://{host}?keyfile=own.key exchange=a", "files of a node"),

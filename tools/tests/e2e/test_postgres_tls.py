@@ -73,3 +73,15 @@ def test_a_stored_target_keeps_verifying_until_its_mode_changes(tmp_path):
         assert reached(node, store, ["kept"]) == set() and "UnknownIssuer" in targets(node)["kept"]["failure"]
         set_target(node, store, "kept", keys_of(store, ["require"])["require"])
         wait_until(lambda: store.namespace("require"), tell=node.log_tail)
+
+
+@pytest.mark.parametrize(("other_cas", "expected"), [(0, {"verify-ca"}), (16, set())])
+def test_verify_ca_ignores_the_host_for_ssl_cert_file_unless_that_is_a_bundle(tmp_path, other_cas, expected):
+    authority = Authority(tmp_path)
+    store = Postgres(tmp_path, authority)
+    authority.issue(store.package, "DNS:other.test")
+    authorities = [authority, *(Authority(tmp_path, f"other{number}") for number in range(other_cas))]
+    (file := tmp_path / "trusted.pem").write_text("".join(one.pem.read_text() for one in authorities))
+    keys = keys_of(store, ["verify-ca", "verify-full"])
+    with store.run(), Server("data", SSL_CERT_FILE=str(file), **variables(store, keys)) as node:
+        assert reached(node.start(), store, keys) == expected

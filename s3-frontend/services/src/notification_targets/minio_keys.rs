@@ -272,9 +272,11 @@ fn redis_url<K: MinioKeys>(keys: &K) -> Result<String, K::Error> {
 
 fn mqtt_url<K: MinioKeys>(keys: &K) -> Result<String, K::Error> {
     let broker = required(keys, "broker")?;
-    let (scheme, host) = match broker.trim_end_matches('/').split_once("://") {
-        Some(("tcp" | "mqtt", host)) if is_host(host) => ("mqtt", host),
-        Some(("ssl" | "tls" | "tcps" | "mqtts", host)) if is_host(host) => ("mqtts", host),
+    let (scheme, authority) = broker.trim_end_matches('/').split_once("://").unwrap_or_default();
+    let (login, host) = authority.rsplit_once('@').unwrap_or(("", authority));
+    let scheme = match scheme {
+        "tcp" | "mqtt" if is_host(host) => "mqtt",
+        "ssl" | "tls" | "tcps" | "mqtts" if is_host(host) => "mqtts",
         _ => {
             return Err(keys.error(
                 "broker",
@@ -284,7 +286,15 @@ fn mqtt_url<K: MinioKeys>(keys: &K) -> Result<String, K::Error> {
     };
     let topic = escape(&required(keys, "topic")?);
     let quality = keys.text("qos").map(|quality| format!("&qos={}", escape(&quality))).unwrap_or_default();
-    Ok(format!("{scheme}://{}{host}?topic={topic}{quality}", optional_user(keys, "username")))
+    let mut user = optional_user(keys, "username");
+    // As at MinIO, the user name and the password in the URL take precedence over the keys.
+    if !login.is_empty() {
+        user = match login.split_once(':') {
+            Some((name, password)) => user_part(&decoded(name), Some(decoded(password))),
+            None => user_part(&decoded(login), keys.secret("password")),
+        };
+    }
+    Ok(format!("{scheme}://{user}{host}?topic={topic}{quality}"))
 }
 
 fn postgres_url<K: MinioKeys>(keys: &K) -> Result<String, K::Error> {

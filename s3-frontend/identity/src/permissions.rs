@@ -7,8 +7,9 @@ use crate::policy::is_builtin;
 use crate::record::{Group, Permissions, Policy, Role, User, get_of_account, in_account};
 use buckets_policy::{PolicyKind, minio, policy_chars};
 
-/// The maximum number of managed policies that can be attached to a user, group or role.
-const ATTACHED_MAX: usize = 20;
+/// The maximum number of managed policies that can be attached to a user, group or role. MinIO has no limit,
+/// and its users attach one policy for each bucket.
+const ATTACHED_MAX: usize = 500;
 /// The maximum total number of characters in the inline policies of a user, group or role.
 const INLINE_CHARS_MAX: usize = 10_240;
 /// The maximum total bytes of the inline policies of a user, group or role, including white space, because

@@ -9,7 +9,7 @@ use crate::tags::check_identity_tags;
 use std::collections::BTreeMap;
 
 /// The maximum number of groups that a user can belong to.
-const GROUPS_MAX: usize = 100;
+const GROUPS_MAX: usize = 500;
 
 impl Edit<'_> {
     /// Adds a user without any permissions.

@@ -3,12 +3,9 @@
 
 use crate::error::{PolicyError, Problem};
 use crate::statement::PolicyKind;
-use crate::translation_mark::is_translation;
 
 /// The maximum size of a bucket policy in bytes, not counting white space.
 const BUCKET_POLICY_BYTES_MAX: usize = 20 << 10;
-/// The maximum number of characters in a managed policy, not counting white space.
-const MANAGED_POLICY_CHARS_MAX: usize = 6144;
 /// The maximum size of a managed policy in bytes, including white space, because the policy is stored as it
 /// was received. This is enough for a long, deeply indented policy.
 const MANAGED_POLICY_BYTES_MAX: usize = 16 << 10;
@@ -46,14 +43,12 @@ fn check_bucket_policy_size(json: &str) -> Result<(), PolicyError> {
 }
 
 /// Rejects a managed policy that is too long. The code that stores a managed policy must call this function,
-/// because `Document::parse` enforces only the higher limit that applies to inline policies.
+/// because `Document::parse` allows as much white space as in an inline policy.
 pub fn check_managed_policy_size(json: &str) -> Result<(), PolicyError> {
     let chars = policy_chars(json);
-    let too_large = Problem::ManagedPolicyTooLarge(MANAGED_POLICY_CHARS_MAX);
-    // A policy translated from MinIO is exempt from the character limit, because the translation is longer
-    // than what its author wrote.
-    if chars > MANAGED_POLICY_CHARS_MAX && !is_translation(json) {
-        return Err(too_large.expected("at most 6,144 characters", format!("{chars} characters")));
+    let too_large = Problem::ManagedPolicyTooLarge(POLICY_CHARS_MAX);
+    if chars > POLICY_CHARS_MAX {
+        return Err(too_large.expected("at most 10,240 characters", format!("{chars} characters")));
     }
     if json.len() > MANAGED_POLICY_BYTES_MAX {
         return Err(too_large.expected("at most 16 KiB with white space", format!("{} bytes", json.len())));
@@ -91,8 +86,8 @@ mod tests {
     #[test]
     fn limits_are_inclusive() {
         let policy = |chars: usize| format!("{{\"{}\" : 1}}", "x".repeat(chars - 6));
-        assert_eq!(check_managed_policy_size(&policy(MANAGED_POLICY_CHARS_MAX)), Ok(()));
-        assert!(check_managed_policy_size(&policy(MANAGED_POLICY_CHARS_MAX + 1)).is_err());
+        assert_eq!(check_managed_policy_size(&policy(POLICY_CHARS_MAX)), Ok(()));
+        assert!(check_managed_policy_size(&policy(POLICY_CHARS_MAX + 1)).is_err());
         let spaced = |bytes: usize| "{}".to_owned() + &" ".repeat(bytes - 2);
         assert_eq!(check_managed_policy_size(&spaced(MANAGED_POLICY_BYTES_MAX)), Ok(()));
         assert!(check_managed_policy_size(&spaced(MANAGED_POLICY_BYTES_MAX + 1)).is_err());

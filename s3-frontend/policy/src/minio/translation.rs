@@ -51,9 +51,7 @@ pub fn translate_imported<'a>(text: &'a str, kind: PolicyKind<'_>) -> Result<Cow
     let (_, policy) = spelling::read(text)?;
     let meaning = Meaning::Imported { only_unsigned: !statements_of(&policy).all(is_same_when_signed) };
     let Some((translated, _)) = translate_statements(text, kind, meaning)? else { return Ok(text.into()) };
-    let plain = translated.to_string();
-    // The mark exempts a translation from the limit on the length of managed policies.
-    Ok(if fits(&plain, kind) { plain } else { marked(translated, "", kind) }.into())
+    Ok(translated.to_string().into())
 }
 
 /// Whether a statement of a bucket policy is a grant that gives a signed request no more than it gives an

@@ -9,5 +9,6 @@ pub(super) mod object_ranges;
 pub(super) mod receiver;
 pub(super) mod select;
 pub(super) mod tar;
+mod windows_names;
 pub(super) mod zip;
 mod zip_format;

@@ -7,7 +7,8 @@
 //!   directory, the bytes that were sent are not a valid zip file.
 
 use super::receiver::{CheckedObject, Receiver};
-use super::zip_format::{Member, write_end};
+use super::windows_names;
+use super::zip_format::{Blocks, Member, write_end};
 use crate::protocol::s3::error::{Code, S3Result};
 use crate::server::Shared;
 use crate::server::admission::Taken;
@@ -15,6 +16,7 @@ use buckets_engine::api::{BodyBlock, EncryptionScheme, ObjectError};
 use buckets_engine::object::get::BodyStream;
 use buckets_engine::object::store::Store;
 use flate2::Crc;
+use std::borrow::Cow;
 
 /// The memory for entries that one slot of `Shared::archives` stands for. A tar file of 10,000 long keys needs
 /// as much.
@@ -41,6 +43,7 @@ enum LeftOut {
     UnsafeName,
     FolderWithContent,
     NameOfFolder,
+    EncodedNameIsTaken,
     CustomerKey,
     Deleted,
 }
@@ -52,6 +55,9 @@ impl Entry {
             LeftOut::UnsafeName => "its name is not safe as the name of a file",
             LeftOut::FolderWithContent => "it has content, but its name ends with a slash",
             LeftOut::NameOfFolder => "a folder has the same name",
+            LeftOut::EncodedNameIsTaken => {
+                "its name must be encoded for Windows, and another object has that name"
+            }
             LeftOut::CustomerKey => "it is encrypted with a key of the client (SSE-C)",
             LeftOut::Deleted => "it was deleted during the download",
         };
@@ -84,6 +90,7 @@ pub(crate) struct ZipStream {
     body: Option<BodyStream>,
     /// The checksum of the file that is being sent.
     crc: Crc,
+    blocks: Blocks,
     /// The file that names the objects which are left out, if there are any.
     report: Option<Member>,
     /// The number of bytes that `next` has returned.
@@ -112,6 +119,7 @@ impl ZipStream {
             stage: Stage::Header(0),
             body: None,
             crc: Crc::new(),
+            blocks: Blocks::default(),
             report: None,
             position: 0,
             directory_start: 0,
@@ -170,14 +178,16 @@ impl ZipStream {
                         && let Some(block) = body.next().await?
                     {
                         self.crc.update(&block);
-                        self.position += block.len() as u64;
-                        return Ok(Some(block));
+                        self.blocks.write(&block, &mut out);
+                        Stage::Content(index)
+                    } else {
+                        self.body = None;
+                        self.blocks.finish(&mut out);
+                        let member = &mut self.entries[index].member;
+                        member.crc32 = self.crc.sum();
+                        member.write_data_descriptor(&mut out);
+                        self.begin_file(shared, index + 1, &mut out).await?
                     }
-                    self.body = None;
-                    let member = &mut self.entries[index].member;
-                    member.crc32 = self.crc.sum();
-                    member.write_data_descriptor(&mut out);
-                    self.begin_file(shared, index + 1, &mut out).await?
                 }
                 Stage::Report(index) => self.write_report(index, &mut out),
                 Stage::Directory(index) => self.write_directory(index, &mut out),
@@ -198,6 +208,9 @@ impl ZipStream {
     ) -> Result<Stage, ObjectError> {
         let offset = self.position + out.len() as u64;
         self.crc.reset();
+        if self.entries.get(index).is_some_and(|entry| is_encoded_name_taken(&self.entries, &entry.path)) {
+            self.entries[index].left_out.get_or_insert(LeftOut::EncodedNameIsTaken);
+        }
         let Some(entry) = self.entries.get_mut(index) else {
             return Ok(self.begin_report(offset, shared.env.unix_millis(), out));
         };
@@ -248,20 +261,23 @@ impl ZipStream {
         Stage::Report(0)
     }
 
-    /// Appends the next lines of the report. `out` must be empty.
+    /// Appends the next lines of the report.
     fn write_report(&mut self, mut index: usize, out: &mut Vec<u8>) -> Stage {
+        let mut lines = Vec::new();
         while let Some(entry) = self.entries.get(index)
-            && out.len() < BLOCK_BYTES
+            && lines.len() < BLOCK_BYTES
         {
-            out.extend(entry.report_line().unwrap_or_default().into_bytes());
+            lines.extend(entry.report_line().unwrap_or_default().into_bytes());
             index += 1;
         }
         let report = self.report.get_or_insert_default();
-        self.crc.update(out);
-        report.size += out.len() as u64;
+        self.crc.update(&lines);
+        self.blocks.write(&lines, out);
+        report.size += lines.len() as u64;
         if index < self.entries.len() {
             return Stage::Report(index);
         }
+        self.blocks.finish(out);
         report.crc32 = self.crc.sum();
         report.write_data_descriptor(out);
         self.directory_start = self.position + out.len() as u64;
@@ -289,7 +305,7 @@ impl ZipStream {
 
     /// The report is outside the folder, so no object can have its name.
     fn report_name(&self) -> String {
-        format!("{}-MISSING.txt", self.name)
+        windows_names::encoded(&format!("{}-MISSING.txt", self.name)).into_owned()
     }
 }
 
@@ -303,6 +319,24 @@ fn leave_out_files_above(entries: &mut [Entry], path: &str) {
     }
 }
 
+/// Whether a segment of `path` must be encoded for Windows, and another file or folder already has the encoded
+/// name. `entries` must be sorted by their paths.
+fn is_encoded_name_taken(entries: &[Entry], path: &str) -> bool {
+    let first_from = |name: &str| {
+        let found = entries.get(entries.partition_point(|entry| *entry.path < *name));
+        found.map_or("", |entry| &*entry.path)
+    };
+    let mut start = 0;
+    path.split('/').any(|segment| {
+        let parent = &path[..start];
+        start += segment.len() + 1;
+        let Cow::Owned(name) = windows_names::encoded(segment) else { return false };
+        let file = format!("{parent}{name}");
+        let folder = format!("{file}/");
+        first_from(&file) == file || first_from(&folder).starts_with(&folder)
+    })
+}
+
 fn take_slot(shared: &Shared) -> S3Result<Taken> {
     Ok(shared.archives.take(shared.store.sender(), 1).ok_or(Code::SlowDown)?)
 }
@@ -312,7 +346,8 @@ fn seconds(unix_ms: u64) -> u32 {
 }
 
 fn member_name(archive_name: &str, path: &str) -> String {
-    format!("{archive_name}/{path}")
+    let segments = [archive_name].into_iter().chain(path.split('/'));
+    Vec::from_iter(segments.map(windows_names::encoded)).join("/")
 }
 
 /// Returns the last segment of `folder` as the name of a file, or the bucket's name if the segment is no name.

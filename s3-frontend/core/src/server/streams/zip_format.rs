@@ -1,7 +1,9 @@
 //! The records of a zip file, as section 4.3 of PKWARE's APPNOTE.TXT defines them.
 //!
-//! Files are stored without compression. The checksum of a file follows its content, so the content is only
-//! read once. The ZIP64 forms are only used for values that need them, because old programs lack ZIP64.
+//! The checksum of a file follows its content, so the content is only read once. A program that reads the
+//! archive as a stream, such as Java's `ZipInputStream`, can then only find the end of deflated content. So
+//! files have the format of Deflate, but with uncompressed blocks. The ZIP64 forms are only used for values
+//! that need them, because old programs lack ZIP64.
 //!
 //! The `zip` crate is not used here, because it writes the central directory of all files in one blocking
 //! call, and also completes an archive that is dropped after an error.
@@ -21,7 +23,10 @@ const TIMESTAMP_FIELD: u16 = 0x5455;
 
 /// Bit 3 says that a data descriptor follows the content. Bit 11 says that the name is UTF-8.
 const FLAGS: u16 = (1 << 3) | (1 << 11);
-const METHOD_STORED: u16 = 0;
+const METHOD_DEFLATE: u16 = 8;
+/// The maximum length of an uncompressed block of Deflate (RFC 1951, section 3.2.4).
+const BLOCK_BYTES: usize = u16::MAX as usize;
+const BLOCK_HEADER_BYTES: u64 = 5;
 const VERSION_PLAIN: u16 = 20;
 const VERSION_ZIP64: u16 = 45;
 /// The upper byte says that the attributes of files are Unix modes.
@@ -52,7 +57,7 @@ impl Member {
         let (size, extra) =
             if self.is_large() { (IN_ZIP64, self.extra(&[0, 0])) } else { (0, self.extra(&[])) };
         put32(out, &[LOCAL_HEADER]);
-        put16(out, &[self.version_needed(), FLAGS, METHOD_STORED]);
+        put16(out, &[self.version_needed(), FLAGS, METHOD_DEFLATE]);
         put16(out, &self.dos_time_and_date());
         put32(out, &[0, size, size]);
         put16(out, &[name.len() as u16, extra.len() as u16]);
@@ -64,9 +69,9 @@ impl Member {
     pub(super) fn write_data_descriptor(&self, out: &mut Vec<u8>) {
         put32(out, &[DATA_DESCRIPTOR, self.crc32]);
         if self.is_large() {
-            put64(out, &[self.size, self.size]);
+            put64(out, &[self.deflated_size(), self.size]);
         } else {
-            put32(out, &[field32(self.size), field32(self.size)]);
+            put32(out, &[field32(self.deflated_size()), field32(self.size)]);
         }
     }
 
@@ -74,15 +79,16 @@ impl Member {
     pub(super) fn write_central_header(&self, name: &str, out: &mut Vec<u8>) {
         // All three values move to the ZIP64 field together. Info-ZIP's `unzip` misreads a field that has only
         // the offset if the preceding file has exactly 2^32 - 1 bytes.
-        let (size, offset, extra) = if self.needs_zip64() {
-            (IN_ZIP64, IN_ZIP64, self.extra(&[self.size, self.size, self.offset]))
+        let values = [self.size, self.deflated_size(), self.offset];
+        let ([size, deflated_size, offset], extra) = if self.needs_zip64() {
+            ([IN_ZIP64; 3], self.extra(&values))
         } else {
-            (field32(self.size), field32(self.offset), self.extra(&[]))
+            (values.map(field32), self.extra(&[]))
         };
         put32(out, &[CENTRAL_HEADER]);
-        put16(out, &[MADE_BY, self.version_needed(), FLAGS, METHOD_STORED]);
+        put16(out, &[MADE_BY, self.version_needed(), FLAGS, METHOD_DEFLATE]);
         put16(out, &self.dos_time_and_date());
-        put32(out, &[self.crc32, size, size]);
+        put32(out, &[self.crc32, deflated_size, size]);
         // The zeros are the length of the comment, the number of the disk and the internal attributes.
         put16(out, &[name.len() as u16, extra.len() as u16, 0, 0, 0]);
         put32(out, &[if name.ends_with('/') { FOLDER_ATTRIBUTES } else { FILE_ATTRIBUTES }, offset]);
@@ -90,8 +96,13 @@ impl Member {
         out.extend_from_slice(&extra);
     }
 
+    /// Returns the number of bytes that [`Blocks`] writes for the content.
+    fn deflated_size(&self) -> u64 {
+        self.size + BLOCK_HEADER_BYTES * (self.size / BLOCK_BYTES as u64 + 1)
+    }
+
     fn is_large(&self) -> bool {
-        field32(self.size) == IN_ZIP64
+        field32(self.deflated_size()) == IN_ZIP64
     }
 
     fn needs_zip64(&self) -> bool {
@@ -124,6 +135,41 @@ impl Member {
             (u16::from(at.hour()) << 11) | (u16::from(at.minute()) << 5) | u16::from(at.second() / 2),
             (years << 9) | ((at.month() as u16) << 5) | u16::from(at.day()),
         ]
+    }
+}
+
+/// Divides the content of a file into uncompressed blocks of Deflate. Only the last block is not full, so the
+/// length of the result follows from the size of the file.
+#[derive(Default)]
+pub(super) struct Blocks {
+    /// The content that does not fill a block yet.
+    pending: Vec<u8>,
+}
+
+impl Blocks {
+    /// Takes the next bytes of the content, and appends the blocks that are full to `out`.
+    pub(super) fn write(&mut self, mut content: &[u8], out: &mut Vec<u8>) {
+        let full_blocks = (self.pending.len() + content.len()) / BLOCK_BYTES;
+        out.reserve(full_blocks * (BLOCK_BYTES + BLOCK_HEADER_BYTES as usize));
+        while let Some((end, rest)) = content.split_at_checked(BLOCK_BYTES - self.pending.len()) {
+            self.write_block(false, end, out);
+            content = rest;
+        }
+        self.pending.extend_from_slice(content);
+    }
+
+    /// Appends the last block of the file, which may be empty. The next file can then begin.
+    pub(super) fn finish(&mut self, out: &mut Vec<u8>) {
+        self.write_block(true, &[], out);
+    }
+
+    /// Appends a block with the pending content, followed by `end`.
+    fn write_block(&mut self, is_last: bool, end: &[u8], out: &mut Vec<u8>) {
+        let length = (self.pending.len() + end.len()) as u16;
+        out.push(u8::from(is_last));
+        put16(out, &[length, !length]);
+        out.append(&mut self.pending);
+        out.extend_from_slice(end);
     }
 }
 

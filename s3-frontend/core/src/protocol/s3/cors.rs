@@ -2,7 +2,7 @@
 //! <https://docs.aws.amazon.com/AmazonS3/latest/userguide/ManageCorsUsing.html>
 
 use crate::protocol::limits::HEADERS_MAX;
-use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::protocol::s3::xml::writer::XmlWriter;
 use serde::{Deserialize, Serialize};
@@ -60,7 +60,7 @@ impl CorsRules {
         }
         let is_complete = |rule: &CorsRule| !rule.origins.is_empty() && !rule.methods.is_empty();
         if rules.is_empty() || !rules.iter().all(is_complete) {
-            return Err(Code::MalformedXML.into());
+            return Err(S3Error::malformed_xml("each CORSRule needs an AllowedOrigin and an AllowedMethod"));
         }
         let patterns = rules.iter().flat_map(|rule| rule.origins.iter().chain(&rule.headers));
         if let Some(pattern) = patterns.clone().find(|pattern| pattern.matches('*').count() > 1) {
@@ -113,7 +113,8 @@ impl CorsRules {
             return Vec::new();
         }
         let allows = |rule: &&CorsRule| {
-            rule.origins.iter().any(|pattern| matches(pattern, origin, false))
+            // An address that was copied from a browser ends with a slash, which an origin never has.
+            rule.origins.iter().any(|pattern| matches(pattern.trim_end_matches('/'), origin, false))
                 && rule.methods.iter().any(|known| known == method)
                 && requested
                     .iter()

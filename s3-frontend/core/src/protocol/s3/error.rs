@@ -292,6 +292,13 @@ impl From<InvalidTarget> for S3Error {
     }
 }
 
+impl S3Error {
+    /// Returns `MalformedXML` with S3's message, followed by what is wrong with the document.
+    pub(crate) fn malformed_xml(why: impl std::fmt::Display) -> S3Error {
+        Code::MalformedXML.with_message(format!("{}: {why}", Code::MalformedXML.message()))
+    }
+}
+
 impl From<MalformedXml> for S3Error {
     fn from(_: MalformedXml) -> S3Error {
         Code::MalformedXML.into()
@@ -300,11 +307,7 @@ impl From<MalformedXml> for S3Error {
 
 impl From<XmlError> for S3Error {
     fn from(error: XmlError) -> S3Error {
-        let message = format!("{}: {error}", Code::MalformedXML.message());
-        S3Error {
-            cause: error.is_of_syntax().then_some(Cause::NotXml),
-            ..Code::MalformedXML.with_message(message)
-        }
+        S3Error { cause: error.is_of_syntax().then_some(Cause::NotXml), ..S3Error::malformed_xml(error) }
     }
 }
 

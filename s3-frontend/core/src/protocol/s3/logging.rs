@@ -2,7 +2,7 @@
 //! <https://docs.aws.amazon.com/AmazonS3/latest/API/API_LoggingEnabled.html>
 
 use crate::protocol::date::iso8601_millis;
-use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::error::{S3Error, S3Result};
 use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::protocol::s3::xml::writer::XmlWriter;
 use serde::{Deserialize, Serialize};
@@ -81,7 +81,7 @@ impl Logging {
             Ok(())
         })?;
         if is_enabled && logging.target.is_empty() {
-            return Err(Code::MalformedXML.into());
+            return Err(S3Error::malformed_xml("LoggingEnabled needs a TargetBucket"));
         }
         if has_grants {
             return Err(S3Error::not_implemented("TargetGrants; use the policy of the target bucket"));
@@ -140,6 +140,7 @@ impl Logging {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::s3::error::Code;
 
     fn read(text: &str) -> Result<Option<Logging>, Code> {
         let text = format!("<BucketLoggingStatus xmlns='x'>{text}</BucketLoggingStatus>");

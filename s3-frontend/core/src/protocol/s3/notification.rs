@@ -296,11 +296,11 @@ impl NotificationRules {
             return Err(error);
         }
         if rules.len() > RULES_MAX {
-            return Err(Code::MalformedXML.into());
+            return Err(S3Error::malformed_xml("a configuration may have at most 100 rules"));
         }
         for rule in &mut rules {
             if rule.events.is_empty() {
-                return Err(Code::MalformedXML.into());
+                return Err(S3Error::malformed_xml("each rule needs an Event"));
             }
             rule.check_events(is_as_minio)?;
             rule.check_filters(is_as_minio)?;

@@ -318,7 +318,7 @@ impl ReplicationRules {
             return Err(S3Error::not_implemented(&format!("ReplicationConfiguration/Rule/{what}")));
         }
         if found.rules.is_empty() {
-            return Err(Code::MalformedXML.into());
+            return Err(S3Error::malformed_xml("a configuration needs a Rule"));
         }
         for ((number, rule), tags) in (1..).zip(&mut found.rules).zip(tags_of_rules) {
             rule.settle(&has_target)?;

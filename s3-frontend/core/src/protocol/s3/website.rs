@@ -118,7 +118,7 @@ impl Website {
         let invalid = |message: String| Err(Code::InvalidRequest.with_message(message));
         match &self.redirect_all {
             Some(redirect) if redirect.host.as_ref().is_none_or(String::is_empty) => {
-                return Err(Code::MalformedXML.into());
+                return Err(S3Error::malformed_xml("RedirectAllRequestsTo needs a HostName"));
             }
             Some(redirect)
                 if !self.index.is_empty() || self.error_page.is_some() || !self.rules.is_empty() =>
@@ -137,7 +137,7 @@ impl Website {
             return invalid(format!("A website can have at most {RULES_MAX} routing rules."));
         }
         if self.rules.iter().any(|rule| rule.redirect == Redirect::default()) {
-            return Err(Code::MalformedXML.into());
+            return Err(S3Error::malformed_xml("each RoutingRule needs a Redirect"));
         }
         if let Some(status) =
             self.rules.iter().filter_map(|rule| rule.status).find(|status| !(400..600).contains(status))

@@ -8,7 +8,7 @@
 //! a restriction in the bucket's policy or in a stored policy of the bucket's account.
 
 use crate::protocol::limits::SMALL_XML_BYTES_MAX;
-use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::Call;
@@ -119,5 +119,5 @@ pub(super) fn read_abac(document: &[u8]) -> S3Result<bool> {
         }
         Ok(())
     })?;
-    is_enabled.ok_or_else(|| Code::MalformedXML.into())
+    is_enabled.ok_or_else(|| S3Error::malformed_xml("AbacStatus needs a Status"))
 }

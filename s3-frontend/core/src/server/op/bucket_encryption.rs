@@ -2,7 +2,7 @@
 
 use crate::protocol::limits::SMALL_XML_BYTES_MAX;
 use crate::protocol::s3::boolean::parse_boolean;
-use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::object_headers::{AES256, KMS, KMS_DSSE, kms_method};
 use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::protocol::s3::xml::writer::XmlWriter;
@@ -107,7 +107,10 @@ pub(super) fn read_encryption(
         Ok(())
     })?;
     let blocked = match blocked {
-        Some(name) => Some(BlockedEncryption::from_name(&name).ok_or(Code::MalformedXML)?),
+        Some(name) => Some(
+            BlockedEncryption::from_name(&name)
+                .ok_or_else(|| S3Error::malformed_xml("EncryptionType must be SSE-C or NONE"))?,
+        ),
         None => None,
     };
     // The length of the key id is limited, because it is stored with every object.
@@ -124,7 +127,7 @@ pub(super) fn read_encryption(
         }
         (None, None) if bucket_key.is_some() => None,
         (None, None) if blocked.is_some() => return Ok((None, blocked)),
-        _ => return Err(Code::MalformedXML.into()),
+        _ => return Err(S3Error::malformed_xml("SSEAlgorithm must be AES256, aws:kms or aws:kms:dsse")),
     };
     let bucket_key = bucket_key.unwrap_or_default();
     let has_two_layers = algorithm.as_deref() == Some(KMS_DSSE);

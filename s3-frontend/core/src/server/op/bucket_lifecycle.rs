@@ -90,7 +90,7 @@ pub(super) async fn set_bucket_lifecycle(call: &Call<'_>, document: &[u8]) -> S3
     let text = rules.text();
     // The size limit is checked again, because the stored form can be longer than the XML document.
     if text.len() > RULES_XML_BYTES_MAX {
-        return Err(Code::MalformedXML.into());
+        return Err(S3Error::malformed_xml("the rules take more than 1 MiB"));
     }
     call.services.check_lifecycle(call, &rules).await?;
     call.change_settings(SettingsChange::Lifecycle(Some(text))).await?;
@@ -202,7 +202,7 @@ pub(super) fn read_lifecycle(document: &[u8], compatibility: Compatibility) -> S
         Ok(())
     })?;
     if builders.is_empty() || builders.len() > RULES_MAX {
-        return Err(Code::MalformedXML.into());
+        return Err(S3Error::malformed_xml("a configuration needs 1 to 1,000 elements Rule"));
     }
     let mut rules =
         builders.into_iter().map(|builder| builder.build(is_as_minio)).collect::<S3Result<Vec<_>>>()?;
@@ -336,7 +336,7 @@ impl RuleBuilder {
         }
         let mut rule = self.rule;
         rule.id = self.id.unwrap_or_default();
-        rule.is_enabled = self.status.ok_or(Code::MalformedXML)?;
+        rule.is_enabled = self.status.ok_or_else(|| S3Error::malformed_xml("each Rule needs a Status"))?;
         if rule.id.chars().count() > ID_CHARS_MAX {
             return Err(invalid("ID length should not exceed allowed limit of 255"));
         }
@@ -353,7 +353,9 @@ impl RuleBuilder {
             FilterSyntax::And => conditions >= 2,
         };
         if !is_well_formed {
-            return Err(Code::MalformedXML.into());
+            return Err(S3Error::malformed_xml(
+                "a Rule needs either Prefix or Filter, and a Filter needs And if, and only if, it has several conditions",
+            ));
         }
         if let (Some(above), Some(below)) = (filter.size_above, filter.size_below)
             && above >= below
@@ -373,7 +375,9 @@ impl RuleBuilder {
                 Expiration { days: Some(_), date: Some(_), .. }
                 | Expiration { days: Some(_), deletes_markers: Some(true), .. }
                 | Expiration { date: Some(_), deletes_markers: Some(true), .. } => {
-                    return Err(Code::MalformedXML.into());
+                    return Err(S3Error::malformed_xml(
+                        "an Expiration may have only one of Days, Date and ExpiredObjectDeleteMarker",
+                    ));
                 }
                 _ => {}
             }
@@ -440,7 +444,9 @@ fn noncurrent_expiration(
 fn midnight(text: &str) -> S3Result<u64> {
     // The time of day may be omitted.
     let with_time = || date::parse_iso8601_millis(&format!("{text}T00:00:00Z"));
-    let unix_ms = date::parse_iso8601_millis(text).or_else(with_time).ok_or(Code::MalformedXML)?;
+    let unix_ms = date::parse_iso8601_millis(text).or_else(with_time).ok_or_else(|| {
+        S3Error::malformed_xml("a Date must have the form 2030-12-31 or 2030-12-31T00:00:00Z")
+    })?;
     match u64::try_from(unix_ms) {
         Ok(unix_ms) if unix_ms % MILLIS_PER_DAY == 0 => Ok(unix_ms),
         _ => Err(invalid("'Date' must be at midnight GMT")),

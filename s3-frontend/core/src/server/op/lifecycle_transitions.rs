@@ -1,6 +1,6 @@
 //! The elements `Transition` and `NoncurrentVersionTransition` of lifecycle rules.
 
-use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::xml::reader::MalformedXml;
 use crate::protocol::s3::xml::writer::XmlWriter;
 use buckets_engine::lifecycle::{LifecycleRule, Transition};
@@ -52,10 +52,16 @@ impl TransitionsBuilder {
         is_as_minio: bool,
     ) -> S3Result<()> {
         let number = |text: Option<String>| {
-            text.map(|text| text.parse::<u32>()).transpose().map_err(|_| Code::MalformedXML)
+            text.map(|text| text.parse::<u32>()).transpose().map_err(|_| {
+                S3Error::malformed_xml(
+                    "Days, NoncurrentDays and NewerNoncurrentVersions of a transition must be whole numbers",
+                )
+            })
         };
         for Element { is_noncurrent, class, days, date, newer_kept } in self.closed {
-            let class = class.filter(|class| !class.is_empty()).ok_or(Code::MalformedXML)?;
+            let class = class
+                .filter(|class| !class.is_empty())
+                .ok_or_else(|| S3Error::malformed_xml("a transition needs a StorageClass"))?;
             let days = number(days)?;
             let date = date.as_deref().map(read_date).transpose()?;
             // MinIO's Go SDK omits `Days` if it is 0, or writes `Days` as 0 next to a date.
@@ -63,7 +69,11 @@ impl TransitionsBuilder {
                 (None, Some(_)) | (Some(_), None) => days,
                 (Some(0), Some(_)) if is_as_minio => None,
                 (None, None) if is_as_minio => Some(0),
-                _ => return Err(Code::MalformedXML.into()),
+                _ => {
+                    return Err(S3Error::malformed_xml(
+                        "a Transition needs either Days or a Date, and a NoncurrentVersionTransition needs NoncurrentDays",
+                    ));
+                }
             };
             let (name, all) = if is_noncurrent {
                 (NONCURRENT, &mut rule.noncurrent_transitions)

@@ -164,7 +164,7 @@ pub(super) fn read_configuration(document: &[u8]) -> S3Result<BucketLock> {
     let wrong = |message: &'static str| Err(S3Error::invalid_argument(message, given.0, &given.1));
     let period = match (days, years) {
         _ if has_event_hold => return Err(S3Error::not_implemented("DefaultEventHold")),
-        _ if !is_enabled => return Err(Code::MalformedXML.into()),
+        _ if !is_enabled => return Err(S3Error::malformed_xml("ObjectLockEnabled must be Enabled")),
         _ if !has_rule => return Ok(BucketLock { default: None }),
         (Some(0), None) | (None, Some(0)) => {
             return wrong("Default retention period must be a positive integer value.");
@@ -172,9 +172,9 @@ pub(super) fn read_configuration(document: &[u8]) -> S3Result<BucketLock> {
         (Some(days), None) if days <= DAYS_MAX => RetentionPeriod::Days(days),
         (None, Some(years)) if years <= YEARS_MAX => RetentionPeriod::Years(years),
         (Some(_), None) | (None, Some(_)) => return wrong("Default retention period too large."),
-        _ => return Err(Code::MalformedXML.into()),
+        _ => return Err(S3Error::malformed_xml("DefaultRetention needs either Days or Years")),
     };
-    let mode = mode.ok_or(Code::MalformedXML)?;
+    let mode = mode.ok_or_else(|| S3Error::malformed_xml("DefaultRetention needs a Mode"))?;
     Ok(BucketLock { default: Some(DefaultRetention { mode, period }) })
 }
 
@@ -199,7 +199,7 @@ pub(super) fn read_retention(document: &[u8], now_unix_ms: u64) -> S3Result<Opti
         (Some(mode), Some(until)) => {
             Ok(Some(Retention { mode, until_unix_ms: future(&until, now_unix_ms)? }))
         }
-        _ => Err(Code::MalformedXML.into()),
+        _ => Err(S3Error::malformed_xml("a Retention needs both Mode and RetainUntilDate, or neither")),
     }
 }
 
@@ -215,7 +215,7 @@ pub(super) fn read_legal_hold(document: &[u8]) -> S3Result<bool> {
         }
         Ok(())
     })?;
-    status.ok_or_else(|| Code::MalformedXML.into())
+    status.ok_or_else(|| S3Error::malformed_xml("a LegalHold needs a Status"))
 }
 
 fn future(text: &str, now_unix_ms: u64) -> S3Result<u64> {

@@ -4,7 +4,7 @@
 use crate::protocol::json::to_json;
 use crate::protocol::limits::SMALL_XML_BYTES_MAX;
 use crate::protocol::s3::boolean::parse_boolean;
-use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::access::acl::Acl;
@@ -72,7 +72,7 @@ pub(super) fn read_ownership(document: &[u8]) -> S3Result<Ownership> {
         }
         Ok(())
     })?;
-    ownership.ok_or_else(|| Code::MalformedXML.into())
+    ownership.ok_or_else(|| S3Error::malformed_xml("a Rule needs ObjectOwnership"))
 }
 
 const SETTINGS: [&str; 4] =

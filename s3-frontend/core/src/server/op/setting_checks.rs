@@ -1,7 +1,9 @@
 //! Validates a bucket setting without a request, with the parsers of the operations that store the setting.
-//! A migration uses this to report a refusal long before it applies the setting.
+//! A migration and `bucketsctl apply` use this to report a refusal before they change anything.
 
-use super::{bucket_lifecycle, object_lock};
+use super::{
+    bucket_abac, bucket_encryption, bucket_lifecycle, bucket_versioning, object_lock, public_access,
+};
 use crate::protocol::s3::cors::CorsRules;
 use crate::protocol::s3::error::S3Result;
 use crate::protocol::s3::logging::Logging;
@@ -48,6 +50,11 @@ pub fn check(
         "cors" => CorsRules::from_xml(document).map(drop),
         "website" => Website::from_xml(document).map(drop),
         "tagging" => Tags::from_xml(document, BUCKET_TAGS_MAX).map(drop),
+        "versioning" => bucket_versioning::read_versioning(document).map(drop),
+        "encryption" => bucket_encryption::read_encryption(document).map(drop),
+        "ownershipControls" => public_access::read_ownership(document).map(drop),
+        "publicAccessBlock" => public_access::read_public_access_block(document).map(drop),
+        "abac" => bucket_abac::read_abac(document).map(drop),
         _ => Ok(()),
     };
     checked.map_err(|error| error.message.into_owned())

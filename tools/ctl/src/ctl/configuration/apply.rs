@@ -3,17 +3,19 @@
 pub(super) mod key_changes;
 pub(super) mod widened_permissions;
 
+pub(super) use super::action::{Action, root_of};
 use super::export::{accounts, note, read, read_buckets, with_identities};
+use super::refusals::{Foresight, missing_identity};
 use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, extensions, file, s3_settings, xml};
 use crate::ctl::removal_notice::{self, Pause};
 use crate::ctl::{CtlError, Output, ServerArgs, snapshot, write_json};
 use buckets_admin_api::{
-    Compression, CreatedKey, Definition, ETags, IdentityRequest, KeyInfo, LimitHolder, PublicAccessBlock,
-    Quota, RateLimits, SnapshotRequest, SnapshotSchedule,
+    CreatedKey, Definition, IdentityRequest, KeyInfo, LimitHolder, PublicAccessBlock, RateLimits,
+    SnapshotRequest,
 };
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError};
-use buckets_s3::setting_list::{Api, Extension, SETTINGS};
+use buckets_s3::setting_list::Extension;
 use buckets_tools_node::verdict::Exit;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -26,7 +28,7 @@ pub(in crate::ctl) struct ApplyArgs {
     /// The file, as `bucketsctl export` writes it (- for standard input)
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Only say what would change
+    /// Only check the file, and say what would change
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -40,58 +42,6 @@ pub(super) struct Change {
     /// A human-readable description of the change, such as `bucket photos: lifecycle`.
     pub(super) what: String,
     pub(super) action: Action,
-}
-
-#[derive(Clone)]
-pub(super) enum Action {
-    CreateBucket {
-        name: String,
-        location: String,
-        object_lock: bool,
-    },
-    SetBucket {
-        name: String,
-        setting: String,
-        value: Value,
-    },
-    RemoveSetting {
-        name: String,
-        setting: String,
-    },
-    /// Replaces an encryption rule that has a default encryption with a rule that only blocks encryption
-    /// types.
-    RemoveDefaultEncryption {
-        name: String,
-        value: Value,
-    },
-    SetQuota {
-        bucket: String,
-        quota: Quota,
-    },
-    SetCompression {
-        bucket: String,
-        compression: Compression,
-    },
-    SetETags {
-        bucket: String,
-        etags: ETags,
-    },
-    SetDeduplication {
-        bucket: String,
-        is_on: bool,
-    },
-    ScheduleSnapshots {
-        bucket: String,
-        schedule: SnapshotSchedule,
-    },
-    /// Turns default encryption on or off for the whole deployment.
-    EncryptByDefault(bool),
-    Identity(IdentityRequest),
-    /// Sets the interim public access block that an account has while its buckets are being changed.
-    BlockMeanwhile(IdentityRequest),
-    /// Creates or updates an identity or an account. For a new user or account, the response contains its
-    /// secret key.
-    Define(IdentityRequest),
 }
 
 /// The stages in which changes are applied, in order. Each stage is completed for all accounts before the
@@ -183,7 +133,7 @@ impl Run<'_, '_> {
         let settings = known.get(DEFAULT_ACCOUNT).cloned();
         let keys = key_changes::present(self.client, None, wanted)?;
         self.applied.kept.extend(key_changes::differing(self.client, wanted, &keys)?);
-        let own = self.differences(None, wanted, &Configuration { settings, ..present }, &keys);
+        let own = self.differences(None, wanted, &Configuration { settings, ..present }, &keys)?;
         let mut of_accounts = vec![(self.client.clone(), own)];
         for (name, wanted) in &wanted.accounts {
             let settings = known.get(name).cloned();
@@ -202,9 +152,11 @@ impl Run<'_, '_> {
                 self.applied.kept.extend(key_changes::differing(self.client, wanted, &keys)?);
             }
             check_existing_buckets(wanted, &present)?;
-            let changes = self.differences(Some(name), wanted, &Configuration { settings, ..present }, &keys);
+            let changes =
+                self.differences(Some(name), wanted, &Configuration { settings, ..present }, &keys)?;
             of_accounts.push((owner, changes));
         }
+        self.check(wanted, of_accounts.iter().flat_map(|(_, changes)| changes))?;
         for stage in Stage::ALL {
             for (owner, changes) in &mut of_accounts {
                 let is_later = |change: &Change| change.action.stage() > stage;
@@ -222,23 +174,56 @@ impl Run<'_, '_> {
         Ok(())
     }
 
+    /// Fails if the server would refuse one of the planned `changes`. A real run checks only their form, and
+    /// leaves it to the server whether the tiers, targets and buckets that they name exist.
+    fn check<'c>(
+        &self,
+        wanted: &Configuration,
+        changes: impl Iterator<Item = &'c Change>,
+    ) -> Result<(), CtlError> {
+        let accounts = wanted.accounts.values().chain([wanted]);
+        let buckets = accounts.flat_map(|account| account.buckets.keys().cloned());
+        let foresight =
+            if self.applied.is_dry_run { Foresight::new(buckets.collect()) } else { Foresight::of_form() };
+        for Change { what, action } in changes {
+            foresight.check(self.client, action).map_err(|error| self.refusal(what, &error))?;
+        }
+        Ok(())
+    }
+
+    fn refusal(&self, what: &str, why: &dyn std::fmt::Display) -> CtlError {
+        let changed = if self.applied.is_dry_run || self.applied.changes.is_empty() {
+            "nothing was changed"
+        } else {
+            "what is listed above was changed"
+        };
+        CtlError::Other(format!(
+            "{what} cannot be applied, {changed}; correct the file, then repeat the command: {why}"
+        ))
+    }
+
     /// Returns all [`differences`], plus changes that create the keys declared in the file that are not among
-    /// the existing `keys`.
+    /// the existing `keys`. Fails if a change names a policy or a group that will not exist.
     fn differences(
         &mut self,
         account: Option<&str>,
         wanted: &Configuration,
         present: &Configuration,
         keys: &[KeyInfo],
-    ) -> Vec<Change> {
+    ) -> Result<Vec<Change>, CtlError> {
         let mut changes = differences(account, wanted, present);
+        for Change { what, action } in &changes {
+            if let Some(why) = missing_identity(action, wanted, present) {
+                return Err(self.refusal(what, &why));
+            }
+        }
         self.wider.extend(widened_permissions::among(&changes, wanted, present));
         key_changes::generate_none(&mut changes, |user| {
             !present.users.contains_key(user) && wanted.read_keys.iter().any(|key| key.user == user)
         });
         changes.extend(key_changes::missing(self.client, account, wanted, keys));
         changes.sort_by_key(|change| change.action.stage());
-        changes
+        Ok(changes)
     }
 
     /// Applies and reports `changes`. `owner` is the client used for S3 requests to the account's buckets.
@@ -249,16 +234,7 @@ impl Run<'_, '_> {
             let key = if is_dry_run {
                 None
             } else {
-                perform(self.client, owner, action.clone()).map_err(|error| {
-                    let changed = if self.applied.changes.is_empty() {
-"nothing was changed"
-} else {
-"what is listed above was changed"
-};
-                    CtlError::Other(format!(
-                        "{what} cannot be applied, {changed}; correct the file, then repeat the command: {error}"
-                    ))
-                })?
+                perform(self.client, owner, action.clone()).map_err(|error| self.refusal(&what, &error))?
             };
             let is_wider = self.wider.contains(&what);
             if is_wider {
@@ -801,14 +777,6 @@ pub(super) fn perform(
         Action::Define(request) => return client.identities(&request),
     }
     Ok(None)
-}
-
-/// Returns the name of the root element of a setting's XML document.
-pub(super) fn root_of(setting: &str) -> &'static str {
-    match SETTINGS.iter().find(|known| known.name == setting).map(|known| known.api) {
-        Some(Api::S3(root)) => root,
-        _ => unreachable!("a file or a source has only the settings of the list, and not {setting}"),
-    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //!   they will be stored.
 //! - No error message quotes a secret key.
 
-use super::{Configuration, PolicyDialect, s3_settings, stored_policies, xml};
+use super::{Configuration, PolicyDialect, aws_json, s3_settings, stored_policies, xml};
 use crate::ctl::mc::anonymous::Access;
 use crate::ctl::{bucket_name, read_bytes};
 use buckets_policy::{PolicyKind, minio};
@@ -123,6 +123,7 @@ fn resolve(
         };
         let policy = policy.map_err(|error| format!("bucket {name}: {error}"))?;
         for (setting, value) in settings.iter_mut() {
+            aws_json::rename_fields(value);
             doubts.extend(xml::normalize(value).err().map(|why| format!("bucket {name}: {setting}: {why}")));
         }
         settings.extend(policy.map(|policy| ("policy".to_owned(), policy)));

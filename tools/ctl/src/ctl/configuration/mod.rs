@@ -12,8 +12,10 @@
 //!
 //! Bucket settings are S3's own documents, so the file can also be exported from another S3 server.
 
+mod action;
 mod apply;
 pub(super) mod at_start;
+mod aws_json;
 mod export;
 mod extensions;
 mod file;

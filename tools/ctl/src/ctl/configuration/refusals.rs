@@ -1,7 +1,7 @@
-//! Predicts which changes of a migration the server would reject, with the server's own checks.
+//! Predicts which changes of a migration or of `bucketsctl apply` the server would reject, with the server's own checks.
 
-use super::apply::{Action, root_of};
-use super::xml;
+use super::action::{Action, root_of};
+use super::{Configuration, xml};
 use buckets_admin_api::{
     Definition, IdentityRequest, RemoteKind, Remotes, ReplicationTargetInfo, ServerState,
 };
@@ -9,10 +9,11 @@ use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_engine::api::INTELLIGENT_TIERING;
 use buckets_identity::{IdentityError, check_access_key, check_name, check_new_policy, check_secret_key};
-use buckets_policy::PolicyKind;
+use buckets_policy::{BUILTIN_POLICIES, Document, PolicyKind, minio};
 use buckets_ring::MemberState;
 use buckets_s3::setting_checks::{self, Needed};
-use std::collections::BTreeSet;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
 /// What a run knows about its destination. Each fact is fetched on first use, and is `None` if the caller may not
@@ -21,6 +22,8 @@ use std::sync::OnceLock;
 pub(super) struct Foresight {
     /// The buckets that the run creates if they are missing.
     buckets: BTreeSet<String>,
+    /// Whether everything that a setting names is taken to exist.
+    checks_only_form: bool,
     state: OnceLock<Option<ServerState>>,
     remotes: OnceLock<Option<Remotes>>,
     replication_targets: OnceLock<Option<Vec<ReplicationTargetInfo>>>,
@@ -31,6 +34,11 @@ impl Foresight {
         Foresight { buckets, ..Foresight::default() }
     }
 
+    /// Returns a check that fails only for changes that every deployment would refuse.
+    pub(super) fn of_form() -> Foresight {
+        Foresight { checks_only_form: true, ..Foresight::default() }
+    }
+
     /// Fails if `action` contains an invalid name, secret key, policy or setting, or names a storage class,
     /// replication target or bucket that the destination lacks. Missing permissions are not detected.
     pub(super) fn check(&self, client: &AdminClient, action: &Action) -> Result<(), AdminClientError> {
@@ -39,11 +47,13 @@ impl Foresight {
                 check_identity(request).map_err(|error| error.message)
             }
             Action::SetBucket { name, setting, value } if setting == "policy" => {
-                check_new_policy(&value.to_string(), PolicyKind::Bucket(name)).map_err(|error| error.message)
+                let parsed = Document::parse(&value.to_string(), PolicyKind::Bucket(name));
+                parsed.map(drop).map_err(|error| error.to_string())
             }
             Action::SetBucket { setting, value, .. } => {
                 let is_as_minio = self.state(client).and_then(|state| state.is_as_minio).unwrap_or(true);
-                let exists = |needed: Needed<'_>| self.exists(client, needed).unwrap_or(true);
+                let exists =
+                    |needed: Needed<'_>| self.checks_only_form || self.exists(client, needed).unwrap_or(true);
                 setting_checks::check(setting, &xml::to_xml(root_of(setting), value), is_as_minio, &exists)
             }
             _ => Ok(()),
@@ -94,13 +104,53 @@ fn check_identity(request: &IdentityRequest) -> Result<(), IdentityError> {
         } => {
             check_access_key(access_key)?;
             check_secret_key(secret_key)?;
-            policy.iter().try_for_each(|policy| check_new_policy(policy, PolicyKind::Session))
+            let Some(policy) = policy else { return Ok(()) };
+            // The server may accept MinIO's loose syntax in the policy of a key.
+            check_new_policy(&minio::normalize(policy, PolicyKind::Session)?, PolicyKind::Session)
         }
-        IdentityRequest::Define { name, definition: Definition::Group(_), .. } => check_name("group", name),
+        IdentityRequest::Define { name, definition: Definition::Group(group), .. } => {
+            check_name("group", name)?;
+            check_inline(&group.inline_policies)
+        }
+        IdentityRequest::Define { definition: Definition::User(user), .. } => {
+            check_inline(&user.inline_policies)
+        }
+        IdentityRequest::Define { definition: Definition::Role(role), .. } => {
+            check_inline(&role.inline_policies)
+        }
         IdentityRequest::Define { name, definition: Definition::Policy(policy), .. } => {
             check_name("policy", name)?;
             check_new_policy(&policy.document.to_string(), PolicyKind::Identity)
         }
         _ => Ok(()),
     }
+}
+
+fn check_inline(policies: &BTreeMap<String, Value>) -> Result<(), IdentityError> {
+    policies.values().try_for_each(|policy| check_new_policy(&policy.to_string(), PolicyKind::Identity))
+}
+
+/// Returns an error message if `action` gives a user, group or role a policy or a group that is neither in the
+/// file (`wanted`) nor in the account (`present`).
+pub(super) fn missing_identity(
+    action: &Action,
+    wanted: &Configuration,
+    present: &Configuration,
+) -> Option<String> {
+    let Action::Define(IdentityRequest::Define { definition, .. }) = action else { return None };
+    let (policies, boundary, groups) = match definition {
+        Definition::User(user) => (&user.policies, user.boundary.as_ref(), Some(&user.groups)),
+        Definition::Role(role) => (&role.policies, role.boundary.as_ref(), None),
+        Definition::Group(group) => (&group.policies, None, None),
+        Definition::Policy(_) | Definition::OpenIdProvider(_) => return None,
+    };
+    let is_policy = |name: &String| {
+        [wanted, present].iter().any(|known| known.policies.contains_key(name))
+            || BUILTIN_POLICIES.iter().any(|(builtin, _)| builtin == name)
+    };
+    if let Some(name) = policies.iter().chain(boundary).find(|name| !is_policy(name)) {
+        return Some(format!("there is no policy {name}"));
+    }
+    let is_group = |name: &String| [wanted, present].iter().any(|known| known.groups.contains_key(name));
+    groups?.iter().find(|name| !is_group(name)).map(|name| format!("there is no group {name}"))
 }

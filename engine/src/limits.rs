@@ -40,6 +40,9 @@ pub struct Limits {
     pub(crate) rename_copied_bytes_max: u64,
     /// A PUT body of at least this length is spread over the deployment like the parts of a multipart upload.
     pub spread_bytes_min: u64,
+    /// A PUT body that is longer than this is stored as a multipart upload. The limit is at least 25 MiB and
+    /// at most 5 GiB.
+    pub one_part_bytes_max: u64,
     /// How long a completed rename is remembered, so that a retry of it is recognized.
     pub(crate) rename_remembered_ms: u64,
     /// The maximum number of notifications that wait in memory, either behind earlier notifications of the
@@ -94,6 +97,7 @@ impl Limits {
         released_rows_max: 1024,
         rename_copied_bytes_max: 1 << 20,
         spread_bytes_min: 64 << 20,
+        one_part_bytes_max: 5 << 30,
         rename_remembered_ms: 24 * 3600 * 1000,
         waiting_notifications_max: 1000,
         queued_repairs_max: 65_536,
@@ -124,6 +128,7 @@ impl Limits {
         released_rows_max: 8,
         rename_copied_bytes_max: 64 << 10,
         spread_bytes_min: 64 << 20,
+        one_part_bytes_max: 5 << 30,
         rename_remembered_ms: 600 * 1000,
         waiting_notifications_max: 100,
         queued_repairs_max: 256,

@@ -18,6 +18,23 @@ pub enum Created {
     Copy,
 }
 
+impl Created {
+    /// Returns the initiator of a multipart upload that the node runs itself for such a request. The
+    /// initiators of clients' uploads are JSON objects.
+    pub(crate) fn as_initiator(self) -> &'static str {
+        match self {
+            Created::Put => "PutObject",
+            Created::Post => "PostObject",
+            Created::Copy => "CopyObject",
+        }
+    }
+
+    /// The inverse of [`Created::as_initiator`]. Returns `None` for the upload of a client.
+    pub(crate) fn from_initiator(initiator: &str) -> Option<Created> {
+        [Created::Put, Created::Post, Created::Copy].into_iter().find(|one| one.as_initiator() == initiator)
+    }
+}
+
 /// The type of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EventKind {

@@ -81,6 +81,9 @@ use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
 
+/// The maximum size of the body of a [`PutRequest`] whose length is known, in bytes: 5 TiB, as at MinIO.
+pub const LONG_PUT_BYTES_MAX: u64 = 5 << 40;
+
 /// Headers stored with an object, with names in lower case: the standard headers (`content-type`,
 /// `cache-control`, ...), `x-amz-meta-*`, and some with special meanings, such as the tags and the storage
 /// class.

@@ -89,6 +89,10 @@ impl Store {
         found: Found,
         body: &'a mut dyn BodySource,
     ) -> Result<impl Future<Output = Result<PutOutcome, ObjectError>>, ObjectError> {
+        // A body that is stored as a multipart upload cannot have the conditions of an append.
+        if request.length.is_some_and(|length| self.puts_in_parts(found.info.size.saturating_add(length))) {
+            return Err(ObjectError::TooLarge);
+        }
         let object = found.id_in_fork.unwrap_or(found.manifest.object);
         // Whether a concurrent append could add a part to the object while it is being rewritten.
         let may_grow = takes_parts(&found) || found.id_in_fork.is_some();

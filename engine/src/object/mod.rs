@@ -22,6 +22,7 @@ pub(crate) mod list;
 mod list_intact;
 mod lock_clock_lag;
 mod lone_put;
+mod long_put;
 mod lost_partitions;
 mod metadata;
 mod migration;

@@ -33,7 +33,7 @@ use futures::future::Either;
 use futures::future::LocalBoxFuture;
 use std::rc::Rc;
 
-/// Maximum size of the body of a PUT or a part, in bytes (AWS: 5 GiB).
+/// Maximum size of a body that is stored as one part, in bytes (AWS: 5 GiB).
 const PUT_BYTES_MAX: u64 = 5 << 30;
 /// Inline bodies of at least this size have their MD5s computed in batches. Hashing a shorter body takes less
 /// time than waiting for a batch.
@@ -57,7 +57,9 @@ impl Store {
     ) -> LocalBoxFuture<'a, Result<PutOutcome, ObjectError>> {
         pin_in_place(|| async move {
             let core = &self.core;
-            check_length(request.length)?;
+            if let Some(length) = request.length.filter(|length| self.puts_in_parts(*length)) {
+                return pin_in_place(|| self.put_in_parts(request, length, body)).await;
+            }
             let bucket = match self.kind_of(&request.bucket).await? {
                 Kind::Own(bucket) => bucket,
                 Kind::Gateway(id, gateway) => return self.put_through((id, gateway), request, body).await,

@@ -371,6 +371,8 @@ pub struct Machines {
     pub has_master_key: bool,
     /// The maximum number of notifications that may wait for one target in a partition.
     pub events_waiting_max: usize,
+    /// The limits of the engine.
+    pub limits: buckets_engine::limits::Limits,
 }
 
 impl Machines {
@@ -391,7 +393,16 @@ impl Machines {
         let assembly = format_disks(simulation, &server_node, coding, level);
         let simulation = simulation.clone();
         let events_waiting_max = node::EVENTS_WAITING_MAX;
-        Machines { simulation, server_node, client_node, assembly, has_master_key: false, events_waiting_max }
+        let limits = buckets_engine::limits::Limits::SMALL;
+        Machines {
+            simulation,
+            server_node,
+            client_node,
+            assembly,
+            has_master_key: false,
+            events_waiting_max,
+            limits,
+        }
     }
 
     /// Starts the engine and a server.
@@ -484,7 +495,8 @@ pub fn node_options(has_master_key: bool, events_waiting_max: usize) -> NodeOpti
 /// Starts a node with one core, and waits until it takes requests.
 fn start_engine(machines: &Machines) -> Store {
     let Machines { server_node: node, assembly, has_master_key, events_waiting_max, .. } = machines;
-    let options = node_options(*has_master_key, *events_waiting_max);
+    let options =
+        NodeOptions { limits: machines.limits, ..node_options(*has_master_key, *events_waiting_max) };
     node.run(0, |env| async move {
         let map = Arc::new(NodeMap::new(assembly, None, 1, INLINE_BYTES_DEFAULT).unwrap());
         let setup = node::connect(map, vec![node.waker(0)], &options, None).remove(0);

@@ -8,7 +8,7 @@
 //!   succeeds for a day.
 
 use crate::api::{
-    ACL, Checksum, ChecksumAlgorithm, ChecksumKind, CompletePart, ETag, ETagKind, EventKind,
+    ACL, Checksum, ChecksumAlgorithm, ChecksumKind, CompletePart, Created, ETag, ETagKind, EventKind,
     ListUploadsRequest, ObjectError, ObjectLock, PartInfo, PartsPage, PutOutcome, STORAGE_CLASS, UploadInfo,
     UploadsPage, VersionId,
 };
@@ -227,7 +227,8 @@ pub(in crate::partition) async fn complete(
     let mut outcome = PutOutcome::from_manifest(&manifest);
     let mut answered = answered(&manifest);
     let new = NewVersion { manifest, inline: None };
-    let transition = versions.write(&open, current, new, Cause::Write(EventKind::Complete)).await?;
+    let event = Created::from_initiator(&record.initiator).map_or(EventKind::Complete, EventKind::from);
+    let transition = versions.write(&open, current, new, Cause::Write(event)).await?;
     let written = versions.apply(&mut proposal, &open, transition).await?;
     outcome.version = written.and_then(|written| written.shown_version(open.settings.versioning));
     if let Some(VersionId::Id { order, .. }) = outcome.version {

@@ -55,7 +55,8 @@ pub(crate) const FORCE_DELETE_VERSIONS_MAX: usize = 10_000;
 pub(crate) const LIST_KEYS_MAX: u32 = 1000;
 /// The highest part number. Part numbers start at 1.
 pub(crate) const PART_NUMBER_MAX: u16 = 10_000;
-/// Maximum size of one upload (`PutObject`, `UploadPart`) and of one copied part or object: 5 GiB.
+/// Maximum size of one uploaded or copied part: 5 GiB. As at AWS, `PutObject` and `CopyObject` have this limit
+/// too, except in MinIO compatibility mode.
 pub const PUT_BYTES_MAX: u64 = 5 << 30;
 
 /// Maximum difference between a request's date and the server's clock.

@@ -10,9 +10,11 @@ use super::telemetry::audit_log::AuditLog;
 use super::telemetry::span_queue::Spans;
 use super::telemetry::trace::Trace;
 use crate::protocol::http::head::Head;
+use crate::protocol::limits::PUT_BYTES_MAX;
 use crate::protocol::s3::names::{bucket_of_host, host_name};
 use arc_swap::ArcSwap;
 use buckets_engine::api::BucketInfo;
+use buckets_engine::api::LONG_PUT_BYTES_MAX;
 use buckets_identity::IdentityProviders;
 use buckets_policy::Network;
 use ring::digest::{SHA256, digest};
@@ -87,6 +89,8 @@ pub struct Options {
     pub minio: MinioOptions,
     /// Which endpoints are served.
     pub serves: Serves,
+    /// Whether this node has a port on which it serves buckets as websites.
+    pub has_website_port: bool,
     /// Proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` headers are trusted to identify the origin of
     /// a request.
     pub trusted_proxies: Vec<Network>,
@@ -133,6 +137,17 @@ impl Options {
     /// Returns whether the server behaves like MinIO where MinIO differs from AWS.
     pub fn is_as_minio(&self) -> bool {
         self.compatibility == Compatibility::Minio
+    }
+
+    /// Returns the maximum size of the object of a PutObject or CopyObject, in bytes.
+    pub(crate) fn object_bytes_max(&self) -> u64 {
+        if self.is_as_minio() { LONG_PUT_BYTES_MAX } else { PUT_BYTES_MAX }
+    }
+
+    /// Returns the time of a write as listings show it. AWS lists whole seconds. MinIO lists milliseconds, and
+    /// `mc mirror` needs them to notice a second write within one second.
+    pub(crate) fn listed_unix_ms(&self, unix_ms: u64) -> u64 {
+        if self.is_as_minio() { unix_ms } else { unix_ms / 1000 * 1000 }
     }
 }
 
@@ -209,6 +224,7 @@ impl Default for Options {
             trusted_proxies: Vec::new(),
             redirects: None,
             serves: Serves::default(),
+            has_website_port: false,
             audit: None,
             identity_providers: None,
             process: None,

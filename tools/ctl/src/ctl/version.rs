@@ -181,7 +181,8 @@ fn is_suspended(client: &AdminClient, bucket: &str) -> Result<bool, AdminClientE
 fn table(versions: &[Version]) -> Table {
     let mut table = Table::new(&["VERSION", "WRITTEN", ">SIZE", "STATE"]);
     for Version { version_id, is_latest, last_modified, size, .. } in versions {
-        let written = last_modified.replace('T', " ").replace(".000Z", " UTC");
+        let second = last_modified.split(['.', 'Z']).next().unwrap_or_default();
+        let written = format!("{} UTC", second.replace('T', " "));
         let (size, state) = match size {
             Some(size) => (ByteSize(*size).to_string(), if *is_latest { "current" } else { "old" }),
             None => ("-".to_owned(), "deleted"),
@@ -336,7 +337,7 @@ mod tests {
             key: "cat.jpg".to_owned(),
             version_id: version_id.to_owned(),
             is_latest,
-            last_modified: "2026-03-01T09:30:12.000Z".to_owned(),
+            last_modified: "2026-03-01T09:30:12.345Z".to_owned(),
             size,
             ..Version::default()
         };

@@ -44,14 +44,14 @@ pub(crate) async fn get_bucket_changes(call: &Call<'_>) -> S3Result<Response> {
     let changes = page.changes.iter().filter(|change| change.key.starts_with(prefix));
     let with_requester = call.may_know_people(&bucket);
     let document = json!({
-        "changes": changes.map(|details| change(details, with_requester)).collect::<Vec<_>>(),
+        "changes": changes.map(|details| change(call, details, with_requester)).collect::<Vec<_>>(),
         "position": write_position(&page.next),
         "hasMore": page.has_more,
     });
     Ok(Response::document(call.start_response(200), "application/json", document.to_string()))
 }
 
-fn change(details: &EventDetails, with_requester: bool) -> Value {
+fn change(call: &Call<'_>, details: &EventDetails, with_requester: bool) -> Value {
     let date = |unix_ms: u64| iso8601_millis(unix_ms).as_str().to_owned();
     let mut change =
         json!({ "event": details.kind.name(), "key": details.key, "time": date(details.unix_ms) });
@@ -61,8 +61,7 @@ fn change(details: &EventDetails, with_requester: bool) -> Value {
     }
     let is_marker = matches!(details.kind, EventKind::DeleteMarker | EventKind::ExpiredWithMarker);
     if is_marker || !details.etag.is_empty() {
-        // Truncated to whole seconds, as in listings.
-        change["lastModified"] = date(details.modified_unix_ms / 1000 * 1000).into();
+        change["lastModified"] = date(call.options.listed_unix_ms(details.modified_unix_ms)).into();
     }
     if let Some(version) = &details.version {
         change["versionId"] = version.as_str().into();

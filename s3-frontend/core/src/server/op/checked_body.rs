@@ -4,7 +4,7 @@
 
 use crate::protocol::s3::error::{S3Error, S3Result};
 use crate::server::call::Call;
-use crate::server::quota::{check_quota, has_quota};
+use crate::server::quota::{check_quota, check_room_for, has_quota};
 use buckets_engine::api::{BodyError, BodySource, ChecksumAlgorithm, Filling, ObjectError};
 use buckets_engine::in_place::pin_in_place;
 use buckets_env::Instant;
@@ -37,10 +37,13 @@ impl<'a> CheckedBody<'a> {
         if self.call.env.now().since(self.began) > CHECK_AFTER {
             Box::pin(self.call.authorize_again()).await?;
         }
-        if has_quota(self.call) {
-            Box::pin(check_quota(self.call, Some(self.received_bytes))).await?;
+        if !has_quota(self.call) {
+            Ok(())
+        } else if self.call.store.puts_in_parts(self.received_bytes) {
+            Box::pin(check_room_for(self.call, self.received_bytes)).await
+        } else {
+            Box::pin(check_quota(self.call, Some(self.received_bytes))).await
         }
-        Ok(())
     }
 }
 

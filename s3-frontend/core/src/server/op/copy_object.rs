@@ -1,7 +1,6 @@
 //! CopyObject: copies an existing object to another key, or onto itself.
 
 use crate::protocol::http::response::ResponseHead;
-use crate::protocol::limits::PUT_BYTES_MAX;
 use crate::protocol::s3::checksum;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::object_headers::{
@@ -65,7 +64,7 @@ pub async fn copy_object_if(
     if seen.is_some_and(|seen| seen != info.seen) {
         return Err(Code::PreconditionFailed.into());
     }
-    check_copied_bytes(info.size)?;
+    check_copied_bytes(info.size, call.options.object_bytes_max())?;
     // A copy onto itself takes additional space only if it becomes a new version.
     let takes_space = !source.is(&call.resource) || bucket.info.settings.versioning != Versioning::Off;
     if takes_space {
@@ -133,7 +132,12 @@ pub async fn copy_object_if(
     })?;
 
     let mut xml = XmlWriter::with_root("CopyObjectResult");
-    copy_result(&mut xml, &stored.etag, stored.modified_unix_ms, stored.checksum.as_ref());
+    copy_result(
+        &mut xml,
+        &stored.etag,
+        call.options.listed_unix_ms(stored.modified_unix_ms),
+        stored.checksum.as_ref(),
+    );
     let mut head = call.start_response(200);
     if call.options.is_as_minio() {
         head.etag(&stored.etag);
@@ -146,11 +150,11 @@ pub async fn copy_object_if(
 }
 
 /// Checks the size of a copy, which has the same limit as a single upload.
-pub(super) fn check_copied_bytes(bytes: u64) -> S3Result<()> {
-    if bytes > PUT_BYTES_MAX {
-        Err(Code::InvalidRequest.with_message(
-            "The specified copy source is larger than the maximum allowable size for a copy source: 5368709120",
-        ))
+pub(super) fn check_copied_bytes(bytes: u64, bytes_max: u64) -> S3Result<()> {
+    if bytes > bytes_max {
+        Err(Code::InvalidRequest.with_message(format!(
+            "The specified copy source is larger than the maximum allowable size for a copy source: {bytes_max}"
+        )))
     } else {
         Ok(())
     }
@@ -165,7 +169,7 @@ pub(crate) fn source_version_header(head: &mut ResponseHead, version: Option<Ver
 
 /// Writes the result elements of CopyObject and UploadPartCopy.
 pub(crate) fn copy_result(xml: &mut XmlWriter, etag: &str, modified_unix_ms: u64, stored: Option<&Checksum>) {
-    xml.date("LastModified", modified_unix_ms);
+    xml.exact_date("LastModified", modified_unix_ms);
     xml.etag(etag);
     if let Some(stored) = stored {
         xml.text(checksum::names(stored.algorithm).element, &checksum::to_text(stored, parts_in(etag)));

@@ -89,7 +89,7 @@ pub(crate) async fn list_multipart_uploads(call: &Call<'_>) -> S3Result<Response
             owner.as_ref().unwrap_or(&of_bucket).write(&mut xml, "Owner");
         }
         xml.text("StorageClass", if is_as_minio { "" } else { storage_class(&upload.headers) });
-        xml.date("Initiated", upload.initiated_unix_ms);
+        xml.exact_date("Initiated", call.options.listed_unix_ms(upload.initiated_unix_ms));
         if let Some((algorithm, kind)) = upload.checksum {
             xml.text("ChecksumAlgorithm", checksum::names(algorithm).name);
             xml.text("ChecksumType", checksum::kind_name(kind));

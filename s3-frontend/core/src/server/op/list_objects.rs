@@ -10,6 +10,7 @@ use crate::server::access::acl::Owner;
 use crate::server::call::{Call, parse_version};
 use crate::server::op::list_parts::page_size;
 use crate::server::op::listed_restores;
+use crate::server::options::Options;
 use crate::server::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -196,6 +197,7 @@ struct ListParameters<'a> {
     with_acls: bool,
     /// Whether the listing includes metadata and tags, which is a MinIO extension.
     with_metadata: bool,
+    options: &'a Options,
 }
 
 impl<'a> ListParameters<'a> {
@@ -217,6 +219,7 @@ impl<'a> ListParameters<'a> {
             owner,
             with_acls: with_owner && bucket.has_acls(),
             with_metadata: is_true(call.query("metadata")) && call.signs_all_parameters(),
+            options: &call.shared.options,
         })
     }
 
@@ -293,7 +296,7 @@ impl<'a> ListParameters<'a> {
             xml.boolean("IsLatest", version.is_latest);
         }
         xml.markup(["<LastModified>"]);
-        xml.date_content(object.modified_unix_ms);
+        xml.date_content(self.options.listed_unix_ms(object.modified_unix_ms));
         xml.markup(["</LastModified>"]);
         if has_body {
             xml.etag(object.etag.encode(&mut [0; ETAG_CHARS_MAX]));

@@ -52,7 +52,7 @@ pub(crate) async fn list_parts(call: &Call<'_>) -> S3Result<Response> {
     for part in &page.parts {
         xml.open("Part");
         xml.number("PartNumber", u64::from(part.number));
-        xml.date("LastModified", part.modified_unix_ms);
+        xml.exact_date("LastModified", call.options.listed_unix_ms(part.modified_unix_ms));
         xml.etag(&part.etag);
         xml.number("Size", part.size);
         if shows_checksums && let Some(stored) = &part.checksum {

@@ -20,7 +20,8 @@ use buckets_engine::api::{Checksum, Created, ObjectError, PutOutcome, PutRequest
 use buckets_policy::Action;
 
 pub(crate) async fn put_object(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
-    check_length(call, body)?;
+    let is_append = call.header("x-amz-write-offset-bytes").is_some();
+    check_length(call, body, if is_append { PUT_BYTES_MAX } else { call.options.object_bytes_max() })?;
     let mut request = new_object(call, Created::Put, body.length()).await?;
     let offset = object_headers::write_offset(call.head)?;
     if matches!(offset, Some(1..)) && request.headers.iter().any(|(name, _)| name.starts_with(USER_METADATA))
@@ -106,17 +107,17 @@ pub(super) async fn add_expiration_of_new(call: &Call<'_>, head: &mut ResponseHe
     expiration_header(call, head, stored.size, tagging.as_deref(), stored.modified_unix_ms).await;
 }
 
-/// Fails if an upload specifies no length, or is too long.
-pub(crate) fn check_length(call: &Call<'_>, body: &RequestBody<'_>) -> S3Result<()> {
+/// Fails if an upload specifies no length, or is longer than `bytes_max`.
+pub(crate) fn check_length(call: &Call<'_>, body: &RequestBody<'_>, bytes_max: u64) -> S3Result<()> {
     // HTTP and MinIO treat a request without a length as having an empty body, so MinIO compatibility mode
     // accepts it.
     if !call.head.has_length() && !call.options.is_as_minio() {
         return Err(Code::MissingContentLength.into());
     }
     match body.length() {
-        Some(length) if length > PUT_BYTES_MAX => Err(S3Error::from(Code::EntityTooLarge)
+        Some(length) if length > bytes_max => Err(S3Error::from(Code::EntityTooLarge)
             .with_detail("ProposedSize", length.to_string())
-            .with_detail("MaxSizeAllowed", PUT_BYTES_MAX.to_string())),
+            .with_detail("MaxSizeAllowed", bytes_max.to_string())),
         _ => Ok(()),
     }
 }

@@ -1,6 +1,7 @@
 //! UploadPart and UploadPartCopy: one part of an upload, from the client or from an object of this store.
 
 use crate::protocol::limits::PART_NUMBER_MAX;
+use crate::protocol::limits::PUT_BYTES_MAX;
 use crate::protocol::s3::checksum;
 use crate::protocol::s3::error::{Cause, Code, S3Error, S3Result};
 use crate::protocol::s3::xml::writer::XmlWriter;
@@ -18,7 +19,7 @@ use buckets_engine::api::UploadPartRequest;
 use std::ops::Range;
 
 pub(crate) async fn upload_part(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
-    check_length(call, body)?;
+    check_length(call, body, PUT_BYTES_MAX)?;
     let upload = requested_upload(call)?;
     encryption::check_of_upload(call, upload).await?;
     let target = call.allowed_bucket()?;
@@ -58,7 +59,7 @@ pub(crate) async fn upload_part_copy(call: &Call<'_>) -> S3Result<Response> {
         Some(text) => source_range(text, object.info().size)?,
     };
     let bytes = range.end - range.start;
-    check_copied_bytes(bytes)?;
+    check_copied_bytes(bytes, PUT_BYTES_MAX)?;
     check_quota(call, Some(bytes)).await?;
 
     let target = call.allowed_bucket()?;
@@ -78,7 +79,12 @@ pub(crate) async fn upload_part_copy(call: &Call<'_>) -> S3Result<Response> {
     let (stored, scheme) = call.allowed_store()?.copy_part(request, object, range).await?;
 
     let mut xml = XmlWriter::with_root("CopyPartResult");
-    copy_result(&mut xml, &stored.etag, stored.modified_unix_ms, stored.checksum.as_ref());
+    copy_result(
+        &mut xml,
+        &stored.etag,
+        call.options.listed_unix_ms(stored.modified_unix_ms),
+        stored.checksum.as_ref(),
+    );
     let mut head = call.start_response(200);
     source_version_header(&mut head, source_version);
     encryption::add_headers(&mut head, scheme.as_ref());

@@ -17,7 +17,7 @@ pub struct XmlWriter {
     out: Vec<u8>,
     /// The root element, which `into_bytes` closes. Empty if there is no element to close.
     root: &'static str,
-    /// The most recently formatted date, in Unix seconds and as text. It is cached because objects that were
+    /// The most recently formatted date, in Unix milliseconds and as text. It is cached because objects that were
     /// written together often have the same date.
     last_date: Option<(u64, DateText<24>)>,
 }
@@ -137,20 +137,21 @@ impl XmlWriter {
     /// Writes an element with a timestamp. The time is truncated to whole seconds, because clients compare it
     /// with dates in HTTP headers, which have no fractions of a second.
     pub fn date(&mut self, name: &str, unix_ms: u64) {
+        self.exact_date(name, unix_ms / 1000 * 1000);
+    }
+
+    /// Writes an element with a timestamp that keeps its milliseconds.
+    pub(crate) fn exact_date(&mut self, name: &str, unix_ms: u64) {
         self.open(name);
         self.date_content(unix_ms);
         self.close(name);
     }
 
-    /// Writes a timestamp, truncated to whole seconds, into the currently open element.
+    /// Writes a timestamp with its milliseconds into the currently open element.
     pub(crate) fn date_content(&mut self, unix_ms: u64) {
-        let seconds = unix_ms / 1000;
         let (_, date) = match self.last_date {
-            Some(last) if last.0 == seconds => last,
-            _ => {
-                let date = date::iso8601_millis(seconds * 1000);
-                *self.last_date.insert((seconds, date))
-            }
+            Some(last) if last.0 == unix_ms => last,
+            _ => *self.last_date.insert((unix_ms, date::iso8601_millis(unix_ms))),
         };
         self.out.extend_from_slice(date.as_bytes());
     }

@@ -52,6 +52,12 @@ fn websites_send_requests_that_the_bucket_allows() {
             root.send(from("https://b.com")).await.expect(200).header("access-control-allow-origin"),
             None
         );
+        // A cache must not give a website the response that has no CORS headers.
+        for request in
+            [from("https://b.com"), Request::new("GET", "/bucket/key"), Request::new("HEAD", "/bucket/none")]
+        {
+            assert_eq!(root.send(request).await.header("vary"), Some("Origin"));
+        }
         // Error responses carry CORS headers too, so that a website can read why its request was refused.
         let missing = Request::new("GET", "/bucket/none").header("origin", "https://a.com");
         let reply = root.send(missing).await.expect_error(404, "NoSuchKey");

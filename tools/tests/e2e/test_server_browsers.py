@@ -7,7 +7,7 @@ import httpx
 import pytest
 from playwright.sync_api import expect, sync_playwright
 
-from bucketsd import ACCESS_KEY, SECRET_KEY, TARGET, free_port
+from bucketsd import ACCESS_KEY, SECRET_KEY, TARGET, free_port, wait_until
 from other_stores import run_minio
 from programs import Service, launch_browser, program, running
 from server_command import Server
@@ -194,3 +194,21 @@ def test_the_console_works_behind_nginx_without_its_host(tmp_path, directive):
             with page.expect_download() as saved:
                 page.get_by_role("dialog", name=note.name).get_by_text("Download", exact=True).click()
             assert pathlib.Path(saved.value.path()).read_text() == "through the proxy"
+
+
+def test_an_origin_that_was_copied_from_a_browser_is_allowed_and_a_useless_one_is_named():
+    with Server("data", MINIO_API_CORS_ALLOW_ORIGIN="https://App.test:443/,shop.test,https://wiki.test/start") as node:
+        s3 = node.start().client()
+        assert preflight(node.endpoint, "https://app.test") and not preflight(node.endpoint, "https://wiki.test")
+        named = [line for line in node.log().splitlines() if "MINIO_API_CORS_ALLOW_ORIGIN" in line]
+        assert len(named) == 2 and "shop.test" in named[0] and "wiki.test/start" in named[1]
+        s3.create_bucket(Bucket="photos")
+        rule = {"AllowedOrigins": ["https://own.test/"], "AllowedMethods": ["PUT"], "AllowedHeaders": ["*"]}
+        s3.put_bucket_cors(Bucket="photos", CORSConfiguration={"CORSRules": [rule]})
+        assert preflight(f"{node.endpoint}/photos/key", "https://own.test")
+
+
+def test_a_node_without_a_port_for_websites_says_so():
+    with Server("data", MINIO_DEFAULT_BUCKETS="blog") as node:
+        node.start().client().put_bucket_website(Bucket="blog", WebsiteConfiguration={"IndexDocument": {"Suffix": "index.html"}})
+        wait_until(lambda: "no port for websites" in node.log(), tell=node.log_tail)

@@ -18,7 +18,7 @@ use super::services::query::{self, Service};
 use super::services::{ADMIN_PREFIX, MINIO_ADMIN_PREFIX, MINIO_KMS_PREFIX, catalog, control};
 use super::socket::connection_table::TrackedConnection;
 use super::telemetry::audit_log::AuditLog;
-use super::{Shared, default_cors, minio_errors, minio_spelling, quota, snapshot_names, website};
+use super::{Shared, default_cors, minio_errors, minio_spelling, plus_signs, quota, snapshot_names, website};
 use crate::protocol::http::head::{Head, Method};
 use crate::protocol::http::target::Target;
 use crate::protocol::s3::auth::{metrics_token, query_headers};
@@ -60,7 +60,7 @@ pub(super) async fn dispatch<'a>(
     shared: &'a Shared,
     entry: &'a TrackedConnection,
     head: &mut Head,
-    target: &mut Target,
+    decoded: &mut Target,
     context: &RequestContext<'_>,
     body: &mut RequestBody<'_>,
 ) -> Outcome<'a> {
@@ -69,15 +69,15 @@ pub(super) async fn dispatch<'a>(
         // A website ignores the query string, which is meant for the page's scripts.
         raw_target = raw_target.split(|byte| *byte == b'?').next().unwrap_or_default();
     }
-    if let Err(error) = target.parse(raw_target) {
+    if let Err(error) = decoded.parse(raw_target) {
         // Parse the path alone, so that the logs can name the bucket and the key if only the query is
         // invalid.
-        let _ = target.parse(raw_target.split(|byte| *byte == b'?').next().unwrap_or_default());
+        let _ = decoded.parse(raw_target.split(|byte| *byte == b'?').next().unwrap_or_default());
         return Outcome::invalid(
             S3Error::from(error).with_detail("URI", String::from_utf8_lossy(raw_target)),
         );
     }
-    let target = &*target;
+    let target = &*decoded;
     if let Err(error) = settle_headers(shared, head, target) {
         return Outcome::invalid(error);
     }
@@ -154,12 +154,52 @@ pub(super) async fn dispatch<'a>(
             // If routing failed, the request is rejected before its operation matters, so `Unknown` is used.
             let operation = *routed.as_ref().unwrap_or(&Operation::Unknown);
             let resource = if operation == Operation::S3Control { Resource::Service } else { resource };
-            let state = CallState::default();
-            let mut call = Call::new(shared, head, target, operation, resource, context, &state);
-            return serve_client(shared, entry, routed, &mut call, body).await;
+            let outcome = {
+                let state = CallState::default();
+                let mut call = Call::new(shared, head, target, operation, resource, context, &state);
+                serve_client(shared, entry, routed, &mut call, body).await
+            };
+            let Some(spaced) = plus_signs::second_reading(&shared.options, head, target, &outcome) else {
+                return outcome;
+            };
+            let target = decoded;
+            let request = SecondReading { head, target, spaced, context };
+            return Box::pin(serve_second_reading(shared, entry, request, body, outcome)).await;
         }
     };
     Outcome { operation, result, permit: None, sender: None }
+}
+
+/// A request whose path may mean spaces where it has plus signs.
+struct SecondReading<'r> {
+    head: &'r Head,
+    /// The target that the logs name.
+    target: &'r mut Target,
+    spaced: Target,
+    context: &'r RequestContext<'r>,
+}
+
+/// Serves a request again with spaces in place of the plus signs in its path. Returns the `first` outcome if
+/// that reading fails in the same way.
+async fn serve_second_reading<'a>(
+    shared: &'a Shared,
+    entry: &'a TrackedConnection,
+    SecondReading { head, target, spaced, context }: SecondReading<'_>,
+    body: &mut RequestBody<'_>,
+    first: Outcome<'a>,
+) -> Outcome<'a> {
+    debug_assert!(first.permit.is_none(), "a connection has at most one permit");
+    let second = {
+        let resource = Resource::locate(shared.options.bucket_of(head), spaced.path());
+        let state = CallState::default();
+        let mut call = Call::new(shared, head, &spaced, first.operation, resource, context, &state);
+        serve_client(shared, entry, Ok(first.operation), &mut call, body).await
+    };
+    if plus_signs::may_be_misread(head, &spaced, &second) {
+        return first;
+    }
+    *target = spaced;
+    second
 }
 
 /// Adds the headers given in the query, and removes the headers that count as absent. The headers do not
@@ -343,6 +383,8 @@ async fn serve_client<'a>(
         if shared.store.cached_bucket(bucket).is_some() {
             Box::pin(bucket_cors::add_cors_headers(shared, head, bucket, &mut result)).await;
         }
+    } else {
+        bucket_cors::add_vary(shared, head, call.bucket(), &mut result);
     }
     Outcome { operation, result, permit, sender }
 }

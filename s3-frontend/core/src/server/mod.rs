@@ -27,6 +27,7 @@ mod node_admin;
 pub mod op;
 mod options;
 mod own_requests;
+mod plus_signs;
 pub mod quota;
 mod redirect_options;
 mod replication_options;

@@ -10,8 +10,9 @@ use super::call::{Call, CallState};
 use super::compressed_pages::compress;
 use super::logs::audit;
 use super::logs::outcome::Outcome;
-use super::op::bucket_cors::{add_cors_headers, preflight};
+use super::op::bucket_cors::{add_cors_headers, add_vary, preflight};
 use super::op::get_object::{get_object, head_object};
+use super::plus_signs::with_spaces;
 use super::response::{RequestContext, Response, ResponseBody, error_head};
 use super::socket::connection_table::TrackedConnection;
 use crate::protocol::http::head::{Head, Method};
@@ -51,6 +52,8 @@ pub(super) async fn serve<'a>(
     let mut result = answer(&call, &mut permit).await.map(|response| compress(shared, head, response));
     if head.header_bytes("origin").is_some() {
         add_cors_headers(shared, head, resource.bucket(), &mut result).await;
+    } else {
+        add_vary(shared, head, resource.bucket(), &mut result);
     }
     // Drop the permit after an error, as for any anonymous request. A connection with a permit cannot be
     // evicted, so the client could otherwise hold the connection with an unread body.
@@ -84,11 +87,21 @@ async fn answer(call: &Call<'_>, permit: &mut RequestPermit<'_>) -> S3Result<Res
         return Ok(redirect(call, &redirection));
     }
     let is_folder = path.is_empty() || path.ends_with('/');
-    let page = if is_folder { format!("{path}{}", website.index) } else { path.to_owned() };
-    let mut error = match object(call, call.operation, call.head, &page).await {
+    let page = |path: &str| if is_folder { format!("{path}{}", website.index) } else { path.to_owned() };
+    let mut error = match object(call, call.operation, call.head, &page(path)).await {
         Ok(response) => return Ok(response),
         Err(error) => error,
     };
+    // Links that were made for AWS have a plus sign for a space.
+    let raw_path = call.head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
+    if matches!(error.code, Code::NoSuchKey | Code::AccessDenied)
+        && let Some(spaced) = with_spaces(raw_path)
+    {
+        let spaced = page(Resource::locate(call.options.bucket_of(call.head), spaced.path()).key());
+        if let Ok(response) = Box::pin(object(call, call.operation, call.head, &spaced)).await {
+            return Ok(response);
+        }
+    }
     if matches!(error.code, Code::NoSuchKey | Code::AccessDenied) && !is_folder {
         let index = format!("{path}/{}", website.index);
         if object(call, Operation::HeadObject, &for_other_page(call.head), &index).await.is_ok() {

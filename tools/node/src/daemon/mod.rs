@@ -688,6 +688,7 @@ fn services(
     mut options: Options,
 ) -> Vec<Service> {
     let mut services = Vec::new();
+    options.has_website_port = config.websites.is_some();
     if let Some(address) = config.metrics_listen {
         let limits = Limits { connections_max: METRICS_CONNECTIONS_MAX, ..Limits::default() };
         // The metrics server needs the audit log, because it also serves that log's metrics.

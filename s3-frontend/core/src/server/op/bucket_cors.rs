@@ -1,6 +1,6 @@
 //! GetBucketCors, PutBucketCors, and CORS preflight requests.
 
-use crate::protocol::http::head::Head;
+use crate::protocol::http::head::{Head, Method};
 use crate::protocol::json::to_json;
 use crate::protocol::limits::SMALL_XML_BYTES_MAX;
 use crate::protocol::s3::cors::CorsRules;
@@ -11,7 +11,7 @@ use crate::server::call::Call;
 use crate::server::default_cors;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
-use buckets_engine::api::BucketDocument;
+use buckets_engine::api::{BucketDocument, BucketInfo};
 
 pub(crate) async fn get_bucket_cors(call: &Call<'_>) -> S3Result<Response> {
     let bucket = call.allowed_bucket()?;
@@ -67,11 +67,32 @@ pub(crate) async fn add_cors_headers(
     result: &mut S3Result<Response>,
 ) {
     let method = head.header("access-control-request-method").unwrap_or(head.method_text());
-    for (name, value) in cors_headers(&shared.access, head, bucket, method).await {
-        match result {
-            Ok(response) => response.head.header(name, &value),
-            Err(error) => error.headers.push((name, value)),
-        }
+    let headers = cors_headers(&shared.access, head, bucket, method).await;
+    if headers.is_empty() {
+        add_vary(shared, head, bucket, result);
+    }
+    for (name, value) in headers {
+        add_header(result, name, value);
+    }
+}
+
+/// Adds `Vary: Origin` to a response that has no CORS headers although its bucket has CORS rules. Otherwise a
+/// cache could serve that response to a website that the rules allow, and the browser would hide it.
+pub(crate) fn add_vary(shared: &Shared, head: &Head, bucket: &str, result: &mut S3Result<Response>) {
+    let has_rules = |info: &BucketInfo| info.document(BucketDocument::Cors).is_some();
+    // With server-wide origins, `default_cors` adds the header to every response.
+    if matches!(head.method(), Method::Get | Method::Head)
+        && shared.options.minio.cors_origins.is_empty()
+        && shared.store.look_at_bucket(bucket, has_rules) == Some(true)
+    {
+        add_header(result, "Vary", "Origin".to_owned());
+    }
+}
+
+fn add_header(result: &mut S3Result<Response>, name: &'static str, value: String) {
+    match result {
+        Ok(response) => response.head.header(name, &value),
+        Err(error) => error.headers.push((name, value)),
     }
 }
 

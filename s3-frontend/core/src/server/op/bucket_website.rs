@@ -19,5 +19,12 @@ pub(crate) async fn put_bucket_website(call: &Call<'_>, body: &mut RequestBody<'
     let document = call.read_xml(body, SMALL_XML_BYTES_MAX).await?;
     let website = Website::from_xml(&document)?;
     call.set_document(BucketDocument::Website, Some(to_json(&website).into())).await?;
+    // The request is not refused, because another node may have the port.
+    if !call.options.has_website_port {
+        tracing::warn!(
+            bucket = call.bucket(),
+            "the bucket is a website, but this node has no port for websites; set `listen` in the section [websites] of its configuration file"
+        );
+    }
     Ok(call.empty(200))
 }

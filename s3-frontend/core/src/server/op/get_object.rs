@@ -1,6 +1,7 @@
 //! GetObject and HeadObject. They evaluate the conditions, resolve the range, write the headers, and finally
 //! send verified bytes.
 
+use crate::protocol::date;
 use crate::protocol::http::conditions::{ConditionResult, Conditions, if_range_matches};
 use crate::protocol::http::range::ByteRange;
 use crate::protocol::http::response::ResponseHead;
@@ -338,7 +339,16 @@ fn object_headers(call: &Call<'_>, info: &ObjectInfo, visible: VisibleDetails, h
         if name == ACL || name.starts_with(REPLICATION_TO) {
             continue;
         }
-        let value = object_headers::response_override(call.target, name).unwrap_or(kept);
+        let overriding = object_headers::response_override(call.target, name);
+        // MinIO's SDKs refuse an object whose `Expires` is not an HTTP date, and MinIO leaves out such a value.
+        // Other clients get the stored value, because `Expires: 0` tells a browser not to cache the object.
+        if name == "expires" && overriding.is_none() && call.is_from_sdk_of_minio() {
+            if let Some(unix_seconds) = date::parse_any_date(kept) {
+                head.header("Expires", date::imf_fixdate(unix_seconds).as_str());
+            }
+            continue;
+        }
+        let value = overriding.unwrap_or(kept);
         if name == "content-type" {
             content_type = Some(value);
         }

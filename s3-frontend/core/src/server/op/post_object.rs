@@ -71,6 +71,9 @@ pub(crate) async fn post_object(call: &Call<'_>, body: &mut RequestBody<'_>) -> 
 
     let mut head = headers(&fields)?;
     request_headers::ignore_blank(&mut head, call.options.is_as_minio());
+    if call.options.is_as_minio() && head.header_bytes("content-type").is_none() {
+        head.add_header("content-type", type_of_key(&key));
+    }
     request_headers::check(&head, Operation::PostObject)?;
     let (scheme, age_ms) = match field("x-amz-signature") {
         Some(_) => (SignatureScheme::Version4, Some(signature_age_ms(&field, call.context.unix_seconds()))),
@@ -90,6 +93,16 @@ pub(crate) async fn post_object(call: &Call<'_>, body: &mut RequestBody<'_>) -> 
     };
     let signer = Call { caller, signature, ..*call };
     signer.as_caller().request(InnerRequest::put(call.bucket(), &key, None).with_head(&head), store).await
+}
+
+/// Returns the content type that the extension of `key` stands for, as MinIO does for a form without a type.
+/// HTML and XML, which includes SVG, are not recognized. Browsers run the scripts in such files, and a policy
+/// without the field `Content-Type` must not let strangers publish scripts.
+fn type_of_key(key: &str) -> &'static str {
+    let can_have_scripts =
+        |name: &str| ["html", "/xml", "+xml", "/xsl"].iter().any(|end| name.ends_with(end));
+    let guessed = mime_guess::from_path(key).first_raw();
+    guessed.filter(|name| !can_have_scripts(name)).unwrap_or("application/octet-stream")
 }
 
 /// Replaces `${filename}` in all fields except the policy. The result must stay within the size limit for a

@@ -19,6 +19,14 @@ pub(super) fn apply(
 ) -> Result<(), ServerError> {
     let all = || Vec::from_iter((config.compatibility == Compatibility::Minio).then(|| "*".to_owned()));
     config.minio.cors_origins = environment.list(ORIGINS).unwrap_or_else(all);
+    for origin in &mut config.minio.cors_origins {
+        *origin = as_browsers_send(origin);
+        if !can_match(origin) {
+            warnings.push(format!(
+                "{ORIGINS}: `{origin}` allows nothing; write an origin with its scheme and without a path, such as https://app.example.com"
+            ));
+        }
+    }
     if !config.console {
         return Ok(());
     }
@@ -31,8 +39,7 @@ pub(super) fn apply(
         let (origin, path) = split_url(&url).ok_or_else(invalid)?;
         // Normalize the origin, because the requests that a browser signs contain the host in lower case and
         // without the default port.
-        let default_port = if origin.starts_with("https:") { ":443" } else { ":80" };
-        console.origin = Some(origin.strip_suffix(default_port).unwrap_or(origin).to_ascii_lowercase());
+        console.origin = Some(as_browsers_send(origin));
         path.trim_end_matches('/').trim_end_matches("/buckets/console").clone_into(&mut console.prefix);
     }
     if let Some(wanted) = duration::from_variable(environment, SESSION)? {
@@ -43,6 +50,28 @@ pub(super) fn apply(
         warnings.push(format!("{SESSION} is ignored: {fact}"));
     }
     Ok(())
+}
+
+/// Returns an origin as browsers write it: in lower case, without the default port, and without a slash at the
+/// end.
+fn as_browsers_send(origin: &str) -> String {
+    let origin = origin.trim_end_matches('/');
+    let lower = origin.to_ascii_lowercase();
+    let default_port = match lower.split_once("://") {
+        Some(("https", _)) => ":443",
+        Some(("http", _)) => ":80",
+        // Browsers do not normalize the hosts of other schemes.
+        _ => return origin.to_owned(),
+    };
+    lower.strip_suffix(default_port).unwrap_or(&lower).to_owned()
+}
+
+/// Whether any `Origin` header can match this pattern. A wildcard may stand for the scheme.
+fn can_match(pattern: &str) -> bool {
+    match pattern.split_once("://") {
+        Some((_, host)) => !host.contains('/'),
+        None => pattern == "null" || pattern.contains('*'),
+    }
 }
 
 /// Splits an HTTP or HTTPS URL into its origin and its path.

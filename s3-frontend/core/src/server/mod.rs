@@ -30,6 +30,7 @@ mod own_requests;
 mod plus_signs;
 pub mod quota;
 mod redirect_options;
+mod repeated_removals;
 mod replication_options;
 pub mod request_body;
 pub mod response;

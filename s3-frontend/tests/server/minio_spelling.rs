@@ -121,6 +121,48 @@ fn policies_see_the_keys_that_the_operation_uses() {
 }
 
 #[test]
+fn a_key_that_begins_with_a_slash_has_its_other_slashes_merged() {
+    with_minio(|fixture, mut root| async move {
+        root.put("/bucket//in//secret///a", "merged").await.expect(200);
+        root.put("/bucket//folder//", "").await.expect(200);
+        let upload = root.post("/bucket//b//c?uploads", "").await.element("UploadId").unwrap();
+        root.put(&format!("/bucket//b//c?uploadId={upload}&partNumber=1"), "x").await.expect(200);
+        root.delete(&format!("/bucket/b/c?uploadId={upload}")).await.expect(204);
+        copy(&mut root, "bucket//in//secret/a").await.expect(200);
+        assert_eq!(keys(&mut root).await, ["copy", "folder/", "in/secret/a"]);
+
+        let allow = json!({ "Effect": "Allow", "Action": "s3:*", "Resource": "*" });
+        let deny =
+            json!({ "Effect": "Deny", "Action": "s3:*", "Resource": "arn:aws:s3:::bucket/in/secret/*" });
+        put_policy(&fixture, "most", [allow, deny]).await;
+        let mut alice = user(&fixture, "alice", &["most"]).await;
+        for method in ["GET", "PUT", "DELETE"] {
+            alice.send(Request::new(method, "/bucket//in//secret/a")).await.expect(403);
+        }
+        copy(&mut alice, "bucket//in//secret/a").await.expect(403);
+        let deletion = "<Delete><Object><Key>/in//secret/a</Key></Object></Delete>";
+        assert_eq!(
+            alice.post("/bucket?delete", deletion).await.element("Code").as_deref(),
+            Some("AccessDenied")
+        );
+
+        // An object that was stored with repeated slashes stays readable under both names, and a repeated
+        // deletion does not go on to the merged key.
+        root.put("/bucket/in//secret/a", "older").await.expect(200);
+        for target in ["/bucket/in//secret/a", "/bucket//in//secret/a"] {
+            assert_eq!(root.get(target).await.text(), "older");
+        }
+        root.delete("/bucket//in//secret/a").await.expect_error(400, "InvalidRequest");
+        assert_eq!(
+            root.post("/bucket?delete", deletion).await.element("Code").as_deref(),
+            Some("InvalidRequest")
+        );
+        root.delete("/bucket/in//secret/a").await.expect(204);
+        assert_eq!(root.get("/bucket//in//secret/a").await.text(), "merged");
+    });
+}
+
+#[test]
 fn a_forced_deletion_goes_to_no_other_folder() {
     with_minio(|_, mut root| async move {
         root.put("/bucket/logs/a", "x").await.expect(200);

@@ -26,7 +26,7 @@ use buckets_policy::{ConditionKey, Decision, Effort};
 use bytes::Bytes;
 use serde_json::Value;
 use std::borrow::Cow;
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -66,6 +66,8 @@ pub struct Decisions {
     pub(crate) snapshot: Cell<Option<u64>>,
     /// How both the authorization checks and the operation decode `x-amz-copy-source`.
     pub(crate) copy_source_syntax: Cell<CopySourceSyntax>,
+    /// The key that the request means, if that key has fewer slashes than the key in the path.
+    pub(crate) meant_key: OnceCell<String>,
 }
 
 /// Information about a request that the audit log records in addition to its head and its response.

@@ -3,6 +3,7 @@
 use crate::protocol::http::target::{decode, decode_key};
 use crate::protocol::limits::KEY_BYTES_MAX;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use std::borrow::Cow;
 
 /// The bucket name that is reserved for the server's own paths (`/buckets/admin/v1/...`).
 pub const RESERVED_BUCKET: &str = "buckets";
@@ -99,10 +100,30 @@ pub fn check_key(key: &str) -> S3Result<()> {
     Ok(())
 }
 
-/// Strips the leading slashes from a key, as MinIO does. A key that consists only of slashes is left
-/// unchanged, because an empty key would address the bucket.
-pub(crate) fn without_leading_slashes(key: &str) -> &str {
-    Some(key.trim_start_matches('/')).filter(|rest| !rest.is_empty()).unwrap_or(key)
+/// A way to read a key that begins with a slash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Slashes {
+    /// `/a//b` is `/a//b`.
+    Kept,
+    /// `/a//b` is `a//b`. Objects that were written through Buckets 0.4.0 have such keys.
+    LeadingDropped,
+    /// `/a//b` is `a/b`, as at MinIO.
+    Merged,
+}
+
+impl Slashes {
+    /// Returns the key that `sent` stands for. A key without a leading slash is left unchanged. So is a key that
+    /// consists only of slashes, because an empty key would address the bucket.
+    pub(crate) fn read(self, sent: &str) -> Cow<'_, str> {
+        let rest = sent.trim_start_matches('/');
+        if self == Slashes::Kept || rest.is_empty() || rest.len() == sent.len() {
+            return sent.into();
+        }
+        if self == Slashes::LeadingDropped || !rest.contains("//") {
+            return rest.into();
+        }
+        rest.split_inclusive('/').filter(|segment| *segment != "/").collect::<String>().into()
+    }
 }
 
 /// The rules by which `x-amz-copy-source` is decoded.
@@ -113,7 +134,7 @@ pub(crate) enum CopySourceSyntax {
     Aws,
     /// As in MinIO: `+` is a literal plus, a value that cannot be percent-decoded is taken literally, and an
     /// empty version id counts as absent.
-    Minio { drops_slashes: bool },
+    Minio(Slashes),
 }
 
 /// Splits `x-amz-copy-source` into `bucket/key` and the version id. Clients percent-encode the path, and may
@@ -125,15 +146,15 @@ pub(crate) fn split_copy_source(header: &str, syntax: CopySourceSyntax) -> Optio
     };
     let (path, version) = match syntax {
         CopySourceSyntax::Aws => (decode(path).ok()?, version),
-        CopySourceSyntax::Minio { .. } => (
+        CopySourceSyntax::Minio(_) => (
             decode_key(path).unwrap_or_else(|_| path.to_owned()),
             version.filter(|version| !version.is_empty()),
         ),
     };
     let path = path.strip_prefix('/').unwrap_or(&path);
     match (syntax, path.split_once('/')) {
-        (CopySourceSyntax::Minio { drops_slashes: true }, Some((bucket, key))) => {
-            Some((format!("{bucket}/{}", without_leading_slashes(key)), version))
+        (CopySourceSyntax::Minio(slashes), Some((bucket, key))) => {
+            Some((format!("{bucket}/{}", slashes.read(key)), version))
         }
         _ => Some((path.to_owned(), version)),
     }

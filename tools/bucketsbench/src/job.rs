@@ -565,7 +565,7 @@ fn warn_of_ignored_endpoint(env: impl Fn(&str) -> Option<String>) {
 /// Parses a comma-separated list of server URLs.
 fn servers(endpoints: &str, ca: Option<&Path>) -> Result<Vec<Server>, String> {
     let is_https = |endpoint: &str| endpoint.starts_with("https://");
-    let tls = endpoints.split(',').any(is_https).then(|| stream::tls_config(ca)).transpose()?;
+    let tls = endpoints.split(',').any(is_https).then(|| stream::tls_config(ca, "--ca")).transpose()?;
     endpoints
         .split(',')
         .map(|endpoint| server(endpoint, if is_https(endpoint) { tls.as_ref() } else { None }))

@@ -42,6 +42,8 @@ pub struct AdminClient {
     address: String,
     /// The TLS configuration, if the client uses HTTPS.
     tls: Option<TlsConfig>,
+    /// The flag with which the user names a CA for this server. Error messages advise it.
+    ca_flag: &'static str,
     credentials: Credentials,
     /// Whether requests are sent without their signature.
     is_anonymous: bool,
@@ -97,6 +99,17 @@ impl AdminClient {
         region: &str,
         ca: Option<&Path>,
     ) -> Result<AdminClient, AdminClientError> {
+        AdminClient::with_ca_of_flag(endpoint, credentials, region, ca, "--ca")
+    }
+
+    /// Like [`AdminClient::with_ca`], for a server whose CA the user names with `ca_flag` instead of `--ca`.
+    pub fn with_ca_of_flag(
+        endpoint: &str,
+        credentials: Credentials,
+        region: &str,
+        ca: Option<&Path>,
+        ca_flag: &'static str,
+    ) -> Result<AdminClient, AdminClientError> {
         let invalid = || AdminClientError::Endpoint(endpoint.to_owned());
         let (is_https, rest) = match endpoint.split_once("://") {
             Some(("http", rest)) => (false, rest),
@@ -106,13 +119,15 @@ impl AdminClient {
         };
         let authority = rest.strip_suffix('/').unwrap_or(rest);
         let address = address(authority, is_https.then_some(HTTPS_PORT)).ok_or_else(invalid)?;
-        let tls = is_https.then(|| stream::tls_config(ca)).transpose().map_err(AdminClientError::Ca)?;
+        let tls =
+            is_https.then(|| stream::tls_config(ca, ca_flag)).transpose().map_err(AdminClientError::Ca)?;
         let authority = authority.to_owned();
         let region = region.to_owned();
         Ok(AdminClient {
             authority,
             address,
             tls,
+            ca_flag,
             credentials,
             is_anonymous: false,
             session_token: None,
@@ -278,7 +293,15 @@ impl AdminClient {
         let host = self.address.rsplit_once(':').map_or(self.address.as_str(), |(host, _)| host);
         let secured = ClientStream::with_tls(stream, host.trim_matches(['[', ']']), config);
         secured.and_then(|mut stream| stream.handshake().map(|()| Connection::new(stream))).map_err(|error| {
-            AdminClientError::Tls { authority: self.authority.clone(), error: self.explained(error) }
+            let authority = self.authority.clone();
+            let error = self.explained(error);
+            // `rustls` reports what it refuses as `InvalidData`, and an unusable host name is `Other`. All other
+            // errors come from the network, and the next handshake may succeed.
+            if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::Other) {
+                return AdminClientError::Tls { authority, error, ca_flag: self.ca_flag };
+            }
+            let error = io::Error::new(error.kind(), format!("the TLS handshake was cut off: {error}"));
+            AdminClientError::Connect { authority, error }
         })
     }
 
@@ -464,6 +487,18 @@ mod tests {
         assert!(matches!(ask("HTTP/1.1 200 OK\r\n\r\nup", &ca), Err(AdminClientError::Exchange { .. })));
         let refused = ask(complete, &other_ca).unwrap_err();
         assert!(refused.to_string().contains("--ca"), "{refused}");
+    }
+
+    #[test]
+    fn a_handshake_that_is_cut_off_may_pass_and_blames_no_certificate() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        let client =
+            AdminClient::new(&listener.local_addr().unwrap().to_string(), credentials(), "us-east-1");
+        let client = client.unwrap().pinned_to(made.cert.der()).unwrap();
+        std::thread::spawn(move || listener.accept().unwrap().0.read_exact(&mut [0]));
+        let error = client.metrics().unwrap_err();
+        assert!(error.is_interruption() && !error.to_string().contains("certificate"), "{error}");
     }
 
     #[test]

@@ -13,15 +13,9 @@ pub enum AdminClientError {
     /// because the data to send cannot be read.
     #[error("{0}")]
     Unsuitable(String),
-    #[error(
-        "no HTTPS connection to {authority}: {error}; {}",
-        if error.to_string().contains("InvalidContentType") {
-            "the server seems to speak HTTP there"
-        } else {
-            "if its certificate is signed by a CA of your own, specify the CA certificate with --ca"
-        }
-    )]
-    Tls { authority: String, error: io::Error },
+    /// One side has refused the TLS handshake. `ca_flag` is the flag that names a CA for this server.
+    #[error("no HTTPS connection to {authority}: {error}{}", tls_advice(error, ca_flag))]
+    Tls { authority: String, error: io::Error, ca_flag: &'static str },
     #[error(
         "cannot connect to {authority}: {error}{}",
         match error.kind() {
@@ -45,7 +39,32 @@ pub enum AdminClientError {
     Refused { authority: String, status: u16, code: String, message: String },
 }
 
+fn tls_advice(error: &io::Error, ca_flag: &str) -> String {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
+            "; the server seems to speak HTTP there".to_owned()
+        }
+        Some(rustls::Error::AlertReceived(_)) => String::new(),
+        _ => format!(
+            "; if its certificate is signed by a CA of your own, specify the CA certificate with {ca_flag}"
+        ),
+    }
+}
+
 impl AdminClientError {
+    /// Whether a server was reached, but has cut off the connection or is busy. Unlike a connection that is
+    /// refused or times out, such an error does not suggest a wrong address.
+    pub fn is_interruption(&self) -> bool {
+        use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+        match self {
+            AdminClientError::Connect { error, .. } | AdminClientError::Exchange { error, .. } => {
+                matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
+            }
+            AdminClientError::Refused { status, code, .. } => refusal::is_transient(*status, code),
+            _ => false,
+        }
+    }
+
     /// Whether the same request may succeed later. Returns true for every error except an error response that
     /// is known to be permanent. After a temporary error, it is unknown whether a write has taken effect.
     pub fn is_temporary(&self) -> bool {

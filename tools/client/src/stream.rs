@@ -141,13 +141,15 @@ pub fn connect(
 }
 
 /// Returns a TLS configuration that trusts the CA or server certificates in the PEM file `ca`, or else the
-/// CAs that this machine trusts. An error is a message for the user.
-pub fn tls_config(ca: Option<&Path>) -> Result<TlsConfig, String> {
+/// CAs that this machine trusts. An error is a message for the user, and names `flag`, the flag that sets `ca`.
+pub fn tls_config(ca: Option<&Path>, flag: &str) -> Result<TlsConfig, String> {
     let Some(path) = ca else {
-        let none = "this machine trusts no CA: install the package ca-certificates, or name one with --ca";
+        let none = format!(
+            "this machine trusts no CA: install the package ca-certificates, or name one with {flag}"
+        );
         return trusting(TrustedCertificates::new(machine_certificates()).ok_or(none)?);
     };
-    let unusable = |error: &dyn std::fmt::Display| format!("--ca {}: {error}", path.display());
+    let unusable = |error: &dyn std::fmt::Display| format!("{flag} {}: {error}", path.display());
     let pem = buckets_s3_core::pem_file::read(path).map_err(|error| unusable(&error))?;
     let listed = buckets_tls::certificates(&pem).map_err(|error| unusable(&error))?;
     trusting(TrustedCertificates::new(listed).ok_or_else(|| unusable(&"its certificates are damaged"))?)

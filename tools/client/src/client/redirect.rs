@@ -108,7 +108,7 @@ impl Place {
             return Ok(None);
         };
         let tls = match &client.tls {
-            None if is_https => Some(tls_config(ca).map_err(AdminClientError::Ca)?),
+            None if is_https => Some(tls_config(ca, client.ca_flag).map_err(AdminClientError::Ca)?),
             tls => tls.clone(),
         };
         let address = super::address(&authority, Some(if is_https { HTTPS_PORT } else { HTTP_PORT }));
@@ -163,6 +163,26 @@ mod tests {
         }
         let sent = followed("https://example.com", &[MOVED, MOVED]).unwrap();
         assert_eq!(sent[1..], ["photos.eu.example.com:443 eu-west-1 /a%20b"; 2]);
+    }
+
+    #[test]
+    fn only_the_public_endpoints_of_aws_change_with_the_region() {
+        let malformed = (400, "", "<Error><Region>eu-west-1</Region></Error>");
+        for (host, replacement) in [
+            ("s3.us-west-2.amazonaws.com", Some("s3.eu-west-1.amazonaws.com")),
+            ("s3-us-west-2.amazonaws.com", Some("s3.eu-west-1.amazonaws.com")),
+            ("s3.dualstack.us-west-2.amazonaws.com", Some("s3.dualstack.eu-west-1.amazonaws.com")),
+            ("s3.dualstack.eu-west-1.amazonaws.com", None),
+            ("s3-fips.eu-west-1.amazonaws.com", None),
+            ("s3-accelerate.amazonaws.com", None),
+            ("s3-website-us-east-1.amazonaws.com", None),
+            ("bucket.vpce-0a1b-2c3d.s3.eu-west-1.vpce.amazonaws.com", None),
+            ("internal-store-123.eu-west-1.elb.amazonaws.com", None),
+            ("ec2-192-0-2-1.eu-west-1.compute.amazonaws.com", None),
+        ] {
+            let expected = format!("{}:443 eu-west-1 /photos/a%20b", replacement.unwrap_or(host));
+            assert_eq!(followed(&format!("https://{host}"), &[malformed]).unwrap(), [expected.as_str(); 2]);
+        }
     }
 
     #[test]

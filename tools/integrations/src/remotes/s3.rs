@@ -506,3 +506,27 @@ fn object_of(response: &Response) -> Result<RemoteObject, Failure> {
         ..RemoteObject::default()
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Tiers, gateway buckets and live migrations all take their URL from [`S3::new`]. Nothing is sent.
+    #[test]
+    fn an_endpoint_in_the_domain_of_aws_is_kept() {
+        for host in ["s3.dualstack.us-east-2.amazonaws.com", "internal-store-123.us-east-2.elb.amazonaws.com"]
+        {
+            let location = RemoteLocation {
+                endpoint: Some(format!("https://{host}")),
+                region: Some("eu-west-1".to_owned()),
+                bucket: "cold".to_owned(),
+                ..RemoteLocation::default()
+            };
+            let Ok(store) = S3::new(RemoteId(1), &location, SourceIdentity::default(), RemoteKeys::Anonymous)
+            else {
+                panic!("{host} is refused");
+            };
+            assert_eq!(store.addresses.current_url(), format!("https://{host}/cold"));
+        }
+    }
+}

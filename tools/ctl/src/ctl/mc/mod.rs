@@ -211,7 +211,7 @@ fn refused(why: impl Into<String>) -> CtlError {
 /// recommends a `bucketsctl` flag.
 fn explain(error: &CtlError) -> String {
     match error {
-        CtlError::Client(AdminClientError::Tls { authority, error }) => format!(
+        CtlError::Client(AdminClientError::Tls { authority, error, .. }) => format!(
             "no HTTPS connection to {authority}: {error}; if you use a CA of your own, put its certificate \
              into certs/CAs in mc's configuration folder"
         ),

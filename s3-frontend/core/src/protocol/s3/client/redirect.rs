@@ -41,7 +41,7 @@ impl Route {
         let is_name = |name: &String| name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
         let region = header("x-amz-bucket-region").map(str::to_owned).or_else(|| said("Region"));
         let region = region.filter(|region| !region.is_empty() && is_name(region) && *region != self.region);
-        let of_aws = region.as_ref().and_then(|region| aws_host(&self.authority, &self.region, region));
+        let of_aws = region.as_ref().and_then(|region| aws_host(&self.authority, region));
         let (is_https, authority, is_virtual_host) = match (header("location"), of_aws) {
             (Some(location), _) if is_redirect => {
                 // Drop the query of the location, which may contain a signature.
@@ -87,14 +87,29 @@ fn parse_location(url: &str, path: &str) -> Option<(bool, String, bool)> {
     is_same.then(|| (scheme == "https", host.to_owned(), is_virtual_host))
 }
 
-/// Returns AWS's endpoint for another region, or `None` if `authority` is not an AWS host. The endpoint is
-/// path-style, because no certificate is valid for the virtual host of a bucket whose name contains dots.
-fn aws_host(authority: &str, old_region: &str, region: &str) -> Option<String> {
+/// Returns AWS's endpoint for another region, or `None` unless `authority` is one of the public endpoints of S3.
+/// Other hosts in AWS's domain, such as PrivateLink endpoints and load balancers, lead to other servers or over
+/// other networks, and are never replaced. The endpoint is path-style, because no certificate is valid for the
+/// virtual host of a bucket whose name contains dots.
+fn aws_host(authority: &str, region: &str) -> Option<String> {
     let (host, port) = authority.find(':').map_or((authority, ""), |at| authority.split_at(at));
-    let domain = AWS_DOMAINS.into_iter().find(|domain| host.ends_with(domain))?;
-    // Preserve the variant of the endpoint, such as `s3-fips` or `s3.dualstack`.
-    let service = host.strip_suffix(&format!(".{old_region}{domain}"));
-    let service =
-        service.filter(|service| matches!(*service, "s3-fips" | "s3.dualstack" | "s3-fips.dualstack"));
-    Some(format!("{}.{region}{domain}{port}", service.unwrap_or("s3")))
+    let (name, domain) =
+        AWS_DOMAINS.into_iter().find_map(|domain| Some((host.strip_suffix(domain)?, domain)))?;
+    let service = match name.rsplit_once('.') {
+        Some((service @ ("s3" | "s3-fips" | "s3.dualstack" | "s3-fips.dualstack"), former))
+            if is_region(former) =>
+        {
+            service
+        }
+        None if matches!(name, "s3" | "s3-external-1") || name.strip_prefix("s3-").is_some_and(is_region) => {
+            "s3"
+        }
+        _ => return None,
+    };
+    Some(format!("{service}.{region}{domain}{port}"))
+}
+
+/// Whether `label` has the form of AWS's regions, such as `eu-west-1`.
+fn is_region(label: &str) -> bool {
+    label.find('-') == Some(2) && label.ends_with(|last: char| last.is_ascii_digit())
 }

@@ -24,9 +24,9 @@ pub fn is_late_error(body: &[u8]) -> bool {
 }
 
 /// Returns whether the store is temporarily busy or failing, so that the request is worth retrying after a
-/// short pause.
+/// short pause. Nginx's status 499 and Cloudflare's 520 to 525 mean that a proxy got no valid response.
 pub fn is_transient(status: u16, code: &str) -> bool {
-    matches!(status, 408 | 429 | 500 | 502..=504) || code == "RequestTimeout"
+    matches!(status, 408 | 429 | 499 | 500 | 502..=504 | 520..=525) || code == "RequestTimeout"
 }
 
 /// Like [`is_transient`], but also true for a conflict (409) and for any status from 505 up, such as a full
@@ -56,6 +56,7 @@ mod tests {
             (503, "SlowDown", "transient"),
             (400, "RequestTimeout", "transient"),
             (408, "", "transient"),
+            (520, "", "transient"),
             (403, "QuotaExceeded", "full"),
             (400, "XMinioAdminBucketQuotaExceeded", "full"),
             (507, "XMinioStorageFull", "full"),

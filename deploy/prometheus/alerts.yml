@@ -246,12 +246,19 @@ groups:
           runbook_url: "docs/reference/runbooks.md#notifications-are-not-delivered"
           summary: "events for {{ or $labels.target \"targets that are not known yet\" }} have been waiting for {{ $value | humanizeDuration }}"
           description: "`bucketsctl info` shows why. When 100,000 events for a target are waiting in a partition, writes to its buckets are refused, or events are dropped (events.when_full)."
+      - alert: BucketsEventsSetAside
+        expr: sum by (target) (buckets_events_set_aside) > 0
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "docs/reference/runbooks.md#notifications-are-not-delivered"
+          summary: "events for {{ $labels.target }} are set aside, because the target cannot store them"
+          description: "`bucketsctl info` shows how to send them again or discard them."
       - alert: BucketsEventsDropped
         expr: increase(buckets_events_dropped_total[1h]) > 0
         labels: { severity: warning }
         annotations:
           runbook_url: "docs/reference/runbooks.md#events-were-dropped"
-          summary: "{{ $labels.instance }} dropped events, because too many were waiting for a target, or it will never accept them"
+          summary: "{{ $labels.instance }} dropped events, because too many were waiting for a target"
           description: "The target never receives them, and objects that should have been copied are missing there. `bucketsctl info` or the log names the target and the reason."
       - alert: BucketsReplicationFails
         expr: increase(s3_replication_failures_total[1h]) > 0

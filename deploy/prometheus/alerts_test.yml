@@ -252,6 +252,7 @@ tests:
       - { series: 'buckets_events_oldest_seconds{job="buckets",instance="b:9000",target="replication/backup"}', values: '0x19 0+60x10' }
       - { series: 'buckets_events_dropped_total{job="buckets",instance="a:9000"}', values: '5x30' }
       - { series: 'buckets_events_dropped_total{job="buckets",instance="b:9000"}', values: '5x20 9x10' }
+      - { series: 'buckets_events_set_aside{job="buckets",instance="a:9000",target="orders"}', values: '0x20 2x10' }
       - { series: 's3_replication_failures_total{job="buckets",instance="a:9000"}', values: '0x20 1x10' }
       - { series: 'buckets_key_service_failing{job="buckets",instance="a:9000"}', values: '0x20 1x10' }
       - { series: 'buckets_audit_dropped_total{job="buckets",instance="b:9000"}', values: '0x20 7x10' }
@@ -311,12 +312,20 @@ tests:
               summary: "a:9000 cannot use the key service"
               description: "Requests for objects with its keys (SSE-KMS) get 503. `bucketsctl info` shows why."
       - eval_time: 30m
+        alertname: BucketsEventsSetAside
+        exp_alerts:
+          - exp_labels: { severity: "warning", target: "orders" }
+            exp_annotations:
+              runbook_url: "docs/reference/runbooks.md#notifications-are-not-delivered"
+              summary: "events for orders are set aside, because the target cannot store them"
+              description: "`bucketsctl info` shows how to send them again or discard them."
+      - eval_time: 30m
         alertname: BucketsEventsDropped
         exp_alerts:
           - exp_labels: { severity: "warning", job: "buckets", instance: "b:9000" }
             exp_annotations:
               runbook_url: "docs/reference/runbooks.md#events-were-dropped"
-              summary: "b:9000 dropped events, because too many were waiting for a target, or it will never accept them"
+              summary: "b:9000 dropped events, because too many were waiting for a target"
               description: "The target never receives them, and objects that should have been copied are missing there. `bucketsctl info` or the log names the target and the reason."
       - eval_time: 30m
         alertname: BucketsReplicationFails

@@ -237,6 +237,32 @@ pub type Notifications = Vec<(String, Bytes)>;
 /// does, no newer leader had sent any notification when the check began.
 pub type ConfirmLead = dyn Fn() -> LocalBoxFuture<'static, bool>;
 
+/// Why a target did not accept a notification.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Undelivered {
+    /// A temporary failure: the target may accept the notification later.
+    #[error("{0}")]
+    ForNow(String),
+    /// The target cannot store this particular notification, for example because it is too large. The
+    /// notification is set aside until an operator sends it again or discards it.
+    #[error("{0}")]
+    ForGood(String),
+}
+
+/// What an operator does with the notifications that are set aside.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Release {
+    /// The notifications go to the end of their target's queue.
+    Resend,
+    /// The notifications are deleted.
+    Discard,
+}
+
+/// The start of the text of [`ObjectError::Unavailable`](super::ObjectError::Unavailable) for a write that is
+/// refused because of a full event queue. S3 clients get such an error as `SlowDown`. The error has no
+/// variant of its own, because nodes of every format level must be able to pass it on.
+pub const EVENT_QUEUE_FULL: &str = "Too many events are waiting";
+
 /// Routes events to targets according to the notification rules, and delivers them.
 pub trait EventHandler {
     /// Returns the notifications that the bucket's rules produce for an event, or `None` if the rules cannot
@@ -250,7 +276,7 @@ pub trait EventHandler {
         target: &'a str,
         notification: &'a [u8],
         confirm_lead: &'a ConfirmLead,
-    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, String>>;
+    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, Undelivered>>;
     /// Whether sending a notification can take long, because it transfers an object. Only a few large
     /// notifications are sent at a time, and other notifications do not wait for them.
     fn is_large(&self, _target: &str, _notification: &[u8]) -> bool {

@@ -37,8 +37,8 @@ pub use epoch::Epoch;
 pub use error::ObjectError;
 pub use etag::{ETAG_CHARS_MAX, ETag, ETagKind};
 pub use event::{
-    ConfirmLead, Created, Event, EventDetails, EventHandler, EventKind, FeedPage, FeedPosition,
-    FormerVersion, LockEdit, Notifications, Requester,
+    ConfirmLead, Created, EVENT_QUEUE_FULL, Event, EventDetails, EventHandler, EventKind, FeedPage,
+    FeedPosition, FormerVersion, LockEdit, Notifications, Release, Requester, Undelivered,
 };
 pub use listing::{ListEntry, ListPage, ListRequest, ListedVersion, LostKeys, ObjectSummary, rolled_up};
 pub use lock::{

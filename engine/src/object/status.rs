@@ -187,11 +187,6 @@ impl Store {
         self.core.partitions.events.replicated.count(bucket, what, amount, self.core.env.now());
     }
 
-    /// Counts an event that is dropped because its target will never accept it.
-    pub fn count_dropped_event(&self) {
-        crate::stats::counters::count(&self.core.counters.events_dropped, 1);
-    }
-
     /// Drains the node `name`, given as `host:port`. The node hands over its leaderships and leads nothing
     /// until it is restarted, or until this is called with `draining` false. For a node that is down, `false`
     /// only ends the extra delay before its disks are declared lost. Fails with `Conflict` if there is no

@@ -2,7 +2,8 @@
 //!
 //! An event is a row that is written in the same batch as the write that causes it. A later batch replaces
 //! that row with a notification for each target that the bucket's rules name, and with an entry in the change
-//! feed if the bucket has one. A notification is removed after its target has accepted it.
+//! feed if the bucket has one. A notification is removed after its target has accepted it. A
+//! notification that its target cannot store is [set aside](super::set_aside_events).
 //!
 //! What must hold:
 //! - Each notification is sent at least once, despite any crash. The notifications of one key are sent in the
@@ -17,14 +18,15 @@
 //!   after the rows that it has removed, and need not skip their tombstones.
 
 use super::event_retries::{Backoff, RefusedTurns, longer_pause};
-use super::lock_clock;
 use super::scan::{count_rows, next_row, read_rows};
+use super::{lock_clock, set_aside_events};
 use crate::api::{
-    ConfirmLead, DocumentId, Event, EventDetails, EventHandler, ObjectError, REPLICATION_QUEUE,
+    ConfirmLead, DocumentId, Event, EventDetails, EventHandler, ObjectError, REPLICATION_QUEUE, Undelivered,
 };
 use crate::core::Core;
 use crate::core::background::workers::Next;
 use crate::core::led_partitions::event_queue::{EventWork, FEED_DAYS};
+use crate::core::led_partitions::latches::KeyLatch;
 use crate::core::raft::groups::Lead;
 use crate::net::message::results::FeedPart;
 use crate::net::message::{ReadFrom, Refusal};
@@ -204,6 +206,12 @@ pub(super) fn start_of(core: &Core, group: GroupId, term: u64, work: &EventWork)
     }
 }
 
+/// Returns the latch that a task holds from numbering new notifications until they are committed. Without the
+/// latch, the rows of two tasks could be committed against the order of their numbers.
+pub(super) async fn lock_numbering(core: &Core, group: GroupId) -> KeyLatch {
+    core.partitions.latches.lock(group, rows::all_events().start).await
+}
+
 /// Replaces new events by notifications and entries of change feeds.
 async fn route_events(
     core: &Rc<Core>,
@@ -221,6 +229,7 @@ async fn route_events(
         let found = read_rows(core, &lead, group, start, &end, ROWS_AT_ONCE).await?;
         let Some((first, _)) = found.first() else { return Ok(left.map_or(Passed::All, Passed::Until)) };
         start = Bound::Included(first.clone());
+        let _numbering = lock_numbering(core, group).await;
         let mut batch = WriteBatch::new();
         let mut routed = 0;
         let mut notified = BTreeMap::<String, usize>::new();
@@ -591,6 +600,23 @@ impl<'a> Delivery<'a> {
         if is_about_key { self.pass_over_refused(key, until) } else { self.pass_over(key, until) }
     }
 
+    /// Sets aside a notification that the target cannot store, so that the later notifications of its key are
+    /// sent. If that is not possible now, the notification stays in the queue and is retried.
+    async fn set_aside(&mut self, unfit: Notification, why: &str) -> Result<(), Refusal> {
+        let Delivery { core, group, lead, target, handler, .. } = *self;
+        let record = Notification::encode(unfit.key, &unfit.content);
+        if set_aside_events::add(core, group, lead.term, target, (unfit.row.clone(), record)).await? {
+            let key = handler.object_key(target, &unfit.content);
+            tracing::warn!(target, key, why, "a target cannot store an event: it is set aside");
+            self.busy.remove(&unfit.key);
+            self.sent_rows.remove(&unfit.row);
+            self.refusals.remove(&unfit);
+        } else {
+            self.note_refused(&unfit, why);
+        }
+        Ok(())
+    }
+
     /// Deletes the rows of accepted notifications. The deletions are batched while other notifications are in
     /// flight (`is_under_way`), and immediate otherwise.
     async fn record(&mut self, is_under_way: bool) -> Result<(), Refusal> {
@@ -681,7 +707,8 @@ async fn notify(
                 }
                 under_way.push(send(Notification { content: rest, ..begun }));
             }
-            Some((refused, Err(why))) => delivery.note_refused(&refused, &why),
+            Some((refused, Err(Undelivered::ForNow(why)))) => delivery.note_refused(&refused, &why),
+            Some((unfit, Err(Undelivered::ForGood(why)))) => delivery.set_aside(unfit, &why).await?,
             None => {}
         }
         delivery.record(!under_way.is_empty()).await?;

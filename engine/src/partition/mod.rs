@@ -36,6 +36,7 @@ mod repair;
 pub(crate) mod retain_reads;
 mod rewrite;
 mod scan;
+mod set_aside_events;
 mod split;
 mod transition;
 mod upload_clock;
@@ -186,6 +187,7 @@ async fn serve_other(
         FindRename { bucket, rename } => {
             ops::rename::find(core, group, bucket, &rename, from).await
         },
+        ListRenames { from, max } => Box::pin(ops::rename::list(core, group, from, max)).await,
         GetKept { owner } => {
             Box::pin(ops::loans::get_lent(core, group, &owner, &[], from)).await
         },
@@ -277,6 +279,9 @@ async fn serve_other(
         GetUsages { only, after } => bucket::usages(core, group, only, after, from).await,
         GetFeed { bucket, feed, after, max } => {
             events::read_feed(core, group, (bucket, feed), after, max, from).await
+        },
+        ReleaseEvents { target, how, until } => {
+            Box::pin(set_aside_events::release(core, group, &target, how, until)).await
         },
         Seal { bucket, attempt } => bucket::seal(core, group, bucket, attempt).await,
         Unseal { bucket, attempt } => bucket::unseal(core, group, bucket, attempt).await,

@@ -324,16 +324,21 @@ impl Proposal {
         for mut event in events {
             check_term()?;
             event.details.unix_ms = event.details.unix_ms.max(least_unix_ms);
-            if adds_all_events || core.partitions.events.has_room(group, term, event.bucket, event.rules) {
-                batch.put(rows::event(core.partitions.events.next_event(group, term)), encode_event(&event));
-                count_queued(EventWork::Route);
-            } else if core.options.drops_events && event.feed.is_none() {
-                count(&core.counters.events_dropped, 1);
-            } else {
+            match core.partitions.events.check_room(group, term, event.bucket, event.rules) {
+                Err(_) if !adds_all_events && core.options.drops_events && event.feed.is_none() => {
+                    count(&core.counters.events_dropped, 1);
+                }
                 // The event queue is full, so the write is rejected instead of going unreported. An event for
                 // a change feed is not dropped even with `drops_events`, because a feed must contain every
                 // change.
-                return Err(ObjectError::SlowDown.into());
+                Err(full) if !adds_all_events => return Err(full.refusal().into()),
+                _ => {
+                    batch.put(
+                        rows::event(core.partitions.events.next_event(group, term)),
+                        encode_event(&event),
+                    );
+                    count_queued(EventWork::Route);
+                }
             }
         }
         for (site, is_whole_bucket, record) in for_sites {

@@ -63,6 +63,13 @@ pub(crate) const LEVEL_OF_SLICES: u16 = 10;
 /// The format level from which the whiteout of a migrated key holds its [`super::manifest::Baseline`].
 pub(crate) const LEVEL_OF_BASELINES: u16 = 12;
 
+/// Covers the rows of notifications that are set aside, and the request that releases these notifications.
+pub(crate) const SET_ASIDE_EVENTS: Feature = Feature::since(12, "setting events aside");
+
+/// Covers the request that lists the renames which a partition remembers.
+pub(crate) const LISTED_RENAMES: Feature =
+    Feature::since(12, "finding the objects that clients have renamed");
+
 impl Feature {
     const fn since(level: u16, name: &'static str) -> Feature {
         assert!(level <= LEVEL_NEWEST);

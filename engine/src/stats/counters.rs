@@ -126,7 +126,7 @@ counters! {
         packs_removed,
         /// Events that have left their queue: delivered, or refused for good.
         events_delivered,
-        /// Events that were dropped, because too many waited or their target will never accept them.
+        /// Events that were dropped, because too many waited and the node is set to drop events.
         events_dropped,
         /// Objects deleted by a lifecycle rule.
         objects_expired,

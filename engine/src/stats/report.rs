@@ -152,6 +152,9 @@ pub struct WaitingEvents {
     /// The reason why the events are waiting, such as a rejection by the target. Empty if no reason was
     /// recorded.
     pub why: String,
+    /// The number of events that are set aside, because the target cannot store them. They are not part of
+    /// `count`.
+    pub set_aside: u64,
 }
 
 /// Names of the kinds of background work whose failures come with specific advice for operators. Each name is
@@ -541,7 +544,8 @@ impl FileSystem {
 impl WaitingEvents {
     /// Adds the waiting events of other partitions.
     pub fn add(&mut self, other: WaitingEvents) {
-        let WaitingEvents { count, oldest_ms, why } = other;
+        let WaitingEvents { count, oldest_ms, why, set_aside } = other;
+        self.set_aside += set_aside;
         self.count += count;
         self.oldest_ms = self.oldest_ms.max(oldest_ms);
         if self.why.is_empty() {

@@ -8,7 +8,8 @@
 use crate::model::{self, BUCKET, Content, Layout, keep_versions, put, put_into};
 use buckets_engine::api::{
     ConfirmLead, Deletion, Event, EventDetails, EventHandler, EventKind, ListEntry, ListRequest,
-    ListUploadsRequest, Notifications, ObjectError, Requester, SettingsChange, Versioning, WriteCondition,
+    ListUploadsRequest, Notifications, ObjectError, Requester, SettingsChange, Undelivered, Versioning,
+    WriteCondition,
 };
 use buckets_engine::format::DiskSizes;
 use buckets_engine::lifecycle::{Expiration, Lifecycle, LifecycleRule, NoncurrentExpiration};
@@ -55,7 +56,7 @@ impl EventHandler for Targets {
         target: &'a str,
         notification: &'a [u8],
         _: &'a ConfirmLead,
-    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, String>> {
+    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, Undelivered>> {
         let accepts = target == "target" && !self.random.borrow_mut().one_in(4);
         if accepts {
             let (number, details): (String, EventDetails) = serde_json::from_slice(notification).unwrap();
@@ -63,7 +64,8 @@ impl EventHandler for Targets {
             let of_key = accepted.entry(details.key).or_default();
             of_key.push((number.parse().unwrap(), details.kind, details.size));
         }
-        ready(accepts.then_some(None).ok_or_else(|| "it refuses".to_owned())).boxed_local()
+        ready(accepts.then_some(None).ok_or_else(|| Undelivered::ForNow("it refuses".to_owned())))
+            .boxed_local()
     }
 }
 
@@ -87,8 +89,9 @@ impl EventHandler for Target {
         _: &'a str,
         _: &'a [u8],
         _: &'a ConfirmLead,
-    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, String>> {
-        let answer = if self.is_away.get() { Err("it is away".to_owned()) } else { Ok(None) };
+    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, Undelivered>> {
+        let answer =
+            if self.is_away.get() { Err(Undelivered::ForNow("it is away".to_owned())) } else { Ok(None) };
         self.accepted.set(self.accepted.get() + u64::from(answer.is_ok()));
         ready(answer).boxed_local()
     }
@@ -123,12 +126,12 @@ impl EventHandler for SlowTarget {
         _: &'a str,
         key: &'a [u8],
         _: &'a ConfirmLead,
-    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, String>> {
+    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, Undelivered>> {
         async move {
             let key = String::from_utf8_lossy(key).into_owned();
             self.env.sleep(Duration::from_millis(if key == "large" { 60_000 } else { 100 })).await;
             if key.starts_with("bad") || (key == "once" && !self.has_refused.replace(true)) {
-                Err("it refuses".to_owned())
+                Err(Undelivered::ForNow("it refuses".to_owned()))
             } else {
                 self.accepted.borrow_mut().insert(key, self.env.now());
                 Ok(None)
@@ -220,7 +223,7 @@ impl EventHandler for HangingTarget {
         target: &'a str,
         _: &'a [u8],
         _: &'a ConfirmLead,
-    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, String>> {
+    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, Undelivered>> {
         async move {
             if target == "hanging" {
                 pending::<()>().await;
@@ -276,7 +279,7 @@ impl EventHandler for StuckTarget {
         _: &'a str,
         size: &'a [u8],
         _: &'a ConfirmLead,
-    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, String>> {
+    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, Undelivered>> {
         async move {
             let size = u64::from_le_bytes(size.try_into().unwrap());
             self.env.sleep(Duration::from_secs(if size == 9 { 60 } else { 0 })).await;
@@ -437,7 +440,7 @@ fn operators_see_what_waits_for_a_target_since_when_and_why() {
             put(&store, key, Content { seed: 1, len: 1 }, WriteCondition::Always).await.unwrap();
             store.env().sleep(Duration::from_secs(60)).await;
         }
-        let WaitingEvents { count, oldest_ms, why } = waiting("target").await;
+        let WaitingEvents { count, oldest_ms, why, .. } = waiting("target").await;
         assert_eq!((count, why.as_str()), (2, "it is away"));
         assert!(oldest_ms.is_some_and(|age| (120_000..121_000).contains(&age)), "{oldest_ms:?}");
         target.is_away.set(false);
@@ -447,7 +450,7 @@ fn operators_see_what_waits_for_a_target_since_when_and_why() {
         target.is_unknown.set(true);
         put(&store, "third", Content { seed: 1, len: 1 }, WriteCondition::Always).await.unwrap();
         store.env().sleep(Duration::from_secs(60)).await;
-        let WaitingEvents { count, oldest_ms, why } = waiting("").await;
+        let WaitingEvents { count, oldest_ms, why, .. } = waiting("").await;
         assert_eq!((count, why.contains("cannot be read")), (1, true));
         assert!(oldest_ms.is_some_and(|age| (60_000..61_000).contains(&age)), "{oldest_ms:?}");
     });
@@ -829,7 +832,14 @@ fn too_many_waiting_notifications_refuse_writes_or_are_dropped() {
             for number in 0..WRITES {
                 match write(number).await {
                     Ok(()) => written += 1,
-                    Err(error) => assert_eq!(error, ObjectError::SlowDown),
+                    Err(error) => {
+                        let named =
+                            format!("{} for the target target,", buckets_engine::api::EVENT_QUEUE_FULL);
+                        assert!(
+                            matches!(&error, ObjectError::Unavailable(why) if why.starts_with(&named)),
+                            "{error}"
+                        );
+                    }
                 }
                 store.env().sleep(Duration::from_millis(100)).await;
             }

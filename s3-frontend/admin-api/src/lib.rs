@@ -34,6 +34,7 @@
 //! POST   remotes                RemoteChange   -> 204; 409 if it is impossible, or the remote store does not work
 //! GET    notification/targets                  -> [NotificationTargetInfo]
 //! POST   notification/targets NotificationTargetChange -> 204; 409 if it is impossible
+//! POST   notification/set-aside ReleaseEvents  -> the number of events
 //! GET    replication/targets                   -> [ReplicationTargetInfo]
 //! POST   replication/targets ReplicationTargetChange -> 204; 409 if it is impossible, or the target does not work
 //! GET    sites                                 -> Sites
@@ -148,7 +149,10 @@ pub use migration_records::{
     OWN_SOURCE_STATUS, SENDER_HEADER, SourceIdentity, wrong_address_in,
 };
 pub use new_disks::{ADMIT_PATH, DISKS_PARAMETER, DISPENSABLE_PATH, NEW_DISK_SETTINGS_PATH, NewDiskSettings};
-pub use notification_targets::{NOTIFICATION_TARGETS_PATH, NotificationTargetChange, NotificationTargetInfo};
+pub use notification_targets::{
+    NOTIFICATION_TARGETS_PATH, NotificationTargetChange, NotificationTargetInfo, ReleaseEvents,
+    SET_ASIDE_EVENTS_PATH,
+};
 pub use partitions::{
     GROUP_PARAMETER, GiveUpPartitions, LOST_BODIES_PARAMETER, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH,
     LostObject, LostObjects, PartitionsGivenUp, PartitionsInfo,
@@ -161,7 +165,8 @@ pub use remotes::{
     Remotes,
 };
 pub use replication_targets::{
-    REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo, WithSourceBuckets,
+    REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo, STATED_RULES_HEADER,
+    WithSourceBuckets,
 };
 pub use requests::{
     AFTER_PARAMETER, DiskTime, FILTER_PARAMETER, LIVE_REQUESTS_MAX, LiveRequest, LiveRequests, PartitionTime,
@@ -376,6 +381,9 @@ pub struct ServerInfo {
     pub events_dropped: u64,
     /// Targets for which events have been waiting for more than a minute.
     pub late_targets: Vec<LateTarget>,
+    /// The number of events that are set aside, by the name of the target that could not store them.
+    #[serde(default)]
+    pub set_aside_events: std::collections::BTreeMap<String, u64>,
     /// Background work that has been failing for more than a minute, or that has repeatedly failed with an
     /// error that cannot resolve by itself.
     #[serde(default)]

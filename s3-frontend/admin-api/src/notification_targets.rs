@@ -4,6 +4,16 @@ use serde::{Deserialize, Serialize};
 
 /// GET: a list of [`NotificationTargetInfo`], ordered by name. POST: a [`NotificationTargetChange`].
 pub const NOTIFICATION_TARGETS_PATH: &str = "/buckets/admin/v1/notification/targets";
+/// POST: a [`ReleaseEvents`]. The answer is the number of events that were released.
+pub const SET_ASIDE_EVENTS_PATH: &str = "/buckets/admin/v1/notification/set-aside";
+
+/// Sends again or discards the events that are set aside, because their target could not store them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub enum ReleaseEvents {
+    Resend { target: String },
+    Discard { target: String },
+}
 
 /// A notification target without its secrets, as the responding node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +31,9 @@ pub struct NotificationTargetInfo {
     pub is_configured: bool,
     /// The number of events waiting for the target, summed over the nodes that responded.
     pub waiting: u64,
+    /// The number of events that are set aside, because the target could not store them.
+    #[serde(default)]
+    pub set_aside: u64,
     /// Why the target is not receiving events; `null` if no reason is known.
     pub failure: Option<String>,
 }

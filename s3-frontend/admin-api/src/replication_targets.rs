@@ -8,6 +8,11 @@ use std::collections::BTreeSet;
 /// these values is wrapped in a [`WithSourceBuckets`].
 pub const REPLICATION_TARGETS_PATH: &str = "/buckets/admin/v1/replication/targets";
 
+/// A header of PutBucketReplication with which `bucketsctl apply` and `bucketsctl migrate` say that the rules come
+/// from a file or from another server. Such rules may replicate permanent deletions to any target, because no
+/// client's default has enabled that.
+pub const STATED_RULES_HEADER: &str = "x-buckets-stated-rules";
+
 /// A replication target, as the responding node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -17,6 +22,9 @@ pub struct ReplicationTargetInfo {
     pub location: RemoteLocation,
     /// Whether the target is defined in the node's configuration.
     pub is_configured: bool,
+    /// Whether a new rule may replicate permanent deletions to the target.
+    #[serde(default)]
+    pub allows_permanent_deletes: bool,
     /// Why the target cannot be used; `null` if it responds.
     pub failure: Option<String>,
 }
@@ -27,7 +35,14 @@ pub struct ReplicationTargetInfo {
 pub enum ReplicationTargetChange {
     /// Adds a target. The remote bucket is tested first, and must have versioning. If a target with this name
     /// and location exists, its credentials are replaced.
-    Add { name: String, location: RemoteLocation, keys: RemoteKeys },
+    Add {
+        name: String,
+        location: RemoteLocation,
+        keys: RemoteKeys,
+        /// Whether a new rule may replicate permanent deletions to the target.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        allows_permanent_deletes: bool,
+    },
     /// Removes a target. Refused while a replication rule refers to the target.
     Remove { name: String },
 }

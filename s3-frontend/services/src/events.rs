@@ -7,7 +7,7 @@ use buckets_ring::id::BucketId;
 use buckets_s3_core::protocol::date::parse_iso8601_millis;
 use buckets_s3_core::server::Shared;
 use buckets_s3_core::server::event_rules::Known;
-use buckets_s3_core::server::event_targets::Undelivered;
+use buckets_s3_core::server::event_targets::Undelivered::{self, ForNow};
 use buckets_s3_core::server::streams::event_record::{Recipient, document};
 use bytes::Bytes;
 use futures::FutureExt;
@@ -73,24 +73,6 @@ async fn replicate(
     Ok(None)
 }
 
-async fn send(shared: &Shared, target: &str, notification: &[u8]) -> Result<(), String> {
-    let document = String::from_utf8_lossy(notification).into_owned();
-    match notification_targets::deliver(shared, target, document).await {
-        Ok(()) => {}
-        Err(Undelivered::ForNow(why)) => return Err(why),
-        // The event is dropped, because retrying it forever would block later events for the same key, and
-        // would eventually block writes to the bucket.
-        Err(Undelivered::ForGood(why)) => {
-            let document: Value = serde_json::from_slice(notification).unwrap_or_default();
-            let event = document["EventName"].as_str();
-            let key = document["Key"].as_str();
-            tracing::error!(target, event, key, why, "a target will never accept an event: it is dropped");
-            shared.store.count_dropped_event();
-        }
-    }
-    Ok(())
-}
-
 impl EventHandler for EventSender {
     fn route<'a>(&'a self, event: &'a Event) -> LocalBoxFuture<'a, Option<Notifications>> {
         self.find_route(event).boxed_local()
@@ -101,15 +83,18 @@ impl EventHandler for EventSender {
         target: &'a str,
         notification: &'a [u8],
         confirm_lead: &'a ConfirmLead,
-    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, String>> {
+    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, Undelivered>> {
         async move {
-            let shared = self.0.upgrade().ok_or("the node is stopping")?;
+            let shared = self.0.upgrade().ok_or_else(|| ForNow("the node is stopping".to_owned()))?;
             if let Some(queue) = site_of_queue(target) {
-                return sites::deliver(&shared, queue, notification).await.map(|()| None);
+                return sites::deliver(&shared, queue, notification).await.map(|()| None).map_err(ForNow);
             }
             match replication::target_of_queue(target) {
-                Some(target) => replicate(&shared, target, notification, confirm_lead).await,
-                None => send(&shared, target, notification).await.map(|()| None),
+                Some(target) => replicate(&shared, target, notification, confirm_lead).await.map_err(ForNow),
+                None => {
+                    let document = String::from_utf8_lossy(notification).into_owned();
+                    notification_targets::deliver(&shared, target, document).await.map(|()| None)
+                }
             }
         }
         .boxed_local()

@@ -3,14 +3,11 @@
 use crate::access::{account, identities, user};
 use crate::client::{Reply, Request};
 use crate::fixture::{DAY, Fixture, with_options};
-use buckets_s3::server::{Delivered, EventTargets, Options, Undelivered};
+use buckets_s3::server::{Delivered, EventTargets, Options};
 use futures::future::join;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-
-/// Every target permanently refuses the event of an object with this content.
-const REFUSED_FOR_GOOD: [u8; 4321] = [0; 4321];
 
 /// Two fake event targets: `good` records the events that it receives, and `bad` refuses every event.
 #[derive(Debug, Default)]
@@ -33,13 +30,6 @@ impl EventTargets for Targets {
         }
         self.sent.lock().unwrap().push(serde_json::from_str(&document).unwrap());
         answer(Ok(()));
-    }
-
-    fn deliver(&self, name: &str, document: String, answer: Box<dyn FnOnce(Result<(), Undelivered>) + Send>) {
-        if document.contains(&format!("\"size\":{}", REFUSED_FOR_GOOD.len())) {
-            return answer(Err(Undelivered::ForGood("it is too large".to_owned())));
-        }
-        self.send(name, document, Box::new(|delivered| answer(delivered.map_err(Undelivered::ForNow))));
     }
 }
 
@@ -64,31 +54,6 @@ fn assert_requester(event: &Value, principal: &str, fixture: &Fixture, reply: &R
     assert_eq!(record["requestParameters"]["sourceIPAddress"], fixture.client_address());
     let request_id = record["responseElements"]["x-amz-request-id"].as_str();
     assert_eq!(request_id, reply.header("x-amz-request-id"));
-}
-
-#[test]
-fn an_event_that_is_refused_for_good_is_dropped_and_holds_up_no_later_one() {
-    let targets = Arc::new(Targets::default());
-    let options = Options { event_targets: Some(targets.clone()), ..Options::default() };
-    with_options(0, options, async |fixture| {
-        let mut client = fixture.client().await;
-        client.put("/bucket", "").await.expect(200);
-        let rules = rule("good", "s3:ObjectCreated:*", "");
-        let rules = format!("<NotificationConfiguration>{rules}</NotificationConfiguration>");
-        client.put("/bucket?notification", rules).await.expect(200);
-        client.put("/bucket/key", REFUSED_FOR_GOOD.to_vec()).await.expect(200);
-        client.put("/bucket/key", "content").await.expect(200);
-        fixture.env.sleep(Duration::from_secs(5)).await;
-        let sent = std::mem::take(&mut *targets.sent.lock().unwrap());
-        let sizes: Vec<&Value> =
-            sent.iter().map(|event| &event["Records"][0]["s3"]["object"]["size"]).collect();
-        assert_eq!(sizes, [&json!(7)]);
-        let own = fixture.store.status().await.unwrap().own;
-        assert_eq!(
-            (own.counters.events_dropped, own.events.get("good").map_or(0, |waiting| waiting.count)),
-            (1, 0)
-        );
-    });
 }
 
 #[test]

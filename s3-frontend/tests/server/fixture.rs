@@ -111,6 +111,7 @@ impl NodeAdmin for SharedReport {
             unreadable: Vec::new(),
             key_service_failures: Vec::new(),
             events_dropped: 0,
+            set_aside_events: std::collections::BTreeMap::new(),
             damage: Default::default(),
             late_targets: Vec::new(),
             failing_work: Vec::new(),

@@ -1,8 +1,7 @@
 //! `[events]`: the targets of bucket events, which are webhooks, message brokers and databases.
 //!
 //! What must hold: an event counts as delivered only when the target has acknowledged it. A delivery fails
-//! permanently, which discards the event, only if the target rejects that particular message and would reject
-//! it again.
+//! permanently, which sets the event aside, only if the target cannot store that particular message.
 
 mod amqp;
 mod broker;
@@ -46,7 +45,8 @@ const SCHEMES: &str =
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct EventsSection {
-    /// If 100,000 events of a partition wait for a target: `refuse` writes, or `drop` new events. Default: `"refuse"`.
+    /// If 100,000 events of a partition wait for a target: `refuse` writes, or `drop` new events.
+    /// The variable `BUCKETS_EVENTS_WHEN_FULL` takes precedence. Default: `"refuse"`.
     pub when_full: WhenFull,
     /// URLs of webhooks, message brokers and databases by the names that notification rules use.
     /// Example: `{ orders = "https://orders.example.com/hook" }`.
@@ -122,9 +122,9 @@ impl Target {
             Target::Webhook(endpoint) => {
                 endpoint.post("application/json", document.into_bytes()).await.map_err(|error| match error {
                     PostError::Failed(why) => Undelivered::ForNow(why),
-                    PostError::TooLong(_) | PostError::Unprocessable => {
-                        Undelivered::ForGood(error.to_string())
-                    }
+                    // Web frameworks answer 422 to every request while the receiver has a bug.
+                    PostError::Unprocessable => Undelivered::ForNow(error.to_string()),
+                    PostError::TooLong(_) => Undelivered::ForGood(error.to_string()),
                 })
             }
             Target::Kafka(topic) => topic.publish(document).await,

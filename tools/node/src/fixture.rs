@@ -144,6 +144,7 @@ pub fn info(conditions: [DiskCondition; 4]) -> ServerInfo {
         sites: Vec::new(),
         key_service_failures: Vec::new(),
         events_dropped: 0,
+        set_aside_events: std::collections::BTreeMap::new(),
         damage: Default::default(),
         late_targets: Vec::new(),
         failing_work: Vec::new(),

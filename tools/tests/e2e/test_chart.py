@@ -339,14 +339,12 @@ def test_metrics_have_a_port_without_a_token_only_on_request(values, has_port, h
 @pytest.mark.parametrize(
     ("values", "events"),
     [
-        ("{}", {"when_full": "drop"}),
-        ("config: region = 'events'", {"when_full": "drop"}),
-        ("config: events.when_full = 'refuse'", {"when_full": "refuse"}),
-        ('config: "[log]\\n[events.targets]"', {"targets": {}}),
+        ("{}", None),
+        ("config: events.when_full = 'drop'", {"when_full": "drop"}),
     ],
 )
-def test_only_own_settings_make_a_target_that_is_down_hold_up_writes(values, events):
-    assert tomllib.loads(declared_files(yaml.safe_load_all(render(values).stdout))["node.toml"])["events"] == events
+def test_only_own_settings_make_a_full_queue_drop_events(values, events):
+    assert tomllib.loads(declared_files(yaml.safe_load_all(render(values).stdout))["node.toml"]).get("events") == events
 
 
 @pytest.mark.parametrize(

@@ -199,7 +199,7 @@ def test_a_key_that_postgres_cannot_store_holds_up_nothing(tmp_path):
         s3 = notifying(node.start().client(), store, ["last"])
         for key in ("nul\0", "plain"):
             s3.put_object(Bucket="bucket", Key=key)
-        wait_until(lambda: node.metric("buckets_events_dropped_total") == 1, tell=node.log_tail)
+        wait_until(lambda: node.metric("buckets_events_set_aside") == 1, tell=node.log_tail)
         assert list(wait_until(lambda: store.namespace("last"))) == ["bucket/plain"]
 
 

@@ -9,6 +9,7 @@ import brokers
 from bucketsd import Bucketsd, wait_until
 from certificates import Authority
 from programs import Service
+from server_command import Server
 
 
 class Webhook(Service):
@@ -77,7 +78,7 @@ def test_events_reach_a_message_broker(tmp_path, kind):
             messages = broker.receive(20)
             # No broker takes the event of this key.
             s3.put_object(Bucket="bucket", Key="k" * 1000)
-            wait_until(lambda: node.metric("buckets_events_dropped_total") == 1, tell=node.log_tail)
+            wait_until(lambda: node.metric("buckets_events_set_aside") == 1, tell=node.log_tail)
             wait_until(lambda: node.metric("buckets_events_waiting") == 0, tell=node.log_tail)
         # A broker that is starting may store a message and answer too late, but not as a rule.
         assert len(messages) < 25, node.log_tail()
@@ -97,26 +98,57 @@ def notifying(node, **environment):
     return s3
 
 
-def test_a_webhook_gets_its_pause_and_blocks_nothing_with_a_final_refusal():
-    requests = []
+def test_a_webhook_gets_its_pause_and_loses_no_event_that_it_refuses():
+    requests, limit = [], [400]
 
     class Choosy(Service):
         def do_POST(self):
             size = self.document()["Records"][0]["s3"]["object"]["size"]
             requests.append((size, time.monotonic()))
-            self.send_response(429 if len(requests) == 1 else size)
+            self.send_response({1: 429, 2: 422}.get(len(requests), 413 if size > limit[0] else 200))
             if len(requests) == 1:
                 self.send_header("retry-after", "3")
             self.end_headers()
 
     with Choosy.run() as url, Bucketsd().configure(f'[events.targets]\nphotos = "{url}"\n') as node:
         s3 = notifying(node)
-        for status in (200, 413, 422, 204):
-            s3.put_object(Bucket="bucket", Key="key", Body=b"x" * status)
-        wait_until(lambda: len(requests) >= 5, tell=lambda: requests)
-        assert [size for size, _ in requests] == [200, 200, 413, 422, 204]
+        for size in (1, 500, 900, 2):
+            s3.put_object(Bucket="bucket", Key="key", Body=b"x" * size)
+        wait_until(lambda: len(requests) >= 6, tell=lambda: requests)
+        assert [size for size, _ in requests] == [1, 1, 1, 500, 900, 2]
         assert requests[1][1] - requests[0][1] >= 3
-        wait_until(lambda: node.info()["eventsDropped"] == 2, tell=node.info)
+        wait_until(lambda: node.info()["setAsideEvents"] == {"photos": 2}, tell=node.info)
+        advice = node.control("info").stdout
+        assert "bucketsctl event resend photos" in advice and "bucketsctl event discard photos" in advice
+
+        limit[0] = 600
+        assert node.control("event", "resend", "photos", check=True).stdout == "events queued again: 2\n"
+        wait_until(lambda: node.info()["setAsideEvents"] == {"photos": 1}, tell=node.info)
+        assert [size for size, _ in requests[6:]] == [500, 900]
+        assert "There is no target" in node.control("event", "discard", "fotos").stderr
+        assert node.control("event", "discard", "photos", check=True).stdout == "events discarded: 1\n"
+        assert (node.info()["setAsideEvents"], node.info()["eventsDropped"]) == ({}, 0)
+
+
+def test_a_target_is_not_removed_with_events_that_are_set_aside():
+    class Small(Service):
+        def do_POST(self):
+            self.document()
+            self.send_response(413)
+            self.end_headers()
+
+    with Small.run() as url, Server("data") as node:
+        s3 = node.start().client()
+        node.beside("event", "target", "add", "photos", "--url", url)
+        s3.create_bucket(Bucket="bucket")
+        rule = {"QueueArn": "arn:minio:sqs::photos:webhook", "Events": ["s3:ObjectCreated:*"]}
+        s3.put_bucket_notification_configuration(Bucket="bucket", NotificationConfiguration={"QueueConfigurations": [rule]})
+        s3.put_object(Bucket="bucket", Key="key")
+        wait_until(lambda: json.loads(node.beside("event", "target", "list", "--json"))[0]["setAside"] == 1)
+        s3.put_bucket_notification_configuration(Bucket="bucket", NotificationConfiguration={})
+        assert "`bucketsctl event discard photos`" in node.control("event", "target", "remove", "photos").stderr
+        node.beside("event", "discard", "photos")
+        node.beside("event", "target", "remove", "photos")
 
 
 @pytest.mark.long

@@ -9,7 +9,7 @@
 //!   earlier terms. New rows therefore always come after the rows that the leader has seen, and its scans can
 //!   begin after the rows that it has removed.
 
-use crate::api::{DocumentId, SITE_QUEUE};
+use crate::api::{DocumentId, EVENT_QUEUE_FULL, ObjectError, SITE_QUEUE};
 use crate::stats::replication::ReplicationCounters;
 use crate::stats::report::WaitingEvents;
 use crate::times;
@@ -37,6 +37,28 @@ const LARGE_OF_QUEUE_MAX: usize = 4;
 const LARGE_OF_TARGET_MAX: usize = 16;
 /// The maximum length of a stored failure reason, in characters. A target may answer with a long text.
 const WHY_CHARS_MAX: usize = 300;
+
+/// The rows of the notifications that are set aside have this prefix before the name of their target.
+pub(crate) const SET_ASIDE_QUEUE: &str = "set-aside/";
+
+/// The queue that has no room for another event.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct FullQueue(EventWork);
+
+impl FullQueue {
+    /// Returns the error for a write that is refused. The message names the target and the remedies.
+    pub(crate) fn refusal(self) -> ObjectError {
+        ObjectError::Unavailable(match self.0 {
+            EventWork::Route => {
+                format!("{EVENT_QUEUE_FULL} to be assigned to their targets. Try again later.")
+            }
+            EventWork::Notify(target) => format!(
+                "{EVENT_QUEUE_FULL} for the target {target}, and `bucketsctl info` shows why. To accept writes and \
+                 drop their events instead, start the nodes with BUCKETS_EVENTS_WHEN_FULL=drop."
+            ),
+        })
+    }
+}
 
 /// Returns the number of an event or a change. The numbers ascend across all Raft terms.
 fn number(term: u64, count: u64) -> u128 {
@@ -97,6 +119,8 @@ struct GroupEvents {
 struct Queue {
     /// The number of waiting rows, as far as this core knows.
     waiting: usize,
+    /// The number of the target's notifications that are set aside. They count towards the queue's limit.
+    set_aside: usize,
     /// When to process the queue next, or `None` if no processing is scheduled.
     due: Option<Instant>,
     /// `Some(n)` while a task is processing the queue. `n` is the number of rows added since the task began,
@@ -113,6 +137,10 @@ struct Queue {
 }
 
 impl Queue {
+    fn is_full(&self, waiting_max: usize) -> bool {
+        self.waiting + self.set_aside >= waiting_max
+    }
+
     fn add(&mut self, count: usize, now: Instant) {
         self.waiting += count;
         self.due.get_or_insert(now);
@@ -124,6 +152,7 @@ impl Queue {
     /// Resets the queue after a new leader has found `count` rows in it.
     fn found(&mut self, count: usize, now: Instant) {
         self.waiting = count;
+        self.set_aside = 0;
         self.due = Some(now);
         self.pause = Duration::ZERO;
         self.why.clear();
@@ -261,7 +290,7 @@ impl EventQueue {
         now: Instant,
     ) {
         self.of_term(group, term, |known| {
-            if known.term != term {
+            if known.term != term || known.is_counted {
                 return;
             }
             known.is_counted = true;
@@ -271,27 +300,53 @@ impl EventQueue {
             known.targets.values_mut().for_each(|target| target.found(0, now));
             known.refused.clear();
             for (target, count) in notifications {
-                known.targets.entry(target).or_default().found(count, now);
+                match target.strip_prefix(SET_ASIDE_QUEUE) {
+                    Some(target) => known.targets.entry(target.to_owned()).or_default().set_aside = count,
+                    None => known.targets.entry(target).or_default().add(count, now),
+                }
             }
         });
         self.changed.notify();
     }
 
-    /// Whether the queues have room for another event of this bucket.
-    pub(crate) fn has_room(&self, group: GroupId, term: u64, bucket: BucketId, rules: DocumentId) -> bool {
-        let is_full = |queue: &Queue| queue.waiting >= self.waiting_max;
+    /// Fails unless the queues have room for another event of this bucket.
+    pub(crate) fn check_room(
+        &self,
+        group: GroupId,
+        term: u64,
+        bucket: BucketId,
+        rules: DocumentId,
+    ) -> Result<(), FullQueue> {
+        let is_full = |queue: &Queue| queue.is_full(self.waiting_max);
         self.of_term(group, term, |events| {
             if is_full(&events.events) {
-                return false;
+                return Err(FullQueue(EventWork::Route));
             }
             if let Some((refused_rules, target)) = events.refused.get(&bucket) {
                 if *refused_rules == rules && events.targets.get(target).is_some_and(is_full) {
-                    return false;
+                    return Err(FullQueue(EventWork::Notify(target.clone())));
                 }
                 events.refused.remove(&bucket);
             }
-            true
+            Ok(())
         })
+    }
+
+    /// Changes the number of notifications that are set aside, because the leader of `term` has added or
+    /// removed such rows.
+    pub(crate) fn change_set_aside(
+        &self,
+        group: GroupId,
+        term: u64,
+        work: &EventWork,
+        change: impl FnOnce(usize) -> usize,
+    ) {
+        self.of_term(group, term, |events| {
+            if events.term == term {
+                let queue = events.queue(work);
+                queue.set_aside = change(queue.set_aside);
+            }
+        });
     }
 
     /// Allocates the number of a new event.
@@ -362,7 +417,7 @@ impl EventQueue {
     pub(crate) fn is_full(&self, group: GroupId, target: &str) -> bool {
         let groups = self.groups.borrow();
         let queue = groups.get(&group).and_then(|events| events.targets.get(target));
-        queue.is_some_and(|queue| queue.waiting >= self.waiting_max)
+        queue.is_some_and(|queue| queue.is_full(self.waiting_max))
     }
 
     /// Returns the known number of notifications that are waiting for a target, and the reason for the delay.
@@ -441,7 +496,8 @@ impl EventQueue {
                 events.targets.iter().map(|(target, queue)| (EventWork::Notify(target.clone()), queue));
             waiting.extend(targets.chain([(EventWork::Route, &events.events)]).map(|(work, queue)| {
                 let count = queue.waiting as u64;
-                (*group, work, WaitingEvents { count, oldest_ms: None, why: queue.why.clone() })
+                let set_aside = queue.set_aside as u64;
+                (*group, work, WaitingEvents { count, oldest_ms: None, why: queue.why.clone(), set_aside })
             }));
         }
         waiting
@@ -461,7 +517,7 @@ mod tests {
         let now = Instant(0);
         let bucket = BucketId::from_bytes([1; 16]);
         let rules = DocumentId(1);
-        let has_room = |term, rules| queue.has_room(GROUP, term, bucket, rules);
+        let has_room = |term, rules| queue.check_room(GROUP, term, bucket, rules).is_ok();
         let notify = EventWork::Notify("away".to_owned());
         queue.found(GROUP, 1, 0, BTreeMap::new(), now);
         queue.added(GROUP, &notify, 10, now);
@@ -473,6 +529,18 @@ mod tests {
         queue.found(GROUP, 3, 0, BTreeMap::new(), now);
         assert!(has_room(3, rules));
         assert!(!queue.is_full(GROUP, "away"));
+    }
+
+    #[test]
+    fn a_new_leader_counts_set_aside_events_towards_the_limit() {
+        let queue = EventQueue::new(10);
+        let found = [("zone".to_owned(), 4), (format!("{SET_ASIDE_QUEUE}zone"), 6)];
+        queue.found(GROUP, 1, 0, found.into(), Instant(0));
+        assert!(queue.is_full(GROUP, "zone"));
+        let notify = EventWork::Notify("zone".to_owned());
+        assert_eq!(queue.take_due(Instant(0)), [(GROUP, EventWork::Route), (GROUP, notify.clone())]);
+        queue.change_set_aside(GROUP, 1, &notify, |count| count - 1);
+        assert!(!queue.is_full(GROUP, "zone"));
     }
 
     #[test]

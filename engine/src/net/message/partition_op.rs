@@ -2,14 +2,15 @@
 
 use super::results::{
     BarrierEnd, BarrierStart, Committed, EpochSums, FeedPart, KeyVersions, Listed, Lookup, Membership,
-    NeededPage, NewLoan, NextPage, OwnersPage, PackUse, PartUse, PendingRepairs, RenameOutcome, WithBody,
+    NeededPage, NewLoan, NextPage, OwnersPage, PackUse, PartUse, PendingRepairs, ReleasedEvents,
+    RenameOutcome, RowsPage, WithBody,
 };
 use super::site_op::SiteOp;
 use super::typed::{TypedRequest, requests};
 use crate::api::{
     BucketSettings, ChangeableHeader, ChecksumAlgorithm, CompletePart, Created, Deleted, Deletion,
-    ListRequest, ListUploadsRequest, LockChange, ObjectError, PartsPage, PutOutcome, RemoteId, RemoteVersion,
-    Requester, UploadsPage, Usage, VersionId, WriteCondition,
+    ListRequest, ListUploadsRequest, LockChange, ObjectError, PartsPage, PutOutcome, Release, RemoteId,
+    RemoteVersion, Requester, UploadsPage, Usage, VersionId, WriteCondition,
 };
 use crate::map::DiskIndex;
 use crate::records::manifest::{BodyPart, Loan, SHARED_PARTS};
@@ -259,6 +260,8 @@ requests! {
             /// Checked against the current version of the new key.
             condition: WriteCondition,
         } -> (),
+        /// Reads up to `max` records of the renames that the partition remembers, beginning at the row `from`.
+        ListRenames { from: Option<Bytes>, max: usize } -> RowsPage,
         /// Finishes a rename: removes the object from its former key if it was written under the new key, and
         /// unlocks it otherwise.
         EndRename {
@@ -346,6 +349,9 @@ requests! {
             /// server is queried.
             listed: Vec<RemoteVersion>,
         } -> KeyVersions,
+        /// Sends again or discards some of the notifications for `target` that are set aside. `until` is
+        /// `None` in the first request, and afterwards the number from the previous reply.
+        ReleaseEvents { target: String, how: Release, until: Option<u128> } -> ReleasedEvents,
         /// Queues a key to be written to the migration source again. A former leader was still mirroring the
         /// key to that server, and its outdated write may have arrived after a newer write.
         MirrorAgain { bucket: BucketId, key: String } -> (),
@@ -408,6 +414,7 @@ impl PartitionOp {
                 | PartitionOp::Verify { .. }
                 | PartitionOp::HasReplica { .. }
                 | PartitionOp::FindRename { .. }
+                | PartitionOp::ListRenames { .. }
                 | PartitionOp::GetKept { .. }
                 | PartitionOp::GetLent { .. }
                 | PartitionOp::FindEqual { .. }

@@ -143,6 +143,8 @@ pub enum Reply {
     DiskSpeed(DiskSpeed),
     ReceivedPerSecond(Vec<(NodeIndex, u64)>),
     Feed { changes: Vec<Bytes>, last: u128, has_more: bool },
+    ReleasedEvents { count: u64, until: u128 },
+    Rows { rows: Vec<(Bytes, Bytes)>, next: Option<Bytes> },
     Age(Duration),
     Heartbeat(Box<Heartbeat>),
     Root(Box<RootUpdate>),

@@ -227,6 +227,20 @@ pub(crate) enum Merged {
     Lacking(Vec<u16>),
 }
 
+/// The notifications that one request has sent again or discarded.
+pub(crate) struct ReleasedEvents {
+    /// 0 means that no notification up to `until` is left.
+    pub(crate) count: u64,
+    /// The number of the last row that the series of requests releases.
+    pub(crate) until: u128,
+}
+
+/// Rows with their values, and the row at which the next page begins.
+pub(crate) struct RowsPage {
+    pub(crate) rows: Vec<(Bytes, Bytes)>,
+    pub(crate) next: Option<Bytes>,
+}
+
 /// The number of a new attempt to remove a bucket.
 pub(crate) struct RemovalAttempt(pub(crate) u64);
 
@@ -270,6 +284,8 @@ in_reply! {
     Option<Box<RenameRecord>> { [rename] = [Reply::Renamed(rename)] }
     RenameOutcome { [RenameOutcome::Renamed] = [Reply::Bool(true)], [RenameOutcome::Aborted] = [Reply::Bool(false)] }
     FeedPart { [FeedPart { changes, last, has_more }] = [Reply::Feed { changes, last, has_more }] }
+    ReleasedEvents { [ReleasedEvents { count, until }] = [Reply::ReleasedEvents { count, until }] }
+    RowsPage { [RowsPage { rows, next }] = [Reply::Rows { rows, next }] }
     Vec<(BucketId, Usage)> { [usages] = [Reply::Usages(usages)] }
 
     // Shared bytes, snapshots and migrations.

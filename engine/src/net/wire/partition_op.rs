@@ -4,7 +4,7 @@ use super::blocks::InPayload;
 use super::codec::{Codec, In, Out, Wire, get, put, values, wire};
 use crate::api::{
     ChangeableHeader, CompletePart, Created, Deletion, ListRequest, ListUploadsRequest, LockChange,
-    ObjectLock, RemoteVersion, Retention, SeenVersion, WriteCondition,
+    ObjectLock, Release, RemoteVersion, Retention, SeenVersion, WriteCondition,
 };
 use crate::net::message::{LayerRows, PartitionOp, SiteOp};
 use crate::records::manifest::{decode_lock, encode_lock};
@@ -70,6 +70,13 @@ wire! { enum PartitionOp "partition operation" {
     53 => MirrorAgain { bucket, key },
     54 => Site { bucket, op },
     55 => CatchUp { bucket, key, unlisted, clock_offset_ms },
+    59 => ReleaseEvents { target, how, until },
+    60 => ListRenames { from, max },
+} }
+
+wire! { enum Release "release of events" {
+    1 => Resend,
+    2 => Discard,
 } }
 
 wire! { enum SiteOp "operation between sites" {

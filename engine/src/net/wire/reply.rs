@@ -72,6 +72,8 @@ wire! { enum Reply "reply" {
     45 => KeyDigests { keys, more },
     46 => Backlog(backlog),
     47 => Lacking(parts),
+    51 => ReleasedEvents { count, until },
+    52 => Rows { rows, next },
 } }
 
 wire! { enum Option<SmallBody> "body" {

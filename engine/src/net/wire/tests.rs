@@ -770,7 +770,12 @@ fn report() -> NodeReport {
             (String::new(), WaitingEvents::default()),
             (
                 "replication/other site".to_owned(),
-                WaitingEvents { count: 3, oldest_ms: Some(90_000), why: "it is away".to_owned() },
+                WaitingEvents {
+                    count: 3,
+                    oldest_ms: Some(90_000),
+                    why: "it is away".to_owned(),
+                    set_aside: 2,
+                },
             ),
         ]
         .into(),
@@ -1086,6 +1091,21 @@ fn every_request_survives() {
                 },
                 from: ReadFrom::NewestLog,
             }])
+            .chain(
+                [
+                    PartitionOp::ReleaseEvents {
+                        target: key(),
+                        how: crate::api::Release::Discard,
+                        until: Some(1 << 70),
+                    },
+                    PartitionOp::ListRenames { from: Some(Bytes::from_static(b"row")), max: 7 },
+                ]
+                .map(|op| Request::Partition {
+                    group: GroupId(5),
+                    op,
+                    from: ReadFrom::NewestLog,
+                }),
+            )
             .chain([Request::ChunkReadShared {
                 disk: 513,
                 chunk: ChunkId { object: OBJECT, number: 3 },
@@ -1100,7 +1120,10 @@ fn every_request_survives() {
     // gaps, and a new variant does not compile without a number.
     assert_eq!(numbers(requests().iter().map(encode_request), 2), first_to_without(38, &[9, 10]));
     let partition = |request: &&Request| matches!(request, Request::Partition { .. });
-    assert_eq!(numbers(requests().iter().filter(partition).map(encode_request), 7), first_to(55));
+    assert_eq!(
+        numbers(requests().iter().filter(partition).map(encode_request), 7),
+        first_to_without(60, &[56, 57, 58])
+    );
     let root = |request: &&Request| matches!(request, Request::Root(_));
     assert_eq!(numbers(requests().iter().filter(root).map(encode_request), 3), first_to_without(22, &[20]));
 }
@@ -1239,6 +1262,10 @@ fn every_reply_survives() {
             .chain(remotes::answers())
             .chain(sites::answers())
             .chain([root_remains(), Ok(Reply::SharedBlocks { blocks: Vec::new(), were_shared: true })])
+            .chain([
+                Ok(Reply::ReleasedEvents { count: 3, until: 1 << 70 }),
+                Ok(Reply::Rows { rows: vec![("row".into(), "value".into())], next: Some("next".into()) }),
+            ])
             .collect::<Vec<_>>()
     };
     check(&answers(), encode_answer, decode_answer);

@@ -27,12 +27,12 @@
 use super::damaged_renames;
 use crate::api::{BucketSettings, ObjectError, Versioning, WriteCondition};
 use crate::core::{Core, View};
-use crate::net::message::results::RenameOutcome;
+use crate::net::message::results::{RenameOutcome, RowsPage};
 use crate::net::message::{ReadFrom, Refusal, partition_op};
 use crate::partition::damaged_rows::note_kept;
 use crate::partition::lock_clock::are_ages_known;
 use crate::partition::proposal::Proposal;
-use crate::partition::scan::{count_rows, is_damage, next_row, read_record, read_row, read_rows};
+use crate::partition::scan::{count_rows, is_damage, next_row, read_page, read_record, read_row, read_rows};
 use crate::partition::transition::{Cause, NewVersion, Transition};
 use crate::partition::version::{FoundVersion, KeyView, check_condition, check_not_being_renamed};
 use crate::partition::{abandoned_parts, latch, moves, references};
@@ -72,9 +72,9 @@ pub(in crate::partition) async fn begin(
     key.check_nothing_kept(manifest.object).await?;
     if let Some(rules) = open.settings.notification
         && (!core.options.drops_events || open.settings.feed.is_some())
-        && !core.partitions.events.has_room(group, lead.term, bucket, rules)
+        && let Err(full) = core.partitions.events.check_room(group, lead.term, bucket, rules)
     {
-        return Err(ObjectError::SlowDown.into());
+        return Err(full.refusal().into());
     }
     let mut locked = FoundVersion::current(manifest);
     let mut proposal = Proposal::default();
@@ -266,6 +266,21 @@ pub(in crate::partition) async fn find(
         Some(done) if done.from != rename.from => Err(ObjectError::OtherRename.into()),
         done => Ok(done.map(Box::new)),
     }
+}
+
+/// Returns a page of the rows of finished renames, beginning at the row `from`.
+pub(in crate::partition) async fn list(
+    core: &Rc<Core>,
+    group: GroupId,
+    from: Option<Bytes>,
+    max: usize,
+) -> Result<RowsPage, Refusal> {
+    let lead = core.lead(group)?;
+    let Range { start, end } = rows::all_renamed();
+    let start = from.unwrap_or_default().clamp(start, end.clone());
+    let (rows, next) = read_page(core, &lead, group, start..end, max).await?;
+    core.confirm_leader(group, lead.term).await?;
+    Ok(RowsPage { rows, next })
 }
 
 async fn find_done(

@@ -248,6 +248,11 @@ pub fn renamed(id: [u8; 16], bucket: BucketId, key: &[u8]) -> Bytes {
     RowKind::Renamed.row(&[&id, bucket.as_bytes(), key])
 }
 
+/// Returns the range of all `Renamed` rows.
+pub fn all_renamed() -> Range<Bytes> {
+    RowKind::Renamed.all()
+}
+
 /// Extracts the bucket from the key of a `Renamed` row.
 pub fn parse_renamed(row: &[u8]) -> Option<BucketId> {
     row.get(17..33).and_then(|id| id.try_into().ok()).map(BucketId::from_bytes)

@@ -1,5 +1,6 @@
 //! The targets that receive the notifications of buckets.
 
+pub use buckets_engine::api::Undelivered;
 use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
 
@@ -7,18 +8,6 @@ const ONLY_CONFIGURED: &str = "this node reaches only the targets of its configu
 
 /// The result of sending a notification. An error explains why the target did not accept the notification.
 pub type Delivered = Result<(), String>;
-
-/// Why a target did not accept a notification.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Undelivered {
-    /// A temporary failure: the target may accept the notification later.
-    #[error("{0}")]
-    ForNow(String),
-    /// A permanent failure: the target rejects this particular notification, for example because it is too
-    /// large, and would do so again.
-    #[error("{0}")]
-    ForGood(String),
-}
 
 /// The address of a target, including its secrets. It is part of the record of a stored target.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -43,7 +43,6 @@ pub(super) mod verify;
 
 use crate::remotes::{list_in_time, with_remotes};
 use crate::site_reports::{other_sites, with_sites};
-use buckets_admin_api::NOTIFICATION_TARGETS_PATH;
 use buckets_admin_api::REPLICATION_TARGETS_PATH;
 use buckets_admin_api::SITE_CONFIRMATION_PATH;
 use buckets_admin_api::catalogs::{CATALOGS_PATH, CONTENTS_PATH, DROP_PATH, TABLE_PATH};
@@ -65,6 +64,7 @@ use buckets_admin_api::{
 use buckets_admin_api::{BUCKET_RIGHTS_PATH, FlushMode, SECRET_KEY_PATH, SSO_KEYS_PATH, ServerState};
 use buckets_admin_api::{DEPLOYMENT_ID_PATH, MIGRATION_NOTES_PATH, MIGRATION_RECORDS_PATH};
 use buckets_admin_api::{LIFECYCLE_PREVIEW_PATH, REMOVE_OLDER_PARAMETER, SIGN_OUT_PATH};
+use buckets_admin_api::{NOTIFICATION_TARGETS_PATH, SET_ASIDE_EVENTS_PATH};
 use buckets_engine::api::ObjectError;
 use buckets_identity::{IdentityError, Problem};
 use buckets_policy::Action;
@@ -304,6 +304,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             to_json(&crate::notification_targets::summaries(call))
         }
         (Method::Get, NOTIFICATION_TARGETS_PATH) => to_json(&notifications::list(call).await?),
+        (Method::Post, SET_ASIDE_EVENTS_PATH) => to_json(&notifications::release(call, body).await?),
         (Method::Post, NOTIFICATION_TARGETS_PATH) => {
             return notifications::answer(call, body).await.map(|()| None);
         }
@@ -420,6 +421,7 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             | WARNINGS_PATH
             | EVENT_TARGETS_PATH
             | NOTIFICATION_TARGETS_PATH
+            | SET_ASIDE_EVENTS_PATH
             | DISK_SPEED_PATH
             | NETWORK_SPEED_PATH
             | PROFILE_PATH

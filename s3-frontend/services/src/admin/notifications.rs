@@ -12,9 +12,9 @@ use super::{AdminResult, check_deployment, missing};
 use crate::notification_targets::minio_keys::TargetKind;
 use crate::notification_targets::stored::{Settings, StoredTarget};
 use crate::notification_targets::url::{REDACTED, UrlParts, without_secrets};
-use crate::notification_targets::{TIMEOUT, arn, is_configured, settings_of, summaries, usable};
-use buckets_admin_api::{NotificationTargetChange, NotificationTargetInfo};
-use buckets_engine::api::ObjectError;
+use crate::notification_targets::{TIMEOUT, arn, exists, is_configured, settings_of, summaries, usable};
+use buckets_admin_api::{NotificationTargetChange, NotificationTargetInfo, ReleaseEvents};
+use buckets_engine::api::{ObjectError, Release};
 use buckets_engine::report::WaitingEvents;
 use buckets_policy::Action;
 use buckets_s3_core::protocol::json::to_json;
@@ -59,6 +59,7 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<NotificationTargetI
         info.is_shared = settings.is_some_and(|settings| settings.is_shared);
         info.is_configured = is_configured(call, &target.name);
         info.waiting = waiting.count;
+        info.set_aside = waiting.set_aside;
         info.failure = match usable(call, &target.name) {
             Err(why) if !info.is_configured => Some(why.to_owned()),
             _ => (waiting.count > 0 && !waiting.why.is_empty()).then_some(waiting.why),
@@ -97,6 +98,31 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         NotificationTargetChange::Remove { name } => remove(call, &name).await,
         _ => invalid("This version does not know the change.".to_owned()),
     }
+}
+
+/// Sends again or discards the events of a target that are set aside, and returns their number. The target
+/// need not exist any more.
+pub(super) async fn release(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<u64> {
+    authorize(call)?;
+    let request: ReleaseEvents = parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)?;
+    authorize(call)?;
+    let (name, how) = match &request {
+        ReleaseEvents::Resend { target } => (target.as_str(), Release::Resend),
+        ReleaseEvents::Discard { target } => (target.as_str(), Release::Discard),
+    };
+    if !exists(call, name) && !waiting_events(call).await?.contains_key(name) {
+        return Err(missing(format!("There is no target {name:?}.")));
+    }
+    call.note_details(|| json!({ "releaseEvents": request }));
+    let count = call.store.release_events(name, how).await?;
+    tracing::info!(
+        by = call.caller_name(),
+        name,
+        count,
+        ?how,
+        "events that were set aside have been released"
+    );
+    Ok(count)
 }
 
 /// Returns the stored target with this name, after fetching the newest records from the root group.
@@ -210,7 +236,16 @@ async fn refuse_if_named(call: &Call<'_>, name: &str) -> AdminResult<()> {
 
 async fn wait_for_last_events(call: &Call<'_>, name: &str) -> AdminResult<()> {
     let deadline = call.env.now().after(DRAIN_TIMEOUT);
-    while waiting_events(call).await?.get(name).is_some_and(|waiting| waiting.count > 0) {
+    loop {
+        let waiting = waiting_events(call).await?.remove(name).unwrap_or_default();
+        if waiting.set_aside > 0 {
+            return conflict(format!(
+                "events for the target {name} are set aside; to discard them, first run `bucketsctl event discard {name}`"
+            ));
+        }
+        if waiting.count == 0 {
+            return Ok(());
+        }
         if call.env.now() >= deadline {
             return conflict(format!(
                 "events still wait for the target {name}; to discard them, first run `bucketsctl event \
@@ -219,7 +254,6 @@ async fn wait_for_last_events(call: &Call<'_>, name: &str) -> AdminResult<()> {
         }
         call.env.sleep(DRAIN_PAUSE).await;
     }
-    Ok(())
 }
 
 fn refuse_configured(call: &Call<'_>, name: &str) -> AdminResult<()> {

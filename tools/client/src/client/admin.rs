@@ -25,7 +25,10 @@ use buckets_admin_api::{
     USAGE_HISTORY_PATH, UsageSample, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
 };
 use buckets_admin_api::{CreatedKey, SECRET_KEY_PATH, SecretKeyChange, WithQuotaUsage};
-use buckets_admin_api::{NOTIFICATION_TARGETS_PATH, NotificationTargetChange, NotificationTargetInfo};
+use buckets_admin_api::{
+    NOTIFICATION_TARGETS_PATH, NotificationTargetChange, NotificationTargetInfo, ReleaseEvents,
+    SET_ASIDE_EVENTS_PATH,
+};
 use buckets_admin_api::{
     REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo, WithSourceBuckets,
 };
@@ -296,6 +299,12 @@ impl AdminClient {
     ) -> Result<(), AdminClientError> {
         let client = self.clone().with_answer_timeout(REMOTE_CHANGE_TIMEOUT);
         client.send("POST", NOTIFICATION_TARGETS_PATH, &[], &to_json(change)).map(drop)
+    }
+
+    /// Sends again or discards the events that are set aside, and returns their number.
+    pub fn release_events(&self, request: &ReleaseEvents) -> Result<u64, AdminClientError> {
+        let client = self.clone().with_answer_timeout(REMOTE_CHANGE_TIMEOUT);
+        client.ask("POST", SET_ASIDE_EVENTS_PATH, &[], &to_json(request))
     }
 
     /// Returns the targets to which replication rules can refer.

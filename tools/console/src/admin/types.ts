@@ -456,6 +456,7 @@ export interface NotificationTargetInfo {
   isShared: boolean;
   isConfigured: boolean;
   waiting: number;
+  setAside: number;
   failure: string | null;
 }
 

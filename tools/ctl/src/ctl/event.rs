@@ -3,7 +3,7 @@
 use super::remote::read_secret;
 use super::table::Table;
 use super::{Confirmation, CtlError, Output, ServerArgs};
-use buckets_admin_api::{NotificationTargetChange, NotificationTargetInfo};
+use buckets_admin_api::{NotificationTargetChange, NotificationTargetInfo, ReleaseEvents};
 use buckets_tools_node::verdict::Exit;
 use std::path::PathBuf;
 
@@ -12,6 +12,12 @@ pub(super) enum EventCommand {
     /// Manage the targets that notification rules can name
     #[command(subcommand)]
     Target(TargetCommand),
+    /// Send the events again that were set aside, because their target could not store them
+    ///
+    /// They arrive after later events of their keys. Events that the target refuses again are set aside again.
+    Resend(TargetArgs),
+    /// Delete the events that were set aside, because their target could not store them
+    Discard(TargetArgs),
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -50,7 +56,20 @@ pub(super) struct TargetArgs {
 }
 
 pub(super) fn run(command: EventCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
-    let EventCommand::Target(command) = command;
+    let (request, server, done) = match command {
+        EventCommand::Target(command) => return run_for_target(command, out),
+        EventCommand::Resend(TargetArgs { name, server }) => {
+            (ReleaseEvents::Resend { target: name }, server, "queued again")
+        }
+        EventCommand::Discard(TargetArgs { name, server }) => {
+            (ReleaseEvents::Discard { target: name }, server, "discarded")
+        }
+    };
+    let count = server.connect()?.release_events(&request)?;
+    out.show(&serde_json::json!({ "events": count }), |out| writeln!(out, "events {done}: {count}"))
+}
+
+fn run_for_target(command: TargetCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     match command {
         TargetCommand::Add { url, url_file, token_file, shared, target: TargetArgs { name, server } } => {
             let url = url_file.as_deref().map(read_secret).transpose()?.or(url).unwrap_or_default();
@@ -80,7 +99,8 @@ pub(super) fn run(command: EventCommand, out: &mut Output<'_>) -> Result<Exit, C
 }
 
 fn table(targets: &[NotificationTargetInfo]) -> Table {
-    let mut table = Table::new(&["TARGET", "ARN", "URL", "STORED IN", "SHARED", "WAITING", "PROBLEM"]);
+    let mut table =
+        Table::new(&["TARGET", "ARN", "URL", "STORED IN", "SHARED", "WAITING", "SET ASIDE", "PROBLEM"]);
     for target in targets {
         table.row(vec![
             target.name.clone(),
@@ -89,6 +109,7 @@ fn table(targets: &[NotificationTargetInfo]) -> Table {
             if target.is_configured { "configuration" } else { "deployment" }.to_owned(),
             if target.is_shared { "yes" } else { "no" }.to_owned(),
             target.waiting.to_string(),
+            target.set_aside.to_string(),
             target.failure.clone().unwrap_or_default(),
         ]);
     }

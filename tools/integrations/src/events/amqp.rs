@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_message_that_is_too_large_is_given_up() {
+    fn only_the_message_that_is_too_large_is_set_aside() {
         let error = "PRECONDITION_FAILED - message size 2001 is larger than configured max size 2000";
         assert_eq!(undelivered(error.to_owned(), 2001), ForGood(error.to_owned()));
         assert_eq!(undelivered(error.to_owned(), 2000), ForNow(error.to_owned()));

@@ -12,6 +12,8 @@ use std::path::PathBuf;
 pub enum ConfigError {
     #[error("master_keys and master_keys_command are both set; remove one of them")]
     TwoKeySources,
+    #[error("BUCKETS_EVENTS_WHEN_FULL: expected refuse or drop, found {0:?}")]
+    EventsWhenFull(String),
     #[error("the configuration {0}")]
     File(#[from] TomlFileError),
     #[error("the directory {} cannot be found: {error}", path.display())]

@@ -31,7 +31,9 @@ use crate::text::size::ByteSize;
 use buckets_engine::map::{INLINE_BYTES_DEFAULT, INLINE_BYTES_MAX};
 use buckets_engine::node::{DAY, ScrubOptions};
 use buckets_env::real::IoSetting;
-use buckets_integrations::{EventsSection, KmsSection, LdapSection, OpenIdSection, ReplicationSection};
+use buckets_integrations::{
+    EventsSection, KmsSection, LdapSection, OpenIdSection, ReplicationSection, WhenFull,
+};
 use buckets_ring::Endpoint;
 use buckets_s3::Network;
 use buckets_s3::server::{Compatibility, MinioOptions, Redirects};
@@ -390,7 +392,7 @@ impl NodeArgs {
             log_level: log_filter(file.log.level)?,
             audit: file.audit,
             telemetry: file.telemetry,
-            events: file.events,
+            events: events(file.events, env(EVENTS_WHEN_FULL_VARIABLE))?,
             replication: file.replication,
             openid: file.openid,
             kms: file.kms,
@@ -449,6 +451,19 @@ fn log_filter(text: Option<String>) -> Result<String, ConfigError> {
     let text = text.unwrap_or_else(|| "info".to_owned());
     let is_known = |part: &str| part.contains('=') || part.parse::<LevelFilter>().is_ok();
     if text.split(',').all(is_known) { Ok(text) } else { Err(ConfigError::LogLevel(text)) }
+}
+
+const EVENTS_WHEN_FULL_VARIABLE: &str = "BUCKETS_EVENTS_WHEN_FULL";
+
+/// Returns the section `[events]`, in which the variable takes the place of `when_full`.
+fn events(section: EventsSection, of_variable: Option<String>) -> Result<EventsSection, ConfigError> {
+    let when_full = match of_variable.unwrap_or_default().as_str() {
+        "" => section.when_full,
+        "refuse" => WhenFull::Refuse,
+        "drop" => WhenFull::Drop,
+        other => return Err(ConfigError::EventsWhenFull(other.to_owned())),
+    };
+    Ok(EventsSection { when_full, ..section })
 }
 
 const TRUSTED_PROXIES_VARIABLE: &str = "BUCKETS_TRUSTED_PROXIES";

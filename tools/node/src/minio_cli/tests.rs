@@ -241,6 +241,22 @@ fn durations_and_the_variables_of_bitnami_become_settings() {
 }
 
 #[test]
+fn a_full_event_queue_refuses_writes_unless_the_variable_asks_to_drop_events() {
+    use buckets_integrations::WhenFull;
+    let when_full = |value| {
+        let variables = [
+            ("MINIO_NOTIFY_WEBHOOK_ENABLE_APP", "on"),
+            ("MINIO_NOTIFY_WEBHOOK_ENDPOINT_APP", "http://127.0.0.1:1/"),
+            ("BUCKETS_EVENTS_WHEN_FULL", value),
+        ];
+        configure("bucketsd server /data", &variables).map(|(_, config)| config.events.when_full)
+    };
+    assert_eq!(when_full("").unwrap(), WhenFull::Refuse);
+    assert_eq!(when_full("drop").unwrap(), WhenFull::Drop);
+    assert!(when_full("yes").unwrap_err().to_string().contains("expected refuse or drop"));
+}
+
+#[test]
 fn unused_variables_are_named_without_their_values() {
     let variables = [
         ("MINIO_IDENTITY_LDAP_LOOKUP_BIND_PASSWORD", "hidden"),

@@ -23,6 +23,8 @@ use std::collections::BTreeSet;
 const UNTIL_UPGRADE: &[(u16, &str)] = &[
     (12, "signing out of the console does not end the session"),
     (12, "no new migration can begin"),
+    (12, "an event that is too large for its target holds up the later events of its key"),
+    (12, "a backup of several nodes can miss objects that are renamed while it runs"),
     (12, "the lasting keys of OpenID Connect lapse only if a period is set"),
     (12, "a start applies a change to a declared part only if it is a policy or membership that allows less"),
 ];
@@ -149,6 +151,7 @@ fn concerns(info: &ServerInfo) -> Vec<Concern> {
     found.extend(stalled_work::of_jobs(info));
     found.extend(of_key_service(info));
     found.extend(of_dropped_events(info));
+    found.extend(info.set_aside_events.iter().map(|(target, events)| of_set_aside_events(target, *events)));
     found.extend(info.late_targets.iter().map(of_target));
     let has_own_concern = |work: &str| [work::DECRYPT_KEY, work::READ_ONLY_COPY].contains(&work);
     let failing_work = info.failing_work.iter().filter(|failing| !has_own_concern(&failing.work));
@@ -549,9 +552,18 @@ fn of_key_service(info: &ServerInfo) -> Option<Concern> {
 
 fn of_dropped_events(info: &ServerInfo) -> Option<Concern> {
     let title = format!("{} dropped since the nodes started", count(info.events_dropped, "event"));
-    let detail = "too many events were waiting for a target, or it will never accept them; the log names the rejected events";
-    let command = Some("journalctl -u bucketsd | grep 'never accept an event'".to_owned());
-    (info.events_dropped > 0).then(|| Concern { command, ..concern(Severity::Note, title, detail) })
+    let detail = "too many events were waiting for a target, and the nodes are set to drop events instead of refusing writes";
+    (info.events_dropped > 0).then(|| concern(Severity::Note, title, detail))
+}
+
+fn of_set_aside_events(target: &str, events: u64) -> Concern {
+    let target = target.escape_debug();
+    let title = format!("{} set aside for the target {target}", count(events, "event"));
+    let detail = format!(
+        "the target cannot store them, and the log says why; raise the target's limit on the size of a message and run \
+         `bucketsctl event resend {target}`, or delete them with `bucketsctl event discard {target}`"
+    );
+    concern(Severity::Warning, title, detail)
 }
 
 /// Returns a warning about events that have been waiting too long for a target.

@@ -366,6 +366,11 @@ fn write_events(text: &mut Text, events: &BTreeMap<String, WaitingEvents>) {
         "Events waiting for this target. Without a target: events whose targets are not known yet.",
         events_of_targets(events).map(|(target, waiting)| (label(target), waiting.count)),
     );
+    text.gauges(
+        "buckets_events_set_aside",
+        "Events that this target could not store. They wait until an operator sends them again or discards them.",
+        events_of_targets(events).map(|(target, waiting)| (label(target), waiting.set_aside)),
+    );
     let ages = events_of_targets(events).filter_map(|(target, waiting)| {
         let oldest_ms = if waiting.count == 0 { 0 } else { waiting.oldest_ms? };
         Some((label(target), oldest_ms as f64 / 1000.0))

@@ -117,6 +117,7 @@ pub(crate) fn server_info(status: &NodeStatus) -> ServerInfo {
         key_service_failures: key_service_failures(status),
         events_dropped: reports(status).map(|report| report.counters.events_dropped).sum(),
         late_targets: late_targets(status),
+        set_aside_events: set_aside_events(status),
         failing_work,
         expirations: expirations(status),
         backlogs: backlogs(status),
@@ -166,6 +167,15 @@ fn late_targets(status: &NodeStatus) -> Vec<LateTarget> {
         Some(LateTarget { name, waiting: waiting.count, oldest_seconds: oldest_ms / 1000, why })
     };
     of_targets.into_iter().filter_map(late).collect()
+}
+
+fn set_aside_events(status: &NodeStatus) -> BTreeMap<String, u64> {
+    let mut of_targets = BTreeMap::new();
+    let queues = reports(status).flat_map(|report| &report.events);
+    for (target, waiting) in queues.filter(|(_, waiting)| waiting.set_aside > 0) {
+        *of_targets.entry(target.clone()).or_default() += waiting.set_aside;
+    }
+    of_targets
 }
 
 fn failing_work(status: &NodeStatus) -> Vec<FailingWork> {
@@ -1096,7 +1106,8 @@ mod tests {
     #[test]
     fn targets_are_shown_once_events_wait_for_longer_than_usual() {
         let report = |count, oldest_ms, why: &str| {
-            let waiting = WaitingEvents { count, oldest_ms: Some(oldest_ms), why: why.to_owned() };
+            let waiting =
+                WaitingEvents { count, oldest_ms: Some(oldest_ms), why: why.to_owned(), set_aside: 0 };
             NodeReport { events: [("orders".to_owned(), waiting)].into(), ..NodeReport::default() }
         };
         let mut status = status(NodeState::Up, Some(report(3, 59_000, "it is away")));

@@ -2,8 +2,6 @@
 {{- $v := include "buckets.server.values" . | fromYaml }}
 {{- $name := include "buckets.server.name" . }}
 {{- $config := $v.config | default "" }}
-{{- /* As at MinIO, a target that is down holds up no writes. TOML allows each section only once. */}}
-{{- if not (regexMatch `(?m)^[\s\["']*events\b` $config) }}{{ $config = print $config "\n[events]\nwhen_full = \"drop\"\n" }}{{ end }}
 apiVersion: v1
 kind: Secret
 metadata:

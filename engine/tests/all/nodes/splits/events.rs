@@ -5,7 +5,9 @@ use crate::events::notify;
 use crate::model::{BUCKET, Content, put};
 use crate::nodes::grow::key;
 use crate::nodes::{run_partition, wait_until, with_bucket};
-use buckets_engine::api::{ConfirmLead, Event, EventDetails, EventHandler, Notifications, WriteCondition};
+use buckets_engine::api::{
+    ConfirmLead, Event, EventDetails, EventHandler, Notifications, Undelivered, WriteCondition,
+};
 use buckets_engine::object::store::Store;
 use buckets_env::sim::sweep;
 use bytes::Bytes;
@@ -42,10 +44,10 @@ impl EventHandler for Target {
         _: &'a str,
         notification: &'a [u8],
         _: &'a ConfirmLead,
-    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, String>> {
+    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, Undelivered>> {
         let EventDetails { key, size, .. } = details(notification);
         if size == 1 && self.refuses_first.get() {
-            return ready(Err("it refuses".to_owned())).boxed_local();
+            return ready(Err(Undelivered::ForNow("it refuses".to_owned()))).boxed_local();
         }
         self.accepted.borrow_mut().entry(key).or_default().push(size);
         ready(Ok(None)).boxed_local()

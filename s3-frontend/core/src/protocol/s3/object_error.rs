@@ -62,6 +62,9 @@ impl From<ObjectError> for S3Error {
             ObjectError::Body(BodyError::Invalid(what)) => Code::InvalidRequest.with_message(what),
             ObjectError::Body(BodyError::Source(error)) => S3Error::from(*error),
             ObjectError::SlowDown => Code::SlowDown.into(),
+            ObjectError::Unavailable(what) if what.starts_with(buckets_engine::api::EVENT_QUEUE_FULL) => {
+                Code::SlowDown.with_message(what)
+            }
             ObjectError::Unavailable(what) => Code::ServiceUnavailable
                 .with_message(format!("{} ({what})", Code::ServiceUnavailable.message())),
             ObjectError::NoSpace => Code::InsufficientStorage.into(),

@@ -46,7 +46,7 @@ function TargetList() {
 }
 
 function Target({ target }: { target: NotificationTargetInfo }) {
-  const { name, url, isShared, isConfigured, waiting, failure } = target;
+  const { name, url, isShared, isConfigured, waiting, setAside, failure } = target;
   const [dialog, setDialog] = useState<"change" | "remove">();
   const close = () => setDialog(undefined);
   return (
@@ -57,6 +57,7 @@ function Target({ target }: { target: NotificationTargetInfo }) {
         </Text>
         <Text size="sm" c="dimmed">
           Waiting events: {waiting.toLocaleString()}.{isShared && " All accounts may use it."}
+          {setAside > 0 && ` Events that it could not store, and that are set aside: ${setAside.toLocaleString()}.`}
           {isConfigured && " It is in the configuration of the nodes."}
         </Text>
         {failure && (

@@ -5,7 +5,7 @@ use crate::audit::{AuditSection, AuditedRequests};
 use crate::config::NodeConfig;
 use crate::minio_cli::environment::{Environment, parse_switch};
 use crate::minio_cli::error::ServerError;
-use buckets_integrations::{EventsSection, WhenFull, check_event_target};
+use buckets_integrations::{EventsSection, check_event_target};
 use buckets_s3::{MinioKeys, TargetKind};
 
 /// MinIO's subsystems for the kinds of event targets that Buckets does not support.
@@ -90,13 +90,7 @@ fn enable(
         return Ok(());
     }
     refuse_unsupported(kind, target)?;
-    add_target(&mut config.events, kind, target, is_id_shared)?;
-    if config.path.is_none() {
-        // Without a configuration file, drop events when the queue is full, because MinIO never refuses a
-        // write when a target is down.
-        config.events.when_full = WhenFull::Drop;
-    }
-    Ok(())
+    add_target(&mut config.events, kind, target, is_id_shared)
 }
 
 /// Fails if a target has a setting that Buckets does not support.

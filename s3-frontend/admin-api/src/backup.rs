@@ -16,7 +16,7 @@ pub const VERSIONS_PATH: &str = "/buckets/admin/v1/backup/versions";
 pub const BODY_PATH: &str = "/buckets/admin/v1/backup/body";
 /// GET, with [`BUCKET`], [`BUCKET_ID`] and [`KEY`]: returns the newest version of the key, or `NoSuchKey`.
 /// The response consists of the length of a page (4 bytes, little-endian), the page that describes the
-/// version, and the version's body.
+/// version, and the version's body. If [`PART`] is [`NO_BODY`], the body is left out.
 pub const NEWEST_PATH: &str = "/buckets/admin/v1/backup/newest";
 /// PUT, with [`BUCKET`], [`BUCKET_ID`], [`KEY`], [`PART`] and [`DESCRIPTION_HASH`]: restores a version or one
 /// of its parts, and returns [`RestoredVersion`]. The request body consists of the length of a description (4
@@ -29,6 +29,8 @@ pub const BUCKET_PATH: &str = "/buckets/admin/v1/backup/bucket";
 pub const CATALOG_PATH: &str = "/buckets/admin/v1/backup/catalog";
 /// POST: a [`LaterKeysRequest`], which is encrypted with the sender's secret key. The answer is [`LaterKeys`].
 pub const LATER_KEYS_PATH: &str = "/buckets/admin/v1/backup/later-keys";
+/// GET, optionally with [`AFTER`]: [`RenamePage`]. Refused with 409 until the upgrade of a cluster is finished.
+pub const RENAMES_PATH: &str = "/buckets/admin/v1/backup/renames";
 /// POST: a [`LastBackup`].
 pub const LAST_PATH: &str = "/buckets/admin/v1/backup/last_backup";
 
@@ -100,6 +102,24 @@ pub struct RestoredVersion {
     /// [`MEND`].
     #[serde(default)]
     pub damaged: Vec<u16>,
+}
+
+/// One page of the renames of the last day, in all buckets and in no particular order.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RenamePage {
+    pub renames: Vec<Rename>,
+    /// The value of [`AFTER`] for the next page; `null` on the last page.
+    pub next: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Rename {
+    /// A text that no other rename has.
+    pub id: String,
+    pub bucket_id: String,
+    pub from: String,
+    pub to: String,
 }
 
 /// The last complete backup generation that `bucketsctl backup` has made.

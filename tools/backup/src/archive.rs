@@ -204,9 +204,11 @@ impl<'a> Archive<'a> {
 
     /// Returns the merged tree of all files. Merging reads every folder, so it fails if a folder that an
     /// earlier generation stored is lost.
-    pub(crate) fn tree(mut self) -> Result<TreeId> {
+    pub(crate) fn tree(&mut self) -> Result<TreeId> {
         self.read_index()?;
-        self.join(&self.trees)
+        let tree = self.join(&self.trees)?;
+        self.trees = vec![tree];
+        Ok(tree)
     }
 }
 

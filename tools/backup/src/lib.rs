@@ -9,6 +9,7 @@
 //! - `batch` splits the listings into batches.
 //! - `layout` assigns a path to each body.
 //! - `archive` passes the files to `rustic_core`.
+//! - `renames` and `stored_keys` find the objects that the listings have missed because they were renamed.
 //!
 //! What must hold:
 //! - A generation is marked as whole only if this crate has counted each of its files, because `rustic_core`
@@ -38,6 +39,7 @@ mod pass;
 mod passphrase;
 mod progress;
 mod prune;
+mod renames;
 mod repair;
 mod repository;
 mod restore;
@@ -46,8 +48,9 @@ mod run;
 mod salvage;
 mod server;
 mod source;
+mod stored_keys;
 
-pub use backend::{Access, BucketTarget, Target};
+pub use backend::{Access, BucketTarget, DeletedData, Target};
 pub use check::Findings;
 pub use error::BackupError;
 pub use generation::{Contents, Generation, Period, State};

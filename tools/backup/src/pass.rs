@@ -1,5 +1,7 @@
 //! Copies the catalogs, versions and bodies of all buckets from a source into an archive, and counts them.
 
+mod renamed;
+
 use crate::archive::{Archive, Content, File, in_tree_order};
 use crate::batch::{self, Batch, has_file, state_of};
 use crate::earlier_generations::EarlierBodies;
@@ -9,6 +11,7 @@ use crate::list::{BodyState, Listed};
 use crate::locked;
 use crate::repository::Repository;
 use crate::source::{Body, Failure, Source};
+use crate::stored_keys::StoredKeys;
 use buckets_admin_api::backup::BucketPage;
 use buckets_engine::object::backup::BackupVersion;
 use rustic_core::TreeId;
@@ -38,6 +41,7 @@ pub(crate) struct Pass<'a> {
     /// The version list files of the previous batch, which are archived with the next batch. A list records
     /// which bodies could be read, so it can only be written after its own batch was archived.
     lists: Vec<File>,
+    stored_keys: StoredKeys,
 }
 
 #[derive(Default)]
@@ -68,6 +72,7 @@ impl<'a> Pass<'a> {
             found: BTreeMap::new(),
             batches: 0,
             lists: Vec::new(),
+            stored_keys: StoredKeys::default(),
         })
     }
 
@@ -79,7 +84,7 @@ impl<'a> Pass<'a> {
     }
 
     /// The tree with all files. See [`Archive::tree`].
-    pub(crate) fn tree(self) -> Result<TreeId> {
+    pub(crate) fn tree(mut self) -> Result<TreeId> {
         self.archive.tree()
     }
 
@@ -140,7 +145,8 @@ impl<'a> Pass<'a> {
             found.is_unlisted = true;
         }
         versions.iter().for_each(|listed| self.count(listed));
-        self.lists = list_files(self.batches, &versions).or_else(|error| fail(error.to_string()))?;
+        self.lists = list_files(self.batches, &versions, &mut self.stored_keys)
+            .or_else(|error| fail(error.to_string()))?;
         self.batches += 1;
         Ok(versions)
     }
@@ -330,19 +336,25 @@ fn note_failures(versions: &mut [Listed], failures: Vec<(usize, Failure)>) -> Re
 }
 
 /// Serializes the versions of a batch as JSON lines, in files whose names sort in listing order.
-fn list_files(batch: usize, versions: &[Listed]) -> serde_json::Result<Vec<File>> {
-    let mut texts = vec![Vec::new()];
+fn list_files(
+    batch: usize,
+    versions: &[Listed],
+    stored_keys: &mut StoredKeys,
+) -> serde_json::Result<Vec<File>> {
+    let path = |number: usize| format!("{LISTS_FOLDER}/{batch:07}/{number:05}.jsonl");
+    let mut lists = vec![(path(0), Vec::new())];
     for listed in versions {
         let is_boundary =
             listed.is_latest && xxh3_64(listed.version.key.as_bytes()).is_multiple_of(LIST_LINES);
-        if is_boundary || texts.last().is_some_and(|text| text.len() >= LIST_BYTES_MAX) {
-            texts.push(Vec::new());
+        let bytes = lists.last().map_or(0, |(_, text)| text.len());
+        if is_boundary && bytes > 0 || bytes >= LIST_BYTES_MAX {
+            lists.push((path(lists.len()), Vec::new()));
         }
-        let last = texts.len() - 1;
-        listed.write(&mut texts[last])?;
+        let last = lists.len() - 1;
+        let (path, text) = &mut lists[last];
+        listed.write(text)?;
+        stored_keys.add(listed, path);
     }
-    let numbered = texts.into_iter().filter(|text| !text.is_empty()).enumerate();
-    Ok(numbered
-        .map(|(number, text)| File::of_bytes(format!("{LISTS_FOLDER}/{batch:07}/{number:05}.jsonl"), text))
-        .collect())
+    let with_lines = lists.into_iter().filter(|(_, text)| !text.is_empty());
+    Ok(with_lines.map(|(path, text)| File::of_bytes(path, text)).collect())
 }

@@ -8,6 +8,7 @@
 //!   runs since then, and a pause that is much longer than the previous pause counts only in part.
 //! - A run that is given no period removes nothing that earlier runs were told to keep.
 
+use crate::backend::{DeletedData, LockKind};
 use crate::error::{Result, fail};
 use crate::generation::{Generation, Period, State};
 use crate::repository::{Repository, Snapshots};
@@ -94,7 +95,51 @@ impl Retention {
     }
 }
 
+/// Returns the generations in `all` that other deployments than that of `new` have made, and that are past their
+/// periods. A generation that records no period is judged by the period of `new`. As in a run of its own deployment,
+/// a generation's age counts from its next whole generation, if there is one.
+pub(crate) fn expired_of_others(all: &[Generation], new: &Generation) -> Vec<Generation> {
+    let is_expired = |(at, one): &(usize, &Generation)| {
+        let Some(Period::Seconds(seconds)) = one.keep.or(new.keep) else { return false };
+        let next =
+            all[at + 1..].iter().find(|next| next.deployment == one.deployment && next.state == State::Whole);
+        one.deployment != new.deployment
+            && new.unix_ms.saturating_sub(next.unwrap_or(one).unix_ms) / 1000 >= seconds
+    };
+    all.iter().enumerate().filter(is_expired).map(|(_, one)| one.clone()).collect()
+}
+
 impl Repository {
+    /// Returns the generations whose ids begin with `ids`. Fails if an id does not name exactly one generation, or
+    /// if the backup would have no whole generation without them.
+    pub fn choose_for_removal(&self, ids: &[String]) -> Result<Vec<Generation>> {
+        if self.backend.is_append_only() {
+            return fail("the key of the target may not delete; use a key that may");
+        }
+        let all = self.snapshots()?.generations;
+        let has_id = |one: &Generation, id: &String| !id.is_empty() && one.id.starts_with(id);
+        for id in ids {
+            match all.iter().filter(|one| has_id(one, id)).count() {
+                0 => return fail(format!("the backup has no generation {id}; nothing was removed")),
+                1 => {}
+                _ => return fail(format!("several generations begin with {id}; nothing was removed")),
+            }
+        }
+        let (chosen, others): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|one| ids.iter().any(|id| has_id(one, id)));
+        let is_whole = |one: &Generation| one.state == State::Whole;
+        if chosen.iter().any(is_whole) && !others.iter().any(is_whole) {
+            return fail("no whole generation would be left; nothing was removed");
+        }
+        Ok(chosen)
+    }
+
+    /// Removes generations, along with the bodies that no other generation uses.
+    pub fn remove_generations(&self, generations: &[Generation]) -> Result<DeletedData> {
+        remove(self, generations)?;
+        Ok(self.backend.deleted_data())
+    }
+
     /// Returns the generations of a deployment that a run at `now_unix_ms` would remove if it produced a
     /// whole generation, oldest first.
     pub fn outdated_generations(
@@ -130,9 +175,17 @@ impl Repository {
     }
 }
 
+/// Removes `generations`, and then deletes the data that no snapshot uses any more.
+pub(crate) fn remove(repository: &Repository, generations: &[Generation]) -> Result<()> {
+    repository.progress.begin("removing outdated generations", 0);
+    repository.lock_for_restic(LockKind::Exclusive)?;
+    repository.remove(generations)?;
+    free_space(repository)
+}
+
 /// Deletes the data that no snapshot uses. Fails without deleting anything if any snapshot or folder cannot
 /// be read.
-pub(crate) fn free_space(repository: &Repository) -> Result<()> {
+fn free_space(repository: &Repository) -> Result<()> {
     let (_, faults) = repository.with_readable_folders(&repository.snapshots()?.generations)?;
     if let Some(fault) = faults.into_iter().next() {
         return fail(fault);
@@ -171,6 +224,27 @@ mod tests {
         assert_eq!(removed(&[2, 3, 5, 10, 18, 30], 36), [0; 0]);
         // Runs that are rarer than the period.
         assert_eq!(removed(&[100, 200, 300, 360], 400), [100, 200, 300]);
+    }
+
+    #[test]
+    fn generations_of_other_deployments_expire_by_their_own_periods() {
+        let days = |count: u64| Some(Period::Seconds(count * DAY / 1000));
+        let generation = |deployment, day: u64, keep| {
+            let made = Generation::from_snapshot(Default::default(), &snapshot_of(deployment, State::Whole));
+            Generation { unix_ms: day * DAY, keep, ..made.unwrap() }
+        };
+        let all = [
+            generation("own", 1, days(30)),
+            generation("replaced", 2, days(30)),
+            generation("replaced", 3, days(30)),
+            generation("salvaged", 4, None),
+            generation("archive", 5, Some(Period::Forever)),
+            // The generation of day 6 is still needed to restore day 70.
+            generation("in use", 6, days(30)),
+            generation("in use", 80, days(30)),
+        ];
+        let expired = expired_of_others(&all, &generation("own", 100, days(7)));
+        assert_eq!(Vec::from_iter(expired.iter().map(|one| one.unix_ms / DAY)), [2, 3, 4]);
     }
 
     #[test]

@@ -56,6 +56,18 @@ impl RetryPolicy {
     }
 }
 
+/// The number of retries of a request that may be the first one to its server, within about two seconds.
+const FIRST_RETRIES: usize = 4;
+
+/// Runs a request that may be the first one to its server. Only an interruption is retried, and only briefly, so
+/// that a wrong address is reported without delay.
+pub(crate) fn ask_first<T>(
+    request: impl FnMut() -> Result<T, AdminClientError>,
+) -> Result<T, AdminClientError> {
+    let pauses = PAUSES_MS.into_iter().take(FIRST_RETRIES).map(Duration::from_millis);
+    retry(pauses, AdminClientError::is_interruption, request)
+}
+
 fn is_broken(error: &AdminClientError) -> bool {
     matches!(error, AdminClientError::Connect { .. } | AdminClientError::Exchange { .. })
 }

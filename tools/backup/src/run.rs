@@ -3,6 +3,8 @@
 //! What must hold:
 //! - A key that has an object during the whole run is in the generation or is reported as missing, however
 //!   often the object is replaced.
+//! - An object that exists during the whole run is in the generation under one of its keys, however often it is
+//!   renamed, or else the generation is marked as incomplete.
 //! - A bucket's objects are stored with the access settings that the bucket had while they were listed.
 //!   Otherwise an object that was deleted before its bucket became public would be restored as public. So the
 //!   export of the settings is taken last, and the pass over the buckets is repeated if a bucket's access
@@ -12,11 +14,12 @@
 //!   was written too late for the listing.
 
 use crate::archive;
-use crate::backend::LockKind;
+use crate::backend::DeletedData;
 use crate::error::{Result, fail};
 use crate::generation::{Generation, Manifest, Period, State, Succession};
 use crate::pass::Pass;
 use crate::prune::{self, Retention};
+use crate::renames::Renames;
 use crate::repository::Repository;
 use crate::server::{Server, buckets};
 use crate::source::Bucket;
@@ -24,7 +27,7 @@ use buckets_admin_api::backup::{self as api, BucketPage, LastBackup};
 use buckets_client::{AdminClient, AdminClientError};
 use std::time::Duration;
 
-/// The most passes over the buckets if their access settings keep changing.
+/// The most passes over the buckets if their access settings keep changing, or objects keep being renamed.
 const PASSES_MAX: u32 = 3;
 
 pub struct Job<'a> {
@@ -47,6 +50,11 @@ pub struct Outcome {
     /// The bytes that were written to the target.
     pub bytes_written: u64,
     pub removed_generations: usize,
+    /// What has become of the data of the removed generations. `None` if no generation was removed.
+    pub deleted_data: Option<DeletedData>,
+    /// The generations of other deployments that are past their periods. No run removes them, because two
+    /// deployments that are in use may share a target.
+    pub expired_of_others: Vec<Generation>,
     /// Whether the generation was stored, but outdated generations or their bodies could not be removed.
     pub has_failed_to_prune: bool,
 }
@@ -99,12 +107,16 @@ fn run(repository: &Repository, job: &Job<'_>, is_period_given: bool) -> Result<
         repository.progress.begin("copying", 0);
         let earlier = if trusts_earlier { parents(repository, &deployment)? } else { Vec::new() };
         let mut pass = Pass::new(repository, &deployment, source.clone(), &earlier, job.tell)?;
-        pass.copy(&before, &mut |_| {})?;
+        let mut renames = Renames::begin(source.clone());
+        pass.copy(&before, &mut |_| renames.keep_up())?;
+        let doubt = pass.copy_renamed(&before, &mut renames)?;
         bytes_read += repository.progress.figures().bytes;
         let export = (job.export)()?;
         let after = buckets(job.client)?;
-        let (manifest, contents) = pass.sum_up(&before, &after);
-        if !manifest.unsettled.is_empty() && passes < PASSES_MAX {
+        let (manifest, mut contents) = pass.sum_up(&before, &after);
+        contents.problems += u64::from(doubt.is_some());
+        let may_settle = !manifest.unsettled.is_empty() || doubt.as_ref().is_some_and(|doubt| doubt.may_pass);
+        if may_settle && passes < PASSES_MAX {
             before = after;
             continue;
         }
@@ -113,6 +125,16 @@ fn run(repository: &Repository, job: &Job<'_>, is_period_given: bool) -> Result<
         match pass.tree() {
             Ok(tree) => {
                 tell_of_buckets(&after, &manifest, job.tell);
+                if let Some(doubt) = doubt {
+                    (job.tell)(&format!(
+                        "objects that were renamed during the run may be missing: {}",
+                        doubt.why
+                    ));
+                } else if !renames.are_known {
+                    (job.tell)(
+                        "until the upgrade of the deployment is finished, a run can miss objects that are renamed meanwhile",
+                    );
+                }
                 break archive::finish(
                     repository,
                     &deployment,
@@ -141,7 +163,10 @@ fn run(repository: &Repository, job: &Job<'_>, is_period_given: bool) -> Result<
             "the generation is stored, but the space of outdated ones is not freed: {error}"
         ));
     }
+    let has_removed = tidied.as_ref().is_ok_and(|count| *count > 0);
     Ok(Outcome {
+        deleted_data: has_removed.then(|| repository.backend.deleted_data()),
+        expired_of_others: prune::expired_of_others(&snapshots.generations, &generation),
         generation,
         bytes_read,
         bytes_written: repository.backend.bytes_written(),
@@ -231,10 +256,7 @@ fn tidy(
         return Ok(0);
     }
     if !outdated.is_empty() {
-        repository.progress.begin("removing outdated generations", 0);
-        repository.lock_for_restic(LockKind::Exclusive)?;
-        repository.remove(&outdated)?;
-        prune::free_space(repository)?;
+        prune::remove(repository, &outdated)?;
     }
     Ok(outdated.len())
 }

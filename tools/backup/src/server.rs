@@ -6,9 +6,9 @@
 use crate::error::{Result, fail};
 use crate::locked;
 use crate::progress::Progress;
-use crate::retry_policy::{RetryPolicy, ends_all};
+use crate::retry_policy::{RetryPolicy, ask_first, ends_all};
 use crate::source::{Body, Bucket, Failure, Page, Source};
-use buckets_admin_api::backup::{self as api, BucketPage};
+use buckets_admin_api::backup::{self as api, BucketPage, RenamePage};
 use buckets_client::{AdminClient, AdminClientError, BodyBlocks, S3Connection, S3Request};
 use buckets_engine::api::VersionId;
 use buckets_engine::object::backup::{BackupVersion, VersionPage};
@@ -27,8 +27,8 @@ pub fn buckets(client: &AdminClient) -> Result<BucketPage> {
         let query: Vec<_> =
             all.buckets.last().map(|last| (api::AFTER, last.name.as_str())).into_iter().collect();
         let ask = || client.send("GET", api::BUCKETS_PATH, &query, b"");
-        // Only a 503 response is retried, so that a wrong address is reported immediately.
-        let answer = match ask() {
+        // Only a 503 response is retried for long, so that a wrong address is reported without delay.
+        let answer = match ask_first(ask) {
             Err(AdminClientError::Refused { status: 503, .. }) => RetryPolicy::default().ask(ask)?,
             Err(AdminClientError::Refused { status: 404, .. }) => {
                 return fail("this node runs a release without `bucketsctl backup`; upgrade it");
@@ -100,6 +100,36 @@ impl Server {
         VersionPage::decode(&bytes).ok_or_else(invalid)
     }
 
+    /// Reads the version with which a response of [`api::NEWEST_PATH`] begins.
+    fn read_newest(&self, answer: &mut Answer) -> Result<BackupVersion, AdminClientError> {
+        let mut length = [0; 4];
+        answer.read_exact(&mut length)?;
+        let version = self.read_page(answer, u32::from_le_bytes(length).into())?.versions.pop();
+        version.ok_or_else(|| self.client.answer("it has no version".into()))
+    }
+
+    /// Returns the newest version of a key, without its body.
+    pub(crate) fn describe_newest(&self, bucket: &Bucket, key: &str) -> Result<BackupVersion, Failure> {
+        let query = [(api::KEY, key), (api::PART, api::NO_BODY)];
+        let (answer, version) =
+            self.get(api::NEWEST_PATH, bucket, &query, |answer, _| self.read_newest(answer))?;
+        self.finish(answer);
+        Ok(version)
+    }
+
+    /// Returns a page of the renames that the deployment remembers, or `None` if the deployment cannot list them
+    /// before its upgrade is finished.
+    pub(crate) fn renames(&self, after: Option<&str>) -> Result<Option<RenamePage>, Failure> {
+        let query = Vec::from_iter(after.map(|after| (api::AFTER, after)));
+        match self.patience.ask(|| self.client.send("GET", api::RENAMES_PATH, &query, b"")) {
+            // An earlier release does not know the route (405), and an earlier format level is a conflict (409).
+            Err(AdminClientError::Refused { status: 405 | 409, .. }) => Ok(None),
+            answer => serde_json::from_slice(&answer?)
+                .map(Some)
+                .map_err(|error| Failure::Unreadable(error.to_string())),
+        }
+    }
+
     fn finish(&self, answer: Answer) {
         locked(&self.idle).push(answer.connection);
     }
@@ -151,12 +181,8 @@ impl Source for Server {
         bucket: &Arc<Bucket>,
         key: &str,
     ) -> Result<(BackupVersion, Box<dyn Body>), Failure> {
-        let (answer, version) = self.get(api::NEWEST_PATH, bucket, &[(api::KEY, key)], |answer, _| {
-            let mut length = [0; 4];
-            answer.read_exact(&mut length)?;
-            let version = self.read_page(answer, u32::from_le_bytes(length).into())?.versions.pop();
-            version.ok_or_else(|| self.client.answer("it has no version".into()))
-        })?;
+        let (answer, version) =
+            self.get(api::NEWEST_PATH, bucket, &[(api::KEY, key)], |answer, _| self.read_newest(answer))?;
         let body = ServerBody { answer: Some(answer), ..self.unopened_body(bucket, &version) };
         Ok((version, Box::new(body)))
     }

@@ -2,9 +2,10 @@
 
 import contextlib
 import json
+import shlex
 import time
 
-from bucketsd import wrong_clock
+from bucketsd import run, wrong_clock
 from generations import Backup, new_server, running
 
 DAY = 86400
@@ -59,3 +60,22 @@ def test_a_run_without_keep_removes_nothing_that_earlier_runs_were_told_to_keep(
         assert "only a run with --keep removes them" in backup.run(node).stderr
         assert [one["keep"] for one in backup.generations()] == [None] * 4
         assert backup.make(node, "--keep", "1s")["removedGenerations"] >= 2
+
+
+def test_a_run_names_the_expired_generations_of_a_replaced_server_and_how_to_remove_them(tmp_path):
+    backup = Backup(tmp_path)
+    with running(new_server(), new_server()) as (old, new):
+        old.client().create_bucket(Bucket="crm")
+        old.client().put_object(Bucket="crm", Key="customer", Body=b"to be erased")
+        first = backup.make(old, "--init", "--keep", "1s")["generation"]["id"]
+        assert "no whole generation would be left" in backup.run(None, "--generation", first, command=["remove"], status=1).stderr
+        kept = backup.make(old, "--keep", "forever")["generation"]["id"]
+        time.sleep(1.1)
+        told = backup.run(new, "--keep", "1s").stderr
+        assert "another deployment" in told and kept[:8] not in told and ids(backup)[:2] == [first, kept]
+        assert "has no generation nope" in backup.run(None, "--generation", f"{first},nope", command=["remove"], status=1).stderr
+
+        assert run(*shlex.split(told.split("`")[1]), check=True).stdout == "generations removed: 1\n"
+        assert ids(backup)[0] == kept and "another deployment" not in backup.run(new).stderr
+        backup.run(None, "--generation", kept, command=["remove"])
+        assert backup.restic("find", "customer") == "" and "no damage" in backup.check()

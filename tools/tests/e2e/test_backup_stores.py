@@ -1,9 +1,14 @@
 """`bucketsctl backup` with a target in an S3 store that has its own region, quota and keys."""
 
+import itertools
+import ssl
+import time
+
 import pytest
 
 from bodies import KIB, MIB, body
 from bucketsd import run
+from certificates import Authority
 from generations import Backup, new_server, running
 from relay import Relay, error
 
@@ -106,3 +111,44 @@ def test_one_pair_of_keys_can_serve_the_store_and_the_deployment(source, tmp_pat
         for name in ("BUCKETS_ENDPOINT", "AWS_ENDPOINT_URL"):
             variables = backup.variables | of_another_server | {name: source.endpoint}
             run("bucketsctl", *backup.arguments((), ["--init"]), environment=variables, check=True)
+
+
+def test_a_failure_of_a_proxy_is_retried_even_at_the_first_request(source, store, tmp_path):
+    numbers = itertools.count()
+
+    class Flaky(Relay):
+        def respond(self, body):
+            return (520, {}, b"") if next(numbers) in (0, 12) else super().respond(body)
+
+    with Flaky.before(store.endpoint) as endpoint:
+        assert new_backup(store, tmp_path, "flaky", endpoint).make(source, "--init")["generation"]["state"] == "whole"
+    assert next(numbers) > 12
+
+
+def test_an_unknown_certificate_of_the_store_asks_for_the_flag_of_the_store(source, store, tmp_path):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*Authority(tmp_path).issue("store"))
+
+    class Secured(Relay):
+        def setup(self):
+            self.request = context.wrap_socket(self.request, server_side=True)
+            super().setup()
+
+    with Secured.before(store.endpoint) as endpoint:
+        other_ca = Authority(tmp_path, "other").pem
+        backup = new_backup(store, tmp_path, "private", endpoint.replace("http:", "https:"), SSL_CERT_FILE=str(other_ca))
+        assert "with --remote-ca" in backup.run(source, "--init", status=1).stderr
+        assert "--remote-ca /" in backup.run(source, "--init", "--remote-ca", tmp_path / "none", status=1).stderr
+
+
+def test_a_target_with_versioning_is_not_said_to_be_freed(source, store, tmp_path):
+    backup = new_backup(store, tmp_path, "versioned")
+    store.beside("bucket", "versioning", "versioned", "on")
+    for flags in (["--init", "--keep", "1s"], []):
+        backup.make(source, *flags)
+        time.sleep(1.1)
+    said = backup.run(source, status=3).stdout
+    assert "generations hidden: 1; no space is freed" in said and "NoncurrentVersionExpiration" in said and "removed" not in said
+    rule = {"ID": "old", "Status": "Enabled", "Filter": {"Prefix": ""}, "NoncurrentVersionExpiration": {"NoncurrentDays": 30}}
+    store.client().put_bucket_lifecycle_configuration(Bucket="versioned", LifecycleConfiguration={"Rules": [rule]})
+    assert backup.make(source)["deletedData"] == "expiring"

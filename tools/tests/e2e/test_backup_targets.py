@@ -286,7 +286,7 @@ def test_the_append_only_key_of_the_manual_stores_generations_and_removes_nothin
         assert_restores(daily, source)
 
         owner = Backup(tmp_path, target, AWS_ACCESS_KEY_ID=store.access_key, AWS_SECRET_ACCESS_KEY=store.secret_key)
-        assert owner.make(source, "--keep", "1s")["removedGenerations"] >= 1
+        assert owner.make(source, "--keep", "1s", status=3)["removedGenerations"] >= 1
         assert count("buckets.locks") == 0 and "no damage" in daily.check()
 
 

@@ -172,7 +172,7 @@ def test_only_root_reads_and_restores_objects(tmp_path):
         for creation in [("user", "add", "admin", "--policy", "consoleAdmin"), ("account", "add", "tenant")]:
             keys = json.loads(node.beside(*creation, "--json"))
             other = type("Keys", (), {"access_key": keys["accessKey"], "secret_key": keys["secretKey"]})
-            routes = {"GET": ["buckets", "versions", "body", "newest"], "PUT": ["version"], "POST": ["bucket", "last"]}
+            routes = {"GET": ["buckets", "versions", "body", "newest", "renames"], "PUT": ["version"], "POST": ["bucket", "last"]}
             requests = [signed(other, method, f"/buckets/admin/v1/backup/{name}") for method, names in routes.items() for name in names]
             assert {status for _, status, _ in exchange(node, requests)} == {403}
         assert [status for _, status, _ in exchange(node, [signed(node, "GET", "/buckets/admin/v1/backup/buckets")])] == [200]

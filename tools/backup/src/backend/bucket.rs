@@ -2,7 +2,7 @@
 
 use super::lease::Lease;
 use super::objects::Objects;
-use super::{Access, Files, restic_lock};
+use super::{Access, DeletedData, Files, restic_lock};
 use crate::locked;
 use buckets_client::AdminClient;
 use bytes::Bytes;
@@ -115,6 +115,10 @@ impl Files for BucketTarget {
 
     fn may_remove(&self, unused_path: &str) -> Result<bool, String> {
         self.objects.may_delete(unused_path)
+    }
+
+    fn deleted_data(&self) -> DeletedData {
+        self.objects.deleted_data()
     }
 
     fn own_object(&self) -> Option<(String, String)> {

@@ -8,6 +8,7 @@
 
 mod bucket;
 mod damage;
+mod deleted_data;
 mod folder;
 mod lease;
 mod objects;
@@ -16,11 +17,13 @@ mod spares;
 
 pub use bucket::BucketTarget;
 pub(crate) use damage::Condition;
+pub use deleted_data::DeletedData;
 pub(crate) use restic_lock::LockKind;
 
 use crate::cipher::Cipher;
 use crate::error::{BackupError, Result, fail};
 use crate::locked;
+use crate::retry_policy::ask_first;
 use buckets_admin_api::backup::{self as api, BucketPage};
 use buckets_client::{AdminClient, AdminClientError};
 use bytes::Bytes;
@@ -76,6 +79,10 @@ trait Files: Send + Sync {
     /// Whether the target permits deleting files, tested with a path at which no file exists.
     fn may_remove(&self, _unused_path: &str) -> Result<bool, String> {
         Ok(true)
+    }
+    /// Returns what has become of the data of the files that were removed so far.
+    fn deleted_data(&self) -> DeletedData {
+        DeletedData::Freed
     }
     /// Returns the bucket and key of the lease object that this process has written. Returns `None` if the
     /// target is a folder, or if no lease is held.
@@ -166,6 +173,10 @@ impl Backend {
     /// Whether the target's access key may add files but not remove them.
     pub(crate) fn is_append_only(&self) -> bool {
         locked(&self.state).is_append_only
+    }
+
+    pub(crate) fn deleted_data(&self) -> DeletedData {
+        self.files.deleted_data()
     }
 
     /// Runs a `rustic_core` step that ends by writing an unfinished snapshot. On an append-only target that
@@ -263,7 +274,7 @@ impl Backend {
             return Ok(());
         };
         let query = [(api::BUCKET, name.as_str()), (api::BUCKET_ID, &bucket.id), (api::KEY, &key)];
-        match client.send("GET", api::NEWEST_PATH, &query, b"") {
+        match ask_first(|| client.send("GET", api::NEWEST_PATH, &query, b"")) {
             Ok(_) => fail(format!(
                 "{} is in the deployment that is backed up; choose a place outside it",
                 self.location()

@@ -1,8 +1,8 @@
 //! Sends the requests to the S3 store that holds a repository.
 
-use super::too_large;
+use super::{DeletedData, too_large};
 use crate::locked;
-use crate::retry_policy::RetryPolicy;
+use crate::retry_policy::{RetryPolicy, ask_first};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_client::s3::listing::{self, Entry, Marker};
@@ -11,6 +11,7 @@ use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, BodyBlocks, S3Connection, S3Request};
 use bytes::Bytes;
 use md5::{Digest, Md5};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 const LISTING_BYTES_MAX: u64 = 16 << 20;
@@ -24,6 +25,8 @@ pub(super) struct Objects {
     /// The retry policy. It is `None` until the first request has succeeded, so that a wrong address is
     /// reported immediately.
     patience: Mutex<Option<Arc<RetryPolicy>>>,
+    /// Whether the store has answered a DELETE by adding a delete marker, which hides the data but keeps it.
+    has_versioning: AtomicBool,
 }
 
 pub(super) struct Page {
@@ -74,6 +77,7 @@ impl Objects {
             prefix,
             idle: Mutex::default(),
             patience: Mutex::default(),
+            has_versioning: AtomicBool::new(false),
         }
     }
 
@@ -95,7 +99,11 @@ impl Objects {
             if begun.as_ref().is_err_and(|error| !matches!(error, AdminClientError::Refused { .. })) {
                 locked(&self.idle).clear();
             }
-            let length = begun?.length;
+            let head = begun?;
+            if request.method == "DELETE" && head.header("x-amz-delete-marker") == Some("true") {
+                self.has_versioning.store(true, Ordering::Relaxed);
+            }
+            let length = head.length;
             let mut body = Vec::with_capacity(if length <= bytes_max { length as usize } else { 0 });
             while length.max(body.len() as u64) <= bytes_max {
                 let block = connection.next_block()?;
@@ -108,7 +116,7 @@ impl Objects {
             Ok(None)
         };
         let patience = locked(&self.patience).clone();
-        let answer = patience.map_or_else(attempt, |patience| patience.ask(attempt))?;
+        let answer = patience.map_or_else(|| ask_first(attempt), |patience| patience.ask(attempt))?;
         locked(&self.patience).get_or_insert_default();
         Ok(answer)
     }
@@ -156,6 +164,23 @@ impl Objects {
             removed => removed.map(drop).map_err(|error| {
                 format!("{}/{path} cannot be removed: {}", self.name(), with_advice(&error))
             }),
+        }
+    }
+
+    /// Returns what has become of the data of the objects that were deleted so far.
+    pub(super) fn deleted_data(&self) -> DeletedData {
+        if !self.has_versioning.load(Ordering::Relaxed) {
+            return DeletedData::Freed;
+        }
+        let path = escape_path(&format!("/{}", self.bucket));
+        let request =
+            S3Request { method: "GET", path: &path, query: &[("lifecycle", "")], ..S3Request::default() };
+        match self.ask(&request, LISTING_BYTES_MAX) {
+            Ok(Some(rules)) => DeletedData::under_rules(&rules, &self.prefix),
+            Err(AdminClientError::Refused { code, .. }) if code == "NoSuchLifecycleConfiguration" => {
+                DeletedData::Kept
+            }
+            _ => DeletedData::Hidden,
         }
     }
 

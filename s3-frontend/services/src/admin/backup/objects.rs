@@ -9,7 +9,7 @@ use crate::sites::bucket_settings::access_hashes;
 use crate::warehouse;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use buckets_admin_api::backup::{self as api, BackupBucket, BucketPage, RestoredVersion};
+use buckets_admin_api::backup::{self as api, BackupBucket, BucketPage, Rename, RenamePage, RestoredVersion};
 use buckets_engine::api::{BodyBlock, BucketInfo, ObjectError, VersionId};
 use buckets_engine::object::catalogs::CatalogRead;
 use buckets_engine::object::sites::SiteVersion;
@@ -41,6 +41,7 @@ pub(in crate::admin) async fn answer(
         (Method::Get, api::VERSIONS_PATH) => return versions(call).await,
         (Method::Get, api::BODY_PATH) => return listed_body(call).await,
         (Method::Get, api::NEWEST_PATH) => return newest(call).await,
+        (Method::Get, api::RENAMES_PATH) => to_json(&renames(call).await?),
         (Method::Get, api::CATALOG_PATH) => to_json(&catalog(call).await?),
         (Method::Put, api::VERSION_PATH) => to_json(&Box::pin(restore(call, body)).await?),
         (Method::Post, api::BUCKET_PATH) => to_json(&Box::pin(one_bucket::answer(call, body)).await?),
@@ -94,6 +95,22 @@ async fn buckets(call: &Call<'_>) -> Result<BucketPage, ObjectError> {
     Ok(page)
 }
 
+async fn renames(call: &Call<'_>) -> AdminResult<RenamePage> {
+    let after = call
+        .query(api::AFTER)
+        .map(|text| STANDARD.decode(text))
+        .transpose()
+        .map_err(|_| invalid(api::AFTER))?;
+    let (found, next) = call.store.recent_renames(after.map(Into::into)).await?;
+    let renames = found.into_iter().map(|rename| Rename {
+        id: rename.object.to_string(),
+        bucket_id: rename.bucket.to_string(),
+        from: rename.from,
+        to: rename.to,
+    });
+    Ok(RenamePage { renames: renames.collect(), next: next.map(|row| STANDARD.encode(row)) })
+}
+
 async fn catalog(call: &Call<'_>) -> AdminResult<String> {
     Ok(match call.store.read_catalog(named_bucket(call).await?.id, None).await? {
         CatalogRead::Changed(_, bytes) => String::from_utf8_lossy(&bytes).into_owned(),
@@ -143,6 +160,7 @@ async fn newest(call: &Call<'_>) -> AdminResult<Response> {
     let bucket = named_bucket(call).await?;
     let found = Box::pin(call.store.open_newest_for_backup(&bucket, key(call)?)).await?;
     let (version, object) = found.ok_or(ObjectError::NoSuchKey)?;
+    let object = object.filter(|_| call.query(api::PART) != Some(api::NO_BODY));
     let page = version.encode();
     let first = [&(page.len() as u32).to_le_bytes()[..], &page].concat();
     let size = object.as_ref().map_or(0, |object| object.info().size);

@@ -1,6 +1,7 @@
 //! `bucketsctl backup`, and its commands `list`, `check` and `repair`.
 
 use super::generation::{self, GenerationArgs};
+use super::removal::{self, RemoveArgs};
 use super::target::{TargetArgs, tell};
 use super::{fetch, tell_left_out};
 use crate::ctl::identity::date;
@@ -8,7 +9,7 @@ use crate::ctl::removal_notice::Pause;
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output, ServerArgs};
 use buckets_backup::{
-    Access, BackupError, Findings, Generation, Job, Outcome, Period, Repaired, State, back_up,
+    Access, BackupError, DeletedData, Findings, Generation, Job, Outcome, Period, Repaired, State, back_up,
     back_up_with_recorded_periods,
 };
 use buckets_s3::backup_format::Backup;
@@ -57,6 +58,10 @@ enum BackupCommand {
     ///
     /// The exit code is 4 if generations lack files afterwards, or if a file cannot be read.
     Repair(TargetArgs),
+    /// Remove generations, such as those of a server that was replaced, and free their space
+    ///
+    /// The last whole generation is never removed. The exit code is 3 if the target keeps the data as noncurrent versions forever.
+    Remove(RemoveArgs),
     /// Fill a new deployment from a generation, or restore one bucket or prefix
     ///
     /// It removes and replaces no object, and can be repeated. The exit code is 3 if keys have other content now, and 4 if the generation lacks
@@ -80,6 +85,7 @@ pub(in crate::ctl) fn run(args: BackupArgs, out: &mut Output<'_>) -> Result<Exit
         Some(BackupCommand::List(target)) => list(&target, out),
         Some(BackupCommand::Check(target)) => check(&target, out),
         Some(BackupCommand::Repair(target)) => repair(&target, out),
+        Some(BackupCommand::Remove(args)) => removal::remove(&args, out),
         Some(BackupCommand::Restore(args)) => generation::restore(*args, out),
     }
 }
@@ -125,12 +131,23 @@ fn make(args: BackupArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
         }
     })?;
     tell_left_out(&exported.borrow());
-    let Outcome { generation, bytes_read, bytes_written, removed_generations, .. } = &outcome;
+    let Outcome {
+        generation,
+        bytes_read,
+        bytes_written,
+        removed_generations,
+        deleted_data,
+        expired_of_others,
+        ..
+    } = &outcome;
+    removal::tell_expired(expired_of_others, &args.target);
     let result = json!({
         "generation": generation,
         "bytesRead": bytes_read,
         "bytesWritten": bytes_written,
         "removedGenerations": removed_generations,
+        "deletedData": deleted_data,
+        "expiredOfOtherDeployments": expired_of_others,
     });
     let contents = &generation.contents;
     out.show(&result, |out| {
@@ -149,8 +166,8 @@ fn make(args: BackupArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
             ByteSize(*bytes_read),
             ByteSize(*bytes_written)
         )?;
-        if *removed_generations > 0 {
-            writeln!(out, "outdated generations removed: {removed_generations}")?;
+        if let Some(data) = deleted_data {
+            removal::write_removed(out, "outdated generations", *removed_generations, *data)?;
         }
         if contents.left_out > 0 {
             writeln!(out, "versions that no backup can have, because they use SSE-C: {}", contents.left_out)?;
@@ -164,8 +181,9 @@ fn make(args: BackupArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
         }
         Ok(())
     })?;
+    let keeps_outdated = outcome.has_failed_to_prune || *deleted_data == Some(DeletedData::Kept);
     Ok(match generation.state {
-        State::Whole if contents.left_out == 0 && !outcome.has_failed_to_prune => Exit::Ok,
+        State::Whole if contents.left_out == 0 && !keeps_outdated => Exit::Ok,
         State::Whole => Exit::Degraded,
         _ => Exit::AtRisk,
     })

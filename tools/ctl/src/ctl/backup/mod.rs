@@ -7,6 +7,7 @@ mod command;
 mod files;
 mod generation;
 mod later_keys;
+mod removal;
 mod target;
 
 pub(super) use command::{BackupArgs, run};
@@ -77,7 +78,10 @@ fn send(
     query: &[(&str, &str)],
     body: &[u8],
 ) -> Result<Vec<u8>, CtlError> {
-    let is_busy = |error: &AdminClientError| matches!(error, AdminClientError::Refused { status: 503, .. });
+    let is_busy = |error: &AdminClientError| {
+        matches!(error, AdminClientError::Refused { status: 503, .. })
+            || method == "GET" && error.is_interruption()
+    };
     match retry(PAUSES_MS.map(Duration::from_millis), is_busy, || client.send(method, path, query, body)) {
         Err(AdminClientError::Refused { status: 404, code, .. }) if code == "InvalidRequest" => {
             other("this node runs a release without encrypted backups; upgrade it")

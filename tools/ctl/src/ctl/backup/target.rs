@@ -60,6 +60,18 @@ impl TargetArgs {
         }
     }
 
+    /// Returns the target and its flags as they are written in a shell, for a command that a message advises.
+    pub(super) fn in_shell(&self) -> String {
+        let target = self.target.as_deref().map(|target| match target.to_string_lossy() {
+            url if matches!(Url::parse(&url), Ok(Some(_))) => url.into_owned(),
+            _ => absolute(target),
+        });
+        let passphrase =
+            ["--passphrase-file".to_owned()].into_iter().chain(self.passphrase_file.as_deref().map(absolute));
+        let words = target.into_iter().chain(passphrase).chain(self.store.words());
+        Vec::from_iter(words.map(|word| escape::shell_word(&word))).join(" ")
+    }
+
     /// Opens the backup and runs `work` on it, while showing the progress.
     pub(super) fn with_backup<T>(
         &self,
@@ -131,7 +143,13 @@ impl StoreArgs {
         let region = self.remote_region.clone().or_else(|| variable("AWS_DEFAULT_REGION"));
         let region = region.or_else(|| variable("AWS_REGION"));
         let region = region.as_deref().unwrap_or("us-east-1");
-        let client = AdminClient::with_ca(&endpoint, credentials, region, self.remote_ca.as_deref())?;
+        let client = AdminClient::with_ca_of_flag(
+            &endpoint,
+            credentials,
+            region,
+            self.remote_ca.as_deref(),
+            "--remote-ca",
+        )?;
         let client = client.with_session_token(token).following_redirects(self.remote_ca.as_deref());
         let client = Box::leak(Box::new(client));
         Ok(Target::Bucket(Box::new(BucketTarget::new(client, bucket, folder))))

@@ -194,6 +194,7 @@ fn options(other: &Arc<Other>) -> Options {
         access_key: "key".to_owned(),
         secret_key: "secret".to_owned(),
         region: "us-east-1".to_owned(),
+        allows_permanent_deletes: true,
     };
     let targets = BTreeMap::from([("backup".to_owned(), target)]);
     Options { replication: Some(Replication { targets, http: other.clone() }), ..Options::default() }

@@ -26,6 +26,7 @@ fn with_object<F: Future<Output = ()>>(test: impl Fn(Client) -> F) {
         access_key: "key".to_owned(),
         secret_key: "secret".to_owned(),
         region: "us-east-1".to_owned(),
+        allows_permanent_deletes: true,
     };
     let replication =
         Replication { targets: BTreeMap::from([("backup".to_owned(), target)]), http: Arc::new(Away) };

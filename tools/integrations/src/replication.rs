@@ -65,6 +65,7 @@ fn parse_target(setting: &str, url: &str) -> Result<ReplicationTarget, Integrati
         access_key,
         secret_key,
         region: parameter(&url, "region").unwrap_or_else(|| "us-east-1".to_owned()),
+        allows_permanent_deletes: parameter(&url, "allow-permanent-deletes").as_deref() == Some("true"),
     })
 }
 

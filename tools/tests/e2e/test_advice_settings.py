@@ -142,7 +142,7 @@ def test_replication_is_set_up_as_the_refusals_say(like_minio, remote, tmp_path)
         node.client().put_bucket_replication(Bucket="blocking", ReplicationConfiguration=rules(target="silent"))
     node.client().put_object(Bucket="blocking", Key="key", Body=b"")
     started = shell.run("for _ in $(seq 100); do bucketsctl batch replicate blocking --detach; done")
-    refusal = side.mc(f"replicate add s/copied --remote-bucket {target}/copied", code=1)
+    refusal = side.mc(f"replicate add s/copied --remote-bucket {target}/copied --replicate delete-marker,existing-objects", code=1)
     shell.run(advised(started, "bucketsctl job show").replace("show", "cancel"))
     shell.follow(refusal, "bucketsctl batch replicate")
     assert read(remote, "copied", "key") == DATA

@@ -193,7 +193,7 @@ def test_the_backlog_has_what_the_target_lacks(node, tmp_path):
         mc = Mc(tmp_path, s=node.url_with_keys(), t=target.start(120).url_with_keys())
         mc.piped("mb", "--with-versioning", "t/copy")
         mc.piped("version", "enable", "s/one")
-        mc.piped("replicate", "add", "s/one", "--remote-bucket", "t/copy")
+        mc.piped("replicate", "add", "s/one", "--remote-bucket", "t/copy", "--replicate", "delete-marker,existing-objects")
         s3 = node.client()
         s3.put_object(Bucket="one", Key="copied", Body=b"text")
         wait_until(lambda: s3.head_object(Bucket="one", Key="copied")["ReplicationStatus"] == "COMPLETED")

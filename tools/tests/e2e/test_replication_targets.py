@@ -181,6 +181,11 @@ def test_mc_sets_up_changes_and_ends_replication(sides, tmp_path):
     node.client().put_object(Bucket="logs", Key="old", Body=b"x")
     remote = url(other, *new_keys(other, "mc-former"))
     assert "never synchronous" in mc("add", "here/logs", "--remote-bucket", f"{remote}/logs", "--sync", works=False)
+    # By default, mc asks to destroy the copies of deleted versions.
+    refusal = mc("add", "here/logs", "--remote-bucket", f"{remote}/logs", "--id", "all", works=False)
+    (name,) = added()
+    assert f"target add {name} --allow-permanent-deletes" in refusal and "--replicate delete-marker,existing-objects" in refusal
+    node.control(*adding(name, other.endpoint, "logs", (other.access_key, other.secret_key), tmp_path), "--allow-permanent-deletes", check=True)
     mc("add", "here/logs", "--remote-bucket", f"{remote}/logs", "--id", "all")
     node.client().put_object(Bucket="logs", Key="new", Body=b"x")
     wait_for_keys(other, "logs", ["old", "new"])
@@ -188,6 +193,8 @@ def test_mc_sets_up_changes_and_ends_replication(sides, tmp_path):
     statuses = [rule[name]["Status"] for name in ("DeleteMarkerReplication", "ExistingObjectReplication", "DeleteReplication")]
     assert statuses == ["Enabled", "Enabled", "Enabled"]
 
+    # A rule that exists can be saved again without the flag.
+    node.control(*adding(name, other.endpoint, "logs", (other.access_key, other.secret_key), tmp_path), check=True)
     remote = url(other, *new_keys(other, "mc-newer"))
     mc("update", "here/logs", "--id", "all", "--remote-bucket", f"{remote}/logs")
     other.control("user", "disable", "mc-former", check=True)
@@ -204,6 +211,20 @@ def test_mc_sets_up_changes_and_ends_replication(sides, tmp_path):
     assert added() == [rule["Destination"]["Bucket"].split(":")[4]]
     # The rules of other buckets are looked at, too.
     versioned("unrelated", node, other)
-    mc("add", "here/unrelated", "--remote-bucket", f"{remote}/unrelated")
+    mc("add", "here/unrelated", "--remote-bucket", f"{remote}/unrelated", "--replicate", "delete-marker,existing-objects")
     mc("rm", "here/logs", "--all", "--force")
     assert added() == []
+
+
+def test_a_rule_of_a_file_or_a_migration_may_replicate_permanent_deletions(sides, tmp_path):
+    _, other = sides
+    with Bucketsd() as node:
+        node.format().start()
+        versioned("stated", node, other)
+        node.control(*adding("stated", other.endpoint, "stated", (other.access_key, other.secret_key), tmp_path), check=True)
+        node.client().put_bucket_replication(Bucket="stated", ReplicationConfiguration=rules(target="stated"))
+        exported = node.control("export", check=True).stdout
+        deleting = '"DeleteReplication": {"Status": "Enabled"}, "DeleteMarkerReplication":'
+        (tmp_path / "file.json").write_text(exported.replace('"DeleteMarkerReplication":', deleting))
+        node.control("apply", tmp_path / "file.json", check=True)
+        assert "DeleteReplication" in node.control("export", check=True).stdout

@@ -13,6 +13,7 @@ from bucketsd import ACCESS_KEY, SECRET_KEY, Bucketsd, clean_environment, wait_u
 from other_stores import run_minio
 from programs import program
 from relay import Relay, error
+from test_replication_targets import adding
 
 KEY = "a b/ü+%.txt"
 
@@ -84,7 +85,13 @@ class Bucket:
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
+    def allow_permanent_deletes(self, endpoint, bucket):
+        """Before mc adds its own target, as a script does it."""
+        arguments = adding(uuid.uuid4().hex, endpoint, bucket, (ACCESS_KEY, SECRET_KEY), self.home)
+        self.node.control(*arguments, "--source-bucket", self.name, "--allow-permanent-deletes", check=True)
+
     def replicate_to(self, other, what=None):
+        self.allow_permanent_deletes(other.endpoint, other.name)
         self.mc(
             "add", "--id", "all", "--remote-bucket", f"{with_keys(other.endpoint)}/{other.name}", *(["--replicate", what] if what else [])
         )
@@ -202,6 +209,7 @@ def test_an_equal_copy_from_another_bucket_is_not_taken_for_a_lost_answer(here, 
             return error(503, "SlowDown")
 
     with Overtaken.before(minio) as url:
+        here.allow_permanent_deletes(url, there.name)
         here.versioned().mc("add", "--remote-bucket", f"{with_keys(url)}/{there.name}", "--replicate", "delete")
         version = here.put("1")
         wait_until(lambda: here.s3.head_object(Bucket=here.name, Key=KEY)["ReplicationStatus"] != "PENDING")

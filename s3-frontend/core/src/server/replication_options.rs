@@ -24,6 +24,8 @@ pub struct ReplicationTarget {
     pub secret_key: String,
     /// The region for which requests are signed.
     pub region: String,
+    /// Whether a new rule may replicate permanent deletions to this target.
+    pub allows_permanent_deletes: bool,
 }
 
 impl ReplicationTarget {
@@ -41,6 +43,7 @@ impl ReplicationTarget {
             access_key,
             secret_key,
             region: location.region.clone().unwrap_or_else(|| "us-east-1".to_owned()),
+            allows_permanent_deletes: false,
         })
     }
 

@@ -9,10 +9,10 @@
 
 use super::remotes::{if_storable, parse_with_keys};
 use super::{AdminResult, check_deployment, missing};
-use crate::replication::stored_targets::{StoredTarget, TargetAsWritten};
+use crate::replication::stored_targets::{StoredTarget, TargetAsWritten, TargetUse};
 use crate::replication::target::RemoteObject;
 use crate::replication::target::configured_target;
-use crate::replication::target::{find_target, source_buckets};
+use crate::replication::target::{allows_permanent_deletes, find_target, source_buckets};
 use buckets_admin_api::{
     RemoteKeys, RemoteLocation, ReplicationTargetChange, ReplicationTargetInfo, WithSourceBuckets,
 };
@@ -82,7 +82,8 @@ pub(super) async fn list(
             Some(target) => has_versioning(call, &target, LIST_TIMEOUT).await.err(),
             None => Some("this node cannot decrypt its keys; add it again".to_owned()),
         };
-        ReplicationTargetInfo { name, location, is_configured, failure }
+        let allows_permanent_deletes = allows_permanent_deletes(call, &name);
+        ReplicationTargetInfo { name, location, is_configured, allows_permanent_deletes, failure }
     });
     Ok(asked.buffered(ASKED_AT_ONCE).collect().await)
 }
@@ -113,8 +114,9 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
     check_deployment(call, Action::SetBucketTarget)?;
     let change: RequestedChange = parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)?;
     match change.target {
-        ReplicationTargetChange::Add { name, location, keys } => {
-            add(call, &name, location, keys, None, change.source_buckets, None).await
+        ReplicationTargetChange::Add { name, location, keys, allows_permanent_deletes } => {
+            let usage = TargetUse { source_buckets: change.source_buckets, allows_permanent_deletes };
+            add(call, &name, location, keys, None, usage, None).await
         }
         ReplicationTargetChange::Remove { name } => remove(call, &name).await,
     }
@@ -149,7 +151,7 @@ pub(super) async fn add(
     location: RemoteLocation,
     keys: RemoteKeys,
     source_bucket: Option<&str>,
-    mut named: BTreeSet<String>,
+    TargetUse { source_buckets: mut named, allows_permanent_deletes }: TargetUse,
     as_written: Option<TargetAsWritten>,
 ) -> AdminResult<()> {
     // Reload the caller, who may have lost the permission while the body arrived.
@@ -174,7 +176,9 @@ pub(super) async fn add(
     let target = checked(location, &keys)?;
     let location = target.location();
     call.note_details(
-        || json!({ "addReplicationTarget": { "name": name, "location": location, "sourceBuckets": named } }),
+        || json!({ "addReplicationTarget": {
+            "name": name, "location": location, "sourceBuckets": named, "allowsPermanentDeletes": allows_permanent_deletes,
+        } }),
     );
     call.store.check_stored_targets().await?;
     refuse_configured(call, name)?;
@@ -208,7 +212,8 @@ pub(super) async fn add(
             present.as_ref().filter(|present| present.location == location).and_then(StoredTarget::as_written)
         }
     };
-    StoredTarget::put(call, name, (&location, &keys), source_bucket, named, as_written, present.as_ref())
+    let usage = TargetUse { source_buckets: named, allows_permanent_deletes };
+    StoredTarget::put(call, name, (&location, &keys), source_bucket, usage, as_written, present.as_ref())
         .await?;
     tracing::info!(by = call.caller_name(), name, %location, "a target of replication was stored");
     Ok(())

@@ -1,6 +1,8 @@
 //! PutBucketReplication and DeleteBucketReplication.
 
-use crate::replication::target::{find_target, source_buckets};
+use crate::replication::stored_targets::StoredTarget;
+use crate::replication::target::{allows_permanent_deletes, configured_target, find_target, source_buckets};
+use buckets_admin_api::STATED_RULES_HEADER;
 use buckets_engine::api::Versioning;
 use buckets_policy::Action;
 use buckets_s3_core::protocol::limits::RULES_XML_BYTES_MAX;
@@ -81,8 +83,10 @@ async fn check_change(
     if rules.copies_more_delete_markers(earlier) {
         call.check_all_objects(Action::DeleteObject, &*call.allowed_bucket()?)?;
     }
-    if rules.copies_more_removals(earlier) {
+    let with_removals = rules.targets_with_more_removals(earlier);
+    if !with_removals.is_empty() {
         call.check_all_objects(Action::DeleteObjectVersion, &*call.allowed_bucket()?)?;
+        with_removals.into_iter().try_for_each(|target| check_allows_removals(call, target))?;
         check_nodes_copy_removals(call).await?;
     }
     if call.allowed_bucket()?.info.settings.versioning != Versioning::Enabled {
@@ -113,6 +117,42 @@ async fn check_may_use(call: &Call<'_>, target: &str) -> S3Result<()> {
         ))
     })?;
     call.check_deployment_admin_on(Action::SetBucketTarget, bucket).await
+}
+
+/// Fails unless an administrator has allowed permanent deletions at `target`. `mc replicate add` enables their
+/// replication by default, so a rule alone does not show that anybody wants the copies to be destroyed.
+fn check_allows_removals(call: &Call<'_>, target: &str) -> S3Result<()> {
+    if allows_permanent_deletes(call, target) || call.header(STATED_RULES_HEADER).is_some() {
+        return Ok(());
+    }
+    let remedy = if configured_target(call, target).is_some() {
+        "add allow-permanent-deletes=true to the query of the target's URL in the configuration".to_owned()
+    } else if has_allowing_twin(call, target) {
+        return Ok(());
+    } else {
+        format!(
+            "add the target again with `bucketsctl replication target add {target} --allow-permanent-deletes`"
+        )
+    };
+    Err(Code::InvalidRequest.with_message(format!(
+        "The rule would destroy the copies of permanently deleted versions, which the target {target} does not allow. To \
+         keep the copies, disable DeleteReplication (with mc: --replicate delete-marker,existing-objects). To destroy them, {remedy}."
+    )))
+}
+
+/// Whether `mc` has added `target`, and another target with the same source bucket and remote bucket allows
+/// permanent deletions. `mc` gives its targets random names, so a script cannot set their flag in advance.
+fn has_allowing_twin(call: &Call<'_>, target: &str) -> bool {
+    let Some(of_mc) = StoredTarget::find(call, target).filter(|stored| stored.source_bucket().is_some())
+    else {
+        return false;
+    };
+    StoredTarget::all(call).iter().any(|other| {
+        other.allows_permanent_deletes()
+            && (&other.location.endpoint, &other.location.bucket)
+                == (&of_mc.location.endpoint, &of_mc.location.bucket)
+            && other.source_buckets().contains(call.bucket())
+    })
 }
 
 /// Fails if a reachable node runs an earlier build, which would silently drop the removals in its partitions.

@@ -30,6 +30,16 @@ struct Record {
     /// The settings as a MinIO client submitted them. Earlier builds ignore this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     as_written: Option<TargetAsWritten>,
+    /// Whether a new rule may replicate permanent deletions to the target. Earlier builds ignore this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    allows_permanent_deletes: bool,
+}
+
+/// Which rules may name a target.
+pub(crate) struct TargetUse {
+    /// The buckets whose rules may name the target.
+    pub(crate) source_buckets: BTreeSet<String>,
+    pub(crate) allows_permanent_deletes: bool,
 }
 
 /// A target's settings as a MinIO client submitted them. They have no effect, but Terraform updates a target
@@ -91,6 +101,10 @@ impl StoredTarget {
         self.record.source_buckets.iter().chain(&self.record.source_bucket).cloned().collect()
     }
 
+    pub(crate) fn allows_permanent_deletes(&self) -> bool {
+        self.record.allows_permanent_deletes
+    }
+
     pub(crate) fn as_written(&self) -> Option<TargetAsWritten> {
         self.record.as_written.clone()
     }
@@ -109,7 +123,7 @@ impl StoredTarget {
         name: &str,
         (location, keys): (&RemoteLocation, &RemoteKeys),
         source_bucket: Option<&str>,
-        source_buckets: BTreeSet<String>,
+        TargetUse { source_buckets, allows_permanent_deletes }: TargetUse,
         as_written: Option<TargetAsWritten>,
         present: Option<&StoredTarget>,
     ) -> Result<(), ObjectError> {
@@ -121,6 +135,7 @@ impl StoredTarget {
             source_bucket: source_bucket.map(str::to_owned),
             source_buckets,
             as_written,
+            allows_permanent_deletes,
         };
         replace(shared, name, present, Some(&record)).await
     }

@@ -54,6 +54,14 @@ pub(crate) fn find_target<'a>(shared: &'a Shared, name: &str) -> Option<Cow<'a, 
     })
 }
 
+/// Whether a new rule may replicate permanent deletions to the target `name`.
+pub(crate) fn allows_permanent_deletes(shared: &Shared, name: &str) -> bool {
+    match configured_target(shared, name) {
+        Some(configured) => configured.allows_permanent_deletes,
+        None => StoredTarget::find(shared, name).is_some_and(|stored| stored.allows_permanent_deletes()),
+    }
+}
+
 /// The buckets that a target names as its sources. A target in the configuration names none.
 pub(crate) fn source_buckets(shared: &Shared, name: &str) -> BTreeSet<String> {
     match (configured_target(shared, name), StoredTarget::find(shared, name)) {
@@ -332,7 +340,7 @@ impl<'a> RemoteObject<'a> {
 
     /// Adds the signature to the headers of a request, and returns its URL.
     fn sign(&self, method: &str, parameters: &[(&str, &str)], headers: &mut Vec<(String, String)>) -> String {
-        let ReplicationTarget { scheme, host, bucket, access_key, secret_key, region } = &*self.target;
+        let ReplicationTarget { scheme, host, bucket, access_key, secret_key, region, .. } = &*self.target;
         let request = SignedParts {
             method,
             host,

@@ -32,6 +32,7 @@ fn add_target(world: &World, side: usize, (access_key, secret_key): (&str, &str)
         name: "backup".to_owned(),
         location: RemoteLocation { endpoint, bucket: "bucket".to_owned(), ..RemoteLocation::default() },
         keys: RemoteKeys::AccessKey { access_key: access_key.into(), secret_key: secret_key.into() },
+        allows_permanent_deletes: true,
     };
     let added = world.send(side, Request::new("POST", REPLICATION_TARGETS_PATH).body(json!(add).to_string()));
     assert!(added.status < 300, "{}", added.text());

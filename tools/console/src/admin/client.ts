@@ -124,7 +124,7 @@ export function changeNotificationTarget(change: NotificationTargetChange): Prom
 
 export const getReplicationTargets = () => call<ReplicationTargetInfo[]>("replication/targets");
 
-export function addReplicationTarget(target: NewRemote): Promise<void> {
+export function addReplicationTarget(target: NewRemote & { allowsPermanentDeletes: boolean }): Promise<void> {
   return call("replication/targets", { method: "POST", body: JSON.stringify({ add: target }) });
 }
 

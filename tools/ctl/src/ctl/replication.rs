@@ -40,6 +40,10 @@ pub(super) enum TargetCommand {
         /// A bucket of this deployment that may use the target; repeat the flag for each such bucket
         #[arg(long = "source-bucket", value_name = "NAME")]
         source_buckets: Vec<String>,
+        /// Accept new rules that destroy the copy of a version when the version is permanently deleted. The target then no
+        /// longer protects against mistakes or stolen keys
+        #[arg(long)]
+        allow_permanent_deletes: bool,
         #[command(flatten)]
         target: TargetArgs,
     },
@@ -67,6 +71,7 @@ pub(super) fn run(command: ReplicationCommand, out: &mut Output<'_>) -> Result<E
             remote_access_key,
             remote_secret_file,
             source_buckets,
+            allow_permanent_deletes,
             target: TargetArgs { name, server },
         } => {
             let secret_key = read_secret(&remote_secret_file)?;
@@ -79,7 +84,12 @@ pub(super) fn run(command: ReplicationCommand, out: &mut Output<'_>) -> Result<E
             };
             let location = location.checked_with(&keys).map_err(CtlError::Other)?;
             let shown = location.to_string();
-            let change = ReplicationTargetChange::Add { name: name.clone(), location, keys };
+            let change = ReplicationTargetChange::Add {
+                name: name.clone(),
+                location,
+                keys,
+                allows_permanent_deletes: allow_permanent_deletes,
+            };
             let change = WithSourceBuckets::new(change, source_buckets.into_iter().collect());
             server.connect()?.change_replication_target_with_sources(&change)?;
             out.show(&Confirmation::Created(&name), |out| {
@@ -108,13 +118,15 @@ pub(super) fn run(command: ReplicationCommand, out: &mut Output<'_>) -> Result<E
 }
 
 fn table(targets: &[WithSourceBuckets<ReplicationTargetInfo>]) -> Table {
-    let mut table = Table::new(&["TARGET", "LOCATION", "STORED IN", "STATE", "SOURCE BUCKETS"]);
+    let mut table =
+        Table::new(&["TARGET", "LOCATION", "STORED IN", "STATE", "PERMANENT DELETES", "SOURCE BUCKETS"]);
     for WithSourceBuckets { target, source_buckets, .. } in targets {
         table.row(vec![
             target.name.clone(),
             target.location.to_string(),
             if target.is_configured { "configuration" } else { "deployment" }.to_owned(),
             target.failure.as_ref().map_or_else(|| "ok".to_owned(), |cause| format!("failing: {cause}")),
+            if target.allows_permanent_deletes { "allowed" } else { "-" }.to_owned(),
             Vec::from_iter(source_buckets.iter().map(String::as_str)).join(", "),
         ]);
     }

@@ -151,9 +151,14 @@ impl ReplicationRules {
         }
     }
 
-    /// Returns whether these rules may replicate version removals that the `earlier` rules did not.
-    pub fn copies_more_removals(&self, earlier: &ReplicationRules) -> bool {
-        self.applies_to_more(earlier, ReplicationRule::copies_removals)
+    /// Returns the targets to which these rules may replicate version removals that the `earlier` rules did not.
+    pub fn targets_with_more_removals(&self, earlier: &ReplicationRules) -> BTreeSet<&str> {
+        let has_more = |target: &&str| {
+            let rules = self.rules.iter().filter(|rule| rule.target == *target).cloned().collect();
+            ReplicationRules { rules, ..ReplicationRules::default() }
+                .applies_to_more(earlier, ReplicationRule::copies_removals)
+        };
+        self.targets().into_iter().filter(has_more).collect()
     }
 
     /// Returns whether these rules may replicate delete markers that the `earlier` rules did not.

@@ -8,7 +8,7 @@ use crate::admin::batch_jobs;
 use crate::admin::remotes::parse_with_keys;
 use crate::admin::replication_targets::{self, checked, is_same_bucket, rules_of};
 use crate::replication::rules::{delete_bucket_replication, put_bucket_replication};
-use crate::replication::stored_targets::{StoredTarget, TargetAsWritten};
+use crate::replication::stored_targets::{StoredTarget, TargetAsWritten, TargetUse};
 use buckets_admin_api::{BatchAction, BatchTask, Objects, RemoteKeys, RemoteLocation, ReplicationTargetInfo};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::json::to_json;
@@ -89,8 +89,11 @@ pub(super) async fn set_target(call: &Call<'_>, body: &mut RequestBody<'_>) -> M
         let arn = minio_arn(&name, &location.bucket);
         (name, arn)
     };
-    replication_targets::add(call, &name, location, keys, Some(bucket), BTreeSet::new(), Some(written))
-        .await?;
+    // MinIO's clients cannot set this flag, so a target keeps it.
+    let allows_permanent_deletes =
+        StoredTarget::find(call, &name).is_some_and(|present| present.allows_permanent_deletes());
+    let usage = TargetUse { source_buckets: BTreeSet::new(), allows_permanent_deletes };
+    replication_targets::add(call, &name, location, keys, Some(bucket), usage, Some(written)).await?;
     Ok(Answer::json(&arn))
 }
 

@@ -121,7 +121,7 @@ function RuleForm({ rule, onChange }: { rule: ReplicationRule; onChange: (change
       />
       <Checkbox
         label="Also delete versions there that are permanently deleted here"
-        description="They cannot be restored there. Locked copies stay."
+        description="They cannot be restored there. The target must allow this. Locked copies stay."
         checked={rule.copiesRemovals ?? false}
         onChange={event => onChange({ copiesRemovals: event.currentTarget.checked })}
       />

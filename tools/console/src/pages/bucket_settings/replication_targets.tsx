@@ -1,4 +1,4 @@
-import { Button, PasswordInput, SimpleGrid, Stack, Text, TextInput } from "@mantine/core";
+import { Button, Checkbox, PasswordInput, SimpleGrid, Stack, Text, TextInput } from "@mantine/core";
 import { useQuery } from "@tanstack/react-query";
 import { useState } from "react";
 import { addReplicationTarget, getReplicationTargets } from "../../admin/client";
@@ -58,11 +58,13 @@ function TargetList() {
 function AddTarget({ onClose }: { onClose: () => void }) {
   const { values, field } = useFields({ name: "", endpoint: "", region: "", bucket: "", accessKey: "", secretKey: "" });
   const { name, endpoint, region, bucket, accessKey, secretKey } = values;
+  const [allowsPermanentDeletes, setAllowsPermanentDeletes] = useState(false);
   const add = () =>
     addReplicationTarget({
       name,
       location: { service: "s3", endpoint, region, bucket },
       keys: { kind: "accessKey", accessKey, secretKey },
+      allowsPermanentDeletes,
     });
   return (
     <ActionModal
@@ -96,6 +98,12 @@ function AddTarget({ onClose }: { onClose: () => void }) {
         <TextInput label="Access key" {...field("accessKey")} />
         <PasswordInput label="Secret key" {...field("secretKey")} />
       </SimpleGrid>
+      <Checkbox
+        label="Allow rules that delete versions there permanently"
+        description="The copies then no longer protect against mistakes."
+        checked={allowsPermanentDeletes}
+        onChange={event => setAllowsPermanentDeletes(event.currentTarget.checked)}
+      />
     </ActionModal>
   );
 }

@@ -763,13 +763,11 @@ pub(super) fn perform(
                 "policy" => value.to_string().into_bytes(),
                 _ => xml::to_xml(root_of(&setting), &value),
             };
-            owner.send_with(
-                "PUT",
-                &format!("/{}", escape_path(&name)),
-                &[(&setting, "")],
-                super::STORED_FORM,
-                &body,
-            )?;
+            let headers = match setting.as_str() {
+                "replication" => &[(buckets_admin_api::STATED_RULES_HEADER, "true")],
+                _ => super::STORED_FORM,
+            };
+            owner.send_with("PUT", &format!("/{}", escape_path(&name)), &[(&setting, "")], headers, &body)?;
         }
         Action::RemoveDefaultEncryption { name, value } => {
             let path = format!("/{}", escape_path(&name));

@@ -42,8 +42,9 @@ pub struct Rewind {
     /// Whether the job may restore a version whose ACL or tags allow more than those of the newest version.
     #[serde(default)]
     pub allow_wider_access: bool,
-    /// Keys that were changed after this time, in Unix milliseconds, are skipped. A client sets it to the start
-    /// of the dry run that its user has confirmed. The default is the start of the job.
+    /// The end time, in Unix milliseconds: keys that were changed after this time are skipped. A client sets
+    /// it to the start of the dry run that its user has confirmed, or to an earlier time that the user has
+    /// chosen. The default is the start of the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub planned_unix_ms: Option<u64>,
 }
@@ -62,6 +63,8 @@ pub struct RewindChanges {
     /// Objects without a version as old as the time. They are counted with and without
     /// [`Rewind::hide_added`].
     pub added: u64,
+    /// Keys that are skipped, because they were written or deleted after [`Rewind::planned_unix_ms`].
+    pub later: u64,
     /// Objects whose former ACL or tags allow more than those of their newest version. They are counted with
     /// and without [`Rewind::allow_wider_access`].
     pub wider_access: u64,
@@ -80,6 +83,7 @@ impl AddAssign for RewindChanges {
         self.undeleted += other.undeleted;
         self.deleted += other.deleted;
         self.added += other.added;
+        self.later += other.later;
         self.wider_access += other.wider_access;
         self.expiring_now += other.expiring_now;
         self.expiring_later += other.expiring_later;

@@ -261,3 +261,23 @@ def test_what_cannot_work_is_refused(server, s3, bucket):
     assert "in the future" in refusal("--at", "2999-01-01")
     assert "write an age such as 10m" in refusal("--at", "1/2/2026")
     assert "--at <TIME>" in refusal("--keep-added")
+
+
+def test_a_key_that_was_changed_after_the_end_time_stays(server, s3, work):
+    put_each(server, work, ["ruined", "deleted", "repaired", "edited", "erased"])
+    good, at = contents(s3, work), moment()
+    for key in ("ruined", "repaired", "erased", "planted"):
+        s3.put_object(Bucket=work, Key=key, Body=b"ruined")
+    s3.delete_object(Bucket=work, Key="deleted")
+    until = moment()
+    later = dict.fromkeys(["repaired", "edited", "new"], b"later")
+    for key, data in later.items():
+        s3.put_object(Bucket=work, Key=key, Body=data)
+    s3.delete_object(Bucket=work, Key="erased")
+
+    swapped = server.control("batch", "restore", work, "--at", until, "--until", at)
+    assert swapped.returncode == 1 and "must be later" in swapped.stderr, swapped
+    assert "4 kept: written or deleted after" in server.control("batch", "restore", work, "--at", at, "--until", until, "--dry-run").stdout
+    assert changes(rewind(server, work, at, "--until", until, "--yes")) == {"replaced": 1, "undeleted": 1, "added": 1, "later": 4}
+    assert changes(rewind(server, work, at, "--until", until)) == {"later": 4}
+    assert contents(s3, work) == {"ruined": good["ruined"], "deleted": good["deleted"], **later}

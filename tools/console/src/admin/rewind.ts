@@ -23,6 +23,8 @@ export interface RewindChanges {
   deleted: number;
   /** Objects without a version as old as the time. They are counted with or without `hideAdded`. */
   added: number;
+  /** Keys that are skipped, because they were changed after `plannedUnixMs`. */
+  later?: number;
   widerAccess: number;
   /** Old versions that a lifecycle rule removes at once because of the new versions. */
   expiringNow: number;
@@ -43,6 +45,7 @@ export function changesOf({ rewind, changes }: RewindJob): string {
     [changes.undeleted, "undeleted"],
     [changes.deleted, "deleted again"],
     [changes.added, `added since and ${rewind.hideAdded ? "hidden" : "kept"}`],
+    [changes.later ?? 0, "changed later and kept"],
     [changes.widerAccess, rewind.allowWiderAccess ? "with wider access" : "skipped because of wider access"],
     [
       expiring,

@@ -22,6 +22,10 @@ pub(super) struct RewindArgs {
     /// age such as 10m, or a date such as "2027-03-01 14:30" in local time
     #[arg(long, value_name = "TIME", value_parser = past_time::parse, allow_hyphen_values = true)]
     at: Option<Timestamp>,
+    /// With --at: undo only what happened up to this time. A key that was written or deleted later stays as
+    /// it is
+    #[arg(long, value_name = "TIME", value_parser = past_time::parse, allow_hyphen_values = true, requires = "at")]
+    until: Option<Timestamp>,
     /// With --at: keep the objects that have no version from TIME or earlier, instead of hiding them behind
     /// delete markers
     #[arg(long, requires = "at")]
@@ -52,7 +56,12 @@ pub(super) fn start(
     out: &mut Output<'_>,
 ) -> Result<BatchJobStatus, CtlError> {
     let at = args.at.unwrap_or_default();
+    if args.until.is_some_and(|until| until <= at) {
+        return Err(CtlError::Other("the time of --until must be later than the time of --at".to_owned()));
+    }
+    let until_unix_ms = args.until.map(|until| until.as_millisecond().unsigned_abs());
     let mut rewind = Rewind::default();
+    rewind.planned_unix_ms = until_unix_ms;
     rewind.at_unix_ms = at.as_millisecond().unsigned_abs();
     rewind.hide_added = !args.keep_added;
     rewind.allow_expiry = true;
@@ -65,6 +74,9 @@ pub(super) fn start(
     let dry_run = BatchTask { dry_run: true, report, ..task.clone() };
     let plan = client.start_rewind(&RewindRequest::new(dry_run, rewind))?;
     say(out, &format!("{} goes back to {}", task.objects, past_time::describe(at)))?;
+    if let Some(until) = args.until {
+        say(out, &format!("keys that were changed after {} stay as they are", past_time::describe(until)))?;
+    }
     if task.dry_run {
         return Ok(plan);
     }
@@ -90,7 +102,7 @@ pub(super) fn start(
     rewind.allow_expiry = changes.expiring_now + changes.expiring_later > 0;
     // Without objects to hide in the plan, the user has not agreed to hide any.
     rewind.hide_added &= changes.added > 0;
-    rewind.planned_unix_ms = Some(plan.job.started_unix_ms);
+    rewind.planned_unix_ms = Some(plan.job.started_unix_ms.min(until_unix_ms.unwrap_or(u64::MAX)));
     Ok(client.start_rewind(&RewindRequest::new(task, rewind))?)
 }
 

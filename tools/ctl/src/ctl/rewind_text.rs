@@ -23,6 +23,7 @@ pub(super) fn describe_changes(status: &BatchJobStatus) -> Vec<String> {
         (changes.undeleted, format!("{}: deleted since then", verb("restored"))),
         (changes.deleted, format!("{}: they were deleted at that time", verb("hidden"))),
         (changes.added, format!("{added}: they have no version of that time")),
+        (changes.later, "kept: written or deleted after the end time".to_owned()),
         (changes.wider_access, wider),
         (changes.expiring_now, "old versions are due at once under a lifecycle rule".to_owned()),
         (changes.expiring_later, "old versions become due later under a lifecycle rule".to_owned()),

@@ -49,6 +49,7 @@ pub(crate) const LEVEL: u16 = 11;
 const COPIED_BYTES_MAX: u64 = 64 << 10;
 
 const CHANGED: &str = "A client changed the object after the job was planned.";
+const LATER: &str = "The key was written or deleted after the end time of the job, and stays as it is.";
 const WIDER: &str =
     "The ACL or the tags of the former version may allow more than those of the newest version.";
 const EXPIRES: &str =
@@ -72,12 +73,13 @@ pub(crate) fn check_bucket(bucket: &BucketInfo) -> S3Result<()> {
 
 /// Returns the name that a report gives to the change of one key, or `None` if the key needed no change.
 pub(super) fn change_name(changes: &RewindChanges, settings: Rewind) -> Option<&'static str> {
-    let RewindChanges { replaced, undeleted, deleted, added, .. } = *changes;
+    let RewindChanges { replaced, undeleted, deleted, added, later, .. } = *changes;
     let counts = [
         (replaced, "replaced"),
         (undeleted, "undeleted"),
         (deleted, "deleted"),
         (added, if settings.hide_added { "hidden" } else { "kept" }),
+        (later, "later"),
     ];
     counts.into_iter().find(|(count, _)| *count > 0).map(|(_, name)| name)
 }
@@ -144,6 +146,7 @@ impl<'a> Rewinder<'a> {
                 else {
                     return Ok(());
                 };
+                self.check_end_time(newest, changes)?;
                 changes.wider_access = u64::from(needed.is_wider);
                 if needed.is_wider && !self.settings.allow_wider_access {
                     changes.expiring_if_wider = history.expiry.at_once + history.expiry.later;
@@ -159,12 +162,12 @@ impl<'a> Rewinder<'a> {
                 Ok(())
             }
             _ if newest.listed.is_delete_marker => Ok(()),
-            None if !self.settings.hide_added => {
-                changes.added = 1;
-                Ok(())
-            }
             former => {
-                self.job.check_age(newest.modified_unix_ms).map_err(explain_failed_condition)?;
+                self.check_end_time(newest, changes)?;
+                if former.is_none() && !self.settings.hide_added {
+                    changes.added = 1;
+                    return Ok(());
+                }
                 self.check_expiry(&history)?;
                 self.hide(key, newest).await.map_err(explain_failed_condition)?;
                 changes.added = u64::from(former.is_none());
@@ -172,6 +175,17 @@ impl<'a> Rewinder<'a> {
                 count_expiry(&history, changes);
                 Ok(())
             }
+        }
+    }
+
+    /// Skips a key whose newest version or delete marker is later than the end time, and counts that key.
+    fn check_end_time(&self, newest: Version, changes: &mut RewindChanges) -> S3Result<()> {
+        match self.job.check_age(newest.modified_unix_ms) {
+            Err(error) if error.code == Code::PreconditionFailed => {
+                changes.later = 1;
+                Err(skip(LATER))
+            }
+            checked => checked,
         }
     }
 
@@ -207,7 +221,6 @@ impl<'a> Rewinder<'a> {
             {
                 return Ok(None);
             }
-            self.job.check_age(newest.modified_unix_ms)?;
             let hidden;
             let (condition, newest_object) = match (current, history.newest_object) {
                 (Some(current), _) if current.seen.object == newest.listed.object => {

@@ -142,6 +142,8 @@ pub enum Difference {
 pub struct DifferencePage {
     /// The changed keys, in order. A page can be empty even if it is not the last page.
     pub keys: Vec<(String, Difference)>,
+    /// The keys of this page whose objects are as in the snapshot.
+    pub unchanged: Vec<String>,
     /// The key to continue after; `None` at the end.
     pub next: Option<String>,
 }

@@ -3,10 +3,12 @@
 
 mod receive;
 mod repair_from_backup;
+mod restore_target;
 mod start;
 mod version;
 
 pub use receive::Receiver;
+pub use restore_target::{KeyState, NewWrite, Standing};
 pub use version::SiteVersion;
 
 use super::get::{ObjectReader, Purpose};

@@ -134,16 +134,16 @@ impl Store {
         };
         let mut then = objects(then);
         let mut keys = Vec::new();
+        let mut unchanged = Vec::new();
         for (key, object) in objects(now) {
-            match then.remove(&key) {
+            match then.remove(&key).map(|former| content(former) == content(object)) {
                 None => keys.push((key, Difference::Added)),
-                Some(former) => {
-                    keys.extend((content(former) != content(object)).then_some((key, Difference::Changed)))
-                }
+                Some(false) => keys.push((key, Difference::Changed)),
+                Some(true) => unchanged.push(key),
             }
         }
         keys.extend(then.into_keys().map(|key| (key, Difference::Deleted)));
         keys.sort_by(|(one, _), (other, _)| one.cmp(other));
-        Ok(DifferencePage { keys, next })
+        Ok(DifferencePage { keys, unchanged, next })
     }
 }

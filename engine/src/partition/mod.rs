@@ -70,6 +70,7 @@ pub(crate) use ops::get::get;
 use ops::header_change::set_header;
 pub(crate) use ops::list_together::list_together;
 pub(crate) use ops::rename::{end_renames, forget_renames, rescan_renames};
+pub(crate) use ops::sites::restored;
 use proposal::Proposal;
 pub(crate) use refound::{list_replica, open_refounded};
 pub(crate) use repair::lost_chunks::find_lost_chunks;

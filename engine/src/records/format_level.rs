@@ -21,6 +21,8 @@ pub(crate) const REPLACED_KEY: Feature = Feature::since(2, "replacing the deploy
 
 pub(crate) const REPLACED_SECRET: Feature = Feature::since(12, "replacing the secret with one command");
 
+pub(crate) const RESTORE_AS_NEW: Feature = Feature::since(12, "a restore with --replace or --to");
+
 pub(crate) const LOST_KEY: Feature = Feature::since(8, "setting aside the deployment's key");
 
 pub(crate) const LOST_PARTITIONS: Feature = Feature::since(LEVEL_OF_SPLITS, "giving up lost partitions");

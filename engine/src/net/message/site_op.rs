@@ -2,7 +2,7 @@
 
 use super::results::{DigestsPage, Entry, EntryDigests, Merged};
 use super::typed::requests;
-use crate::api::{RemovedVersion, SiteBacklog};
+use crate::api::{RemovedVersion, SiteBacklog, WriteCondition};
 use crate::records::manifest::{BodyPart, Manifest, PartRecord, UploadRecord};
 use buckets_ring::id::UploadId;
 use bytes::Bytes;
@@ -39,12 +39,27 @@ requests! {
         } -> Merged,
         /// Applies another site's removal of a version.
         MergeRemoval { key: String, from: u8, removed: RemovedVersion } -> (),
+        /// Writes an object from a backup as the key's new current version, if `condition` holds. The other
+        /// fields are those of `Merge`.
+        WriteRestored {
+            key: String,
+            manifest: Box<Manifest>,
+            inline: Option<Bytes>,
+            parts: Option<Vec<u64>>,
+            condition: WriteCondition,
+        } -> Merged,
     }
 }
 
 impl SiteOp {
     pub(super) fn is_read(&self) -> bool {
-        !matches!(self, SiteOp::GatherPart { .. } | SiteOp::Merge { .. } | SiteOp::MergeRemoval { .. })
+        !matches!(
+            self,
+            SiteOp::GatherPart { .. }
+                | SiteOp::Merge { .. }
+                | SiteOp::MergeRemoval { .. }
+                | SiteOp::WriteRestored { .. }
+        )
     }
 
     pub(super) fn key(&self) -> Option<&str> {
@@ -55,13 +70,14 @@ impl SiteOp {
             | SiteOp::GetGathering { key, .. }
             | SiteOp::GatherPart { key, .. }
             | SiteOp::Merge { key, .. }
-            | SiteOp::MergeRemoval { key, .. } => Some(key),
+            | SiteOp::MergeRemoval { key, .. }
+            | SiteOp::WriteRestored { key, .. } => Some(key),
         }
     }
 
     pub(super) fn new_parts(&mut self) -> &mut [BodyPart] {
         match self {
-            SiteOp::Merge { manifest, .. } => manifest.parts_mut(),
+            SiteOp::Merge { manifest, .. } | SiteOp::WriteRestored { manifest, .. } => manifest.parts_mut(),
             SiteOp::GatherPart { part, .. } => std::slice::from_mut(&mut part.part),
             _ => &mut [],
         }

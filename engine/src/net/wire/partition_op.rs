@@ -81,6 +81,8 @@ wire! { enum SiteOp "operation between sites" {
     6 => GatherPart { key, upload, record, part },
     7 (key, from, manifest, inline: InPayload, parts) => Merge { key, from, manifest, inline, parts },
     8 => MergeRemoval { key, from, removed },
+    15 (key, manifest, inline: InPayload, parts, condition) =>
+        WriteRestored { key, manifest, inline, parts, condition },
 } }
 
 wire! { enum LayerRows "rows of a layer" {

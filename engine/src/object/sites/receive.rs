@@ -23,6 +23,7 @@ use crate::partition::classes::Location;
 use crate::records::manifest::{Body, ChunkOwner, Manifest, PartRecord, SealedKey, UploadRecord};
 use crate::stats::counters::count;
 use buckets_ring::id::{ObjectId, UploadId};
+use bytes::Bytes;
 
 /// Receives the versions that another site sends for one key of a local bucket.
 #[derive(Clone, Copy)]
@@ -65,6 +66,22 @@ impl Receiver<'_> {
 
     /// Merges a version that has at most one part, together with its body.
     pub async fn whole(self, version: &SiteVersion, body: &mut dyn BodySource) -> Result<(), ObjectError> {
+        let (manifest, inline, stored, owner) = self.store_whole(version, body).await?;
+        let manifest = Box::new(manifest);
+        let op = site_op::Merge { key: self.key.to_owned(), from: self.from, manifest, inline, parts: None };
+        match self.commit(op, &stored, &owner).await {
+            Err(Refusal::Object(ObjectError::PreconditionFailed)) => Ok(()),
+            answer => Ok(answer.map(drop)?),
+        }
+    }
+
+    /// Stores the body of a version that has at most one part. Returns what has to be committed: the manifest,
+    /// the row of an inline body, the stored body and its owner.
+    pub(super) async fn store_whole(
+        self,
+        version: &SiteVersion,
+        body: &mut dyn BodySource,
+    ) -> Result<(Manifest, Option<Bytes>, Stored, ChunkOwner), ObjectError> {
         if version.has_parts() || version.is_delete_marker() {
             return Err(ObjectError::Unsupported("this version cannot be sent with its body".into()));
         }
@@ -87,12 +104,7 @@ impl Receiver<'_> {
         if sealed.is_some() {
             manifest.sharing.part_etags.clear();
         }
-        let manifest = Box::new(Manifest { encryption: sealed, ..manifest });
-        let op = site_op::Merge { key: self.key.to_owned(), from: self.from, manifest, inline, parts: None };
-        match self.commit(op, &stored, &owner).await {
-            Err(Refusal::Object(ObjectError::PreconditionFailed)) => Ok(()),
-            answer => Ok(answer.map(drop)?),
-        }
+        Ok((Manifest { encryption: sealed, ..manifest }, inline, stored, owner))
     }
 
     /// Stores one part of a version that has several parts. `part` must come from [`SiteVersion::part`].
@@ -154,7 +166,7 @@ impl Receiver<'_> {
         }
     }
 
-    fn manifest_of(self, version: &SiteVersion) -> Manifest {
+    pub(super) fn manifest_of(self, version: &SiteVersion) -> Manifest {
         let mut manifest = Manifest {
             object: version.own_id(),
             encryption: None,
@@ -241,7 +253,7 @@ impl Receiver<'_> {
         Ok(stored)
     }
 
-    async fn commit<Op: TypedRequest<Message = SiteOp>>(
+    pub(super) async fn commit<Op: TypedRequest<Message = SiteOp>>(
         self,
         op: Op,
         stored: &Stored,

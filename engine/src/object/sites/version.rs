@@ -2,8 +2,8 @@
 //! site.
 
 use crate::api::{
-    BucketInfo, ChecksumKind, ChecksumRequest, Encryption, EncryptionScheme, ObjectError, ObjectHeaders,
-    ObjectInfo, REPLICATION_PENDING, REPLICATION_TO, VersionId, Versioning,
+    BucketInfo, ChecksumKind, ChecksumRequest, ETagKind, Encryption, EncryptionScheme, ObjectError,
+    ObjectHeaders, ObjectInfo, REPLICATION_PENDING, REPLICATION_TO, VersionId, Versioning,
 };
 use crate::records::manifest::{Body, FormerPart, Manifest, ManifestExtensions, SealedKey};
 use buckets_fields::{BadField, Fields, PutFields};
@@ -110,6 +110,16 @@ impl SiteVersion {
         hash.update(&etag.digest);
         hash.update(&size.to_le_bytes());
         hash.digest128()
+    }
+
+    /// Whether the version's ETag is an MD5, and not a CRC. The ETag of a multipart object does not reveal
+    /// that, so `has_md5_parts` decides for such an object.
+    pub fn has_md5_etag(&self, has_md5_parts: bool) -> bool {
+        match self.manifest.etag.kind {
+            ETagKind::Md5 => true,
+            ETagKind::Crc64Nvme => false,
+            ETagKind::Parts(_) => has_md5_parts,
+        }
     }
 
     /// Prepares this version, or part of a version, to be restored under `key`. A backup can contain the same

@@ -3,7 +3,8 @@
 mod gather;
 mod merge;
 mod read;
-mod restored;
+pub(crate) mod restored;
+mod write_restored;
 
 use crate::api::{BACKUP_AS_SITE, Requester};
 use crate::core::Core;
@@ -61,6 +62,15 @@ pub(in crate::partition) async fn serve(
             let key = KeyView::new(core, group, &lead.view, bucket, &key);
             let new = NewVersion { manifest: *manifest, inline };
             merge::version(key, &lead, from, new, parts.as_deref(), of_site(from)).await
+        },
+        WriteRestored { key, manifest, inline, parts, condition } => {
+            core.check_space(group)?;
+            let lead = core.lead(group)?;
+            let key = KeyView::new(core, group, &lead.view, bucket, &key);
+            let new = NewVersion { manifest: *manifest, inline };
+            let requester = Requester { principal: "backup".to_owned(), ..Requester::default() };
+            let proposal = Proposal::requested_by(Some(Box::new(requester)));
+            Box::pin(write_restored::write(key, &lead, new, parts.as_deref(), &condition, proposal)).await
         },
         MergeRemoval { key, from, removed } => {
             let lead = core.lead(group)?;

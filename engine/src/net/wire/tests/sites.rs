@@ -52,6 +52,13 @@ pub(super) fn requests() -> Vec<Request> {
             parts: Some(vec![1 << 32]),
         },
         SiteOp::MergeRemoval { key: key(), from: 2, removed: REMOVED },
+        SiteOp::WriteRestored {
+            key: key(),
+            manifest: Box::new(manifest()),
+            inline: Some(Bytes::from_static(b"body")),
+            parts: Some(vec![1 << 32]),
+            condition: WriteCondition::IfNewest { etag: Some(key()), newest: Some(OBJECT) },
+        },
     ];
     let sites = Some(BucketSites { own: 1, others: vec![2, 254], forgets_before_unix_ms: 1 << 40 });
     let sharing = Some(Arc::new(BucketFeatures { sites: sites.clone(), ..BucketFeatures::default() }));

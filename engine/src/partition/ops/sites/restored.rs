@@ -17,30 +17,17 @@ pub(super) async fn check(
     settings: &BucketSettings,
     restored: &Manifest,
 ) -> Result<(), Refusal> {
-    check_bucket(settings, restored).map_err(|why| ObjectError::InvalidBucketState(why.to_owned()))?;
-    let identity =
-        |of: &Manifest| (of.is_delete_marker(), of.version(), of.modified_unix_ms, of.etag, of.size);
+    check_bucket(settings, restored)?;
     let is_in_the_way = if let Some(present) = key.at_order(restored.order()).await? {
-        identity(&present.manifest) != identity(restored)
+        !is_same_write(&present.manifest, restored)
     } else if restored.is_null && key.version(VersionId::Null).await?.is_some() {
         true
     } else {
-        let current = key.current().await?;
-        // A restored delete marker must not hide the current object. A client has presumably removed that
-        // marker in order to get the object back.
-        let deletes_again = restored.is_delete_marker()
-            && current.as_ref().is_some_and(|current| current.order() < restored.order());
-        // The sequence numbers (`Order`) of a key start again when all its versions are removed, so a version
-        // with a lower number may still be the later write. The modification times are therefore compared
-        // too.
-        let newest = match current {
+        let newest = match key.current().await? {
             Some(current) => Some(current),
             None => key.newest_noncurrent(&BTreeSet::new()).await?,
         };
-        deletes_again
-            || newest.is_some_and(|newest| {
-                newest.order() < restored.order() && newest.modified_unix_ms > restored.modified_unix_ms
-            })
+        newest.is_some_and(|newest| would_hide(restored, &newest))
     };
     if is_in_the_way {
         return Err(ObjectError::Conflict("the key has different content now, which is kept".into()).into());
@@ -48,15 +35,45 @@ pub(super) async fn check(
     Ok(())
 }
 
-fn check_bucket(settings: &BucketSettings, restored: &Manifest) -> Result<(), &'static str> {
+/// Whether two versions with the same order come from the same write.
+pub(crate) fn is_same_write(present: &Manifest, restored: &Manifest) -> bool {
+    let identity =
+        |of: &Manifest| (of.is_delete_marker(), of.version(), of.modified_unix_ms, of.etag, of.size);
+    identity(present) == identity(restored)
+}
+
+/// Whether `restored` would hide `newest`, the newest version or delete marker of its key, although it must
+/// not.
+pub(crate) fn would_hide(restored: &Manifest, newest: &Manifest) -> bool {
+    // A restored delete marker must not hide the current object. A client has presumably removed that marker
+    // in order to get the object back.
+    let deletes_again = restored.is_delete_marker() && !newest.is_delete_marker();
+    // The sequence numbers (`Order`) of a key start again when all its versions are removed, so a version with
+    // a lower number may still be the later write. The modification times are therefore compared too.
+    newest.order() < restored.order()
+        && (deletes_again || newest.modified_unix_ms > restored.modified_unix_ms)
+}
+
+fn unsuitable(why: &str) -> Result<(), ObjectError> {
+    Err(ObjectError::InvalidBucketState(why.to_owned()))
+}
+
+/// Fails with `InvalidBucketState` if the bucket takes no versions from a backup.
+pub(crate) fn check_kind_of_bucket(settings: &BucketSettings) -> Result<(), ObjectError> {
     if settings.sites().is_some() || settings.remote().is_some() || !settings.lower().is_empty() {
-        return Err("the bucket is a fork or a gateway bucket, is being migrated, or has other sites");
+        return unsuitable("the bucket is a fork or a gateway bucket, is being migrated, or has other sites");
     }
+    Ok(())
+}
+
+/// Fails with `InvalidBucketState` if the bucket cannot store `restored` as it is in the backup.
+pub(crate) fn check_bucket(settings: &BucketSettings, restored: &Manifest) -> Result<(), ObjectError> {
+    check_kind_of_bucket(settings)?;
     if settings.versioning == Versioning::Off && (!restored.is_null || restored.is_delete_marker()) {
-        return Err("the bucket needs versioning to hold this version");
+        return unsuitable("the bucket needs versioning to hold this version");
     }
     if settings.lock.is_none() && restored.lock != ObjectLock::default() {
-        return Err("the bucket needs object lock to hold this version");
+        return unsuitable("the bucket needs object lock to hold this version");
     }
     Ok(())
 }

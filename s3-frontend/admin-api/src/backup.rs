@@ -2,6 +2,7 @@
 //! the export of the deployment's identities and bucket settings. Only the deployment's root user may use
 //! these routes.
 
+use crate::Objects;
 use serde::{Deserialize, Serialize};
 
 /// The common prefix of all backup paths.
@@ -49,13 +50,21 @@ pub const DESCRIPTION_HASH: &str = "descriptionHash";
 pub const SKIP_DAMAGE: &str = "skipDamage";
 pub const OFFSET: &str = "offset";
 /// Query parameter that specifies what is sent: the number of a part, [`WHOLE`], or [`NO_BODY`], which
-/// completes a version whose parts were already sent.
+/// completes a version whose parts were already sent. [`COMPARE`] stores nothing.
 pub const PART: &str = "part";
 /// If this query parameter is present, the bytes sent replace the damaged part whose number is in `PART`. The
 /// request must contain the description of the whole version.
 pub const MEND: &str = "mend";
 pub const WHOLE: &str = "whole";
 pub const NO_BODY: &str = "none";
+/// The value of [`PART`] that only asks what a restore of the version would find.
+pub const COMPARE: &str = "compare";
+/// Query parameter with [`RestoredVersion::new_write`]. The version is then written as a new current object,
+/// and not at its former place among the versions of its key.
+pub const NEW_WRITE: &str = "newWrite";
+/// If this query parameter is present, the key or the bucket is not the one in the backup. Only the key's
+/// current object is compared with the version, and a new write gets no ACL.
+pub const AS_COPY: &str = "asCopy";
 
 /// The name of the identity record that stores the [`LastBackup`].
 pub const LAST_BACKUP_RECORD: &str = "backup";
@@ -100,6 +109,38 @@ pub struct RestoredVersion {
     /// [`MEND`].
     #[serde(default)]
     pub damaged: Vec<u16>,
+    /// Whether the key had the version before this request.
+    #[serde(default)]
+    pub was_present: bool,
+    /// Whether clients that read the key get something else than the content of this version, even once the
+    /// version is restored. With [`AS_COPY`]: whether the key has an object with other content.
+    #[serde(default)]
+    pub differs: bool,
+    /// For [`COMPARE`]: whether the version's ACL or tags may allow more than those of the current object.
+    #[serde(default)]
+    pub is_wider: bool,
+    /// For [`COMPARE`]: the value for [`NEW_WRITE`]. That write is refused, with `is_displaced`, if a client
+    /// has changed the key since the comparison.
+    #[serde(default)]
+    pub new_write: String,
+}
+
+/// How the objects of one bucket are restored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct RestoreOptions {
+    /// Whether nothing is changed. A missing bucket is not created, and has an empty id.
+    pub dry_run: bool,
+    /// Whether the backup's objects take the place of current objects that differ.
+    pub replaces: bool,
+    /// The existing bucket, and the path in that bucket, to which the backup's current objects are copied.
+    pub to: Option<Objects>,
+}
+
+impl RestoreOptions {
+    pub fn is_default(&self) -> bool {
+        *self == RestoreOptions::default()
+    }
 }
 
 /// The last complete backup generation that `bucketsctl backup` has made.

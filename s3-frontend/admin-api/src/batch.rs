@@ -1,6 +1,7 @@
 //! Batch jobs, which apply one action to many objects. A job runs in the deployment, whether or not a client
 //! waits for it.
 
+use crate::KeySelection;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -53,6 +54,13 @@ pub struct BatchTask {
     pub parallel: u16,
 }
 
+impl BatchTask {
+    /// The keys of the bucket that the job may act on.
+    pub fn selection(&self) -> KeySelection {
+        KeySelection::new(&self.objects.prefix, self.action == BatchAction::Restore { is_path: true })
+    }
+}
+
 fn parallel_default() -> u16 {
     16
 }
@@ -76,7 +84,11 @@ pub enum BatchAction {
         to: Objects,
     },
     /// Restores the object if it was deleted in a versioned bucket.
-    Restore {},
+    Restore {
+        /// Whether the prefix of the job names only a key and a folder. See [`KeySelection::new`].
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_path: bool,
+    },
     /// Copies the object's versions to each target of the bucket's replication rules that is missing them. A
     /// target that has conflicting content under the key is skipped.
     Replicate {},
@@ -255,7 +267,11 @@ mod tests {
         let short = r#"{"start":{"action":{"restore":{}},"objects":{"bucket":"photos"}}}"#;
         assert!(matches!(
             serde_json::from_str(short),
-            Ok(BatchRequest::Start(BatchTask { action: BatchAction::Restore {}, parallel: 16, .. }))
+            Ok(BatchRequest::Start(BatchTask {
+                action: BatchAction::Restore { is_path: false },
+                parallel: 16,
+                ..
+            }))
         ));
         assert!(serde_json::from_str::<BatchRequest>(r#"{"pause":{"jobs":"5e2f01ab"}}"#).is_err());
     }

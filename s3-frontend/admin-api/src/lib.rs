@@ -95,6 +95,7 @@ mod bucket_rights;
 pub mod catalogs;
 mod event_targets;
 mod identity;
+mod key_selection;
 mod lifecycle;
 mod measurements;
 mod migration;
@@ -131,6 +132,7 @@ pub use identity::{
     PolicyHolder, PolicyInfo, PublicAccessBlock, Quota, RateLimits, RoleDefinition, SessionCredentials,
     Simulation, UserDefinition, UserInfo, UserUsage,
 };
+pub use key_selection::{KeySelection, PlannedChange, PlannedKey};
 pub use lifecycle::{LIFECYCLE_PREVIEW_PATH, LifecyclePreview, LifecycleRemovals};
 pub use measurements::{
     BYTES_PARAMETER, CpuProfile, DISK_SPEED_PATH, DiskSpeed, FunctionTime, LogWarning, NETWORK_SPEED_PATH,

@@ -3,7 +3,7 @@
 //! A rewind is a job with the action [`BatchAction::Restore`](crate::BatchAction::Restore) and with
 //! additional settings. It only adds versions and delete markers.
 
-use crate::{BatchJob, BatchTask};
+use crate::{BatchJob, BatchTask, PlannedKey};
 use serde::{Deserialize, Serialize};
 use std::ops::AddAssign;
 
@@ -91,7 +91,7 @@ impl AddAssign for RewindChanges {
     }
 }
 
-/// A batch job of any kind. Its JSON is that of a [`BatchJob`], with two more fields for a rewind.
+/// A batch job of any kind. Its JSON is that of a [`BatchJob`], with more fields for a rewind and for a dry run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BatchJobStatus {
@@ -104,10 +104,14 @@ pub struct BatchJobStatus {
     /// The changes so far, if the job is a rewind.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub changes: Option<RewindChanges>,
+    /// For the dry run of a restore: the first keys that differ from their former state, up to 100. A report
+    /// lists all such keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub planned: Vec<PlannedKey>,
 }
 
 impl From<BatchJob> for BatchJobStatus {
     fn from(job: BatchJob) -> BatchJobStatus {
-        BatchJobStatus { job, rewind: None, changes: None }
+        BatchJobStatus { job, rewind: None, changes: None, planned: Vec::new() }
     }
 }

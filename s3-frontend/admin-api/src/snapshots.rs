@@ -91,12 +91,18 @@ pub struct SnapshotRange {
     pub snapshot: String,
     #[serde(default)]
     pub prefix: String,
+    /// Whether `prefix` names only a key and a folder. See [`KeySelection::new`](crate::KeySelection::new).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_path: bool,
     /// [`SnapshotChanges::next`] of the last answer.
     #[serde(default)]
     pub after: Option<String>,
     /// Whether to leave out the objects that were added since the snapshot. A restore then deletes nothing.
     #[serde(default)]
     pub keep_added: bool,
+    /// Whether a restore only checks the permissions for each change, and changes nothing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 /// The changes since a snapshot, within one page of about a thousand keys.
@@ -104,6 +110,13 @@ pub struct SnapshotRange {
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotChanges {
     pub changes: Vec<ChangedKey>,
+    /// The number of objects that are as in the snapshot.
+    #[serde(default)]
+    pub unchanged: u64,
+    /// The keys of the objects that were added since the snapshot, if [`SnapshotRange::keep_added`] has left
+    /// them out of `changes`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept: Vec<String>,
     /// The value of `after` for the next page; `null` on the last page.
     pub next: Option<String>,
 }

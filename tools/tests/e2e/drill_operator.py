@@ -159,7 +159,7 @@ class Operator:
         done = self.restore_earlier(*only, "--accept-loss", statuses=(0, 1, 3, 4))
         if done.returncode == 1 and "--force" in done.stderr:
             done = self.restore_earlier(*only, "--accept-loss", "--force", statuses=(0, 3, 4))
-        assert done.returncode != 1 or "the generation has no key that begins with" in done.stderr
+        assert done.returncode != 1 or "the generation has no object in" in done.stderr
 
     def has_asked_earlier_for(self, bucket, key):
         return any(bucket == asked and key.startswith(prefix) for asked, prefix in self.places_from_earlier)

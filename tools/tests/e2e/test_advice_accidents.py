@@ -326,7 +326,8 @@ def test_a_restore_goes_on_as_its_messages_say(backup, tmp_path):
         wait_until(lambda: "none was made" not in shell.attempt("bucketsctl info").stdout)
 
         s3.delete_object(Bucket="photos", Key="key")
-        shell.follow(shell.run(f"bucketsctl backup restore {target} --only photos"), "bucketsctl batch restore", "photos")
+        assert "with --replace" in shell.attempt(f"bucketsctl backup restore {target} --only photos").stdout
+        shell.run(f"bucketsctl backup restore {target} --only photos --replace")
         assert read(old, "photos", "key") == DATA
 
         with new_server() as empty:

@@ -166,8 +166,9 @@ def test_one_restore_mends_several_places_and_brings_back_nothing_else(tmp_path)
 
         refusal = backup.restore(node, "--only", "photos/cat", "--only", "sounds", status=1).stderr
         assert "has no bucket sounds" in refusal and "mended" not in refusal
+        assert "would repair photos/cat" in backup.restore(node, "--only", "photos/cat", "--dry-run").stdout
         done = backup.restore(node, "--only", "photos/cat", "--only", "photos/later", "--only", "videos/cat", "--json", status=4)
-        assert "no key that begins with later" in done.stderr and json.loads(done.stdout)["mended"] == 2
+        assert "no object in the key or folder photos/later" in done.stderr and json.loads(done.stdout)["mended"] == 2
         assert {bucket: read(node, bucket, "cat") for bucket in bodies} == bodies
         with refused(404):
             read(node, "photos", "deleted")

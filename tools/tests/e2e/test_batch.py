@@ -135,7 +135,7 @@ def test_deleted_objects_are_restored_and_all_versions_removed(server, s3, bucke
     assert batch(server, "delete", bucket, "--yes").startswith("20 deleted")
     # A second marker.
     s3.delete_object(Bucket=bucket, Key="k00")
-    assert batch(server, "restore", f"{bucket}/k0").startswith("10 restored")
+    assert batch(server, "restore", bucket, "--prefix", "k0").startswith("10 restored")
     assert keys(s3, bucket) == [f"k{number:02}" for number in range(10)]
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Suspended"})
     s3.delete_object(Bucket=bucket, Key="k00")

@@ -144,8 +144,9 @@ def test_a_restored_delete_marker_does_not_delete_an_object_again(tmp_path):
         marker = s3.delete_object(Bucket="photos", Key="cat")["VersionId"]
         backup.make(node, "--init")
         s3.delete_object(Bucket="photos", Key="cat", VersionId=marker)
-        done = backup.restore(node, "--only", "photos", status=3)
-        assert marker in done.stderr and "with --only" in done.stdout
+        done = backup.restore(node, "--only", "photos", "--replace")
+        assert f"left out: photos/cat, delete marker {marker}" in done.stderr
+        assert "delete markers that are left out: 1" in done.stdout and "not restored" not in done.stdout + done.stderr
         assert read(s3, "photos", "cat") == b"cat"
 
 

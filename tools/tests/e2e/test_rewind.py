@@ -267,7 +267,7 @@ def test_a_key_that_was_changed_after_the_end_time_stays(server, s3, work):
     put_each(server, work, ["ruined", "deleted", "repaired", "edited", "erased"])
     good, at = contents(s3, work), moment()
     for key in ("ruined", "repaired", "erased", "planted"):
-        s3.put_object(Bucket=work, Key=key, Body=b"ruined")
+        s3.put_object(Bucket=work, Key=key, Body=b"garbage")
     s3.delete_object(Bucket=work, Key="deleted")
     until = moment()
     later = dict.fromkeys(["repaired", "edited", "new"], b"later")

@@ -26,6 +26,9 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
+/// The format level from which the record of a job can say that its prefix names only a key and a folder.
+const LEVEL_OF_PATHS: u16 = 12;
+
 /// All jobs, the oldest one first.
 pub(super) fn list(call: &Call<'_>) -> Vec<BatchJob> {
     statuses(call).into_iter().map(|status| status.job).collect()
@@ -131,7 +134,16 @@ pub(super) async fn start(call: &Call<'_>, task: BatchTask) -> AdminResult<Batch
 }
 
 /// Starts a job, which is a rewind if `rewind` is set.
-async fn start_job(call: &Call<'_>, task: BatchTask, rewind: Option<Rewind>) -> AdminResult<BatchJobStatus> {
+async fn start_job(
+    call: &Call<'_>,
+    mut task: BatchTask,
+    rewind: Option<Rewind>,
+) -> AdminResult<BatchJobStatus> {
+    let selection = task.selection();
+    if let BatchAction::Restore { is_path } = &mut task.action {
+        // A folder is stored as a plain prefix, which needs no format level.
+        *is_path = selection.is_path();
+    }
     authorize(call, Action::StartBatchJob, &task).await?;
     check(call, &task).await?;
     if let Some(rewind) = &rewind {
@@ -164,6 +176,7 @@ async fn start_job(call: &Call<'_>, task: BatchTask, rewind: Option<Rewind>) -> 
         steps: 0,
         position: Position::default(),
         keys,
+        planned: Vec::new(),
         rewind: rewind.map(|settings| RewindRecord { settings, changes: RewindChanges::default() }),
     };
     let encoded = record.encode();
@@ -205,6 +218,12 @@ async fn check(call: &Call<'_>, task: &BatchTask) -> S3Result<()> {
                 return refuse(format!("The bucket {} has no replication rules.", objects.bucket));
             }
         }
+        BatchAction::Restore { is_path: true } if call.store.topology().level < LEVEL_OF_PATHS => {
+            return refuse(format!(
+                "To restore the folder, write {objects}/. Selecting exactly one key needs a later format level: when all nodes run \
+                 this version, run `bucketsctl upgrade finish`."
+            ));
+        }
         BatchAction::Migrate {} => {
             return refuse("Such a job is started by `bucketsctl migrate --live`.".to_owned());
         }
@@ -233,7 +252,7 @@ async fn check(call: &Call<'_>, task: &BatchTask) -> S3Result<()> {
 async fn check_rewind(call: &Call<'_>, task: &BatchTask, settings: &Rewind) -> S3Result<()> {
     let refuse = |why: &'static str| Err(Code::InvalidRequest.with_message(why));
     let Objects { bucket, prefix } = &task.objects;
-    if task.action != (BatchAction::Restore {}) {
+    if !matches!(task.action, BatchAction::Restore { .. }) {
         return refuse("Only the action restore can go back to a time.");
     }
     if call.store.topology().level < rewind::LEVEL {

@@ -9,7 +9,7 @@ use crate::restored_settings::check_restored_settings;
 use crate::sharing;
 use crate::usage_reports;
 use buckets_admin_api::{
-    ChangedKey, KeyChange, REMOVE_OLDER_PARAMETER, SharingInfo, SnapshotChanges, SnapshotRange,
+    ChangedKey, KeyChange, KeySelection, REMOVE_OLDER_PARAMETER, SharingInfo, SnapshotChanges, SnapshotRange,
     SnapshotRequest, SnapshotSchedule, Snapshots,
 };
 use buckets_engine::api::{
@@ -19,7 +19,9 @@ use buckets_engine::api::{
 use buckets_policy::Action;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
+use buckets_s3_core::protocol::s3::names::Resource;
 use buckets_s3_core::protocol::s3::object_headers::{REPLICATION_STATUS, SOURCE_VERSION};
+use buckets_s3_core::protocol::s3::route::Operation;
 use buckets_s3_core::protocol::s3::tags::Tags;
 use buckets_s3_core::server::access::bucket::BucketAccess;
 use buckets_s3_core::server::authorize::Subject;
@@ -140,9 +142,13 @@ pub(super) async fn answer(call: &Call<'_>, request: SnapshotRequest) -> AdminRe
             Some(to_json(&compare(call, &bucket, range).await?.1))
         }
         SnapshotRequest::Restore(range) => {
-            let (epoch, SnapshotChanges { changes, next }) = compare(call, &bucket, range).await?;
-            let undone = stream::iter(changes).map(async |changed| {
-                let error = undo(call, &bucket, epoch, &changed).await.err();
+            let dry_run = range.dry_run;
+            if dry_run {
+                call.notes.only_reads.set(Some(true));
+            }
+            let (epoch, page) = compare(call, &bucket, range).await?;
+            let undone = stream::iter(page.changes).map(async |changed| {
+                let error = undo(call, &bucket, epoch, &changed, dry_run).await.err();
                 ChangedKey {
                     error: error.map(|error| format!("{}: {}", error.code.name(), error.message)),
                     ..changed
@@ -150,7 +156,7 @@ pub(super) async fn answer(call: &Call<'_>, request: SnapshotRequest) -> AdminRe
             });
             Some(to_json(&SnapshotChanges {
                 changes: undone.buffered(RESTORED_AT_ONCE).collect().await,
-                next,
+                ..page
             }))
         }
     })
@@ -195,42 +201,69 @@ async fn compare(
     own_bucket(&in_snapshot, name, Action::ManageSnapshots).await?;
     in_snapshot.may_list_key(listed).await?;
     let page = store.differences((name, epoch), &range.prefix, range.after, is_restored).await?;
-    let changes = page.keys.into_iter().filter_map(|(key, difference)| {
+    let selection = KeySelection::new(&range.prefix, range.is_path);
+    let mut found = SnapshotChanges {
+        changes: Vec::new(),
+        unchanged: page.unchanged.iter().filter(|key| selection.contains(key)).count() as u64,
+        kept: Vec::new(),
+        next: page.next.filter(|next| selection.continues_after(next)),
+    };
+    for (key, difference) in page.keys.into_iter().filter(|(key, _)| selection.contains(key)) {
         let change = match difference {
-            Difference::Added if range.keep_added => return None,
+            Difference::Added if range.keep_added => {
+                found.kept.push(key);
+                continue;
+            }
             Difference::Added => KeyChange::Added,
             Difference::Changed => KeyChange::Changed,
             Difference::Deleted => KeyChange::Deleted,
         };
-        Some(ChangedKey { key, change, error: None })
-    });
-    Ok((epoch, SnapshotChanges { changes: changes.collect(), next: page.next }))
+        found.changes.push(ChangedKey { key, change, error: None });
+    }
+    Ok((epoch, found))
 }
 
 /// Restores one key to its state in the snapshot. This acts like a copy or a deletion by the caller, so
-/// events, replication, quotas and locks apply.
-async fn undo(call: &Call<'_>, bucket: &BucketAccess, epoch: u64, changed: &ChangedKey) -> S3Result<()> {
+/// events, replication, quotas and locks apply. A dry run only checks the permissions and the quotas.
+async fn undo(
+    call: &Call<'_>,
+    bucket: &BucketAccess,
+    epoch: u64,
+    changed: &ChangedKey,
+    dry_run: bool,
+) -> S3Result<()> {
     let name = bucket.info.name.as_str();
     let key = changed.key.as_str();
     let sender = call.as_caller().only(bucket.info.id);
     if changed.change == KeyChange::Added {
+        if dry_run {
+            let delete = InnerRequest::new(Operation::DeleteObject, Resource::Object { bucket: name, key });
+            return sender.request(delete.only_reading(true), async |_| Ok(())).await;
+        }
         return sender.delete(name, key).await;
     }
-    let source = call.store.only(bucket.info.id).at(Some(epoch)).open_to_copy(name, key, None).await?;
-    let ObjectInfo { headers, encryption, size, .. } = source.info().clone();
+    let snapshot = call.store.only(bucket.info.id).at(Some(epoch));
+    let source = if dry_run { None } else { Some(snapshot.open_to_copy(name, key, None).await?) };
+    let object = match &source {
+        Some(source) => source.info().clone(),
+        None => snapshot.head(name, key, None).await?,
+    };
+    let ObjectInfo { headers, encryption, size, .. } = object.clone();
     let tags = Some(Tags::of_object(&headers));
     let lock = ObjectLock::default();
     let initiator = String::new();
     let restored = Some(UploadSettings { headers: headers.clone(), lock, encryption, initiator });
     let values = NewValues { tags, restored, ..NewValues::default() };
     let restore = async move |put: &Call<'_>| {
-        check_restore(put, bucket, epoch, source.info()).await?;
+        check_restore(put, bucket, epoch, &object).await?;
+        let Some(source) = source else { return Ok(()) };
         let mut request = PutRequest { headers, ..new_object(put, Created::Copy, Some(size)).await? };
         request.headers.retain(|(name, _)| is_restored(name));
         add_targets(put, &mut request.headers).await;
         Ok(put.allowed_store()?.restore(request, source).await.map(drop)?)
     };
-    sender.request(InnerRequest::put(name, key, Some(size)).with_values(values), restore).await
+    let request = InnerRequest::put(name, key, Some(size)).with_values(values);
+    sender.request(request.only_reading(dry_run), restore).await
 }
 
 /// Fails unless the caller may read `object` in the snapshot, and may give the restored object the same tags

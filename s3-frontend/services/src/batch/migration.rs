@@ -77,6 +77,7 @@ pub(crate) fn new_record(id: String, bucket: &BucketInfo, started_by: String, no
         position: Position::default(),
         keys: None,
         rewind: None,
+        planned: Vec::new(),
         buckets: BTreeMap::from([(bucket.name.clone(), bucket.id.to_string())]),
     }
 }
@@ -129,6 +130,7 @@ impl Job<'_> {
             is_last: false,
             outcomes: Vec::new(),
             changes: RewindChanges::default(),
+            planned: Vec::new(),
             worked,
             failure: None,
             waits_for: None,

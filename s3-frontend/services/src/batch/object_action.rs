@@ -37,6 +37,8 @@ const VERSIONS_MAX: usize = 100;
 const COMPARED_BYTES: usize = 256 << 10;
 /// The reason that is reported when an object is skipped because it changed.
 const CHANGED: &str = "The object, or the object with its new name, was changed after the job had started.";
+/// The reason that is reported when a restore skips an object from the job's list of keys.
+const NOT_DELETED: &str = "The object is not deleted.";
 
 impl Job<'_> {
     /// Converts the result of the action to the object's outcome, or to `None` if the action was interrupted.
@@ -44,8 +46,9 @@ impl Job<'_> {
         let (result, why) = match performed {
             Ok(()) => (BatchResult::Done, None),
             Err(error) if error.code == Code::PreconditionFailed => {
-                let has_reason =
-                    matches!(self.task().action, BatchAction::Replicate {}) || self.record.rewind.is_some();
+                let has_reason = matches!(self.task().action, BatchAction::Replicate {})
+                    || self.record.rewind.is_some()
+                    || error.message == NOT_DELETED;
                 let why = if has_reason { &*error.message } else { CHANGED };
                 (BatchResult::Skipped, Some(why.to_owned()))
             }
@@ -92,6 +95,11 @@ impl Job<'_> {
                 Code::InvalidRequest.with_message("The key does not begin with the prefix of the job.")
             );
         }
+        if !self.task().selection().contains(key) {
+            return Err(
+                Code::InvalidRequest.with_message("The key is neither the job's key nor in its folder.")
+            );
+        }
         Ok(())
     }
 
@@ -111,7 +119,7 @@ impl Job<'_> {
                 let copied = self.copy(key, to, true).await?;
                 self.delete(key, Some(copied)).await
             }
-            BatchAction::Restore {} => self.restore(key).await,
+            BatchAction::Restore { .. } => self.restore(key).await,
             BatchAction::Replicate {} => self.replicate(key).await,
             BatchAction::Tag { tags } => self.tag(key, tags).await,
             BatchAction::Migrate {} => Err(Code::InternalError.with_message(
@@ -218,6 +226,11 @@ impl Job<'_> {
                 return Err(Code::NoSuchKey.with_message("The object has no versions left."));
             }
             after = next;
+        }
+        // Without a list of keys, the object was deleted a moment ago, when the job listed it. The previous
+        // leader of the root group may have restored it for this job since then.
+        if markers.is_empty() && self.task().keys.is_some() {
+            return Err(Code::PreconditionFailed.with_message(NOT_DELETED));
         }
         self.remove(key, &markers).await
     }

@@ -47,9 +47,19 @@ impl Job<'_> {
         self.repeat(async |sender| sender.list(&self.task().objects.bucket, request.clone()).await).await
     }
 
+    /// Lists a page of the job's prefix, without the keys that the job does not select.
+    pub(super) async fn list_selected(&self, request: &ListRequest) -> S3Result<ListPage> {
+        let selection = self.task().selection();
+        let mut page = self.list_page(request).await?;
+        page.entries
+            .retain(|entry| matches!(entry, ListEntry::Object(found) if selection.contains(&found.key)));
+        page.next.take_if(|next| !selection.continues_after(next));
+        Ok(page)
+    }
+
     async fn list(&self, position: &Position) -> S3Result<Found> {
         let action = &self.task().action;
-        let is_restore = matches!(action, BatchAction::Restore {});
+        let is_restore = matches!(action, BatchAction::Restore { .. });
         let request = ListRequest {
             prefix: self.task().objects.prefix.clone(),
             after: position.after.clone(),
@@ -58,7 +68,7 @@ impl Job<'_> {
             max_keys: FOUND_MAX,
             ..ListRequest::default()
         };
-        let page = match self.list_page(&request).await {
+        let page = match self.list_selected(&request).await {
             // If the user may not list versions, the job falls back to replicating only the keys that have a
             // current object.
             Err(error) if error.code == Code::AccessDenied && matches!(action, BatchAction::Replicate {}) => {

@@ -1,13 +1,17 @@
 //! The result of one step of a batch job, and how it is applied to the job's record.
 
 use super::record::{ERROR_CHARS_MAX, JobRecord, Migrated, PROBLEMS_BYTES_MAX, Phase, Position};
-use buckets_admin_api::{BatchOutcome, BatchResult, BatchState, RewindChanges};
+use buckets_admin_api::{BatchOutcome, BatchResult, BatchState, PlannedKey, RewindChanges};
+use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::error::S3Error;
 use std::time::Duration;
 
 /// The maximum number of recent problems that the job's status shows. If the job writes a report, the report
 /// lists all problems.
 const PROBLEMS_MAX: usize = 10;
+/// The maximum number of keys that the status of a dry run names, and the maximum size of their JSON in bytes.
+pub(super) const PLANNED_MAX: usize = 100;
+const PLANNED_BYTES_MAX: usize = PROBLEMS_BYTES_MAX / 2;
 
 /// The result of one step of a batch job.
 pub(super) struct Progress {
@@ -19,6 +23,8 @@ pub(super) struct Progress {
     pub(super) outcomes: Vec<BatchOutcome>,
     /// What the step has changed, if the job is a rewind.
     pub(super) changes: RewindChanges,
+    /// The first keys that the step would change or keep, if the job is the dry run of a restore.
+    pub(super) planned: Vec<PlannedKey>,
     pub(super) worked: Duration,
     /// The reason why the job fails after this step, if it does.
     pub(super) failure: Option<String>,
@@ -28,7 +34,7 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn add_to(&self, record: &mut JobRecord, now_unix_ms: u64) {
-        let JobRecord { shown, steps, position, keys, rewind, .. } = record;
+        let JobRecord { shown, steps, position, keys, rewind, planned, .. } = record;
         *steps += 1;
         if let Some(rewind) = rewind {
             rewind.changes += self.changes;
@@ -46,7 +52,12 @@ impl Progress {
         let problems = self.outcomes.iter().filter(|outcome| outcome.result != BatchResult::Done);
         shown.problems.extend(problems.cloned());
         shown.problems.drain(..shown.problems.len().saturating_sub(PROBLEMS_MAX));
-        while serde_json::to_vec(&shown.problems).map_or(0, |json| json.len()) > PROBLEMS_BYTES_MAX {
+        planned.extend(self.planned.iter().take(PLANNED_MAX.saturating_sub(planned.len())).cloned());
+        while to_json(planned).len() > PLANNED_BYTES_MAX {
+            planned.pop();
+        }
+        let planned_bytes = if planned.is_empty() { 0 } else { to_json(planned).len() };
+        while to_json(&shown.problems).len() + planned_bytes > PROBLEMS_BYTES_MAX {
             shown.problems.remove(0);
         }
         if let Some(keys) = keys {

@@ -2,7 +2,7 @@
 //!
 //! What must hold: a record is only updated by compare-and-swap, so that two nodes never count the same step.
 
-use buckets_admin_api::{BatchJob, BatchJobStatus, BatchState, BatchTask, Rewind, RewindChanges};
+use buckets_admin_api::{BatchJob, BatchJobStatus, BatchState, BatchTask, PlannedKey, Rewind, RewindChanges};
 use buckets_engine::api::{JOB_BYTES_MAX, JOBS_MAX, ObjectError, ObjectInfo};
 use buckets_engine::object::store::Store;
 use buckets_s3_core::protocol::json::to_json;
@@ -16,8 +16,8 @@ use std::net::SocketAddr;
 const ATTEMPTS_MAX: usize = 20;
 /// Maximum size of the record of a new job, in bytes.
 pub(crate) const NEW_BYTES_MAX: usize = 10 << 10;
-/// The maximum size in bytes of the JSON for the problems that a job's status shows. The limit is needed
-/// because keys can be long.
+/// The maximum size in bytes of the JSON for the problems and the planned keys that a job's status shows. The
+/// limit is needed because keys can be long.
 pub(super) const PROBLEMS_BYTES_MAX: usize = 12 << 10;
 /// The maximum length of a stored error message, in characters.
 pub(super) const ERROR_CHARS_MAX: usize = 300;
@@ -59,6 +59,9 @@ pub(crate) struct JobRecord {
     /// Set if the job is a rewind, which goes back to a time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rewind: Option<RewindRecord>,
+    /// See [`BatchJobStatus::planned`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) planned: Vec<PlannedKey>,
 }
 
 /// The part of a job's record that only a rewind has.
@@ -151,6 +154,7 @@ impl JobRecord {
         let mut status = BatchJobStatus::from(self.shown);
         status.rewind = self.rewind.map(|rewind| rewind.settings);
         status.changes = self.rewind.map(|rewind| rewind.changes);
+        status.planned = self.planned;
         status
     }
 

@@ -2,9 +2,11 @@
 
 use super::job::{Job, is_temporary};
 use super::objects::{Found, Item};
-use super::progress::{Progress, describe};
-use super::rewind::{Rewinder, change_name};
-use buckets_admin_api::{BatchAction, BatchOutcome, Objects, RewindChanges};
+use super::progress::{PLANNED_MAX, Progress, describe};
+use super::rewind::{Rewinder, change_name, planned_change};
+use buckets_admin_api::{
+    BatchAction, BatchOutcome, BatchResult, Objects, PlannedChange, PlannedKey, RewindChanges,
+};
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
 use futures::future::ready;
@@ -71,6 +73,7 @@ impl Job<'_> {
         let mut progress = Progress {
             position,
             is_last: is_last && is_complete,
+            planned: self.planned(&outcomes, &changes),
             outcomes,
             changes: changes.iter().fold(RewindChanges::default(), |mut sum, of_key| {
                 sum += *of_key;
@@ -113,6 +116,21 @@ impl Job<'_> {
             (Ok(()), None) => self.perform(&item.key).await,
         };
         Some((self.outcome(item, performed).await?, changes))
+    }
+
+    /// Returns the first keys that the dry run of a restore names. Returns no keys for other jobs.
+    fn planned(&self, outcomes: &[BatchOutcome], changes: &[RewindChanges]) -> Vec<PlannedKey> {
+        if !self.task().dry_run || !matches!(self.task().action, BatchAction::Restore { .. }) {
+            return Vec::new();
+        }
+        let planned = outcomes.iter().zip(changes).filter_map(|(outcome, changes)| {
+            let change = match self.record.rewind {
+                Some(rewind) => planned_change(changes, rewind.settings),
+                None => (outcome.result == BatchResult::Done).then_some(PlannedChange::Restore),
+            };
+            Some(PlannedKey { change: change?, key: outcome.key.clone() })
+        });
+        planned.take(PLANNED_MAX).collect()
     }
 
     /// Fails if one of the job's buckets was deleted, even if a new bucket has taken its name.

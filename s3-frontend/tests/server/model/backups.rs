@@ -26,14 +26,16 @@ struct Cluster<'a> {
 }
 
 impl Cluster<'_> {
-    fn with_bucket(simulation: &Simulation, number: usize) -> Cluster<'_> {
+    fn with_bucket(simulation: &Simulation, number: usize, is_versioned: bool) -> Cluster<'_> {
         let level = buckets_ring::topology::LEVEL_NEWEST.into();
         let setup =
             Setup { nodes: NODES, disks: 1, partitions: 2, level, queue: 100, day: 600, ..Setup::default() };
         let deployment = Deployment::found(simulation, &setup, number);
         let mut cluster = Cluster { simulation, deployment, random: simulation.rng(), bucket: String::new() };
         cluster.send(&Request::new("PUT", "/photos"), false);
-        cluster.send(&Request::new("PUT", "/photos?versioning").body(VERSIONED), false);
+        if is_versioned {
+            cluster.send(&Request::new("PUT", "/photos?versioning").body(VERSIONED), false);
+        }
         let page: BucketPage = serde_json::from_slice(&cluster.get(api::BUCKETS_PATH, false).body).unwrap();
         cluster.bucket = format!("bucket=photos&bucketId={}", page.buckets[0].id);
         cluster
@@ -106,7 +108,7 @@ impl Cluster<'_> {
 fn each_version_is_restored_once_and_hides_no_later_write() {
     sweep(0..4, |seed| {
         let simulation = Simulation::new(seed);
-        let [mut old, mut new] = [0, 1].map(|number| Cluster::with_bucket(&simulation, number));
+        let [mut old, mut new] = [0, 1].map(|number| Cluster::with_bucket(&simulation, number, true));
         let mut written = BTreeMap::new();
         for (number, size) in BODY_SIZES.into_iter().enumerate() {
             let key = ["cat", "dog"][number % 2];
@@ -122,7 +124,11 @@ fn each_version_is_restored_once_and_hides_no_later_write() {
             for kills in [true, false] {
                 let answer: RestoredVersion =
                     serde_json::from_slice(&new.send(&request, kills).body).unwrap();
-                assert_eq!(answer, RestoredVersion::default(), "{}", request.target);
+                assert!(
+                    !answer.is_displaced && answer.lacking.is_empty() && answer.damaged.is_empty(),
+                    "{answer:?}"
+                );
+                assert!(kills || answer.was_present, "{}", request.target);
                 later.entry(version.key.clone()).or_insert_with(|| new.write("PUT", &version.key, b"later"));
             }
         }
@@ -137,6 +143,53 @@ fn each_version_is_restored_once_and_hides_no_later_write() {
         }
         for key in later.keys() {
             assert_eq!(new.get(&format!("/photos/{key}"), false).text(), "later");
+        }
+        assert!(!old.deployment.has_panicked() && !new.deployment.has_panicked());
+    });
+}
+
+#[test]
+fn an_object_is_replaced_once_and_never_after_a_later_write() {
+    sweep(0..4, |seed| {
+        let simulation = Simulation::new(seed);
+        let is_versioned = seed % 2 == 0;
+        let [mut old, mut new] = [0, 1].map(|number| Cluster::with_bucket(&simulation, number, is_versioned));
+        let put = |cluster: &mut Cluster<'_>, key: &str, body: &[u8]| {
+            cluster.send(&Request::new("PUT", &format!("/photos/{key}")).body(body), false);
+        };
+        for size in BODY_SIZES {
+            put(&mut old, &format!("{size}.jpg"), &vec![7; size]);
+            put(&mut new, &format!("{size}.jpg"), b"ruined");
+        }
+        let page = old.get(&format!("{}?{}", api::VERSIONS_PATH, old.bucket), false);
+        for version in VersionPage::decode(&page.body).unwrap().versions {
+            let key = &version.key;
+            let whole = old.copy_of(&version, &new);
+            let size = version.described.as_ref().unwrap().size() as usize;
+            let ask = |cluster: &mut Cluster<'_>, request: &Request, kills: bool| -> RestoredVersion {
+                serde_json::from_slice(&cluster.send(request, kills).body).unwrap()
+            };
+            let compare = Request::new("PUT", &whole.target.replace("part=whole", "part=compare"))
+                .body(&whole.body[..whole.body.len() - size]);
+            let write_after = |found: RestoredVersion| {
+                assert!(found.differs);
+                Request::new("PUT", &format!("{}&newWrite={}", whole.target, found.new_write))
+                    .body(&whole.body[..])
+            };
+
+            let outdated = write_after(ask(&mut new, &compare, false));
+            put(&mut new, key, b"later");
+            assert!(ask(&mut new, &outdated, false).is_displaced);
+            assert_eq!(new.get(&format!("/photos/{key}"), false).text(), "later");
+
+            let write = write_after(ask(&mut new, &compare, false));
+            for kills in [true, false] {
+                assert!(!ask(&mut new, &write, kills).is_displaced, "{key}");
+            }
+            assert!(!ask(&mut new, &compare, false).differs);
+            assert!(new.get(&format!("/photos/{key}"), false).body == vec![7; size], "{key}");
+            let versions = new.get(&format!("/photos?versions&prefix={key}"), false).elements("VersionId");
+            assert_eq!(versions.len(), if is_versioned { 3 } else { 1 });
         }
         assert!(!old.deployment.has_panicked() && !new.deployment.has_panicked());
     });

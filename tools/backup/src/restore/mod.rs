@@ -6,6 +6,7 @@
 //!   which the deployment reports other content or a damaged version: its older versions are still sent.
 //! - Each selected version is either stored, or counted and reported. An unreadable file of the version list
 //!   counts as one failure for all versions that it affects.
+//! - A version counts as restored only if this run has stored it.
 
 pub(crate) mod files;
 mod send;
@@ -16,11 +17,14 @@ use crate::list::Line;
 use crate::locked;
 use crate::repository::Repository;
 use crate::retry_policy::{RetryPolicy, ends_all};
+use buckets_admin_api::backup::RestoreOptions;
 use buckets_admin_api::catalogs::{COPY_KEY, CatalogRestore, CopySource};
+use buckets_admin_api::{KeySelection, PlannedChange};
 use buckets_client::{AdminClient, AdminClientError, S3Connection};
+use buckets_engine::object::sites::SiteVersion;
 use files::{Files, Folders};
 use rustic_core::repofile::Node;
-use send::{Sender, Sent};
+use send::{OfCurrent, OfVersion, Sender, Sent};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -32,25 +36,61 @@ use xxhash_rust::xxh3::xxh3_64;
 const THREADS: usize = 16;
 const QUEUED_VERSIONS_MAX: usize = 256;
 
-/// The buckets and the key prefix to restore.
+/// The objects to restore, and how to restore them.
 pub struct Selection<'a> {
-    /// The ids that the buckets have in the deployment, keyed by bucket name.
+    /// The ids of the buckets that receive the objects, keyed by the names of the backup's buckets.
     pub buckets: BTreeMap<String, String>,
-    pub prefix: &'a str,
+    pub keys: &'a KeySelection,
+    pub options: &'a RestoreOptions,
+    /// Whether an object may be replaced by a version whose ACL or tags allow more.
+    pub allows_wider_access: bool,
 }
 
+impl Selection<'_> {
+    fn contains(&self, line: &Line) -> bool {
+        // Only current objects are copied. The copy of a catalog is not, because it names the paths of its own
+        // bucket.
+        let is_copied = || {
+            line.is_latest
+                && line.key != COPY_KEY
+                && !line.version().is_ok_and(|version| version.is_delete_marker())
+        };
+        self.buckets.contains_key(&line.bucket)
+            && self.keys.contains(&line.key)
+            && (self.options.to.is_none() || is_copied())
+    }
+
+    /// Returns the bucket and the key to which the version of `line` is restored.
+    fn destination_of<'a>(&'a self, line: &'a Line) -> (&'a str, String) {
+        match &self.options.to {
+            Some(to) => (&to.bucket, self.keys.moved(&line.key, &to.prefix)),
+            None => (&line.bucket, line.key.clone()),
+        }
+    }
+}
+
+/// Counts what a restore has done, or what it would do if it is a dry run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Restored {
-    /// The number of versions that were stored, or that the deployment already had.
+    /// The number of versions and delete markers that this run has stored.
     pub versions: u64,
+    /// The total size of `versions`.
     pub bytes: u64,
-    /// How many of `versions` the deployment already had but could not read, and the restore has repaired.
+    /// How many of `versions` have taken the place of a current object or of a delete marker.
+    pub replaced: u64,
+    /// The number of versions and delete markers that the deployment already had.
+    pub present: u64,
+    /// The number of versions that the deployment had but could not read, and the restore has repaired.
     pub mended: u64,
-    /// The number of versions and catalogs that were not restored because the deployment has other content in
-    /// their place, which is kept.
+    /// The number of the backup's current objects whose keys have other content now, or a later delete marker,
+    /// and were left so.
+    pub differing: u64,
+    /// The number of old versions and catalogs that were not restored because the deployment has other content
+    /// in their place, which is kept.
     pub displaced: u64,
+    /// The number of delete markers that were not restored because of what their keys have now.
+    pub left_markers: u64,
     /// The number of versions and listings that were never in the generation, plus the older versions of keys
     /// whose newest version is missing, plus the damaged tables that were skipped when a catalog was
     /// restored.
@@ -62,10 +102,25 @@ pub struct Restored {
 
 impl std::ops::AddAssign for Restored {
     fn add_assign(&mut self, more: Restored) {
-        let Restored { versions, bytes, mended, displaced, missing, failed } = more;
+        let Restored {
+            versions,
+            bytes,
+            replaced,
+            present,
+            mended,
+            differing,
+            displaced,
+            left_markers,
+            missing,
+            failed,
+        } = more;
         self.versions += versions;
         self.bytes += bytes;
+        self.replaced += replaced;
+        self.present += present;
         self.mended += mended;
+        self.differing += differing;
+        self.left_markers += left_markers;
         self.displaced += displaced;
         self.missing += missing;
         self.failed += failed;
@@ -81,6 +136,8 @@ pub struct Restore<'a> {
 
 /// A line of the version list, and the result of looking up the file with its body.
 type Task = (Line, Result<Option<Node>>);
+/// What a dry run would do, and the name of the object or version.
+type Planned = (PlannedChange, String);
 
 impl<'a> Restore<'a> {
     pub fn open(
@@ -127,18 +184,23 @@ impl<'a> Restore<'a> {
     }
 
     /// Restores the selected objects. This is safe to repeat, because the deployment keeps what it already
-    /// has.
+    /// has. A dry run passes each change to `show`, on the calling thread.
     pub fn objects(
         &self,
         client: &AdminClient,
         selection: &Selection<'_>,
         tell: &(dyn Fn(&str) + Sync),
+        show: &dyn Fn(PlannedChange, &str),
     ) -> Result<Restored> {
-        let is_all = selection.prefix.is_empty() && selection.buckets.len() >= self.manifest.buckets.len();
-        self.files
-            .repository
-            .progress
-            .begin("restoring", if is_all { self.generation.contents.bytes } else { 0 });
+        let options = selection.options;
+        let has_whole_buckets = selection.keys.prefix().is_empty() && options.to.is_none();
+        let is_all = has_whole_buckets
+            && options.is_default()
+            && selection.buckets.len() >= self.manifest.buckets.len();
+        self.files.repository.progress.begin(
+            if options.dry_run { "comparing" } else { "restoring" },
+            if is_all { self.generation.contents.bytes } else { 0 },
+        );
         let run = Run {
             restore: self,
             client,
@@ -153,17 +215,20 @@ impl<'a> Restore<'a> {
         }
         std::thread::scope(|scope| {
             let run = &run;
-            let (queues, threads): (Vec<_>, Vec<_>) = (0..THREADS)
-                .map(|_| sync_channel(QUEUED_VERSIONS_MAX))
-                .map(|(queue, tasks)| (queue, scope.spawn(move || run.send_all(tasks))))
+            let (plan, planned) = sync_channel::<Planned>(QUEUED_VERSIONS_MAX);
+            let (queues, mut threads): (Vec<_>, Vec<_>) = std::iter::repeat_n(plan, THREADS)
+                .map(|plan| {
+                    let (queue, tasks) = sync_channel(QUEUED_VERSIONS_MAX);
+                    (queue, scope.spawn(move || run.send_all(tasks, &plan)))
+                })
                 .unzip();
-            let read = run.read_lists(queues);
-            for thread in threads {
-                thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-            }
-            read
+            threads.push(scope.spawn(move || run.read_lists(queues)));
+            planned.into_iter().for_each(|(change, name)| show(change, &name));
+            threads
+                .into_iter()
+                .try_for_each(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
         })?;
-        if selection.prefix.is_empty() {
+        if has_whole_buckets {
             run.restore_catalogs()?;
         }
         Ok(locked(&run.sum).clone())
@@ -187,6 +252,12 @@ impl Run<'_> {
         let has_all_files = locked(&self.sum).failed == 0;
         let catalogs = self.restore.manifest.catalogs.iter();
         for (bucket, text) in catalogs.filter(|(bucket, _)| self.selection.buckets.contains_key(*bucket)) {
+            if self.selection.options.dry_run {
+                (self.tell)(&format!(
+                    "the catalog of the bucket {bucket} would be restored, unless the bucket has one"
+                ));
+                continue;
+            }
             let mut request = CatalogRestore::default();
             request.from = CopySource::Text(text.clone());
             request.skips_damaged = has_all_files;
@@ -200,7 +271,7 @@ impl Run<'_> {
                 Err(error) if ends_all(&error) => return Err(BackupError::Server(error)),
                 Err(error) => {
                     (self.tell)(&format!(
-                        "not restored: the catalog of the bucket {bucket}; see `bucketsctl catalog restore`: {error}"
+                        "not restored: the catalog of the bucket {bucket}: {error} (this refers to `bucketsctl catalog restore`)"
                     ));
                     let mut sum = locked(&self.sum);
                     match error {
@@ -238,8 +309,7 @@ impl Run<'_> {
                 };
                 for line in lines {
                     is_after_gap &= !line.is_latest;
-                    let is_selected = self.selection.buckets.contains_key(&line.bucket)
-                        && line.key.starts_with(self.selection.prefix)
+                    let is_selected = self.selection.contains(&line)
                         && manifest.buckets.binary_search(&line.bucket).is_ok();
                     if is_after_gap || !is_selected {
                         continue;
@@ -256,10 +326,14 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn send_all(&self, tasks: Receiver<Task>) -> Result<()> {
+    fn send_all(&self, tasks: Receiver<Task>, plan: &SyncSender<Planned>) -> Result<()> {
         let files = &self.restore.files;
-        let mut sender =
-            Sender { connection: S3Connection::new(self.client), patience: &self.patience, files };
+        let mut sender = Sender {
+            connection: S3Connection::new(self.client),
+            patience: &self.patience,
+            files,
+            selection: self.selection,
+        };
         // `last` is the bucket and key of the previous version. `held_back` is the reason why further
         // versions of that key are not sent.
         let mut last: Option<(String, String)> = None;
@@ -279,66 +353,109 @@ impl Run<'_> {
                     Err((if line.missing.is_some() { Lack::Missing } else { Lack::Failed }, why))
                 }
                 (None, _, Err(error)) => Err((Lack::Failed, error.to_string())),
-                (None, Ok(version), Ok(file)) => {
-                    match sender.send(&line, &self.selection.buckets[&line.bucket], &version, file.as_ref()) {
-                        Ok(Sent::Stored) => Ok(version.size()),
-                        Ok(Sent::Mended) => {
-                            locked(&self.sum).mended += 1;
-                            (self.tell)(&format!(
-                                "mended: {}/{}, version {}",
-                                line.bucket, line.key, line.version_id
-                            ));
-                            Ok(version.size())
-                        }
-                        // The object `COPY_KEY` is a copy of the bucket's catalog. An existing copy is meant
-                        // to be kept, like an existing catalog, so this is not an error.
-                        Ok(Sent::Displaced) if line.key == COPY_KEY => Ok(0),
-                        Ok(Sent::Displaced) => Err((
-                            Lack::Displaced,
-                            "its key now holds different content, which is kept".to_owned(),
-                        )),
-                        Err(error) | Ok(Sent::Unmended(error)) if ends_all(&error) => {
-                            return Err(BackupError::Server(error));
-                        }
-                        Ok(Sent::Unmended(error)) => Err((Lack::Unmended, error.to_string())),
-                        Err(error) => Err((Lack::Failed, error.to_string())),
+                (None, Ok(version), Ok(file)) => match sender.send(&line, &version, file.as_ref()) {
+                    Err(error) | Ok(Sent { version: OfVersion::Unmended(error), .. }) if ends_all(&error) => {
+                        return Err(BackupError::Server(error));
                     }
-                }
+                    Ok(sent) => self.count(&line, &version, sent, plan),
+                    Err(error) => Err((Lack::Failed, error.to_string())),
+                },
             };
             files.repository.progress.add_versions(1);
-            let mut sum = locked(&self.sum);
-            match sent {
-                Ok(bytes) => {
-                    sum.versions += 1;
-                    sum.bytes += bytes;
+            let Err((lack, why)) = sent else { continue };
+            match lack {
+                Lack::Missing => locked(&self.sum).missing += 1,
+                Lack::Failed | Lack::Unmended => locked(&self.sum).failed += 1,
+            }
+            // If the newest version has failed, older versions are held back. That is unnecessary if the key
+            // still has a damaged version, because the deployment then keeps older versions noncurrent.
+            if is_first && lack != Lack::Unmended {
+                held_back = Some(lack);
+            }
+            (self.tell)(&format!(
+                "not restored: {}/{}, version {}: {why}",
+                line.bucket, line.key, line.version_id
+            ));
+        }
+        Ok(())
+    }
+
+    /// Counts and reports what has happened to the version of `line`. Fails if the version stays damaged.
+    fn count(
+        &self,
+        line: &Line,
+        version: &SiteVersion,
+        sent: Sent,
+        plan: &SyncSender<Planned>,
+    ) -> Result<(), (Lack, String)> {
+        let is_dry_run = self.selection.options.dry_run;
+        let (bucket, key) = self.selection.destination_of(line);
+        let object = format!("{bucket}/{key}");
+        let is_marker = version.is_delete_marker();
+        let named =
+            format!("{object}, {} {}", if is_marker { "delete marker" } else { "version" }, line.version_id);
+        let show = |change, name: &str| {
+            if is_dry_run {
+                // The receiver lives until all threads have ended.
+                let _ = plan.send((change, name.to_owned()));
+            }
+        };
+        let is_right = matches!(sent.current, OfCurrent::Right);
+        let mut counts = Restored::default();
+        let mut result = Ok(());
+        match sent.version {
+            OfVersion::Stored => {
+                counts.versions = 1;
+                show(
+                    PlannedChange::Restore,
+                    if line.is_latest && is_right && !is_marker { &object } else { &named },
+                );
+            }
+            OfVersion::Present => counts.present = u64::from(is_right),
+            OfVersion::Mended => {
+                counts.mended = 1;
+                show(PlannedChange::Repair, &named);
+                if !is_dry_run {
+                    (self.tell)(&format!("mended: {named}"));
                 }
-                Err((lack, why)) => {
-                    *match lack {
-                        Lack::Displaced => &mut sum.displaced,
-                        Lack::Missing => &mut sum.missing,
-                        Lack::Failed | Lack::Unmended => &mut sum.failed,
-                    } += 1;
-                    // If the newest version has failed, older versions are held back. That is unnecessary if
-                    // the key still has other content or a damaged version, because the deployment then keeps
-                    // older versions noncurrent.
-                    if is_first && !matches!(lack, Lack::Displaced | Lack::Unmended) {
-                        held_back = Some(lack);
-                    }
-                    (self.tell)(&format!(
-                        "not restored: {}/{}, version {}: {why}",
-                        line.bucket, line.key, line.version_id
-                    ));
+            }
+            OfVersion::Unmended(error) => result = Err((Lack::Unmended, error.to_string())),
+            OfVersion::Displaced if is_marker => {
+                counts.left_markers = 1;
+                (self.tell)(&format!("left out: {named}: the key has been restored or written since"));
+            }
+            OfVersion::Displaced if line.is_latest => {}
+            OfVersion::Displaced => {
+                counts.displaced = 1;
+                (self.tell)(&format!(
+                    "not restored: {named}: a later write has taken its place, and is kept"
+                ));
+            }
+        }
+        match sent.current {
+            OfCurrent::Right => {}
+            OfCurrent::Replaced => {
+                counts.versions = 1;
+                counts.replaced = 1;
+                show(PlannedChange::Replace, &object);
+            }
+            OfCurrent::Left(why) => {
+                counts.differing = 1;
+                show(PlannedChange::Keep, &format!("{object}: {why}"));
+                if !is_dry_run {
+                    (self.tell)(&format!("left as it is: {object}: {why}"));
                 }
             }
         }
-        Ok(())
+        counts.bytes = counts.versions * version.size();
+        *locked(&self.sum) += counts;
+        result
     }
 }
 
 /// The reason why a version was not restored. It selects the counter in [`Restored`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Lack {
-    Displaced,
     Missing,
     Failed,
     Unmended,

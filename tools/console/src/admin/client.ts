@@ -144,7 +144,7 @@ export function startBatchJob(start: BatchTask): Promise<BatchJob> {
 
 /** Restores what `listObjectsAt` shows for `rewind.atUnixMs`: the versions from before that time. The job would also accept that very millisecond. */
 export function startRewind(objects: Objects, dryRun: boolean, rewind: Rewind): Promise<RewindJob> {
-  const start = { action: { restore: {} }, objects, dryRun, parallel: REWIND_PARALLEL };
+  const start = { action: { restore: { isPath: true } }, objects, dryRun, parallel: REWIND_PARALLEL };
   return call("batch-jobs", {
     method: "POST",
     body: JSON.stringify({ start, rewind: { ...rewind, atUnixMs: rewind.atUnixMs - 1 } }),
@@ -200,12 +200,12 @@ export function previewLifecycle(bucket: string, rules: string): Promise<Lifecyc
   return call("buckets/lifecycle-preview", { method: "POST", query: { bucket }, body: rules });
 }
 
-/** Restores the next keys. */
+/** Restores the next keys. `prefix` names one key and the folder with that name, or is empty for all keys. */
 export function restoreSnapshot(
   bucket: string,
   range: { snapshot: string; prefix: string; after: string | null },
 ): Promise<SnapshotChanges> {
-  return askSnapshots(bucket, { restore: range });
+  return askSnapshots(bucket, { restore: { ...range, isPath: true } });
 }
 
 /** Without a secret key, one is generated. */

@@ -8,9 +8,10 @@ use super::listing::{Listing, Page};
 use super::progress::interruption;
 use super::rewind::{self, RewindArgs};
 use super::rewind_text;
+use super::selection::{self, Place, PrefixArg};
 use super::{Consent, CtlError, Output, ServerArgs, read_bytes};
 use buckets_admin_api::{
-    BatchAction, BatchJobStatus, BatchRequest, BatchState, BatchTask, ObjectName, Objects,
+    BatchAction, BatchJobStatus, BatchRequest, BatchState, BatchTask, KeySelection, ObjectName, Objects,
 };
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError};
@@ -19,8 +20,8 @@ use buckets_tools_node::verdict::Exit;
 use sha2::{Digest, Sha256};
 use signal_hook::consts::SIGINT;
 use std::collections::BTreeMap;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::str::FromStr;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum BatchCommand {
@@ -62,10 +63,16 @@ pub(super) struct CopyArgs {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RestoreArgs {
+    /// The objects: all in a bucket, or one key and the folder with that name. Objects that change after the
+    /// start are skipped
+    #[arg(value_name = "BUCKET[/PATH]")]
+    objects: Place,
+    #[command(flatten)]
+    prefix: PrefixArg,
     #[command(flatten)]
     rewind: RewindArgs,
     #[command(flatten)]
-    batch: BatchArgs,
+    job: JobArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -85,6 +92,12 @@ pub(super) struct BatchArgs {
     /// The objects: all in a bucket, or those whose keys begin with a prefix. Objects that change after the start are skipped
     #[arg(value_name = "BUCKET[/PREFIX]")]
     objects: Place,
+    #[command(flatten)]
+    job: JobArgs,
+}
+
+#[derive(Debug, clap::Args)]
+struct JobArgs {
     /// Only objects with the keys in this file: one per line, or BUCKET,KEY as in a manifest of AWS; `-`
     /// reads standard input. The list of keys is stored next to the report
     #[arg(long, value_name = "FILE", requires = "report")]
@@ -112,39 +125,13 @@ pub(super) struct BatchArgs {
     server: ServerArgs,
 }
 
-/// A bucket and a key prefix.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Place {
-    bucket: String,
-    prefix: String,
-}
-
-impl FromStr for Place {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Place, String> {
-        let text = text.strip_prefix("s3://").unwrap_or(text);
-        let (bucket, prefix) = text.split_once('/').unwrap_or((text, ""));
-        match bucket {
-            "" => Err("write BUCKET or BUCKET/PREFIX".to_owned()),
-            _ => Ok(Place { bucket: bucket.to_owned(), prefix: prefix.to_owned() }),
-        }
-    }
-}
-
-impl From<Place> for Objects {
-    fn from(Place { bucket, prefix }: Place) -> Objects {
-        Objects { bucket, prefix }
-    }
-}
-
 pub(super) fn run(command: BatchCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     let mut rewind = None;
     let (action, args) = match command {
         BatchCommand::Delete(DeleteArgs { all_versions, consent, batch }) => {
             let Place { bucket, prefix } = &batch.objects;
-            let is_everything = prefix.is_empty() && batch.keys.is_none() && batch.keys_in.is_none();
-            if !batch.dry_run && (all_versions || is_everything) {
+            let is_everything = prefix.is_empty() && batch.job.keys.is_none() && batch.job.keys_in.is_none();
+            if !batch.job.dry_run && (all_versions || is_everything) {
                 let what = if all_versions { "All versions of the objects" } else { "All objects" };
                 let below = if is_everything { "" } else { " that you have named" };
                 consent.ask(&format!("{what}{below} are deleted from {bucket}."))?;
@@ -155,7 +142,9 @@ pub(super) fn run(command: BatchCommand, out: &mut Output<'_>) -> Result<Exit, C
         BatchCommand::Move(CopyArgs { to, batch }) => (BatchAction::Move { to: to.into() }, batch),
         BatchCommand::Restore(args) => {
             rewind = Some(args.rewind).filter(RewindArgs::is_rewind);
-            (BatchAction::Restore {}, args.batch)
+            let keys = args.prefix.select(&args.objects)?;
+            let objects = Place { prefix: keys.prefix().to_owned(), ..args.objects };
+            (BatchAction::Restore { is_path: keys.is_path() }, BatchArgs { objects, job: args.job })
         }
         BatchCommand::Replicate(batch) => (BatchAction::Replicate {}, batch),
         BatchCommand::Tag(TagArgs { tags, remove_all, batch }) => {
@@ -163,7 +152,8 @@ pub(super) fn run(command: BatchCommand, out: &mut Output<'_>) -> Result<Exit, C
             (BatchAction::Tag { tags }, batch)
         }
     };
-    let BatchArgs { objects, keys, keys_format, keys_in, report, dry_run, parallel, detach, server } = args;
+    let BatchArgs { objects, job } = args;
+    let JobArgs { keys, keys_format, keys_in, report, dry_run, parallel, detach, server } = job;
     let client = server.connect()?;
     let keys = match (keys, &report) {
         (Some(file), Some(report)) => {
@@ -189,11 +179,40 @@ pub(super) fn run(command: BatchCommand, out: &mut Output<'_>) -> Result<Exit, C
     let status = follow(&client, status, &is_interrupted)?;
     let job = &status.job;
     tell_problems(job);
+    if job.state == BatchState::Done && job.tried() == 0 {
+        tell_nothing_found(&job.task.objects.bucket, &job.task.selection());
+    }
     out.show(&status, |out| {
+        write_plan(out, &status)?;
         rewind_text::describe_changes(&status).iter().try_for_each(|line| writeln!(out, "{line}"))?;
         writeln!(out, "{}", summary(&status))
     })?;
     Ok(if job.state == BatchState::Done && job.failed == 0 { Exit::Ok } else { Exit::Error })
+}
+
+fn tell_nothing_found(bucket: &str, keys: &KeySelection) {
+    if let Some(advice) = selection::advice_for_more(keys) {
+        tell(format_args!(
+            "bucketsctl: nothing to restore in {}; {advice}",
+            selection::describe(bucket, keys)
+        ));
+    }
+}
+
+/// Names the keys that the dry run of a restore has found. Writes nothing for other jobs.
+fn write_plan(out: &mut dyn Write, status: &BatchJobStatus) -> io::Result<()> {
+    if status.planned.is_empty() {
+        return Ok(());
+    }
+    let bucket = &status.job.task.objects.bucket;
+    for planned in &status.planned {
+        selection::write_planned(out, planned.change, &format!("{bucket}/{}", planned.key))?;
+    }
+    let all = rewind_text::differing_objects(status).unwrap_or(status.job.done);
+    match all.saturating_sub(status.planned.len() as u64) {
+        0 => Ok(()),
+        more => writeln!(out, "and {more} more; --report lists all of them"),
+    }
 }
 
 fn read_keys(
@@ -241,7 +260,7 @@ fn summary(status: &BatchJobStatus) -> String {
         BatchAction::Delete { .. } => "deleted",
         BatchAction::Copy { .. } => "copied",
         BatchAction::Move { .. } => "moved",
-        BatchAction::Restore {} => "restored",
+        BatchAction::Restore { .. } => "restored",
         BatchAction::Replicate {} => "replicated",
         BatchAction::Tag { .. } => "tagged",
         BatchAction::Migrate {} => "migrated",

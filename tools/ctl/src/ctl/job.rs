@@ -197,7 +197,7 @@ fn task_of(status: &BatchJobStatus) -> String {
         BatchAction::Delete { all_versions: true } => format!("delete all versions of {objects}"),
         BatchAction::Copy { to } => format!("copy {objects} to {to}"),
         BatchAction::Move { to } => format!("move {objects} to {to}"),
-        BatchAction::Restore {} => match rewind_text::time_of(status) {
+        BatchAction::Restore { .. } => match rewind_text::time_of(status) {
             Some(time) => format!("restore {objects} to {time}"),
             None => format!("restore {objects}"),
         },
@@ -522,7 +522,7 @@ each node is limited to 10 MiB/s for moves and repairs, and to as much for scrub
     fn objects_that_do_not_exist_count_apart() {
         let mut job = BatchJob { missing: 4, ..batch_job() };
         assert_eq!(not_done(&job), ", 4 not found, 10 failed");
-        job.task.action = BatchAction::Restore {};
+        job.task.action = BatchAction::Restore { is_path: false };
         assert_eq!(not_done(&job), ", 4 not found, 4 skipped, 6 failed");
     }
 }

@@ -52,6 +52,7 @@ mod rewind_text;
 mod salvage;
 mod scrub;
 mod secret;
+mod selection;
 mod set;
 pub mod set_up;
 mod site;

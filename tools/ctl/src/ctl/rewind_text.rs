@@ -40,6 +40,14 @@ pub(super) fn changed_objects(status: &BatchJobStatus) -> Option<u64> {
     Some(changes.replaced + changes.undeleted + changes.deleted + hidden)
 }
 
+/// Returns the number of objects that a rewind has changed or kept although they differ from their former
+/// state, or `None` if the job is not a rewind.
+pub(super) fn differing_objects(status: &BatchJobStatus) -> Option<u64> {
+    let changes = status.changes?;
+    let skipped = changes.later + if status.rewind?.allow_wider_access { 0 } else { changes.wider_access };
+    Some(changes.replaced + changes.undeleted + changes.deleted + changes.added + skipped)
+}
+
 /// Returns the time to which a job goes back, in UTC, or `None` if the job is not a rewind.
 pub(super) fn time_of(status: &BatchJobStatus) -> Option<String> {
     let time = Timestamp::from_millisecond(status.rewind?.at_unix_ms.try_into().ok()?).ok()?;

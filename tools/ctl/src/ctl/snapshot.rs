@@ -3,11 +3,12 @@
 use super::identity::date;
 use super::progress::show_progress;
 use super::removal_notice::say;
+use super::selection::{self, Place, PrefixArg};
 use super::table::Table;
 use super::{Confirmation, Consent, CtlError, Output, ServerArgs, bucket_name};
 use buckets_admin_api::{
-    ChangedKey, KeyChange, REMOVE_OLDER_PARAMETER, SNAPSHOTS_PATH, SnapshotChanges, SnapshotInfo,
-    SnapshotKind, SnapshotRange, SnapshotRequest, SnapshotSchedule,
+    ChangedKey, KeyChange, KeySelection, PlannedChange, REMOVE_OLDER_PARAMETER, SNAPSHOTS_PATH,
+    SnapshotChanges, SnapshotInfo, SnapshotKind, SnapshotRange, SnapshotRequest, SnapshotSchedule,
 };
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_tools_node::text::age::duration;
@@ -45,6 +46,9 @@ pub(super) enum SnapshotCommand {
         /// Delete nothing: only restore the objects that were changed or deleted
         #[arg(long)]
         keep_added: bool,
+        /// Change nothing, only name and count what would be done
+        #[arg(long)]
+        dry_run: bool,
         #[command(flatten)]
         consent: Consent,
     },
@@ -69,11 +73,29 @@ pub(super) struct SnapshotArgs {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RangeArgs {
+    /// The objects: all in a bucket, or one key and the folder with that name
+    #[arg(value_name = "BUCKET[/PATH]")]
+    objects: Place,
+    /// The name or the version of the snapshot
+    snapshot: String,
     #[command(flatten)]
-    snapshot: SnapshotArgs,
-    /// Only keys that begin with this
-    #[arg(long, default_value = "", hide_default_value = true)]
-    prefix: String,
+    prefix: PrefixArg,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+impl RangeArgs {
+    /// Returns the selected keys, and the request for their first page.
+    fn first_page(&self) -> Result<(KeySelection, SnapshotRange), CtlError> {
+        let keys = self.prefix.select(&self.objects)?;
+        let range = SnapshotRange {
+            snapshot: self.snapshot.clone(),
+            prefix: keys.prefix().to_owned(),
+            is_path: keys.is_path(),
+            ..SnapshotRange::default()
+        };
+        Ok((keys, range))
+    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -146,7 +168,9 @@ pub(super) fn run(command: SnapshotCommand, out: &mut Output<'_>) -> Result<Exit
         }
         SnapshotCommand::Schedule(args) => schedule(args, out),
         SnapshotCommand::Diff(range) => diff(range, out),
-        SnapshotCommand::Restore { range, keep_added, consent } => restore(range, keep_added, &consent, out),
+        SnapshotCommand::Restore { range, keep_added, dry_run, consent } => {
+            restore(range, keep_added, dry_run, &consent, out)
+        }
     }
 }
 
@@ -270,24 +294,28 @@ fn for_each_page(
     }
 }
 
-fn diff(RangeArgs { snapshot, prefix }: RangeArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
-    let SnapshotArgs { bucket: BucketArgs { bucket, server }, snapshot } = snapshot;
-    let range = SnapshotRange { snapshot, prefix, ..SnapshotRange::default() };
-    for_each_page(&server.connect()?, (&bucket, range), SnapshotRequest::Compare, |page| {
-        for changed in page.changes {
-            let sign = match changed.change {
-                KeyChange::Added => '+',
-                KeyChange::Changed => '~',
-                KeyChange::Deleted => '-',
-            };
-            if out.is_json {
-                super::watch::line(out, &changed)?
-            } else {
-                writeln!(out, "{sign} {}", changed.key)?
+fn diff(args: RangeArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let (_, range) = args.first_page()?;
+    for_each_page(
+        &args.server.connect()?,
+        (&args.objects.bucket, range),
+        SnapshotRequest::Compare,
+        |page| {
+            for changed in page.changes {
+                let sign = match changed.change {
+                    KeyChange::Added => '+',
+                    KeyChange::Changed => '~',
+                    KeyChange::Deleted => '-',
+                };
+                if out.is_json {
+                    super::watch::line(out, &changed)?
+                } else {
+                    writeln!(out, "{sign} {}", changed.key)?
+                }
             }
-        }
-        Ok(())
-    })?;
+            Ok(())
+        },
+    )?;
     Ok(Exit::Ok)
 }
 
@@ -295,6 +323,10 @@ fn diff(RangeArgs { snapshot, prefix }: RangeArgs, out: &mut Output<'_>) -> Resu
 struct Restored {
     restored: u64,
     deleted: u64,
+    /// The number of objects that were already as in the snapshot.
+    unchanged: u64,
+    /// The number of added objects that `--keep-added` has left.
+    kept: u64,
     /// The first `FAILURES_SHOWN_MAX` keys that could not be restored.
     failures: Vec<ChangedKey>,
     failed: u64,
@@ -302,35 +334,65 @@ struct Restored {
 
 const FAILURES_SHOWN_MAX: usize = 100;
 
-fn restore(
-    range: RangeArgs,
-    keep_added: bool,
-    consent: &Consent,
-    out: &mut Output<'_>,
-) -> Result<Exit, CtlError> {
-    let RangeArgs { snapshot: SnapshotArgs { bucket: BucketArgs { bucket, server }, snapshot }, prefix } =
-        range;
-    let client = server.connect()?;
-    let deleted = if keep_added { "" } else { ", and those that were added are deleted" };
-    consent.ask(&format!(
-        "Objects in {bucket}/{prefix} that have changed since snapshot {snapshot} are replaced{deleted}."
-    ))?;
-    let mut sum = Restored::default();
-    let range = SnapshotRange { snapshot, prefix, after: None, keep_added };
-    let ended = for_each_page(&client, (&bucket, range), SnapshotRequest::Restore, |page| {
+impl Restored {
+    fn add(&mut self, page: SnapshotChanges) {
+        self.unchanged += page.unchanged;
+        self.kept += page.kept.len() as u64;
         for changed in page.changes {
             match (&changed.error, changed.change) {
                 (Some(_), _) => {
-                    sum.failed += 1;
-                    sum.failures.extend((sum.failures.len() < FAILURES_SHOWN_MAX).then_some(changed));
+                    self.failed += 1;
+                    self.failures.extend((self.failures.len() < FAILURES_SHOWN_MAX).then_some(changed));
                 }
-                (None, KeyChange::Added) => sum.deleted += 1,
-                (None, _) => sum.restored += 1,
+                (None, KeyChange::Added) => self.deleted += 1,
+                (None, _) => self.restored += 1,
             }
         }
-        let at = page.next.unwrap_or_default();
+    }
+}
+
+/// Names the keys of one page of a dry run.
+fn write_plan(out: &mut dyn Write, bucket: &str, page: &SnapshotChanges) -> std::io::Result<()> {
+    let changes = page.changes.iter().filter(|changed| changed.error.is_none()).map(|changed| {
+        let change = match changed.change {
+            KeyChange::Added => PlannedChange::Delete,
+            KeyChange::Changed => PlannedChange::Replace,
+            KeyChange::Deleted => PlannedChange::Restore,
+        };
+        (change, &changed.key)
+    });
+    let mut planned = changes.chain(page.kept.iter().map(|key| (PlannedChange::Keep, key)));
+    planned.try_for_each(|(change, key)| selection::write_planned(out, change, &format!("{bucket}/{key}")))
+}
+
+fn restore(
+    args: RangeArgs,
+    keep_added: bool,
+    dry_run: bool,
+    consent: &Consent,
+    out: &mut Output<'_>,
+) -> Result<Exit, CtlError> {
+    let (keys, range) = args.first_page()?;
+    let RangeArgs { objects: Place { bucket, .. }, snapshot, server, .. } = args;
+    let selected = selection::describe(&bucket, &keys);
+    let client = server.connect()?;
+    if !dry_run {
+        let deleted = if keep_added { "" } else { ", and those that were added are deleted" };
+        consent.ask(&format!(
+            "Objects in {selected} that have changed since snapshot {snapshot} are replaced{deleted}."
+        ))?;
+    }
+    let would = if dry_run { "would be " } else { "" };
+    let mut sum = Restored::default();
+    let range = SnapshotRange { keep_added, dry_run, ..range };
+    let ended = for_each_page(&client, (&bucket, range), SnapshotRequest::Restore, |page| {
+        if dry_run && !out.is_json {
+            write_plan(out, &bucket, &page)?;
+        }
+        let at = page.next.clone().unwrap_or_default();
+        sum.add(page);
         show_progress(&format!(
-            "{} restored, {} deleted; at {}",
+            "{} {would}restored, {} {would}deleted; at {}",
             sum.restored,
             sum.deleted,
             at.escape_debug()
@@ -339,20 +401,31 @@ fn restore(
     });
     show_progress("");
     ended.map_err(|error| match sum.restored + sum.deleted {
-        0 => error,
-        done => CtlError::Other(format!(
+        done if done > 0 && !dry_run => CtlError::Other(format!(
             "{error}; {done} keys were restored before the error; run the same command again to restore the rest"
         )),
+        _ => error,
     })?;
+    let Restored { restored, deleted, unchanged, kept, failed, .. } = sum;
+    if restored + deleted + unchanged + kept + failed == 0
+        && let Some(advice) = selection::advice_for_more(&keys)
+    {
+        return Err(CtlError::Other(format!("neither the snapshot nor the bucket has {selected}; {advice}")));
+    }
     out.show(&sum, |out| {
         for ChangedKey { key, error, .. } in &sum.failures {
             writeln!(out, "{}: {}", key.escape_debug(), error.as_deref().unwrap_or_default())?;
         }
-        writeln!(out, "{bucket}: {} objects restored, {} deleted", sum.restored, sum.deleted)
+        let kept = if keep_added { format!(", {kept} added since and kept") } else { String::new() };
+        writeln!(
+            out,
+            "{bucket}: {restored} objects {would}restored, {deleted} {would}deleted, {unchanged} already as in the snapshot{kept}"
+        )
     })?;
-    match sum.failed {
+    match failed {
         0 => Ok(Exit::Ok),
-        failed => Err(CtlError::Other(format!(
+        _ if dry_run => Err(CtlError::Other(format!("{failed} keys cannot be restored"))),
+        _ => Err(CtlError::Other(format!(
             "{failed} keys could not be restored; the same command tries them again"
         ))),
     }

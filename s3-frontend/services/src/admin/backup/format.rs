@@ -6,6 +6,7 @@
 use crate::admin::minio::encryption::{Algorithm, BodyKey, TextNonce, decrypt_minio_answer};
 use crate::setting_list::Short;
 use crate::sites::bucket_settings::short_field;
+use buckets_admin_api::backup::RestoreOptions;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::replication::ReplicationRules;
 use ring::digest::{SHA256, digest};
@@ -74,11 +75,6 @@ impl Bucket {
     pub fn encrypts(&self) -> bool {
         self.settings.contains_key(short_field(Short::Encryption))
     }
-
-    /// Whether versioning is enabled or suspended.
-    pub fn has_versions(&self) -> bool {
-        self.settings.contains_key(short_field(Short::Versioning))
-    }
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -135,6 +131,8 @@ pub struct BucketRequest {
     /// Set in the final request, to the id of the bucket that the first request created. It signals that the
     /// objects are restored, so the settings that were held back are applied.
     pub finishes: Option<String>,
+    #[serde(default, skip_serializing_if = "RestoreOptions::is_default")]
+    pub options: RestoreOptions,
 }
 
 #[derive(Serialize, Deserialize)]

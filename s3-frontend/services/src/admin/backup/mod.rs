@@ -10,6 +10,8 @@
 //!   restored deployment deletes only bodies that it has written itself.
 
 mod buckets;
+mod comparison;
+mod destination;
 mod external_services;
 #[doc(hidden)]
 pub mod format;

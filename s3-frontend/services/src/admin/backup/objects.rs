@@ -3,7 +3,7 @@
 //! What must hold: a request for objects or for a catalog accesses only the bucket whose id it specifies,
 //! because another account may have taken the bucket's name since the buckets were listed.
 
-use super::{authorize, last_backup, later_keys, one_bucket};
+use super::{authorize, comparison, last_backup, later_keys, one_bucket};
 use crate::admin::AdminResult;
 use crate::sites::bucket_settings::access_hashes;
 use crate::warehouse;
@@ -12,11 +12,12 @@ use base64::engine::general_purpose::STANDARD;
 use buckets_admin_api::backup::{self as api, BackupBucket, BucketPage, RestoredVersion};
 use buckets_engine::api::{BodyBlock, BucketInfo, ObjectError, VersionId};
 use buckets_engine::object::catalogs::CatalogRead;
-use buckets_engine::object::sites::SiteVersion;
+use buckets_engine::object::sites::{NewWrite, SiteVersion};
 use buckets_s3_core::protocol::http::head::Method;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::op::bucket_replication::add_targets_of;
 use buckets_s3_core::server::request_body::RequestBody;
 use buckets_s3_core::server::response::{Response, ResponseBody};
 use ring::digest::{SHA256, digest};
@@ -162,16 +163,48 @@ async fn restore(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Res
     let key = key(call)?;
     let part = parameter(call, api::PART, Some)?;
     let version = read_description(call, body).await?.for_restore(&bucket, key);
+    let is_copy = call.query(api::AS_COPY).is_some();
     call.note_details(|| {
         json!({ "restoreVersion": { "bucket": bucket.name, "key": key, "versionId": version.id().to_string() } })
     });
     let access = call.access.buckets.get(&bucket.name).await?;
     let restorer = call.store.restorer(&bucket, access.compression.as_deref(), key);
     let mut answer = RestoredVersion::default();
-    if matches!(part, api::NO_BODY | api::WHOLE) {
+    if call.query(api::NEW_WRITE).is_some() {
+        let write = parameter(call, api::NEW_WRITE, NewWrite::parse)?;
+        let mut headers = comparison::new_headers(&version, is_copy);
+        add_targets_of(call, &bucket, key, &mut headers).await;
+        let version = version.for_new_write(&write, headers);
+        let written = match part {
+            api::NO_BODY => restorer.write_described(&write, &version).await,
+            api::WHOLE => Box::pin(restorer.write_whole(&write, &version, body)).await.map(|()| Vec::new()),
+            number => {
+                let number = number.parse().map_err(|_| invalid(api::PART))?;
+                Box::pin(restorer.part(number, &version, body)).await.map(|()| Vec::new())
+            }
+        };
+        return with_result(answer, written);
+    }
+    if is_copy && part != api::COMPARE {
+        return Err(invalid(api::NEW_WRITE).into());
+    }
+    if matches!(part, api::NO_BODY | api::WHOLE | api::COMPARE) {
+        let state;
+        (answer, state) = Box::pin(comparison::compare(restorer, &access, &version, is_copy)).await?;
         // Check the stored parts for damage before the version is restored. Afterwards, the check would also
         // read back the data that this request has just written.
-        answer.damaged = Box::pin(restorer.damaged_parts(&version)).await?;
+        if answer.was_present && !is_copy {
+            answer.damaged = Box::pin(restorer.damaged_parts(&version)).await?;
+        }
+        if part == api::COMPARE {
+            call.notes.only_reads.set(Some(true));
+            if let Some(current) = state.current().filter(|_| answer.differs) {
+                let headers = comparison::new_headers(&version, is_copy);
+                answer.is_wider = comparison::allows_more(call, &access, &headers, &current).await;
+            }
+            answer.new_write = restorer.new_write(&state).to_string();
+            return Ok(answer);
+        }
     }
     let stored = match part {
         api::NO_BODY => restorer.described(&version).await,
@@ -192,9 +225,24 @@ async fn restore(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Res
             Box::pin(restorer.part(number, &version, body)).await.map(|()| Vec::new())
         }
     };
-    match stored {
-        Err(ObjectError::Conflict(_)) => answer.is_displaced = true,
-        stored => answer.lacking = stored?,
+    with_result(answer, stored)
+}
+
+/// Completes `answer`, which a comparison has filled before the write, with the result of the write.
+fn with_result(
+    mut answer: RestoredVersion,
+    written: Result<Vec<u16>, ObjectError>,
+) -> AdminResult<RestoredVersion> {
+    match written {
+        Err(ObjectError::Conflict(_)) => {
+            // If the comparison has not foreseen the conflict, a client has changed the key since.
+            answer.differs |= !answer.is_displaced;
+            answer.is_displaced = true;
+        }
+        written => {
+            answer.lacking = written?;
+            answer.is_displaced = false;
+        }
     }
     Ok(answer)
 }

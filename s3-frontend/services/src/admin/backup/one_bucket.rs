@@ -5,7 +5,7 @@
 
 use super::buckets::name_of;
 use super::format::{BucketRequest, PreparedBucket};
-use super::{buckets, read_encrypted, restore};
+use super::{buckets, destination, read_encrypted, restore};
 use crate::admin::AdminResult;
 use crate::sites::bucket_settings::{access_hashes, field_of};
 use buckets_engine::api::{BucketDocument, ObjectError};
@@ -15,13 +15,20 @@ use serde_json::json;
 use std::collections::BTreeSet;
 
 pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<PreparedBucket> {
-    let BucketRequest { source, bucket: wanted, force, finishes } = read_encrypted(call, body).await?;
+    let BucketRequest { source, bucket: wanted, force, finishes, options } =
+        read_encrypted(call, body).await?;
     call.note_details(
-        || json!({ "restoreBucket": { "source": source, "name": wanted.name, "force": force } }),
+        || json!({ "restoreBucket": { "source": source, "name": wanted.name, "force": force, "options": options } }),
     );
     restore::check_deployment(call, &source)?;
     if wanted.gateway.is_some() {
         return Err(ObjectError::Conflict("the objects of a gateway bucket are in its store".into()).into());
+    }
+    if options.replaces || options.to.is_some() {
+        call.store.check_restore_as_new()?;
+    }
+    if let Some(to) = &options.to {
+        return destination::check(call, &wanted, &to.bucket, force).await;
     }
     let has_lifecycle = wanted.settings.contains_key(&field_of(BucketDocument::Lifecycle));
     let present = call.store.buckets().await?.into_iter().find(|bucket| bucket.name == wanted.name);
@@ -29,8 +36,12 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         if finishes.is_some() {
             return Err(ObjectError::NoSuchBucket.into());
         }
-        buckets::prepare(call, &wanted).await?;
-        let id = call.store.bucket(&wanted.name).await?.id.to_string();
+        let id = if options.dry_run {
+            String::new()
+        } else {
+            buckets::prepare(call, &wanted).await?;
+            call.store.bucket(&wanted.name).await?.id.to_string()
+        };
         return Ok(PreparedBucket { id, is_new: true, differing: Vec::new(), has_lifecycle });
     };
     let id = present.id.to_string();

@@ -18,7 +18,7 @@ use std::ops::Range;
 
 /// Whether the restored version gets the header `name` from the former version. Headers that describe one
 /// particular write, such as its replication status, are left out.
-pub(super) fn is_restored(name: &str) -> bool {
+pub(crate) fn is_restored(name: &str) -> bool {
     is_ever_copied(name) || [ACL, REDIRECT_LOCATION, STORAGE_CLASS].contains(&name)
 }
 

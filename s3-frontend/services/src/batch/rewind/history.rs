@@ -62,7 +62,7 @@ impl Job<'_> {
             max_keys: FOUND_MAX,
             ..self.listing_of_versions(&self.task().objects.prefix)
         };
-        let page = self.list_page(&request).await?;
+        let page = self.list_selected(&request).await?;
         let mut items: Vec<Item> = Vec::new();
         for version in page.entries.into_iter().filter_map(object) {
             match items.last_mut() {

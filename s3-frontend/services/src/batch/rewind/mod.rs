@@ -10,14 +10,14 @@
 //!   also holds after a lifecycle rule has removed the former version, because the restored version has a mark.
 //! - Unless the job's settings allow it, no write widens access or makes a lifecycle rule remove a version.
 
-mod comparison;
+pub(crate) mod comparison;
 mod history;
 
 use super::job::Job;
 use super::object_action::look;
 use super::objects::Item;
 use crate::restored_settings::check_restored_settings;
-use buckets_admin_api::{Rewind, RewindChanges};
+use buckets_admin_api::{PlannedChange, Rewind, RewindChanges};
 use buckets_engine::api::{
     BucketInfo, ChecksumRequest, Created, Deletion, ETagDigest, ETagKind, ObjectError, ObjectInfo,
     ObjectLock, PutRequest, STORAGE_CLASS, UploadSettings, Versioning, WriteCondition,
@@ -82,6 +82,19 @@ pub(super) fn change_name(changes: &RewindChanges, settings: Rewind) -> Option<&
         (later, "later"),
     ];
     counts.into_iter().find(|(count, _)| *count > 0).map(|(_, name)| name)
+}
+
+/// Returns what a dry run says about one key, or `None` if the key needs no change.
+pub(super) fn planned_change(changes: &RewindChanges, settings: Rewind) -> Option<PlannedChange> {
+    let RewindChanges { replaced, undeleted, deleted, added, later, wider_access, .. } = *changes;
+    let counts = [
+        (replaced, PlannedChange::Replace),
+        (undeleted, PlannedChange::Restore),
+        (deleted, PlannedChange::Delete),
+        (added, if settings.hide_added { PlannedChange::Delete } else { PlannedChange::Keep }),
+        (later + wider_access, PlannedChange::Keep),
+    ];
+    counts.into_iter().find(|(count, _)| *count > 0).map(|(_, change)| change)
 }
 
 /// Rewinds the keys of one step of a job.

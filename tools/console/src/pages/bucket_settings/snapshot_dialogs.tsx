@@ -150,7 +150,7 @@ export function RestoreSnapshot({ bucket, snapshot, onClose }: DialogProps) {
         another snapshot first.
       </Text>
       <TextInput
-        label="Only keys that begin with"
+        label="Only this key or folder"
         value={prefix}
         onChange={event => setPrefix(event.currentTarget.value)}
       />

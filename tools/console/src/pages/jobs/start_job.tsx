@@ -38,7 +38,7 @@ export function StartJob({ onClose }: { onClose: () => void }) {
     copy: { copy: { to } },
     move: { move: { to } },
     delete: { delete: { allVersions } },
-    restore: { restore: {} },
+    restore: { restore: { isPath: true } },
     tag: { tag: { tags: Object.fromEntries(tags) } },
   };
   return (
@@ -53,7 +53,7 @@ export function StartJob({ onClose }: { onClose: () => void }) {
     >
       <ObjectsFields
         bucketLabel="Objects in the bucket"
-        prefixLabel="whose names begin with"
+        prefixLabel={kind === "restore" ? "with the name, or in the folder" : "whose names begin with"}
         objects={objects}
         onChange={setObjects}
       />

@@ -59,7 +59,7 @@ enum BackupCommand {
     Repair(TargetArgs),
     /// Fill a new deployment from a generation, or restore one bucket or prefix
     ///
-    /// It removes and replaces no object, and can be repeated. The exit code is 3 if keys have other content now, and 4 if the generation lacks
+    /// It removes no object, replaces none without --replace, and can be repeated. The exit code is 3 if objects differ from the backup and were left, and 4 if the generation lacks
     /// objects.
     Restore(Box<GenerationArgs>),
 }

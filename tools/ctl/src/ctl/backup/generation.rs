@@ -7,19 +7,25 @@
 //!   repeated, unless `--accept-loss` is given.
 
 use super::target::{TargetArgs, tell};
-use super::{Run, later_keys, other, post_encrypted, refuse_encrypted, tell_left_out, without_buckets};
+use super::{
+    Run, counts, later_keys, other, post_encrypted, refuse_encrypted, tell_left_out, without_buckets,
+};
 use crate::ctl::identity::date;
+use crate::ctl::selection::{self, Place, PrefixArg};
 use crate::ctl::{CtlError, Output, ServerArgs};
-use buckets_admin_api::backup::{BUCKET_PATH, LaterKey};
+use buckets_admin_api::backup::{BUCKET_PATH, LaterKey, RestoreOptions};
+use buckets_admin_api::{KeySelection, Objects, PlannedChange};
 use buckets_backup::{Access, Generation, Restore, Restored, Selection};
 use buckets_client::AdminClient;
 use buckets_s3::backup_format::{Backup, Bucket, BucketRequest, PreparedBucket, Source, Stage, Step};
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
 use serde::Serialize;
-use std::collections::BTreeSet;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("prefix", |prefix| prefix.requires("only")))]
 pub(super) struct GenerationArgs {
     #[command(flatten)]
     target: TargetArgs,
@@ -27,9 +33,23 @@ pub(super) struct GenerationArgs {
     /// generation]
     #[arg(long, value_name = "ID")]
     generation: Option<String>,
-    /// Restore only this bucket or prefix, into a deployment that is in use; a bucket that exists keeps its settings; can be repeated
-    #[arg(long, value_name = "BUCKET[/PREFIX]")]
-    only: Vec<String>,
+    /// Restore only this bucket, or one key and the folder with that name, into a deployment that is in use; a bucket that exists keeps
+    /// its settings; can be repeated
+    #[arg(long, value_name = "BUCKET[/PATH]")]
+    only: Vec<Place>,
+    #[command(flatten)]
+    prefix: PrefixArg,
+    /// With --only: change nothing, only name and count what would be done
+    #[arg(long, requires = "only")]
+    dry_run: bool,
+    /// With --only: also bring back objects that were overwritten or deleted since the backup. In a bucket
+    /// without versioning, their present content is destroyed
+    #[arg(long, requires = "only")]
+    replace: bool,
+    /// With one --only: copy the backup's current objects to this existing bucket, under their own keys or
+    /// under this path. The copies get no ACL and no lock from the backup
+    #[arg(long, value_name = "BUCKET[/PATH]", requires = "only")]
+    to: Option<Place>,
     /// Leave out this bucket; can be repeated
     #[arg(long, value_name = "BUCKET", conflicts_with = "only")]
     skip: Vec<String>,
@@ -68,10 +88,27 @@ struct Report {
     absent_buckets: Vec<String>,
     /// The access keys that were enabled in the deployment but are not in the backup.
     later_keys: Vec<LaterKey>,
-    /// Whether versions were restored into an existing bucket, where delete markers or later versions may
-    /// hide them.
-    #[serde(skip)]
-    is_merged: bool,
+}
+
+/// The name of a bucket in the backup, and the keys to restore.
+type Chosen = (String, KeySelection);
+
+impl GenerationArgs {
+    /// Returns what `--only` selects, and how these objects are to be restored.
+    fn choice(&self) -> Result<(Vec<Chosen>, RestoreOptions), CtlError> {
+        let select = |place: &Place| Ok((place.bucket.clone(), self.prefix.select(place)?));
+        let only = self.only.iter().map(select).collect::<Result<Vec<Chosen>, CtlError>>()?;
+        if let Some(to) = &self.to {
+            let [(bucket, keys)] = &only[..] else {
+                return other("--to needs exactly one --only; run the command once for each");
+            };
+            if *bucket == to.bucket && keys.moved(keys.prefix(), &to.prefix) == keys.prefix() {
+                return other("--to names the place that the objects come from; leave out --to");
+            }
+        }
+        let to = self.to.clone().map(Objects::from);
+        Ok((only, RestoreOptions { dry_run: self.dry_run, replaces: self.replace, to }))
+    }
 }
 
 /// State shared by the restore of a whole deployment and the restore of single buckets or prefixes.
@@ -81,9 +118,20 @@ struct Restoring<'a> {
     force: bool,
     accept_loss: bool,
     disable_later_keys: bool,
+    options: &'a RestoreOptions,
+    /// Prints one line of a dry run.
+    show: &'a dyn Fn(PlannedChange, &str),
 }
 
 pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let (only, options) = &args.choice()?;
+    let plan = RefCell::new((!out.is_json).then_some(&mut *out));
+    let show = &|change: PlannedChange, name: &str| {
+        if let Some(out) = plan.borrow_mut().as_mut() {
+            // If the output is closed, writing the counts at the end reports that.
+            let _ = selection::write_planned(*out, change, name);
+        }
+    };
     let client = args.target.connect_to_deployment(args.server)?;
     let (generation, report) = args.target.with_backup(Access::Read, |repository| {
         let (all, unreadable) = repository.generations()?;
@@ -103,41 +151,30 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
             export = export.for_trial();
             tell("this is a trial: tiers, targets, gateway buckets, and the rules for lifecycle, replication and events are left out");
         }
-        check_encryption(&client, open, &export, &args.only)?;
-        let restoring = Restoring { open, client, force: args.force, accept_loss: args.accept_loss, disable_later_keys: args.disable_later_keys };
+        check_encryption(&client, open, &export, only)?;
+        let restoring = Restoring { open, client, options, show, force: args.force, accept_loss: args.accept_loss, disable_later_keys: args.disable_later_keys };
         let report =
-            if args.only.is_empty() { restoring.deployment(export)? } else { restoring.places(&export, &args.only)? };
+            if only.is_empty() { restoring.deployment(export)? } else { restoring.places(&export, only)? };
         Ok((generation.clone(), report))
     })?;
-    let Restored { versions, bytes, mended, displaced, missing, failed, .. } = report.objects;
+    let Restored { differing, displaced, missing, failed, .. } = report.objects;
     let mut result = serde_json::json!(report);
     result["generation"] = serde_json::json!(generation);
+    result["isDryRun"] = options.dry_run.into();
+    result["changed"] = (report.changed && !options.dry_run).into();
     out.show(&result, |out| {
         if !report.changed {
             let what = if report.later_keys.is_empty() { "nothing" } else { "nothing else" };
             return writeln!(out, "the deployment was restored from this generation before, so {what} has changed; --only BUCKET restores what a bucket lacks");
         }
-        let id = generation.short_id();
-let begun = date(generation.unix_ms);
-        writeln!(out, "restored from generation {id} of {begun}: versions: {versions}, size: {}", ByteSize(bytes))?;
-        if mended > 0 {
-            writeln!(out, "versions that were unreadable and have been repaired: {mended}")?;
-        }
-        if displaced > 0 {
-            writeln!(out, "not restored, because their keys have other content now: {displaced}; to get them, move that content away, delete its versions, and restore them with --only")?;
-        }
-        if missing + failed > 0 {
-            writeln!(out, "not restored, because the generation lacks them or they could not be stored: {}", missing + failed)?;
-        }
+        let name = format!("generation {} of {}", generation.short_id(), date(generation.unix_ms));
+        counts::write(out, &name, &report.objects, options)?;
         if !report.differing_settings.is_empty() {
             writeln!(out, "these settings of the bucket differ from the backup, and are left unchanged: {}", report.differing_settings.join(", "))?;
         }
-        if report.is_merged {
-            writeln!(out, "later versions and delete markers remain newer than the restored versions; `bucketsctl batch restore` undoes deletions")?;
-        }
         Ok(())
     })?;
-    Ok(match (missing + failed, displaced) {
+    Ok(match (missing + failed, differing + displaced) {
         (0, 0) if report.absent_buckets.is_empty() => Exit::Ok,
         (0, _) => Exit::Degraded,
         _ => Exit::AtRisk,
@@ -160,26 +197,25 @@ fn check_fit_for_trial(client: &AdminClient, export: &Backup) -> Result<(), CtlE
 }
 
 /// Fails if the restore would need encryption, and the deployment refuses to encrypt with its stored key.
-/// `only` contains the values of `--only`.
+/// `only` is what `--only` selects.
 fn check_encryption(
     client: &AdminClient,
     open: &Restore<'_>,
     export: &Backup,
-    only: &[String],
+    only: &[Chosen],
 ) -> Result<(), CtlError> {
     let Some(why) = client.refusal_of_stored_key() else { return Ok(()) };
-    let places: Vec<(&str, &str)> = match only {
-        [] => export.buckets.iter().map(|bucket| (bucket.name.as_str(), "")).collect(),
-        only => only.iter().map(|place| place.split_once('/').unwrap_or((place, ""))).collect(),
+    let places: Vec<Chosen> = match only {
+        [] => export.buckets.iter().map(|bucket| (bucket.name.clone(), KeySelection::default())).collect(),
+        only => only.to_vec(),
     };
     let is_named = |bucket: &Bucket| places.iter().any(|(name, _)| *name == bucket.name);
     let has_setting = match only {
         [] => export.encrypts(),
         _ => export.buckets.iter().any(|bucket| bucket.encrypts() && is_named(bucket)),
     };
-    let is_selected = |bucket: &str, key: &str| {
-        places.iter().any(|(name, prefix)| *name == bucket && key.starts_with(prefix))
-    };
+    let is_selected =
+        |bucket: &str, key: &str| places.iter().any(|(name, keys)| name == bucket && keys.contains(key));
     if has_setting || open.has_encrypted(is_selected)? {
         return refuse_encrypted(&why);
     }
@@ -239,42 +275,41 @@ impl Restoring<'_> {
         let later_keys = later_keys::review(&self.client, &export, self.disable_later_keys)?;
         // Have the server check each bucket again and return its id. Since the buckets were prepared, another
         // account may have created a bucket with the same name, which must not receive the restored objects.
-        let mut buckets = std::collections::BTreeMap::new();
+        let mut buckets = BTreeMap::new();
         for bucket in export.buckets.iter().filter(|bucket| bucket.gateway.is_none()) {
             let request = BucketRequest {
                 source: export.source.clone(),
                 bucket: bucket.clone(),
                 force: false,
                 finishes: None,
+                options: RestoreOptions::default(),
             };
             buckets.insert(bucket.name.clone(), self.send(&request)?.id);
         }
-        let objects = self.objects(&Selection { buckets, prefix: "" })?;
+        let objects = self.objects(buckets, &KeySelection::default())?;
         run(Stage::Finished).restore(&export)?;
         tell_of_replication(&export);
         Ok(Report { objects, changed: true, later_keys, ..Report::default() })
     }
 
-    /// Restores each `BUCKET[/PREFIX]` in `only`, one after the other. All bucket names are checked before
+    /// Restores each selection in `only`, one after the other. All bucket names are checked before
     /// anything is restored.
-    fn places(self, export: &Backup, only: &[String]) -> Result<Report, CtlError> {
+    fn places(self, export: &Backup, only: &[Chosen]) -> Result<Report, CtlError> {
         let mut places = Vec::new();
-        for place in only {
-            let (name, prefix) = place.split_once('/').unwrap_or((place, ""));
-            let Some(bucket) = export.buckets.iter().find(|bucket| bucket.name == name) else {
+        for (name, keys) in only {
+            let Some(bucket) = export.buckets.iter().find(|bucket| bucket.name == *name) else {
                 return other(format!("the generation has no bucket {name}"));
             };
             self.check_settled(name)?;
-            places.push((bucket, prefix));
+            places.push((bucket, keys));
         }
         let mut sum = Report { changed: true, ..Report::default() };
-        for (bucket, prefix) in places {
-            let report = self.one_place(&export.source, bucket, prefix)?;
-            if !prefix.is_empty() && report.objects == Restored::default() {
-                let why = format!(
-                    "the generation has no key that begins with {prefix} in the bucket {}",
-                    bucket.name
-                );
+        for (bucket, keys) in places {
+            let report = self.one_place(&export.source, bucket, keys)?;
+            if !keys.prefix().is_empty() && report.objects == Restored::default() {
+                let advice = selection::advice_for_more(keys).map(|advice| format!("; {advice}"));
+                let selected = selection::describe(&bucket.name, keys);
+                let why = format!("the generation has no object in {selected}{}", advice.unwrap_or_default());
                 if only.len() == 1 {
                     return other(why);
                 }
@@ -282,7 +317,6 @@ impl Restoring<'_> {
                 sum.objects.missing += 1;
             }
             sum.objects += report.objects;
-            sum.is_merged |= report.is_merged;
             for setting in report.differing_settings {
                 let setting = if only.len() > 1 { format!("{setting} ({})", bucket.name) } else { setting };
                 if !sum.differing_settings.contains(&setting) {
@@ -293,7 +327,7 @@ impl Restoring<'_> {
         Ok(sum)
     }
 
-    fn one_place(&self, source: &Source, bucket: &Bucket, prefix: &str) -> Result<Report, CtlError> {
+    fn one_place(&self, source: &Source, bucket: &Bucket, keys: &KeySelection) -> Result<Report, CtlError> {
         let name = bucket.name.as_str();
         let export = Backup { source: source.clone(), buckets: vec![bucket.clone()], ..Backup::default() };
         let mut request = BucketRequest {
@@ -301,8 +335,13 @@ impl Restoring<'_> {
             bucket: bucket.clone(),
             force: self.force,
             finishes: None,
+            options: self.options.clone(),
         };
         let PreparedBucket { id, is_new, differing, has_lifecycle } = self.send(&request)?;
+        let RestoreOptions { dry_run, to, .. } = self.options;
+        if is_new && *dry_run {
+            tell(&format!("the bucket {name} would be created"));
+        }
         if is_new {
             tell_outside_stores(&export);
         }
@@ -312,16 +351,15 @@ impl Restoring<'_> {
                  and repeat the command"
             ));
         }
-        let objects = self.objects(&Selection { buckets: [(name.to_owned(), id.clone())].into(), prefix })?;
-        if is_new {
+        let objects = self.objects([(name.to_owned(), id.clone())].into(), keys)?;
+        if is_new && !dry_run {
             request.finishes = Some(id);
             self.send(&request)?;
         }
-        if objects != Restored::default() {
+        if objects.versions > 0 && to.is_none() {
             tell_of_replication(&export);
         }
-        let is_merged = !is_new && request.bucket.has_versions();
-        Ok(Report { objects, differing_settings: differing, is_merged, ..Report::default() })
+        Ok(Report { objects, differing_settings: differing, ..Report::default() })
     }
 
     /// Prints and returns the buckets of the backup that the deployment does not have. They are not restored:
@@ -358,13 +396,21 @@ impl Restoring<'_> {
         Ok(())
     }
 
-    fn objects(&self, selection: &Selection<'_>) -> Result<Restored, CtlError> {
-        let objects = self.open.objects(&self.client, selection, &tell)?;
-        if objects.failed > 0 && !self.accept_loss {
+    /// Restores the selected keys. `buckets` is [`Selection::buckets`].
+    fn objects(&self, buckets: BTreeMap<String, String>, keys: &KeySelection) -> Result<Restored, CtlError> {
+        let selection = Selection { buckets, keys, options: self.options, allows_wider_access: self.force };
+        let objects = self.open.objects(&self.client, &selection, &tell, self.show)?;
+        if objects.failed > 0 && !self.accept_loss && !self.options.dry_run {
             return other(format!(
                 "versions that could not be restored: {}, of {}; remove the cause and repeat the command, or add --accept-loss",
                 objects.failed,
-                objects.failed + objects.versions + objects.displaced + objects.missing
+                objects.failed
+                    + objects.versions
+                    + objects.present
+                    + objects.mended
+                    + objects.differing
+                    + objects.displaced
+                    + objects.missing
             ));
         }
         Ok(objects)

@@ -4,6 +4,7 @@
 //! What must hold: the passphrase stays on this machine, and no secret is shown or written unencrypted.
 
 mod command;
+mod counts;
 mod files;
 mod generation;
 mod later_keys;

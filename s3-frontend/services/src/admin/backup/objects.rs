@@ -198,7 +198,9 @@ async fn restore(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Res
         }
         if part == api::COMPARE {
             call.notes.only_reads.set(Some(true));
-            if let Some(current) = state.current().filter(|_| answer.differs) {
+            if answer.differs
+                && let Some(current) = state.current()
+            {
                 let headers = comparison::new_headers(&version, is_copy);
                 answer.is_wider = comparison::allows_more(call, &access, &headers, &current).await;
             }

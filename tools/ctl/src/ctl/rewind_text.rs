@@ -23,6 +23,7 @@ pub(super) fn describe_changes(status: &BatchJobStatus) -> Vec<String> {
         (changes.undeleted, format!("{}: deleted since then", verb("restored"))),
         (changes.deleted, format!("{}: they were deleted at that time", verb("hidden"))),
         (changes.added, format!("{added}: they have no version of that time")),
+        (changes.later, "kept: written or deleted after the end time".to_owned()),
         (changes.wider_access, wider),
         (changes.expiring_now, "old versions are due at once under a lifecycle rule".to_owned()),
         (changes.expiring_later, "old versions become due later under a lifecycle rule".to_owned()),
@@ -37,6 +38,14 @@ pub(super) fn changed_objects(status: &BatchJobStatus) -> Option<u64> {
     let changes = status.changes?;
     let hidden = if status.rewind?.hide_added { changes.added } else { 0 };
     Some(changes.replaced + changes.undeleted + changes.deleted + hidden)
+}
+
+/// Returns the number of objects that a rewind has changed or kept although they differ from their former
+/// state, or `None` if the job is not a rewind.
+pub(super) fn differing_objects(status: &BatchJobStatus) -> Option<u64> {
+    let changes = status.changes?;
+    let skipped = changes.later + if status.rewind?.allow_wider_access { 0 } else { changes.wider_access };
+    Some(changes.replaced + changes.undeleted + changes.deleted + changes.added + skipped)
 }
 
 /// Returns the time to which a job goes back, in UTC, or `None` if the job is not a rewind.

@@ -1,4 +1,4 @@
-"""PostgreSQL's `sslmode` means what it means in libpq, and targets from before that keep verifying certificates."""
+"""PostgreSQL's `sslmode` means what it means in libpq, its default verifies certificates, and targets from before that keep verifying certificates."""
 
 import pytest
 
@@ -37,8 +37,8 @@ def reached(node, store, names):
     ("certificate", "expected"),
     [
         ("none", {"disable", "allow", "prefer"}),
-        ("of an unknown CA", {"allow", "prefer", "default", "require"}),
-        ("for another host", {"allow", "prefer", "default", "require", "verify-ca"}),
+        ("of an unknown CA", {"allow", "prefer", "require"}),
+        ("for another host", {"allow", "prefer", "require", "verify-ca"}),
     ],
 )
 def test_each_mode_accepts_what_libpq_accepts(tmp_path, certificate, expected):

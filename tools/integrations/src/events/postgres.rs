@@ -64,8 +64,7 @@ fn transports(url: &Url) -> Result<&'static [Transport], String> {
         Some("disable") => &[Transport::Plain],
         Some("allow") => &[Transport::Plain, Transport::UnverifiedTls],
         Some("prefer") => &[Transport::UnverifiedTls, Transport::Plain],
-        // A missing `sslmode` means `require`, which is the default of MinIO's driver.
-        None | Some("require") if has_libpq_modes => &[Transport::UnverifiedTls],
+        Some("require") if has_libpq_modes => &[Transport::UnverifiedTls],
         Some("verify-ca") if has_libpq_modes => &[Transport::TlsWithTrustedCa],
         None | Some("require" | "verify-ca" | "verify-full") => &[Transport::VerifiedTls],
         Some(_) => {
@@ -121,7 +120,9 @@ impl Table {
                 "the server has no TLS; to connect without TLS, set sslmode=disable",
             ));
         }
-        stream::begin_tls(plain, &self.server, &connector).await
+        stream::begin_tls(plain, &self.server, &connector).await.map_err(|error| {
+            io::Error::new(error.kind(), format!("{error}; sslmode decides which certificates are accepted"))
+        })
     }
 
     async fn connect_with(&self, transport: Transport) -> Result<Connection, String> {

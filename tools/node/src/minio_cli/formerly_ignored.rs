@@ -75,6 +75,7 @@ fn carried_out_from(name: &str, value: &str) -> Option<DefaultsMark> {
     let needs_third = begins("IDENTITY_LDAP_SERVER_ADDR")
         || is_on && (begins("IDENTITY_LDAP_TLS_SKIP_VERIFY") || begins("IDENTITY_OPENID_CLAIM_USERINFO"))
         || begins("NOTIFY_POSTGRES_CONNECTION_STRING")
+            && has_any(&["sslmode"])
             && !has_any(&["sslmode=verify-full", "sslmode=disable"]);
     let needs_second = match name {
         "API_CORS_ALLOW_ORIGIN" | "BROWSER_REDIRECT_URL" => true,

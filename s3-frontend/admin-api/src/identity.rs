@@ -164,6 +164,12 @@ pub enum IdentityRequest {
         account: Option<String>,
         group: String,
     },
+    /// Removes a role with its inline policies, and so ends its sessions. Returns nothing.
+    RemoveRole {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        account: Option<String>,
+        name: String,
+    },
     /// Lists the policies of an account, including the built-in ones. Returns `Vec<PolicyInfo>`.
     ListPolicies {
         #[serde(skip_serializing_if = "Option::is_none")]

@@ -296,6 +296,9 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
         IdentityRequest::RemoveGroup { group, .. } => {
             change(call, |edit| edit.delete_group(account, &group)).await?;
         }
+        IdentityRequest::RemoveRole { name, .. } => {
+            change(call, |edit| edit.delete_role(account, &name)).await?;
+        }
         IdentityRequest::ListPolicies { .. } => {
             let all = policies(&records, account).into_iter().map(|(name, policy)| PolicyInfo {
                 name,
@@ -468,6 +471,7 @@ fn action_of(request: &IdentityRequest) -> Action {
         IdentityRequest::AttachPolicy { .. } => Action::AttachUserOrGroupPolicy,
         IdentityRequest::Export { .. } => Action::ExportIAM,
         IdentityRequest::Define { .. }
+        | IdentityRequest::RemoveRole { .. }
         | IdentityRequest::CompareSecret { .. }
         | IdentityRequest::CreateUser { .. } => Action::ImportIAM,
         IdentityRequest::Simulate { .. } => Action::GetPolicy,
@@ -493,6 +497,7 @@ fn account_of(request: &IdentityRequest) -> Option<&str> {
         | IdentityRequest::AddToGroup { account, .. }
         | IdentityRequest::RemoveFromGroup { account, .. }
         | IdentityRequest::RemoveGroup { account, .. }
+        | IdentityRequest::RemoveRole { account, .. }
         | IdentityRequest::ListPolicies { account }
         | IdentityRequest::PutPolicy { account, .. }
         | IdentityRequest::RemovePolicy { account, .. }

@@ -192,6 +192,11 @@ enum Command {
     /// Manage groups of users
     #[command(subcommand)]
     Group(identity::group::GroupCommand),
+    /// List, show and remove roles
+    ///
+    /// To create or change a role, use `bucketsctl apply` or an IAM client.
+    #[command(subcommand)]
+    Role(identity::role::RoleCommand),
     /// Manage the policies of users and groups
     #[command(subcommand)]
     Policy(identity::policy::PolicyCommand),
@@ -411,6 +416,7 @@ impl Cli {
             Command::User(command) => identity::user::run(command, out),
             Command::Key(command) => identity::key::run(command, out),
             Command::Group(command) => identity::group::run(command, out),
+            Command::Role(command) => identity::role::run(command, out),
             Command::Policy(command) => identity::policy::run(command, out),
             Command::Account(command) => identity::account::run(command, out),
             Command::Bucket(command) => identity::bucket::run(command, out),

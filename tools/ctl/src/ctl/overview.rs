@@ -24,6 +24,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
             "user",
             "key",
             "group",
+            "role",
             "policy",
             "account",
             "backup",

@@ -1,4 +1,4 @@
-//! The commands that manage accounts, users, groups, policies and access keys.
+//! The commands that manage accounts, users, groups, roles, policies and access keys.
 
 pub(super) mod account;
 pub(super) mod bucket;
@@ -7,6 +7,7 @@ pub(super) mod key;
 mod limit;
 pub(super) mod policy;
 mod quota;
+pub(super) mod role;
 mod secret_key;
 mod sso;
 pub(super) mod user;

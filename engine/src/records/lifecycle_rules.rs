@@ -129,12 +129,15 @@ pub struct NoncurrentExpiration {
 
 /// The properties of a version that lifecycle rules are evaluated against.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Subject<'a> {
-    pub(crate) key: &'a str,
-    pub(crate) size: u64,
-    /// The tags of the version, encoded as in [`api::TAGGING`].
-    pub(crate) tagging: Option<&'a str>,
-    pub(crate) modified_unix_ms: u64,
+pub struct Subject<'a> {
+    /// The key of the version.
+    pub key: &'a str,
+    /// The size of the body, in bytes.
+    pub size: u64,
+    /// The tags of the version, encoded as in [`crate::api::TAGGING`].
+    pub tagging: Option<&'a str>,
+    /// When the version was written.
+    pub modified_unix_ms: u64,
 }
 
 /// What a write did to a key.
@@ -287,6 +290,16 @@ impl Lifecycle {
             (newer >= newer_kept.unwrap_or(0)).then(|| calendar.after(replaced_unix_ms, days))
         };
         covering.filter_map(of_rule).min()
+    }
+
+    /// Returns when a version expires, with days of `day_ms` milliseconds. For a noncurrent version, `replaced`
+    /// contains the time at which it became noncurrent, and the number of newer noncurrent versions.
+    pub fn expiry(&self, version: &Subject<'_>, replaced: Option<(u64, u32)>, day_ms: u64) -> Option<u64> {
+        let calendar = Calendar::new(day_ms);
+        match replaced {
+            Some((unix_ms, newer)) => self.noncurrent_expires(version, unix_ms, newer, calendar),
+            None => self.expires(version, calendar).map(|(at, _)| at),
+        }
     }
 
     /// When an upload is aborted, and by which rule.

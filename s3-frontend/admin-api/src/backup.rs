@@ -30,6 +30,9 @@ pub const BUCKET_PATH: &str = "/buckets/admin/v1/backup/bucket";
 pub const CATALOG_PATH: &str = "/buckets/admin/v1/backup/catalog";
 /// POST: a [`LaterKeysRequest`], which is encrypted with the sender's secret key. The answer is [`LaterKeys`].
 pub const LATER_KEYS_PATH: &str = "/buckets/admin/v1/backup/later-keys";
+/// POST, with [`BUCKET`]: finds the lifecycle rules that would expire restored versions at once, or disables
+/// rules.
+pub const EXPIRY_PATH: &str = "/buckets/admin/v1/backup/expiry";
 /// POST: a [`LastBackup`].
 pub const LAST_PATH: &str = "/buckets/admin/v1/backup/last_backup";
 

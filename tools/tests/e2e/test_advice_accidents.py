@@ -332,6 +332,7 @@ def test_a_restore_goes_on_as_its_messages_say(backup, tmp_path):
 
         with new_server() as empty:
             shell = Shell(empty.start())
+            target += " --take-over"
             restore = f"bucketsctl backup restore {target}"
             # The restore of the objects fails, after users and buckets are there.
             pack = max(backup.target.glob("data/*/*"), key=lambda path: path.stat().st_size)

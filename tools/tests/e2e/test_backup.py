@@ -91,7 +91,7 @@ def test_keys_come_back_at_once_and_rules_at_the_end(source):
         assert UNFINISHED not in node.control("info").stdout
         with refused(403):
             node.client(*keys).list_buckets()
-        node.control(*restore, "--force", check=True)
+        node.control(*restore, "--force", "--revert", "user/shop", check=True)
         node.client(*keys).list_buckets()
 
 
@@ -106,7 +106,12 @@ def test_a_restore_gives_back_no_rights_in_silence(source, tmp_path):
         assert "it has made this backup" in error_of(node, *restore)
         with refused(403):
             node.client(*keys).list_buckets()
-        node.control(*restore, "--force", check=True)
+        kept = node.control(*restore, "--force")
+        assert kept.returncode == 3 and "--revert user/shop" in kept.stderr and "--revert bucket/photos" in kept.stderr, kept
+        with refused(403):
+            node.client(*keys).list_buckets()
+        node.control(*restore, "--force", "--revert", "user/shop", "--revert", "bucket/photos", check=True)
+        node.client(*keys).list_buckets()
         log = node.control("log").stdout
         assert "/shop" in log and "photos" in log, log
         node.control(*restore, "--finish", check=True)
@@ -133,8 +138,10 @@ def test_each_kind_of_secret_is_restored_as_its_owner_stores_it(tmp_path):
         versioned("photos", remote)
         old.control(*adding("other", remote.endpoint, "photos", (remote.access_key, remote.secret_key), tmp_path), check=True)
         old.control("event", "target", "add", "hook", "--url", url, check=True)
+        restore = back_up(old, tmp_path)
+        assert "--take-over" in error_of(new.start(), *restore) and new.client().list_buckets()["Buckets"] == []
         # It names all that the export could not decrypt, or does not know.
-        assert "not in the backup" not in new.start().control(*back_up(old, tmp_path), check=True).stderr
+        assert "not in the backup" not in new.control(*restore, "--take-over", check=True).stderr
         new.client().list_objects_v2(Bucket="far")
         new.control("tier", "keys", tier.name, *tier.keys(), check=True)
 
@@ -225,7 +232,7 @@ def manual():
     # The manual leaves it to the reader how the objects of an export are copied.
     lines += ["rclone copy --metadata buckets: backup:", "rclone copy --metadata --ignore-existing backup: buckets:"]
 
-    def follow(node, text):
+    def follow(node, text, flags=""):
         remotes = {
             "BUCKETS_TYPE": "s3",
             "BUCKETS_PROVIDER": "Other",
@@ -237,7 +244,7 @@ def manual():
         }
         shell.environment |= {f"RCLONE_CONFIG_{name}": value for name, value in remotes.items()}
         shell.environment |= variables(node.access_key, node.secret_key) | {"BUCKETS_ENDPOINT": node.endpoint, "RCLONE_EXCLUDE": "/far/**"}
-        shell.run(next(line for line in lines if text in line))
+        shell.run(next(line for line in lines if text in line).partition(" #")[0] + flags)
 
     try:
         yield follow
@@ -254,7 +261,7 @@ def state_of(node):
 @pytest.mark.long
 def test_a_lost_deployment_is_restored_by_the_manual(tmp_path):
     with new_remote() as remote, new_node() as old, new_node() as new, manual() as follow, webhook() as (url, events):
-        for node in (old, new):
+        for node in (old, new, remote):
             master_keys = node.directory / "master.keys"
             master_keys.touch(0o600)
             master_keys.write_text(secrets.token_hex(32))
@@ -299,7 +306,7 @@ def test_a_lost_deployment_is_restored_by_the_manual(tmp_path):
 
         new.access_key, new.secret_key = "another-root", "another-password"
         s3 = new.start().client()
-        follow(new, "bucketsctl restore")
+        follow(new, "bucketsctl restore", " --take-over")
         with refused(403):
             s3.put_object(Bucket="far", Key="page", Body=b"older")
         with refused(403):
@@ -368,7 +375,7 @@ def test_stores_that_are_lost_too_hold_up_nothing_else(tmp_path):
         tier = Tier(old.start(), remote.start()).add()
         old.control("gateway", "add", "far", *tier.flags(prefix="far"), check=True)
         keys = new_keys(old, "shop")
-        restore = back_up(old, tmp_path)
+        restore = (*back_up(old, tmp_path), "--take-over")
         remote.end()
         assert "bucket far: " in error_of(new.start(), *restore)
         new.client(*keys).put_object(Bucket=tier.bucket, Key="early", Body=b"x")

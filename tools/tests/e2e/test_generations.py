@@ -98,8 +98,7 @@ def test_the_day_before_is_restored_after_all_was_deleted_and_backed_up(tmp_path
         backup.restore(node, "--generation", good, "--only", "photos/2025/")
         assert keys_of(s3, "photos") == ["2025/dog", "2025/fox"]
         for bucket in ("photos", "gone", "gone"):
-            told = backup.restore(node, "--generation", good, "--only", bucket).stderr
-            assert ("has lifecycle rules" in told) == (bucket == "gone")
+            assert "lifecycle" not in backup.restore(node, "--generation", good, "--only", bucket).stderr
         assert_same(seen(node), expected)
         assert "it has made this backup" in backup.restore(node, "--generation", good, status=1).stderr
 
@@ -286,5 +285,5 @@ def test_a_body_in_a_tier_is_restored_without_that_tier(tmp_path):
         tier.put("cold", body(MIB, "cold"))
         backup.make(old, "--init")
         remote.kill()
-        backup.restore(new)
+        backup.restore(new, "--take-over")
         assert read(new.client(), tier.bucket, "cold") == body(MIB, "cold")

@@ -18,7 +18,7 @@ def replicate(node, replica, tmp_path):
     node.client().put_bucket_replication(Bucket="photos", ReplicationConfiguration=rules())
 
 
-def test_a_trial_gets_no_outside_store_and_a_real_restore_names_them(tmp_path):
+def test_outside_stores_need_the_choice_between_a_trial_and_taking_over(tmp_path):
     backup = Backup(tmp_path)
     with running(new_remote(), new_server(), new_server(), new_server()) as (remote, live, trial, real), webhook() as (url, events):
         s3 = live.client()
@@ -36,12 +36,20 @@ def test_a_trial_gets_no_outside_store_and_a_real_restore_names_them(tmp_path):
         backup.make(live, "--init")
         assert "has made the backup" in backup.restore(live, "--trial", status=1).stderr
 
-        assert "cannot be used with" in backup.restore(trial, "--trial", "--only", "photos", status=2).stderr
+        for only in ([], ["--only", "photos"]):
+            refusal = backup.restore(trial, *only, status=1).stderr
+            assert all(text in refusal for text in ("replication target other", "--trial", "--take-over")), refusal
+        assert trial.client().list_buckets()["Buckets"] == []
+        assert "cannot be used with" in backup.restore(trial, "--trial", "--take-over", status=2).stderr
         assert "will write to" not in backup.restore(trial, "--trial").stderr
-        assert "not new" in backup.restore(trial, status=1).stderr
+        assert "not new" in backup.restore(trial, "--take-over", status=1).stderr
         trial.terminate()
         trial.spawn().wait_ready()
         s3 = trial.client()
+        for version in s3.list_object_versions(Bucket="photos")["Versions"]:
+            s3.delete_object(Bucket="photos", Key="cat", VersionId=version["VersionId"])
+        s3.delete_bucket(Bucket="photos")
+        backup.restore(trial, "--trial", "--only", "photos")
         s3.delete_object(Bucket="photos", Key="cat")
         cold = s3.get_object(Bucket=tier.bucket, Key="cold")
         assert cold["Body"].read() == body(100 * KIB, "cold") and "StorageClass" not in cold
@@ -51,18 +59,26 @@ def test_a_trial_gets_no_outside_store_and_a_real_restore_names_them(tmp_path):
         with refused(404):
             s3.get_bucket_replication(Bucket="photos")
 
-        told = backup.restore(real).stderr
+        told = backup.restore(real, "--take-over").stderr
         for store in (
             f"tier {tier.name}",
             "replication target other",
             "event targets of the bucket photos",
             "gateway bucket far",
-            "--trial",
         ):
             assert store in told
         assert "outside store" in backup.restore(real, "--trial", status=1).stderr
         wait_for_keys(remote, "photos", ["cat"])
         assert not events
+
+
+def test_a_change_feed_is_no_outside_store(tmp_path):
+    backup = Backup(tmp_path)
+    with running(new_server(), new_server()) as (old, new):
+        versioned("photos", old)
+        old.client().put_bucket_notification_configuration(Bucket="photos", NotificationConfiguration={"EventBridgeConfiguration": {}})
+        backup.make(old, "--init")
+        assert "write to" not in backup.restore(new).stderr
 
 
 def test_keys_that_the_backup_lacks_are_named_and_can_be_disabled(tmp_path):
@@ -138,7 +154,7 @@ def test_restored_versions_know_their_replicas(tmp_path):
         old.kill()
         replica.spawn().wait_ready()
 
-        assert "bucketsctl batch replicate photos" in backup.restore(new).stderr
+        assert "bucketsctl batch replicate photos" in backup.restore(new, "--take-over").stderr
         until = in_days(9)
         new.client().put_object_retention(Bucket="photos", Key="locked", Retention={"Mode": "COMPLIANCE", "RetainUntilDate": until})
         wait_until(lambda: replica.client().head_object(Bucket="photos", Key="locked")["ObjectLockRetainUntilDate"] == until)

@@ -61,8 +61,8 @@ class Salvage:
         lines = [line for line in self.left_out if (line["state"], line["kind"]) == (state, kind)]
         return {"/".join(filter(None, (line["bucket"], line["name"]))) for line in lines}
 
-    def restore(self, node, status=0):
-        restore(self.summary["restoreCommand"], node, status)
+    def restore(self, node, *flags, status=0):
+        restore(" ".join([self.summary["restoreCommand"], *flags]), node, status)
 
 
 def flip(folder, pattern, needle):
@@ -370,7 +370,7 @@ def test_bodies_in_a_tier_are_read_or_named(tmp_path):
         for key, data in bodies.items():
             tier.put(key, data, **({"ServerSideEncryption": "AES256"} if key == "sealed" else {}))
         old.terminate()
-        Salvage(old.folders, tmp_path).restore(new)
+        Salvage(old.folders, tmp_path).restore(new, "--take-over")
         assert {key: read(new, tier.bucket, key) for key in bodies} == bodies
         remote.kill()
         assert Salvage(old.folders, tmp_path, status=4).names("lost", "object") == {f"{tier.bucket}/{key}" for key in bodies}

@@ -171,16 +171,24 @@ impl<'a> Restore<'a> {
     }
 
     /// Returns whether the generation has an encrypted version whose bucket and key `is_selected` accepts.
-    /// Lists that cannot be read are skipped, because [`Restore::objects`] reports them.
     pub fn has_encrypted(&self, is_selected: impl Fn(&str, &str) -> bool) -> Result<bool> {
+        Ok(self.versions(is_selected)?.any(|(.., version)| version.info().encryption.is_some()))
+    }
+
+    /// Returns the versions whose bucket and key `is_selected` accepts, each with its bucket and key. The
+    /// versions of a key follow each other, newest first. Lists that cannot be read are skipped, because
+    /// [`Restore::objects`] reports them.
+    pub fn versions(
+        &self,
+        is_selected: impl Fn(&str, &str) -> bool,
+    ) -> Result<impl Iterator<Item = (String, String, SiteVersion)>> {
         let files = &self.files;
         let batches = files.children(self.generation.tree, Some(LISTS_FOLDER))?;
-        let lists = batches.iter().filter_map(|batch| files.children(batch.subtree?, None).ok()).flatten();
-        let mut lines = lists.filter_map(|list| Line::parse_all(&files.read(&list).ok()?).ok()).flatten();
-        Ok(lines.any(|line| {
-            is_selected(&line.bucket, &line.key)
-                && line.version().is_ok_and(|version| version.info().encryption.is_some())
-        }))
+        let lists =
+            batches.into_iter().filter_map(|batch| files.children(batch.subtree?, None).ok()).flatten();
+        let lines = lists.filter_map(|list| Line::parse_all(&files.read(&list).ok()?).ok()).flatten();
+        let selected = lines.filter(move |line| is_selected(&line.bucket, &line.key));
+        Ok(selected.filter_map(|line| line.version().ok().map(|version| (line.bucket, line.key, version))))
     }
 
     /// Restores the selected objects. This is safe to repeat, because the deployment keeps what it already

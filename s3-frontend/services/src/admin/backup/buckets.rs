@@ -10,7 +10,7 @@ use super::format::{Bucket, Gateway};
 use super::records::access_to;
 use crate::replication::target::find_target;
 use crate::setting_list::{Local, SETTINGS, Stored, When};
-use crate::sites::bucket_settings::{self, document_of, field_of, field_of_stored};
+use crate::sites::bucket_settings::{self, ACCESS, document_of, field_of, field_of_stored};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_engine::api::{
@@ -118,9 +118,43 @@ fn gateway_of(bucket: &BucketInfo, store: Option<RemoteAccess>) -> Result<Option
     Ok(Some(Gateway { address, keys, cache_bytes: own.cache_bytes, cache_seconds: own.cache_seconds }))
 }
 
+impl Bucket {
+    /// Returns the text of one of the bucket's documents.
+    pub(super) fn document(&self, document: BucketDocument) -> Option<Vec<u8>> {
+        STANDARD.decode(self.settings.get(&field_of(document))?.as_str()?).ok()
+    }
+
+    /// Returns the human-readable names of the settings that differ between two buckets.
+    pub(super) fn differences(&self, other: &Bucket) -> Vec<String> {
+        let fields = BTreeSet::from_iter(self.settings.keys().chain(other.settings.keys()));
+        let fields =
+            fields.into_iter().filter(|field| self.settings.get(*field) != other.settings.get(*field));
+        let mut names: Vec<String> = fields.map(|field| name_of(field)).collect();
+        names.extend((self.replication != other.replication).then(|| "replication".to_owned()));
+        names.extend(
+            (self.snapshot_schedule != other.snapshot_schedule).then(|| "snapshot schedule".to_owned()),
+        );
+        names
+    }
+}
+
 /// Creates the bucket, or replaces the settings of one that exists. The settings that must wait until the
 /// objects are restored are left unset, and `finish` applies them.
 pub(super) async fn prepare(call: &Call<'_>, wanted: &Bucket) -> Result<(), ObjectError> {
+    prepare_except(call, wanted, &[]).await
+}
+
+/// Completes the preparation of a bucket that an earlier run has created. The bucket keeps its access
+/// settings, because they may have been narrowed since.
+pub(super) async fn prepare_again(call: &Call<'_>, wanted: &Bucket) -> Result<(), ObjectError> {
+    prepare_except(call, wanted, &ACCESS).await
+}
+
+async fn prepare_except(
+    call: &Call<'_>,
+    wanted: &Bucket,
+    kept: &[BucketDocument],
+) -> Result<(), ObjectError> {
     let mut settings = wanted.settings.clone();
     for field in held_back() {
         settings.remove(&field);
@@ -135,7 +169,7 @@ pub(super) async fn prepare(call: &Call<'_>, wanted: &Bucket) -> Result<(), Obje
         create(call, wanted, &settings).await?;
     }
     let present = present_settings(call, wanted).await?;
-    if !is_new && present != settings {
+    if !is_new && kept.is_empty() && present != settings {
         tracing::warn!(
             by = call.caller_name(),
             bucket = wanted.name,
@@ -151,7 +185,8 @@ pub(super) async fn prepare(call: &Call<'_>, wanted: &Bucket) -> Result<(), Obje
         }
     }
     for field in BTreeSet::from_iter(present.keys().chain(settings.keys())) {
-        if present.get(field) != settings.get(field) {
+        let is_kept = document_of(field).is_some_and(|document| kept.contains(&document));
+        if !is_kept && present.get(field) != settings.get(field) {
             set(call, &wanted.name, field, settings.get(field)).await?;
         }
     }
@@ -224,7 +259,10 @@ async fn create(
 
 /// Returns the current settings of the existing bucket with `wanted`'s name. Fails if that bucket has a
 /// different owner, or if only one of the two is a gateway bucket.
-async fn present_settings(call: &Call<'_>, wanted: &Bucket) -> Result<BTreeMap<String, Value>, ObjectError> {
+pub(super) async fn present_settings(
+    call: &Call<'_>,
+    wanted: &Bucket,
+) -> Result<BTreeMap<String, Value>, ObjectError> {
     let bucket = call.store.bucket(&wanted.name).await?;
     if bucket.owner.as_str() != wanted.owner
         || bucket.settings.gateway().is_some() != wanted.gateway.is_some()

@@ -7,15 +7,16 @@ use crate::admin::minio::encryption::{Algorithm, BodyKey, TextNonce, decrypt_min
 use crate::setting_list::Short;
 use crate::sites::bucket_settings::short_field;
 use buckets_admin_api::backup::RestoreOptions;
+use buckets_engine::lifecycle::Lifecycle;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::replication::ReplicationRules;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The admin API path for export and restore. GET returns a [`Page`]. POST takes a [`Request`] and returns
-/// the [`Stage`]. DELETE abandons a restore. Pages and requests are encrypted with the sender's secret key.
+/// an [`Answer`]. DELETE abandons a restore. Pages and requests are encrypted with the sender's secret key.
 pub const PATH: &str = "/buckets/admin/v1/backup";
 /// The query parameter that selects a page of the export. Its value is the previous page's [`Page::next`].
 pub const FROM_PARAMETER: &str = "from";
@@ -109,6 +110,52 @@ pub struct Request {
     /// The stage that this run of the restore command is meant to reach.
     pub goal: Stage,
     pub step: Step,
+    /// The items that the operator wants as they are in the backup, although the deployment is in use. Each is
+    /// the name of a record, or a [`bucket_item`].
+    pub accepted: BTreeSet<String>,
+}
+
+/// Returns the name of a bucket in [`Request::accepted`] and [`Note::item`].
+pub fn bucket_item(bucket: &str) -> String {
+    format!("bucket/{bucket}")
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Answer {
+    /// The stage of the restore after the step.
+    pub stage: Stage,
+    /// Whether the deployment was in use when the restore began.
+    pub is_in_use: bool,
+    pub notes: Vec<Note>,
+}
+
+/// What a restore into a deployment in use has done about an item that was missing or differed.
+#[derive(Serialize, Deserialize)]
+pub struct Note {
+    /// The name of a record, or a [`bucket_item`].
+    pub item: String,
+    pub fate: Fate,
+    /// The fields or settings in which an existing item differed from the backup.
+    pub differences: Vec<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Fate {
+    /// The item was missing, and is now as in the backup.
+    Restored,
+    /// The item differed, and is now as in the backup, because the operator has named it.
+    Reverted,
+    /// The access key was missing, and is restored but disabled.
+    Disabled,
+    /// The item differs, and is unchanged.
+    Kept,
+    /// The item is missing, and is not restored, because it would take effect at once.
+    LeftOut,
+    /// The user or group is not restored, because it was renamed or another one has its name. The access keys
+    /// of such a user are not restored either.
+    Displaced,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -144,6 +191,47 @@ pub struct PreparedBucket {
     pub differing: Vec<String>,
     /// Whether the bucket has lifecycle rules, or will get them once its objects are restored.
     pub has_lifecycle: bool,
+}
+
+/// The request to [`buckets_admin_api::backup::EXPIRY_PATH`].
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum ExpiryRequest {
+    /// Asks which of `rules` would at once expire versions that the bucket has, from the key behind `after` on.
+    Stored {
+        rules: Lifecycle,
+        after: Option<String>,
+        /// Whether the rules are for the restore of a whole deployment, which may keep the bucket's own rules.
+        is_of_deployment: bool,
+    },
+    /// Asks which rules of the bucket would at once expire versions that a restore is about to add.
+    Incoming {
+        /// The versions of each key, newest first.
+        keys: Vec<(String, Vec<VersionFacts>)>,
+        /// For a bucket that does not exist yet: the rules that it would get.
+        rules_of_new_bucket: Option<Lifecycle>,
+    },
+    /// Disables the rules of the bucket that have these ids.
+    Disable(BTreeSet<String>),
+}
+
+/// What lifecycle rules need to know about a version.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct VersionFacts {
+    pub modified_unix_ms: u64,
+    pub size: u64,
+    pub tagging: Option<String>,
+    pub is_delete_marker: bool,
+    pub is_null: bool,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct ExpiryAnswer {
+    /// The ids of the rules that were asked for.
+    pub rules: BTreeSet<String>,
+    /// If only a part of the bucket was examined: the value of `after` for the next request.
+    pub next: Option<String>,
 }
 
 impl Backup {

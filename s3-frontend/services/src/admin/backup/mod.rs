@@ -12,9 +12,11 @@
 mod buckets;
 mod comparison;
 mod destination;
+mod expiry;
 mod external_services;
 #[doc(hidden)]
 pub mod format;
+mod in_use;
 mod last_backup;
 mod later_keys;
 pub(super) mod objects;

@@ -3,7 +3,7 @@
 //! What must hold: a request for objects or for a catalog accesses only the bucket whose id it specifies,
 //! because another account may have taken the bucket's name since the buckets were listed.
 
-use super::{authorize, comparison, last_backup, later_keys, one_bucket};
+use super::{authorize, comparison, expiry, last_backup, later_keys, one_bucket};
 use crate::admin::AdminResult;
 use crate::sites::bucket_settings::access_hashes;
 use crate::warehouse;
@@ -46,6 +46,7 @@ pub(in crate::admin) async fn answer(
         (Method::Put, api::VERSION_PATH) => to_json(&Box::pin(restore(call, body)).await?),
         (Method::Post, api::BUCKET_PATH) => to_json(&Box::pin(one_bucket::answer(call, body)).await?),
         (Method::Post, api::LATER_KEYS_PATH) => to_json(&Box::pin(later_keys::answer(call, body)).await?),
+        (Method::Post, api::EXPIRY_PATH) => to_json(&Box::pin(expiry::answer(call, body)).await?),
         (Method::Post, api::LAST_PATH) => to_json(&Box::pin(last_backup::record(call, body)).await?),
         _ => return Err(S3Error::from(Code::MethodNotAllowed).into()),
     };

@@ -12,7 +12,6 @@ use buckets_engine::api::{BucketDocument, ObjectError};
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::request_body::RequestBody;
 use serde_json::json;
-use std::collections::BTreeSet;
 
 pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<PreparedBucket> {
     let BucketRequest { source, bucket: wanted, force, finishes, options } =
@@ -53,10 +52,8 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         return Ok(PreparedBucket { id, is_new: false, differing: Vec::new(), has_lifecycle });
     }
     let own = buckets::export(call, &present, &mut Vec::new()).await?;
-    let fields = BTreeSet::from_iter(own.settings.keys().chain(wanted.settings.keys()));
-    let differing: Vec<&String> =
-        fields.into_iter().filter(|field| own.settings.get(*field) != wanted.settings.get(*field)).collect();
-    let of_access = access_hashes(&present).filter(|(field, _)| differing.contains(&field));
+    let of_access =
+        access_hashes(&present).filter(|(field, _)| own.settings.get(field) != wanted.settings.get(field));
     let mut access: Vec<String> = of_access.map(|(field, _)| name_of(&field)).collect();
     access.extend((own.owner != wanted.owner).then(|| "account".to_owned()));
     if !access.is_empty() && !force {
@@ -68,10 +65,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         ))
         .into());
     }
-    let mut differing: Vec<String> = differing.into_iter().map(|field| name_of(field)).collect();
-    differing.extend((own.replication != wanted.replication).then(|| "replication".to_owned()));
-    differing
-        .extend((own.snapshot_schedule != wanted.snapshot_schedule).then(|| "snapshot schedule".to_owned()));
+    let differing = own.differences(&wanted);
     let has_lifecycle = present.settings.lifecycle.is_some();
     Ok(PreparedBucket { id, is_new: false, differing, has_lifecycle })
 }

@@ -208,13 +208,13 @@ fn remove_keys_of_namesake(stored: &Records, record: &Record) -> Option<Vec<Reco
     Some(names.map(|name| RecordChange { present: stored.get(&name).cloned(), name, next: None }).collect())
 }
 
-fn unreadable(record: &Record) -> ObjectError {
+pub(super) fn unreadable(record: &Record) -> ObjectError {
     ObjectError::Conflict(format!("this release cannot read the record {}", record.name))
 }
 
 /// Returns the value to store for a record before the objects are copied, or `None` to store nothing. Quotas
 /// are held back, because the restored objects may take more space than the clients had used.
-async fn prepared(
+pub(super) async fn prepared(
     call: &Call<'_>,
     record: &Record,
     present: Option<&[u8]>,

@@ -6,9 +6,11 @@
 //!   are restored. If some objects fail to be restored, these settings stay off so that the command can be
 //!   repeated, unless `--accept-loss` is given.
 
+use super::choices::Choices;
+use super::notes::Notes;
 use super::target::{TargetArgs, tell};
 use super::{
-    Run, counts, later_keys, other, post_encrypted, refuse_encrypted, tell_left_out, without_buckets,
+    Run, counts, expiry, later_keys, other, post_encrypted, refuse_encrypted, tell_left_out, without_buckets,
 };
 use crate::ctl::identity::date;
 use crate::ctl::selection::{self, Place, PrefixArg};
@@ -16,8 +18,9 @@ use crate::ctl::{CtlError, Output, ServerArgs};
 use buckets_admin_api::backup::{BUCKET_PATH, LaterKey, RestoreOptions};
 use buckets_admin_api::{KeySelection, Objects, PlannedChange};
 use buckets_backup::{Access, Generation, Restore, Restored, Selection};
-use buckets_client::AdminClient;
-use buckets_s3::backup_format::{Backup, Bucket, BucketRequest, PreparedBucket, Source, Stage, Step};
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_engine::lifecycle::Lifecycle;
+use buckets_s3::backup_format::{Answer, Backup, Bucket, BucketRequest, PreparedBucket, Source, Stage, Step};
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
 use serde::Serialize;
@@ -35,7 +38,7 @@ pub(super) struct GenerationArgs {
     generation: Option<String>,
     /// Restore only this bucket, or one key and the folder with that name, into a deployment that is in use; a bucket that exists keeps
     /// its settings; can be repeated
-    #[arg(long, value_name = "BUCKET[/PATH]")]
+    #[arg(long, value_name = "BUCKET[/PATH]", conflicts_with_all = ["enable_key", "revert"])]
     only: Vec<Place>,
     #[command(flatten)]
     prefix: PrefixArg,
@@ -53,18 +56,16 @@ pub(super) struct GenerationArgs {
     /// Leave out this bucket; can be repeated
     #[arg(long, value_name = "BUCKET", conflicts_with = "only")]
     skip: Vec<String>,
-    /// With --only: restore even if the bucket's access settings differ from the backup. Otherwise: overwrite
-    /// the users and settings of a deployment that is not new; users and settings that are not in the backup
-    /// are kept
+    /// With --only: restore even if the bucket's access settings differ from the backup. Otherwise: restore
+    /// into a deployment that is in use; what exists there stays as it is, and missing access keys come back
+    /// disabled
     #[arg(long)]
     force: bool,
     /// Disable all access keys that are not in the backup, such as keys that an intruder has added
     #[arg(long, conflicts_with = "only")]
     disable_later_keys: bool,
-    /// Restore into a new deployment that does not affect any external system: the deployment gets no tiers,
-    /// targets, gateway buckets, or rules for lifecycle, replication and events
-    #[arg(long, conflicts_with_all = ["force", "only"])]
-    trial: bool,
+    #[command(flatten)]
+    choices: Choices,
     /// Finish although some objects cannot be read or stored
     #[arg(long)]
     accept_loss: bool,
@@ -118,6 +119,7 @@ struct Restoring<'a> {
     force: bool,
     accept_loss: bool,
     disable_later_keys: bool,
+    choices: &'a Choices,
     options: &'a RestoreOptions,
     /// Prints one line of a dry run.
     show: &'a dyn Fn(PlannedChange, &str),
@@ -133,6 +135,7 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
         }
     };
     let client = args.target.connect_to_deployment(args.server)?;
+    let mut notes = Notes::default();
     let (generation, report) = args.target.with_backup(Access::Read, |repository| {
         let (all, unreadable) = repository.generations()?;
         unreadable.iter().for_each(|why| tell(why));
@@ -145,21 +148,29 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
         let open = &Restore::open(repository, generation, &tell)?;
         let export: Backup = serde_json::from_slice(&open.export()?)
             .or_else(|_| other("the generation was written by a later release"))?;
-        let mut export = without_buckets(export, &args.skip)?;
-        if args.trial {
-            check_fit_for_trial(&client, &export)?;
-            export = export.for_trial();
-            tell("this is a trial: tiers, targets, gateway buckets, and the rules for lifecycle, replication and events are left out");
-        }
+        let export = args.choices.apply(&client, without_buckets(export, &args.skip)?)?;
         check_encryption(&client, open, &export, only)?;
-        let restoring = Restoring { open, client, options, show, force: args.force, accept_loss: args.accept_loss, disable_later_keys: args.disable_later_keys };
-        let report =
-            if only.is_empty() { restoring.deployment(export)? } else { restoring.places(&export, only)? };
+        let restoring = Restoring {
+            open,
+            client,
+            choices: &args.choices,
+            options,
+            show,
+            force: args.force,
+            accept_loss: args.accept_loss,
+            disable_later_keys: args.disable_later_keys,
+        };
+        let report = if only.is_empty() {
+            restoring.deployment(export, &mut notes)?
+        } else {
+            restoring.places(&export, only, &mut notes)?
+        };
         Ok((generation.clone(), report))
     })?;
     let Restored { differing, displaced, missing, failed, .. } = report.objects;
     let mut result = serde_json::json!(report);
     result["generation"] = serde_json::json!(generation);
+    result["notes"] = serde_json::json!(notes);
     result["isDryRun"] = options.dry_run.into();
     result["changed"] = (report.changed && !options.dry_run).into();
     out.show(&result, |out| {
@@ -172,28 +183,13 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
         if !report.differing_settings.is_empty() {
             writeln!(out, "these settings of the bucket differ from the backup, and are left unchanged: {}", report.differing_settings.join(", "))?;
         }
-        Ok(())
+        notes.write_counts(out)
     })?;
     Ok(match (missing + failed, differing + displaced) {
-        (0, 0) if report.absent_buckets.is_empty() => Exit::Ok,
+        (0, 0) if report.absent_buckets.is_empty() && !notes.has_differences() => Exit::Ok,
         (0, _) => Exit::Degraded,
         _ => Exit::AtRisk,
     })
-}
-
-/// Fails if the deployment is unsuitable for a trial restore, which must not send restored objects to other
-/// systems. A deployment is unsuitable if it made the backup itself, or if it uses a remote store.
-fn check_fit_for_trial(client: &AdminClient, export: &Backup) -> Result<(), CtlError> {
-    const ADVICE: &str = "start an empty server for the trial";
-    if buckets_backup::buckets(client)?.deployment_id == export.source.deployment {
-        return other(format!("this deployment has made the backup; {ADVICE}"));
-    }
-    match client.remotes()?.remotes.first() {
-        Some(remote) => {
-            other(format!("this deployment writes to the outside store {}; {ADVICE}", remote.name))
-        }
-        None => Ok(()),
-    }
 }
 
 /// Fails if the restore would need encryption, and the deployment refuses to encrypt with its stored key.
@@ -222,16 +218,6 @@ fn check_encryption(
     Ok(())
 }
 
-fn tell_outside_stores(export: &Backup) {
-    let stores = export.outside_stores();
-    if !stores.is_empty() {
-        tell(&format!(
-            "the restored deployment will write to {}; if the original one is still in use, restore into an empty server with --trial instead",
-            stores.join(", ")
-        ));
-    }
-}
-
 fn tell_of_replication(export: &Backup) {
     for bucket in export.buckets.iter().filter(|bucket| bucket.is_replicated()) {
         tell(&format!(
@@ -242,17 +228,19 @@ fn tell_of_replication(export: &Backup) {
 }
 
 impl Restoring<'_> {
-    fn deployment(self, export: Backup) -> Result<Report, CtlError> {
+    fn deployment(self, export: Backup, notes: &mut Notes) -> Result<Report, CtlError> {
         export.buckets.iter().try_for_each(|bucket| self.check_settled(&bucket.name))?;
         if !self.force && buckets_backup::buckets(&self.client)?.deployment_id == export.source.deployment {
             return other(
-                "this deployment is not new: it has made this backup; restore one bucket with --only BUCKET, or add --force to also put \
-                 the users and settings of the backup in place of the present ones",
+                "this deployment is not new: it has made this backup; restore one bucket with --only BUCKET, or add --force to restore all \
+                 users, keys, buckets and objects that it lacks",
             );
         }
         tell_left_out(&export);
-        let run = |goal| Run { client: self.client.clone(), source: export.source.clone(), goal };
-        let stage = run(Stage::Prepared).step(Step::Begin { force: self.force })?;
+        self.choices.check_outside_stores(&self.client, &export)?;
+        let run = |goal| Run::new(&self.client, &export, goal, self.choices);
+        let Answer { stage, is_in_use, .. } =
+            run(Stage::Prepared)?.step(Step::Begin { force: self.force })?;
         if stage == Stage::Finished {
             let mut report =
                 Report { absent_buckets: self.tell_absent_buckets(&export)?, ..Report::default() };
@@ -261,13 +249,12 @@ impl Restoring<'_> {
             }
             return Ok(report);
         }
-        tell_outside_stores(&export);
         tell(&format!(
             "the restore needs up to {} plus parity, because copies, forks and objects from tiers are each written in full",
             ByteSize(self.open.bytes())
         ));
         if stage < Stage::Prepared {
-            run(Stage::Prepared).restore(&export)?;
+            run(Stage::Prepared)?.restore(&export, notes)?;
         }
         // Review the access keys that are not in the backup before restoring the objects. With
         // `--disable-later-keys`, a key that an intruder has added is then disabled before it can be used to
@@ -276,6 +263,7 @@ impl Restoring<'_> {
         // Have the server check each bucket again and return its id. Since the buckets were prepared, another
         // account may have created a bucket with the same name, which must not receive the restored objects.
         let mut buckets = BTreeMap::new();
+        let mut with_rules = BTreeMap::new();
         for bucket in export.buckets.iter().filter(|bucket| bucket.gateway.is_none()) {
             let request = BucketRequest {
                 source: export.source.clone(),
@@ -284,17 +272,27 @@ impl Restoring<'_> {
                 finishes: None,
                 options: RestoreOptions::default(),
             };
-            buckets.insert(bucket.name.clone(), self.send(&request)?.id);
+            match self.send(&request) {
+                Err(CtlError::Client(AdminClientError::Refused { status: 409, .. })) if is_in_use => {
+                    notes.add_withheld_bucket(&bucket.name);
+                }
+                prepared => {
+                    let PreparedBucket { id, has_lifecycle, .. } = prepared?;
+                    buckets.insert(bucket.name.clone(), id);
+                    with_rules.extend(has_lifecycle.then_some((bucket.name.as_str(), None)));
+                }
+            }
         }
+        self.disable_expiring_rules(&with_rules, &KeySelection::default(), notes)?;
         let objects = self.objects(buckets, &KeySelection::default())?;
-        run(Stage::Finished).restore(&export)?;
+        run(Stage::Finished)?.restore(&export, notes)?;
         tell_of_replication(&export);
         Ok(Report { objects, changed: true, later_keys, ..Report::default() })
     }
 
     /// Restores each selection in `only`, one after the other. All bucket names are checked before
     /// anything is restored.
-    fn places(self, export: &Backup, only: &[Chosen]) -> Result<Report, CtlError> {
+    fn places(self, export: &Backup, only: &[Chosen], notes: &mut Notes) -> Result<Report, CtlError> {
         let mut places = Vec::new();
         for (name, keys) in only {
             let Some(bucket) = export.buckets.iter().find(|bucket| bucket.name == *name) else {
@@ -303,9 +301,17 @@ impl Restoring<'_> {
             self.check_settled(name)?;
             places.push((bucket, keys));
         }
+        if self.options.to.is_none() {
+            let present = self.present_buckets()?;
+            let created =
+                places.iter().map(|(bucket, _)| *bucket).filter(|bucket| !present.contains(&bucket.name));
+            let buckets = created.filter(|bucket| bucket.gateway.is_none()).cloned().collect();
+            let created = Backup { source: export.source.clone(), buckets, ..Backup::default() };
+            self.choices.check_outside_stores(&self.client, &created)?;
+        }
         let mut sum = Report { changed: true, ..Report::default() };
         for (bucket, keys) in places {
-            let report = self.one_place(&export.source, bucket, keys)?;
+            let report = self.one_place(&export.source, bucket, keys, notes)?;
             if !keys.prefix().is_empty() && report.objects == Restored::default() {
                 let advice = selection::advice_for_more(keys).map(|advice| format!("; {advice}"));
                 let selected = selection::describe(&bucket.name, keys);
@@ -327,7 +333,13 @@ impl Restoring<'_> {
         Ok(sum)
     }
 
-    fn one_place(&self, source: &Source, bucket: &Bucket, keys: &KeySelection) -> Result<Report, CtlError> {
+    fn one_place(
+        &self,
+        source: &Source,
+        bucket: &Bucket,
+        keys: &KeySelection,
+        notes: &mut Notes,
+    ) -> Result<Report, CtlError> {
         let name = bucket.name.as_str();
         let export = Backup { source: source.clone(), buckets: vec![bucket.clone()], ..Backup::default() };
         let mut request = BucketRequest {
@@ -342,17 +354,19 @@ impl Restoring<'_> {
         if is_new && *dry_run {
             tell(&format!("the bucket {name} would be created"));
         }
-        if is_new {
-            tell_outside_stores(&export);
-        }
-        if has_lifecycle {
-            tell(&format!(
-                "the bucket {name} has lifecycle rules, and restored objects keep their age; change the rules that would remove them again, \
-                 and repeat the command"
-            ));
+        if !is_new && has_lifecycle {
+            self.disable_expiring_rules(&[(name, None)].into(), keys, notes)?;
+        } else if is_new
+            && *dry_run
+            && let Some(rules) = bucket.expiring_rules()
+        {
+            self.disable_expiring_rules(&[(name, Some(rules))].into(), keys, notes)?;
         }
         let objects = self.objects([(name.to_owned(), id.clone())].into(), keys)?;
         if is_new && !dry_run {
+            if !self.choices.accept_expiry {
+                expiry::disable_in_settings(&self.client, &mut request.bucket, false, notes)?;
+            }
             request.finishes = Some(id);
             self.send(&request)?;
         }
@@ -365,8 +379,7 @@ impl Restoring<'_> {
     /// Prints and returns the buckets of the backup that the deployment does not have. They are not restored:
     /// repeating a finished restore would bring back buckets and keys that were removed on purpose.
     fn tell_absent_buckets(&self, export: &Backup) -> Result<Vec<String>, CtlError> {
-        let present = buckets_backup::buckets(&self.client)?.buckets;
-        let present: BTreeSet<String> = present.into_iter().map(|bucket| bucket.name).collect();
+        let present = self.present_buckets()?;
         let mut absent = Vec::new();
         for bucket in export.buckets.iter().filter(|bucket| !present.contains(&bucket.name)) {
             let name = &bucket.name;
@@ -380,6 +393,25 @@ impl Restoring<'_> {
             absent.push(name.clone());
         }
         Ok(absent)
+    }
+
+    fn present_buckets(&self) -> Result<BTreeSet<String>, CtlError> {
+        Ok(buckets_backup::buckets(&self.client)?.buckets.into_iter().map(|bucket| bucket.name).collect())
+    }
+
+    /// Disables the rules that would at once expire versions which are about to be restored, unless the
+    /// operator accepts that. The arguments are those of [`expiry::find_in_buckets`].
+    fn disable_expiring_rules(
+        &self,
+        buckets: &BTreeMap<&str, Option<Lifecycle>>,
+        keys: &KeySelection,
+        notes: &mut Notes,
+    ) -> Result<(), CtlError> {
+        if self.choices.accept_expiry {
+            return Ok(());
+        }
+        let rules = expiry::find_in_buckets(&self.client, self.open, buckets, keys)?;
+        expiry::disable_in_buckets(&self.client, rules, self.options.dry_run, notes)
     }
 
     fn send(&self, request: &BucketRequest) -> Result<PreparedBucket, CtlError> {

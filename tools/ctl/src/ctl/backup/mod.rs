@@ -3,11 +3,14 @@
 //!
 //! What must hold: the passphrase stays on this machine, and no secret is shown or written unencrypted.
 
+mod choices;
 mod command;
 mod counts;
+mod expiry;
 mod files;
 mod generation;
 mod later_keys;
+mod notes;
 mod target;
 
 pub(super) use command::{BackupArgs, run};
@@ -19,14 +22,19 @@ use buckets_backup::composed;
 use buckets_client::{AdminClient, AdminClientError, retry};
 use buckets_identity::access_key_record;
 use buckets_identity::sites::rank;
-use buckets_s3::backup_format::{Backup, FROM_PARAMETER, PATH, Page, Record, Request, Source, Stage, Step};
+use buckets_s3::backup_format::{
+    Answer, Backup, Bucket, FROM_PARAMETER, PATH, Page, Record, Request, Source, Stage, Step,
+};
 use buckets_s3::{decrypt_minio_answer, encrypt_minio_request};
 use buckets_tools_node::random;
 use buckets_tools_node::text::escape::tell;
 use buckets_tools_node::verdict::Exit;
+use choices::Choices;
+use notes::Notes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -52,16 +60,18 @@ pub(super) struct RestoreArgs {
     /// Leave out this bucket; can be repeated
     #[arg(long, value_name = "BUCKET")]
     skip: Vec<String>,
-    /// Start the restore from the beginning, even in a deployment with objects; this brings back keys and
-    /// permissions that were removed since the backup
+    /// Restore into a deployment that is in use: what exists there stays as it is, and missing access keys
+    /// come back disabled
     #[arg(long, conflicts_with = "finish")]
     force: bool,
     /// Disable all access keys that are not in the backup, such as keys that an intruder has added
     #[arg(long, conflicts_with = "abandon")]
     disable_later_keys: bool,
+    #[command(flatten)]
+    choices: Choices,
     /// Abandon an unfinished restore whose backup is lost; the settings that --finish would switch on stay
     /// off
-    #[arg(long, conflicts_with_all = ["file", "passphrase_file", "finish", "skip", "force"])]
+    #[arg(long, conflicts_with_all = ["file", "passphrase_file", "finish", "skip", "force", "trial", "take_over"])]
     abandon: bool,
     #[command(flatten)]
     server: ServerArgs,
@@ -190,6 +200,8 @@ pub(super) fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, C
     }
     let backup = files::read_backup(file, &files::read_passphrase(passphrase_file)?)?;
     let backup = without_buckets(backup, &args.skip)?;
+    let client = args.server.connect()?;
+    let backup = args.choices.apply(&client, backup)?;
     tell_left_out(&backup);
     let gateways: Vec<String> = backup
         .buckets
@@ -198,16 +210,21 @@ pub(super) fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, C
         .map(|bucket| bucket.name.clone())
         .collect();
     let goal = if args.finish { Stage::Finished } else { Stage::Prepared };
-    let run = Run { client: args.server.connect()?, source: backup.source.clone(), goal };
+    let run = Run::new(&client, &backup, goal, &args.choices)?;
     if backup.encrypts()
         && !args.finish
         && let Some(why) = run.client.refusal_of_stored_key()
     {
         return refuse_encrypted(&why);
     }
-    let before = run.step(Step::Begin { force: args.force })?;
+    // A restore can only be finished if its first run has made the choice about outside stores.
+    if !args.finish {
+        args.choices.check_outside_stores(&client, &backup)?;
+    }
+    let before = run.step(Step::Begin { force: args.force })?.stage;
+    let mut notes = Notes::default();
     if before < goal {
-        let done = run.restore(&backup);
+        let done = run.restore(&backup, &mut notes);
         show_progress("");
         done?;
     }
@@ -215,7 +232,10 @@ pub(super) fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, C
         later_keys::review(&run.client, &backup, args.disable_later_keys)?;
     }
     let stage = before.max(goal);
-    out.show(&json!({ "stage": stage, "changed": before < goal, "gatewayBuckets": gateways }), |out| {
+    let result =
+        json!({ "stage": stage, "changed": before < goal, "gatewayBuckets": gateways, "notes": notes });
+    out.show(&result, |out| {
+        notes.write_counts(out)?;
         if before >= goal && !args.disable_later_keys {
             writeln!(out, "this was done before, so nothing has changed")?;
         }
@@ -233,7 +253,8 @@ pub(super) fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, C
             out,
             "users, keys and buckets are restored; copy the objects, then repeat this command with --finish"
         )
-    })
+    })?;
+    Ok(if notes.has_differences() { Exit::Degraded } else { Exit::Ok })
 }
 
 fn abandon(client: &AdminClient, out: &mut Output<'_>) -> Result<Exit, CtlError> {
@@ -250,29 +271,48 @@ struct Run {
     client: AdminClient,
     source: Source,
     goal: Stage,
+    accepted: BTreeSet<String>,
+    accepts_expiry: bool,
 }
 
 impl Run {
-    fn step(&self, step: Step) -> Result<Stage, CtlError> {
-        post_encrypted(&self.client, PATH, &Request { source: self.source.clone(), goal: self.goal, step })
+    fn new(client: &AdminClient, backup: &Backup, goal: Stage, choices: &Choices) -> Result<Run, CtlError> {
+        Ok(Run {
+            client: client.clone(),
+            source: backup.source.clone(),
+            goal,
+            accepted: choices.accepted(backup)?,
+            accepts_expiry: choices.accept_expiry,
+        })
+    }
+
+    fn step(&self, step: Step) -> Result<Answer, CtlError> {
+        let request =
+            Request { source: self.source.clone(), goal: self.goal, step, accepted: self.accepted.clone() };
+        post_encrypted(&self.client, PATH, &request)
+    }
+
+    fn step_with_notes(&self, step: Step, notes: &mut Notes) -> Result<(), CtlError> {
+        self.step(step)?.notes.into_iter().for_each(|note| notes.add_item(note));
+        Ok(())
     }
 
     /// Restores the records and the buckets of a backup and, in the run that prepares the deployment, the
     /// access keys. Access keys come last, so that applications find their buckets complete. If a bucket is
     /// rejected, everything else is still restored, and the function then returns an error.
-    fn restore(&self, backup: &Backup) -> Result<(), CtlError> {
+    fn restore(&self, backup: &Backup, notes: &mut Notes) -> Result<(), CtlError> {
         let (keys, mut others): (Vec<_>, Vec<_>) = backup.records.iter().cloned().partition(is_key);
         // Store account names first, so that a name which is already taken stops the run before the account
         // with that name is stored.
         others.sort_by_key(|record| (!record.name.starts_with("account-name/"), rank(&record.name)));
-        self.records("records", &others)?;
+        self.records("records", &others, notes)?;
         let count = backup.buckets.len();
         let mut refused = 0;
         for (index, bucket) in backup.buckets.iter().cloned().enumerate() {
             show_progress(&format!("{index} of {count} buckets"));
             let name = bucket.name.clone();
-            match self.step(Step::Bucket(Box::new(bucket))) {
-                Ok(_) => {}
+            match self.bucket(bucket, notes) {
+                Ok(()) => {}
                 Err(CtlError::Client(AdminClientError::Refused {
                     status: 400 | 404 | 409, message, ..
                 })) => {
@@ -284,7 +324,7 @@ impl Run {
             }
         }
         if self.goal == Stage::Prepared {
-            self.records("access keys", &keys)?;
+            self.records("access keys", &keys, notes)?;
         }
         if refused > 0 {
             return other(format!(
@@ -294,10 +334,17 @@ impl Run {
         self.step(Step::End).map(drop)
     }
 
-    fn records(&self, what: &str, records: &[Record]) -> Result<(), CtlError> {
+    fn bucket(&self, mut bucket: Bucket, notes: &mut Notes) -> Result<(), CtlError> {
+        if self.goal == Stage::Finished && !self.accepts_expiry {
+            expiry::disable_in_settings(&self.client, &mut bucket, true, notes)?;
+        }
+        self.step_with_notes(Step::Bucket(Box::new(bucket)), notes)
+    }
+
+    fn records(&self, what: &str, records: &[Record], notes: &mut Notes) -> Result<(), CtlError> {
         for (index, some) in records.chunks(RECORDS_PER_REQUEST).enumerate() {
             show_progress(&format!("{} of {} {what}", index * RECORDS_PER_REQUEST, records.len()));
-            self.step(Step::Records(some.to_vec()))?;
+            self.step_with_notes(Step::Records(some.to_vec()), notes)?;
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ import tomllib
 import pytest
 import yaml
 
-from advised_commands import all_advice, subcommands_of, unknown_flags
+from advised_commands import all_advice, help_of, subcommands_of, unknown_flags
 from bucketsd import BINARIES, REPOSITORY
 from programs import program
 
@@ -189,6 +189,14 @@ def test_commands_that_messages_advise_exist_with_their_flags():
         if subcommands_of(*command) and arguments and command != ("bucketsd",):
             assert not re.fullmatch(r"[a-z][a-z-]*", arguments[0]) or arguments[0] == "help", f"{advice}: no such subcommand"
         assert unknown_flags(command, arguments) == [], advice
+
+
+def test_the_guide_and_the_help_say_when_to_use_each_command_called_restore():
+    groups = [group for group in subcommands_of("bucketsctl") if "restore" in subcommands_of("bucketsctl", group)]
+    table = text_of("docs/guide/protect.md").partition("## Choose the way back")[2].partition("\n## ")[0]
+    assert len(groups) == 5
+    for command in [("bucketsctl", "restore"), *(("bucketsctl", group, "restore") for group in groups)]:
+        assert help_of(*command).startswith("When ") and f"`{' '.join(command)}`" in table, command
 
 
 def test_each_advised_command_names_the_test_that_follows_it():

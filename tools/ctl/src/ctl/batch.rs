@@ -31,8 +31,9 @@ pub(super) enum BatchCommand {
     Copy(CopyArgs),
     /// Copy objects and delete each one after it was copied, unless it has changed in the meantime
     Move(CopyArgs),
-    /// Restore objects that were deleted in a versioned bucket; with --at, return all objects to their state
-    /// at a given time
+    /// When many objects of a versioned bucket were deleted or overwritten: bring their old versions back
+    ///
+    /// Without --at, it undoes deletions. With --at, it returns all objects to their state at that time.
     Restore(RestoreArgs),
     /// Copy objects that are missing or outdated at the targets of the bucket's replication rules. Use it for
     /// objects that were written before the rules existed

@@ -20,10 +20,11 @@ pub(super) enum CatalogCommand {
         #[command(flatten)]
         server: ServerArgs,
     },
-    /// Restore a bucket's Iceberg catalog from the catalog copy in that bucket, after checking the metadata
-    /// file of each table
+    /// When the files of Iceberg tables are there but their catalog is lost or wrong: restore the catalog from
+    /// its copy in the bucket
     ///
-    /// The copy is the object _iceberg/catalog.json. Snapshots, replication and migrations carry it.
+    /// The copy is the object _iceberg/catalog.json. Snapshots, replication and migrations carry it. The metadata file of each table is checked
+    /// first.
     Restore(RestoreArgs),
     /// Drop a table, a view, a namespace or a whole catalog, without deleting the files of any table
     ///

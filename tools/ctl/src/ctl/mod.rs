@@ -255,9 +255,10 @@ enum Command {
     /// Buckets in the file get exactly the settings in the file: all others are removed, unless a bucket has no `settings` at all.
     /// Accounts, buckets, policies, groups, roles and users that are not in the file do not change.
     Apply(configuration::ApplyArgs),
-    /// Fill a new deployment from an encrypted backup of `export`
+    /// When users and settings are lost: restore them from an `export`
     ///
-    /// Run it, copy the objects back, and run it again with --finish. Both runs can be repeated.
+    /// The file of `export --passphrase-file` has no objects. Run this command, copy the objects back, and run it again with --finish. Both
+    /// runs can be repeated. The exit code is 3 if something is left different from the backup.
     Restore(backup::RestoreArgs),
     /// Copy from MinIO or its drives, or from any other S3 server
     ///

@@ -37,7 +37,7 @@ pub(super) enum SnapshotCommand {
     Schedule(ScheduleArgs),
     /// List the objects that were added (+), changed (~) or deleted (-) since a snapshot
     Diff(RangeArgs),
-    /// Restore a bucket, or a prefix of it, to its state in a snapshot
+    /// When a bucket, a folder or a key was damaged after a snapshot: return it to its state in the snapshot
     ///
     /// Objects that were added since are deleted. To be able to undo it, take another snapshot first.
     Restore {

@@ -18,7 +18,8 @@ use serde::Serialize;
 pub(super) enum VersionCommand {
     /// List the versions of an object, the newest first
     List(ListArgs),
-    /// Make an old version the current one again; all versions are kept
+    /// When one object of a versioned bucket was overwritten or deleted: make an old version current again;
+    /// all versions are kept
     Restore(RestoreArgs),
     /// Set how many old versions of each object a bucket keeps and for how long; the other old versions are
     /// removed automatically

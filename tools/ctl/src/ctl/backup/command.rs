@@ -57,10 +57,11 @@ enum BackupCommand {
     ///
     /// The exit code is 4 if generations lack files afterwards, or if a file cannot be read.
     Repair(TargetArgs),
-    /// Fill a new deployment from a generation, or restore one bucket or prefix
+    /// When a deployment is lost, or objects with all their versions: restore them from a backup
     ///
-    /// It removes no object, replaces none without --replace, and can be repeated. The exit code is 3 if objects differ from the backup and were left, and 4 if the generation lacks
-    /// objects.
+    /// Fills a new deployment from a generation, or with --only restores a bucket, a folder or a key. It removes no object, replaces none
+    /// without --replace, and can be repeated. The exit code is 3 if something is left different from the backup, and 4 if the generation
+    /// lacks objects.
     Restore(Box<GenerationArgs>),
 }
 

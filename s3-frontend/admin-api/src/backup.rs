@@ -32,6 +32,9 @@ pub const CATALOG_PATH: &str = "/buckets/admin/v1/backup/catalog";
 pub const LATER_KEYS_PATH: &str = "/buckets/admin/v1/backup/later-keys";
 /// GET, optionally with [`AFTER`]: [`RenamePage`]. Refused with 409 until the upgrade of a cluster is finished.
 pub const RENAMES_PATH: &str = "/buckets/admin/v1/backup/renames";
+/// POST, with [`BUCKET`]: finds the lifecycle rules that would expire restored versions at once, or disables
+/// rules.
+pub const EXPIRY_PATH: &str = "/buckets/admin/v1/backup/expiry";
 /// POST: a [`LastBackup`].
 pub const LAST_PATH: &str = "/buckets/admin/v1/backup/last_backup";
 

@@ -192,6 +192,11 @@ enum Command {
     /// Manage groups of users
     #[command(subcommand)]
     Group(identity::group::GroupCommand),
+    /// List, show and remove roles
+    ///
+    /// To create or change a role, use `bucketsctl apply` or an IAM client.
+    #[command(subcommand)]
+    Role(identity::role::RoleCommand),
     /// Manage the policies of users and groups
     #[command(subcommand)]
     Policy(identity::policy::PolicyCommand),
@@ -250,9 +255,10 @@ enum Command {
     /// Buckets in the file get exactly the settings in the file: all others are removed, unless a bucket has no `settings` at all.
     /// Accounts, buckets, policies, groups, roles and users that are not in the file do not change.
     Apply(configuration::ApplyArgs),
-    /// Fill a new deployment from an encrypted backup of `export`
+    /// When users and settings are lost: restore them from an `export`
     ///
-    /// Run it, copy the objects back, and run it again with --finish. Both runs can be repeated.
+    /// The file of `export --passphrase-file` has no objects. Run this command, copy the objects back, and run it again with --finish. Both
+    /// runs can be repeated. The exit code is 3 if something is left different from the backup.
     Restore(backup::RestoreArgs),
     /// Copy from MinIO or its drives, or from any other S3 server
     ///
@@ -411,6 +417,7 @@ impl Cli {
             Command::User(command) => identity::user::run(command, out),
             Command::Key(command) => identity::key::run(command, out),
             Command::Group(command) => identity::group::run(command, out),
+            Command::Role(command) => identity::role::run(command, out),
             Command::Policy(command) => identity::policy::run(command, out),
             Command::Account(command) => identity::account::run(command, out),
             Command::Bucket(command) => identity::bucket::run(command, out),

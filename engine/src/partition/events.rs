@@ -26,7 +26,6 @@ use crate::api::{
 use crate::core::Core;
 use crate::core::background::workers::Next;
 use crate::core::led_partitions::event_queue::{EventWork, FEED_DAYS};
-use crate::core::led_partitions::latches::KeyLatch;
 use crate::core::raft::groups::Lead;
 use crate::net::message::results::FeedPart;
 use crate::net::message::{ReadFrom, Refusal};
@@ -206,12 +205,6 @@ pub(super) fn start_of(core: &Core, group: GroupId, term: u64, work: &EventWork)
     }
 }
 
-/// Returns the latch that a task holds from numbering new notifications until they are committed. Without the
-/// latch, the rows of two tasks could be committed against the order of their numbers.
-pub(super) async fn lock_numbering(core: &Core, group: GroupId) -> KeyLatch {
-    core.partitions.latches.lock(group, rows::all_events().start).await
-}
-
 /// Replaces new events by notifications and entries of change feeds.
 async fn route_events(
     core: &Rc<Core>,
@@ -229,7 +222,7 @@ async fn route_events(
         let found = read_rows(core, &lead, group, start, &end, ROWS_AT_ONCE).await?;
         let Some((first, _)) = found.first() else { return Ok(left.map_or(Passed::All, Passed::Until)) };
         start = Bound::Included(first.clone());
-        let _numbering = lock_numbering(core, group).await;
+        let _numbering = set_aside_events::lock_numbering(core, group).await;
         let mut batch = WriteBatch::new();
         let mut routed = 0;
         let mut notified = BTreeMap::<String, usize>::new();

@@ -281,6 +281,7 @@ async fn serve_other(
             events::read_feed(core, group, (bucket, feed), after, max, from).await
         },
         ReleaseEvents { target, how, until } => {
+            Box::pin(count_events(core, group)).await?;
             Box::pin(set_aside_events::release(core, group, &target, how, until)).await
         },
         Seal { bucket, attempt } => bucket::seal(core, group, bucket, attempt).await,

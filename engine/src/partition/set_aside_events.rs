@@ -6,11 +6,11 @@
 //! - The leader's count of these rows changes only after the leader has counted the rows of earlier terms.
 //!   Nothing else would correct a wrong count, because no worker reads the rows.
 
-use super::events::{count_events, lock_numbering};
 use super::scan::read_rows;
 use crate::api::Release;
 use crate::core::Core;
 use crate::core::led_partitions::event_queue::{EventWork, SET_ASIDE_QUEUE};
+use crate::core::led_partitions::latches::KeyLatch;
 use crate::net::message::Refusal;
 use crate::net::message::results::ReleasedEvents;
 use crate::records::format_level::SET_ASIDE_EVENTS;
@@ -24,6 +24,12 @@ use std::rc::Rc;
 
 /// The most notifications that one request releases.
 const RELEASED_AT_ONCE: usize = 100;
+
+/// Returns the latch that a task holds from numbering new notifications until they are committed. Without the
+/// latch, the rows of two tasks could be committed against the order of their numbers.
+pub(super) async fn lock_numbering(core: &Core, group: GroupId) -> KeyLatch {
+    core.partitions.latches.lock(group, rows::all_events().start).await
+}
 
 /// Moves a row out of the queue of `target`. Returns false if the row has to stay in the queue for now.
 pub(super) async fn add(
@@ -71,8 +77,11 @@ pub(super) async fn release(
         .await
         .ok_or(Refusal::Overloaded)?;
     let lead = core.lead(group)?;
-    count_events(core, group).await?;
     let events = &core.partitions.events;
+    // The caller has counted the rows, so a missing count means that a new term has begun since.
+    if !events.is_counted(group, lead.term) {
+        return Err(Refusal::NotLeader);
+    }
     let until = until.unwrap_or_else(|| events.last_change(group, lead.term));
     let end = rows::notification(&queue, until.saturating_add(1));
     let found = read_rows(core, &lead, group, Bound::Included(start), &end, RELEASED_AT_ONCE).await?;

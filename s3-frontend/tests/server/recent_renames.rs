@@ -27,7 +27,9 @@ fn each_rename_is_listed_once_in_pages_and_after_a_crash() {
         machines.server_node.crash();
         let fixture = machines.start(Options::default());
         machines.run(async {
-            let (mut found, mut from, mut pages) = (Vec::new(), None, 0);
+            let mut found = Vec::new();
+            let mut from = None;
+            let mut pages = 0;
             while pages == 0 || from.is_some() {
                 let (renames, next) = fixture.store.recent_renames(from).await.unwrap();
                 found.extend(

@@ -215,7 +215,8 @@ def test_settings_are_stored_as_written_only_from_level_10_on(server, bucket, tm
             flags = ["--endpoint", server.endpoint, "--access-key", server.access_key, "--secret-key", server.secret_key]
             mc.piped("ilm", "tier", "add", "minio", "it", name.upper(), *flags, "--bucket", f"{bucket}-cold", "--prefix", name)
             mc.piped("mb", "--with-versioning", f"it/{name}")
-            mc.piped("replicate", "add", f"it/{name}", "--remote-bucket", f"{there}/{bucket}", "--path", "on", "--replicate", "delete-marker")
+            rule = ["--remote-bucket", f"{there}/{bucket}", "--replicate", "delete-marker"]
+            mc.piped("replicate", "add", f"it/{name}", *rule, "--path", "on")
             tiers = {tier["Name"]: tier["Type"] for tier in json.loads(wire.request("GET", "/minio/admin/v3/tier").body)}
             (target,) = json.loads(wire.request("GET", "/minio/admin/v3/list-remote-targets", [("bucket", name)]).body)
             return tiers[name.upper()], target["path"]

@@ -185,7 +185,8 @@ def test_mc_sets_up_changes_and_ends_replication(sides, tmp_path):
     refusal = mc("add", "here/logs", "--remote-bucket", f"{remote}/logs", "--id", "all", works=False)
     (name,) = added()
     assert f"target add {name} --allow-permanent-deletes" in refusal and "--replicate delete-marker,existing-objects" in refusal
-    node.control(*adding(name, other.endpoint, "logs", (other.access_key, other.secret_key), tmp_path), "--allow-permanent-deletes", check=True)
+    add_again = adding(name, other.endpoint, "logs", (other.access_key, other.secret_key), tmp_path)
+    node.control(*add_again, "--allow-permanent-deletes", check=True)
     mc("add", "here/logs", "--remote-bucket", f"{remote}/logs", "--id", "all")
     node.client().put_object(Bucket="logs", Key="new", Body=b"x")
     wait_for_keys(other, "logs", ["old", "new"])
@@ -194,7 +195,7 @@ def test_mc_sets_up_changes_and_ends_replication(sides, tmp_path):
     assert statuses == ["Enabled", "Enabled", "Enabled"]
 
     # A rule that exists can be saved again without the flag.
-    node.control(*adding(name, other.endpoint, "logs", (other.access_key, other.secret_key), tmp_path), check=True)
+    node.control(*add_again, check=True)
     remote = url(other, *new_keys(other, "mc-newer"))
     mc("update", "here/logs", "--id", "all", "--remote-bucket", f"{remote}/logs")
     other.control("user", "disable", "mc-former", check=True)

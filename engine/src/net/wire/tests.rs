@@ -1272,7 +1272,7 @@ fn every_reply_survives() {
     let with = |is_refusal: bool| answers().into_iter().filter(move |answer| answer.is_err() == is_refusal);
     assert_eq!(
         numbers(with(false).map(|answer| encode_answer(&answer)), 3),
-        first_to_without(47, &[12, 13, 34])
+        first_to_without(52, &[12, 13, 34, 48, 49, 50])
     );
     assert_eq!(numbers(with(true).map(|answer| encode_answer(&answer)), 3), first_to(13));
     let errors = with(true).filter(|answer| matches!(answer, Err(Refusal::Object(_))));

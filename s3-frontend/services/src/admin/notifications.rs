@@ -119,7 +119,7 @@ pub(super) async fn release(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admi
         by = call.caller_name(),
         name,
         count,
-        ?how,
+        is_discarded = how == Release::Discard,
         "events that were set aside have been released"
     );
     Ok(count)

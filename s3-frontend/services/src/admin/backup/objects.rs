@@ -160,7 +160,7 @@ async fn newest(call: &Call<'_>) -> AdminResult<Response> {
     let bucket = named_bucket(call).await?;
     let found = Box::pin(call.store.open_newest_for_backup(&bucket, key(call)?)).await?;
     let (version, object) = found.ok_or(ObjectError::NoSuchKey)?;
-    let object = object.filter(|_| call.query(api::PART) != Some(api::NO_BODY));
+    let object = if call.query(api::PART) == Some(api::NO_BODY) { None } else { object };
     let page = version.encode();
     let first = [&(page.len() as u32).to_le_bytes()[..], &page].concat();
     let size = object.as_ref().map_or(0, |object| object.info().size);

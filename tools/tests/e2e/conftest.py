@@ -8,7 +8,7 @@ import signal
 
 import pytest
 
-from bucketsd import BINARIES, DATA, DOMAIN, REPOSITORY
+from bucketsd import BINARIES, DATA, DOMAIN, REPOSITORY, scratch
 from deployment import Deployment
 from wire import Wire
 
@@ -64,6 +64,18 @@ def time_limit(request):
     yield
     signal.alarm(0)
     signal.signal(signal.SIGALRM, previous)
+
+
+@pytest.fixture
+def tmp_path(request, tmp_path):
+    """A node on MinIO's volume stops converting when another program fills its file system, as the build of the Rust tests can.
+    So the tests of volumes keep their drives with the disks of the other tests, which are in memory where possible."""
+    if not any(subject in request.path.name for subject in ("volume", "fs_mode")):
+        yield tmp_path
+        return
+    folder = scratch("volume")
+    yield folder
+    shutil.rmtree(folder)
 
 
 @pytest.fixture(scope="session")

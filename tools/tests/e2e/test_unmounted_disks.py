@@ -88,6 +88,18 @@ def test_no_program_formats_a_mount_point_of_fstab():
         assert not list(node.point.iterdir())
 
 
+def test_no_program_uses_a_fast_device_that_is_not_mounted():
+    with Machine() as node:
+        node.declare_in_fstab()
+        fast = ["--fast-device", node.point]
+        assert "--force" in node.refused("bucketsctl", "format", "--disks", node.disk, "--ec", "1+0", *fast)
+        node.folders, node.arguments = [str(node.disk)], fast
+        assert "--format-unmounted" in node.refused("bucketsd", *node.command())
+        assert not list(node.point.iterdir())
+        node.spawn([*node.command(), "--format-unmounted"]).wait_ready()
+        assert list(node.point.iterdir())
+
+
 def test_a_mount_unit_is_a_sign_too():
     with Machine() as node:
         unit = "/run/systemd/system/disk.mount"

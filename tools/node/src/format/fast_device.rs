@@ -5,6 +5,7 @@
 
 use super::{FormatDisksError, FormatPlan, PlannedDisk};
 use crate::local_disks;
+use crate::mounts::missing_mount;
 use crate::text::size::ByteSize;
 use buckets_disk::{fast_folder, use_count_file};
 use buckets_engine::format::bytes_needed_on;
@@ -42,6 +43,12 @@ impl FormatPlan {
     fn check_fast_device(&self, folder: &Path, force: bool) -> Result<(), String> {
         if !folder.is_dir() {
             return Err("is no directory; mount the device there, or create the directory".to_owned());
+        }
+        if !force && let Some(missing) = missing_mount(folder) {
+            return Err(format!(
+                "seems to be missing: {missing}; mount the device; to use the folder without it, give bucketsctl --force, or give the \
+                 first start of bucketsd --format-unmounted"
+            ));
         }
         if folder.to_str().is_none() {
             return Err("has a path that is not UTF-8; choose another one".to_owned());

@@ -170,10 +170,7 @@ impl LdapSection {
         let url =
             Url::parse(&self.url).ok().filter(|url| url.host_str().is_some_and(|host| !host.is_empty()));
         match (url.as_ref().map(Url::scheme), self.start_tls) {
-            (Some("ldaps"), None | Some(false)) | (Some("ldap"), None | Some(true)) => {}
-            (Some("ldaps"), Some(true)) => {
-                return Err("ldap.start_tls: expected a URL with ldap://".to_owned());
-            }
+            (Some("ldaps"), _) | (Some("ldap"), None | Some(true)) => {}
             (Some("ldap"), Some(false)) if self.ca_file.is_some() => {
                 return Err("ldap.ca_file: expected a URL with ldaps://, or start_tls".to_owned());
             }
@@ -249,10 +246,17 @@ mod tests {
     }
 
     #[test]
+    fn the_default_of_start_tls_may_be_written_for_ldaps() {
+        let section = json!({ "url": "ldaps://ldap", "users": "", "groups": "", "start_tls": true });
+        let section: LdapSection = serde_json::from_value(section).unwrap();
+        assert_eq!(section.check(), Ok(()));
+        assert!(section.has_tls() && !section.starts_tls());
+    }
+
+    #[test]
     fn settings_that_cannot_work_are_refused() {
         for (setting, value, expected) in [
             ("url", json!("ldap://"), "ldap.url: "),
-            ("start_tls", json!(true), "ldap.start_tls: "),
             ("ca_file", json!("/dev/null"), "ldap.ca_file: expected certificates"),
             ("user_filter", json!("(uid=anna)"), "ldap.user_filter: "),
             ("user_filter", json!("(&(uid=%s)"), "ldap.user_filter: "),

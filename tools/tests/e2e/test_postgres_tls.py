@@ -1,4 +1,4 @@
-"""PostgreSQL's `sslmode` means what it means in libpq, its default verifies certificates, and targets from before that keep verifying certificates."""
+"""PostgreSQL's `sslmode` means what it means in libpq. Its default verifies certificates, and so do the targets of earlier versions."""
 
 import pytest
 

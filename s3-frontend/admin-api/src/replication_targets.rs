@@ -10,7 +10,7 @@ pub const REPLICATION_TARGETS_PATH: &str = "/buckets/admin/v1/replication/target
 
 /// A header of PutBucketReplication with which `bucketsctl apply` and `bucketsctl migrate` say that the rules come
 /// from a file or from another server. Such rules may replicate permanent deletions to any target, because no
-/// client's default has enabled that.
+/// client's default has enabled that. The header has no effect unless the caller has `admin:SetBucketTarget`.
 pub const STATED_RULES_HEADER: &str = "x-buckets-stated-rules";
 
 /// A replication target, as the responding node sees it.

@@ -14,6 +14,7 @@ from programs import program
 from test_old_disks import ARCHIVES, opened
 from test_replication import rules
 from test_secret import change_file
+from wire import Wire
 
 
 @pytest.fixture(scope="module")
@@ -229,3 +230,30 @@ def test_a_rule_of_a_file_or_a_migration_may_replicate_permanent_deletions(sides
         (tmp_path / "file.json").write_text(exported.replace('"DeleteMarkerReplication":', deleting))
         node.control("apply", tmp_path / "file.json", check=True)
         assert "DeleteReplication" in node.control("export", check=True).stdout
+
+
+def test_the_header_of_apply_allows_no_permanent_deletions_without_the_right_to_change_targets(sides, tmp_path):
+    _, other = sides
+    with Bucketsd() as node:
+        node.format().start()
+        versioned("guarded", node, other)
+        add = adding("guarded", other.endpoint, "guarded", (other.access_key, other.secret_key), tmp_path)
+        node.control(*add, "--source-bucket", "guarded", check=True)
+        (tmp_path / "policy.json").write_text(
+            json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": "*"}]})
+        )
+        node.control("policy", "put", "all-of-s3", tmp_path / "policy.json", check=True)
+        user = json.loads(node.control("user", "add", "owner", "--json", "--policy", "all-of-s3", check=True).stdout)
+        body = (
+            b"<ReplicationConfiguration><Rule><Priority>1</Priority><Status>Enabled</Status><Filter><Prefix></Prefix></Filter>"
+            b"<DeleteReplication><Status>Enabled</Status></DeleteReplication>"
+            b"<Destination><Bucket>arn:aws:s3:::guarded</Bucket></Destination></Rule></ReplicationConfiguration>"
+        )
+
+        def put(**keys):
+            with Wire(node, **keys) as wire:
+                return wire.request("PUT", "/guarded", [("replication", "")], {"x-buckets-stated-rules": "true"}, body)
+
+        refusal = put(access_key=user["accessKey"], secret_key=user["secretKey"])
+        assert refusal.status == 400 and b"--allow-permanent-deletes" in refusal.body, refusal
+        assert put().status == 200

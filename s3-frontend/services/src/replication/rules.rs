@@ -122,7 +122,11 @@ async fn check_may_use(call: &Call<'_>, target: &str) -> S3Result<()> {
 /// Fails unless an administrator has allowed permanent deletions at `target`. `mc replicate add` enables their
 /// replication by default, so a rule alone does not show that anybody wants the copies to be destroyed.
 fn check_allows_removals(call: &Call<'_>, target: &str) -> S3Result<()> {
-    if allows_permanent_deletes(call, target) || call.header(STATED_RULES_HEADER).is_some() {
+    // Any client can send the header, so the header counts only if the caller could also set the target's flag.
+    let has_header = call.header(STATED_RULES_HEADER).is_some();
+    if allows_permanent_deletes(call, target)
+        || (has_header && call.check_admin(Action::SetBucketTarget).is_ok())
+    {
         return Ok(());
     }
     let remedy = if configured_target(call, target).is_some() {
@@ -131,7 +135,8 @@ fn check_allows_removals(call: &Call<'_>, target: &str) -> S3Result<()> {
         return Ok(());
     } else {
         format!(
-            "add the target again with `bucketsctl replication target add {target} --allow-permanent-deletes`"
+            "add the target again with `bucketsctl replication target add {target} --allow-permanent-deletes`, \
+             followed by the flags for its location and keys"
         )
     };
     Err(Code::InvalidRequest.with_message(format!(

@@ -124,7 +124,7 @@ counters! {
         bodies_packed,
         /// Packs removed because their bodies were deleted or moved to other packs.
         packs_removed,
-        /// Events that have left their queue: delivered, or refused for good.
+        /// Events that have left their queue, not counting those that were set aside.
         events_delivered,
         /// Events that were dropped, because too many waited and the node is set to drop events.
         events_dropped,

@@ -377,7 +377,7 @@ fn write_events(text: &mut Text, events: &BTreeMap<String, WaitingEvents>) {
     });
     text.gauges(
         "buckets_events_oldest_seconds",
-        "How long the oldest of them has been waiting; 0 if none waits.",
+        "How long the target's oldest waiting event has been waiting; 0 if none waits.",
         ages,
     );
 }

@@ -61,7 +61,10 @@ pub(super) async fn give_new_places(
     let is_unchanged = stored == *part
         && (first_place, &disks) == (target.first_place, &target.disks)
         && settled_disks(core, partition, &part.placement) == Some(holders);
-    let Some(before) = before.filter(|_| is_unchanged) else { return Err(try_later()) };
+    if !is_unchanged {
+        return Err(try_later());
+    }
+    let before = before.ok_or_else(try_later)?;
     let places = indexes.iter().map(|index| first_place + *index as u8).collect();
     let placement = Placement { partition, generation, disks: places, ..stored.placement.clone() };
     let placed = Part { placement, ..stored };

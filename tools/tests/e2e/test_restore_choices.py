@@ -6,8 +6,11 @@ import old_disks
 import pytest
 
 from bodies import KIB, MIB, body
+from bucketsd import run
 from generations import Backup, new_server, running, seen, upload
 from operator_shell import Shell
+from programs import Service
+from test_backup import back_up
 from test_generations import keys_of, read
 from test_old_disks import opened
 from test_replication_targets import versioned, wait_for_keys
@@ -235,3 +238,23 @@ def test_one_key_and_a_replacement_wait_for_the_upgrade(tmp_path):
         shell.follow(backup.restore(node, "--only", "choices", "--replace", status=1).stderr, "bucketsctl upgrade finish")
         backup.restore(node, "--only", "choices", "--replace")
         assert read(s3, "choices", "cat/1") == b"good"
+
+
+def test_a_node_of_an_earlier_release_gets_no_restore(node, tmp_path):
+    class WithoutRoutes(Service):
+        def do_POST(self):
+            self.rfile.read(int(self.headers.get("content-length", 0)))
+            self.send_response(405)
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+
+        do_GET = do_POST
+
+    node.client().create_bucket(Bucket="photos")
+    (tmp_path / "export").mkdir()
+    backup = Backup(tmp_path)
+    backup.make(node, "--init")
+    with WithoutRoutes.run() as url:
+        for arguments in [backup.arguments(["restore"], ["--only", "photos"]), back_up(node, tmp_path / "export")]:
+            done = run("bucketsctl", *arguments, environment=backup.environment(node) | {"BUCKETS_ENDPOINT": url})
+            assert done.returncode == 1 and "runs an earlier release" in done.stderr, done

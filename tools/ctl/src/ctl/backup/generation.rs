@@ -10,7 +10,8 @@ use super::choices::Choices;
 use super::notes::Notes;
 use super::target::{TargetArgs, tell};
 use super::{
-    Run, counts, expiry, later_keys, other, post_encrypted, refuse_encrypted, tell_left_out, without_buckets,
+    Run, check_release, counts, expiry, later_keys, other, post_encrypted, refuse_encrypted, tell_left_out,
+    without_buckets,
 };
 use crate::ctl::identity::date;
 use crate::ctl::selection::{self, Place, PrefixArg};
@@ -148,6 +149,7 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
         let open = &Restore::open(repository, generation, &tell)?;
         let export: Backup = serde_json::from_slice(&open.export()?)
             .or_else(|_| other("the generation was written by a later release"))?;
+        check_release(&client)?;
         let export = args.choices.apply(&client, without_buckets(export, &args.skip)?)?;
         check_encryption(&client, open, &export, only)?;
         let restoring = Restoring {

@@ -19,12 +19,13 @@ pub(super) use target::{StoreArgs, absolute, showing};
 
 use super::progress::show_progress;
 use super::{CtlError, Output, ServerArgs};
+use buckets_admin_api::backup::EXPIRY_PATH;
 use buckets_backup::composed;
 use buckets_client::{AdminClient, AdminClientError, retry};
 use buckets_identity::access_key_record;
 use buckets_identity::sites::rank;
 use buckets_s3::backup_format::{
-    Answer, Backup, Bucket, FROM_PARAMETER, PATH, Page, Record, Request, Source, Stage, Step,
+    Answer, Backup, Bucket, ExpiryRequest, FROM_PARAMETER, PATH, Page, Record, Request, Source, Stage, Step,
 };
 use buckets_s3::{decrypt_minio_answer, encrypt_minio_request};
 use buckets_tools_node::random;
@@ -111,6 +112,21 @@ fn post_encrypted<T: DeserializeOwned>(
     let body = encrypt_minio_request(text.as_bytes(), &client.credentials().secret_key, random::bytes());
     serde_json::from_slice(&send(client, "POST", path, &[], &body)?)
         .map_err(|error| CtlError::Answer(error.to_string()))
+}
+
+/// Fails if the node runs release 0.4.0 or an earlier one. Such a node does not compare objects with the
+/// backup, so a restore would count overwritten objects as being there already.
+fn check_release(client: &AdminClient) -> Result<(), CtlError> {
+    // This request examines nothing, and earlier releases do not know its route.
+    let request = ExpiryRequest::Incoming { keys: Vec::new(), rules_of_new_bucket: Some(Default::default()) };
+    match client.send("POST", EXPIRY_PATH, &[], json!(request).to_string().as_bytes()) {
+        Err(AdminClientError::Refused { status: 405, .. }) => other(
+            "nothing was restored, because the node runs an earlier release than this program; upgrade the node, or restore with \
+             the bucketsctl of the node's release",
+        ),
+        // The requests of the restore meet any other failure again, and retry or report it.
+        _ => Ok(()),
+    }
 }
 
 fn check_new_passphrase(passphrase: &str) -> Result<(), CtlError> {
@@ -205,6 +221,7 @@ pub(super) fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, C
     let backup = files::read_backup(file, &files::read_passphrase(passphrase_file)?)?;
     let backup = without_buckets(backup, &args.skip)?;
     let client = args.server.connect()?;
+    check_release(&client)?;
     let backup = args.choices.apply(&client, backup)?;
     tell_left_out(&backup);
     let gateways: Vec<String> = backup

@@ -5,7 +5,8 @@
 //! - An identity, an access key or a bucket that exists does not change.
 //! - A missing access key comes back disabled. A missing user comes back as it was, because a user can do
 //!   nothing without a key.
-//! - A missing item stays missing if it would give somebody access without one of these keys.
+//! - A missing identity or setting stays missing if it would give somebody access without one of these keys.
+//!   A missing bucket, however, comes back with its policy, which may make the bucket public.
 //!
 //! Even if the operator names an access key, the restore never replaces its secret.
 

@@ -146,19 +146,12 @@ fn a_key_that_begins_with_a_slash_has_its_other_slashes_merged() {
             Some("AccessDenied")
         );
 
-        // An object that was stored with repeated slashes stays readable under both names, and a repeated
-        // deletion does not go on to the merged key.
-        root.put("/bucket/in//secret/a", "older").await.expect(200);
-        for target in ["/bucket/in//secret/a", "/bucket//in//secret/a"] {
-            assert_eq!(root.get(target).await.text(), "older");
-        }
-        root.delete("/bucket//in//secret/a").await.expect_error(400, "InvalidRequest");
-        assert_eq!(
-            root.post("/bucket?delete", deletion).await.element("Code").as_deref(),
-            Some("InvalidRequest")
-        );
-        root.delete("/bucket/in//secret/a").await.expect(204);
+        // The denied user may write a key with repeated slashes. That object keeps its name, and does not take
+        // the place of the merged key.
+        alice.put("/bucket/in//secret/a", "planted").await.expect(200);
         assert_eq!(root.get("/bucket//in//secret/a").await.text(), "merged");
+        root.put("/bucket//in//secret/a", "confidential").await.expect(200);
+        assert_eq!(alice.get("/bucket/in//secret/a").await.text(), "planted");
     });
 }
 

@@ -5,7 +5,9 @@
 //! - A request is reinterpreted before it is authorized, so that policies see the same keys as the operation.
 //! - An object whose key really begins with a slash stays reachable by that key. While the object exists, no
 //!   request for that key is routed to another object, except a request that continues a multipart upload of
-//!   the other key. The same holds for an object `a//b` and the key `/a//b`.
+//!   the other key.
+//! - `/a//b` never means an object `a//b`. A user who is denied the key `a/b` may be able to write `a//b`, and would
+//!   then receive the writes that others address to `/a//b`.
 
 use super::Shared;
 use super::call::{Call, FormSender};
@@ -15,16 +17,15 @@ use crate::protocol::http::target::Target;
 use crate::protocol::s3::auth;
 use crate::protocol::s3::boolean::is_true;
 use crate::protocol::s3::error::{Code, S3Result};
-use crate::protocol::s3::names::{CopySourceSyntax, Resource, Slashes, check_key, is_bucket_name};
+use crate::protocol::s3::names::{
+    CopySourceSyntax, Resource, check_key, is_bucket_name, without_extra_slashes,
+};
 use crate::protocol::s3::object_headers::{MIGRATED_FROM, is_replica};
 use crate::protocol::s3::request_headers::FORCE_DELETE;
 use crate::protocol::s3::route::Operation;
 use crate::protocol::s3::upload_id::parse_upload_id;
 use buckets_engine::api::{BucketDocument, BucketInfo, ObjectError};
 use std::borrow::Cow;
-
-/// The readings of a key, in the order in which they are tried.
-const READINGS: [Slashes; 3] = [Slashes::Kept, Slashes::LeadingDropped, Slashes::Merged];
 
 /// Removes unsigned ACL headers from object requests to a bucket without ACLs, where signed ACL headers would
 /// be ignored too. Elsewhere the headers stay, and the request is rejected.
@@ -73,10 +74,8 @@ impl Call<'_> {
         let key = match self.query("uploadId").and_then(parse_upload_id) {
             // A multipart upload keeps the key with which it was created, even if an object with the other
             // spelling of the key has appeared since.
-            Some(upload) => {
-                let slashes = READINGS.into_iter().find(|slashes| upload.is_of_key(&slashes.read(sent)));
-                slashes.unwrap_or(Slashes::Merged).read(sent).into_owned()
-            }
+            Some(upload) if upload.is_of_key(sent) => sent.into(),
+            Some(_) => without_extra_slashes(sent),
             None => self.meant_key(bucket, sent).await?,
         };
         if key != sent {
@@ -91,51 +90,41 @@ impl Call<'_> {
                 return Err(no_exact_key());
             }
             let decisions = self.decisions;
-            let key = decisions.meant_key.get_or_init(|| key);
+            let key = decisions.meant_key.get_or_init(|| key.into_owned());
             self.resource = Resource::Object { bucket, key };
             // Record the effective key for the logs.
             self.notes.form.replace(Some(FormSender { caller: self.caller.clone(), key: key.to_owned() }));
         }
         let syntax = &self.decisions.copy_source_syntax;
-        syntax.set(CopySourceSyntax::Minio(Slashes::Kept));
+        syntax.set(CopySourceSyntax::Minio { drops_slashes: false });
         if let Some((source, _)) = self.copy_source()
             && let Some((bucket, key)) = source.split_once('/')
         {
-            syntax.set(CopySourceSyntax::Minio(self.meant_reading(bucket, key).await?));
+            syntax.set(CopySourceSyntax::Minio { drops_slashes: self.meant_key(bucket, key).await? != key });
         }
         Ok(())
     }
 
-    /// Returns the different keys that `sent` can mean, each with its reading. The request means the first of
-    /// these keys that has an object or a delete marker, or else the last key.
-    pub(super) fn spellings<'k>(&self, bucket: &str, sent: &'k str) -> Vec<(Slashes, Cow<'k, str>)> {
+    /// Returns the key to which `sent` refers if no object has exactly that key, or `None` if `sent` has only
+    /// one meaning.
+    pub(super) fn other_spelling<'k>(&self, bucket: &str, sent: &'k str) -> Option<Cow<'k, str>> {
+        let without = without_extra_slashes(sent);
         // Keys from replication and migration are taken literally, because the other server may have objects
-        // both with and without the extra slashes.
+        // both with and without the leading slash.
         let is_of_server = is_replica(self.head) || self.header(MIGRATED_FROM).is_some();
         let is_invalid = || !is_bucket_name(bucket) || check_key(sent).is_err();
-        if !self.options.is_as_minio() || is_of_server || is_invalid() {
-            return vec![(Slashes::Kept, sent.into())];
-        }
-        let mut spellings = Vec::from(READINGS.map(|slashes| (slashes, slashes.read(sent))));
-        spellings.dedup_by(|later, earlier| later.1 == earlier.1);
-        spellings
+        let is_literal = !self.options.is_as_minio() || without == sent || is_of_server || is_invalid();
+        (!is_literal).then_some(without)
     }
 
-    /// Returns the key that the client means.
-    pub(crate) async fn meant_key(&self, bucket: &str, sent: &str) -> S3Result<String> {
-        Ok(self.meant_reading(bucket, sent).await?.read(sent).into_owned())
-    }
-
-    async fn meant_reading(&self, bucket: &str, sent: &str) -> S3Result<Slashes> {
-        let mut spellings = self.spellings(bucket, sent);
-        let last = spellings.pop().map_or(Slashes::Kept, |(slashes, _)| slashes);
-        for (slashes, key) in spellings {
-            match Box::pin(self.store.head(bucket, &key, None)).await {
-                Ok(_) | Err(ObjectError::DeleteMarker { .. }) => return Ok(slashes),
-                Err(ObjectError::NoSuchKey | ObjectError::NoSuchBucket) => {}
-                Err(error) => return Err(error.into()),
-            }
+    /// Returns the key that the client means. In MinIO mode, extra slashes are dropped unless an object or
+    /// delete marker has the key as it was sent.
+    pub(crate) async fn meant_key<'k>(&self, bucket: &str, sent: &'k str) -> S3Result<Cow<'k, str>> {
+        let Some(without) = self.other_spelling(bucket, sent) else { return Ok(sent.into()) };
+        match Box::pin(self.store.head(bucket, sent, None)).await {
+            Ok(_) | Err(ObjectError::DeleteMarker { .. }) => Ok(sent.into()),
+            Err(ObjectError::NoSuchKey | ObjectError::NoSuchBucket) => Ok(without),
+            Err(error) => Err(error.into()),
         }
-        Ok(last)
     }
 }

@@ -12,34 +12,18 @@ use buckets_engine::api::{ObjectError, Versioning};
 use buckets_policy::Action;
 
 impl Call<'_> {
-    /// Fails if a removal without a version ID would remove another object when it is repeated. The request names
-    /// the key `sent`, which now means the object `key`. `is_wanted` says whether the request also asks to remove
-    /// or replace the object with a key.
+    /// Fails if a removal of the object `key`, without a version ID, would remove another object when it is
+    /// repeated. `is_wanted` says whether the request also asks to remove or replace the object with a key.
     pub(crate) async fn check_repeated_removal(
         &self,
-        sent: &str,
         key: &str,
         is_wanted: impl Fn(&str) -> bool,
     ) -> S3Result<()> {
-        let spellings = self.spellings(self.bucket(), sent);
-        let later =
-            spellings.iter().map(|(_, spelling)| &**spelling).skip_while(|spelling| *spelling != key).skip(1);
-        for other in later.filter(|other| !is_wanted(other)) {
-            let advice = if sent == key {
-                "To delete only the object with exactly this key, add the version ID null."
-            } else {
-                "To remove only the object with the repeated slashes, write its key without the slashes before it."
-            };
-            self.check_not_removed_next(other, advice).await?;
-        }
-        Ok(())
-    }
-
-    /// Fails if a repeated removal would remove the object `other`.
-    async fn check_not_removed_next(&self, other: &str, advice: &str) -> S3Result<()> {
+        let Some(other) = self.other_spelling(self.bucket(), key) else { return Ok(()) };
+        let other = &*other;
         let bucket = self.bucket_access(self.bucket()).await?;
         // With versioning, the removal leaves a delete marker, to which the key then refers.
-        if bucket.info.settings.versioning != Versioning::Off {
+        if bucket.info.settings.versioning != Versioning::Off || is_wanted(other) {
             return Ok(());
         }
         match self.store.only(bucket.info.id).head(self.bucket(), other, None).await {
@@ -51,10 +35,10 @@ impl Call<'_> {
         // exists.
         let subject = Subject { bucket: self.bucket(), key: other, version: None, is_new: false };
         match self.check(Action::DeleteObject, subject).await {
-            Ok(()) => Err(Code::InvalidRequest.with_message(format!(
+            Ok(()) => Err(Code::InvalidRequest.with_message(
                 "This key exists both with and without its extra slashes, so a repeated request would remove both objects. \
-                 {advice}"
-            ))),
+                 To delete only the object with exactly this key, add the version ID null.",
+            )),
             Err(error) if error.code == Code::AccessDenied => Ok(()),
             Err(error) => Err(error),
         }

@@ -100,30 +100,14 @@ pub fn check_key(key: &str) -> S3Result<()> {
     Ok(())
 }
 
-/// A way to read a key that begins with a slash.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Slashes {
-    /// `/a//b` is `/a//b`.
-    Kept,
-    /// `/a//b` is `a//b`. Objects that were written through Buckets 0.4.0 have such keys.
-    LeadingDropped,
-    /// `/a//b` is `a/b`, as at MinIO.
-    Merged,
-}
-
-impl Slashes {
-    /// Returns the key that `sent` stands for. A key without a leading slash is left unchanged. So is a key that
-    /// consists only of slashes, because an empty key would address the bucket.
-    pub(crate) fn read(self, sent: &str) -> Cow<'_, str> {
-        let rest = sent.trim_start_matches('/');
-        if self == Slashes::Kept || rest.is_empty() || rest.len() == sent.len() {
-            return sent.into();
-        }
-        if self == Slashes::LeadingDropped || !rest.contains("//") {
-            return rest.into();
-        }
-        rest.split_inclusive('/').filter(|segment| *segment != "/").collect::<String>().into()
+/// Returns `a/b` for the key `/a//b`, as MinIO does. A key without a leading slash is left unchanged. So is a key
+/// that consists only of slashes, because an empty key would address the bucket.
+pub(crate) fn without_extra_slashes(key: &str) -> Cow<'_, str> {
+    let rest = key.trim_start_matches('/');
+    if rest.is_empty() || rest.len() == key.len() {
+        return key.into();
     }
+    rest.split_inclusive('/').filter(|segment| *segment != "/").collect::<String>().into()
 }
 
 /// The rules by which `x-amz-copy-source` is decoded.
@@ -134,7 +118,7 @@ pub(crate) enum CopySourceSyntax {
     Aws,
     /// As in MinIO: `+` is a literal plus, a value that cannot be percent-decoded is taken literally, and an
     /// empty version id counts as absent.
-    Minio(Slashes),
+    Minio { drops_slashes: bool },
 }
 
 /// Splits `x-amz-copy-source` into `bucket/key` and the version id. Clients percent-encode the path, and may
@@ -146,15 +130,15 @@ pub(crate) fn split_copy_source(header: &str, syntax: CopySourceSyntax) -> Optio
     };
     let (path, version) = match syntax {
         CopySourceSyntax::Aws => (decode(path).ok()?, version),
-        CopySourceSyntax::Minio(_) => (
+        CopySourceSyntax::Minio { .. } => (
             decode_key(path).unwrap_or_else(|_| path.to_owned()),
             version.filter(|version| !version.is_empty()),
         ),
     };
     let path = path.strip_prefix('/').unwrap_or(&path);
     match (syntax, path.split_once('/')) {
-        (CopySourceSyntax::Minio(slashes), Some((bucket, key))) => {
-            Some((format!("{bucket}/{}", slashes.read(key)), version))
+        (CopySourceSyntax::Minio { drops_slashes: true }, Some((bucket, key))) => {
+            Some((format!("{bucket}/{}", without_extra_slashes(key)), version))
         }
         _ => Some((path.to_owned(), version)),
     }

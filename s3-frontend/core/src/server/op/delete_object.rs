@@ -1,7 +1,6 @@
 //! DeleteObject.
 
 use crate::protocol::s3::error::S3Result;
-use crate::protocol::s3::names::Resource;
 use crate::protocol::s3::object_error::error_of_object;
 use crate::protocol::s3::object_headers::{bypasses_governance, is_replica};
 use crate::server::call::{Call, version_header};
@@ -16,12 +15,8 @@ pub(crate) async fn delete_object(call: &Call<'_>) -> S3Result<Response> {
         return Ok(call.empty(204));
     }
     let version = call.version()?;
-    let sent = match call.decisions.meant_key.get() {
-        Some(_) => Resource::locate(call.options.bucket_of(call.head), call.target.path()).key(),
-        None => call.key(),
-    };
-    if version.is_none() && sent.starts_with('/') {
-        Box::pin(call.check_repeated_removal(sent, call.key(), |_| false)).await?;
+    if version.is_none() && call.key().starts_with('/') {
+        Box::pin(call.check_repeated_removal(call.key(), |_| false)).await?;
     }
     let condition = write_condition::with_newest(call, write_condition::for_delete(call.head)?);
     let bypasses_governance = bypasses_governance(call.head);

@@ -33,8 +33,7 @@ pub(crate) async fn delete_objects(call: &Call<'_>, body: &mut RequestBody<'_>) 
     let bucket = call.bucket_access(call.bucket()).await?;
     call.check_expected_owner("x-amz-expected-bucket-owner", &bucket)?;
     for object in objects.iter_mut().filter(|object| object.key.starts_with('/')) {
-        let meant = call.meant_key(call.bucket(), &object.key).await?;
-        object.with_slashes = Some(object.key.clone());
+        let meant = call.meant_key(call.bucket(), &object.key).await?.into_owned();
         if meant != object.key && object.version.as_deref() == Some("null") {
             object.lacks_exact_key = true;
         } else {
@@ -108,8 +107,8 @@ async fn delete(call: &Call<'_>, store: &Store, objects: &[DeleteEntry]) -> Vec<
             *entry = Err(denied);
         }
         if entry.is_ok()
-            && let Some(sent) = &object.with_slashes
-            && let Err(ambiguous) = Box::pin(check_spelling(call, sent, object, objects)).await
+            && object.key.starts_with('/')
+            && let Err(ambiguous) = Box::pin(check_spelling(call, object, objects)).await
         {
             *entry = Err(ambiguous);
         }
@@ -137,12 +136,7 @@ async fn check(call: &Call<'_>, deletion: &Deletion) -> S3Result<()> {
 }
 
 /// Fails if the entry `object` of the request's `objects` could delete an object with another spelling of its key.
-async fn check_spelling(
-    call: &Call<'_>,
-    sent: &str,
-    object: &DeleteEntry,
-    objects: &[DeleteEntry],
-) -> S3Result<()> {
+async fn check_spelling(call: &Call<'_>, object: &DeleteEntry, objects: &[DeleteEntry]) -> S3Result<()> {
     if object.lacks_exact_key {
         return Err(no_exact_key());
     }
@@ -154,7 +148,7 @@ async fn check_spelling(
             |other: &DeleteEntry| other.version.is_none() && other.condition == WriteCondition::Always;
         objects.iter().any(|other| other.key == key && is_certain(other))
     };
-    call.check_repeated_removal(sent, &object.key, is_deleted).await
+    call.check_repeated_removal(&object.key, is_deleted).await
 }
 
 pub(super) struct DeleteRequest {
@@ -169,8 +163,6 @@ struct DeleteEntry {
     condition: WriteCondition,
     /// Whether the entry names the version `null` of a key with extra slashes, and no object has that key.
     lacks_exact_key: bool,
-    /// The key as it was sent, if it begins with a slash.
-    with_slashes: Option<String>,
 }
 
 impl DeleteEntry {

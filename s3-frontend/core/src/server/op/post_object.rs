@@ -57,7 +57,7 @@ pub(crate) async fn post_object(call: &Call<'_>, body: &mut RequestBody<'_>) -> 
     };
     check_key(key)?;
     let caller = sender(call, &field)?;
-    let key = call.meant_key(call.bucket(), key).await?;
+    let key = call.meant_key(call.bucket(), key).await?.into_owned();
     call.notes.form.replace(Some(FormSender { caller: caller.clone(), key: key.clone() }));
     if let Some(policy) = field("policy") {
         let policy = PostPolicy::parse(policy)?;

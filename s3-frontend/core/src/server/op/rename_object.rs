@@ -21,8 +21,8 @@ const TOKEN_BYTES_MAX: usize = 64;
 
 pub(crate) async fn rename_object(call: &Call<'_>) -> S3Result<Response> {
     let header = call.header(SOURCE).unwrap_or_default();
-    let Source { key: sent, other } = Source::parse(call.bucket(), header)?;
-    let from = call.meant_key(call.bucket(), &sent).await?;
+    let Source { key: from, other } = Source::parse(call.bucket(), header)?;
+    let from = call.meant_key(call.bucket(), &from).await?.into_owned();
     call.note_details(|| json!({ "renameSource": from }));
     if from == call.key() {
         return Err(Code::InvalidRequest.with_message("The object already has this key."));
@@ -51,7 +51,7 @@ pub(crate) async fn rename_object(call: &Call<'_>) -> S3Result<Response> {
             Ok(_) => return Err(is_ambiguous()),
         }
     }
-    call.check_repeated_removal(&sent, &from, |other| other == call.key()).await?;
+    call.check_repeated_removal(&from, |other| other == call.key()).await?;
     let customer_key = encryption::customer_key(call)?;
     let request = RenameRequest {
         bucket: call.bucket().to_owned(),

@@ -1,5 +1,6 @@
 """A restore disables the lifecycle rules that would expire the restored versions at once, and no other rules."""
 
+import datetime
 import json
 import time
 
@@ -11,6 +12,7 @@ from only_copy import exchange, signed
 from test_backup import back_up
 from test_lifecycle import rule, set_rules
 from test_replication_targets import versioned
+from test_rewind import moment
 
 # With days of one second, a rule for one day is due after this time.
 DUE_SECONDS = 2.1
@@ -85,6 +87,34 @@ def test_a_present_rule_is_disabled_before_the_versions_that_it_has_removed_come
         assert named_rules(backup.restore(node, "--force", "--json", status=3)) == disabled_rules(node, "plain") == {"soon"}
         time.sleep(DUE_SECONDS)
         assert versions(node, "photos") == ["deleted", "intact"] and versions(node, "plain") == ["expired"]
+
+
+def test_a_rule_with_a_past_date_is_named_by_every_kind_of_restore(tmp_path):
+    backup = Backup(tmp_path)
+    with running(with_short_days()) as (node,):
+        s3 = node.client()
+        versioned("photos", node)
+        s3.create_bucket(Bucket="plain")
+        for bucket in ("photos", "plain"):
+            s3.put_object(Bucket=bucket, Key="old/cat", Body=b"photo")
+        backup.make(node, "--init")
+        node.control("snapshot", "create", "plain", "before", check=True)
+        before = moment()
+        past = rule("past", "old/", Expiration={"Date": datetime.datetime(2020, 1, 1, tzinfo=datetime.UTC)})
+        for bucket in ("photos", "plain"):
+            set_rules(s3, bucket, past)
+            wait_until(lambda bucket=bucket: s3.list_objects_v2(Bucket=bucket)["KeyCount"] == 0)
+
+        undelete = ("batch", "restore", "photos")
+        for command in [undelete, (*undelete, "--at", before, "--yes"), ("snapshot", "restore", "plain", "before", "--yes")]:
+            done = node.control(*command)
+            assert done.returncode != 0 and "lifecycle rule past would expire" in done.stderr + done.stdout, done
+        backup.restore(node, "--only", "photos/old", "--to", "plain/elsewhere")
+        assert named_rules(backup.restore(node, "--only", "photos", "--to", "plain", "--json", status=3)) == {"past"}
+        set_rules(s3, "photos", past | {"Status": "Disabled"})
+        node.control(*undelete, check=True)
+        time.sleep(DUE_SECONDS)
+        assert all(s3.head_object(Bucket=bucket, Key="old/cat") for bucket in ("photos", "plain"))
 
 
 def test_the_end_of_the_restore_of_an_export_spares_the_copied_objects(tmp_path):

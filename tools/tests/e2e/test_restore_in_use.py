@@ -173,6 +173,27 @@ def test_a_bucket_keeps_its_settings_and_gets_no_objects_under_other_access(node
         s3.get_bucket_lifecycle_configuration(Bucket="gone")
 
 
+def test_a_removed_public_bucket_comes_back_only_if_it_is_named(node, tmp_path):
+    backup, s3 = Backup(tmp_path), node.client()
+    s3.create_bucket(Bucket="by-policy")
+    s3.create_bucket(Bucket="by-acl", ObjectOwnership="ObjectWriter")
+    for bucket, more in [("by-policy", {}), ("by-acl", {"ACL": "public-read"})]:
+        s3.delete_public_access_block(Bucket=bucket)
+        s3.put_object(Bucket=bucket, Key="page", Body=b"page", **more)
+    s3.put_bucket_policy(Bucket="by-policy", Policy=document(READ | {"Principal": "*", "Resource": "arn:aws:s3:::by-policy/*"}))
+    backup.make(node, "--init")
+    for bucket in ("by-policy", "by-acl"):
+        assert node.ask(f"/{bucket}/page")[0] == 200
+        s3.delete_object(Bucket=bucket, Key="page")
+        s3.delete_bucket(Bucket=bucket)
+
+    done = backup.restore(node, "--force", "--json", status=3)
+    assert fates(done) == {"bucket/by-policy": "leftOut", "bucket/by-acl": "leftOut"} and "--revert bucket/by-acl" in done.stderr
+    assert [bucket["Name"] for bucket in s3.list_buckets()["Buckets"]] == ["payroll"]
+    backup.restore(node, "--force", "--revert", "bucket/by-policy", "--revert", "bucket/by-acl")
+    assert node.ask("/by-policy/page")[0] == node.ask("/by-acl/page")[0] == 200
+
+
 def test_the_two_runs_for_an_export_remember_that_the_deployment_is_in_use(node, tmp_path):
     s3, keys = node.client(), new_keys(node, "shop")
     s3.create_bucket(Bucket="gone")
@@ -186,7 +207,7 @@ def test_the_two_runs_for_an_export_remember_that_the_deployment_is_in_use(node,
     s3.delete_bucket_lifecycle(Bucket="payroll")
 
     assert "--force" in error_of(node, *restore)
-    assert node.control(*restore, "--force").returncode == 3
+    assert node.control(*restore, "--force", "--revert", "bucket/gone").returncode == 3
     s3.delete_bucket_policy(Bucket="gone")
     node.kill()
     assert node.start().control(*restore, "--force").returncode == 3

@@ -8,6 +8,7 @@ use super::objects::{Item, object, suspicion};
 use super::progress::describe;
 use crate::replication::copies::history;
 use crate::replication::existing::ExistingKey;
+use crate::restored_settings::check_not_expired;
 use buckets_admin_api::{BatchAction, BatchOutcome, BatchResult, Objects};
 use buckets_engine::api::{
     BucketDocument, ChangeableHeader, Deletion, ListRequest, ListedVersion, ObjectError, ObjectInfo,
@@ -24,6 +25,7 @@ use buckets_s3_core::protocol::s3::tags::Tags;
 use buckets_s3_core::server::authorize::Subject;
 use buckets_s3_core::server::call::{Call, NewValues};
 use buckets_s3_core::server::logs::requester::requester;
+use buckets_s3_core::server::op::as_caller::InnerRequest;
 use buckets_s3_core::server::op::bucket_notification::present_rules;
 use buckets_s3_core::server::op::copy_object::{copy_object_if, is_ever_copied};
 use buckets_s3_core::server::op::encryption::check_key as check_key_of_body;
@@ -215,24 +217,45 @@ impl Job<'_> {
     async fn restore(&self, key: &str) -> S3Result<()> {
         let mut markers = Vec::new();
         let mut after = None;
-        loop {
+        let newest_object = loop {
             let (versions, next) = self.versions_of(key, after).await?;
             let object = versions.iter().position(|version| !version.is_delete_marker);
             markers.extend_from_slice(&versions[..object.unwrap_or(versions.len())]);
-            if object.is_some() {
-                break;
+            if let Some(position) = object {
+                break versions[position];
             }
             if next.is_none() {
                 return Err(Code::NoSuchKey.with_message("The object has no versions left."));
             }
             after = next;
-        }
+        };
         // Without a list of keys, the object was deleted a moment ago, when the job listed it. The previous
         // leader of the root group may have restored it for this job since then.
         if markers.is_empty() && self.task().keys.is_some() {
             return Err(Code::PreconditionFailed.with_message(NOT_DELETED));
         }
+        self.check_stays_current(key, newest_object).await?;
         self.remove(key, &markers).await
+    }
+
+    /// Fails if a lifecycle rule would hide `version` again as soon as it is the current version of `key`.
+    async fn check_stays_current(&self, key: &str, version: ListedVersion) -> S3Result<()> {
+        let bucket = self.shared.store.cached_bucket(&self.task().objects.bucket);
+        if bucket.is_some_and(|bucket| bucket.settings.lifecycle.is_none()) {
+            return Ok(());
+        }
+        let check = async |call: &Call<'_>| {
+            // The answer tells about the version, so the check needs the permission to undelete the key.
+            let subject = Subject { bucket: call.bucket(), key, version: Some(version.id()), is_new: false };
+            call.check(Action::DeleteObjectVersion, subject).await?;
+            let object = call.store.head(call.bucket(), key, Some(version.marker())).await?;
+            check_not_expired(call, key, &object, object.modified_unix_ms).await
+        };
+        self.repeat(async |sender| {
+            let request = InnerRequest::new(Operation::DeleteObjects, self.object(key));
+            sender.request(request.only_reading(true), &check).await
+        })
+        .await
     }
 
     /// Lists one page of a key's versions, newest first. Also returns the version after which the next page

@@ -22,6 +22,7 @@ use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::names::is_bucket_name;
 use buckets_s3_core::protocol::s3::notification::NotificationRules;
 use buckets_s3_core::protocol::s3::replication::ReplicationRules;
+use buckets_s3_core::server::access::bucket::Ownership;
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::op::bucket_notification::rules_in;
 use bytes::Bytes;
@@ -122,6 +123,13 @@ impl Bucket {
     /// Returns the text of one of the bucket's documents.
     pub(super) fn document(&self, document: BucketDocument) -> Option<Vec<u8>> {
         STANDARD.decode(self.settings.get(&field_of(document))?.as_str()?).ok()
+    }
+
+    /// Whether the bucket has a policy, or allows access control lists for itself and its objects.
+    pub(super) fn may_grant_access(&self) -> bool {
+        let without_acls = Ownership::BucketOwnerEnforced.name().as_bytes();
+        self.document(BucketDocument::Policy).is_some()
+            || self.document(BucketDocument::Ownership).is_some_and(|ownership| ownership != without_acls)
     }
 
     /// Returns the human-readable names of the settings that differ between two buckets.

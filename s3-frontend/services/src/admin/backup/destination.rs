@@ -32,11 +32,10 @@ pub(super) async fn check(
         ))
         .into());
     }
-    // The copies are new objects, which no lifecycle rule removes because of their age in the backup.
     Ok(PreparedBucket {
         id: bucket.id.to_string(),
         is_new: false,
         differing: Vec::new(),
-        has_lifecycle: false,
+        has_lifecycle: bucket.settings.lifecycle.is_some(),
     })
 }

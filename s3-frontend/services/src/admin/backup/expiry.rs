@@ -8,6 +8,7 @@
 use super::format::{Bucket, ExpiryAnswer, ExpiryRequest, VersionFacts};
 use super::restore;
 use crate::admin::{AdminResult, read_json};
+use crate::restored_settings::is_at_once;
 use crate::sites::bucket_settings::field_of;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -259,7 +260,7 @@ fn is_due(
     let VersionFacts { modified_unix_ms, size, is_delete_marker, .. } = *version;
     let subject = Subject { key, size, tagging: version.tagging.as_deref(), modified_unix_ms };
     !is_delete_marker
-        && rule.expiry(&subject, replaced, call.store.day_ms()).is_some_and(|due| due <= call.context.unix_ms)
+        && rule.expiry(&subject, replaced, call.store.day_ms()).is_some_and(|due| is_at_once(call, due))
 }
 
 fn facts_of(listed: &ObjectSummary) -> VersionFacts {

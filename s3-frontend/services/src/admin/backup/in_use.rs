@@ -5,8 +5,7 @@
 //! - An identity, an access key or a bucket that exists does not change.
 //! - A missing access key comes back disabled. A missing user comes back as it was, because a user can do
 //!   nothing without a key.
-//! - A missing identity or setting stays missing if it would give somebody access without one of these keys.
-//!   A missing bucket, however, comes back with its policy, which may make the bucket public.
+//! - A missing item stays missing if it could give somebody access without one of these keys.
 //!
 //! Even if the operator names an access key, the restore never replaces its secret.
 
@@ -160,6 +159,7 @@ impl InUse {
         let item = bucket_item(&wanted.name);
         let is_accepted = self.accepted.contains(&item);
         let (fate, differences) = match call.store.cached_bucket(&wanted.name) {
+            None if wanted.may_grant_access() && !is_accepted => (Fate::LeftOut, Vec::new()),
             None => (Fate::Restored, Vec::new()),
             Some(_) if is_marked(call, &wanted.name) && !is_accepted => {
                 return buckets::prepare_again(call, wanted).await;
@@ -173,7 +173,7 @@ impl InUse {
                 (if is_accepted { Fate::Reverted } else { Fate::Kept }, differences)
             }
         };
-        if fate != Fate::Kept {
+        if matches!(fate, Fate::Restored | Fate::Reverted) {
             mark(call, [wanted.name.as_str()]).await?;
             buckets::prepare(call, wanted).await?;
         }

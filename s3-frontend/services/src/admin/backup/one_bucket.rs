@@ -35,6 +35,15 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         if finishes.is_some() {
             return Err(ObjectError::NoSuchBucket.into());
         }
+        // The restore of the whole deployment has left this bucket out, or the bucket was removed since.
+        if !force && wanted.may_grant_access() && restore::is_running_in_use(call) {
+            return Err(ObjectError::Conflict(format!(
+                "the bucket {} has a policy or ACLs in the backup, so other people might read its objects; to restore it anyway, \
+                 add --force",
+                wanted.name
+            ))
+            .into());
+        }
         let id = if options.dry_run {
             String::new()
         } else {

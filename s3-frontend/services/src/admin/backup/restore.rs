@@ -44,6 +44,11 @@ pub(super) fn keeps_settings_of(call: &Call<'_>, bucket: &str) -> bool {
     progress(call).is_some_and(|progress| progress.is_in_use) && !in_use::is_marked(call, bucket)
 }
 
+/// Whether a restore into this deployment, which is in use, has begun and not finished.
+pub(super) fn is_running_in_use(call: &Call<'_>) -> bool {
+    progress(call).is_some_and(|progress| progress.is_in_use && progress.stage != Stage::Finished)
+}
+
 /// Performs one step of a restore.
 pub(super) async fn perform(
     call: &Call<'_>,

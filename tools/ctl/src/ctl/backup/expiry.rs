@@ -6,14 +6,15 @@
 use super::notes::Notes;
 use super::send;
 use crate::ctl::CtlError;
-use buckets_admin_api::KeySelection;
 use buckets_admin_api::backup::{BUCKET, EXPIRY_PATH};
+use buckets_admin_api::{KeySelection, Objects};
 use buckets_backup::Restore;
 use buckets_client::AdminClient;
 use buckets_engine::api::{TAGGING, VersionId};
 use buckets_engine::lifecycle::Lifecycle;
 use buckets_engine::object::sites::SiteVersion;
 use buckets_s3::backup_format::{Bucket, ExpiryAnswer, ExpiryRequest, VersionFacts};
+use buckets_tools_node::text::age::unix_ms;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,12 +56,14 @@ pub(super) fn disable_in_settings(
 }
 
 /// Returns the rules that would at once expire versions which `generation` adds to the selected `keys` of
-/// `buckets`. A bucket that does not exist yet comes with the rules that it would get.
+/// `buckets`. A bucket that does not exist yet comes with the rules that it would get. With `to`, the rules
+/// are those of that place, to which the current objects are copied.
 pub(super) fn find_in_buckets(
     client: &AdminClient,
     generation: &Restore<'_>,
     buckets: &BTreeMap<&str, Option<Lifecycle>>,
     keys: &KeySelection,
+    to: Option<&Objects>,
 ) -> Result<Rules, CtlError> {
     let mut found = Rules::new();
     if buckets.is_empty() {
@@ -78,10 +81,20 @@ pub(super) fn find_in_buckets(
     let mut batch_bucket = String::new();
     let mut batch: Vec<(String, Vec<VersionFacts>)> = Vec::new();
     let mut count = 0;
-    for (bucket, key, version) in
+    let now_unix_ms = unix_ms();
+    for (mut bucket, mut key, version) in
         generation.versions(|bucket, key| buckets.contains_key(bucket) && keys.contains(key))?
     {
+        let mut facts = facts_of(&version);
+        if let Some(to) = to {
+            bucket.clone_from(&to.bucket);
+            key = keys.moved(&key, &to.prefix);
+            facts = VersionFacts { modified_unix_ms: now_unix_ms, is_null: false, ..facts };
+        }
         let is_same_key = bucket == batch_bucket && batch.last().is_some_and(|(last, _)| *last == key);
+        if is_same_key && to.is_some() {
+            continue;
+        }
         if !is_same_key {
             if bucket != batch_bucket || count >= VERSIONS_PER_REQUEST {
                 examine(&batch_bucket, std::mem::take(&mut batch))?;
@@ -93,7 +106,7 @@ pub(super) fn find_in_buckets(
             if versions.len() == KEY_VERSIONS_MAX {
                 versions.remove(KEY_VERSIONS_MAX / 2);
             }
-            versions.push(facts_of(&version));
+            versions.push(facts);
         }
         count += 1;
     }

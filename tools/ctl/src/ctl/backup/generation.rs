@@ -412,7 +412,8 @@ impl Restoring<'_> {
         if self.choices.accept_expiry {
             return Ok(());
         }
-        let rules = expiry::find_in_buckets(&self.client, self.open, buckets, keys)?;
+        let rules =
+            expiry::find_in_buckets(&self.client, self.open, buckets, keys, self.options.to.as_ref())?;
         expiry::disable_in_buckets(&self.client, rules, self.options.dry_run, notes)
     }
 

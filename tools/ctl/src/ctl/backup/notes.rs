@@ -3,7 +3,7 @@
 
 use super::target::tell;
 use buckets_identity::{DEFAULT_ACCOUNT, access_key_record};
-use buckets_s3::backup_format::{Fate, Note};
+use buckets_s3::backup_format::{Fate, Note, bucket_item};
 use buckets_tools_node::text::escape::shell_word;
 use serde::Serialize;
 use std::io::{self, Write};
@@ -33,6 +33,10 @@ impl Notes {
     }
 
     pub(super) fn add_withheld_bucket(&mut self, name: &str) {
+        let item = bucket_item(name);
+        if self.items.iter().any(|note| note.item == item && note.fate == Fate::LeftOut) {
+            return;
+        }
         tell(&format!(
             "not restored: the objects of the bucket {name}, because its access settings differ from the backup; --revert \
              bucket/{name} replaces these settings, and --only {name} --force restores the objects under the present ones"
@@ -58,7 +62,10 @@ impl Notes {
         let counts = [
             ("access keys that are restored but disabled", count(&[Fate::Disabled])),
             ("identities and buckets that differ from the backup, and are unchanged", count(&[Fate::Kept])),
-            ("identities and settings that are not restored", count(&[Fate::LeftOut, Fate::Displaced])),
+            (
+                "identities, settings and buckets that are not restored",
+                count(&[Fate::LeftOut, Fate::Displaced]),
+            ),
             ("buckets whose objects are not restored", self.withheld_buckets.len()),
             ("lifecycle rules to enable again when the restored versions may go", self.disabled_rules.len()),
         ];

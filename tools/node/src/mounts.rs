@@ -30,7 +30,8 @@ pub struct MissingMount {
 
 impl fmt::Display for MissingMount {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (point, source) = (self.point.display(), self.source.display());
+        let point = self.point.display();
+        let source = self.source.display();
         write!(f, "{point} is not mounted, although {source} names it as a mount point")
     }
 }

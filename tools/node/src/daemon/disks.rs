@@ -178,9 +178,7 @@ fn create_dev_disks(config: &NodeConfig, flush: Option<FlushMode>) -> Result<(),
         create_missing: true,
         sizes: DiskSizes::Dev,
     };
-    let plan =
-        format::plan(&request)?.with_fast_device(config.fast_device.as_deref(), config.formats_unmounted)?;
-    plan.check_redundancy(config.is_fast_device_mirrored)?;
+    let plan = format::plan(&request)?.with_configured_fast_device(config)?;
     format::execute(plan)?;
     flush_mode::record(flush, &config.disks).map_err(DaemonError::Setup)?;
     std::fs::remove_file(&unfinished).and_then(|()| sync()).map_err(failed)

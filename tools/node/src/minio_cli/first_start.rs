@@ -229,8 +229,7 @@ fn of_empty_folders(plan: Result<FormatPlan, FormatDisksError>) -> Result<Format
 }
 
 fn execute(plan: FormatPlan, config: &NodeConfig) -> Result<(), ServerError> {
-    let plan = plan.with_fast_device(config.fast_device.as_deref(), config.formats_unmounted)?;
-    plan.check_redundancy(config.is_fast_device_mirrored)?;
+    let plan = plan.with_configured_fast_device(config)?;
     for warning in plan.fast_device_warnings() {
         tracing::warn!("{warning}");
     }

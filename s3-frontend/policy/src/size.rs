@@ -29,7 +29,12 @@ fn check_policy_size(json: &str) -> Result<(), PolicyError> {
         return Ok(());
     }
     let expected = "at most 10,240 characters, and 32 KiB with white space";
-    Err(Problem::PolicyTooLarge(POLICY_CHARS_MAX).expected(expected, format!("{} bytes", json.len())))
+    let found = if json.len() > POLICY_BYTES_MAX {
+        format!("{} bytes", json.len())
+    } else {
+        format!("{} characters", policy_chars(json))
+    };
+    Err(Problem::PolicyTooLarge(POLICY_CHARS_MAX).expected(expected, found))
 }
 
 /// Refuses a bucket policy that is too long.

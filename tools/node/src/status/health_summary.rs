@@ -561,7 +561,7 @@ fn of_set_aside_events(target: &str, events: u64) -> Concern {
     let target = target.escape_debug();
     let title = format!("{} set aside for the target {target}", count(events, "event"));
     let detail = format!(
-        "the target cannot store them, and the log says why; raise the target's limit on the size of a message and run \
+        "the target cannot store them, and the log says why; remove that cause, such as the target's limit on the size of a message, and run \
          `bucketsctl event resend {target}`, or delete them with `bucketsctl event discard {target}`"
     );
     concern(Severity::Warning, title, detail)

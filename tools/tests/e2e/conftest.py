@@ -86,7 +86,7 @@ def shared_server():
         keys = server.directory / "master.keys"
         keys.touch(0o600)
         keys.write_text("01" * 32)
-        target = "http://access:secret@127.0.0.1:9/backup"  # Nobody answers there.
+        target = "http://access:secret@127.0.0.1:9/backup?allow-permanent-deletes=true"  # Nobody answers there.
         server.configure(f'[limits]\naccess_log_every = "1s"\n[replication.targets]\nbackup = "{target}"\n')
         server.arguments += ["--domains", DOMAIN, "--sse-c-over-http", "--master-keys", keys]
         yield server

@@ -42,6 +42,7 @@ LEFT_OUT = {
     "tools/migrate-from-30c5c399.sh": "needs the disks of that commit; test_first_release.py has them",
     "bucketsctl restore": "needs a new deployment; test_backup.py runs it",
     "or with --generation ID": "needs a new deployment; test_guide.py restores one",
+    "--generation 1f0c22ab": "needs the generations of a replaced server; test_backup_history.py removes them",
     "night-job": "needs a stolen key; test_stolen_key.py follows that runbook",
     "-of-thief": "needs a stolen key; test_stolen_key.py follows that runbook",
     "$attack_began": "needs a stolen key; test_stolen_key.py follows that runbook",
@@ -55,6 +56,7 @@ LEFT_OUT = {
 LONG = ["bucketsctl speedtest", "bucketsctl profile", "disk replace '/mnt/disk{1...4}'", "disk add /mnt/disk5"]
 # What the pages expect to have happened before.
 BEFORE = {
+    "passphrase --init": "for key in cat/1.jpg 2025/cat; do echo photo | rclone rcat buckets:photos/$key; done",
     # Moved away, because the server could create files during a removal.
     "disk replace /mnt/disk3": "mv /mnt/disk3 $(mktemp -d -p .); mkdir /mnt/disk3",
     "chown -R buckets:": "bucketsctl local kill 3",

@@ -61,7 +61,7 @@ def test_the_server_command_formats_with_a_fast_device_and_needs_the_flag_only_o
     with Server("disk{1...4}") as node:
         (fast := node.directory / "ssd").mkdir()
         node.arguments = ["--fast-device", fast]
-        assert "--fast-device-is-mirrored" in node.refused("bucketsd", *node.command())
+        assert "--fast-device-is-mirrored" in node.refusal()
         node.arguments.append("--fast-device-is-mirrored")
         node.start().store_encrypted()
         assert node.terminate() == 0

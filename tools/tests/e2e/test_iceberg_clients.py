@@ -107,8 +107,11 @@ def test_a_table_is_opened_in_a_fork_only_after_the_tag_that_the_refusal_names(s
     server.control("bucket", "fork", lake, fork, check=True)
     # Every catalog that registers or purges a table begins by loading its metadata file like this.
     in_fork = table.metadata_location.replace(f"s3://{lake}/", f"s3://{fork}/")
-    with pytest.raises(OSError, match=f"shares-tables-with={lake}"):
+    with pytest.raises(OSError, match="HTTP status 400"):
         StaticTable.from_metadata(in_fork, catalog.properties)
+    # PyArrow does not show the messages of failed reads.
+    with pytest.raises(s3.exceptions.ClientError, match=f"shares-tables-with={lake}"):
+        s3.get_object(Bucket=fork, Key=in_fork.removeprefix(f"s3://{fork}/"))
     s3.put_bucket_tagging(Bucket=fork, Tagging={"TagSet": [{"Key": "shares-tables-with", "Value": lake}]})
     assert rows_of(StaticTable.from_metadata(in_fork, catalog.properties)) == rows_of(table)
     server.control("bucket", "remove", fork, "--discard-fork", check=True)

@@ -98,7 +98,15 @@ pub(super) fn answers() -> Vec<Answer> {
 
 #[test]
 fn their_bytes_never_change() {
-    let requests = requests().iter().map(encode_request).collect();
-    let answers = answers().iter().map(encode_answer).collect();
-    assert_eq!(digest(&[requests, answers]), "e22772160518e929");
+    let digest_of = |requests: &[Request]| {
+        digest(&[
+            requests.iter().map(encode_request).collect(),
+            answers().iter().map(encode_answer).collect(),
+        ])
+    };
+    let mut all = requests();
+    assert_eq!(digest_of(&all), "f477c657bc6e571b");
+    // `WriteRestored` belongs to level 12.
+    all.retain(|request| !format!("{request:?}").contains("WriteRestored"));
+    assert_eq!(digest_of(&all), "e22772160518e929");
 }

@@ -661,6 +661,9 @@ fn keys_that_do_not_exist_are_counted_apart_by_every_action() {
         for (number, action) in actions.into_iter().enumerate() {
             let list = format!("in/{number:02}\nin/none\n");
             let is_deletion = matches!(action, Action::Delete | Action::DeleteVersions);
+            if matches!(action, Action::Restore) {
+                client.delete(&format!("/source/in/{number:02}")).await.expect(204);
+            }
             for is_dry_run in [true, false] {
                 let job = with_list(&fixture, &mut client, action, list.as_bytes(), is_dry_run).await;
                 assert_eq!(counts_of(&job), if is_deletion { [1, 1, 0, 1] } else { [1, 0, 1, 1] }, "{job}");

@@ -122,7 +122,7 @@ def test_heal_of_a_bucket_fails_for_a_lost_pack(tmp_path):
         node.control("scrub", "start", check=True)
         wait_until(lambda: node.info()["unreadable"], 120)
         code, output = mc.run("admin heal -r --force s/one")
-        assert code == 1 and "A pack or a shared part cannot be read" in output, output
+        assert code == 1 and "Versions that cannot be read: at least" in output, output
 
 
 def test_heal_shows_lost_disks_and_their_rebuild(node, mc):

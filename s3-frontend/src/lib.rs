@@ -12,10 +12,8 @@ pub use buckets_s3_core::fuzz;
 pub use buckets_s3_core::protocol::s3::auth::metrics_token;
 pub use buckets_s3_core::protocol::s3::names::is_bucket_name;
 #[doc(hidden)]
-pub use buckets_s3_core::protocol::s3::xml::reader::referenced_character;
-#[doc(hidden)]
 pub use buckets_s3_core::server::{op::setting_checks, unfinished_buckets};
-pub use buckets_s3_core::{Network, outgoing, parse_lifecycle_xml, pem_file, text_file, write_lifecycle_xml};
+pub use buckets_s3_core::{Network, outgoing, parse_lifecycle_xml, write_lifecycle_xml};
 #[doc(hidden)]
 pub use buckets_s3_services::{MinioKeys, TargetKind};
 #[doc(hidden)]

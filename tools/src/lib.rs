@@ -3,7 +3,6 @@
 
 pub use buckets_client as admin_client;
 pub use buckets_client::{sigv4, stream as client_stream};
-pub use buckets_s3::text_file;
 pub use buckets_tools_ctl::{ctl, local, offline, torture};
 pub use buckets_tools_node::keys::{credentials, https, master_keys, tls};
 pub use buckets_tools_node::text::{age, escape, size, toml_file};

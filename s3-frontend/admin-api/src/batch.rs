@@ -39,7 +39,7 @@ pub struct BatchTask {
     pub action: BatchAction,
     pub objects: Objects,
     /// If set, the job is restricted to the keys listed in this object. The list has one complete key per
-    /// line, in UTF-8 or UTF-16.
+    /// line, in UTF-8, or in UTF-16 with a byte order mark.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys: Option<ObjectName>,
     /// Where to write the report. The report consists of objects with one [`BatchOutcome`] per line, and a

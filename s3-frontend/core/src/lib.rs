@@ -19,10 +19,8 @@ pub mod bench;
 #[cfg(feature = "fuzz")]
 #[doc(hidden)]
 pub mod fuzz;
-pub mod pem_file;
 pub mod protocol;
 pub mod server;
-pub mod text_file;
 pub mod transcoding;
 
 pub use buckets_policy::Network;

@@ -3,8 +3,8 @@
 //! through the backoff for each of them.
 
 use crate::locked;
-use buckets_client::s3::refusal;
 use buckets_client::{AdminClientError, retry};
+use buckets_client_protocol::refusal;
 use std::cell::Cell;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};

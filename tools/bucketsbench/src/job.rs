@@ -311,7 +311,7 @@ impl Cli {
             let name = format!("{:?}", self.args.rw).to_lowercase();
             return Ok(vec![self.args.clone().checked(name, env, run_id)?]);
         };
-        let text = buckets_tools::text_file::read(path)
+        let text = buckets_text::text_file::read(path)
             .map_err(|error| JobError::Read { path: path.clone(), error })?;
         let file = JobFile::parse(&text).map_err(|(line, what)| JobError::Line {
             path: path.clone(),

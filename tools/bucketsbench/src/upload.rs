@@ -2,8 +2,8 @@
 //!
 //! Invariant: the parts cover the body in order, and the last request lists each with the ETag that the server gave it.
 
-use buckets_client::s3::PartList;
 use buckets_client::sigv4::escape;
+use buckets_client_protocol::PartList;
 use std::ops::Range;
 
 /// S3's limit on the number of parts in an upload.

@@ -1,6 +1,6 @@
 //! The errors of a request, including the error responses of a server.
 
-use crate::s3::refusal;
+use buckets_client_protocol::refusal;
 use std::io;
 
 #[derive(Debug, thiserror::Error)]

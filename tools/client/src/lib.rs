@@ -1,8 +1,8 @@
 //! The client of S3 servers and of the admin API, for `bucketsctl` and `bucketsbench`.
 //!
 //! The layers, from the bottom up:
-//! - [`sigv4`] signs requests, [`parser`] parses responses, and [`s3`] handles S3's documents and errors.
-//!   None of them does I/O.
+//! - [`sigv4`] signs requests, [`parser`] parses responses, and the crate `buckets-client-protocol` handles
+//!   S3's documents and errors. None of them does I/O.
 //! - [`stream`] is a socket with or without TLS, and [`Connection`] does blocking I/O on it.
 //! - [`AdminClient`] signs requests for one server, and can follow its redirects.
 //! - [`S3Connection`] sends many requests on one connection, and streams their bodies.
@@ -21,7 +21,6 @@ mod credentials;
 mod error;
 pub mod parser;
 mod retry;
-pub mod s3;
 mod s3_connection;
 pub mod sigv4;
 pub mod stream;
@@ -33,6 +32,5 @@ pub use content_type::content_type;
 pub use credentials::Credentials;
 pub use error::AdminClientError;
 pub use retry::retry;
-pub use s3::element;
 pub use s3_connection::{BodyBlocks, S3Connection};
 pub use trust::Trust;

@@ -150,7 +150,7 @@ pub fn tls_config(ca: Option<&Path>, flag: &str) -> Result<TlsConfig, String> {
         return trusting(TrustedCertificates::new(machine_certificates()).ok_or(none)?);
     };
     let unusable = |error: &dyn std::fmt::Display| format!("{flag} {}: {error}", path.display());
-    let pem = buckets_s3_core::pem_file::read(path).map_err(|error| unusable(&error))?;
+    let pem = buckets_text::pem_file::read(path).map_err(|error| unusable(&error))?;
     let listed = buckets_tls::certificates(&pem).map_err(|error| unusable(&error))?;
     trusting(TrustedCertificates::new(listed).ok_or_else(|| unusable(&"its certificates are damaged"))?)
 }

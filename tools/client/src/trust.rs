@@ -43,7 +43,7 @@ fn certificates_in(folder: &Path) -> Result<Vec<CertificateDer<'static>>, String
     let paths = folder.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
     for path in paths.filter(|path| path.is_file()) {
         let pem =
-            buckets_s3_core::pem_file::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+            buckets_text::pem_file::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
         // Files without valid certificates are ignored, because users mount the server's certificate folder
         // here, which also contains its private key.
         certificates.extend(buckets_tls::certificates(&pem).unwrap_or_default());

@@ -1,6 +1,6 @@
 //! Fuzz target for the parser of the variables file that `MINIO_CONFIG_ENV_FILE` names.
 
-use buckets_s3::text_file::{self, variables};
+use buckets_text::text_file::{self, variables};
 
 /// Checks that every parsed value occurs in the file. Also checks that the value parses unambiguously when it
 /// is put in single quotes, as the error messages recommend.

@@ -3,7 +3,7 @@
 //! What must hold: if a file is half written or unreadable, the certificates last read from it stay trusted.
 //! If a file is removed from a folder, its certificates are dropped.
 
-use buckets_s3_core::pem_file;
+use buckets_text::pem_file;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;

@@ -199,7 +199,7 @@ fn path_text(path: &Option<PathBuf>) -> String {
 /// Reads the current secret from a file. `setting` is the name of the setting that specifies the path, and is
 /// used in error messages.
 fn read_secret(setting: &str, path: &Path) -> Result<String, String> {
-    let text = buckets_s3_core::text_file::read(path);
+    let text = buckets_text::text_file::read(path);
     let text = text.map_err(|error| format!("{setting}: cannot read {}: {error}", path.display()))?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }

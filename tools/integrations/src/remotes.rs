@@ -22,7 +22,6 @@ mod s3_headers;
 mod tier_versions;
 mod transport;
 mod unfreed_space;
-mod xml;
 
 use crate::{IntegrationsError, start_pool};
 use azure::Azure;

@@ -14,8 +14,9 @@ use serde_json::Value;
 /// Returns the headers and MinIO's own fields, and the parts. Returns `None` if the file is damaged.
 pub(crate) fn parse(file: &[u8]) -> Option<(Record, Vec<Part>)> {
     // MinIO writes the bytes of a header as it got them. Some clients send Latin-1.
-    let latin_1 = || file.iter().copied().map(char::from).collect::<String>();
-    let json: Value = serde_json::from_slice(file).or_else(|_| serde_json::from_str(&latin_1())).ok()?;
+    let text =
+        String::from_utf8(file.to_vec()).unwrap_or_else(|_| file.iter().copied().map(char::from).collect());
+    let json: Value = serde_json::from_str(&text).ok()?;
     json["version"].as_str().filter(|version| version.starts_with("1."))?;
     let mut record = Record::default();
     for (name, value) in json["meta"].as_object().into_iter().flatten() {

@@ -6,7 +6,7 @@ use buckets_admin_api::{BatchAction, ObjectName};
 use buckets_engine::api::{ListEntry, ListPage, ListRequest, ObjectSummary};
 use buckets_s3_core::protocol::limits::KEY_BYTES_MAX;
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
-use buckets_s3_core::text_file::{HEAD_BYTES, Layout, Line, MARK};
+use buckets_text::text_file::{HEAD_BYTES, Layout, Line, MARK};
 use std::ops::Range;
 
 /// The maximum number of objects that one call of `find` returns.

@@ -4,7 +4,7 @@
 //! What must hold: an archive is read completely or not at all, and the file sizes that it declares are not
 //! trusted.
 
-use buckets_s3_core::text_file;
+use buckets_text::text_file;
 use std::collections::BTreeMap;
 use std::io::{Cursor, Read, Write};
 use zip::result::ZipResult;

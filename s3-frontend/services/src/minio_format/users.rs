@@ -11,7 +11,7 @@ use buckets_admin_api::{
     GroupDefinition, Identities, IdentityRequest, PolicyDefinition, SsoKeyRequest, UserDefinition,
 };
 use buckets_policy::PolicyKind;
-use buckets_s3_core::text_file::json::check_names;
+use buckets_text::text_file::json::check_names;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

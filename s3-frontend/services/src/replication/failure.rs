@@ -4,8 +4,8 @@
 //! its network, its credentials or its free space. A refusal with an unknown error code is classified by its
 //! HTTP status, and is final if that status has no special meaning either.
 
+use buckets_client_protocol::refusal;
 use buckets_engine::api::ObjectError;
-use buckets_s3_core::protocol::s3::client::refusal;
 use buckets_s3_core::server::HttpResponse;
 
 /// Error codes, or their suffixes, that any request can get until the server has recovered or somebody has

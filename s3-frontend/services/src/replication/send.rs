@@ -5,13 +5,13 @@ use super::encryption;
 use super::failure::{Failure, FailureKind, RequestOutcome};
 use super::target::{Body, SentParts, replica};
 use super::{Attempt, Change, Replicator, is_of_client};
+use buckets_client_protocol::PartList;
 use buckets_engine::api::{
     ACL, Checksum, ChecksumKind, EncryptionScheme, ObjectError, ObjectHeaders, ObjectInfo, REPLICATION_TO,
     STORAGE_CLASS, TAGGING,
 };
 use buckets_ring::id::ObjectId;
 use buckets_s3_core::protocol::limits::{CLOCK_SKEW_SECONDS_MAX, PUT_BYTES_MAX};
-use buckets_s3_core::protocol::s3::client::PartList;
 use buckets_s3_core::protocol::s3::object_headers::{
     IF_NEWEST, MIGRATED_FROM, NO_VERSION, REPLICATION_STATUS, RESTORED_FOR, SOURCE_VERSION, header_of,
 };

@@ -3,12 +3,12 @@
 use super::copies::VERSIONS_MAX;
 use super::failure::{Failure, FailureKind, RequestOutcome};
 use super::stored_targets::StoredTarget;
+use buckets_client_protocol::listing::{EntryKind, Listing};
 use buckets_engine::object::get::BodyStream;
 use buckets_env::{CoreReceiver, Env};
 use buckets_s3_core::protocol::s3::auth::outgoing::{
     SignedParts, Signer, UNSIGNED_PAYLOAD, canonical_query, escape_path,
 };
-use buckets_s3_core::protocol::s3::client::listing::{EntryKind, Listing};
 use buckets_s3_core::protocol::s3::object_headers::{REPLICA, REPLICATION_STATUS};
 use buckets_s3_core::protocol::s3::xml::reader::{self, MalformedXml};
 use buckets_s3_core::server::HttpResponse;

@@ -3,7 +3,7 @@
 //! In a bucket with versioning, a deletion only hides a file. The hidden versions are never destroyed here,
 //! because they are the last defence against somebody who has overwritten or deleted the backup.
 
-use buckets_client::s3::{element, unescaped_element};
+use buckets_client_protocol::Element;
 use serde::Serialize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -21,16 +21,19 @@ pub enum DeletedData {
 impl DeletedData {
     /// Judges the lifecycle configuration of a bucket with versioning, for the keys that begin with `prefix`.
     pub(super) fn under_rules(document: &[u8], prefix: &str) -> DeletedData {
-        let expires_all = |rule: &str| {
-            // With any of these conditions, a rule spares some versions.
-            let has_exceptions =
-                ["<Tag>", "<ObjectSize", "<NewerNoncurrentVersions>"].iter().any(|name| rule.contains(name));
-            !has_exceptions
-                && rule.contains("<NoncurrentVersionExpiration>")
-                && element(rule.as_bytes(), "Status").as_deref() == Some("Enabled")
-                && prefix.starts_with(&unescaped_element(rule.as_bytes(), "Prefix").unwrap_or_default())
+        let is_empty = |part: &Element| part.children.is_empty() && part.text.is_empty();
+        let expires_all = |rule: &Element| {
+            let filter = rule.child("Filter").map(|filter| filter.child("And").unwrap_or(filter));
+            let rule_prefix = rule.text_of("Prefix").or_else(|| filter?.text_of("Prefix"));
+            let expiration = rule.child("NoncurrentVersionExpiration");
+            // With a condition on tags or sizes, or with a number of versions to keep, a rule spares some versions.
+            filter.is_none_or(|filter| {
+                filter.children.iter().all(|part| part.name == "Prefix" || is_empty(part))
+            }) && expiration.is_some_and(|expiration| expiration.text_of("NewerNoncurrentVersions").is_none())
+                && rule.text_of("Status") == Some("Enabled")
+                && prefix.starts_with(rule_prefix.unwrap_or_default())
         };
-        if String::from_utf8_lossy(document).split("</Rule>").any(expires_all) {
+        if Element::parse(document).is_some_and(|rules| rules.children_named("Rule").any(expires_all)) {
             DeletedData::Expiring
         } else {
             DeletedData::Kept
@@ -51,11 +54,19 @@ mod tests {
             ("Enabled", "<Prefix>daily/</Prefix>", noncurrent, DeletedData::Expiring),
             ("Enabled", "<Prefix>weekly/</Prefix>", noncurrent, DeletedData::Kept),
             ("Enabled", "<Tag><Key>a</Key><Value>b</Value></Tag>", noncurrent, DeletedData::Kept),
+            ("Enabled", "<And><Prefix>weekly/</Prefix></And>", noncurrent, DeletedData::Kept),
+            (
+                "Enabled",
+                "<And><Prefix/><ObjectSizeLessThan>9</ObjectSizeLessThan></And>",
+                noncurrent,
+                DeletedData::Kept,
+            ),
             ("Disabled", "", noncurrent, DeletedData::Kept),
             ("Enabled", "", "<Expiration><Days>7</Days></Expiration>", DeletedData::Kept),
         ] {
             let rule = format!("<Rule><Status>{status}</Status><Filter>{filter}</Filter>{action}</Rule>");
-            assert_eq!(DeletedData::under_rules(rule.as_bytes(), "daily/"), expected, "{rule}");
+            let document = format!("<LifecycleConfiguration>{rule}</LifecycleConfiguration>");
+            assert_eq!(DeletedData::under_rules(document.as_bytes(), "daily/"), expected, "{rule}");
         }
     }
 }

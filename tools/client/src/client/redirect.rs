@@ -8,8 +8,8 @@
 use super::{AdminClient, HTTPS_PORT};
 use crate::connection::Response;
 use crate::error::AdminClientError;
-use crate::s3::redirect::{Route, bucket_of, key_of};
 use crate::stream::tls_config;
+use buckets_client_protocol::redirect::{Route, bucket_of, key_of};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,7 +1,8 @@
 //! Request headers that carry the metadata, tags and retention of an object over to its copy.
 
 use buckets_client::sigv4::escape;
-use buckets_client::{AdminClient, AdminClientError, Response, element};
+use buckets_client::{AdminClient, AdminClientError, Response};
+use buckets_client_protocol::Element;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -54,14 +55,10 @@ pub(super) fn tagging(
 /// Converts an XML tagging document to the value of an `x-amz-tagging` header. Returns `None` if the tags
 /// cannot be parsed.
 fn tags(document: &[u8]) -> Option<String> {
-    let text = std::str::from_utf8(document).ok()?;
-    let field = |tag: &str, name: &str| {
-        let raw = element(tag.as_bytes(), name).unwrap_or_default();
-        quick_xml::escape::unescape(&raw).ok().map(|text| escape(&text))
-    };
-    let tags = text.split("<Tag>").skip(1);
-    let tags = tags.map(|tag| Some(format!("{}={}", field(tag, "Key")?, field(tag, "Value")?)));
-    tags.collect::<Option<Vec<_>>>().map(|tags| tags.join("&"))
+    let tagging = Element::parse(document)?;
+    let field = |tag: &Element, name| escape(tag.text_of(name).unwrap_or_default());
+    let tags = tagging.children_named("TagSet").flat_map(|set| set.children_named("Tag"));
+    Some(Vec::from_iter(tags.map(|tag| format!("{}={}", field(tag, "Key"), field(tag, "Value")))).join("&"))
 }
 
 #[cfg(test)]

@@ -243,7 +243,7 @@ impl Settings {
 /// Reads a TOML file and returns it with all string values redacted, except those of settings known to be
 /// harmless. Values that may be secret are added to `secrets`.
 fn harmless(path: &Path, secrets: &mut Vec<String>) -> Result<String, String> {
-    let text = buckets_s3::text_file::read(path).map_err(|error| error.to_string())?;
+    let text = buckets_text::text_file::read(path).map_err(|error| error.to_string())?;
     // The parser's error is discarded because it would quote the invalid line, which may contain a secret.
     let mut settings: BTreeMap<String, toml::Value> =
         toml::from_str(&text).map_err(|_| "the file is not valid".to_owned())?;

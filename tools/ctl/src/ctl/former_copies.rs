@@ -1,7 +1,8 @@
 //! Recognizes a migrated bucket by its objects, which needs neither a record nor admin permissions.
 
 use super::listing::{Listing, Page, Version};
-use buckets_client::{AdminClient, AdminClientError, element};
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_client_protocol::listing;
 
 /// Returns whether a bucket has objects that have `migrated_from` metadata or are older than the bucket.
 pub(super) fn has_migrated_objects(client: &AdminClient, bucket: &str) -> Result<bool, AdminClientError> {
@@ -9,10 +10,8 @@ pub(super) fn has_migrated_objects(client: &AdminClient, bucket: &str) -> Result
         Err(AdminClientError::Refused { code, .. }) if code == "AccessDenied" => Vec::new(),
         buckets => buckets?,
     };
-    let buckets = String::from_utf8_lossy(&buckets);
-    let is_this = |entry: &&str| element(entry.as_bytes(), "Name").as_deref() == Some(bucket);
-    let entry = buckets.split("<Bucket>").skip(1).find(is_this);
-    let created = entry.and_then(|entry| element(entry.as_bytes(), "CreationDate")).unwrap_or_default();
+    let entry = listing::buckets(&buckets).into_iter().flatten().find(|(name, _)| name == bucket);
+    let created = entry.and_then(|(_, created)| created).unwrap_or_default();
     // Truncates the bucket's creation time to whole seconds, because times in listings may have no fraction.
     let second = created.split(['.', 'Z']).next().unwrap_or_default();
     let is_migrated =

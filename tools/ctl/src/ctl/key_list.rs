@@ -4,7 +4,7 @@
 //! Invariant: a line never selects a different object than its author intended. If a line is ambiguous, the
 //! whole file is rejected before the job starts.
 
-use buckets_s3::text_file::{Layout, TextError};
+use buckets_text::text_file::{Layout, TextError};
 use percent_encoding::percent_decode_str;
 use std::collections::HashSet;
 
@@ -105,10 +105,8 @@ fn recognize(lines: &[Numbered], bucket: &str, exists: Exists<'_>) -> Result<Key
 /// Returns the lines, skipping a header row such as `Bucket,Key` and the empty rows of a spreadsheet.
 fn rows(lines: &[Numbered]) -> impl Iterator<Item = &Numbered> {
     let is_head = |line: &str| {
-        fields(line).is_some_and(|fields| {
-            matches!(&fields[..], [bucket, key, ..]
-                if bucket.trim().eq_ignore_ascii_case("bucket") && key.trim().eq_ignore_ascii_case("key"))
-        })
+        let names = line.split(SEPARATORS).map(|name| name.trim().trim_matches('"').to_ascii_lowercase());
+        names.take(2).eq(["bucket", "key"])
     };
     let heads = usize::from(lines.first().is_some_and(|(_, line)| is_head(line)));
     lines.iter().skip(heads).filter(|(_, line)| !line.trim_matches(SEPARATORS).trim().is_empty())
@@ -121,34 +119,6 @@ fn bucket_of(line: &str) -> Option<String> {
     ((3..=63).contains(&name.len()) && name.bytes().all(is_allowed)).then(|| name.to_owned())
 }
 
-/// Splits a CSV line (RFC 4180) into fields. The first separator character in the line is used for the whole
-/// line. Returns `None` if the quotes do not match.
-fn fields(line: &str) -> Option<Vec<String>> {
-    let separator = line.chars().find(|character| SEPARATORS.contains(character)).unwrap_or(',');
-    let mut fields = Vec::new();
-    let mut rest = line;
-    loop {
-        let mut field = String::new();
-        if rest.starts_with('"') {
-            while let Some(quoted) = rest.strip_prefix('"') {
-                let text;
-                (text, rest) = quoted.split_once('"')?;
-                field += text;
-                field.extend(rest.starts_with('"').then_some('"'));
-            }
-        } else {
-            let text;
-            (text, rest) = rest.split_at(rest.find(separator).unwrap_or(rest.len()));
-            field += text;
-        }
-        fields.push(field);
-        if rest.is_empty() {
-            return Some(fields);
-        }
-        rest = rest.strip_prefix(separator)?;
-    }
-}
-
 /// Returns the decoded keys of a manifest. `exists` is given only if the format was detected rather than
 /// specified by the user. In that case the keys might not be URL-encoded, and an ambiguous key is an error.
 fn manifest_keys(
@@ -158,8 +128,27 @@ fn manifest_keys(
 ) -> Result<Vec<String>, String> {
     let mut keys = Vec::new();
     let mut is_encoded = false;
-    for (number, line) in rows(lines) {
-        let (written, key) = key_of(line, bucket).map_err(|why| format!("line {number} {why}"))?;
+    let text: String = rows(lines).flat_map(|(_, line)| [line.as_str(), "\n"]).collect();
+    let separator = text.chars().find(|character| SEPARATORS.contains(character)).unwrap_or(',');
+    let mut reader = csv::ReaderBuilder::new()
+        .has_headers(false)
+        .flexible(true)
+        .delimiter(separator as u8)
+        // A carriage return that is still in a line belongs to the key.
+        .terminator(csv::Terminator::Any(b'\n'))
+        .from_reader(text.as_bytes());
+    for ((number, line), record) in rows(lines).zip(reader.records()) {
+        let record = record.map_err(|error| error.to_string())?;
+        // The reader repairs wrong quotes, and would read `"a"b` as the key `ab`.
+        let is_as_written = |field: &str| {
+            line.split(separator).any(|part| part == field)
+                || line.contains(&format!("\"{}\"", field.replace('"', "\"\"")))
+        };
+        if !record.iter().all(is_as_written) {
+            return Err(format!("line {number} has quotes that do not match; {AS_LINES}"));
+        }
+        let (written, key) =
+            key_of(&Vec::from_iter(&record), bucket).map_err(|why| format!("line {number} {why}"))?;
         if let Some(exists) = exists
             && key != written
         {
@@ -176,11 +165,10 @@ fn manifest_keys(
     Ok(keys)
 }
 
-/// Returns the key in a manifest line, both as written and decoded. Error messages are worded to follow a
+/// Returns the key in the fields of a manifest line, both as written and decoded. Error messages are worded to follow a
 /// prefix such as "line 7".
-fn key_of(line: &str, bucket: &str) -> Result<(String, String), String> {
-    let fields = fields(line).ok_or_else(|| format!("has quotes that do not match; {AS_LINES}"))?;
-    let [name, written, further @ ..] = &fields[..] else {
+fn key_of(fields: &[&str], bucket: &str) -> Result<(String, String), String> {
+    let [name, written, further @ ..] = fields else {
         return Err(format!("is not BUCKET,KEY like the lines of a manifest; {AS_LINES}"));
     };
     if name.trim() != bucket {
@@ -197,7 +185,7 @@ fn key_of(line: &str, bucket: &str) -> Result<(String, String), String> {
     match percent_decode_str(&spaced).decode_utf8() {
         Ok(key) if key.is_empty() => Err("has no key".to_owned()),
         Ok(key) if key.contains('\n') => Err("has a key with a line feed, which the key list of a job cannot contain".to_owned()),
-        Ok(key) if written.split('%').skip(1).all(is_escape) => Ok((written.clone(), key.into_owned())),
+        Ok(key) if written.split('%').skip(1).all(is_escape) => Ok(((*written).to_owned(), key.into_owned())),
         _ => Err("has a key that is not URL-encoded, as the keys of a manifest must be; write % as %25, or remove the first column".to_owned()),
     }
 }
@@ -227,10 +215,12 @@ mod tests {
             "photos,a%20b\r\nphotos,%C3%BC%2C%22c\r\n",
             "\"photos\",\"a%20b\",\"\"\n\"photos\",\"ü,\"\"c\",\"\"\n",
             "Bucket;Key\nphotos;a b\n;\nphotos;\"ü,\"\"c\"\n",
+            "\"Bucket\",\"Key\"\r\n,\r\nphotos,a b,\r\nphotos,\"ü,\"\"c\",",
             "photos\ta b\nphotos\tü,\"c\n",
         ] {
             assert_eq!(keys(file, None), ["a b", "ü,\"c"], "{file:?}");
         }
+        assert_eq!(keys("photos,a\rb\nphotos, c ", None), ["a\rb", " c "]);
         assert_eq!(keys("photos,a+b%2B\nphotos,odd", Some(KeysFormat::Manifest)), ["a b+", "odd"]);
     }
 
@@ -255,6 +245,10 @@ mod tests {
             (b"photos,a\nvideos,b", "line 2 names the bucket `videos`"),
             (b"a\nphotos,b", "line 1 is not BUCKET,KEY"),
             (b"photos,\"a\nb\"", "line 1 has quotes"),
+            (b"photos,a\nphotos,\"b", "line 2 has quotes"),
+            (b"photos,\"a\"b", "line 1 has quotes"),
+            (b"photos,\"\"a", "line 1 has quotes"),
+            (b"photos,a\nphotos;b", "line 2 is not BUCKET,KEY"),
             (b"photos,a%0Ab", "line 1 has a key with a line feed"),
             (b"photos,", "line 1 has no key"),
             (b"a\ngr\xfcn", "line 2 is neither UTF-8 nor UTF-16"),

@@ -1,12 +1,12 @@
 //! Lists the objects of a bucket and their versions, page by page.
 
 use super::object_attributes::Attributes;
-use buckets_client::s3::listing::{self, Entry};
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError};
+use buckets_client_protocol::listing::{self, Entry};
 use serde::Serialize;
 
-pub(super) use buckets_client::s3::listing::Marker;
+pub(super) use buckets_client_protocol::listing::Marker;
 
 /// A version or delete marker from ListObjectVersions, or an object from ListObjectsV2.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]

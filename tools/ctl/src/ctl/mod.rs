@@ -74,7 +74,7 @@ mod volume;
 mod watch;
 mod worker;
 
-use buckets_s3::text_file;
+use buckets_text::text_file;
 use buckets_tools_node::format::FormatDisksError;
 use buckets_tools_node::text::escape::{self, tell};
 use buckets_tools_node::verdict::Exit;

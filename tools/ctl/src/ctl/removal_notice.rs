@@ -5,7 +5,8 @@
 
 use buckets_admin_api::{LIFECYCLE_PREVIEW_PATH, LifecyclePreview, LifecycleRemovals};
 use buckets_client::sigv4::escape_path;
-use buckets_client::{AdminClient, AdminClientError, element};
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_client_protocol::element;
 use buckets_tools_node::text::escape;
 use buckets_tools_node::text::size::ByteSize;
 use std::io::{self, IsTerminal};

@@ -8,7 +8,8 @@ use super::table::Table;
 use super::{Confirmation, CtlError, Output, ServerArgs, bucket_name};
 use buckets_admin_api::LifecyclePreview;
 use buckets_client::sigv4::escape_path;
-use buckets_client::{AdminClient, AdminClientError, element};
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_client_protocol::element;
 use buckets_engine::lifecycle::{Expiration, Lifecycle, LifecycleRule, NoncurrentExpiration};
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
@@ -235,7 +236,7 @@ fn keep(
 ) -> Result<(Lifecycle, Option<LifecyclePreview>), CtlError> {
     let path = escape_path(&format!("/{bucket}"));
     let versioning = client.send("GET", &path, &[("versioning", "")], b"")?;
-    if !String::from_utf8_lossy(&versioning).contains("<Status>") {
+    if element(&versioning, "Status").is_none_or(|status| status.is_empty()) {
         return Err(CtlError::Other(format!(
             "{bucket} does not keep old versions; enable versioning first: bucketsctl bucket versioning {bucket} on"
         )));

@@ -6,9 +6,9 @@
 
 use super::history::{History, Page, Seen, Value, check_page};
 use super::meter::{Action, Meter};
-use buckets_client::s3::PartList;
-use buckets_client::s3::listing::{Entry, Listing};
-use buckets_client::{AdminClient, AdminClientError, Response, S3Connection, S3Request, element, retry};
+use buckets_client::{AdminClient, AdminClientError, Response, S3Connection, S3Request, retry};
+use buckets_client_protocol::listing::{Entry, Listing};
+use buckets_client_protocol::{PartList, element};
 use buckets_tools_node::content::{Body, Content, Random, SizeRange};
 use serde::Serialize;
 use std::sync::atomic::{AtomicBool, Ordering};

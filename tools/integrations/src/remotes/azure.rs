@@ -10,10 +10,10 @@ use super::failure::Failure;
 use super::listing::{self, Page, Pages, Query, decoded, unix_ms_of};
 use super::s3::condition_of;
 use super::transport::{self, Response, Transport, in_path, token_of};
-use super::xml::Element;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use buckets_admin_api::{RemoteKeys, RemoteLocation};
+use buckets_client_protocol::Element;
 use buckets_engine::api::{
     RemoteEntry, RemoteListing, RemoteObject, RemoteReply, RemoteRequest, RemoteWrite,
 };

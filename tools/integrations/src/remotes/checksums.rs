@@ -1,8 +1,8 @@
 //! Checksums in the requests to a remote store, and in its responses.
 
 use super::transport::Response;
-use super::xml::Element;
-use buckets_client::s3::listing::Entry;
+use buckets_client_protocol::Element;
+use buckets_client_protocol::listing::Entry;
 use buckets_engine::api::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use buckets_s3_core::protocol::s3::checksum::{ALL, decode, encode, kind_name, names};
 

@@ -1,6 +1,6 @@
 //! Reads a local file that contains credentials or a token.
 
-use buckets_s3_core::text_file;
+use buckets_text::text_file;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;

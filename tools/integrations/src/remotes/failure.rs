@@ -4,7 +4,7 @@
 //! may refer to the bucket, or come from a proxy.
 
 use buckets_admin_api::{LEADS_TO_ITSELF, OWN_SOURCE_STATUS};
-use buckets_client::s3::refusal;
+use buckets_client_protocol::{Malformed, refusal};
 use buckets_engine::api::{ObjectError, RemoteReply};
 use std::error::Error;
 
@@ -42,6 +42,12 @@ pub(super) enum Failure {
     /// The object has changed: it is not the version that the request expected.
     #[error("the object has changed")]
     Changed,
+}
+
+impl From<Malformed> for Failure {
+    fn from(_: Malformed) -> Failure {
+        Failure::malformed()
+    }
 }
 
 impl Failure {

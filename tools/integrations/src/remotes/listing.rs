@@ -9,7 +9,7 @@
 use super::checksums;
 use super::failure::Failure;
 use super::s3_headers::is_of_object;
-use buckets_client::s3::listing::{Entry, EntryKind, Listing};
+use buckets_client_protocol::listing::{Entry, EntryKind, Listing};
 use buckets_engine::api::{
     RemoteEntry, RemoteListing, RemoteObject, RemoteReply, RemoteVersion, STORAGE_CLASS, TAGGING,
 };

@@ -12,12 +12,12 @@ use super::failure::Failure;
 use super::listing::{self, Page, Pages, Query, unix_ms_of};
 use super::s3_headers::is_of_object;
 use super::transport::{self, Response, Transport, etag_of, in_path, token_of};
-use super::xml::Element;
 use addresses::Addresses;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use buckets_admin_api::{RemoteKeys, RemoteLocation, SENDER_HEADER, SourceIdentity};
-use buckets_client::s3::PartList;
+use buckets_client_protocol::Element;
+use buckets_client_protocol::PartList;
 use buckets_engine::api::{
     ObjectLock, RemoteCondition, RemoteId, RemoteListing, RemoteObject, RemoteReply, RemoteRequest,
     RemoteWrite, RemoteWritten, Retention, RetentionMode, S3Request, STORAGE_CLASS, TAGGING,

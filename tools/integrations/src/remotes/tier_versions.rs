@@ -12,9 +12,9 @@
 use super::failure::Failure;
 use super::listing::s3_listing;
 use super::transport::Response;
-use super::xml::Element;
 use super::{Client, Service};
-use buckets_client::s3::listing::EntryKind;
+use buckets_client_protocol::Element;
+use buckets_client_protocol::listing::EntryKind;
 use buckets_engine::api::{RemoteListing, RemoteReply, RemoteRequest};
 use bytes::Bytes;
 use reqwest::Method;

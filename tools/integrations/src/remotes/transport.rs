@@ -9,9 +9,9 @@ mod streamed;
 
 use super::encoding;
 use super::failure::Failure;
-use super::xml::Element;
 use crate::http;
 use buckets_admin_api::RemoteLocation;
+use buckets_client_protocol::Element;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;

@@ -6,7 +6,7 @@
 
 use crate::text::toml_file;
 use buckets_ring::format::SYSTEM_DIR;
-use buckets_s3::text_file::placeholder;
+use buckets_text::text_file::placeholder;
 use std::path::Path;
 
 /// Returns a message about the first placeholder in the file, if there is one. Files in a disk's system

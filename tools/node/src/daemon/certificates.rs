@@ -14,7 +14,7 @@ use crate::keys::https::{self, CertificateFiles, HttpsFilesError, PemPair};
 use crate::keys::tls::TlsFiles;
 use crate::text::age::unix_ms;
 use buckets_peer::Tls;
-use buckets_s3::pem_file;
+use buckets_text::pem_file;
 use buckets_tls::ServedCertificates;
 use std::fmt::Display;
 use std::hash::{DefaultHasher, Hash, Hasher};

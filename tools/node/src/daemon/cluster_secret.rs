@@ -14,7 +14,7 @@ use buckets_engine::peers::SecretFile;
 use buckets_peer::SharedSecrets;
 use buckets_ring::format::SYSTEM_DIR;
 use buckets_rpc::secrets::SecretChange;
-use buckets_s3::text_file;
+use buckets_text::text_file;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -70,7 +70,8 @@ pub(crate) fn watch(path: PathBuf) -> Result<(), DiskFaultsError> {
 }
 
 fn read(path: &Path) -> Result<String, DiskFaultsError> {
-    buckets_s3::text_file::read(path).map_err(|error| DiskFaultsError::Read { path: path.to_owned(), error })
+    buckets_text::text_file::read(path)
+        .map_err(|error| DiskFaultsError::Read { path: path.to_owned(), error })
 }
 
 fn parse(path: &Path, text: &str) -> Result<Faults, DiskFaultsError> {

@@ -8,7 +8,7 @@ use crate::keys::credentials::{self, Credentials, CredentialsError, CredentialsS
 use crate::minio_cli;
 use arc_swap::ArcSwap;
 use buckets_s3::server::RootKey;
-use buckets_s3::text_file::placeholder;
+use buckets_text::text_file::placeholder;
 use std::fmt::Display;
 use std::sync::Arc;
 

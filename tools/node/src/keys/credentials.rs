@@ -273,7 +273,7 @@ fn read_private<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Creden
     if mode & 0o077 != 0 && !is_on_disk {
         return Err(CredentialsError::Exposed { path: path.to_owned(), mode });
     }
-    let text = buckets_s3::text_file::read(path).map_err(|error| at(path, error))?;
+    let text = buckets_text::text_file::read(path).map_err(|error| at(path, error))?;
     // The parser's message is not used, because it would quote the line with the secret.
     let malformed = |error| CredentialsError::Malformed {
         path: path.to_owned(),

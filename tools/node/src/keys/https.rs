@@ -2,7 +2,7 @@
 //!
 //! Invariant: an error names the file, what was expected and what to do.
 
-use buckets_s3::pem_file;
+use buckets_text::pem_file;
 use buckets_tls::{BadPem, ServedCertificates};
 use serde::Deserialize;
 use std::io;

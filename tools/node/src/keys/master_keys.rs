@@ -14,7 +14,7 @@ use crate::keys::credentials::write_secret;
 use crate::random;
 use crate::text::escape::shell_path;
 use buckets_engine::encryption::{GivenMasterKeys, MasterKeys};
-use buckets_s3::text_file;
+use buckets_text::text_file;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
@@ -241,8 +241,8 @@ fn run(command: &str, limit: Duration) -> Result<MasterKeys, MasterKeysError> {
         ));
     }
     // Tolerate invalid encodings: only the keys have to be valid text, not the comments.
-    let text = text_file::decode(&text).unwrap_or_else(|_| String::from_utf8_lossy(&text).into_owned());
-    parse(&Zeroizing::new(text), &format!("`{command}`"))
+    let (text, _) = text_file::decode_lossy(&text);
+    parse(&text, &format!("`{command}`"))
 }
 
 pub(crate) fn parse(text: &str, from: &str) -> Result<MasterKeys, MasterKeysError> {

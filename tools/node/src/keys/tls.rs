@@ -6,7 +6,7 @@
 use crate::text::escape::shell_path;
 use buckets_client::stream::machine_certificates;
 use buckets_peer::{Pem, Tls, TlsError, TlsFile};
-use buckets_s3::pem_file;
+use buckets_text::pem_file;
 use serde::Deserialize;
 use std::io;
 use std::os::unix::fs::PermissionsExt;

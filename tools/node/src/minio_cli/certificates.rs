@@ -3,7 +3,7 @@
 use super::error::ServerError;
 use crate::keys::https::CertificateFiles;
 use crate::keys::tls::{CA_DIR, CERTIFICATE_FILE, TlsSection};
-use buckets_s3::pem_file;
+use buckets_text::pem_file;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 

@@ -8,7 +8,7 @@ use super::key_files::DEFAULTS_FILE;
 use crate::cluster::CLUSTER_FILE;
 use crate::local_disks::{self, system_dir};
 use buckets_ring::Endpoint;
-use buckets_s3::text_file;
+use buckets_text::text_file;
 
 /// The marks are lines in the file `defaults` and in the cluster file. They are written as comments, because
 /// earlier releases reject unknown fields in the cluster file.

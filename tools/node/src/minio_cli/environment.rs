@@ -6,8 +6,8 @@
 
 use super::error::ServerError;
 use crate::keys::credentials::{Credentials, CredentialsError};
-use buckets_s3::text_file;
-use buckets_s3::text_file::variables::{self, Variables};
+use buckets_text::text_file;
+use buckets_text::text_file::variables::{self, Variables};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;

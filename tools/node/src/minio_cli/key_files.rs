@@ -20,7 +20,7 @@ use buckets_ring::assembly::Assembly;
 use buckets_ring::id::DiskUuid;
 use buckets_ring::topology::LEVEL_OF_SECOND_COPIES;
 use buckets_rpc::secrets::DeploymentSecrets;
-use buckets_s3::text_file;
+use buckets_text::text_file;
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::io;

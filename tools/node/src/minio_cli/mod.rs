@@ -59,7 +59,7 @@ use buckets_integrations::LdapOptions;
 use buckets_ring::Endpoint;
 use buckets_ring::assembly::Assembly;
 use buckets_ring::endpoint::NodeAddress;
-use buckets_s3::text_file;
+use buckets_text::text_file;
 use running_nodes::{Fetched, RunningNodes};
 use std::time::Duration;
 

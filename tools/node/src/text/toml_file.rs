@@ -2,7 +2,7 @@
 //!
 //! Invariant: an error is one line with position and cause. It quotes no line and no mistyped value, which may be the secret.
 
-use buckets_s3::text_file::cause;
+use buckets_text::text_file::cause;
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{DeserializeOwned, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -44,7 +44,7 @@ pub fn read(path: &Path) -> Result<String, TomlFileError> {
             what: format!("it has {size} bytes, more than {FILE_BYTES_MAX}"),
         });
     }
-    buckets_s3::text_file::read(path).map_err(failed)
+    buckets_text::text_file::read(path).map_err(failed)
 }
 
 /// Parses the text of a file. Fails with `Syntax` if the text is not valid.

@@ -3,7 +3,7 @@
 use super::exchange::{Client, Request, invalid};
 use super::objects::FileInfo;
 use crate::failure::Outcome;
-use buckets_client::s3::listing;
+use buckets_client_protocol::listing;
 use buckets_s3_core::protocol::date::parse_iso8601_millis;
 use serde::Deserialize;
 

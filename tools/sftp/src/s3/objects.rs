@@ -4,7 +4,7 @@ use super::exchange::{Client, Request, Response, invalid};
 use crate::failure::{Failure, Outcome};
 use crate::path::Object;
 use buckets_client::content_type;
-use buckets_client::s3::PartList;
+use buckets_client_protocol::PartList;
 use buckets_s3_core::outgoing::escape_path;
 use buckets_s3_core::protocol::date::parse_http_date;
 use buckets_s3_core::server::local_clients::NO_REDIRECT;

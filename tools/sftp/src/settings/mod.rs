@@ -7,7 +7,7 @@ mod user_keys;
 pub use section::SftpSection;
 
 use crate::limits::{CHANNEL_MESSAGES_MAX, CHANNELS_MAX, LOGIN_TRIES_MAX, SILENCE_MAX, WINDOW_BYTES};
-use buckets_s3_core::text_file;
+use buckets_text::text_file;
 use russh::keys::{Algorithm, HashAlg, PrivateKey, decode_secret_key};
 use russh::server::Config;
 use russh::{MethodKind, MethodSet, SshId};

@@ -5,7 +5,7 @@
 //! node from starting.
 
 use crate::pool::lock;
-use buckets_s3_core::text_file;
+use buckets_text::text_file;
 use russh::keys::{Algorithm, Certificate, HashAlg, PublicKey};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};

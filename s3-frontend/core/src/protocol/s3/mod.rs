@@ -4,7 +4,6 @@ pub mod auth;
 pub(crate) mod aws_chunked;
 pub(crate) mod boolean;
 pub mod checksum;
-pub mod client;
 pub mod copy_ids;
 pub(crate) mod cors;
 pub mod error;

@@ -11,7 +11,7 @@ use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::error::{Code, S3Error};
 use buckets_s3_core::server::response::{RequestContext, Response};
 use buckets_s3_core::server::streams::live_requests::RequestStream;
-use buckets_s3_core::text_file::json::check_names;
+use buckets_text::text_file::json::check_names;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

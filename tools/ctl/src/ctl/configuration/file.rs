@@ -9,7 +9,8 @@ use super::{Configuration, PolicyDialect, aws_json, s3_settings, stored_policies
 use crate::ctl::mc::anonymous::Access;
 use crate::ctl::{bucket_name, read_bytes};
 use buckets_policy::{PolicyKind, minio};
-use buckets_s3::{backup_format, text_file};
+use buckets_s3::backup_format;
+use buckets_text::text_file;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -34,8 +35,8 @@ fn read(path: &Path, doubts: &mut Vec<String>) -> Result<Configuration, String> 
         return Err("it is an encrypted backup; use `bucketsctl restore`".to_owned());
     }
     let text = text_file::decode(&bytes).map_err(|error| error.to_string())?;
-    let mut wanted: Configuration = serde_json::from_str(&text).or_else(|_| text_file::json::parse(&text))?;
     doubts.extend(text_file::json::parse::<Value>(&text).and_then(|file| refuse_lists(&file)).err());
+    let mut wanted: Configuration = text_file::json::deserialize(&text)?;
     let error = invalid_bucket_name(&wanted).or_else(|| unknown_setting(&wanted));
     if let Some(error) = error.or_else(|| misplaced_field(&wanted)) {
         return Err(error);

@@ -2,7 +2,7 @@
 //!
 //! What must hold: neither an error nor `Debug` shows a secret key.
 
-use buckets_s3::text_file::{self, placeholder};
+use buckets_text::text_file::{self, placeholder};
 use serde::Deserialize;
 use serde_json::Value;
 use std::fmt;

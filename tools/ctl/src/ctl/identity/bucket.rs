@@ -13,7 +13,8 @@ use buckets_admin_api::{
     WithQuotaUsage,
 };
 use buckets_client::sigv4::escape_path;
-use buckets_client::{AdminClient, AdminClientError, element};
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_client_protocol::element;
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
 use serde::Serialize;

@@ -15,7 +15,7 @@ pub(super) mod user;
 use super::{Confirmation, CtlError, Output, ServerArgs, or_unknown, read_text};
 use buckets_admin_api::{CreatedKey, IdentityRequest};
 use buckets_client::AdminClient;
-use buckets_s3::text_file;
+use buckets_text::text_file;
 use buckets_tools_node::text::escape::shell_word;
 use buckets_tools_node::verdict::Exit;
 use std::io::{self, BufRead};
@@ -107,7 +107,7 @@ fn decoded_line(input: &mut dyn BufRead) -> io::Result<String> {
     input.read_until(b'\n', &mut line)?;
     // In little-endian UTF-16, the line feed byte is followed by a zero byte that has not been read yet, so
     // it is appended here.
-    if matches!(line[..], [0xff, 0xfe, ..] | [_, 0, ..]) && line.len() % 2 == 1 {
+    if line.starts_with(&[0xff, 0xfe]) && line.len() % 2 == 1 {
         line.push(0);
     }
     Ok(text_file::decode(&line)?.lines().next().unwrap_or_default().to_owned())
@@ -152,8 +152,9 @@ mod tests {
     #[test]
     fn a_secret_is_the_same_from_every_shell() {
         for text in ["secret", "secret \n", "\u{feff}secret\r\n\r\n", "secret\rmore\r"] {
-            let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-            let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+            let marked = format!("\u{feff}{text}");
+            let little: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let big: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
             for mut input in [text.as_bytes(), &little, &big] {
                 assert_eq!(first_line(&mut input).unwrap(), "secret", "{text:?}");
             }

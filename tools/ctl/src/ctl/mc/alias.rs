@@ -191,7 +191,7 @@ fn read_config(folder: &Path) -> Result<Value, CtlError> {
         return Ok(json!({ "version": "10", "aliases": { "local": local } }));
     }
     let text = read_text(&path).map_err(|error| unusable(error.to_string()))?;
-    let config: Value = buckets_s3::text_file::json::parse(&text).map_err(unusable)?;
+    let config: Value = buckets_text::text_file::json::parse(&text).map_err(unusable)?;
     if config["aliases"].is_object() { Ok(config) } else { Err(unusable("it has no `aliases`".to_owned())) }
 }
 

@@ -7,7 +7,8 @@ use crate::ctl::listing::{Listing, Page, Version};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_client::sigv4::escape_path;
-use buckets_client::{AdminClient, AdminClientError, Response, S3Connection, S3Request, element, retry};
+use buckets_client::{AdminClient, AdminClientError, Response, S3Connection, S3Request, retry};
+use buckets_client_protocol::{element, listing};
 use buckets_engine::api::ChecksumAlgorithm;
 use buckets_engine::digest::ChecksumHasher;
 use std::time::Duration;
@@ -82,17 +83,9 @@ impl Remote {
     /// The names of all buckets of the server, and when each was created.
     pub(super) fn buckets(&self) -> Result<Vec<(String, String)>, AdminClientError> {
         let document = self.with_bucket("").send("GET", &[], b"")?;
-        let document = String::from_utf8_lossy(&document);
-        if !document.contains("<ListAllMyBucketsResult") {
-            return Err(self.client.answer("it is not a list of buckets".to_owned()));
-        }
-        let read = |bucket: &str| {
-            Some((
-                element(bucket.as_bytes(), "Name")?,
-                element(bucket.as_bytes(), "CreationDate").unwrap_or_default(),
-            ))
-        };
-        Ok(document.split("<Bucket>").skip(1).filter_map(read).collect())
+        let buckets = listing::buckets(&document);
+        let buckets = buckets.ok_or_else(|| self.client.answer("it is not a list of buckets".to_owned()))?;
+        Ok(buckets.into_iter().map(|(name, created)| (name, created.unwrap_or_default())).collect())
     }
 
     /// Returns the headers of an object, or of the bucket if `key` is empty. Returns `None` if the object or

@@ -10,7 +10,8 @@ use super::refused;
 use super::remote::Remote;
 use crate::ctl::CtlError;
 use crate::ctl::listing::{Listing, Version};
-use buckets_client::{AdminClientError, element};
+use buckets_client::AdminClientError;
+use buckets_client_protocol::Element;
 use buckets_tools_node::text::escape::tell;
 use serde_json::json;
 use time::format_description::well_known::{Rfc2822, Rfc3339};
@@ -143,13 +144,11 @@ impl Removal<'_> {
             versions.iter().for_each(|version| self.show(remote, &version.key, &version.version_id, false));
         } else if !versions.is_empty() {
             let answer = remote.delete_batch(versions)?;
-            for deleted in String::from_utf8_lossy(&answer).split("<Deleted>").skip(1) {
-                let field = |name: &str| element(deleted.as_bytes(), name).unwrap_or_default();
-                let escaped = field("Key");
-                let key = quick_xml::escape::unescape(&escaped).unwrap_or(escaped.as_str().into());
+            for deleted in Element::parse(&answer).unwrap_or_default().children_named("Deleted") {
+                let field = |name| deleted.text_of(name).unwrap_or_default();
                 let is_marker = field("DeleteMarker") == "true" && field("VersionId").is_empty();
                 let version = field(if is_marker { "DeleteMarkerVersionId" } else { "VersionId" });
-                self.show(remote, key.trim_end_matches('/'), &version, is_marker);
+                self.show(remote, field("Key").trim_end_matches('/'), version, is_marker);
             }
         }
         Ok(())

@@ -9,7 +9,8 @@ use super::refused;
 use super::remote::Remote;
 use crate::ctl::CtlError;
 use crate::ctl::listing::Listing;
-use buckets_client::{AdminClientError, Response, element};
+use buckets_client::{AdminClientError, Response};
+use buckets_client_protocol::element;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use time::OffsetDateTime;
@@ -171,10 +172,8 @@ fn show_bucket(arguments: &Arguments, remote: &Remote) -> Result<(), CtlError> {
 
 fn location(remote: &Remote) -> Option<String> {
     let document = remote.send("GET", &[("location", "")], b"").ok()?;
-    let document = String::from_utf8_lossy(&document);
-    // Parsed by hand, because the `LocationConstraint` element has an attribute and may be empty.
-    let (_, text) = document.split_once("<LocationConstraint")?.1.split_once('>')?;
-    let location = text.split('<').next()?.trim();
+    let location = element(&document, "LocationConstraint")?;
+    let location = location.trim();
     Some(if location.is_empty() { "us-east-1" } else { location }.to_owned())
 }
 

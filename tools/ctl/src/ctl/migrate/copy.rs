@@ -17,8 +17,8 @@ use crate::ctl::copy_headers::{Headers, RETENTION, borrowed, is_metadata, retain
 use crate::ctl::listing::Version;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use buckets_client::s3::PartList;
-use buckets_client::{AdminClientError, BodyBlocks, Response, S3Connection, S3Request, element};
+use buckets_client::{AdminClientError, BodyBlocks, Response, S3Connection, S3Request};
+use buckets_client_protocol::{PartList, element};
 use buckets_engine::api::{ChecksumAlgorithm, MIGRATED_FROM};
 use buckets_engine::digest::ChecksumHasher;
 use time::OffsetDateTime;
@@ -306,7 +306,7 @@ impl<'a> Migration<'a> {
             // CompleteMultipartUpload can return an error in the body of a 200 response, so a missing ETag
             // counts as a failure.
             let etag = element(&answer, "ETag").ok_or_else(|| client.refusal(500, &answer))?;
-            Ok(etag.replace("&quot;", ""))
+            Ok(etag.trim_matches('"').to_owned())
         })
     }
 }

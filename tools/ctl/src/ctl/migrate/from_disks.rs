@@ -147,7 +147,7 @@ fn static_key(file: Option<&Path>) -> Result<Option<StaticKey>, CtlError> {
     let (origin, text) = match (file, variable(KEY_VARIABLE).filter(|text| !text.is_empty())) {
         (Some(file), _) => {
             let name = file.display().to_string();
-            let text = buckets_s3::text_file::read(file)
+            let text = buckets_text::text_file::read(file)
                 .map_err(|error| CtlError::Other(format!("{name}: {error}")))?;
             (name, text)
         }

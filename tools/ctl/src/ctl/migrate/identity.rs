@@ -8,7 +8,8 @@ use super::source::Source;
 use super::{Migration, TaskArgs, pauses};
 use crate::ctl::CtlError;
 use buckets_admin_api::{FormerServer, OWN_SOURCE_STATUS, SourceIdentity};
-use buckets_client::{AdminClient, AdminClientError, S3Connection, S3Request, element, retry};
+use buckets_client::{AdminClient, AdminClientError, S3Connection, S3Request, retry};
+use buckets_client_protocol::{element, listing};
 use buckets_minio_drives::Drives;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -42,10 +43,8 @@ impl ServerIdentity {
             Err(AdminClientError::Refused { .. }) => return Ok(identity),
             listed => listed?,
         };
-        let text = String::from_utf8_lossy(&listed.body);
-        let created =
-            |entry: &str| element(entry.as_bytes(), "Name").zip(element(entry.as_bytes(), "CreationDate"));
-        identity.created = text.split("<Bucket>").skip(1).filter_map(created).collect();
+        let buckets = listing::buckets(&listed.body).into_iter().flatten();
+        identity.created = buckets.filter_map(|(name, created)| Some((name, created?))).collect();
         // A proxy may replace the header, but leaves the name of MinIO's owner.
         if matches!(listed.header("server"), Some("MinIO" | "Buckets"))
             || element(&listed.body, "DisplayName").is_some_and(|name| name == "minio")

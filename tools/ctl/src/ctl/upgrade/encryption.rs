@@ -5,7 +5,8 @@
 
 use buckets_admin_api::{BucketUsage, ServerInfo};
 use buckets_client::sigv4::escape_path;
-use buckets_client::{AdminClient, AdminClientError, element};
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_client_protocol::element;
 
 const IF_STORED: &str =
     "if the master key lies in the data folders, as with `bucketsd server` without a key of your own";

@@ -1,9 +1,9 @@
 //! Makes an old version of an object the current one, by copying it on the server.
 
 use crate::ctl::copy_headers::{Headers, RETENTION, borrowed, is_metadata, retained_until, tagging};
-use buckets_client::s3::{PartList, unescaped_element};
 use buckets_client::sigv4::escape_path;
-use buckets_client::{AdminClient, AdminClientError, Response, S3Connection, S3Request, element};
+use buckets_client::{AdminClient, AdminClientError, Response, S3Connection, S3Request};
+use buckets_client_protocol::{PartList, element};
 use time::{Duration, OffsetDateTime};
 
 /// The largest object that a single CopyObject request can copy, as in AWS.
@@ -167,7 +167,7 @@ fn copy_parts(
         ];
         let query = [("partNumber", number.as_str()), ("uploadId", id)];
         let copied = client.send_long("PUT", original.path, &query, &headers, b"")?;
-        let etag = unescaped_element(&copied, "ETag");
+        let etag = element(&copied, "ETag");
         let etag = etag.ok_or_else(|| client.answer("it does not name the ETag of a part".to_owned()))?;
         parts.push(&etag);
     }

@@ -9,8 +9,8 @@
 use super::{Pairs, S3};
 use crate::remotes::failure::Failure;
 use crate::remotes::transport::{self, Response};
-use crate::remotes::xml::Element;
 use buckets_admin_api::{LEADS_TO_ANOTHER_STORE, OWN_SOURCE_STATUS, SourceIdentity};
+use buckets_client_protocol::Element;
 use buckets_engine::api::ObjectError;
 use bytes::Bytes;
 use reqwest::Method;

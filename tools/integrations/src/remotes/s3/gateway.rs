@@ -7,9 +7,9 @@ use super::{Pairs, S3, condition_of, object_of, written_in};
 use crate::remotes::checksums::{self, ALGORITHM, ENABLED};
 use crate::remotes::failure::Failure;
 use crate::remotes::transport::{Response, etag_of, in_path};
-use crate::remotes::xml::Element;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use buckets_client_protocol::Element;
 use buckets_engine::api::{
     ChecksumAlgorithm, ChecksumKind, RemoteObject, RemoteReply, RemoteWrite, RemoteWritten, S3Body,
     S3Content, S3Request,

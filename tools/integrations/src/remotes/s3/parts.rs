@@ -4,7 +4,7 @@ use super::S3;
 use crate::remotes::checksums;
 use crate::remotes::failure::Failure;
 use crate::remotes::transport::token_of;
-use crate::remotes::xml::Element;
+use buckets_client_protocol::Element;
 use buckets_engine::api::{ObjectError, RemoteParts, StoredPart};
 use futures::{StreamExt, TryStreamExt, stream};
 use reqwest::Method;

@@ -5,7 +5,7 @@
 
 use super::{Response, Transport, broken};
 use crate::remotes::failure::Failure;
-use crate::remotes::xml::Element;
+use buckets_client_protocol::Element;
 use buckets_engine::api::StreamedBody;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};

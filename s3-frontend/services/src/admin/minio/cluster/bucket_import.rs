@@ -27,7 +27,7 @@ use buckets_s3_core::protocol::s3::route::Operation;
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::op::setting_documents;
 use buckets_s3_core::server::request_body::RequestBody;
-use buckets_s3_core::text_file::json::check_names;
+use buckets_text::text_file::json::check_names;
 use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,21 +5,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-const BEGIN: &[u8] = b"-----BEGIN ";
-
-/// Reads a file for a PEM parser. A file that contains PEM blocks but does not decode as text is returned
-/// unchanged, because the comments around the blocks may be in any encoding.
+/// Reads a file for a PEM parser. The comments around the PEM blocks may be in any encoding.
 pub fn read(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
-    let bytes = Zeroizing::new(std::fs::read(path)?);
-    match text_file::decode(&bytes) {
-        Ok(text) => Ok(Zeroizing::new(text.into_bytes())),
-        Err(_) if bytes.windows(BEGIN.len()).any(|window| window == BEGIN) => Ok(bytes),
-        // 0x30 is the tag of an ASN.1 sequence, with which DER and PKCS #12 files begin.
-        Err(_) if bytes.starts_with(&[0x30]) => Err(io::Error::new(
+    match text_file::decode_lossy(&Zeroizing::new(std::fs::read(path)?)) {
+        (text, Some(_)) if !text.contains("-----BEGIN ") => Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            "it is binary (DER or PKCS #12), not PEM; convert it with `openssl x509`, `openssl pkey` or `openssl pkcs12`",
+            "it is not PEM in UTF-8, or in UTF-16 with a byte order mark; if it is binary (DER or PKCS #12), convert it with \
+             `openssl x509`, `openssl pkey` or `openssl pkcs12`",
         )),
-        Err(error) => Err(error.into()),
+        (text, _) => Ok(Zeroizing::new(text.as_bytes().to_vec())),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Parses S3 errors, and classifies what an HTTP status and an error code mean for the request.
 
-use super::document::element;
+use crate::xml::element;
 use buckets_admin_api::AdminError;
 
 /// Extracts the code and message from an S3 error in XML, such as the response to a wrong signature. Missing

@@ -6,7 +6,7 @@
 //! - A redirected request still addresses the same bucket and key.
 //! - A request over HTTPS is never repeated over HTTP.
 
-use super::document::element;
+use crate::xml::element;
 use percent_encoding::percent_decode_str;
 
 const AWS_DOMAINS: [&str; 2] = [".amazonaws.com", ".amazonaws.com.cn"];

@@ -1,18 +1,6 @@
-//! Extracts single elements from S3 responses, and writes the body of CompleteMultipartUpload.
+//! Writes the body of CompleteMultipartUpload.
 
-use quick_xml::escape::{partial_escape, unescape};
-
-/// Returns the text of the first element called `name`. The element must not have child elements.
-pub fn element(document: &[u8], name: &str) -> Option<String> {
-    let text = String::from_utf8_lossy(document);
-    let (_, rest) = text.split_once(&format!("<{name}>"))?;
-    rest.split_once(&format!("</{name}>")).map(|(content, _)| content.to_owned())
-}
-
-/// Like [`element`], with references such as `&quot;` replaced by their characters.
-pub fn unescaped_element(document: &[u8], name: &str) -> Option<String> {
-    Some(unescape(&element(document, name)?).ok()?.into_owned())
-}
+use quick_xml::escape::partial_escape;
 
 /// The parts of a multipart upload, which are numbered from 1 in the order in which they are added, unless the caller gives the numbers.
 #[derive(Debug, Default)]
@@ -70,7 +58,7 @@ mod tests {
 
     #[test]
     fn parts_are_numbered_and_their_etags_are_escaped_once() {
-        let copied = unescaped_element(b"<Result><ETag>&#34;a&amp;b&quot;</ETag></Result>", "ETag");
+        let copied = crate::element(b"<Result><ETag>&#34;a&amp;b&quot;</ETag></Result>", "ETag");
         let mut parts: PartList = copied.into_iter().collect();
         parts.push_with_checksum("\"c\"", Some(("ChecksumCRC32", "AAAAAA==")));
         assert_eq!(

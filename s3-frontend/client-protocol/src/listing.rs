@@ -1,18 +1,15 @@
-//! Parses the responses to ListObjects, ListObjectsV2 and ListObjectVersions.
+//! Parses the responses to ListBuckets, ListObjects, ListObjectsV2 and ListObjectVersions.
 //!
 //! What must hold:
 //! - A truncated document, or a document that is not a listing, is an error and is never mistaken for an
 //!   empty bucket.
 //! - The next page skips no key, whether or not the server has URL-encoded its marker.
 
-use crate::protocol::s3::xml::reader::referenced_character;
+use crate::xml::{DEPTH_MAX, Element, referenced_character};
 use percent_encoding::percent_decode_str;
 use quick_xml::Reader;
 use quick_xml::events::Event;
 use std::collections::BTreeMap;
-
-/// Maximum nesting depth of the elements in a listing. The listings of real servers have at most four levels.
-const DEPTH_MAX: usize = 16;
 
 /// The element that an [`Entry`] was read from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -193,6 +190,15 @@ impl Listing {
         let smaller = || readings.into_iter().filter(|reading| listed().all(|key| key <= *reading)).min();
         named.or_else(of_minio).or_else(smaller).unwrap_or(&decoded).clone()
     }
+}
+
+/// Parses the response to ListBuckets into the name and the creation date of each bucket. Returns `None` if
+/// the document is anything else.
+pub fn buckets(document: &[u8]) -> Option<Vec<(String, Option<String>)>> {
+    let root = Element::parse(document).filter(|root| root.name == "ListAllMyBucketsResult")?;
+    let listed = root.children_named("Buckets").flat_map(|list| list.children_named("Bucket"));
+    let text = |bucket: &Element, name| bucket.text_of(name).map(str::to_owned);
+    Some(listed.filter_map(|bucket| Some((text(bucket, "Name")?, text(bucket, "CreationDate")))).collect())
 }
 
 fn url_decoded(text: &str) -> Vec<u8> {

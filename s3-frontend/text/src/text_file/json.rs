@@ -10,11 +10,16 @@ use std::fmt;
 
 /// Parses JSON text. An error message contains the position and the cause.
 pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    deserialize::<UniqueNames>(text)?;
+    deserialize(text)
+}
+
+/// Like [`parse`], but leaves the check for repeated names to the caller.
+pub fn deserialize<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     if text.trim().is_empty() {
         return Err("it is empty".to_owned());
     }
-    let parsed = check_names(text.as_bytes()).and_then(|()| serde_json::from_str(text));
-    parsed.map_err(|error| explain(&error, text))
+    serde_json::from_str(text).map_err(|error| explain(&error, text))
 }
 
 /// Fails if `json` is not valid JSON, or if an object contains the same name twice.

@@ -1,0 +1,8 @@
+//! Reads what people and other programs write: text files, durations, dates and URLs. Libraries do the
+//! parsing, and each module here decides which forms Buckets accepts.
+
+#![allow(missing_docs, reason = "names that say everything need no comment")]
+
+pub mod pem_file;
+pub mod text_file;
+

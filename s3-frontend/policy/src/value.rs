@@ -1,9 +1,8 @@
 //! The values of a request's condition keys, and their conversion to the types that policies compare.
 
+use buckets_text::date::{parse_rfc3339, rfc3339};
 use std::borrow::Cow;
 use std::net::IpAddr;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// One value of a condition key. Each operator converts the value to the type that it compares:
 /// `NumericLessThan` parses text as a number, and `StringLike` formats a number as text.
@@ -30,8 +29,7 @@ impl<'a> Value<'a> {
             // A dual-stack socket reports IPv4 addresses as IPv4-mapped IPv6 addresses, so convert them back.
             Value::Address(address) => Cow::Owned(address.to_canonical().to_string()),
             Value::Date(millis) => {
-                let date = OffsetDateTime::from_unix_timestamp(millis.div_euclid(1000)).ok();
-                Cow::Owned(date.and_then(|date| date.format(&Rfc3339).ok()).unwrap_or_default())
+                Cow::Owned(rfc3339(millis.div_euclid(1000).saturating_mul(1000)).unwrap_or_default())
             }
         }
     }
@@ -100,8 +98,13 @@ pub(crate) fn parse_date(text: &str) -> Option<i64> {
     let (clock, zone) = clock.split_at(clock.find(['Z', '+', '-']).unwrap_or(clock.len()));
     let seconds = if clock.len() == 5 { ":00" } else { "" };
     let zone = if zone.is_empty() { "Z" } else { zone };
-    let date = OffsetDateTime::parse(&format!("{date}T{clock}{seconds}{zone}"), &Rfc3339).ok()?;
-    i64::try_from(date.unix_timestamp_nanos() / 1_000_000).ok()
+    let (clock, fraction) = clock.split_once('.').unwrap_or((clock, "0"));
+    // jiff reads more forms of ISO 8601, with which more values would satisfy a condition.
+    let shape = format!("{date}T{clock}{seconds}{zone}").replace(|sign: char| sign.is_ascii_digit(), "0");
+    let is_valid = matches!(shape.strip_prefix("0000-00-00T00:00:00"), Some("Z" | "+00:00" | "-00:00"))
+        && fraction.bytes().all(|byte| byte.is_ascii_digit())
+        && zone.get(1..3).is_none_or(|hours| hours < "24");
+    is_valid.then(|| parse_rfc3339(&format!("{date}T{clock}{seconds}.{fraction:.3}{zone}")))?
 }
 
 #[cfg(test)]
@@ -118,12 +121,21 @@ mod tests {
             ("2024-07-01T10:20:30Z", Some(1_719_829_230_000)),
             ("2024-07-01T10:20:30", Some(1_719_829_230_000)),
             ("2024-07-01T12:20:30.5+02:00", Some(1_719_829_230_500)),
+            ("2024-07-01T10:20:30.0019999999999Z", Some(1_719_829_230_001)),
+            ("9999-12-31T23:59:59Z", Some(253_402_300_799_000)),
             ("1719829230", Some(1_719_829_230_000)),
             ("0", Some(0)),
             ("", None),
             ("yesterday", None),
             ("2024-13-01", None),
             ("2024-07-01T", None),
+            ("2024-07-01T10Z", None),
+            ("20240701T102030Z", None),
+            ("2024-07-01T10:20:30.Z", None),
+            ("2024-07-01T10:20:30.123xZ", None),
+            ("2024-07-01T10:20:30+02", None),
+            ("2024-07-01T10:20:30+24:00", None),
+            ("2024-07-01T10:20:30Z[UTC]", None),
             ("99999999999999999999", None),
         ] {
             assert_eq!(parse_date(text), expected, "{text}");

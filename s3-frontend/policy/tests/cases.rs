@@ -12,8 +12,6 @@ use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 use std::fmt::Write;
 use std::sync::Arc;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 const HOME_ACCOUNT: &str = "111122223333";
 
@@ -108,7 +106,7 @@ impl Case {
             action: Action::from_name(action).unwrap_or_else(|| panic!("no such action: {line}")),
             resource,
             resource_account: if matches!(resource, Resource::Account) { account } else { HOME_ACCOUNT },
-            time_millis: OffsetDateTime::parse(time, &Rfc3339).unwrap().unix_timestamp() * 1000,
+            time_millis: buckets_text::date::parse_rfc3339(time).unwrap(),
             source_ip: Some(source_ip.parse().unwrap()),
             is_tls,
             context: &keys,

@@ -143,7 +143,7 @@ pub(crate) fn call<'a>(
         }
         Function::Extract(unit) => first.timestamp()?.map(|timestamp| Value::int(timestamp.part(unit))),
         Function::ToString => {
-            first.timestamp()?.map(|of| timestamp::format(of.time, text(other)?)).transpose()?.and_then(owned)
+            first.timestamp()?.map(|of| timestamp::format(of, text(other)?)).transpose()?.and_then(owned)
         }
         Function::DateAdd(unit) => match int(&first)?.zip(other.timestamp()?) {
             Some((count, timestamp)) => {

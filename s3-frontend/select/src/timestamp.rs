@@ -4,8 +4,13 @@ mod pattern;
 
 pub(crate) use pattern::format;
 
+use jiff::civil::{Date, DateTime, Time};
+use jiff::tz::Offset;
+use jiff::{SignedDuration, Span};
 use std::fmt::{self, Display, Formatter};
-use time::{Date, Duration, Month, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
+
+/// Civil times are counted from here, because `jiff::Timestamp` lacks the last day of the year 9999.
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Unit {
@@ -49,7 +54,9 @@ impl Unit {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Timestamp {
-    pub(crate) time: OffsetDateTime,
+    /// The date and the time of day at `offset`.
+    time: DateTime,
+    offset: Offset,
     /// The smallest unit that appears in the timestamp's text form.
     precision: Unit,
     /// Whether the UTC offset is known. A date has no offset, and a time computed from a date is written with
@@ -74,11 +81,11 @@ impl Rest<'_> {
         Some(number.iter().fold(0, |sum, digit| sum * 10 + u32::from(digit - b'0')))
     }
 
-    fn two_digits(&mut self) -> Option<u8> {
-        self.number(2).map(|number| number as u8)
+    fn two_digits(&mut self) -> Option<i8> {
+        self.number(2).map(|number| number as i8)
     }
 
-    fn time(&mut self) -> Option<(Time, UtcOffset, Unit)> {
+    fn time(&mut self) -> Option<(Time, Offset, Unit)> {
         let hour = self.two_digits()?;
         let minute = self.skip(b":").then(|| self.two_digits())??;
         let mut second = 0;
@@ -93,13 +100,14 @@ impl Rest<'_> {
             }
         }
         let sign = if self.0.starts_with(b"-") { -1 } else { 1 };
-        let mut offset = UtcOffset::UTC;
+        let mut offset = Offset::UTC;
         if !self.skip(b"Zz") && self.skip(b"+-") {
-            let hours = self.two_digits()? as i8;
-            let minutes = if self.skip(b":") || !self.0.is_empty() { self.two_digits()? as i8 } else { 0 };
-            offset = UtcOffset::from_hms(sign * hours, sign * minutes, 0).ok()?;
+            let hours = self.two_digits()?;
+            let minutes = if self.skip(b":") || !self.0.is_empty() { self.two_digits()? } else { 0 };
+            let seconds = (minutes < 60).then_some(i32::from(hours) * 3600 + i32::from(minutes) * 60)?;
+            offset = Offset::from_seconds(sign * seconds).ok()?;
         }
-        Some((Time::from_hms_nano(hour, minute, second, nanos).ok()?, offset, precision))
+        Some((Time::new(hour, minute, second, nanos as i32).ok()?, offset, precision))
     }
 }
 
@@ -118,16 +126,17 @@ impl Timestamp {
                 (day, precision) = (rest.two_digits()?, Unit::Day);
             }
         }
-        let mut time = Time::MIDNIGHT;
-        let mut offset = UtcOffset::UTC;
+        let mut time = Time::midnight();
+        let mut offset = Offset::UTC;
         let has_mark = rest.skip(b"Tt ");
         if has_mark && precision == Unit::Day && !rest.0.is_empty() {
             (time, offset, precision) = rest.time()?;
         }
-        let date = Date::from_calendar_date(year as i32, Month::try_from(month).ok()?, day).ok()?;
+        let date = Date::new(year as i16, month, day).ok()?;
         let is_whole = rest.0.is_empty() && (has_mark || precision == Unit::Day);
         is_whole.then_some(Timestamp {
-            time: PrimitiveDateTime::new(date, time).assume_offset(offset),
+            time: date.to_datetime(time),
+            offset,
             precision,
             has_offset: precision > Unit::Day,
         })
@@ -135,27 +144,27 @@ impl Timestamp {
 
     /// Creates a timestamp from Unix nanoseconds. Returns `None` unless the time is in the years 1 to 9999.
     pub(crate) fn of_unix_nanos(nanos: i128, precision: Unit) -> Option<Timestamp> {
-        OffsetDateTime::from_unix_timestamp_nanos(nanos)
-            .ok()
-            .filter(|time| time.year() > 0)
-            .map(|time| Timestamp { time, precision, has_offset: precision > Unit::Day })
+        let since_epoch =
+            SignedDuration::new((nanos / 1_000_000_000).try_into().ok()?, (nanos % 1_000_000_000) as i32);
+        let time = EPOCH.checked_add(since_epoch).ok().filter(|time| time.year() > 0)?;
+        Some(Timestamp { time, offset: Offset::UTC, precision, has_offset: precision > Unit::Day })
     }
 
     pub(crate) fn unix_nanos(self) -> i128 {
-        self.time.unix_timestamp_nanos()
+        (self.time.duration_since(EPOCH) - SignedDuration::from_secs(self.offset.seconds().into())).as_nanos()
     }
 
     pub(crate) fn part(self, unit: Unit) -> i64 {
         let time = self.time;
         match unit {
             Unit::Year => time.year().into(),
-            Unit::Month => u8::from(time.month()).into(),
+            Unit::Month => time.month().into(),
             Unit::Day => time.day().into(),
             Unit::Hour => time.hour().into(),
             Unit::Minute => time.minute().into(),
             Unit::Second => time.second().into(),
-            Unit::ZoneHour => time.offset().whole_hours().into(),
-            Unit::ZoneMinute => time.offset().minutes_past_hour().into(),
+            Unit::ZoneHour => (self.offset.seconds() / 3600).into(),
+            Unit::ZoneMinute => (self.offset.seconds() / 60 % 60).into(),
         }
     }
 
@@ -167,18 +176,12 @@ impl Timestamp {
     /// last day is used.
     pub(crate) fn add(self, count: i64, unit: Unit) -> Option<Timestamp> {
         let time = match unit.seconds() {
-            Some(seconds) => self.time.checked_add(Duration::seconds(count.checked_mul(seconds)?))?,
+            Some(seconds) => {
+                self.time.checked_add(SignedDuration::from_secs(count.checked_mul(seconds)?)).ok()?
+            }
             None => {
-                let months = self.months().checked_add(count.checked_mul(if unit == Unit::Year {
-                    12
-                } else {
-                    1
-                })?)?;
-                let year = i32::try_from(months.div_euclid(12)).ok()?;
-                let month = Month::try_from(months.rem_euclid(12) as u8 + 1).ok()?;
-                self.time.replace_date(
-                    Date::from_calendar_date(year, month, self.time.day().min(month.length(year))).ok()?,
-                )
+                let months = count.checked_mul(if unit == Unit::Year { 12 } else { 1 })?;
+                self.time.checked_add(Span::new().try_months(months).ok()?).ok()?
             }
         };
         (time.year() > 0).then_some(Timestamp { time, precision: self.precision.max(unit), ..self })
@@ -191,7 +194,8 @@ impl Timestamp {
                 .try_into()
                 .ok();
         }
-        let later = Timestamp { time: later.time.checked_to_offset(self.time.offset())?, ..later };
+        let shift = SignedDuration::from_secs((self.offset.seconds() - later.offset.seconds()).into());
+        let later = Timestamp { time: later.time.checked_add(shift).ok()?, offset: self.offset, ..later };
         let months = later.months() - self.months();
         let within = |of: Timestamp| (of.time.day(), of.time.time());
         let is_short = within(later).cmp(&within(self)) as i64 == -months.signum();
@@ -201,7 +205,7 @@ impl Timestamp {
     /// Returns the number of years or months from `self` to `later` as MinIO counts them: years ignore the
     /// time of day, and months also ignore the day of the month.
     pub(crate) fn until_by_date(self, later: Timestamp, unit: Unit) -> i64 {
-        if later.time < self.time {
+        if later.unix_nanos() < self.unix_nanos() {
             return -later.until_by_date(self, unit);
         }
         let months = later.months() - self.months();
@@ -215,27 +219,27 @@ impl Timestamp {
     /// Formats the timestamp as MinIO does, omitting trailing components that have their default values.
     pub(crate) fn shortest_text(self) -> String {
         let time = self.time;
-        let pattern = if time.nanosecond() > 0 {
-            let digits = format!("{:09}", time.nanosecond()).trim_end_matches('0').len();
+        let pattern = if time.subsec_nanosecond() > 0 {
+            let digits = format!("{:09}", time.subsec_nanosecond()).trim_end_matches('0').len();
             &format!("yyyy-MM-dd'T'HH:mm:ss.{}XXX", "S".repeat(digits))
         } else if time.second() > 0 {
             "yyyy-MM-dd'T'HH:mm:ssXXX"
-        } else if time.time() != Time::MIDNIGHT || !time.offset().is_utc() {
+        } else if time.time() != Time::midnight() || self.offset != Offset::UTC {
             "yyyy-MM-dd'T'HH:mmXXX"
         } else if time.day() > 1 {
             "yyyy-MM-dd'T'"
-        } else if time.month() != Month::January {
+        } else if time.month() != 1 {
             "yyyy-MM'T'"
         } else {
             "yyyy'T'"
         };
-        format(time, pattern).unwrap_or_else(|_| self.to_string())
+        format(self, pattern).unwrap_or_else(|_| self.to_string())
     }
 }
 
 impl Display for Timestamp {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        let pattern = match (self.precision, self.time.nanosecond()) {
+        let pattern = match (self.precision, self.time.subsec_nanosecond()) {
             (Unit::Year, _) => "yyyy'T'",
             (Unit::Month, _) => "yyyy-MM'T'",
             (Unit::Day, _) => "yyyy-MM-dd",
@@ -243,10 +247,29 @@ impl Display for Timestamp {
             _ if !self.has_offset => "yyyy-MM-dd'T'HH:mm:ss-00:00",
             (Unit::Hour | Unit::Minute, _) => "yyyy-MM-dd'T'HH:mmXXX",
             (_, 0) => "yyyy-MM-dd'T'HH:mm:ssXXX",
-            (_, nanos) if nanos.is_multiple_of(1_000_000) => "yyyy-MM-dd'T'HH:mm:ss.SSSXXX",
-            (_, nanos) if nanos.is_multiple_of(1000) => "yyyy-MM-dd'T'HH:mm:ss.SSSSSSXXX",
+            (_, nanos) if nanos % 1_000_000 == 0 => "yyyy-MM-dd'T'HH:mm:ss.SSSXXX",
+            (_, nanos) if nanos % 1000 == 0 => "yyyy-MM-dd'T'HH:mm:ss.SSSSSSXXX",
             _ => "yyyy-MM-dd'T'HH:mm:ss.SSSSSSSSSXXX",
         };
-        out.write_str(&format(self.time, pattern).map_err(|_| fmt::Error)?)
+        out.write_str(&format(*self, pattern).map_err(|_| fmt::Error)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_and_the_last_day_are_timestamps() {
+        for text in ["0001-01-01T00:00:00Z", "1969-12-31T23:59:59.500Z", "9999-12-31T23:59:59.999999999Z"] {
+            let nanos = Timestamp::parse(text).unwrap().unix_nanos();
+            assert_eq!(Timestamp::of_unix_nanos(nanos, Unit::Second).unwrap().to_string(), text);
+        }
+        let last = Timestamp::parse("9999-12-31T23:59:59-03:30").unwrap();
+        assert_eq!(last.unix_nanos(), 253_402_313_399_000_000_000);
+        assert_eq!(last.add(-10, Unit::Month).unwrap().to_string(), "9999-02-28T23:59:59-03:30");
+        for count in [1, i64::MAX, i64::MIN] {
+            assert_eq!(last.add(count, Unit::Second).or(last.add(count, Unit::Month)), None);
+        }
     }
 }

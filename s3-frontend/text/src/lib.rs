@@ -3,6 +3,7 @@
 
 #![allow(missing_docs, reason = "names that say everything need no comment")]
 
+pub mod date;
+pub mod duration;
 pub mod pem_file;
 pub mod text_file;
-

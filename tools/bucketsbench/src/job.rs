@@ -589,19 +589,10 @@ fn server(endpoint: &str, tls: Option<&TlsConfig>) -> Result<Server, String> {
     Ok(Server { authority: authority.to_owned(), address, tls })
 }
 
-/// Parses `10s`, `500ms`, `2m`, `1h`, or a number of seconds.
-fn duration(text: &str) -> Result<Duration, String> {
-    let split = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(split);
-    let seconds = match unit {
-        "ms" => 0.001,
-        "" | "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3600.0,
-        _ => return Err("write for example 10s, 500ms, 2m or 1h".to_owned()),
-    };
-    let number: f64 = number.parse().map_err(|_| "write for example 10s, 500ms, 2m or 1h".to_owned())?;
-    Duration::try_from_secs_f64(number * seconds).map_err(|error| error.to_string())
+/// Parses a duration. A number without a unit means seconds.
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    let unit = if text.parse::<f64>().is_ok() { "s" } else { "" };
+    buckets_text::duration::parse(&format!("{text}{unit}")).ok_or("write for example 10s, 500ms, 2m or 1h")
 }
 
 #[cfg(test)]
@@ -751,7 +742,7 @@ mod tests {
         {
             assert_eq!(duration(text), Ok(Duration::from_millis(millis)));
         }
-        for bad in ["", "s", "1d", "-1s", "1e400"] {
+        for bad in ["", "s", "1M", "-1s", "1e400"] {
             assert!(duration(bad).is_err(), "{bad}");
         }
     }

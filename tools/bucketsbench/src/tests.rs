@@ -213,8 +213,7 @@ impl Model {
         let pairs: Vec<(&str, &str)> =
             pairs.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         let date = header("x-amz-date").unwrap();
-        let format = time::macros::format_description!("[year][month][day]T[hour][minute][second]Z");
-        let now = time::PrimitiveDateTime::parse(&date, format).unwrap().assume_utc();
+        let now = date.parse().unwrap();
         let request =
             buckets_client::sigv4::Request { method, host, path, query: &pairs, headers: &[], body };
         let signed = buckets_client::sigv4::sign(&request, &self.credentials, "us-east-1", now);

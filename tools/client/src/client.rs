@@ -21,7 +21,6 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use time::OffsetDateTime;
 
 /// The default port, for an `https://host` endpoint without a port.
 const HTTPS_PORT: u16 = 443;
@@ -263,7 +262,7 @@ impl AdminClient {
         let to_sign: Vec<_> =
             headers.iter().copied().filter(|(name, _)| *name != "accept-encoding").collect();
         let request = sigv4::Request { method, host, path, query, headers: &to_sign, body };
-        let now = OffsetDateTime::now_utc();
+        let now = jiff::Timestamp::now();
         let (signed, length) = match payload {
             Payload::Signed => (sigv4::sign(&request, credentials, region, now), body.len() as u64),
             Payload::Unsigned(length) => (sigv4::sign_head(&request, credentials, region, now), length),

@@ -2,7 +2,7 @@
 
 use crate::credentials::Credentials;
 use buckets_s3_core::outgoing::{canonical_query, payload_hash};
-use time::OffsetDateTime;
+use jiff::Timestamp;
 
 pub use buckets_s3_core::outgoing::{
     EMPTY_PAYLOAD, SignedParts, Signer, UNSIGNED_PAYLOAD, escape, escape_path,
@@ -30,18 +30,13 @@ pub struct Signed {
 }
 
 /// Signs a request at the time `now`.
-pub fn sign(request: &Request<'_>, credentials: &Credentials, region: &str, now: OffsetDateTime) -> Signed {
+pub fn sign(request: &Request<'_>, credentials: &Credentials, region: &str, now: Timestamp) -> Signed {
     sign_with(request, &payload_hash(request.body), credentials, region, now)
 }
 
 /// Signs a request at the time `now`, but leaves its body unsigned. If the request has `x-amz-trailer`, the
 /// body must have the framing `aws-chunked`.
-pub fn sign_head(
-    request: &Request<'_>,
-    credentials: &Credentials,
-    region: &str,
-    now: OffsetDateTime,
-) -> Signed {
+pub fn sign_head(request: &Request<'_>, credentials: &Credentials, region: &str, now: Timestamp) -> Signed {
     let has_trailer = request.headers.iter().any(|(name, _)| *name == "x-amz-trailer");
     let payload = if has_trailer { "STREAMING-UNSIGNED-PAYLOAD-TRAILER" } else { UNSIGNED_PAYLOAD };
     sign_with(request, payload, credentials, region, now)
@@ -52,12 +47,11 @@ fn sign_with(
     payload: &str,
     credentials: &Credentials,
     region: &str,
-    now: OffsetDateTime,
+    now: Timestamp,
 ) -> Signed {
     let Request { method, host, path, query, headers, .. } = *request;
     let parts = SignedParts { method, host, path, query: &canonical_query(query), headers, payload };
-    let mut signer =
-        Signer::new(&credentials.access_key, &credentials.secret_key, region, now.unix_timestamp());
+    let mut signer = Signer::new(&credentials.access_key, &credentials.secret_key, region, now.as_second());
     Signed {
         target: parts.target(),
         headers: signer.sign(&parts).map(|(name, value)| (name, value.to_owned())),
@@ -83,7 +77,7 @@ mod tests {
             headers: &[],
             body: b"",
         };
-        let now = time::macros::datetime!(2013-05-24 0:00 UTC);
+        let now = "2013-05-24T00:00:00Z".parse().unwrap();
         let signed = sign(&request, &credentials, "us-east-1", now);
         assert_eq!(signed.target, "/?max-keys=2&prefix=J");
         let authorization = &signed.headers[2].1;
@@ -97,7 +91,7 @@ mod tests {
         let signed = |value| {
             let headers = &[("x-amz-meta-a", value)];
             let request = Request { method: "PUT", host: "h", path: "/b/k", query: &[], headers, body: b"" };
-            sign(&request, &credentials, "us-east-1", OffsetDateTime::UNIX_EPOCH).headers[2].1.clone()
+            sign(&request, &credentials, "us-east-1", Timestamp::UNIX_EPOCH).headers[2].1.clone()
         };
         assert_eq!(signed("two  words "), signed("two words"));
         assert_ne!(signed("two words"), signed("twowords"));

@@ -1,7 +1,8 @@
 //! Converts between the date formats of HTTP and S3 and seconds since the Unix epoch. Output is always in UTC
 //! and needs no allocation. Nothing here reads the clock.
 
-use time::{Date, Month, Time, UtcDateTime};
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
 
 const DAY_NAMES: [&str; 7] = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"];
 const LONG_DAY_NAMES: [&str; 7] =
@@ -25,20 +26,29 @@ const ZONE_HOURS: [(&str, i64); 12] = [
 ];
 /// 9999-12-31T23:59:59Z, the last second with a four-digit year.
 const SECONDS_MAX: i64 = 253_402_300_799;
+/// Civil times are counted from here, because `jiff::Timestamp` ends one day before [`SECONDS_MAX`].
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 /// Times outside the years 1970 to 9999 are clamped.
-fn from_unix(seconds: i64) -> UtcDateTime {
-    UtcDateTime::from_unix_timestamp(seconds.clamp(0, SECONDS_MAX)).unwrap_or(UtcDateTime::UNIX_EPOCH)
+pub(crate) fn from_unix(seconds: i64) -> DateTime {
+    EPOCH.saturating_add(SignedDuration::from_secs(seconds.clamp(0, SECONDS_MAX)))
 }
 
 /// Converts a UTC date and time to Unix seconds. Returns `None` if a field is out of range. A leap second
 /// counts as the preceding second.
 fn to_unix(year: u16, month: u16, day: u16, [hour, minute, second]: [u16; 3]) -> Option<i64> {
-    let small = |field: u16| u8::try_from(field).ok();
-    let date = Date::from_calendar_date(year.into(), Month::try_from(small(month)?).ok()?, small(day)?);
-    let second = if second == 60 { 59 } else { second };
-    let time = Time::from_hms(small(hour)?, small(minute)?, small(second)?);
-    Some(UtcDateTime::new(date.ok()?, time.ok()?).unix_timestamp())
+    let small = |field: u16| i8::try_from(field).ok();
+    let second = small(if second == 60 { 59 } else { second })?;
+    let time = DateTime::new(
+        year.try_into().ok()?,
+        small(month)?,
+        small(day)?,
+        small(hour)?,
+        small(minute)?,
+        second,
+        0,
+    );
+    Some(time.ok()?.duration_since(EPOCH).as_secs())
 }
 
 /// A date as text, without an allocation.
@@ -79,12 +89,11 @@ fn digits(out: &mut [u8], value: impl Into<i32>) {
 /// generic because the engine uses `u64` for times and request signatures use `i64`.
 pub(crate) fn imf_fixdate(unix_seconds: impl TryInto<i64>) -> DateText<29> {
     let time = from_unix(unix_seconds.try_into().unwrap_or(i64::MAX));
-    let (year, month, day) = time.to_calendar_date();
     let mut text = *b"Sun, 06 Nov 1994 08:49:37 GMT";
-    text[0..3].copy_from_slice(DAY_NAMES[time.weekday().number_days_from_sunday() as usize].as_bytes());
-    digits(&mut text[5..7], day);
-    text[8..11].copy_from_slice(MONTH_NAMES[month as usize - 1].as_bytes());
-    digits(&mut text[12..16], year);
+    text[0..3].copy_from_slice(DAY_NAMES[time.weekday().to_sunday_zero_offset() as usize].as_bytes());
+    digits(&mut text[5..7], time.day());
+    text[8..11].copy_from_slice(MONTH_NAMES[time.month() as usize - 1].as_bytes());
+    digits(&mut text[12..16], time.year());
     digits(&mut text[17..19], time.hour());
     digits(&mut text[20..22], time.minute());
     digits(&mut text[23..25], time.second());
@@ -95,11 +104,10 @@ pub(crate) fn imf_fixdate(unix_seconds: impl TryInto<i64>) -> DateText<29> {
 pub fn iso8601_millis(unix_millis: impl TryInto<i64>) -> DateText<24> {
     let unix_millis = unix_millis.try_into().unwrap_or(i64::MAX);
     let time = from_unix(unix_millis.div_euclid(1000));
-    let (year, month, day) = time.to_calendar_date();
     let mut text = *b"2009-10-12T17:50:30.000Z";
-    digits(&mut text[0..4], year);
-    digits(&mut text[5..7], month as u8);
-    digits(&mut text[8..10], day);
+    digits(&mut text[0..4], time.year());
+    digits(&mut text[5..7], time.month());
+    digits(&mut text[8..10], time.day());
     digits(&mut text[11..13], time.hour());
     digits(&mut text[14..16], time.minute());
     digits(&mut text[17..19], time.second());
@@ -110,11 +118,10 @@ pub fn iso8601_millis(unix_millis: impl TryInto<i64>) -> DateText<24> {
 /// Formats a time like `20130524T000000Z`, for signatures.
 pub(crate) fn amz_date(unix_seconds: i64) -> DateText<16> {
     let time = from_unix(unix_seconds);
-    let (year, month, day) = time.to_calendar_date();
     let mut text = *b"20130524T000000Z";
-    digits(&mut text[0..4], year);
-    digits(&mut text[4..6], month as u8);
-    digits(&mut text[6..8], day);
+    digits(&mut text[0..4], time.year());
+    digits(&mut text[4..6], time.month());
+    digits(&mut text[6..8], time.day());
     digits(&mut text[9..11], time.hour());
     digits(&mut text[11..13], time.minute());
     digits(&mut text[13..15], time.second());

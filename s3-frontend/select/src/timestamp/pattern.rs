@@ -1,12 +1,12 @@
 //! The patterns of `TO_STRING`.
 
+use super::Timestamp;
 use crate::error::{Code, Result};
-use time::OffsetDateTime;
 
 /// The maximum number of times that a letter may be repeated in a pattern.
 const REPEATS_MAX: usize = 9;
 
-pub(crate) fn format(time: OffsetDateTime, pattern: &str) -> Result<String> {
+pub(crate) fn format(timestamp: Timestamp, pattern: &str) -> Result<String> {
     let invalid = |why: String| Code::EvaluatorInvalidTimestampFormatPattern.because(why);
     let mut out = String::new();
     let mut letters = pattern.chars().peekable();
@@ -18,7 +18,7 @@ pub(crate) fn format(time: OffsetDateTime, pattern: &str) -> Result<String> {
             _ if is_quoted || !letter.is_ascii_alphabetic() => out.push(letter),
             _ => {
                 let count = 1 + std::iter::from_fn(|| letters.next_if_eq(&letter)).count();
-                let field = if count <= REPEATS_MAX { field(time, letter, count) } else { None };
+                let field = if count <= REPEATS_MAX { field(timestamp, letter, count) } else { None };
                 out += &field.ok_or_else(|| {
                     invalid(format!("The pattern cannot have {}.", letter.to_string().repeat(count)))
                 })?;
@@ -28,13 +28,15 @@ pub(crate) fn format(time: OffsetDateTime, pattern: &str) -> Result<String> {
     if is_quoted { Err(invalid("A quote in the pattern is not closed.".to_owned())) } else { Ok(out) }
 }
 
-fn field(time: OffsetDateTime, letter: char, count: usize) -> Option<String> {
-    let number = |number: u8| format!("{number:0count$}");
-    let month = || time.month().to_string();
+fn field(timestamp: Timestamp, letter: char, count: usize) -> Option<String> {
+    let time = timestamp.time;
+    let offset_minutes = timestamp.offset.seconds() / 60;
+    let number = |number: i8| format!("{number:0count$}");
+    let month = || time.strftime("%B").to_string();
     Some(match (letter, count) {
         ('y', 2) => format!("{:02}", time.year() % 100),
         ('y', _) => format!("{:0count$}", time.year()),
-        ('M', 1..=2) => number(time.month().into()),
+        ('M', 1..=2) => number(time.month()),
         ('M', 3) => month()[..3].to_owned(),
         ('M', 4) => month(),
         ('M', 5) => month()[..1].to_owned(),
@@ -44,15 +46,14 @@ fn field(time: OffsetDateTime, letter: char, count: usize) -> Option<String> {
         ('H', 1..=2) => number(time.hour()),
         ('m', 1..=2) => number(time.minute()),
         ('s', 1..=2) => number(time.second()),
-        ('S', _) => format!("{:09}", time.nanosecond()).get(..count)?.to_owned(),
-        ('n', 1) => time.nanosecond().to_string(),
-        ('X', 1..=5) if time.offset().is_utc() => "Z".to_owned(),
+        ('S', _) => format!("{:09}", time.subsec_nanosecond()).get(..count)?.to_owned(),
+        ('n', 1) => time.subsec_nanosecond().to_string(),
+        ('X', 1..=5) if offset_minutes == 0 => "Z".to_owned(),
         ('X' | 'x', 1..=5) => {
-            let offset = time.offset();
             let colon = if count == 3 || count == 5 { ":" } else { "" };
             let hours =
-                format!("{}{:02}", if offset.is_negative() { '-' } else { '+' }, offset.whole_hours().abs());
-            match offset.minutes_past_hour().abs() {
+                format!("{}{:02}", if offset_minutes < 0 { '-' } else { '+' }, offset_minutes.abs() / 60);
+            match offset_minutes.abs() % 60 {
                 0 if count == 1 => hours,
                 minutes => format!("{hours}{colon}{minutes:02}"),
             }

@@ -6,11 +6,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use buckets_admin_api::IdentityRequest;
 use buckets_identity::directory::is_dn;
 use buckets_policy::{PolicyError, PolicyKind, minio};
+use buckets_text::date::parse_rfc3339;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -87,8 +86,8 @@ impl ServiceAccount {
     }
 
     pub(crate) fn expires_unix_ms(&self) -> Option<u64> {
-        let time = OffsetDateTime::parse(self.expiration.as_deref()?, &Rfc3339).ok()?;
-        u64::try_from(time.unix_timestamp() * 1000).ok().filter(|unix_ms| *unix_ms > 0)
+        let seconds = parse_rfc3339(self.expiration.as_deref()?)?.div_euclid(1000);
+        u64::try_from(seconds * 1000).ok().filter(|unix_ms| *unix_ms > 0)
     }
 
     pub(super) fn request(

@@ -11,14 +11,13 @@ use buckets_admin_api::{
     GroupDefinition, Identities, IdentityRequest, PolicyDefinition, SsoKeyRequest, UserDefinition,
 };
 use buckets_policy::PolicyKind;
+use buckets_text::date::parse_rfc3339;
 use buckets_text::text_file::json::check_names;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// The sections of an identity archive, one for each file. The last section may be missing even from a
 /// complete archive.
@@ -80,7 +79,7 @@ impl Export {
             },
         };
         for (access_key, account) in &export.service_accounts {
-            let is_invalid = |time: &str| !time.is_empty() && OffsetDateTime::parse(time, &Rfc3339).is_err();
+            let is_invalid = |time: &str| !time.is_empty() && parse_rfc3339(time).is_none();
             if account.expiration.as_deref().is_some_and(is_invalid) {
                 return Err(format!(
                     "the expiration of {access_key} is not a time such as 2030-01-31T00:00:00Z"

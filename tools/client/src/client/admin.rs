@@ -171,8 +171,8 @@ impl AdminClient {
     /// Fetches the node's metrics, with a token for this client's keys.
     pub fn metrics(&self) -> Result<String, AdminClientError> {
         let Credentials { access_key, secret_key } = self.credentials();
-        let expires = time::OffsetDateTime::now_utc() + time::Duration::HOUR;
-        let token = metrics_token::create(access_key, secret_key, expires.unix_timestamp());
+        let expires = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(1);
+        let token = metrics_token::create(access_key, secret_key, expires.as_second());
         let session = self.session_token.as_ref().map(|token| format!("x-amz-security-token: {token}\r\n"));
         // Unlike `/metrics`, this path also takes a token at a node of version 0.4.0.
         let head = format!(

@@ -3,8 +3,7 @@
 use buckets_client::sigv4::escape;
 use buckets_client::{AdminClient, AdminClientError, Response};
 use buckets_client_protocol::Element;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use buckets_text::date::parse_rfc3339;
 
 pub(super) type Headers = Vec<(String, String)>;
 
@@ -25,9 +24,9 @@ pub(super) fn is_metadata(name: &str) -> bool {
     METADATA.contains(&name) || name.starts_with("x-amz-meta-")
 }
 
-/// Returns the time at which an object's retention expires, from the response headers in `found`.
-pub(super) fn retained_until(found: &Response) -> Option<OffsetDateTime> {
-    OffsetDateTime::parse(found.header(RETENTION[1])?, &Rfc3339).ok()
+/// Returns the time at which an object's retention expires, in Unix milliseconds, from the response headers in `found`.
+pub(super) fn retained_until(found: &Response) -> Option<i64> {
+    parse_rfc3339(found.header(RETENTION[1])?)
 }
 
 pub(super) fn borrowed(headers: &[(String, String)]) -> Vec<(&str, &str)> {

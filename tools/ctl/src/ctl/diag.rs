@@ -14,6 +14,7 @@ use buckets_client::{AdminClient, AdminClientError};
 use buckets_tools_node::config::ConfigFile;
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
+use jiff::Timestamp;
 use serde::Serialize;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -21,7 +22,6 @@ use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use time::OffsetDateTime;
 
 const REMOVED: &str = "(removed)";
 /// Minimum length of a secret that is searched for and replaced throughout the archive. A shorter string is
@@ -100,9 +100,8 @@ pub(super) fn run(DiagArgs { server, out: path }: DiagArgs, out: &mut Output<'_>
     let mut secrets: Vec<String> = settings.iter().flat_map(|settings| settings.secrets.clone()).collect();
     let credentials = client.credentials();
     secrets.extend([credentials.secret_key.clone(), credentials.access_key.clone()]);
-    let now = OffsetDateTime::now_utc();
-    let (hour, minute, second) = now.to_hms();
-    let name = format!("buckets-diag-{}-{hour:02}{minute:02}{second:02}.tar", now.date());
+    let now = Timestamp::now();
+    let name = format!("buckets-diag-{}.tar", now.strftime("%F-%H%M%S"));
     let path = path.unwrap_or_else(|| name.into());
     let written = |error| CtlError::NotWritten { path: path.clone(), error };
     // Mode 0600, because the archive contains object names that other users must not read.
@@ -130,7 +129,7 @@ fn write_text(out: &mut dyn Write, Contents { file, entries }: &Contents) -> io:
 struct Archive<W: Write> {
     tar: tar::Builder<W>,
     secrets: Vec<String>,
-    now: OffsetDateTime,
+    now: Timestamp,
     entries: Vec<Entry>,
 }
 
@@ -176,7 +175,7 @@ impl<W: Write> Archive<W> {
             let mut header = tar::Header::new_gnu();
             header.set_size(content.len() as u64);
             header.set_mode(0o600);
-            header.set_mtime(u64::try_from(self.now.unix_timestamp()).unwrap_or(0));
+            header.set_mtime(u64::try_from(self.now.as_second()).unwrap_or(0));
             self.tar.append_data(&mut header, format!("buckets-diag/{name}"), content.as_bytes())?;
         }
         self.entries.push(Entry { name, about, bytes: content.len() as u64, missing });
@@ -303,7 +302,7 @@ mod tests {
 
     #[test]
     fn known_secrets_are_replaced_everywhere() {
-        let now = OffsetDateTime::UNIX_EPOCH;
+        let now = Timestamp::UNIX_EPOCH;
         let secrets = ["hidden", "hidden-1", "abc"].map(str::to_owned).to_vec();
         let mut archive = Archive { tar: tar::Builder::new(Vec::new()), secrets, now, entries: Vec::new() };
         archive.add("a.txt", "a", Ok("abc: hidden-1 failed".to_owned())).unwrap();

@@ -1,10 +1,11 @@
 //! `bucketsctl gateway`
 
 use super::remote::{self, KeyArgs, RemoteArgs};
+use super::seconds;
 use super::table::Table;
 use super::{Confirmation, CtlError, Output, ServerArgs, bucket_name, or_unknown};
 use buckets_admin_api::{GatewayCache, RemoteChange, RemoteInfo, RemoteKind};
-use buckets_tools_node::text::age::{AgeLimit, duration};
+use buckets_tools_node::text::age::duration;
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
 
@@ -19,7 +20,7 @@ pub(super) enum GatewayCommand {
         cache_size: ByteSize,
         /// How long a cached object is served without checking whether it has changed in the remote store,
         /// such as 0s, 5min or 1d
-        #[arg(long, value_name = "TIME", default_value = "60s", value_parser = seconds)]
+        #[arg(long, value_name = "TIME", default_value = "60s", value_parser = seconds::with_unit)]
         cache_age: u64,
         #[command(flatten)]
         remote: Box<RemoteArgs>,
@@ -37,7 +38,7 @@ pub(super) enum GatewayCommand {
         cache_size: Option<ByteSize>,
         /// How long a cached object is served without checking whether it has changed in the remote store,
         /// such as 0s, 5min or 1d
-        #[arg(long, value_name = "TIME", value_parser = seconds)]
+        #[arg(long, value_name = "TIME", value_parser = seconds::with_unit)]
         cache_age: Option<u64>,
     },
     /// Replace the keys for the store of a gateway bucket
@@ -58,14 +59,6 @@ pub(super) struct GatewayArgs {
     bucket: String,
     #[command(flatten)]
     server: ServerArgs,
-}
-
-fn seconds(text: &str) -> Result<u64, &'static str> {
-    match text.parse() {
-        Ok(AgeLimit(Some(age))) => Ok(age.as_secs()),
-        _ if matches!(text, "0" | "0s") => Ok(0),
-        _ => Err("write a whole number with s, min, h or d, such as 0s, 5min or 1d"),
-    }
 }
 
 pub(super) fn run(command: GatewayCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {

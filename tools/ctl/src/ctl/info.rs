@@ -1,6 +1,7 @@
 //! `bucketsctl info`: how safe the data is, as seen by a running server.
 
 use super::replace_command::{Invocation, place_of};
+use super::seconds;
 use super::terminal::{self, Look};
 use super::watch::{RepairRate, View};
 use super::{CtlError, Output, ServerArgs, describe};
@@ -27,7 +28,8 @@ const SNAPSHOTS_SHOWN_MAX: usize = 20;
 pub(super) struct InfoArgs {
     /// Before showing the state, wait until the data is safe: all disks are ok, and nothing has to be repaired. Waits for at most this
     /// many seconds [default: 1800]
-    #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true, default_missing_value = "1800", conflicts_with = "watch")]
+    #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true, default_missing_value = "1800", conflicts_with = "watch",
+          value_parser = seconds::any)]
     wait: Option<u64>,
     #[command(flatten)]
     server: ServerArgs,

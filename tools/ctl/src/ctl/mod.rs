@@ -51,6 +51,7 @@ mod rewind;
 mod rewind_text;
 mod salvage;
 mod scrub;
+mod seconds;
 mod secret;
 mod selection;
 mod set;

@@ -2,10 +2,10 @@
 
 use super::copy_headers::RETENTION;
 use buckets_client::sigv4::escape;
+use buckets_text::date::parse_rfc3339;
+use jiff::Timestamp;
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Attributes {
@@ -20,7 +20,8 @@ pub(super) struct Attributes {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Retention {
     pub(super) is_compliance: bool,
-    pub(super) until: OffsetDateTime,
+    /// The end of the retention, in Unix milliseconds.
+    pub(super) until: i64,
 }
 
 impl Attributes {
@@ -35,10 +36,7 @@ impl Attributes {
         let retention = || {
             let is_compliance =
                 header(RETENTION[0]).filter(|mode| !mode.is_empty())?.eq_ignore_ascii_case("COMPLIANCE");
-            Some(Retention {
-                is_compliance,
-                until: OffsetDateTime::parse(header(RETENTION[1])?, &Rfc3339).ok()?,
-            })
+            Some(Retention { is_compliance, until: parse_rfc3339(header(RETENTION[1])?)? })
         };
         let text = |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
         let pairs =
@@ -54,7 +52,7 @@ impl Attributes {
 
     /// Returns the retention, unless it has ended.
     pub(super) fn lasting_retention(&self) -> Option<Retention> {
-        self.retention.filter(|retention| retention.until > OffsetDateTime::now_utc())
+        self.retention.filter(|retention| retention.until > Timestamp::now().as_millisecond())
     }
 
     /// Returns the tags as the value of an `x-amz-tagging` header.

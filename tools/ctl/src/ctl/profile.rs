@@ -1,6 +1,7 @@
 //! `bucketsctl profile`: which functions use the CPU of a node.
 
 use super::progress::show_progress;
+use super::seconds;
 use super::table::Table;
 use super::{CtlError, Output, ServerArgs, node};
 use base64::Engine;
@@ -10,7 +11,6 @@ use buckets_tools_node::verdict::Exit;
 use serde::Serialize;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use time::OffsetDateTime;
 
 /// Maximum number of threads that the text output lists.
 const THREADS_MAX: usize = 8;
@@ -21,7 +21,7 @@ pub(super) struct ProfileArgs {
     #[arg(value_name = "HOST[:PORT]")]
     node: Option<String>,
     /// How long to sample the node
-    #[arg(long, value_name = "SECONDS", default_value_t = PROFILE_SECONDS, value_parser = clap::value_parser!(u64).range(1..=PROFILE_SECONDS_MAX))]
+    #[arg(long, value_name = "SECONDS", default_value_t = PROFILE_SECONDS, value_parser = seconds::up_to::<PROFILE_SECONDS_MAX>)]
     seconds: u64,
     /// Number of functions to list
     #[arg(long, value_name = "N", default_value_t = 20)]
@@ -60,9 +60,7 @@ pub(super) fn run(
     show_progress("");
     let pprof = STANDARD.decode(&profile.pprof).map_err(|error| CtlError::Answer(error.to_string()))?;
     let path = path.unwrap_or_else(|| {
-        let now = OffsetDateTime::now_utc();
-        let (hour, minute, second) = now.to_hms();
-        format!("buckets-profile-{}-{hour:02}{minute:02}{second:02}", now.date()).into()
+        format!("buckets-profile-{}", jiff::Timestamp::now().strftime("%F-%H%M%S")).into()
     });
     let flame_graph = write_file(&path, "svg", profile.flame_graph.as_bytes())?;
     let pprof = write_file(&path, "pb", &pprof)?;

@@ -8,12 +8,12 @@ use super::{CtlError, Output, ServerArgs};
 use buckets_admin_api::{CreatedKey, IdentityRequest};
 use buckets_s3::metrics_token;
 use buckets_tools_node::verdict::Exit;
+use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 use serde_json::json;
-use time::{Duration, OffsetDateTime};
 
 /// A token lasts as long as a token of `mc admin prometheus generate`: until its key is removed, in practice.
-const LIFETIME: Duration = Duration::days(36_500);
+const LIFETIME: SignedDuration = SignedDuration::from_hours(36_500 * 24);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct PrometheusArgs {
@@ -56,8 +56,8 @@ pub(super) fn run(
         expires_unix_ms: None,
         description: "signs a token with which Prometheus reads metrics".to_owned(),
     })?;
-    let expires = OffsetDateTime::now_utc() + LIFETIME;
-    let token = metrics_token::create(&access_key, &secret_key, expires.unix_timestamp());
+    let expires = Timestamp::now() + LIFETIME;
+    let token = metrics_token::create(&access_key, &secret_key, expires.as_second());
     let job = ScrapeJob { scheme, targets, token, access_key };
     out.show(&job, |out| {
         writeln!(

@@ -4,6 +4,7 @@
 
 use super::progress::show_progress;
 use super::remote::read_secret;
+use super::seconds;
 use super::table::Table;
 use super::{Confirmation, Consent, CtlError, Output, ServerArgs, terminal};
 use buckets_admin_api::{NewSite, OtherSite, SiteComparison, SiteRequest, Sites};
@@ -35,7 +36,7 @@ pub(super) enum SiteCommand {
     Status {
         /// First wait until every other site has caught up with this site; after this many seconds, stop
         /// waiting and return exit code 3 [default: no limit]
-        #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true)]
+        #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true, value_parser = seconds::any)]
         #[allow(clippy::option_option, reason = "clap's form of a flag with an optional value")]
         wait: Option<Option<u64>>,
         #[command(flatten)]

@@ -3,6 +3,7 @@
 use super::identity::date;
 use super::progress::show_progress;
 use super::removal_notice::say;
+use super::seconds;
 use super::selection::{self, Place, PrefixArg};
 use super::table::Table;
 use super::{Confirmation, Consent, CtlError, Output, ServerArgs, bucket_name};
@@ -103,7 +104,7 @@ pub(super) struct ScheduleArgs {
     #[command(flatten)]
     bucket: BucketArgs,
     /// The time between two snapshots, such as 15m, 1h or 1d
-    #[arg(long, value_name = "TIME", value_parser = seconds, requires = "keep")]
+    #[arg(long, value_name = "TIME", value_parser = seconds::with_unit, requires = "keep")]
     every: Option<u64>,
     /// How many scheduled snapshots are kept
     #[arg(long, value_name = "NUMBER", requires = "every")]
@@ -115,17 +116,6 @@ pub(super) struct ScheduleArgs {
     /// previous schedule would have kept them
     #[arg(long, requires = "keep", conflicts_with = "off")]
     yes: bool,
-}
-
-fn seconds(text: &str) -> Result<u64, String> {
-    let units = [("m", 60), ("min", 60), ("h", 3600), ("d", 86_400)];
-    let parse = |(unit, seconds): (&str, u64)| {
-        text.strip_suffix(unit)?.trim().parse::<u64>().ok()?.checked_mul(seconds)
-    };
-    units
-        .into_iter()
-        .find_map(parse)
-        .ok_or_else(|| "write a whole number with m, h or d, such as 15m, 1h or 1d".to_owned())
 }
 
 pub(super) fn run(command: SnapshotCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
@@ -428,16 +418,5 @@ fn restore(
         _ => Err(CtlError::Other(format!(
             "{failed} keys could not be restored; the same command tries them again"
         ))),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_need_a_unit() {
-        let parsed = ["15m", "15min", "1h", "2 d", "60", "1.5h", "h"].map(|text| seconds(text).ok());
-        assert_eq!(parsed, [Some(900), Some(900), Some(3600), Some(172_800), None, None, None]);
     }
 }

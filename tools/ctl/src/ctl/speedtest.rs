@@ -10,6 +10,7 @@ mod load;
 
 use super::describe::millis;
 use super::progress::{interruption, show_progress};
+use super::seconds;
 use super::table::Table;
 use super::{CtlError, Output, ServerArgs};
 use base64::Engine;
@@ -51,7 +52,7 @@ pub(super) struct SpeedtestArgs {
     #[arg(long, value_name = "N", default_value_t = 32, value_parser = clap::value_parser!(u64).range(1..=1000))]
     connections: u64,
     /// Seconds for each of the four kinds of requests
-    #[arg(long, value_name = "SECONDS", default_value_t = 4, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, value_name = "SECONDS", default_value_t = 4, value_parser = seconds::up_to::<3600>)]
     seconds: u64,
     /// Maximum number of bytes that each disk writes in its test, which takes two seconds; 0 skips the disks
     #[arg(long, value_name = "SIZE", default_value = "1GiB")]

@@ -2,12 +2,13 @@
 
 use super::{CtlError, Output};
 use buckets_tools_node::cluster;
+use buckets_tools_node::text::age::unix_ms;
 use buckets_tools_node::text::escape::shell_path;
 use buckets_tools_node::verdict::Exit;
 use rcgen::{CertificateParams, DnType, KeyPair};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
-use time::{Duration, OffsetDateTime};
+use std::time::Duration;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum TlsCommand {
@@ -45,10 +46,10 @@ pub(super) fn run(command: TlsCommand, out: &mut Output<'_>) -> Result<Exit, Ctl
     };
     let mut params = CertificateParams::new(args.names.clone()).map_err(failed)?;
     params.distinguished_name.push(DnType::CommonName, "Buckets, self-signed");
-    let now = OffsetDateTime::now_utc();
+    let now = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(unix_ms());
     // Backdate the certificate by an hour, because the clocks of clients may be behind.
-    params.not_before = now - Duration::HOUR;
-    params.not_after = now + Duration::days(i64::from(args.days));
+    params.not_before = now - Duration::from_hours(1);
+    params.not_after = now + Duration::from_hours(24 * u64::from(args.days));
     let key = KeyPair::generate().map_err(failed)?;
     let certificate = params.self_signed(&key).map_err(failed)?;
     let certificate_path = args.out.join("certificate.pem");

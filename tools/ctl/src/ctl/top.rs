@@ -3,6 +3,7 @@
 //! Invariant: every rate and latency shown is computed from the difference between two samples, so nothing is
 //! shown before the second sample.
 
+use super::seconds;
 use super::table::Table;
 use super::terminal::alert;
 use super::{CtlError, Output, ServerArgs};
@@ -20,7 +21,7 @@ pub(super) struct TopArgs {
     #[command(flatten)]
     server: ServerArgs,
     /// Seconds between two updates
-    #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = seconds::up_to::<3600>)]
     interval: u64,
     /// Stop after this many updates [default: continue until Ctrl-C]
     #[arg(long, value_name = "N")]

@@ -5,6 +5,7 @@
 //! - `--watch` continues if the server is temporarily unreachable.
 
 use super::progress::seconds_left;
+use super::seconds;
 use super::{CtlError, Output, ServerArgs};
 use buckets_admin_api::{RepairInfo, ServerInfo, ServerState};
 use buckets_client::{AdminClient, AdminClientError};
@@ -33,7 +34,7 @@ pub(super) struct ViewArgs {
 pub(super) struct View {
     /// Update the output at this interval, until Ctrl-C [default: 2]
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true, default_missing_value = WATCH_SECONDS,
-          value_parser = clap::value_parser!(u64).range(1..=3600))]
+          value_parser = seconds::up_to::<3600>)]
     watch: Option<u64>,
 }
 

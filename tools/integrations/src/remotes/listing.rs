@@ -13,11 +13,11 @@ use buckets_client_protocol::listing::{Entry, EntryKind, Listing};
 use buckets_engine::api::{
     RemoteEntry, RemoteListing, RemoteObject, RemoteReply, RemoteVersion, STORAGE_CLASS, TAGGING,
 };
+use buckets_text::date::parse_rfc3339;
 use percent_encoding::percent_decode_str;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use std::time::UNIX_EPOCH;
 
 /// The maximum number of keys to request in one page. S3 has the same limit.
 const PAGE_KEYS_MAX: usize = 1000;
@@ -205,10 +205,9 @@ pub(super) fn decoded(text: &str) -> Result<String, Failure> {
 
 /// Parses a time in RFC 3339 format (used in XML) or HTTP date format into milliseconds since the Unix epoch.
 pub(super) fn unix_ms_of(text: &str) -> Result<u64, Failure> {
-    let time = OffsetDateTime::parse(text, &Rfc3339)
-        .ok()
-        .or_else(|| httpdate::parse_http_date(text).ok().map(OffsetDateTime::from));
-    Ok(u64::try_from(time.ok_or_else(Failure::malformed)?.unix_timestamp_nanos() / 1_000_000).unwrap_or(0))
+    let of_http =
+        || Some(httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?.as_millis() as i64);
+    Ok(u64::try_from(parse_rfc3339(text).or_else(of_http).ok_or_else(Failure::malformed)?).unwrap_or(0))
 }
 
 #[cfg(test)]

@@ -3,8 +3,6 @@
 use buckets_s3::server::Trace;
 use std::fmt::{Debug, Write};
 use std::sync::Arc;
-use time::OffsetDateTime;
-use time::macros::format_description;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
@@ -19,9 +17,7 @@ impl<S: Subscriber> Layer<S> for RecentWarnings {
             return;
         }
         // Timestamps have a fixed width, so that lines can be sorted and are aligned.
-        let format =
-            format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
-        let time = OffsetDateTime::now_utc().format(format).unwrap_or_default();
+        let time = format!("{:.3}", jiff::Timestamp::now());
         let mut text = Text(format!("{time} {} {}:", metadata.level(), metadata.target()));
         event.record(&mut text);
         self.0.warn(metadata.name(), &text.0);

@@ -1,6 +1,7 @@
 //! Time helpers: parses ages in configuration files and flags (`7d`, `36h`, `never`), formats durations for
 //! messages (`1 h 30 min`), and returns the current time.
 
+use buckets_text::duration::{parse, whole_seconds};
 use serde::{Deserialize, Deserializer, de};
 use std::fmt;
 use std::str::FromStr;
@@ -15,28 +16,16 @@ pub struct AgeLimit(pub Option<Duration>);
 #[error("`{0}` is not an age; write a number above 0 with d, h, min or s, for example 7d, or never")]
 pub struct AgeLimitError(String);
 
-const UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3_600), ("min", 60), ("s", 1)];
-
-/// The largest accepted age: 1000 years. The limit leaves ample headroom, so that arithmetic on an age, such
-/// as adding it to a time or converting it to milliseconds, does not overflow.
-const SECONDS_MAX: u64 = 1_000 * 365 * 86_400;
-
 impl FromStr for AgeLimit {
     type Err = AgeLimitError;
 
     fn from_str(text: &str) -> Result<AgeLimit, AgeLimitError> {
-        let trimmed = text.trim();
-        if trimmed == "never" {
+        if text.trim() == "never" {
             return Ok(AgeLimit(None));
         }
-        let parse = || {
-            let split = trimmed.find(|c: char| !c.is_ascii_digit())?;
-            let (number, unit) = trimmed.split_at(split);
-            let (_, seconds) = UNITS.into_iter().find(|(name, _)| *name == unit.trim_start())?;
-            // Zero is rejected, because it could mean either "at once" or "never".
-            number.parse::<u64>().ok()?.checked_mul(seconds).filter(|age| (1..=SECONDS_MAX).contains(age))
-        };
-        let seconds = parse().ok_or_else(|| AgeLimitError(text.to_owned()))?;
+        // Zero is rejected, because it could mean either "at once" or "never".
+        let seconds = parse(text).and_then(whole_seconds).filter(|seconds| *seconds > 0);
+        let seconds = seconds.ok_or_else(|| AgeLimitError(text.to_owned()))?;
         Ok(AgeLimit(Some(Duration::from_secs(seconds))))
     }
 }
@@ -92,14 +81,16 @@ mod tests {
 
     #[test]
     fn ages_are_parsed() {
-        for (text, seconds) in [("7d", 604_800), ("36h", 129_600), ("5 min", 300), ("90s", 90)] {
+        for (text, seconds) in [("7d", 604_800), ("36h", 129_600), ("5 min", 300), ("10m", 600), ("90s", 90)]
+        {
             assert_eq!(text.parse(), Ok(AgeLimit(Some(Duration::from_secs(seconds)))), "{text}");
         }
         assert_eq!("never".parse(), Ok(AgeLimit(None)));
         for zero in ["0", "0s", "0d"] {
             assert!(zero.parse::<AgeLimit>().is_err(), "{zero}");
         }
-        for text in ["", "7", "d", "-1d", "1.5d", "7m", "7 days", "99999999999999d", "999999999999999999d"] {
+        for text in ["", "7", "d", "-1d", "1.5s", "7M", "7 months", "99999999999999d", "999999999999999999d"]
+        {
             assert!(text.parse::<AgeLimit>().is_err(), "{text}");
         }
     }

@@ -5,9 +5,8 @@ use buckets_engine::api::{
     ObjectHeaders, ObjectLock, RemoteObject, Retention, RetentionMode, STORAGE_CLASS, TAGGING,
 };
 use buckets_minio_drives::{Object, Version};
+use buckets_text::date::parse_rfc3339;
 use percent_encoding::percent_decode_str;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// The headers that are copied from MinIO's object unchanged, in addition to its user metadata.
 const PLAIN_HEADERS: [&str; 6] = [
@@ -100,9 +99,8 @@ fn lock_of(object: &Object) -> Result<ObjectLock, String> {
     let Some((mode, until)) = field("mode").zip(field("retain-until-date")) else {
         return Ok(ObjectLock { retention: None, legal_hold });
     };
-    let until =
-        OffsetDateTime::parse(until, &Rfc3339).map_err(|_| "the end of its retention cannot be read")?;
-    let until_unix_ms = u64::try_from(until.unix_timestamp_nanos() / 1_000_000).unwrap_or(0);
+    let until = parse_rfc3339(until).ok_or("the end of its retention cannot be read")?;
+    let until_unix_ms = u64::try_from(until).unwrap_or(0);
     let mode = if mode.eq_ignore_ascii_case("GOVERNANCE") {
         RetentionMode::Governance
     } else {

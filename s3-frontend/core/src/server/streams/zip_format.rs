@@ -8,7 +8,7 @@
 //! The `zip` crate is not used here, because it writes the central directory of all files in one blocking
 //! call, and also completes an archive that is dropped after an error.
 
-use time::UtcDateTime;
+use crate::protocol::date;
 
 const LOCAL_HEADER: u32 = 0x0403_4b50;
 const DATA_DESCRIPTOR: u32 = 0x0807_4b50;
@@ -129,11 +129,11 @@ impl Member {
 
     fn dos_time_and_date(&self) -> [u16; 2] {
         let seconds = i64::from(self.modified_unix_s.max(EARLIEST_UNIX_S));
-        let at = UtcDateTime::from_unix_timestamp(seconds).unwrap_or(UtcDateTime::UNIX_EPOCH);
+        let at = date::from_unix(seconds);
         let years = u16::try_from(at.year() - 1980).unwrap_or(0);
         [
-            (u16::from(at.hour()) << 11) | (u16::from(at.minute()) << 5) | u16::from(at.second() / 2),
-            (years << 9) | ((at.month() as u16) << 5) | u16::from(at.day()),
+            ((at.hour() as u16) << 11) | ((at.minute() as u16) << 5) | (at.second() as u16 / 2),
+            (years << 9) | ((at.month() as u16) << 5) | at.day() as u16,
         ]
     }
 }

@@ -105,31 +105,9 @@ fn wanted_kinds(call: &Call<'_>) -> u64 {
 
 /// Parses the duration in the query parameter `name`. Returns zero if the parameter is missing.
 pub(super) fn duration(call: &Call<'_>, name: &str) -> MinioResult<Duration> {
-    let text = call.query(name).unwrap_or_default();
-    parse_duration(text)
+    let text = call.query(name).filter(|text| !text.is_empty()).unwrap_or("0s");
+    buckets_text::duration::parse(text)
         .ok_or_else(|| INVALID_ARGUMENT.with_message(format!("{text:?} is not a duration such as 5ms.")))
-}
-
-/// Reads a duration as Go writes it: `1m0.5s`, `20ms`.
-fn parse_duration(text: &str) -> Option<Duration> {
-    let mut rest = text;
-    let mut seconds = 0.0;
-    while !rest.is_empty() {
-        let (number, after) = rest.split_at(rest.find(char::is_alphabetic)?);
-        let (unit, after) = after.split_at(after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len()));
-        let unit_seconds = match unit {
-            "h" => 3600.0,
-            "m" => 60.0,
-            "s" => 1.0,
-            "ms" => 1e-3,
-            "us" | "µs" => 1e-6,
-            "ns" => 1e-9,
-            _ => return None,
-        };
-        seconds += number.parse::<f64>().ok()? * unit_seconds;
-        rest = after;
-    }
-    Duration::try_from_secs_f64(seconds).ok()
 }
 
 /// Converts a request to MinIO's `TraceInfo`. If the node has no name, `host` is used instead.
@@ -203,25 +181,4 @@ fn capitalized(headers: &Value) -> Option<Value> {
             .collect()
     };
     Some(headers.as_object()?.iter().map(|(name, values)| (spelled(name), values.clone())).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn durations_are_read_as_go_writes_them() {
-        for (text, expected) in [
-            ("", Some(0)),
-            ("0s", Some(0)),
-            ("1h1m0.5s", Some(3_660_500_000)),
-            ("20ms", Some(20_000)),
-            ("1.5µs", Some(1)),
-            ("-5ms", None),
-            ("5", None),
-            ("5 days", None),
-        ] {
-            assert_eq!(parse_duration(text).map(|duration| duration.as_micros()), expected, "{text}");
-        }
-    }
 }

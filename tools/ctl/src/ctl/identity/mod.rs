@@ -20,8 +20,6 @@ use buckets_tools_node::text::escape::shell_word;
 use buckets_tools_node::verdict::Exit;
 use std::io::{self, BufRead};
 use std::path::Path;
-use time::OffsetDateTime;
-use time::macros::format_description;
 
 /// The arguments shared by the identity commands.
 #[derive(Debug, clap::Args)]
@@ -134,9 +132,7 @@ fn joined(names: &[String]) -> String {
 }
 
 pub(super) fn date(unix_ms: u64) -> String {
-    let format = format_description!("[year]-[month]-[day] [hour]:[minute]:[second] UTC");
-    let date = OffsetDateTime::from_unix_timestamp((unix_ms / 1000) as i64).ok();
-    or_unknown(date.and_then(|date| date.format(format).ok()))
+    or_unknown(buckets_text::date::utc(unix_ms).map(|date| date.strftime("%F %T UTC").to_string()))
 }
 
 #[cfg(test)]

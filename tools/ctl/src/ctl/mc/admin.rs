@@ -8,12 +8,11 @@ use super::remote::{tolerate, with_retries};
 use crate::ctl::{CtlError, read_text};
 use buckets_client::{AdminClient, AdminClientError, Credentials};
 use buckets_s3::{decrypt_minio_answer, encrypt_minio_request};
+use buckets_text::date::parse_rfc3339;
 use buckets_text::text_file;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::path::Path;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use uuid::Uuid;
 
 struct Server(AdminClient);
@@ -125,7 +124,9 @@ pub(super) fn add_service_account(arguments: &Arguments) -> Result<(), CtlError>
 /// Completes a date or a partial timestamp to a full RFC 3339 timestamp.
 fn expiration(text: &str) -> Result<String, CtlError> {
     let mut completed = ["", "Z", ":00Z", "T00:00:00Z"].into_iter().map(|end| format!("{text}{end}"));
-    let found = completed.find(|time| OffsetDateTime::parse(time, &Rfc3339).is_ok());
+    // jiff also reads a time without seconds, which RFC 3339 does not allow.
+    let is_complete = |time: &str| parse_rfc3339(time).is_some() && time.get(16..17) == Some(":");
+    let found = completed.find(|time| is_complete(time));
     found.ok_or_else(|| {
         refused(format!("`{text}` is not an expiry; write 2030-01-31 or 2030-01-31T12:00:00Z"))
     })

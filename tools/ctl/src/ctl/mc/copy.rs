@@ -11,13 +11,12 @@ use super::{bucket, refused};
 use crate::ctl::CtlError;
 use crate::ctl::listing::Version;
 use buckets_tools_node::text::escape::tell;
+use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fs::{self, Metadata};
 use std::io;
 use std::path::{Path, PathBuf};
-use time::format_description::well_known::Rfc3339;
-use time::{Duration, OffsetDateTime};
 
 /// Local files, keyed by their path relative to a folder.
 type Files = BTreeMap<String, PathBuf>;
@@ -132,9 +131,10 @@ fn mirror_folder(arguments: &Arguments, source: &Path, remote: &Remote) -> Resul
 /// Returns whether an object has the same size as its file and is not older than the file. The comparison
 /// allows for one millisecond of difference, because times in listings are only precise to a millisecond.
 fn is_current(object: &Version, file: &Metadata) -> bool {
-    match (OffsetDateTime::parse(&object.last_modified, &Rfc3339), file.modified()) {
-        (Ok(uploaded), Ok(modified)) => {
-            object.size == Some(file.len()) && uploaded + Duration::MILLISECOND > modified
+    match (object.last_modified.parse::<Timestamp>(), file.modified().map(Timestamp::try_from)) {
+        (Ok(uploaded), Ok(Ok(modified))) => {
+            object.size == Some(file.len())
+                && modified.duration_since(uploaded) < SignedDuration::from_millis(1)
         }
         _ => false,
     }

@@ -7,8 +7,6 @@ use crate::ctl::CtlError;
 use crate::ctl::listing::{Listing, Version};
 use buckets_client::AdminClientError;
 use serde_json::json;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), CtlError> {
     arguments.for_each_operand(|operand| {
@@ -41,7 +39,7 @@ fn list_objects(arguments: &Arguments, remote: &Remote, shown_prefix: &str) -> R
         "" => "/".to_owned(),
         relative => format!("{shown_prefix}{relative}"),
     };
-    let now = OffsetDateTime::now_utc().format(&Rfc3339).unwrap_or_default();
+    let now = jiff::Timestamp::now().to_string();
     let folder = Version { last_modified: now, ..Version::default() };
     let listing = Listing { is_shallow: !arguments.has("recursive"), ..remote.listing(&prefix) };
     remote.for_each_page(&listing, |page| {

@@ -12,19 +12,17 @@ use crate::ctl::CtlError;
 use crate::ctl::listing::{Listing, Version};
 use buckets_client::AdminClientError;
 use buckets_client_protocol::Element;
+use buckets_text::duration;
 use buckets_tools_node::text::escape::tell;
+use jiff::fmt::rfc2822;
+use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
-use time::format_description::well_known::{Rfc2822, Rfc3339};
-use time::{Duration, OffsetDateTime};
-
-const UNIT_SECONDS: [(char, i64); 6] =
-    [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400), ('w', 7 * 86_400), ('y', 365 * 86_400)];
 
 struct Removal<'a> {
     arguments: &'a Arguments,
-    began: OffsetDateTime,
-    older_than: Option<Duration>,
-    newer_than: Option<Duration>,
+    began: Timestamp,
+    older_than: Option<SignedDuration>,
+    newer_than: Option<SignedDuration>,
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), CtlError> {
@@ -36,7 +34,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CtlError> {
     }
     let removal = Removal {
         arguments,
-        began: OffsetDateTime::now_utc(),
+        began: Timestamp::now(),
         older_than: age(arguments, "older-than")?,
         newer_than: age(arguments, "newer-than")?,
     };
@@ -83,26 +81,23 @@ fn check(arguments: &Arguments, operand: &str) -> Result<(), CtlError> {
 
 /// Parses the age given for `flag`. An empty value is rejected, because ignoring it would remove objects of
 /// any age.
-fn age(arguments: &Arguments, flag: &'static str) -> Result<Option<Duration>, CtlError> {
+fn age(arguments: &Arguments, flag: &'static str) -> Result<Option<SignedDuration>, CtlError> {
     let invalid = || refused(format!("--{flag} needs an age such as 7d10h30m"));
     arguments.values(flag).next_back().map(|text| parse_age(text).ok_or_else(invalid)).transpose()
 }
 
-fn parse_age(text: &str) -> Option<Duration> {
-    let mut seconds: i64 = 0;
-    for part in text.split_inclusive(|character: char| !character.is_ascii_digit()) {
-        let (number, unit) =
-            UNIT_SECONDS.iter().find_map(|(name, unit)| Some((part.strip_suffix(*name)?, *unit)))?;
-        seconds = seconds.checked_add(number.parse::<i64>().ok()?.checked_mul(unit)?)?;
-    }
-    (!text.is_empty()).then_some(Duration::seconds(seconds))
+/// Accepts only the short units of `mc`, which refuses an age such as `7 days` and then removes nothing.
+fn parse_age(text: &str) -> Option<SignedDuration> {
+    text.chars()
+        .all(|sign| sign.is_ascii_digit() || "smhdwy".contains(sign))
+        .then(|| duration::parse(text)?.try_into().ok())?
 }
 
 impl Removal<'_> {
     /// Returns whether the flags select an object with this modification time. An unknown time matches no age
     /// filter.
-    fn is_chosen(&self, modified: Option<OffsetDateTime>) -> bool {
-        let age = modified.map(|time| OffsetDateTime::now_utc() - time);
+    fn is_chosen(&self, modified: Option<Timestamp>) -> bool {
+        let age = modified.map(|time| Timestamp::now().duration_since(time));
         self.older_than.is_none_or(|limit| age.is_some_and(|age| age >= limit))
             && self.newer_than.is_none_or(|limit| age.is_some_and(|age| age < limit))
             && (!self.arguments.has("versions") || modified.is_some_and(|time| time < self.began))
@@ -117,7 +112,7 @@ impl Removal<'_> {
             None => return Err(refused("Object does not exist")),
         };
         let modified =
-            head.and_then(|head| OffsetDateTime::parse(head.header("last-modified")?, &Rfc2822).ok());
+            head.and_then(|head| Some(rfc2822::parse(head.header("last-modified")?).ok()?.timestamp()));
         if self.is_chosen(modified) {
             self.remove(remote, &[Version { key, ..Version::default() }])?;
         }
@@ -133,7 +128,7 @@ impl Removal<'_> {
         remote.try_each_page(&listing, |mut page| {
             page.versions.retain(|version| {
                 (is_recursive || version.key == remote.key)
-                    && self.is_chosen(OffsetDateTime::parse(&version.last_modified, &Rfc3339).ok())
+                    && self.is_chosen(version.last_modified.parse().ok())
             });
             self.remove(remote, &page.versions)
         })

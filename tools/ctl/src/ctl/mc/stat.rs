@@ -11,10 +11,9 @@ use crate::ctl::CtlError;
 use crate::ctl::listing::Listing;
 use buckets_client::{AdminClientError, Response};
 use buckets_client_protocol::element;
+use jiff::fmt::rfc2822;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use time::OffsetDateTime;
-use time::format_description::well_known::{Rfc2822, Rfc3339};
 
 /// Name prefixes of the response headers that are shown as metadata.
 const METADATA: [&str; 10] = [
@@ -93,8 +92,8 @@ fn show_folder(arguments: &Arguments, name: &str) {
 }
 
 fn show_object(arguments: &Arguments, name: &str, head: &Response) {
-    let modified = head.header("last-modified").and_then(|text| OffsetDateTime::parse(text, &Rfc2822).ok());
-    let modified = modified.and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_default();
+    let modified = head.header("last-modified").and_then(|text| rfc2822::parse(text).ok());
+    let modified = modified.map(|time| time.timestamp().to_string()).unwrap_or_default();
     let etag = head.header("etag").unwrap_or_default().trim_matches('"');
     let headers =
         head.headers.iter().filter(|(name, _)| METADATA.iter().any(|start| name.starts_with(start)));

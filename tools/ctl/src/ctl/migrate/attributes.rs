@@ -19,9 +19,9 @@ use base64::engine::general_purpose::STANDARD;
 use buckets_client::{AdminClientError, Response, S3Request};
 use buckets_engine::api::ChecksumAlgorithm;
 use buckets_engine::digest::ChecksumHasher;
+use buckets_text::date::rfc3339;
 use quick_xml::escape::escape;
 use std::sync::atomic::Ordering;
-use time::format_description::well_known::Rfc3339;
 
 const OTHER_MODE: &str = "its retention has another mode and another date at the source, and compliance mode cannot be undone; set the \
                           retention of the copy yourself";
@@ -161,7 +161,7 @@ fn updates(there: &Attributes, here: &Attributes) -> (Vec<Update>, Option<&'stat
     let Some(Retention { is_compliance, until }) = there.lasting_retention() else { return (updates, None) };
     if let Some(present) = here.lasting_retention() {
         // Some servers keep only whole seconds.
-        let order = present.until.unix_timestamp().cmp(&until.unix_timestamp());
+        let order = (present.until / 1000).cmp(&(until / 1000));
         match (present.is_compliance, is_compliance) {
             (true, _) | (_, false) if order.is_ge() => return (updates, None),
             (true, false) => return (updates, Some(OTHER_MODE)),
@@ -171,7 +171,7 @@ fn updates(there: &Attributes, here: &Attributes) -> (Vec<Update>, Option<&'stat
     }
     let mode = if is_compliance { "COMPLIANCE" } else { "GOVERNANCE" };
     let until = here.lasting_retention().map_or(until, |present| present.until.max(until));
-    let until = until.format(&Rfc3339).unwrap_or_default();
+    let until = rfc3339(until).unwrap_or_default();
     let document =
         format!("<Retention><Mode>{mode}</Mode><RetainUntilDate>{until}</RetainUntilDate></Retention>");
     updates.push(Update {

@@ -21,7 +21,7 @@ use buckets_client::{AdminClientError, BodyBlocks, Response, S3Connection, S3Req
 use buckets_client_protocol::{PartList, element};
 use buckets_engine::api::{ChecksumAlgorithm, MIGRATED_FROM};
 use buckets_engine::digest::ChecksumHasher;
-use time::OffsetDateTime;
+use jiff::Timestamp;
 
 /// The largest body of one request.
 const PUT_BYTES_MAX: u64 = 5 << 30;
@@ -360,7 +360,7 @@ impl Original<'_> {
 pub(super) fn kept_headers(found: &Response) -> Headers {
     let is_kept = |(name, _): &&(String, String)| KEPT_HEADERS.contains(&name.as_str()) || is_metadata(name);
     let mut headers: Headers = found.headers.iter().filter(is_kept).cloned().collect();
-    if retained_until(found).is_some_and(|until| until <= OffsetDateTime::now_utc()) {
+    if retained_until(found).is_some_and(|until| until <= Timestamp::now().as_millisecond()) {
         // An expired retention is dropped, because the destination would reject it.
         headers.retain(|(name, _)| !RETENTION.contains(&name.as_str()));
     }

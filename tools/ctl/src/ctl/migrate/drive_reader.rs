@@ -14,8 +14,6 @@ use std::io::Read;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
-use time::OffsetDateTime;
-use time::macros::format_description;
 
 const BLOCK_BYTES: usize = 256 << 10;
 pub(super) const TAGGING: &str = "x-amz-tagging";
@@ -44,9 +42,8 @@ pub(super) fn unreadable(why: impl Display) -> AdminClientError {
 
 /// Formats a time as in S3 listings. The resulting strings sort chronologically.
 pub(super) fn listed_time(unix_ns: i128) -> String {
-    let format = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
-    let time = OffsetDateTime::from_unix_timestamp_nanos(unix_ns).ok();
-    time.and_then(|time| time.format(format).ok()).unwrap_or_default()
+    let time = buckets_text::date::utc(unix_ns.div_euclid(1_000_000));
+    time.map(|time| format!("{time:.3}Z")).unwrap_or_default()
 }
 
 /// Returns the object's tier or storage class, or `None` for `STANDARD`.

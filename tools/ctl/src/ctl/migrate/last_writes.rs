@@ -21,12 +21,12 @@ use buckets_admin_api::{
 };
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, S3Connection, S3Request};
+use buckets_text::date::parse_rfc3339;
+use jiff::fmt::rfc2822;
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
-use time::OffsetDateTime;
-use time::format_description::well_known::{Rfc2822, Rfc3339};
 
 const BOTH_CHANGED: &str = "both the source and a client here have changed it, and the version here stays current; \
                             make both sides agree, or keep this state with --ignore-problems";
@@ -77,7 +77,7 @@ impl<'a> Migration<'a> {
         let now = |client: &AdminClient| {
             let head = S3Request { method: "HEAD", path: &path, ..S3Request::default() };
             let answer = S3Connection::new(client).exchange(&head).ok()?;
-            Some(OffsetDateTime::parse(answer.header("date")?, &Rfc2822).ok()?.unix_timestamp())
+            Some(rfc2822::parse(answer.header("date")?).ok()?.timestamp().as_second())
         };
         let before = now(self.destination)?;
         let there = now(self.source.server().ok()?)?;
@@ -257,13 +257,10 @@ fn former_versions(there: &Key) -> Vec<FormerVersion> {
     all.sort_by(|one, other| {
         (other.is_latest, &other.last_modified).cmp(&(one.is_latest, &one.last_modified))
     });
-    let former = |version: &Version| {
-        let modified = OffsetDateTime::parse(&version.last_modified, &Rfc3339);
-        FormerVersion {
-            id: version.version_id.clone(),
-            is_delete_marker: version.size.is_none(),
-            modified_unix_ms: modified.map_or(0, |time| (time.unix_timestamp_nanos() / 1_000_000) as u64),
-        }
+    let former = |version: &Version| FormerVersion {
+        id: version.version_id.clone(),
+        is_delete_marker: version.size.is_none(),
+        modified_unix_ms: parse_rfc3339(&version.last_modified).unwrap_or(0) as u64,
     };
     all.into_iter().map(former).collect()
 }

@@ -94,7 +94,7 @@ fn differing_header(original: &Response, copy: &Response, compares_locks: bool) 
         name if name.starts_with("x-amz-object-lock-") && !compares_locks => false,
         "x-amz-object-lock-legal-hold" if value == "OFF" => false,
         name if name == RETENTION[1] => {
-            let until = |found| retained_until(found).map(|time| time.unix_timestamp());
+            let until = |found| retained_until(found).map(|unix_ms| unix_ms / 1000);
             until(original).is_none() || until(copy) < until(original)
         }
         name => copy.header(name).map(str::trim) != Some(value.trim()),

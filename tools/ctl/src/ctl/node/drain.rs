@@ -9,6 +9,7 @@
 use super::super::progress::show_progress;
 use super::super::{CtlError, Output, ServerArgs, describe, write_json};
 use super::find;
+use crate::ctl::seconds;
 use buckets_admin_api::{DrainState, NodeCondition, StopCheck};
 use buckets_client::AdminClient;
 use buckets_tools_node::verdict::Exit;
@@ -30,7 +31,7 @@ pub(in crate::ctl) struct DrainArgs {
     force: bool,
     /// How long to wait until other nodes have taken over and repairs are finished; draining continues afterwards. Exit code 3: do not stop
     /// the node yet, because of repairs
-    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = seconds::up_to::<3600>)]
     timeout: u64,
     #[command(flatten)]
     server: ServerArgs,

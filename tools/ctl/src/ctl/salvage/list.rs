@@ -5,14 +5,13 @@ use super::super::progress::{pace, seconds_left, show_progress};
 use super::files::{Files, Kept};
 use buckets_engine::api::{ObjectInfo, RetentionMode, TAGGING};
 use buckets_engine::salvage::{Destination, SalvagedObject, State, UnlistedKeys};
+use buckets_text::date::rfc3339;
 use buckets_tools_node::text::size::ByteSize;
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// The maximum number of lost objects and key ranges that the summary names.
 const EXAMPLES_MAX: usize = 10;
@@ -245,7 +244,7 @@ impl<'a> Details<'a> {
                 RetentionMode::Governance => "GOVERNANCE",
                 RetentionMode::Compliance => "COMPLIANCE",
             }),
-            retain_until: retention.and_then(|retention| time_text(retention.until_unix_ms)),
+            retain_until: retention.and_then(|retention| rfc3339(retention.until_unix_ms)),
             legal_hold: info.lock.legal_hold == Some(true),
         };
         Details {
@@ -255,7 +254,7 @@ impl<'a> Details<'a> {
             snapshot: object.snapshot.as_deref(),
             size: info.size,
             etag: &info.etag,
-            modified: time_text(info.modified_unix_ms),
+            modified: rfc3339(info.modified_unix_ms),
             headers,
             metadata,
             tags,
@@ -270,8 +269,4 @@ fn parse_tag(text: &str) -> Option<(String, String)> {
     let decode = |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
     let (name, value) = text.split_once('=').unwrap_or((text, ""));
     (!name.is_empty()).then(|| (decode(name), decode(value)))
-}
-
-fn time_text(unix_ms: u64) -> Option<String> {
-    OffsetDateTime::from_unix_timestamp_nanos(i128::from(unix_ms) * 1_000_000).ok()?.format(&Rfc3339).ok()
 }

@@ -4,7 +4,7 @@ use crate::ctl::copy_headers::{Headers, RETENTION, borrowed, is_metadata, retain
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, Response, S3Connection, S3Request};
 use buckets_client_protocol::{PartList, element};
-use time::{Duration, OffsetDateTime};
+use jiff::Timestamp;
 
 /// The largest object that a single CopyObject request can copy, as in AWS.
 const COPY_BYTES_MAX: u64 = 5 << 30;
@@ -74,9 +74,9 @@ fn kept_headers(client: &AdminClient, bucket: &str, found: &Response) -> Result<
     Ok(found.headers.iter().filter(|(name, _)| is_kept(name)).cloned().collect())
 }
 
-/// Returns the time until which the bucket's default retention would protect a new version. Returns the
-/// current time if there is no default retention, or if the caller may not read the setting.
-fn protected_by_default(client: &AdminClient, bucket: &str) -> Result<OffsetDateTime, AdminClientError> {
+/// Returns the Unix milliseconds until which the bucket's default retention would protect a new version.
+/// Returns the current time if there is no default retention, or if the caller may not read the setting.
+fn protected_by_default(client: &AdminClient, bucket: &str) -> Result<i64, AdminClientError> {
     let path = escape_path(&format!("/{bucket}"));
     let lock = match client.send("GET", &path, &[("object-lock", "")], b"") {
         Err(AdminClientError::Refused { status: 403 | 404, .. }) => Vec::new(),
@@ -84,7 +84,7 @@ fn protected_by_default(client: &AdminClient, bucket: &str) -> Result<OffsetDate
     };
     let count = |unit: &str| element(&lock, unit).and_then(|count| count.parse::<i64>().ok());
     let days = count("Days").or_else(|| count("Years").map(|years| 365 * years));
-    Ok(OffsetDateTime::now_utc() + Duration::days(days.unwrap_or(0)))
+    Ok(Timestamp::now().as_millisecond() + days.unwrap_or(0) * 86_400_000)
 }
 
 /// Copies a large version with a multipart upload. `headers` are the copy's headers other than its metadata

@@ -2,10 +2,9 @@
 //! `docs/formats.md`.
 
 use crate::migration_records::SourceIdentity;
+use buckets_text::HttpUrl;
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use std::net::Ipv6Addr;
-use std::num::NonZeroU16;
 
 /// The API of a remote store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -173,24 +172,15 @@ fn is_name(text: &str, bytes_max: usize) -> bool {
 /// Validates an endpoint URL, and returns it without a trailing slash. The URL may have a path, because
 /// Azurite puts the account name there.
 fn checked_endpoint(endpoint: &str) -> Result<String, String> {
-    let Some(rest) = endpoint.strip_prefix("https://").or_else(|| endpoint.strip_prefix("http://")) else {
+    if !endpoint.starts_with("https://") && !endpoint.starts_with("http://") {
         return Err("the endpoint has to begin with https:// or http://".into());
-    };
-    if rest.contains(['@', '?', '#']) {
+    }
+    if endpoint.contains(['@', '?', '#']) {
         return Err("the endpoint cannot have a user, a password, a query or a fragment".into());
     }
-    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-    let (host, port) = match authority.rsplit_once(':') {
-        Some((host, port)) if !authority.ends_with(']') => (host, Some(port)),
-        _ => (authority, None),
-    };
-    let is_host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
-        Some(address) => address.parse::<Ipv6Addr>().is_ok(),
-        None => is_name(host, ENDPOINT_BYTES_MAX),
-    };
-    let is_port = |port: &str| !port.starts_with('+') && port.parse::<NonZeroU16>().is_ok();
-    let is_path = path.split_terminator('/').all(|segment| is_name(segment, ENDPOINT_BYTES_MAX));
-    if is_host && port.is_none_or(is_port) && is_path && endpoint.len() <= ENDPOINT_BYTES_MAX {
+    let is_path =
+        |path: &str| path.split_terminator('/').skip(1).all(|name| is_name(name, ENDPOINT_BYTES_MAX));
+    if endpoint.len() <= ENDPOINT_BYTES_MAX && HttpUrl::parse(endpoint).is_some_and(|url| is_path(url.path)) {
         Ok(endpoint.trim_end_matches('/').to_owned())
     } else {
         Err("the endpoint is not a valid URL; write it like https://host:9000".into())
@@ -312,6 +302,9 @@ mod tests {
             "http://host#a",
             "http://host:0",
             "http://a b",
+            "http://host//",
+            "http://host/a//b",
+            "http://host/a%2Fb",
         ] {
             assert!(!checked_endpoint(wrong).unwrap_err().contains("hidden"), "{wrong}");
         }

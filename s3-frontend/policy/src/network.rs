@@ -1,52 +1,38 @@
 //! Ranges of addresses in CIDR notation.
 
+use ipnet::IpNet;
 use std::net::IpAddr;
 
 /// A range of IP addresses that share a prefix of bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Network {
-    address: IpAddr,
-    prefix_bits: u32,
-}
+pub struct Network(IpNet);
 
 impl Network {
     /// Parses a range such as `192.0.2.0/24` or `2001:db8::/32`, or a single address.
     pub fn parse(text: &str) -> Option<Network> {
-        let (address, prefix) = match text.split_once('/') {
-            Some((address, prefix)) => (address, Some(prefix)),
-            None => (text, None),
-        };
-        let address: IpAddr = address.parse().ok()?;
-        let bits = if address.is_ipv4() { 32 } else { 128 };
-        let prefix_bits = match prefix {
-            Some(prefix) if prefix.bytes().all(|byte| byte.is_ascii_digit()) => prefix.parse().ok()?,
-            Some(_) => return None,
-            None => bits,
-        };
-        let network = match address.to_canonical() {
-            // Convert an IPv4-mapped range to IPv4: `::ffff:192.0.2.0/120` becomes `192.0.2.0/24`.
-            address @ IpAddr::V4(_) if prefix_bits >= 96 => {
-                Network { address, prefix_bits: prefix_bits - 96 }
+        let range = match text.split_once('/') {
+            // `IpNet`'s own parser refuses a prefix such as `/024`, which a stored policy may have.
+            Some((address, bits)) if !bits.starts_with('+') => {
+                IpNet::new(address.parse().ok()?, bits.parse().ok()?).ok()?
             }
-            _ => Network { address, prefix_bits },
+            _ => IpNet::from(text.parse::<IpAddr>().ok()?),
         };
-        (prefix_bits <= bits).then_some(network)
+        // Convert an IPv4-mapped range to IPv4: `::ffff:192.0.2.0/120` becomes `192.0.2.0/24`.
+        Some(Network(match (range.addr().to_canonical(), range.prefix_len().checked_sub(96)) {
+            (address @ IpAddr::V4(_), Some(bits)) => IpNet::new(address, bits).ok()?,
+            _ => range,
+        }))
     }
 
     /// Whether `address` is in the range. An IPv4-mapped IPv6 address (`::ffff:192.0.2.1`) is treated as its
     /// IPv4 address.
     pub fn contains(&self, address: IpAddr) -> bool {
-        let differing = match (self.address, address.to_canonical()) {
-            (IpAddr::V4(own), IpAddr::V4(other)) => (own.to_bits() ^ other.to_bits()).leading_zeros(),
-            (IpAddr::V6(own), IpAddr::V6(other)) => (own.to_bits() ^ other.to_bits()).leading_zeros(),
-            _ => return false,
-        };
-        differing >= self.prefix_bits
+        self.0.contains(&address.to_canonical())
     }
 
     /// Whether S3 regards the range as public, which means wider than /8 for IPv4 or wider than /32 for IPv6.
     pub(crate) fn is_public(&self) -> bool {
-        self.prefix_bits < if self.address.is_ipv4() { 8 } else { 32 }
+        self.0.prefix_len() < if self.0.addr().is_ipv4() { 8 } else { 32 }
     }
 }
 
@@ -68,12 +54,29 @@ mod tests {
             ("2001:DB8:1234:5678::/64", "2001:db8:1234:5678::1", true),
             ("2001:DB8:1234:5678::/64", "2001:db8:1234:5679::1", false),
             ("::/0", "2001:db8::1", true),
+            ("::/0", "192.0.2.1", false),
+            ("::/0", "::ffff:192.0.2.1", false),
+            ("::ffff:192.0.2.0/95", "192.0.2.1", false),
+            ("192.0.2.0/24", "::192.0.2.1", false),
+            ("192.0.2.0/024", "192.0.2.1", true),
+            ("192.0.2.0/024", "192.0.3.1", false),
         ] {
             let range = Network::parse(range).unwrap();
             assert_eq!(range.contains(address.parse().unwrap()), expected, "{range:?} {address}");
         }
         for text in ["", "192.0.2.0/33", "192.0.2/24", "192.0.2.0/", "192.0.2.0/+8", "::/129", "example.com"]
         {
+            assert_eq!(Network::parse(text), None, "{text}");
+        }
+        for text in [
+            "010.0.0.0/8",
+            "0x0a.0.0.0/8",
+            "10.0.0.0/264",
+            "10.0.0.0/-0",
+            "10.0.0.0/8/8",
+            " 10.0.0.0/8",
+            "[::1]",
+        ] {
             assert_eq!(Network::parse(text), None, "{text}");
         }
     }

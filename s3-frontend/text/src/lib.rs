@@ -5,5 +5,8 @@
 
 pub mod date;
 pub mod duration;
+mod http_url;
 pub mod pem_file;
 pub mod text_file;
+
+pub use http_url::HttpUrl;

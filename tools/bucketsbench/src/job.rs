@@ -6,6 +6,7 @@ use crate::exchange::{Checksum, Server, Signing};
 use crate::upload::PARTS_MAX;
 use crate::workload::{Access, Action, Flow, Mix};
 use buckets_client::stream::{self, TlsConfig};
+use buckets_text::HttpUrl;
 use buckets_tools::config::REGION_DEFAULT;
 use buckets_tools::content::SizeRange;
 use buckets_tools::credentials::{self, Credentials, CredentialsError, CredentialsSection, Origin};
@@ -569,24 +570,12 @@ fn servers(endpoints: &str, ca: Option<&Path>) -> Result<Vec<Server>, String> {
 
 fn server(endpoint: &str, tls: Option<&TlsConfig>) -> Result<Server, String> {
     let refuse = || format!("`{endpoint}` is not an endpoint; write http://host:port or https://host:port");
-    let rest = match endpoint.split_once("://") {
-        Some(("http" | "https", rest)) => rest,
-        Some(_) => return Err(refuse()),
-        None => endpoint,
-    };
-    let authority = rest.strip_suffix('/').unwrap_or(rest);
-    if authority.contains(['/', '@', ' ', '?']) {
-        return Err(refuse());
-    }
-    // Clients omit the default port from the Host header, so the default port is used to connect, but is not
-    // added to `authority`.
-    let split = authority.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
-    let (host, port) = split.unwrap_or((authority, if tls.is_some() { 443 } else { 80 }));
-    let host = host.trim_matches(['[', ']']);
-    let mut addresses = (host, port).to_socket_addrs().map_err(|error| format!("{endpoint}: {error}"))?;
+    let url = if endpoint.contains("://") { endpoint.to_owned() } else { format!("http://{endpoint}") };
+    let url = HttpUrl::parse_without_path(&url).ok_or_else(refuse)?;
+    let mut addresses = url.address().to_socket_addrs().map_err(|error| format!("{endpoint}: {error}"))?;
     let address = addresses.next().ok_or_else(refuse)?;
-    let tls = tls.map(|config| (host.to_owned(), config.clone()));
-    Ok(Server { authority: authority.to_owned(), address, tls })
+    let tls = tls.map(|config| (url.host.trim_matches(['[', ']']).to_owned(), config.clone()));
+    Ok(Server { authority: url.authority.to_owned(), address, tls })
 }
 
 /// Parses a duration. A number without a unit means seconds.

@@ -15,6 +15,7 @@ use crate::stream::{self, ClientStream, TlsConfig};
 use crate::trust::Trust;
 use buckets_admin_api::{AdminError, SENDER_HEADER};
 use buckets_client_protocol::refusal::{is_late_error, s3_error};
+use buckets_text::HttpUrl;
 use redirect::Redirects;
 use std::fmt::Display;
 use std::io;
@@ -22,8 +23,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The default port, for an `https://host` endpoint without a port.
-const HTTPS_PORT: u16 = 443;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The response timeout for server-side copies, which may be large. During a copy, the server sends its first
@@ -110,14 +109,10 @@ impl AdminClient {
         ca_flag: &'static str,
     ) -> Result<AdminClient, AdminClientError> {
         let invalid = || AdminClientError::Endpoint(endpoint.to_owned());
-        let (is_https, rest) = match endpoint.split_once("://") {
-            Some(("http", rest)) => (false, rest),
-            Some(("https", rest)) => (true, rest),
-            Some(_) => return Err(invalid()),
-            None => (false, endpoint),
-        };
-        let authority = rest.strip_suffix('/').unwrap_or(rest);
-        let address = address(authority, is_https.then_some(HTTPS_PORT)).ok_or_else(invalid)?;
+        let url = if endpoint.contains("://") { endpoint.to_owned() } else { format!("http://{endpoint}") };
+        let url = HttpUrl::parse_without_path(&url).filter(|url| url.is_https || url.port.is_some());
+        let url @ HttpUrl { is_https, authority, .. } = url.ok_or_else(invalid)?;
+        let address = url.address();
         let tls =
             is_https.then(|| stream::tls_config(ca, ca_flag)).transpose().map_err(AdminClientError::Ca)?;
         let authority = authority.to_owned();
@@ -348,19 +343,6 @@ impl AdminClient {
             io::ErrorKind::InvalidData => self.answer(error.to_string()),
             _ => self.broken(error),
         })
-    }
-}
-
-/// Returns `authority` as `host:port`, or `None` if it is invalid, or if it has no port and there is no
-/// default.
-fn address(authority: &str, default_port: Option<u16>) -> Option<String> {
-    let is_valid = |b: u8| b.is_ascii_alphanumeric() || b".-_:[]".contains(&b);
-    let port = if authority.ends_with(']') { None } else { authority.rsplit_once(':') };
-    match port.map(|(_, port)| port.parse::<u16>()) {
-        _ if authority.is_empty() || !authority.bytes().all(is_valid) => None,
-        Some(Ok(1..)) => Some(authority.to_owned()),
-        Some(_) => None,
-        None => default_port.map(|port| format!("{authority}:{port}")),
     }
 }
 

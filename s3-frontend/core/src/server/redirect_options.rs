@@ -1,5 +1,6 @@
 //! Which downloads are redirected to the node that has their data, and where clients reach the nodes.
 
+use buckets_text::HttpUrl;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -70,26 +71,13 @@ impl TryFrom<String> for NodeUrl {
     fn try_from(text: String) -> Result<NodeUrl, &'static str> {
         const EXPECTED: &str = "expected a URL without a path, such as https://node1.example.com:9443";
         let text = text.to_ascii_lowercase();
-        let (is_https, default_port, rest) = match text.split_once("://") {
-            Some(("http", rest)) => (false, 80, rest),
-            Some(("https", rest)) => (true, 443, rest),
-            _ => return Err(EXPECTED),
-        };
-        let rest = rest.strip_suffix('/').unwrap_or(rest);
-        let (host, port) = match rest.rsplit_once(':') {
-            Some((host, port)) if !rest.ends_with(']') => (host, port.parse::<u16>().map_err(|_| EXPECTED)?),
-            _ => (rest, default_port),
-        };
-        let is_of_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-        let is_host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
-            Some(address) => address.parse::<std::net::Ipv6Addr>().is_ok(),
-            None => !host.is_empty() && host.replace(HOST, "").bytes().all(is_of_name),
-        };
-        if !is_host || port == 0 {
-            return Err(EXPECTED);
-        }
-        let authority = if port == default_port { host.to_owned() } else { format!("{host}:{port}") };
-        Ok(NodeUrl { is_https, authority })
+        // A name of the same length stands in for the placeholder, so that the host has the same place in `text`.
+        let example = text.replace(HOST, "a-host");
+        let url = HttpUrl::parse_without_path(&example).ok_or(EXPECTED)?;
+        let host = text.split_once("://").and_then(|(_, rest)| rest.get(..url.host.len())).ok_or(EXPECTED)?;
+        let port = url.port.filter(|port| *port != url.default_port());
+        let authority = port.map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
+        Ok(NodeUrl { is_https: url.is_https, authority })
     }
 }
 

@@ -24,6 +24,7 @@ use buckets_s3_core::server::ReplicationTarget;
 use buckets_s3_core::server::Shared;
 use buckets_s3_core::server::admission::{LimitHolder, Throttle};
 use buckets_s3_core::server::services::PEER_KEY;
+use buckets_text::HttpUrl;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::digest::{SHA256, digest};
 use serde::de::DeserializeOwned;
@@ -118,12 +119,7 @@ pub(super) fn target_at(url: &str, access_key: &str, secret_key: &str) -> Result
         ..RemoteLocation::default()
     };
     let keys = RemoteKeys::AccessKey { access_key: access_key.to_owned(), secret_key: secret_key.to_owned() };
-    let is_host = |host: &str| {
-        !host.is_empty()
-            && host.chars().all(|letter| letter.is_ascii_alphanumeric() || ".-_:[]".contains(letter))
-    };
-    let target = ReplicationTarget::new(&location, keys)
-        .filter(|target| matches!(&*target.scheme, "http://" | "https://") && is_host(&target.host));
+    let target = HttpUrl::parse(url).and_then(|_| ReplicationTarget::new(&location, keys));
     target.ok_or_else(|| {
         "the URL of a site must have the form https://HOST or http://HOST:PORT, without keys or a path"
             .to_owned()

@@ -5,17 +5,17 @@
 //! - A request is signed again for its new destination.
 //! - Temporary redirects are not cached.
 
-use super::{AdminClient, HTTPS_PORT};
+use super::AdminClient;
 use crate::connection::Response;
 use crate::error::AdminClientError;
 use crate::stream::tls_config;
 use buckets_client_protocol::redirect::{Route, bucket_of, key_of};
+use buckets_text::HttpUrl;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 const REDIRECTS_MAX: usize = 5;
-const HTTP_PORT: u16 = 80;
 
 /// The cache of permanent redirects, which all clones of a client share.
 #[derive(Debug)]
@@ -111,7 +111,8 @@ impl Place {
             None if is_https => Some(tls_config(ca, client.ca_flag).map_err(AdminClientError::Ca)?),
             tls => tls.clone(),
         };
-        let address = super::address(&authority, Some(if is_https { HTTPS_PORT } else { HTTP_PORT }));
+        let url = format!("{}://{authority}", if is_https { "https" } else { "http" });
+        let address = HttpUrl::parse(&url).filter(|url| url.path.is_empty()).map(|url| url.address());
         let address = address.ok_or_else(|| client.not_followed(status, &format!("to {authority:?}")))?;
         Ok(Some(Place {
             client: AdminClient { authority, address, tls, region, ..client.clone() },

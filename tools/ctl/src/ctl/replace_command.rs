@@ -7,9 +7,9 @@
 use super::ServerArgs;
 use super::target::{installed_config, variable};
 use buckets_admin_api::{Concern, ServerInfo};
+use buckets_text::HttpUrl;
 use buckets_tools_node::status::health_summary::REPLACE_COMMAND;
 use buckets_tools_node::text::escape::shell_word;
-use std::net::IpAddr;
 
 /// The connection flags and environment with which `bucketsctl info` was run, so that the commands it
 /// suggests connect in the same way.
@@ -76,9 +76,11 @@ pub(super) fn place_of<'a>(info: &'a ServerInfo, concern: &'a Concern) -> Option
 /// server's host if `node` is another machine, where loopback would not reach this server.
 fn url_for(node: Option<&str>, info: &ServerInfo, url: &str) -> String {
     let answering = info.nodes.iter().find(|node| node.own).map(|node| host_of(&node.name));
-    let host = host_of(url.split_once("://").map_or(url, |(_, authority)| authority));
+    let host = HttpUrl::parse(url).map_or("", |url| url.host);
     match answering.zip(node.map(host_of)) {
-        Some((answering, there)) if answering != there && is_loopback(host) && !is_loopback(answering) => {
+        Some((answering, there))
+            if answering != there && HttpUrl::is_loopback(host) && !HttpUrl::is_loopback(answering) =>
+        {
             url.replacen(host, answering, 1)
         }
         _ => url.to_owned(),
@@ -87,11 +89,6 @@ fn url_for(node: Option<&str>, info: &ServerInfo, url: &str) -> String {
 
 fn host_of(authority: &str) -> &str {
     authority.rsplit_once(':').map_or(authority, |(host, _)| host)
-}
-
-fn is_loopback(host: &str) -> bool {
-    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    host == "localhost" || address.is_ok_and(|address| address.is_loopback() || address.is_unspecified())
 }
 
 #[cfg(test)]

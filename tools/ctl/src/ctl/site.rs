@@ -9,11 +9,11 @@ use super::table::Table;
 use super::{Confirmation, Consent, CtlError, Output, ServerArgs, terminal};
 use buckets_admin_api::{NewSite, OtherSite, SiteComparison, SiteRequest, Sites};
 use buckets_client::{AdminClient, AdminClientError};
+use buckets_text::HttpUrl;
 use buckets_tools_node::text::age::{duration, unix_ms};
 use buckets_tools_node::text::size::{ByteSize, ByteSizeError};
 use buckets_tools_node::verdict::Exit;
 use std::io::{self, Write};
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -217,15 +217,8 @@ fn reachable_url(client: &AdminClient, other_url: &str) -> Result<String, CtlErr
 }
 
 fn is_loopback(url: &str) -> bool {
-    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
-    let host = match rest.strip_prefix('[') {
-        Some(address) => address.split(']').next(),
-        None => rest.split([':', '/']).next(),
-    };
-    host.is_some_and(|host| {
-        host.eq_ignore_ascii_case("localhost")
-            || host.parse().is_ok_and(|address: IpAddr| address.is_loopback() || address.is_unspecified())
-    })
+    let url = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
+    HttpUrl::parse(&url).is_some_and(|url| HttpUrl::is_loopback(url.host))
 }
 
 /// Waits until every other site has caught up, or until `limit` has passed, and returns the state of the

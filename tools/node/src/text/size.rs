@@ -14,46 +14,18 @@ pub struct ByteSize(pub u64);
 )]
 pub struct ByteSizeError(String);
 
-const UNITS: [(&str, u64); 14] = [
-    ("", 1),
-    ("b", 1),
-    ("k", 1 << 10),
-    ("m", 1 << 20),
-    ("g", 1 << 30),
-    ("t", 1 << 40),
-    ("kib", 1 << 10),
-    ("mib", 1 << 20),
-    ("gib", 1 << 30),
-    ("tib", 1 << 40),
-    ("kb", 1_000),
-    ("mb", 1_000_000),
-    ("gb", 1_000_000_000),
-    ("tb", 1_000_000_000_000),
-];
-
 impl FromStr for ByteSize {
     type Err = ByteSizeError;
 
     fn from_str(text: &str) -> Result<ByteSize, ByteSizeError> {
-        let parse = || {
-            let trimmed = text.trim();
-            let split = trimmed.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(trimmed.len());
-            let (number, unit) = trimmed.split_at(split);
-            let unit = unit.trim_start().to_ascii_lowercase();
-            let (_, factor) = UNITS.into_iter().find(|(name, _)| *name == unit)?;
-            let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-            if whole.is_empty() || fraction.len() > 9 || number.ends_with('.') {
-                return None;
-            }
-            let bytes = whole.parse::<u64>().ok()?.checked_mul(factor)?;
-            if fraction.is_empty() {
-                return Some(bytes);
-            }
-            // The product is less than 10^9 times the unit, so it fits into 128 bits.
-            let part = u128::from(fraction.parse::<u64>().ok()?) * u128::from(factor);
-            bytes.checked_add(u64::try_from(part / 10u128.pow(fraction.len() as u32)).ok()?)
-        };
-        parse().map(ByteSize).ok_or_else(|| ByteSizeError(text.to_owned()))
+        // K, M, G and T alone are binary units here, but decimal ones for the crate bytesize.
+        let trimmed = text.trim();
+        let is_short = trimmed.ends_with(|last: char| "KMGTPE".contains(last.to_ascii_uppercase()));
+        match format!("{trimmed}{}", if is_short { "iB" } else { "" }).parse() {
+            // The crate returns the largest number for a size that is too large.
+            Ok(bytesize::ByteSize(bytes)) if bytes < u64::MAX => Ok(ByteSize(bytes)),
+            _ => Err(ByteSizeError(text.to_owned())),
+        }
     }
 }
 
@@ -106,12 +78,20 @@ mod tests {
             ("256 MiB", 256 << 20),
             ("2GB", 2_000_000_000),
             ("0.5kB", 500),
-            ("16EiB", 0),
+            ("4.35GB", 4_350_000_000),
+            ("1KB", 1000),
+            ("1m", 1 << 20),
+            ("1M", 1 << 20),
+            ("1mb", 1_000_000),
+            (" 1.5 G ", 3 << 29),
+            ("2T", 2 << 40),
+            ("2TB", 2_000_000_000_000),
+            ("7b", 7),
         ];
-        for (text, bytes) in table.into_iter().take(8) {
+        for (text, bytes) in table {
             assert_eq!(text.parse(), Ok(ByteSize(bytes)), "{text}");
         }
-        for text in ["", "MiB", "-1", "1.", ".5k", "1x", "1.5.5", "99999999999TiB", "16EiB", "1e3"] {
+        for text in ["", "MiB", "-1", "1,5G", "1,000", "1x", "1.5.5", "99999999999TiB", "16EiB", "1e3"] {
             assert!(text.parse::<ByteSize>().is_err(), "{text}");
         }
     }

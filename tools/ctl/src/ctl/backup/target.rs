@@ -10,6 +10,7 @@ use crate::ctl::target::variable;
 use crate::ctl::{CtlError, ServerArgs, read_text};
 use buckets_backup::{Access, BucketTarget, Figures, Progress, Repository, Target};
 use buckets_client::{AdminClient, Credentials};
+use buckets_text::HttpUrl;
 use buckets_tools_node::text::escape;
 use buckets_tools_node::text::size::ByteSize;
 use std::path::{Path, PathBuf};
@@ -193,13 +194,13 @@ impl Url<'_> {
             );
         }
         let (bucket, folder) = path.split_once('/').unwrap_or((path, ""));
-        if host.is_empty() || bucket.is_empty() {
+        let endpoint = format!("{scheme}://{host}");
+        let url = HttpUrl::parse(&endpoint).ok_or(FORM)?;
+        if bucket.is_empty() {
             return Err(FORM);
         }
-        let has_port = host.contains(':') && !host.ends_with(']');
-        let port = if scheme == "http" && !has_port { ":80" } else { "" };
         Ok(Some(Url {
-            endpoint: format!("{scheme}://{host}{port}"),
+            endpoint: if url.is_https { endpoint } else { format!("http://{}", url.address()) },
             bucket,
             folder: folder.trim_matches('/'),
         }))

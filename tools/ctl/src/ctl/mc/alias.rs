@@ -5,6 +5,7 @@ use super::remote::Remote;
 use super::{explain, refused};
 use crate::ctl::{CtlError, read_text};
 use buckets_client::{AdminClient, AdminClientError, Credentials, Trust};
+use buckets_text::HttpUrl;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::fs::{self, DirBuilder, File};
@@ -58,19 +59,13 @@ impl Alias {
 
     fn client(&self, arguments: &Arguments) -> Result<AdminClient, CtlError> {
         let invalid = || refused("the URL of an alias is http://HOST[:PORT] or https://HOST[:PORT]");
-        let url = self.url.trim_end_matches('/');
-        let url = match url.split_once("://").ok_or_else(invalid)? {
-            ("http", host) if !host.contains(':') || host.ends_with(']') => format!("{url}:80"),
-            _ => url.to_owned(),
-        };
+        // The client's own error would quote the URL, which may contain credentials.
+        let text = self.url.trim_end_matches('/');
+        let url = HttpUrl::parse_without_path(text).ok_or_else(invalid)?;
+        let url = if url.is_https { text.to_owned() } else { format!("http://{}", url.address()) };
         let credentials =
             Credentials { access_key: self.access_key.clone(), secret_key: self.secret_key.clone() };
-        let client = match AdminClient::new(&url, credentials, "us-east-1") {
-            // The `Endpoint` error quotes the URL, which may contain credentials, so it is replaced with a
-            // generic message.
-            Err(AdminClientError::Endpoint(_)) => return Err(invalid()),
-            client => client?,
-        };
+        let client = AdminClient::new(&url, credentials, "us-east-1")?;
         let trust = if arguments.has("insecure") {
             Trust::Everybody
         } else {

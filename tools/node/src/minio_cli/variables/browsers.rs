@@ -5,6 +5,7 @@ use crate::config::NodeConfig;
 use crate::minio_cli::environment::Environment;
 use crate::minio_cli::error::ServerError;
 use buckets_s3::server::Compatibility;
+use buckets_text::HttpUrl;
 use std::time::Duration;
 
 const URL: &str = "MINIO_BROWSER_REDIRECT_URL";
@@ -76,8 +77,7 @@ fn can_match(pattern: &str) -> bool {
 
 /// Splits an HTTP or HTTPS URL into its origin and its path.
 fn split_url(url: &str) -> Option<(&str, &str)> {
-    let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"))?;
-    let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    let is_plain = rest.bytes().all(|byte| byte.is_ascii_graphic() && !b"?#@".contains(&byte));
-    (is_plain && !host.is_empty() && !path.contains("//")).then(|| url.split_at(url.len() - path.len()))
+    let path = HttpUrl::parse(url)?.path;
+    (!path.contains("//") && path.is_ascii() && !path.contains('@'))
+        .then(|| url.split_at(url.len() - path.len()))
 }

@@ -5,6 +5,7 @@
 //! whole file is rejected before the job starts.
 
 use buckets_text::text_file::{Layout, TextError};
+use csv_core::{ReadRecordResult, Reader, ReaderBuilder, Terminator};
 use percent_encoding::percent_decode_str;
 use std::collections::HashSet;
 
@@ -128,27 +129,16 @@ fn manifest_keys(
 ) -> Result<Vec<String>, String> {
     let mut keys = Vec::new();
     let mut is_encoded = false;
-    let text: String = rows(lines).flat_map(|(_, line)| [line.as_str(), "\n"]).collect();
-    let separator = text.chars().find(|character| SEPARATORS.contains(character)).unwrap_or(',');
-    let mut reader = csv::ReaderBuilder::new()
-        .has_headers(false)
-        .flexible(true)
-        .delimiter(separator as u8)
-        // A carriage return that is still in a line belongs to the key.
-        .terminator(csv::Terminator::Any(b'\n'))
-        .from_reader(text.as_bytes());
-    for ((number, line), record) in rows(lines).zip(reader.records()) {
-        let record = record.map_err(|error| error.to_string())?;
-        // The reader repairs wrong quotes, and would read `"a"b` as the key `ab`.
-        let is_as_written = |field: &str| {
-            line.split(separator).any(|part| part == field)
-                || line.contains(&format!("\"{}\"", field.replace('"', "\"\"")))
-        };
-        if !record.iter().all(is_as_written) {
-            return Err(format!("line {number} has quotes that do not match; {AS_LINES}"));
-        }
-        let (written, key) =
-            key_of(&Vec::from_iter(&record), bucket).map_err(|why| format!("line {number} {why}"))?;
+    let separator = rows(lines).flat_map(|(_, line)| line.chars()).find(|sign| SEPARATORS.contains(sign));
+    let separator = separator.unwrap_or(',');
+    // A carriage return that is still in a line belongs to the key.
+    let mut reader =
+        ReaderBuilder::new().delimiter(separator as u8).terminator(Terminator::Any(b'\n')).build();
+    for (number, line) in rows(lines) {
+        let fields = fields(&mut reader, line, separator);
+        let fields =
+            fields.ok_or_else(|| format!("line {number} has quotes that do not match; {AS_LINES}"))?;
+        let (written, key) = key_of(&fields, bucket).map_err(|why| format!("line {number} {why}"))?;
         if let Some(exists) = exists
             && key != written
         {
@@ -165,9 +155,29 @@ fn manifest_keys(
     Ok(keys)
 }
 
+/// Splits a CSV line into fields. Returns `None` if the quotes do not match.
+fn fields(reader: &mut Reader, line: &str, separator: char) -> Option<Vec<String>> {
+    let input = format!("{line}\n");
+    let mut text = vec![0; input.len()];
+    let mut ends = vec![0; input.len() + 1];
+    let (ReadRecordResult::Record, _, _, count) =
+        reader.read_record(input.as_bytes(), &mut text, &mut ends[1..])
+    else {
+        return None;
+    };
+    // The reader repairs wrong quotes, and would read `"a"b` as the key `ab`.
+    let is_as_written = |field: &String| {
+        line.split(separator).any(|part| part == field)
+            || line.contains(&format!("\"{}\"", field.replace('"', "\"\"")))
+    };
+    let field =
+        |range: &[usize]| String::from_utf8(text[range[0]..range[1]].to_vec()).ok().filter(is_as_written);
+    ends[..=count].windows(2).map(field).collect()
+}
+
 /// Returns the key in the fields of a manifest line, both as written and decoded. Error messages are worded to follow a
 /// prefix such as "line 7".
-fn key_of(fields: &[&str], bucket: &str) -> Result<(String, String), String> {
+fn key_of(fields: &[String], bucket: &str) -> Result<(String, String), String> {
     let [name, written, further @ ..] = fields else {
         return Err(format!("is not BUCKET,KEY like the lines of a manifest; {AS_LINES}"));
     };
@@ -185,7 +195,7 @@ fn key_of(fields: &[&str], bucket: &str) -> Result<(String, String), String> {
     match percent_decode_str(&spaced).decode_utf8() {
         Ok(key) if key.is_empty() => Err("has no key".to_owned()),
         Ok(key) if key.contains('\n') => Err("has a key with a line feed, which the key list of a job cannot contain".to_owned()),
-        Ok(key) if written.split('%').skip(1).all(is_escape) => Ok(((*written).to_owned(), key.into_owned())),
+        Ok(key) if written.split('%').skip(1).all(is_escape) => Ok((written.clone(), key.into_owned())),
         _ => Err("has a key that is not URL-encoded, as the keys of a manifest must be; write % as %25, or remove the first column".to_owned()),
     }
 }

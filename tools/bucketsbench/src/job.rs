@@ -6,6 +6,7 @@ use crate::exchange::{Checksum, Server, Signing};
 use crate::upload::PARTS_MAX;
 use crate::workload::{Access, Action, Flow, Mix};
 use buckets_client::stream::{self, TlsConfig};
+use buckets_text::HttpUrl;
 use buckets_tools::config::REGION_DEFAULT;
 use buckets_tools::content::SizeRange;
 use buckets_tools::credentials::{self, Credentials, CredentialsError, CredentialsSection, Origin};
@@ -311,7 +312,7 @@ impl Cli {
             let name = format!("{:?}", self.args.rw).to_lowercase();
             return Ok(vec![self.args.clone().checked(name, env, run_id)?]);
         };
-        let text = buckets_tools::text_file::read(path)
+        let text = buckets_text::text_file::read(path)
             .map_err(|error| JobError::Read { path: path.clone(), error })?;
         let file = JobFile::parse(&text).map_err(|(line, what)| JobError::Line {
             path: path.clone(),
@@ -569,39 +570,18 @@ fn servers(endpoints: &str, ca: Option<&Path>) -> Result<Vec<Server>, String> {
 
 fn server(endpoint: &str, tls: Option<&TlsConfig>) -> Result<Server, String> {
     let refuse = || format!("`{endpoint}` is not an endpoint; write http://host:port or https://host:port");
-    let rest = match endpoint.split_once("://") {
-        Some(("http" | "https", rest)) => rest,
-        Some(_) => return Err(refuse()),
-        None => endpoint,
-    };
-    let authority = rest.strip_suffix('/').unwrap_or(rest);
-    if authority.contains(['/', '@', ' ', '?']) {
-        return Err(refuse());
-    }
-    // Clients omit the default port from the Host header, so the default port is used to connect, but is not
-    // added to `authority`.
-    let split = authority.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
-    let (host, port) = split.unwrap_or((authority, if tls.is_some() { 443 } else { 80 }));
-    let host = host.trim_matches(['[', ']']);
-    let mut addresses = (host, port).to_socket_addrs().map_err(|error| format!("{endpoint}: {error}"))?;
+    let url = if endpoint.contains("://") { endpoint.to_owned() } else { format!("http://{endpoint}") };
+    let url = HttpUrl::parse_without_path(&url).ok_or_else(refuse)?;
+    let mut addresses = url.address().to_socket_addrs().map_err(|error| format!("{endpoint}: {error}"))?;
     let address = addresses.next().ok_or_else(refuse)?;
-    let tls = tls.map(|config| (host.to_owned(), config.clone()));
-    Ok(Server { authority: authority.to_owned(), address, tls })
+    let tls = tls.map(|config| (url.host.trim_matches(['[', ']']).to_owned(), config.clone()));
+    Ok(Server { authority: url.authority.to_owned(), address, tls })
 }
 
-/// Parses `10s`, `500ms`, `2m`, `1h`, or a number of seconds.
-fn duration(text: &str) -> Result<Duration, String> {
-    let split = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(split);
-    let seconds = match unit {
-        "ms" => 0.001,
-        "" | "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3600.0,
-        _ => return Err("write for example 10s, 500ms, 2m or 1h".to_owned()),
-    };
-    let number: f64 = number.parse().map_err(|_| "write for example 10s, 500ms, 2m or 1h".to_owned())?;
-    Duration::try_from_secs_f64(number * seconds).map_err(|error| error.to_string())
+/// Parses a duration. A number without a unit means seconds.
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    let unit = if text.parse::<f64>().is_ok() { "s" } else { "" };
+    buckets_text::duration::parse(&format!("{text}{unit}")).ok_or("write for example 10s, 500ms, 2m or 1h")
 }
 
 #[cfg(test)]
@@ -751,7 +731,7 @@ mod tests {
         {
             assert_eq!(duration(text), Ok(Duration::from_millis(millis)));
         }
-        for bad in ["", "s", "1d", "-1s", "1e400"] {
+        for bad in ["", "s", "1M", "-1s", "1e400"] {
             assert!(duration(bad).is_err(), "{bad}");
         }
     }

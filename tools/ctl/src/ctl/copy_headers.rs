@@ -1,9 +1,9 @@
 //! Request headers that carry the metadata, tags and retention of an object over to its copy.
 
 use buckets_client::sigv4::escape;
-use buckets_client::{AdminClient, AdminClientError, Response, element};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use buckets_client::{AdminClient, AdminClientError, Response};
+use buckets_client_protocol::Element;
+use buckets_text::date::parse_rfc3339;
 
 pub(super) type Headers = Vec<(String, String)>;
 
@@ -24,9 +24,9 @@ pub(super) fn is_metadata(name: &str) -> bool {
     METADATA.contains(&name) || name.starts_with("x-amz-meta-")
 }
 
-/// Returns the time at which an object's retention expires, from the response headers in `found`.
-pub(super) fn retained_until(found: &Response) -> Option<OffsetDateTime> {
-    OffsetDateTime::parse(found.header(RETENTION[1])?, &Rfc3339).ok()
+/// Returns the time at which an object's retention expires, in Unix milliseconds, from the response headers in `found`.
+pub(super) fn retained_until(found: &Response) -> Option<i64> {
+    parse_rfc3339(found.header(RETENTION[1])?)
 }
 
 pub(super) fn borrowed(headers: &[(String, String)]) -> Vec<(&str, &str)> {
@@ -54,14 +54,10 @@ pub(super) fn tagging(
 /// Converts an XML tagging document to the value of an `x-amz-tagging` header. Returns `None` if the tags
 /// cannot be parsed.
 fn tags(document: &[u8]) -> Option<String> {
-    let text = std::str::from_utf8(document).ok()?;
-    let field = |tag: &str, name: &str| {
-        let raw = element(tag.as_bytes(), name).unwrap_or_default();
-        quick_xml::escape::unescape(&raw).ok().map(|text| escape(&text))
-    };
-    let tags = text.split("<Tag>").skip(1);
-    let tags = tags.map(|tag| Some(format!("{}={}", field(tag, "Key")?, field(tag, "Value")?)));
-    tags.collect::<Option<Vec<_>>>().map(|tags| tags.join("&"))
+    let tagging = Element::parse(document)?;
+    let field = |tag: &Element, name| escape(tag.text_of(name).unwrap_or_default());
+    let tags = tagging.children_named("TagSet").flat_map(|set| set.children_named("Tag"));
+    Some(Vec::from_iter(tags.map(|tag| format!("{}={}", field(tag, "Key"), field(tag, "Value")))).join("&"))
 }
 
 #[cfg(test)]

@@ -9,11 +9,11 @@ use super::refused;
 use super::remote::Remote;
 use crate::ctl::CtlError;
 use crate::ctl::listing::Listing;
-use buckets_client::{AdminClientError, Response, element};
+use buckets_client::{AdminClientError, Response};
+use buckets_client_protocol::element;
+use jiff::fmt::rfc2822;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use time::OffsetDateTime;
-use time::format_description::well_known::{Rfc2822, Rfc3339};
 
 /// Name prefixes of the response headers that are shown as metadata.
 const METADATA: [&str; 10] = [
@@ -92,8 +92,8 @@ fn show_folder(arguments: &Arguments, name: &str) {
 }
 
 fn show_object(arguments: &Arguments, name: &str, head: &Response) {
-    let modified = head.header("last-modified").and_then(|text| OffsetDateTime::parse(text, &Rfc2822).ok());
-    let modified = modified.and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_default();
+    let modified = head.header("last-modified").and_then(|text| rfc2822::parse(text).ok());
+    let modified = modified.map(|time| time.timestamp().to_string()).unwrap_or_default();
     let etag = head.header("etag").unwrap_or_default().trim_matches('"');
     let headers =
         head.headers.iter().filter(|(name, _)| METADATA.iter().any(|start| name.starts_with(start)));
@@ -171,10 +171,8 @@ fn show_bucket(arguments: &Arguments, remote: &Remote) -> Result<(), CtlError> {
 
 fn location(remote: &Remote) -> Option<String> {
     let document = remote.send("GET", &[("location", "")], b"").ok()?;
-    let document = String::from_utf8_lossy(&document);
-    // Parsed by hand, because the `LocationConstraint` element has an attribute and may be empty.
-    let (_, text) = document.split_once("<LocationConstraint")?.1.split_once('>')?;
-    let location = text.split('<').next()?.trim();
+    let location = element(&document, "LocationConstraint")?;
+    let location = location.trim();
     Some(if location.is_empty() { "us-east-1" } else { location }.to_owned())
 }
 

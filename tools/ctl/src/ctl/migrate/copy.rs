@@ -17,11 +17,11 @@ use crate::ctl::copy_headers::{Headers, RETENTION, borrowed, is_metadata, retain
 use crate::ctl::listing::Version;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use buckets_client::s3::PartList;
-use buckets_client::{AdminClientError, BodyBlocks, Response, S3Connection, S3Request, element};
+use buckets_client::{AdminClientError, BodyBlocks, Response, S3Connection, S3Request};
+use buckets_client_protocol::{PartList, element};
 use buckets_engine::api::{ChecksumAlgorithm, MIGRATED_FROM};
 use buckets_engine::digest::ChecksumHasher;
-use time::OffsetDateTime;
+use jiff::Timestamp;
 
 /// The largest body of one request.
 const PUT_BYTES_MAX: u64 = 5 << 30;
@@ -306,7 +306,7 @@ impl<'a> Migration<'a> {
             // CompleteMultipartUpload can return an error in the body of a 200 response, so a missing ETag
             // counts as a failure.
             let etag = element(&answer, "ETag").ok_or_else(|| client.refusal(500, &answer))?;
-            Ok(etag.replace("&quot;", ""))
+            Ok(etag.trim_matches('"').to_owned())
         })
     }
 }
@@ -360,7 +360,7 @@ impl Original<'_> {
 pub(super) fn kept_headers(found: &Response) -> Headers {
     let is_kept = |(name, _): &&(String, String)| KEPT_HEADERS.contains(&name.as_str()) || is_metadata(name);
     let mut headers: Headers = found.headers.iter().filter(is_kept).cloned().collect();
-    if retained_until(found).is_some_and(|until| until <= OffsetDateTime::now_utc()) {
+    if retained_until(found).is_some_and(|until| until <= Timestamp::now().as_millisecond()) {
         // An expired retention is dropped, because the destination would reject it.
         headers.retain(|(name, _)| !RETENTION.contains(&name.as_str()));
     }

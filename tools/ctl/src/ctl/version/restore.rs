@@ -1,10 +1,10 @@
 //! Makes an old version of an object the current one, by copying it on the server.
 
 use crate::ctl::copy_headers::{Headers, RETENTION, borrowed, is_metadata, retained_until, tagging};
-use buckets_client::s3::{PartList, unescaped_element};
 use buckets_client::sigv4::escape_path;
-use buckets_client::{AdminClient, AdminClientError, Response, S3Connection, S3Request, element};
-use time::{Duration, OffsetDateTime};
+use buckets_client::{AdminClient, AdminClientError, Response, S3Connection, S3Request};
+use buckets_client_protocol::{PartList, element};
+use jiff::Timestamp;
 
 /// The largest object that a single CopyObject request can copy, as in AWS.
 const COPY_BYTES_MAX: u64 = 5 << 30;
@@ -74,9 +74,9 @@ fn kept_headers(client: &AdminClient, bucket: &str, found: &Response) -> Result<
     Ok(found.headers.iter().filter(|(name, _)| is_kept(name)).cloned().collect())
 }
 
-/// Returns the time until which the bucket's default retention would protect a new version. Returns the
-/// current time if there is no default retention, or if the caller may not read the setting.
-fn protected_by_default(client: &AdminClient, bucket: &str) -> Result<OffsetDateTime, AdminClientError> {
+/// Returns the Unix milliseconds until which the bucket's default retention would protect a new version.
+/// Returns the current time if there is no default retention, or if the caller may not read the setting.
+fn protected_by_default(client: &AdminClient, bucket: &str) -> Result<i64, AdminClientError> {
     let path = escape_path(&format!("/{bucket}"));
     let lock = match client.send("GET", &path, &[("object-lock", "")], b"") {
         Err(AdminClientError::Refused { status: 403 | 404, .. }) => Vec::new(),
@@ -84,7 +84,7 @@ fn protected_by_default(client: &AdminClient, bucket: &str) -> Result<OffsetDate
     };
     let count = |unit: &str| element(&lock, unit).and_then(|count| count.parse::<i64>().ok());
     let days = count("Days").or_else(|| count("Years").map(|years| 365 * years));
-    Ok(OffsetDateTime::now_utc() + Duration::days(days.unwrap_or(0)))
+    Ok(Timestamp::now().as_millisecond() + days.unwrap_or(0) * 86_400_000)
 }
 
 /// Copies a large version with a multipart upload. `headers` are the copy's headers other than its metadata
@@ -167,7 +167,7 @@ fn copy_parts(
         ];
         let query = [("partNumber", number.as_str()), ("uploadId", id)];
         let copied = client.send_long("PUT", original.path, &query, &headers, b"")?;
-        let etag = unescaped_element(&copied, "ETag");
+        let etag = element(&copied, "ETag");
         let etag = etag.ok_or_else(|| client.answer("it does not name the ETag of a part".to_owned()))?;
         parts.push(&etag);
     }

@@ -55,8 +55,6 @@ def read_structs() -> dict[str, list[Field]]:
                 for comment, attributes, name, kind in field.findall(body)
                 if "serde(skip)" not in attributes
             ]
-    # A public struct cannot get more fields. Its successor contains it, and has the newer ones.
-    structs["NodeArgs"] += [newer for newer in structs["DaemonArgs"] if newer.type != "NodeArgs"]
     return structs
 
 

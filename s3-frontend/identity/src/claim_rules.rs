@@ -27,7 +27,6 @@ const PROTOCOL_CLAIMS: [&str; 8] =
 
 /// The identity providers in the configuration of a node.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ConfiguredProviders {
     pub has_directory: bool,
     pub openid: Vec<OpenIdClient>,

@@ -14,6 +14,8 @@ pub enum Credentials {
     /// A token of an OpenID Connect provider.
     WebIdentityToken {
         token: String,
+        /// An access token with which further claims can be fetched from the provider.
+        access_token: Option<String>,
         /// Providers that may verify the token, in addition to those in the configuration. They never grant
         /// policies or groups.
         registered: Vec<OpenIdProvider>,
@@ -118,16 +120,6 @@ pub type SignInResult = Result<SignedIn, SignInError>;
 pub trait IdentityProviders: Debug + Send + Sync {
     /// Verifies `credentials` with the identity provider. `answer` is called later, on any thread.
     fn sign_in(&self, credentials: Credentials, answer: Box<dyn FnOnce(SignInResult) + Send>);
-    /// Like [`IdentityProviders::sign_in`], with an optional access token for fetching further claims from an
-    /// OpenID Connect provider.
-    fn sign_in_with_access_token(
-        &self,
-        credentials: Credentials,
-        _access_token: Option<String>,
-        answer: Box<dyn FnOnce(SignInResult) + Send>,
-    ) {
-        self.sign_in(credentials, answer);
-    }
     /// Returns the provider settings from which sessions and long-lived keys derive their rights. With
     /// `None`, sessions and keys keep the rights that they got at sign-in.
     #[doc(hidden)]

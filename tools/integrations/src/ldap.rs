@@ -21,7 +21,7 @@ use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, Scope, ldap_escape
 pub(crate) use pass::Pass;
 use refused_binds::RefusedBinds;
 use rustls::ClientConfig;
-pub use settings::{LdapOptions, LdapSection};
+pub use settings::LdapSection;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -44,7 +44,6 @@ const ALIASES_MAX: usize = 16;
 #[derive(Debug)]
 pub(crate) struct Directory {
     settings: LdapSection,
-    options: LdapOptions,
     user_bases: Vec<String>,
     group_bases: Vec<String>,
     /// The attributes that are read from a user's entry: first the name attributes, starting with the
@@ -67,27 +66,26 @@ struct Names<'a> {
 }
 
 impl Directory {
-    pub(crate) fn new(settings: &LdapSection, options: LdapOptions) -> Result<Directory, IntegrationsError> {
+    pub(crate) fn new(settings: &LdapSection) -> Result<Directory, IntegrationsError> {
         settings.check().map_err(IntegrationsError)?;
         let bases = |text: &str| {
-            if options.has_base_lists {
+            if settings.follows_minio {
                 text.split(';').map(str::trim).filter(|base| !base.is_empty()).map(str::to_owned).collect()
             } else {
                 vec![text.to_owned()]
             }
         };
         let mut user_attributes = match &settings.user_filter {
-            Some(filter) if options.uses_typed_names => filter::name_attributes(filter),
+            Some(filter) if settings.follows_minio => filter::name_attributes(filter),
             _ => vec![settings.user_name.clone()],
         };
         user_attributes.push(GROUP_NUMBER.to_owned());
         Ok(Directory {
             settings: settings.clone(),
-            options,
             user_bases: bases(&settings.users),
             group_bases: bases(&settings.groups),
             user_attributes,
-            tls: settings.tls(options)?,
+            tls: settings.tls()?,
             refused_binds: Mutex::default(),
             sign_ins: SignIns::default(),
         })
@@ -95,11 +93,7 @@ impl Directory {
 
     /// The settings that administrators may see.
     pub(crate) fn shown(&self) -> Vec<(&'static str, String)> {
-        let mut shown = self.settings.shown();
-        if self.options.skips_verification {
-            shown.push(("tls_skip_verify", true.to_string()));
-        }
-        shown
+        self.settings.shown()
     }
 
     pub(crate) async fn sign_in(&self, typed: &str, password: &str) -> SignInResult {
@@ -165,7 +159,7 @@ impl Directory {
         // refreshed, so fall back to the known name.
         let former = Names { in_directory: &known.subject, typed, in_policies: &known.subject };
         let mut names = self.names_of(&user, typed).unwrap_or(former);
-        if self.options.uses_typed_names {
+        if self.settings.follows_minio {
             names.in_policies = claim("ldap:username").unwrap_or(names.in_policies);
         }
         match self.holder_of(ldap, &user, names).await {
@@ -219,7 +213,7 @@ impl Directory {
     /// Returns the names of a user, or `None` if the entry has no name.
     fn names_of<'a>(&self, user: &'a Entry, typed: Option<&'a str>) -> Option<Names<'a>> {
         let name = user.name().map(String::as_str);
-        if !self.options.uses_typed_names {
+        if !self.settings.follows_minio {
             return name.map(|name| Names { in_directory: name, typed, in_policies: name });
         }
         // The user filter may match on attributes that the node cannot read, so the entry may show no name.
@@ -234,7 +228,7 @@ impl Directory {
         groups.push(user.dn.clone());
         let mut claims = vec![("ldap:user", user.dn.as_str()), ("ldap:username", names.in_policies)];
         claims.extend(names.typed.map(|typed| (TYPED_NAME, typed)));
-        if self.options.uses_typed_names {
+        if self.settings.follows_minio {
             let aliases =
                 user.all_names.iter().map(String::as_str).filter(|alias| *alias != names.in_directory);
             let in_directory = std::iter::once(names.in_directory).chain(aliases.take(ALIASES_MAX));

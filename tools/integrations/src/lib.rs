@@ -31,8 +31,8 @@ use buckets_identity::{
 use ca_files::CaFile;
 pub use events::{EventsSection, WhenFull, check_event_target};
 use futures::FutureExt;
+pub use ldap::LdapSection;
 use ldap::{Directory, Pass};
-pub use ldap::{LdapOptions, LdapSection};
 pub use openid::{MinioOpenId, OpenIdSection};
 use openid::{Provider, RegisteredProviders};
 pub use remotes::RemoteClients;
@@ -76,14 +76,15 @@ pub struct Integrations {
 
 impl Integrations {
     /// Starts the thread for sign-ins. The identity providers do not have to be reachable yet.
+    /// For `accepts_other_sessions`, see [`ConfiguredProviders::accepts_other_sessions`].
     pub fn start(
         openid: &[OpenIdSection],
         ldap: Option<&LdapSection>,
+        accepts_other_sessions: bool,
     ) -> Result<Integrations, IntegrationsError> {
         openid::check_names(openid)?;
         let openid: Arc<[Provider]> = openid.iter().map(Provider::new).collect::<Result<_, _>>()?;
-        let ldap =
-            ldap.map(|section| Directory::new(section, LdapOptions::default())).transpose()?.map(Arc::new);
+        let ldap = ldap.map(Directory::new).transpose()?.map(Arc::new);
         // Anybody can attempt a sign-in, so sign-ins get only one thread, which limits the CPU time that they
         // can use.
         Ok(Integrations {
@@ -91,35 +92,8 @@ impl Integrations {
             openid,
             registered: Arc::default(),
             ldap,
-            accepts_other_sessions: false,
+            accepts_other_sessions,
         })
-    }
-
-    /// Makes the OpenID Connect providers with these names fetch claims that are missing from a token from
-    /// their UserInfo endpoint.
-    pub fn with_user_info(mut self, names: &[String]) -> Integrations {
-        let Some(providers) = Arc::get_mut(&mut self.openid) else {
-            unreachable!("the providers are shared only by sign-ins, and none has begun")
-        };
-        for provider in providers {
-            provider.asks_user_info = names.contains(&provider.settings().name);
-        }
-        self
-    }
-
-    /// Sets whether sessions remain valid if their identity provider is not configured on this node.
-    pub fn accepting_other_sessions(self, accepts_other_sessions: bool) -> Integrations {
-        Integrations { accepts_other_sessions, ..self }
-    }
-
-    /// Sets the LDAP directory. `options` holds the settings from MinIO's variables that `section` cannot
-    /// express.
-    pub fn with_directory(
-        self,
-        section: &LdapSection,
-        options: LdapOptions,
-    ) -> Result<Integrations, IntegrationsError> {
-        Ok(Integrations { ldap: Some(Arc::new(Directory::new(section, options)?)), ..self })
     }
 
     fn answer<T: Send + 'static>(
@@ -236,30 +210,21 @@ fn start_pool(name: &str) -> Result<Handle, IntegrationsError> {
 }
 
 impl IdentityProviders for Integrations {
-    fn sign_in(&self, credentials: Credentials, answer: Box<dyn FnOnce(SignInResult) + Send>) {
-        self.sign_in_with_access_token(credentials, None, answer);
-    }
-
     fn configured(&self) -> Option<ConfiguredProviders> {
-        let mut configured = ConfiguredProviders::default();
-        configured.has_directory = self.ldap.is_some();
-        configured.openid = self.openid.iter().map(Provider::client).collect();
-        configured.accepts_other_sessions = self.accepts_other_sessions;
-        Some(configured)
+        Some(ConfiguredProviders {
+            has_directory: self.ldap.is_some(),
+            openid: self.openid.iter().map(Provider::client).collect(),
+            accepts_other_sessions: self.accepts_other_sessions,
+        })
     }
 
-    fn sign_in_with_access_token(
-        &self,
-        credentials: Credentials,
-        access_token: Option<String>,
-        answer: Box<dyn FnOnce(SignInResult) + Send>,
-    ) {
+    fn sign_in(&self, credentials: Credentials, answer: Box<dyn FnOnce(SignInResult) + Send>) {
         let providers = self.openid.clone();
         let directory = self.ldap.clone();
         let known = self.registered.clone();
         let work = async move {
             match credentials {
-                Credentials::WebIdentityToken { token, registered } => {
+                Credentials::WebIdentityToken { token, access_token, registered } => {
                     openid::discover_issuers(&providers, &token).await;
                     let registered = known.provider_of(&providers, &registered, &token).await;
                     let provider = match registered.as_deref() {
@@ -268,7 +233,8 @@ impl IdentityProviders for Integrations {
                     };
                     // Only sign-ins that may have to wait for the provider need a permit. Otherwise anybody
                     // could use up the permits while the provider hangs, and lock out valid tokens.
-                    let may_wait = provider.asks_user_info || !provider.knows_key_of(&token).await;
+                    let may_wait =
+                        provider.settings().asks_user_info() || !provider.knows_key_of(&token).await;
                     let _sign_in = may_wait.then(|| provider.sign_ins.begin()).transpose()?;
                     provider.verify(&token, access_token.as_deref()).await
                 }
@@ -372,7 +338,7 @@ mod tests {
             serde_json::from_value::<OpenIdSection>(section).unwrap()
         });
         drop(away);
-        let integrations = Integrations::start(&providers, None).unwrap();
+        let integrations = Integrations::start(&providers, None, false).unwrap();
         let (answer, answers) = channel();
         let ask = |provider: &str| {
             let answer = answer.clone();

@@ -86,7 +86,11 @@ fn deserialize_role_policy<'de, D: serde::Deserializer<'de>>(
     let names = String::deserialize(deserializer)?;
     let names = names.split(',').map(str::trim).filter(|name| !name.is_empty());
     let role_policies: Vec<String> = names.map(str::to_owned).collect();
-    Ok((!role_policies.is_empty()).then_some(MinioOpenId { client_secret: None, role_policies }))
+    Ok((!role_policies.is_empty()).then_some(MinioOpenId {
+        client_secret: None,
+        role_policies,
+        asks_user_info: false,
+    }))
 }
 
 /// Settings of a provider that is configured through MinIO's variables. These variables do not have to name
@@ -97,6 +101,7 @@ pub struct MinioOpenId {
     pub client_secret: Option<String>,
     /// The policies of everybody who signs in.
     pub role_policies: Vec<String>,
+    pub asks_user_info: bool,
 }
 
 impl OpenIdSection {
@@ -117,6 +122,11 @@ impl OpenIdSection {
             token_file: None,
             minio: None,
         }
+    }
+
+    /// Whether claims that are missing from a token are fetched from the provider's UserInfo endpoint.
+    pub fn asks_user_info(&self) -> bool {
+        self.minio.as_ref().is_some_and(|minio| minio.asks_user_info)
     }
 
     fn claim_rules(&self) -> ClaimRules {
@@ -345,8 +355,6 @@ pub(crate) struct Provider {
     /// The cached discovery document, and when it was fetched.
     discovery: Mutex<Option<(Instant, Discovery)>>,
     pub(crate) sign_ins: SignIns,
-    /// Whether claims that are missing from a token are fetched from the provider's UserInfo endpoint.
-    pub(crate) asks_user_info: bool,
 }
 
 /// The part of the discovery document that is used.
@@ -404,7 +412,6 @@ impl Provider {
             asked: Mutex::new(None),
             discovery: Mutex::new(None),
             sign_ins: SignIns::default(),
-            asks_user_info: false,
         })
     }
 
@@ -447,7 +454,7 @@ impl Provider {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut claims = token.verify(&keys, now.as_secs_f64())?;
         let holder = self.holder_of(&claims)?;
-        if !self.asks_user_info {
+        if !self.settings.asks_user_info() {
             return Ok(holder);
         }
         self.add_user_info(&mut claims, access_token).await?;

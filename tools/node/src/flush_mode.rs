@@ -86,11 +86,8 @@ pub(crate) struct Decision {
 
 /// Decides the flush mode by comparing the wanted mode with the record on the disks, and logs the
 /// consequences.
-pub(crate) fn decide(
-    wanted: Option<FlushMode>,
-    config: &NodeConfig,
-    assembly: &Assembly,
-) -> Result<Decision, String> {
+pub(crate) fn decide(config: &NodeConfig, assembly: &Assembly) -> Result<Decision, String> {
+    let wanted = config.flush;
     let disks: Vec<Endpoint> = assembly.members.iter().map(|member| member.endpoint.clone()).collect();
     let read = |disk: &Endpoint| {
         let system = system_dir(disk);

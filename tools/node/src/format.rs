@@ -257,9 +257,6 @@ pub enum FormatDisksError {
     NoSuchDisk { endpoint: Endpoint, known: Vec<Endpoint> },
     #[error(transparent)]
     Start(StartError),
-    /// This variant is never returned: a file system without `O_DIRECT` only causes a warning.
-    #[error("{}: its file system has no O_DIRECT, which a node needs; use ext4 or xfs", path.display())]
-    NoDirectIo { path: PathBuf },
     #[error("cannot start a core for formatting: {0}")]
     Core(io::Error),
     #[error("{disk} was not formatted: {what}; remove the cause, then repeat the command")]

@@ -30,9 +30,3 @@ pub mod text;
 pub mod topology;
 pub mod verdict;
 pub mod volume;
-
-/// Another name of [`minio_cli`], for programs that use this path.
-pub use minio_cli as server;
-
-/// Another name of [`salvage_clients`], for programs that use this path.
-pub use salvage_clients as outside;

@@ -9,20 +9,6 @@ use serde::Deserialize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// LDAP settings that MinIO's variables can express, but an [`LdapSection`] cannot.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct LdapOptions {
-    /// Whether `users` and `groups` are lists of DNs, separated by semicolons.
-    pub has_base_lists: bool,
-    /// Whether the directory's TLS certificate is accepted without verification.
-    pub skips_verification: bool,
-    /// Whether the condition key `ldap:username` is the name that the user typed at sign-in. If so, and if
-    /// `user_filter` is set, the user's name in the directory is read from the attributes that this filter
-    /// compares with the typed name, instead of from the attribute `user_name`.
-    pub uses_typed_names: bool,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LdapSection {
@@ -60,6 +46,17 @@ pub struct LdapSection {
     /// Whether the groups of a user's groups count, too. Default: `false`.
     #[serde(default)]
     pub nested_groups: bool,
+    /// Whether the section comes from MinIO's variables, and so has MinIO's meaning:
+    /// - `users` and `groups` are lists of DNs, separated by semicolons.
+    /// - The condition key `ldap:username` is the name that the user typed at sign-in.
+    /// - The user's name in the directory is read from the attributes that `user_filter` compares with the
+    ///   typed name, instead of from the attribute `user_name`.
+    #[serde(skip)]
+    pub follows_minio: bool,
+    /// Whether the directory's TLS certificate is accepted without verification. Only MinIO's variable can
+    /// turn this on.
+    #[serde(skip)]
+    pub skips_verification: bool,
 }
 
 fn user_name_default() -> String {
@@ -94,8 +91,10 @@ impl LdapSection {
             group_member,
             group_filter,
             nested_groups,
+            follows_minio: _,
+            skips_verification,
         } = self;
-        vec![
+        let mut shown = vec![
             ("url", url.clone()),
             ("start_tls", self.starts_tls().to_string()),
             ("ca_file", path_text(ca_file)),
@@ -108,7 +107,11 @@ impl LdapSection {
             ("group_member", group_member.clone()),
             ("group_filter", group_filter.clone().unwrap_or_default()),
             ("nested_groups", nested_groups.to_string()),
-        ]
+        ];
+        if *skips_verification {
+            shown.push(("tls_skip_verify", true.to_string()));
+        }
+        shown
     }
 
     /// Returns the password of `bind_dn`. If the password comes from a file, the file is reread on each call.
@@ -209,12 +212,12 @@ impl LdapSection {
     }
 
     /// Returns the TLS configuration for the directory, or `None` if TLS is not used.
-    pub(super) fn tls(&self, options: LdapOptions) -> Result<Option<Arc<ClientConfig>>, IntegrationsError> {
+    pub(super) fn tls(&self) -> Result<Option<Arc<ClientConfig>>, IntegrationsError> {
         if !self.has_tls() {
             return Ok(None);
         }
         let failed = |error: rustls::Error| IntegrationsError(format!("ldap: {error}"));
-        if options.skips_verification {
+        if self.skips_verification {
             return Ok(Some(Arc::new(trust::unverified_client_config().map_err(failed)?)));
         }
         let more = authorities("ldap", self.ca_file.as_deref())?;
@@ -235,7 +238,7 @@ mod tests {
                 "url": "ldaps://ldap", "users": "", "groups": "", "bind_dn": dn, "bind_password_file": file
             });
             let section: LdapSection = serde_json::from_value(section).unwrap();
-            Directory::new(&section, LdapOptions::default()).map(drop).map_err(|error| error.to_string())
+            Directory::new(&section).map(drop).map_err(|error| error.to_string())
         };
         assert_eq!(start(None, None), Ok(()));
         for (dn, file, expected) in [
@@ -262,9 +265,7 @@ mod tests {
             let mut section =
                 json!({ "url": "ldaps://ldap", "users": "", "groups": "", "nested_groups": true });
             section[setting] = value;
-            let error = Directory::new(&serde_json::from_value(section).unwrap(), LdapOptions::default())
-                .unwrap_err()
-                .to_string();
+            let error = Directory::new(&serde_json::from_value(section).unwrap()).unwrap_err().to_string();
             assert!(error.starts_with(expected), "{error}");
         }
     }

@@ -138,14 +138,6 @@ pub struct NodeArgs {
     /// For tests: inject the disk faults that FILE describes (JSON: {"/mnt/disk1": {"slow_factor": 100}}; see docs/reference/configuration.md)
     #[arg(long, value_name = "FILE")]
     pub disk_faults: Option<PathBuf>,
-}
-
-/// All flags of `bucketsd`: the successor of [`NodeArgs`], which cannot get more fields.
-#[derive(Clone, Debug, Default, clap::Args)]
-#[non_exhaustive]
-pub struct DaemonArgs {
-    #[command(flatten)]
-    pub node: NodeArgs,
     /// When to flush writes: always, or background, which acknowledges writes before they are flushed. Use
     /// background only for a single node whose data can be recreated, because a power failure can lose or
     /// damage anything. Only a new deployment can choose background, and a start with the value always turns
@@ -169,31 +161,6 @@ pub struct DaemonArgs {
     /// Serve SFTP, with MinIO's keys such as address=:8022 and ssh-private-key=FILE; may be repeated: see docs/reference/sftp.md
     #[arg(long, value_name = "KEY=VALUE")]
     pub sftp: Vec<String>,
-}
-
-impl From<NodeArgs> for DaemonArgs {
-    fn from(node: NodeArgs) -> DaemonArgs {
-        DaemonArgs { node, ..DaemonArgs::default() }
-    }
-}
-
-impl DaemonArgs {
-    /// Returns whether empty disks are admitted automatically. The flag overrides the environment variable,
-    /// which overrides the configuration file's value `of_file`.
-    pub(crate) fn admits_empty_disks(
-        &self,
-        of_file: bool,
-        env: impl Fn(&str) -> Option<String>,
-    ) -> Result<bool, String> {
-        const VARIABLE: &str = "BUCKETS_ADMIT_EMPTY_DISKS";
-        let is_set = match env(VARIABLE).unwrap_or_default().to_ascii_lowercase().as_str() {
-            "" => of_file,
-            "on" | "true" | "yes" | "1" => true,
-            "off" | "false" | "no" | "0" => false,
-            _ => return Err(format!("{VARIABLE} is neither on nor off")),
-        };
-        Ok(self.admit_empty_disks || is_set)
-    }
 }
 
 impl NodeArgs {

@@ -14,6 +14,12 @@ pub enum ConfigError {
     TwoKeySources,
     #[error("BUCKETS_EVENTS_WHEN_FULL: expected refuse or drop, found {0:?}")]
     EventsWhenFull(String),
+    #[error("{0} is neither on nor off")]
+    Switch(&'static str),
+    #[error("{0}")]
+    Flush(String),
+    #[error("--sftp: {0}")]
+    SftpFlag(String),
     #[error("the configuration {0}")]
     File(#[from] TomlFileError),
     #[error("the directory {} cannot be found: {error}", path.display())]

@@ -13,7 +13,7 @@ pub(crate) mod sftp;
 #[cfg(test)]
 mod tests;
 
-pub use args::{DaemonArgs, NodeArgs};
+pub use args::NodeArgs;
 pub use disks::at_node;
 pub use disks::{DiskSettings, NodeCluster, directories};
 pub use error::ConfigError;
@@ -21,6 +21,7 @@ pub use file::{ConfigFile, LimitsSection, LogFormat, LogSection, WebsitesSection
 pub use redirects::RedirectsSection;
 
 use crate::audit::AuditSection;
+use crate::flush_mode;
 use crate::keys::credentials::{self, CREDENTIALS_FILE, CredentialsSection};
 use crate::keys::https::CertificateFiles;
 use crate::keys::master_keys::{ACCEPT_STORED_VARIABLE, KeySource, MASTER_KEYS_FILE, MASTER_KEYS_VARIABLE};
@@ -28,6 +29,7 @@ use crate::keys::tls::{TlsFiles, TlsSection};
 use crate::telemetry::TelemetrySection;
 use crate::text::age::AgeLimit;
 use crate::text::size::ByteSize;
+use buckets_admin_api::FlushMode;
 use buckets_engine::map::{INLINE_BYTES_DEFAULT, INLINE_BYTES_MAX};
 use buckets_engine::node::{DAY, ScrubOptions};
 use buckets_env::real::IoSetting;
@@ -37,6 +39,7 @@ use buckets_integrations::{
 use buckets_ring::Endpoint;
 use buckets_s3::Network;
 use buckets_s3::server::{Compatibility, MinioOptions, Redirects};
+use buckets_sftp::SftpSection;
 use disks::absolute;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::PathBuf;
@@ -182,6 +185,12 @@ pub struct NodeConfig {
     pub formats_unmounted: bool,
     /// Whether a first start may let all data depend on the fast device.
     pub is_fast_device_mirrored: bool,
+    /// The flush mode that the operator asks for. If `None`, the deployment keeps its mode.
+    pub flush: Option<FlushMode>,
+    /// Whether the node formats its empty disk directories as replacements without `bucketsctl node admit`.
+    pub admits_empty_disks: bool,
+    /// The settings of the SFTP server; `None` if the node does not serve SFTP.
+    pub sftp: Option<SftpSection>,
 }
 
 /// HTTPS for S3 clients.
@@ -221,22 +230,8 @@ impl NodeConfig {
 impl NodeArgs {
     /// Combines the flags with the configuration file, if one is named, and checks the result. `env` returns environment variables.
     pub fn resolve(self, env: impl Fn(&str) -> Option<String>) -> Result<NodeConfig, ConfigError> {
-        let file = self.load_file()?;
-        self.resolve_with(file, env)
-    }
-
-    /// The configuration file, or the defaults if none is named.
-    pub(crate) fn load_file(&self) -> Result<ConfigFile, ConfigError> {
-        Ok(self.config.as_deref().map(ConfigFile::load).transpose()?.unwrap_or_default())
-    }
-
-    pub(crate) fn resolve_with(
-        self,
-        file: ConfigFile,
-        env: impl Fn(&str) -> Option<String>,
-    ) -> Result<NodeConfig, ConfigError> {
         let dev = self.dev.as_deref().map(absolute).transpose()?;
-        let file = self.clone().merge(file)?;
+        let file = self.clone().merge(self.load_file()?)?;
         let settings = match &dev {
             Some(directory) => DiskSettings {
                 disks: vec![format!("{}/{DEV_DISKS}", directory.display())],
@@ -245,6 +240,11 @@ impl NodeArgs {
             None => file.disk_settings(),
         };
         self.complete(file, settings.resolve()?, env)
+    }
+
+    /// The configuration file, or the defaults if none is named.
+    pub(crate) fn load_file(&self) -> Result<ConfigFile, ConfigError> {
+        Ok(self.config.as_deref().map(ConfigFile::load).transpose()?.unwrap_or_default())
     }
 
     /// Checks the settings, into which the flags were merged, and adds the defaults.
@@ -417,8 +417,12 @@ impl NodeArgs {
             dev: dev.is_some(),
             minio_volume: None,
             is_server: false,
-            formats_unmounted: false,
-            is_fast_device_mirrored: false,
+            formats_unmounted: self.format_unmounted,
+            is_fast_device_mirrored: self.fast_device_is_mirrored,
+            flush: flush_mode::wanted(self.flush, file.flush, &env).map_err(ConfigError::Flush)?,
+            admits_empty_disks: admits_empty_disks(file.admit_empty_disks, env(ADMIT_EMPTY_DISKS_VARIABLE))?
+                || self.admit_empty_disks,
+            sftp: sftp::with_flags(file.sftp, &self.sftp).map_err(ConfigError::SftpFlag)?,
         })
     }
 }
@@ -470,6 +474,18 @@ fn events(section: EventsSection, of_variable: Option<String>) -> Result<EventsS
         other => return Err(ConfigError::EventsWhenFull(other.to_owned())),
     };
     Ok(EventsSection { when_full, ..section })
+}
+
+const ADMIT_EMPTY_DISKS_VARIABLE: &str = "BUCKETS_ADMIT_EMPTY_DISKS";
+
+/// Returns the value of the variable, or else the value of the configuration file.
+fn admits_empty_disks(of_file: bool, of_variable: Option<String>) -> Result<bool, ConfigError> {
+    match of_variable.unwrap_or_default().to_ascii_lowercase().as_str() {
+        "" => Ok(of_file),
+        "on" | "true" | "yes" | "1" => Ok(true),
+        "off" | "false" | "no" | "0" => Ok(false),
+        _ => Err(ConfigError::Switch(ADMIT_EMPTY_DISKS_VARIABLE)),
+    }
 }
 
 const TRUSTED_PROXIES_VARIABLE: &str = "BUCKETS_TRUSTED_PROXIES";

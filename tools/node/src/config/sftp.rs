@@ -18,7 +18,7 @@ pub(super) fn resolved_in(mut section: SftpSection, directory: &Path) -> SftpSec
 }
 
 /// Overrides the section with the values of `--sftp`. Returns `None` if the node does not serve SFTP.
-pub(crate) fn with_flags(
+pub(super) fn with_flags(
     mut section: Option<SftpSection>,
     flags: &[String],
 ) -> Result<Option<SftpSection>, String> {

@@ -110,6 +110,25 @@ fn there_can_be_several_identity_providers() {
 }
 
 #[test]
+fn a_variable_overrides_the_file_and_a_flag_overrides_both() {
+    let (_directory, args) = config("disks = [\"/d\"]\nflush = \"background\"\nadmit_empty_disks = true");
+    let chosen = |args: &NodeArgs, flush: &str, admit: &str| {
+        let env = |name: &str| match name {
+            "BUCKETS_FLUSH" => Some(flush.to_owned()),
+            "BUCKETS_ADMIT_EMPTY_DISKS" => Some(admit.to_owned()),
+            _ => home(name),
+        };
+        args.clone().resolve(env).map(|config| (config.flush.unwrap(), config.admits_empty_disks))
+    };
+    assert_eq!(chosen(&args, "", "").unwrap(), (FlushMode::Background, true));
+    assert_eq!(chosen(&args, "always", "off").unwrap(), (FlushMode::Always, false));
+    let args = NodeArgs { flush: Some(FlushMode::Background), admit_empty_disks: true, ..args };
+    assert_eq!(chosen(&args, "always", "off").unwrap(), (FlushMode::Background, true));
+    let error = chosen(&args, "", "maybe").unwrap_err().to_string();
+    assert_eq!(error, "BUCKETS_ADMIT_EMPTY_DISKS is neither on nor off");
+}
+
+#[test]
 fn flags_override_the_file() {
     let (_directory, args) = config(FULL);
     let args = NodeArgs {

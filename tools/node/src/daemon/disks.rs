@@ -7,7 +7,6 @@ use crate::flush_mode;
 use crate::format::{self, FormatRequest};
 use crate::keys::master_keys::KeySource;
 use crate::local_disks::{self, DiskLock};
-use buckets_admin_api::FlushMode;
 use buckets_engine::format::DiskSizes;
 use buckets_env::real::{self, StartError, Warning};
 use buckets_ring::assembly::{Assembly, AssemblyError, FoundDisk, Refusal, assemble};
@@ -26,13 +25,10 @@ const DEV_CODING: Coding = match Coding::new(2, 2) {
 /// Name of a marker file that exists next to the `--dev` disks while they are being formatted.
 const UNFINISHED_FILE: &str = "formatting";
 
-/// Finds and locks the disks of this node. With `--dev`, first creates the disks with the flush mode `flush`.
-pub(super) fn open(
-    config: &NodeConfig,
-    flush: Option<FlushMode>,
-) -> Result<(Assembly, Vec<DiskLock>), DaemonError> {
+/// Finds and locks the disks of this node. With `--dev`, first creates the disks.
+pub(super) fn open(config: &NodeConfig) -> Result<(Assembly, Vec<DiskLock>), DaemonError> {
     if config.dev {
-        create_dev_disks(config, flush)?;
+        create_dev_disks(config)?;
     }
     report_warnings(real::preflight(&[])?);
     let assembly = find_deployment(config)?;
@@ -147,7 +143,7 @@ fn report_warnings(warnings: impl IntoIterator<Item = Warning>) {
 
 /// Creates and formats the disks of `--dev`, unless one of them is already formatted. Disks left by an
 /// interrupted start are formatted again.
-fn create_dev_disks(config: &NodeConfig, flush: Option<FlushMode>) -> Result<(), DaemonError> {
+fn create_dev_disks(config: &NodeConfig) -> Result<(), DaemonError> {
     let Some(parent) = config.disks.first().and_then(|disk| Path::new(disk.path()).parent()) else {
         return Ok(());
     };
@@ -181,7 +177,7 @@ fn create_dev_disks(config: &NodeConfig, flush: Option<FlushMode>) -> Result<(),
     let plan = format::plan(&request)?.with_fast_device(config.fast_device.as_deref(), false)?;
     plan.check_redundancy(config.is_fast_device_mirrored)?;
     format::execute(plan)?;
-    flush_mode::record(flush, &config.disks).map_err(DaemonError::Setup)?;
+    flush_mode::record(config.flush, &config.disks).map_err(DaemonError::Setup)?;
     std::fs::remove_file(&unfinished).and_then(|()| sync()).map_err(failed)
 }
 

@@ -42,9 +42,7 @@ mod systemd;
 
 use crate::audit::{AuditError, AuditWriter};
 use crate::cluster::ClusterError;
-use crate::config::{
-    ConfigError, DaemonArgs, LogFormat, NodeArgs, NodeConfig, SHUTDOWN_DEFAULT, WebsitesConfig,
-};
+use crate::config::{ConfigError, LogFormat, NodeArgs, NodeConfig, SHUTDOWN_DEFAULT, WebsitesConfig};
 use crate::format::FormatDisksError;
 use crate::keys::credentials::{CredentialsError, Origin};
 use crate::keys::https::HttpsFilesError;
@@ -57,7 +55,6 @@ use crate::status::minio_metrics::SharedFigures;
 use crate::status::node_admin::StoreAdminOptions;
 use crate::{bucket_folders, flush_mode};
 use arc_swap::{ArcSwap, ArcSwapOption};
-use buckets_admin_api::FlushMode;
 use buckets_engine::format::DiskSizes;
 use buckets_engine::map::NodeMap;
 use buckets_engine::node::{self, NodeOptions};
@@ -67,7 +64,6 @@ use buckets_identity::IdentityProviders;
 use buckets_integrations::{Integrations, IntegrationsError, RemoteClients, Vault, WhenFull};
 use buckets_ring::assembly::{Assembly, AssemblyError};
 use buckets_s3::server::{ConsoleFiles, Limits, Options, RootKey, Serves, Trace};
-use buckets_sftp::SftpSection;
 use buckets_tls::ServedCertificates;
 use certificates::Certificates;
 use cluster_secret::ClusterSecret;
@@ -136,13 +132,10 @@ pub enum DaemonError {
     #[error(transparent)]
     Server(#[from] ServerError),
     /// An error that consists only of a message. For example, a directory cannot be written at the first
-    /// start, `--flush` or the SFTP settings are refused, a step of [`set_up`] has failed, or another process
+    /// start, the flush mode or the SFTP settings are refused, a step of [`set_up`] has failed, or another process
     /// has taken over this node's identity.
     #[error("{0}")]
     Setup(String),
-    /// Never returned: a file system without direct I/O only causes a warning.
-    #[error("{} is on a file system without direct I/O (O_DIRECT): use ext4 or xfs on a disk", .0.display())]
-    NoDirectIo(std::path::PathBuf),
     #[error(transparent)]
     Lock(#[from] LockError),
     #[error(
@@ -182,31 +175,12 @@ pub enum DaemonError {
     Log(String),
 }
 
-/// Runs a node until a signal stops it.
-pub fn run(args: NodeArgs) -> Result<(), DaemonError> {
-    run_with(args, set_up::no_steps)
-}
-
-/// Like [`run`], but the node is ready only after the steps of `plan`.
-pub fn run_with(args: NodeArgs, plan: Plan) -> Result<(), DaemonError> {
-    run_daemon(args.into(), plan)
-}
-
-/// Like [`run_with`], but accepts all flags of `bucketsd`, not only those in `NodeArgs`.
-pub fn run_daemon(args: DaemonArgs, plan: Plan) -> Result<(), DaemonError> {
+/// Runs a node until a signal stops it. The node is ready only after the steps of `plan`.
+pub fn run(args: NodeArgs, plan: Plan) -> Result<(), DaemonError> {
     let env = |name: &str| std::env::var(name).ok();
-    let file = args.node.load_file()?;
-    let flush = file.flush;
-    let admit_empty_disks = file.admit_empty_disks;
-    let sftp = crate::config::sftp::with_flags(file.sftp.clone(), &args.sftp)
-        .map_err(|why| DaemonError::Setup(format!("--sftp: {why}")))?;
-    let admits_empty_disks = args.admits_empty_disks(admit_empty_disks, env).map_err(DaemonError::Setup)?;
-    let flush = flush_mode::wanted(args.flush, flush, env).map_err(DaemonError::Setup)?;
-    let mut config = args.node.resolve_with(file, env)?;
-    config.formats_unmounted = args.format_unmounted;
-    config.is_fast_device_mirrored = args.fast_device_is_mirrored;
+    let mut config = args.resolve(env)?;
     minio_cli::apply_without_server(&Environment::load(&env)?, &variable_names(), &mut config)?;
-    run_node(config, flush, admits_empty_disks, sftp, None, plan)
+    run_node(config, None, plan)
 }
 
 fn variable_names() -> Vec<String> {
@@ -215,36 +189,17 @@ fn variable_names() -> Vec<String> {
 
 /// Runs `bucketsd server` with the result of [`minio_cli::server_arguments`]. `--help` and invalid flags exit
 /// the process.
-pub fn run_server(arguments: Vec<OsString>) -> Result<(), DaemonError> {
-    run_server_with(arguments, set_up::no_steps)
-}
-
-/// Like [`run_server`], but the node is ready only after the steps of `plan`.
-pub fn run_server_with(arguments: Vec<OsString>, plan: Plan) -> Result<(), DaemonError> {
+pub fn run_server(arguments: Vec<OsString>, plan: Plan) -> Result<(), DaemonError> {
     let names = variable_names();
     match Server::configure(arguments, &Environment::load(&|name| std::env::var(name).ok())?, &names) {
-        Ok((server, config)) => run_node(
-            config,
-            server.flush,
-            server.admits_empty_disks,
-            server.sftp.clone(),
-            Some(&server),
-            plan,
-        ),
+        Ok((server, config)) => run_node(config, Some(&server), plan),
         Err(ServerError::Usage(error)) => error.exit(),
         Err(error) => Err(error.into()),
     }
 }
 
-fn run_node(
-    mut config: NodeConfig,
-    flush: Option<FlushMode>,
-    admits_empty_disks: bool,
-    sftp: Option<SftpSection>,
-    server: Option<&Server>,
-    plan: Plan,
-) -> Result<(), DaemonError> {
-    flush_mode::check_settings(flush, &config).map_err(DaemonError::Setup)?;
+fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Result<(), DaemonError> {
+    flush_mode::check_settings(config.flush, &config).map_err(DaemonError::Setup)?;
     let program = Program::running();
     let start_settings = config.path.as_deref().and_then(StartSettings::read);
     let trace = Arc::<Trace>::default();
@@ -270,8 +225,8 @@ fn run_node(
                 .map_err(DaemonError::Core)?;
         }
     }
-    let sftp = sftp.map(sftp::prepare).transpose()?;
-    let Prepared { fetched, moved, ldap: ldap_options } =
+    let sftp = config.sftp.clone().map(sftp::prepare).transpose()?;
+    let Prepared { fetched, moved } =
         server.map(|server| server.prepare(&mut config)).transpose()?.unwrap_or_default();
     private_files::check(&config)?;
     let certificates = Certificates::load(&config)?;
@@ -292,11 +247,11 @@ fn run_node(
     }
     let (assembly, locks) = match &empty {
         Some(empty) => (empty.assembly.clone(), Vec::new()),
-        None => disks::open(&config, flush)?,
+        None => disks::open(&config)?,
     };
     let (disk_changes, changed_disks) = std::sync::mpsc::sync_channel(1);
     let new_folders = config.is_server.then(|| new_folders::NewFolders::from_now(&assembly));
-    let flush = flush_mode::decide(flush, &config, &assembly).map_err(DaemonError::Setup)?;
+    let flush = flush_mode::decide(&config, &assembly).map_err(DaemonError::Setup)?;
     config.bucket_folders = bucket_folders::Recorded::read(&assembly);
     addresses::choose(&mut config)?;
     disks::restore_master_key(&config, &assembly);
@@ -323,7 +278,7 @@ fn run_node(
     if let Some(boot) = flush.background_boot {
         map.flush_in_background(boot);
     }
-    if admits_empty_disks {
+    if config.admits_empty_disks {
         map.admit_automatically();
     }
     config.minio_volume = minio_cli::open_volume(&config.disks, &assembly, &map)?;
@@ -351,15 +306,10 @@ fn run_node(
     let audit = config.audit.start(&map.own_node().name)?;
     let spans =
         config.telemetry.as_ref().map(|telemetry| telemetry.start(&map.own_node().name)).transpose()?;
-    let user_info_providers = server.map(|server| server.user_info_providers.as_slice()).unwrap_or_default();
     let is_gateway = config.cluster.as_ref().is_some_and(|cluster| cluster.node.is_none());
-    let mut integrations = Integrations::start(&config.openid, None)?
-        .with_user_info(user_info_providers)
-        .accepting_other_sessions(is_gateway && joining.is_none());
-    if let Some(section) = &config.ldap {
-        integrations = integrations.with_directory(section, ldap_options)?;
-    }
-    let identity_providers: Arc<dyn IdentityProviders> = Arc::new(integrations);
+    let accepts_other_sessions = is_gateway && joining.is_none();
+    let identity_providers: Arc<dyn IdentityProviders> =
+        Arc::new(Integrations::start(&config.openid, config.ldap.as_ref(), accepts_other_sessions)?);
     // From here on, SIGTERM and SIGINT start a graceful shutdown instead of terminating the process at once.
     let mut signals = Signals::new([SIGTERM, SIGINT]).map_err(DaemonError::Core)?;
     is_starting.store(false, Ordering::SeqCst);
@@ -378,7 +328,7 @@ fn run_node(
         identity_providers: Some(identity_providers),
         process: Some(Arc::new(Signalled {
             signals: signals.handle(),
-            settings: shown_settings::from_config(&config, user_info_providers, ldap_options),
+            settings: shown_settings::from_config(&config),
             default_key_name: shown_settings::default_key_name(&config),
         })),
         event_targets,
@@ -450,7 +400,7 @@ fn run_node(
     if network.is_some() {
         superseded::watch(map.clone(), signals.handle()).map_err(DaemonError::Core)?;
     }
-    if config.cluster.is_some() || admits_empty_disks {
+    if config.cluster.is_some() || config.admits_empty_disks {
         let empty_disks = EmptyDisks {
             map: map.clone(),
             configured: config.disks.clone(),

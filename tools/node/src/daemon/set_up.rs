@@ -41,10 +41,6 @@ pub type Plan = fn(&NodeConfig) -> Result<Vec<Step>, String>;
 /// deployment has no quorum.
 pub type Step = Box<dyn FnOnce(&OwnNode) -> Result<(), String> + Send>;
 
-pub(super) fn no_steps(_: &NodeConfig) -> Result<Vec<Step>, String> {
-    Ok(Vec::new())
-}
-
 /// The node that is starting, as a step sees it.
 pub struct OwnNode {
     /// An admin client that signs its requests as root.

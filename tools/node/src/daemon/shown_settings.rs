@@ -6,17 +6,13 @@
 use crate::audit::AuditedRequests;
 use crate::config::NodeConfig;
 use crate::keys::master_keys::KeySource;
-use buckets_integrations::{LdapOptions, LdapSection, OpenIdSection};
+use buckets_integrations::{LdapSection, OpenIdSection};
 use std::time::Duration;
 
 /// A subsystem, and its keys and values.
 pub(crate) type Entry = (String, Vec<(&'static str, String)>);
 
-pub(crate) fn from_config(
-    config: &NodeConfig,
-    user_info_providers: &[String],
-    ldap_options: LdapOptions,
-) -> Vec<Entry> {
+pub(crate) fn from_config(config: &NodeConfig) -> Vec<Entry> {
     let region = if config.accepts_any_region { "" } else { config.region.as_str() };
     let mut all = vec![
         entry("site", &[("region", region)]),
@@ -53,10 +49,8 @@ pub(crate) fn from_config(
         let is_on = config.audit.log != Some(AuditedRequests::Off);
         all.push(entry("audit_webhook", &[("enable", switch(is_on)), ("endpoint", url)]));
     }
-    all.extend(
-        config.openid.iter().map(|provider| openid(provider, user_info_providers.contains(&provider.name))),
-    );
-    all.extend(config.ldap.iter().map(|directory| ldap(directory, ldap_options)));
+    all.extend(config.openid.iter().map(openid));
+    all.extend(config.ldap.iter().map(ldap));
     all
 }
 
@@ -71,7 +65,7 @@ pub(super) fn default_key_name(config: &NodeConfig) -> Option<String> {
     }
 }
 
-fn openid(provider: &OpenIdSection, asks_user_info: bool) -> Entry {
+fn openid(provider: &OpenIdSection) -> Entry {
     let name = format!("identity_openid:{}", provider.name.replace(char::is_whitespace, "_"));
     let below_issuer = format!("{}/.well-known/openid-configuration", provider.issuer.trim_end_matches('/'));
     let role_policy = provider.minio.as_ref().map(|minio| minio.role_policies.join(",")).unwrap_or_default();
@@ -83,14 +77,14 @@ fn openid(provider: &OpenIdSection, asks_user_info: bool) -> Entry {
             ("config_url", provider.discovery_url.as_deref().unwrap_or(&below_issuer)),
             ("client_id", &provider.audience),
             ("claim_name", &provider.policy_claim),
-            ("claim_userinfo", switch(asks_user_info)),
+            ("claim_userinfo", switch(provider.asks_user_info())),
             ("role_policy", &role_policy),
             ("scopes", &provider.scopes.replace(' ', ",")),
         ],
     )
 }
 
-fn ldap(directory: &LdapSection, options: LdapOptions) -> Entry {
+fn ldap(directory: &LdapSection) -> Entry {
     let (scheme, address) = directory.url.split_once("://").unwrap_or_default();
     let by_name = format!("({}=%s)", directory.user_name);
     let member = if directory.group_member.eq_ignore_ascii_case("memberUid") { "%s" } else { "%d" };
@@ -105,7 +99,7 @@ fn ldap(directory: &LdapSection, options: LdapOptions) -> Entry {
             ("server_addr", address.rsplit('@').next().unwrap_or_default()),
             ("server_insecure", switch(scheme == "ldap" && !directory.has_tls())),
             ("server_starttls", switch(directory.starts_tls())),
-            ("tls_skip_verify", switch(options.skips_verification)),
+            ("tls_skip_verify", switch(directory.skips_verification)),
             ("lookup_bind_dn", directory.bind_dn.as_deref().unwrap_or_default()),
             ("user_dn_search_base_dn", &directory.users),
             ("user_dn_search_filter", directory.user_filter.as_deref().unwrap_or(&by_name)),

@@ -2,7 +2,7 @@
 
 use super::error::ServerError;
 use super::ignored_flags::IgnoredFlags;
-use crate::config::DaemonArgs;
+use crate::config::NodeArgs;
 use clap::{Arg, CommandFactory, Parser};
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -63,7 +63,7 @@ pub(super) struct ServerArgs {
     #[arg(long, hide = true)]
     ftp: Vec<String>,
     #[command(flatten, next_help_heading = "Further options")]
-    pub(super) daemon: DaemonArgs,
+    pub(super) node: NodeArgs,
 }
 
 /// Returns the arguments for [`crate::daemon::run_server`] if the command is `server`. `arguments` must not
@@ -109,8 +109,7 @@ impl ServerArgs {
             let what = "FTP is not served; use SFTP with --sftp (see docs/reference/sftp.md)";
             return Err(ServerError::setting("--ftp", what));
         }
-        let node = &args.daemon.node;
-        for (flag, is_given) in [("--dev", node.dev.is_some()), ("--gateway", node.gateway)] {
+        for (flag, is_given) in [("--dev", args.node.dev.is_some()), ("--gateway", args.node.gateway)] {
             if is_given {
                 return Err(ServerError::setting(
                     flag,

@@ -55,7 +55,6 @@ use crate::keys::master_keys::{KeySource, MASTER_KEYS_FILE};
 use crate::local_disks::{self, system_dir};
 use buckets_admin_api::FlushMode;
 use buckets_engine::format::DiskSizes;
-use buckets_integrations::LdapOptions;
 use buckets_ring::Endpoint;
 use buckets_ring::assembly::Assembly;
 use buckets_ring::endpoint::NodeAddress;
@@ -74,7 +73,6 @@ pub(crate) struct Prepared {
     pub(crate) fetched: Option<Fetched>,
     /// The new addresses of the nodes that have moved, as derived from the URLs on the command line.
     pub(crate) moved: Addresses,
-    pub(crate) ldap: LdapOptions,
 }
 
 impl Server {
@@ -96,9 +94,9 @@ impl Server {
         let is_single = self.cluster.is_none() && node.is_none();
         let refusal = |why| ServerError::setting("--flush", why);
         if !is_single {
-            flush_mode::refuse_beside(self.flush, "other nodes").map_err(refusal)?;
-        } else if self.flush == Some(FlushMode::Background) && minio_volume::find(&folders).is_some() {
-            flush_mode::refuse_beside(self.flush, "MinIO's data in the folders").map_err(refusal)?;
+            flush_mode::refuse_beside(config.flush, "other nodes").map_err(refusal)?;
+        } else if config.flush == Some(FlushMode::Background) && minio_volume::find(&folders).is_some() {
+            flush_mode::refuse_beside(config.flush, "MinIO's data in the folders").map_err(refusal)?;
         }
         let start = minio_volume::Start { folders: &folders, is_single, has_root: self.root.is_some() };
         let minio = start.prepare(|| first_start::is_due(&folders))?;
@@ -111,7 +109,7 @@ impl Server {
             (None, None) => {
                 if first_start::is_due(&folders) {
                     first_start::format_local(&folders, config, self.layout.coding()?, minio)?;
-                    flush_mode::record(self.flush, &folders).map_err(refusal)?;
+                    flush_mode::record(config.flush, &folders).map_err(refusal)?;
                 }
                 (None, None)
             }
@@ -144,7 +142,7 @@ impl Server {
             cluster.file.disk_sizes = DiskSizes::OnDemand;
         }
         config.tls = tls_files(self.tls.clone(), config.cluster.as_ref())?;
-        Ok(Prepared { fetched, moved, ldap: self.ldap })
+        Ok(Prepared { fetched, moved })
     }
 
     /// Returns the deployment's mark. Marks the folders first, if this start has formatted them.

@@ -9,14 +9,10 @@ use super::layout::Layout;
 use super::variables::bitnami;
 use super::{certificates, cluster_domain, unused_variables, variables};
 use crate::config::{ConfigFile, HttpsConfig, LogFormat, NodeConfig, is_domain};
-use crate::flush_mode;
 use crate::keys::credentials::{ACCESS_KEY_VARIABLE, Credentials, SECRET_KEY_VARIABLE};
 use crate::keys::https::CertificateFiles;
 use crate::keys::tls::TlsSection;
-use buckets_admin_api::FlushMode;
-use buckets_integrations::LdapOptions;
 use buckets_s3::server::Compatibility;
-use buckets_sftp::SftpSection;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -26,17 +22,10 @@ pub struct Server {
     /// Root's keys, if they come from MinIO's variables.
     pub(crate) root: Option<Credentials>,
     pub(crate) is_quiet: bool,
-    pub(crate) flush: Option<FlushMode>,
-    pub(crate) admits_empty_disks: bool,
-    pub(crate) sftp: Option<SftpSection>,
-    /// Names of the OpenID Connect providers whose UserInfo endpoint is queried for claims that are missing
-    /// from their tokens.
-    pub(crate) user_info_providers: Vec<String>,
     pub(super) layout: Layout,
     pub(super) formerly_ignored: FormerlyIgnored,
     /// Whether MINIO_API_CORS_ALLOW_ORIGIN is set.
     pub(super) names_origins: bool,
-    pub(super) ldap: LdapOptions,
     /// A cluster file to use instead of the one in the folders.
     pub(super) cluster: Option<PathBuf>,
     pub(super) node: Option<String>,
@@ -84,27 +73,14 @@ impl Server {
                     .to_owned(),
             );
         }
-        let file = args.daemon.node.load_file()?;
-        let flush = file.flush;
-        let admit_empty_disks = file.admit_empty_disks;
-        let sftp = crate::config::sftp::with_flags(file.sftp.clone(), &args.daemon.sftp)
-            .map_err(|why| ServerError::setting("--sftp", why))?;
-        let admits_empty_disks =
-            (args.daemon.admits_empty_disks(admit_empty_disks, |name| environment.of_process(name)))
-                .map_err(|why| ServerError::setting("--admit-empty-disks", why))?;
-        let flush = flush_mode::wanted(args.daemon.flush, flush, |name| environment.of_process(name));
-        let flush = flush.map_err(|why| ServerError::setting("--flush", why))?;
-        let mut file =
-            args.daemon.node.clone().merge(settings_of(&args, file, environment, &mut warnings)?)?;
+        let file = args.node.load_file()?;
+        let mut file = args.node.clone().merge(settings_of(&args, file, environment, &mut warnings)?)?;
         let patterns = patterns(&args, &file, environment, &mut warnings)?;
         let cluster = file.cluster.take();
         let node = file.node.take();
         let tls = std::mem::take(&mut file.tls);
-        let mut config =
-            args.daemon.node.complete(file, (Vec::new(), None), |name| environment.of_process(name))?;
+        let mut config = args.node.complete(file, (Vec::new(), None), |name| environment.of_process(name))?;
         config.is_server = true;
-        config.formats_unmounted = args.daemon.format_unmounted;
-        config.is_fast_device_mirrored = args.daemon.fast_device_is_mirrored;
         let mut layout = Layout::parse(&patterns, config.listen.port(), args.node_port_offset, environment)?;
         cluster_domain::keep_stored(&mut layout);
         let has_own_keys = [ACCESS_KEY_VARIABLE, SECRET_KEY_VARIABLE]
@@ -120,14 +96,9 @@ impl Server {
         let mut server = Server {
             root,
             is_quiet: args.quiet,
-            flush,
-            admits_empty_disks,
-            sftp,
-            user_info_providers: Vec::new(),
             layout,
             formerly_ignored: FormerlyIgnored::default(),
             names_origins: environment.list(variables::ORIGINS).is_some(),
-            ldap: LdapOptions::default(),
             cluster,
             node,
             tls,
@@ -140,8 +111,7 @@ impl Server {
             server.trusted = certificates::trusted(&folder)?;
         }
         bitnami::check(environment, &server.layout, &config)?;
-        (server.user_info_providers, server.ldap) =
-            variables::apply(environment, names, &args, &mut config, &mut server.warnings)?;
+        variables::apply(environment, names, &args, &mut config, &mut server.warnings)?;
         server.formerly_ignored = FormerlyIgnored::find(environment, names, args.confirm_variables);
         server.warnings.extend(unused_variables::warnings(environment, names));
         Ok((server, config))
@@ -279,6 +249,6 @@ pub struct LocalAccess {
 pub fn local_access(environment: &Environment<'_>) -> Result<Option<LocalAccess>, ServerError> {
     let Some(root) = environment.root()? else { return Ok(None) };
     let args = ServerArgs::from_arguments(environment.words("MINIO_OPTS")?, Vec::new())?;
-    let listen = args.address.or(args.daemon.node.listen).or(environment.get("MINIO_ADDRESS"));
-    Ok(Some(LocalAccess { root, listen, region: args.daemon.node.region.or(environment.region()) }))
+    let listen = args.address.or(args.node.listen).or(environment.get("MINIO_ADDRESS"));
+    Ok(Some(LocalAccess { root, listen, region: args.node.region.or(environment.region()) }))
 }

@@ -19,6 +19,3 @@ mod sftp;
 mod stalled_work;
 pub(crate) mod stop_check;
 pub(crate) mod workers;
-
-/// Another name of [`health_summary`], for programs that use this path.
-pub use health_summary as attention;

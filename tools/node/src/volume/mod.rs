@@ -32,9 +32,6 @@ pub(crate) mod stopped;
 pub mod unmodified_mark;
 mod watch;
 
-/// Another name of [`unmodified_mark`], for programs that use this path.
-pub use unmodified_mark as untouched;
-
 pub use copy_sizes::CopySizes;
 pub use history::History;
 pub use objects::{headers_of, is_copy_at, unix_ms};

@@ -3,7 +3,7 @@
 //! When this executable is invoked as `bucketsctl`, `bucketsbench` or `mc`, it acts as that program. The
 //! programs share most of their code, so a release builds and ships a single file.
 
-use buckets_tools::config::DaemonArgs;
+use buckets_tools::config::NodeArgs;
 use buckets_tools::ctl;
 use buckets_tools::daemon;
 use buckets_tools::escape::tell;
@@ -35,7 +35,7 @@ const EXAMPLES: &str = "Examples:
 #[command(name = "bucketsd", version = buckets_env::release::version(), max_term_width = 100, after_help = EXAMPLES)]
 struct Cli {
     #[command(flatten)]
-    daemon: DaemonArgs,
+    node: NodeArgs,
     /// Do not start a node, but make the running node with this process ID reload its keys and certificates.
     /// The exit code is 0 only if everything in the node's files has taken effect
     #[arg(long, value_name = "PID", exclusive = true)]
@@ -68,10 +68,10 @@ fn run_node() -> ExitCode {
     // that waiting time. Large buffers still get huge pages (engine/env/src/huge_pages.rs).
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     let ended = match server_arguments(std::env::args_os().skip(1)) {
-        Some(arguments) => daemon::run_server_with(arguments, ctl::set_up::plan),
+        Some(arguments) => daemon::run_server(arguments, ctl::set_up::plan),
         None => match Cli::parse() {
             Cli { reload: Some(pid), .. } => daemon::request_reload(pid),
-            Cli { daemon, .. } => daemon::run_daemon(daemon, ctl::set_up::plan),
+            Cli { node, .. } => daemon::run(node, ctl::set_up::plan),
         },
     };
     match ended {

@@ -43,7 +43,7 @@ pub(super) async fn perform(
     if action == LDAP_IDENTITY {
         let [user, password] =
             ["LDAPUsername", "LDAPPassword"].map(|name| parameters.required(name).map(str::to_owned));
-        let who = sign_in(call, Credentials::LdapPassword { user: user?, password: password? }, None).await?;
+        let who = sign_in(call, Credentials::LdapPassword { user: user?, password: password? }).await?;
         // The LDAP directory is not queried again during a session, so a person who is removed from it keeps
         // access until the session expires. The duration is therefore capped.
         let session = session_of_policies(call, &who, parameters, seconds.min(ROLE_SECONDS_MAX))?;
@@ -54,8 +54,7 @@ pub(super) async fn perform(
         CLIENT_GRANTS => &[Action::AssumeRoleWithWebIdentity, Action::AssumeRoleWithClientGrants],
         _ => &[Action::AssumeRoleWithWebIdentity],
     };
-    let access_token = parameters.text("WebIdentityAccessToken").map(str::to_owned);
-    let who = sign_in(call, web_identity(call, action, parameters)?, access_token).await?;
+    let who = sign_in(call, web_identity(call, action, parameters)?).await?;
     let holder = match session_of_role(call, &who, actions, parameters, seconds)? {
         // Only the trust policy decides who may assume a role, so no actions are passed for checking against
         // the session's own policies.
@@ -115,7 +114,8 @@ fn web_identity(call: &Call<'_>, action: &str, parameters: &Parameters) -> Query
         let registered = list_of_account::<OpenIdProvider>(&records, DEFAULT_ACCOUNT);
         let registered = registered.map(|(_, provider)| provider).collect();
         let token = required(if action == CLIENT_GRANTS { "Token" } else { "WebIdentityToken" })?;
-        return Ok(Credentials::WebIdentityToken { token, registered });
+        let access_token = parameters.text("WebIdentityAccessToken").map(str::to_owned);
+        return Ok(Credentials::WebIdentityToken { token, access_token, registered });
     }
     let redirect_uri = required("RedirectUri")?;
     if !is_console(&call.options.minio.console, call.head, &redirect_uri) {
@@ -130,12 +130,12 @@ fn web_identity(call: &Call<'_>, action: &str, parameters: &Parameters) -> Query
     })
 }
 
-async fn sign_in(call: &Call<'_>, given: Credentials, access_token: Option<String>) -> QueryResult<SignedIn> {
+async fn sign_in(call: &Call<'_>, given: Credentials) -> QueryResult<SignedIn> {
     let is_token = !matches!(given, Credentials::LdapPassword { .. });
     let result = match &call.options.identity_providers {
         None => Err(SignInError::NotConfigured),
         Some(providers) => {
-            let ask = |answer| providers.sign_in_with_access_token(given, access_token, answer);
+            let ask = |answer| providers.sign_in(given, answer);
             let answer = call.env.called_back(PROVIDER_TIMEOUT, ask);
             answer.await.unwrap_or_else(|| Err(SignInError::Unavailable("it does not answer".to_owned())))
         }

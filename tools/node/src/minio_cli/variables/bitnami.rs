@@ -14,16 +14,13 @@ pub(in crate::minio_cli) fn add_flags(
     args: &mut ServerArgs,
     environment: &Environment<'_>,
 ) -> Result<(), ServerError> {
-    if args.address.is_none()
-        && args.daemon.node.listen.is_none()
-        && environment.get("MINIO_ADDRESS").is_none()
-    {
+    if args.address.is_none() && args.node.listen.is_none() && environment.get("MINIO_ADDRESS").is_none() {
         args.address = address(environment, "MINIO_API_PORT_NUMBER")?;
     }
     if args.console_address.is_none() && environment.get("MINIO_CONSOLE_ADDRESS").is_none() {
         args.console_address = address(environment, "MINIO_CONSOLE_PORT_NUMBER")?;
     }
-    if args.folders.is_empty() && args.daemon.node.disks.is_empty() && args.daemon.node.config.is_none() {
+    if args.folders.is_empty() && args.node.disks.is_empty() && args.node.config.is_none() {
         args.folders.extend(environment.text("MINIO_DATA_DIR"));
     }
     if args.certs_dir.is_none() && args.config_dir.is_none() && wants_https(environment)? {

@@ -4,16 +4,15 @@ use super::instance::Instance;
 use crate::config::NodeConfig;
 use crate::minio_cli::environment::Environment;
 use crate::minio_cli::error::ServerError;
-use buckets_integrations::{LdapOptions, LdapSection};
+use buckets_integrations::LdapSection;
 
-/// Sets `config.ldap`, and returns the LDAP options for which `LdapSection` has no fields.
+/// Sets `config.ldap`.
 pub(super) fn apply(
     environment: &Environment<'_>,
     names: &[String],
     config: &mut NodeConfig,
     warnings: &mut Vec<String>,
-) -> Result<LdapOptions, ServerError> {
-    let mut found = LdapOptions::default();
+) -> Result<(), ServerError> {
     for directory in Instance::all(environment, names, "MINIO_IDENTITY_LDAP", "SERVER_ADDR") {
         if directory.is_off("ENABLE")? {
             continue;
@@ -22,30 +21,17 @@ pub(super) fn apply(
         // a server, so ignoring the variable would send passwords to the wrong host.
         directory.refuse("SRV_RECORD_NAME", "name a server in SERVER_ADDR")?;
         let section = section(&directory)?;
-        found = options(&directory, &section, warnings)?;
+        if section.skips_verification {
+            warnings.push(format!(
+                "{} is on: anybody who can change the network traffic can read passwords and sign in",
+                directory.name("TLS_SKIP_VERIFY")
+            ));
+        }
         if config.ldap.replace(section).is_some() {
             return Err(directory.error("SERVER_ADDR", "another directory is configured; remove one of them"));
         }
     }
-    Ok(found)
-}
-
-fn options(
-    directory: &Instance<'_>,
-    section: &LdapSection,
-    warnings: &mut Vec<String>,
-) -> Result<LdapOptions, ServerError> {
-    let mut options = LdapOptions::default();
-    options.has_base_lists = true;
-    options.uses_typed_names = true;
-    options.skips_verification = directory.is_on("TLS_SKIP_VERIFY")? && section.has_tls();
-    if options.skips_verification {
-        warnings.push(format!(
-            "{} is on: anybody who can change the network traffic can read passwords and sign in",
-            directory.name("TLS_SKIP_VERIFY")
-        ));
-    }
-    Ok(options)
+    Ok(())
 }
 
 fn section(directory: &Instance<'_>) -> Result<LdapSection, ServerError> {
@@ -74,7 +60,7 @@ fn section(directory: &Instance<'_>) -> Result<LdapSection, ServerError> {
     }
     let has_groups =
         ["GROUP_SEARCH_BASE_DN", "GROUP_SEARCH_FILTER"].iter().any(|key| directory.text(key).is_some());
-    Ok(LdapSection {
+    let mut section = LdapSection {
         url: format!("{scheme}://{}", directory.required("SERVER_ADDR")?),
         start_tls: Some(start_tls),
         ca_file: None,
@@ -88,5 +74,9 @@ fn section(directory: &Instance<'_>) -> Result<LdapSection, ServerError> {
         group_member: if has_groups { "member" } else { "" }.to_owned(),
         group_filter: has_groups.then(|| directory.required("GROUP_SEARCH_FILTER")).transpose()?,
         nested_groups: false,
-    })
+        follows_minio: true,
+        skips_verification: false,
+    };
+    section.skips_verification = directory.is_on("TLS_SKIP_VERIFY")? && section.has_tls();
+    Ok(section)
 }

@@ -22,35 +22,32 @@ use super::args::ServerArgs;
 use crate::config::NodeConfig;
 use crate::minio_cli::environment::Environment;
 use crate::minio_cli::error::ServerError;
-use buckets_integrations::LdapOptions;
 use buckets_s3::server::{MetricsAccess, MinioOptions};
 use instance::Instance;
 
 pub(super) const ORIGINS: &str = "MINIO_API_CORS_ALLOW_ORIGIN";
 
 /// Applies MinIO's feature variables to `config`. `names` lists all environment variables of the process.
-/// Returns the settings for which `config` has no fields: the names of the OpenID Connect providers whose
-/// UserInfo endpoint is queried, and the LDAP options.
 pub(super) fn apply(
     environment: &Environment<'_>,
     names: &[String],
     args: &ServerArgs,
     config: &mut NodeConfig,
     warnings: &mut Vec<String>,
-) -> Result<(Vec<String>, LdapOptions), ServerError> {
+) -> Result<(), ServerError> {
     let names = with_names_in_file(environment, names);
     protect(environment, &names, config)?;
     config.default_buckets = environment.get("MINIO_DEFAULT_BUCKETS");
     config.minio.metrics = metrics_access(environment)?;
-    if args.daemon.node.upload_age_max.is_none() {
+    if args.node.upload_age_max.is_none() {
         let age = duration::from_variable(environment, "MINIO_API_STALE_UPLOADS_EXPIRY")?;
         config.upload_age_max = age.or(config.upload_age_max);
     }
     browsers::apply(environment, config, warnings)?;
     objects::apply(environment, config, warnings)?;
     targets::apply(environment, &names, config, warnings)?;
-    let ldap_options = ldap::apply(environment, &names, config, warnings)?;
-    Ok((openid::apply(environment, &names, config, warnings)?, ldap_options))
+    ldap::apply(environment, &names, config, warnings)?;
+    openid::apply(environment, &names, config, warnings)
 }
 
 /// Applies the variables that protect data or access to a gateway, or to a node that was started without

@@ -7,15 +7,13 @@ use crate::minio_cli::environment::Environment;
 use crate::minio_cli::error::ServerError;
 use buckets_integrations::{MinioOpenId, OpenIdSection};
 
-/// Adds the OpenID Connect providers from the variables to `config`. Returns the names of the providers whose
-/// UserInfo endpoint is queried.
+/// Adds the OpenID Connect providers from the variables to `config`.
 pub(super) fn apply(
     environment: &Environment<'_>,
     names: &[String],
     config: &mut NodeConfig,
     warnings: &mut Vec<String>,
-) -> Result<Vec<String>, ServerError> {
-    let mut with_user_info = Vec::new();
+) -> Result<(), ServerError> {
     for provider in Instance::all(environment, names, "MINIO_IDENTITY_OPENID", "CONFIG_URL") {
         if provider.is_off("ENABLE")? {
             continue;
@@ -27,12 +25,9 @@ pub(super) fn apply(
             warnings
                 .push(format!("{name} has no TLS: anybody who can change the network traffic can sign in"));
         }
-        if provider.is_on("CLAIM_USERINFO")? {
-            with_user_info.push(section.name.clone());
-        }
         config.openid.push(section);
     }
-    Ok(with_user_info)
+    Ok(())
 }
 
 fn section(provider: &Instance<'_>) -> Result<OpenIdSection, ServerError> {
@@ -59,6 +54,10 @@ fn section(provider: &Instance<'_>) -> Result<OpenIdSection, ServerError> {
     } else {
         section.policy_claim.clear();
     }
-    section.minio = Some(MinioOpenId { client_secret: provider.secret("CLIENT_SECRET"), role_policies });
+    section.minio = Some(MinioOpenId {
+        client_secret: provider.secret("CLIENT_SECRET"),
+        role_policies,
+        asks_user_info: provider.is_on("CLAIM_USERINFO")?,
+    });
     Ok(section)
 }

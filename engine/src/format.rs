@@ -46,7 +46,9 @@ impl DiskSizes {
     /// be too small for the node's usual sizes, and then gets `OnDemand`.
     fn fitting(self, total_bytes: u64) -> DiskSizes {
         match self {
-            DiskSizes::Full | DiskSizes::Dev if total_bytes < bytes_needed(self, 1) => DiskSizes::OnDemand,
+            DiskSizes::Full | DiskSizes::Dev if total_bytes < bytes_needed(self, 1, u64::MAX) => {
+                DiskSizes::OnDemand
+            }
             sizes => sizes,
         }
     }
@@ -108,15 +110,9 @@ impl DiskSizes {
     }
 }
 
-/// Returns the free space that a large file system needs so that `disks` disks can be formatted on it, in
-/// bytes.
-pub fn bytes_needed(sizes: DiskSizes, disks: u64) -> u64 {
-    bytes_needed_on(sizes, disks, u64::MAX)
-}
-
 /// Returns the free space that a file system of `total_bytes` needs so that `disks` disks can be formatted on
 /// it, in bytes.
-pub fn bytes_needed_on(sizes: DiskSizes, disks: u64, total_bytes: u64) -> u64 {
+pub fn bytes_needed(sizes: DiskSizes, disks: u64, total_bytes: u64) -> u64 {
     let options = sizes.options(IndexOptions::new(BlockCache::new(0)), total_bytes);
     options.reserved_bytes() + disks * options.own_bytes()
 }
@@ -124,23 +120,11 @@ pub fn bytes_needed_on(sizes: DiskSizes, disks: u64, total_bytes: u64) -> u64 {
 /// Formats a directory as a disk of a deployment. A founding disk, which is listed in the given `topology` of
 /// the first generation, also gets an empty replica of each Raft group in which it votes. A disk that is
 /// added later receives its replicas from their groups. Fails if the disk is already formatted, unless `mode`
-/// allows overwriting it.
+/// allows overwriting it. If `fast_device` is given, the disk keeps its log and indexes under that folder.
 ///
 /// The future is boxed so that the disk and index code is not compiled again in every crate that calls this
 /// function.
 pub fn format_disk<'a>(
-    env: &'a Env,
-    path: &'a Path,
-    format: &'a FormatJson,
-    topology: Option<&'a TopologyJson>,
-    mode: FormatMode,
-    sizes: DiskSizes,
-) -> LocalBoxFuture<'a, Result<(), FormatFailed>> {
-    format_disk_with(env, path, None, format, topology, mode, sizes)
-}
-
-/// Like [`format_disk`], but the disk can keep its log and indexes under the folder `fast_device`.
-pub fn format_disk_with<'a>(
     env: &'a Env,
     path: &'a Path,
     fast_device: Option<&'a Path>,

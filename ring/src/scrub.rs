@@ -60,13 +60,8 @@ struct File {
 }
 
 impl ScrubJson {
-    /// Returns the content of the `scrub.json` file for a pass in the order of object ids.
-    pub fn to_bytes(&self) -> Vec<u8> {
-        self.to_bytes_in(ScrubOrder::ById)
-    }
-
     /// Returns the content of the `scrub.json` file for a pass in the given `order`.
-    pub fn to_bytes_in(&self, order: ScrubOrder) -> Vec<u8> {
+    pub fn to_bytes(&self, order: ScrubOrder) -> Vec<u8> {
         let (position, unit) = match order {
             ScrubOrder::ById => (self.position, None),
             ScrubOrder::ByPosition => (0, Some(self.position)),
@@ -74,13 +69,8 @@ impl ScrubJson {
         sealed_json::seal(&File { version: VERSION.to_owned(), unit, scrub: ScrubJson { position, ..*self } })
     }
 
-    /// Parses the file.
-    pub fn parse(bytes: &[u8]) -> Result<ScrubJson, SealError> {
-        ScrubJson::parse_in(bytes, ScrubOrder::ById)
-    }
-
     /// Parses the `scrub.json` file, and reads the position that was stored for the given `order`.
-    pub fn parse_in(bytes: &[u8], order: ScrubOrder) -> Result<ScrubJson, SealError> {
+    pub fn parse(bytes: &[u8], order: ScrubOrder) -> Result<ScrubJson, SealError> {
         let file: File = sealed_json::open(bytes)?;
         let position = match order {
             ScrubOrder::ById => file.scrub.position,
@@ -103,7 +93,7 @@ mod tests {
         let orders = [ScrubOrder::ById, ScrubOrder::ByPosition];
         for (written, read) in orders.into_iter().flat_map(|written| orders.map(|read| (written, read))) {
             let position = if written == read { 77 } else { 0 };
-            let parsed = ScrubJson::parse_in(&scrub.to_bytes_in(written), read);
+            let parsed = ScrubJson::parse(&scrub.to_bytes(written), read);
             assert_eq!(parsed, Ok(ScrubJson { position, ..scrub }));
         }
     }
@@ -120,7 +110,7 @@ mod tests {
             error_days: 0b101,
         };
         for scrub in [scrub, ScrubJson::default()] {
-            assert_eq!(ScrubJson::parse(&scrub.to_bytes()).unwrap(), scrub);
+            assert_eq!(ScrubJson::parse(&scrub.to_bytes(ScrubOrder::ById), ScrubOrder::ById).unwrap(), scrub);
         }
         // Older builds have written no errors.
         let mut older =
@@ -128,9 +118,12 @@ mod tests {
         for member in ["lastErrorDay", "errorDays"] {
             older.as_object_mut().unwrap().remove(member).unwrap();
         }
-        let read = ScrubJson::parse(&sealed_json::seal(&older)).unwrap();
+        let read = ScrubJson::parse(&sealed_json::seal(&older), ScrubOrder::ById).unwrap();
         assert_eq!(read, ScrubJson { last_error_day: 0, error_days: 0, ..scrub });
-        let edited = String::from_utf8(scrub.to_bytes()).unwrap().replace("18000", "18001");
-        assert!(matches!(ScrubJson::parse(edited.as_bytes()), Err(SealError::Checksum { .. })));
+        let edited = String::from_utf8(scrub.to_bytes(ScrubOrder::ById)).unwrap().replace("18000", "18001");
+        assert!(matches!(
+            ScrubJson::parse(edited.as_bytes(), ScrubOrder::ById),
+            Err(SealError::Checksum { .. })
+        ));
     }
 }

@@ -77,7 +77,7 @@ impl Disk {
             && core.env.can_open(&superblock).await
     }
 
-    /// Returns the identities of the disk's directories, for [`Disk::open_again`].
+    /// Returns the identities of the disk's directories, for [`Disk::inspect`].
     pub fn directories(&self) -> DiskDirectories {
         self.core.directories.borrow().clone()
     }
@@ -233,7 +233,7 @@ impl Disk {
 
     /// Returns why the chunk table cannot be compacted, if the disk has been failing to read the table for at
     /// least `unreadable_for`. While this lasts, the disk must not receive more chunks if other disks can
-    /// take them. Other damage can be repaired: see [`Chunks::drop_damaged_rows`].
+    /// take them. Other damage can be repaired: see [`Chunks::find_lost_rows`].
     pub fn chunk_table_failure(&self, unreadable_for: Duration) -> Option<IndexError> {
         self.core.chunks.inner.table.compaction_damage(unreadable_for).filter(IndexError::is_unreadable)
     }
@@ -403,25 +403,14 @@ impl Disk {
         identity::write_rebuild(&self.core.env, &self.core.path, rebuild).await
     }
 
-    /// Reads the progress of the disk's scrub, for a pass in id order. Returns `None` if the progress is
-    /// unknown.
-    pub async fn read_scrub(&self) -> Option<ScrubJson> {
-        self.read_scrub_in(ScrubOrder::ById).await
-    }
-
     /// Reads the progress of the disk's scrub, for a pass in the given order. Returns `None` if the progress
     /// is unknown.
-    pub async fn read_scrub_in(&self, order: ScrubOrder) -> Option<ScrubJson> {
+    pub async fn read_scrub(&self, order: ScrubOrder) -> Option<ScrubJson> {
         identity::read_scrub(&self.core.env, &self.core.path, order).await
     }
 
-    /// Durably writes the progress of the disk's scrub, for a pass in id order.
-    pub async fn write_scrub(&self, scrub: &ScrubJson) -> std::io::Result<()> {
-        self.write_scrub_in(scrub, ScrubOrder::ById).await
-    }
-
     /// Durably writes the progress of the disk's scrub, for a pass in the given order.
-    pub async fn write_scrub_in(&self, scrub: &ScrubJson, order: ScrubOrder) -> std::io::Result<()> {
+    pub async fn write_scrub(&self, scrub: &ScrubJson, order: ScrubOrder) -> std::io::Result<()> {
         identity::write_scrub(&self.core.env, &self.core.path, scrub, order).await
     }
 

@@ -548,7 +548,7 @@ pub(crate) async fn write_rebuild(
 /// Reads the progress of the disk's scrub. Returns `None` if the progress is unknown.
 pub(crate) async fn read_scrub(env: &Env, path: &Path, order: ScrubOrder) -> Option<ScrubJson> {
     let bytes = env.read_file(&system_dir(path).join(SCRUB_FILE)).await.ok()?;
-    ScrubJson::parse_in(&bytes, order)
+    ScrubJson::parse(&bytes, order)
         .inspect_err(|error| tracing::warn!(path = %path.display(), %error, "the progress of a scrub cannot be read, so it starts again"))
         .ok()
 }
@@ -559,7 +559,7 @@ pub(crate) async fn write_scrub(
     scrub: &ScrubJson,
     order: ScrubOrder,
 ) -> io::Result<()> {
-    env.write_file_durably(&system_dir(path).join(SCRUB_FILE), &scrub.to_bytes_in(order)).await
+    env.write_file_durably(&system_dir(path).join(SCRUB_FILE), &scrub.to_bytes(order)).await
 }
 
 pub(crate) async fn write_topology(env: &Env, path: &Path, file: &[u8]) -> io::Result<()> {

@@ -46,18 +46,7 @@ impl Disk {
     /// [`Disk::inspect`]. A disk must not be open twice at the same time. The caller must check that this is
     /// the expected disk ([`Disk::uuid`]).
     pub async fn open(env: &Env, path: &Path, options: DiskOptions) -> Result<Disk, DiskOpenError> {
-        Disk::open_again(env, path, options, None).await
-    }
-
-    /// Like [`Disk::open`]. If the disk was open before, `former` identifies its directories. Different
-    /// directories at the same paths are refused and left unchanged.
-    pub async fn open_again(
-        unpinned_env: &Env,
-        path: &Path,
-        options: DiskOptions,
-        former: Option<&DiskDirectories>,
-    ) -> Result<Disk, DiskOpenError> {
-        Disk::inspect(unpinned_env, path, options, former).await?.open().await
+        Disk::inspect(env, path, options, None).await?.open().await
     }
 }
 

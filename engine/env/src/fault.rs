@@ -40,6 +40,8 @@ pub struct DiskFaults {
     pub slow_factor: u32,
     /// How many milliseconds longer than usual each operation takes.
     pub delay_ms: u32,
+    /// How many milliseconds longer than usual each flush and each flushed write takes.
+    pub flush_delay_ms: u32,
     /// Whether no space is left: no file can grow.
     pub full: bool,
 }
@@ -55,6 +57,7 @@ impl Default for DiskFaults {
             misdirected_write_per_million: 0,
             slow_factor: 1,
             delay_ms: 0,
+            flush_delay_ms: 0,
             full: false,
         }
     }

@@ -24,7 +24,7 @@ use crate::status::{GroupStatus, LeaderChange, MembersState, ReplicaFailure};
 use crate::sums::{SumChange, SumsInProgress};
 use crate::terms::{UNKNOWN, VoterTerms};
 use crate::view::{RowsId, View};
-use buckets_disk::{Disk, ReplicaStore};
+use buckets_disk::ReplicaStore;
 use buckets_env::{Env, NotifyAll};
 use buckets_index::{Index, Position, WriteBatch};
 use buckets_ring::id::{DiskUuid, GroupId};
@@ -156,18 +156,8 @@ impl GroupHost {
     }
 
     /// Adds a replica that [`crate::bootstrap`] or [`crate::prepare`] initialised. For `preference` see [`GroupHost::prefer`].
+    /// The disk of the replica may belong to another core.
     pub async fn add_replica(
-        &self,
-        disk: &Disk,
-        store: ReplicaStore,
-        preference: &[DiskUuid],
-    ) -> Result<(), AddReplicaError> {
-        debug_assert_eq!(disk.uuid(), store.disk());
-        self.start_replica(store, preference).await
-    }
-
-    /// Like [`GroupHost::add_replica`], but also works if the disk belongs to another core.
-    pub async fn start_replica(
         &self,
         store: ReplicaStore,
         preference: &[DiskUuid],

@@ -2,7 +2,7 @@
 //!
 //! What must hold: a view returns what the index contains, except for undecided keys, whose last change may
 //! or may not have been committed ([`crate::GroupHost::quorum_loss_view`]). Reading an undecided key, or a
-//! range that contains one, is an error, except through `scan_shown` and `scan_shown_to`. A scan reads the
+//! range that contains one, is an error, except through `scan_shown`. A scan reads the
 //! state at a single point in time.
 
 use crate::error::ViewError;
@@ -85,15 +85,10 @@ impl View {
         ViewScan { rows: self.index.scan_intact(start.clone(), end.clone()), ..self.scan(start, end) }
     }
 
-    /// Scans all rows from `start` on. Unlike `scan`, it does not fail on undecided keys (whose last change
-    /// might be uncommitted), but returns them as they are in the index. The returned `bool` is true if the
+    /// Scans the rows from `start` to `end`. Unlike `scan`, it does not fail on undecided keys (whose last
+    /// change might be uncommitted), but returns them as they are in the index. The returned `bool` is true if the
     /// scanned range has any undecided keys.
-    pub fn scan_shown(&self, start: Bytes) -> (ViewScan, bool) {
-        self.scan_shown_to(start, Bound::Unbounded)
-    }
-
-    /// Like [`View::scan_shown`], but stops at `end`.
-    pub fn scan_shown_to(&self, start: Bytes, end: Bound<Bytes>) -> (ViewScan, bool) {
+    pub fn scan_shown(&self, start: Bytes, end: Bound<Bytes>) -> (ViewScan, bool) {
         let scan = self.scan(Bound::Included(start), end);
         let has_undecided = scan.is_undecided;
         (ViewScan { is_undecided: false, ..scan }, has_undecided)

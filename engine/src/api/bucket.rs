@@ -183,11 +183,6 @@ impl BucketSettings {
         if let BucketRemote::Origin(source) = self.remote()? { Some(source) } else { None }
     }
 
-    /// The former name of [`BucketSettings::migration_source`].
-    pub fn origin(&self) -> Option<MigrationSource> {
-        self.migration_source()
-    }
-
     /// Returns the bucket's migration source, but only while the source may still have keys that have not
     /// been migrated.
     pub(crate) fn migration_source_with_keys(&self) -> Option<MigrationSource> {

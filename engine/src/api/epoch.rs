@@ -1,7 +1,7 @@
 //! Epochs: the periods into which snapshots divide the history of a bucket.
 
 /// A period in a bucket's history. Each snapshot begins a new epoch, and later epochs have higher numbers.
-/// Public fields and functions use the plain number.
+/// Records and messages hold the plain number.
 ///
 /// A snapshot contains the versions that became current in an earlier epoch than its own, and were not
 /// replaced in an earlier epoch.

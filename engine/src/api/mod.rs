@@ -64,14 +64,8 @@ pub use snapshot::{
     Difference, DifferencePage, FORK_DEPTH_MAX, Layer, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX, Snapshot,
     SnapshotKind, SnapshotSchedule, SnapshotUsage,
 };
-pub use timestamp::{Timestamp, is_in_future, is_stamp_valid, stamp, time_of_stamp};
+pub use timestamp::{Timestamp, is_in_future};
 pub use version_id::VersionId;
-
-// Aliases under the former names of public types.
-pub use self::{
-    BucketFeatures as BucketSharing, FeatureChange as SharingChange, MigrationSource as Origin,
-    RestoreStatus as Warm,
-};
 
 use buckets_env::AlignedBytes;
 use buckets_ring::id::{ObjectId, UploadId};
@@ -434,6 +428,8 @@ pub struct RenameRequest {
     pub customer_key: Option<CustomerKey>,
     /// An idempotency token. Requests with the same token are retries of one request.
     pub token: Option<String>,
+    /// The content type of the renamed object. If `None`, the object keeps its content type.
+    pub content_type: Option<String>,
     /// The sender of the request, as in [`PutRequest`].
     pub requester: Option<Box<Requester>>,
 }

@@ -15,8 +15,8 @@ use super::Timestamp;
 use buckets_ring::id::ObjectId;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The sequence number of a version. Newer versions of a key have higher orders. Public fields hold the plain
-/// number.
+/// The sequence number of a version. Newer versions of a key have higher orders. Records and messages hold
+/// the plain number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Order(u64);
 

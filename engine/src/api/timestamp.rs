@@ -71,21 +71,6 @@ pub fn is_in_future(stored_unix_ms: u64, now_unix_ms: u64) -> bool {
     u128::from(stored_unix_ms.saturating_sub(now_unix_ms)) > times::NODE_CLOCK_SKEW_MAX.as_millis()
 }
 
-/// [`Timestamp::next`] for plain numbers.
-pub fn stamp(unix_ms: u64, after: u64, site: u8) -> u64 {
-    Timestamp(after).next(unix_ms, site).0
-}
-
-/// [`Timestamp::unix_ms`] for a plain number.
-pub fn time_of_stamp(stamp: u64) -> u64 {
-    Timestamp(stamp).unix_ms()
-}
-
-/// [`Timestamp::is_valid`] for a plain number.
-pub fn is_stamp_valid(stamp: u64) -> bool {
-    Timestamp(stamp).is_valid()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -117,7 +117,7 @@ async fn found(core: &Rc<Core>, disk: &Disk, era: u64) -> Result<(), Refusal> {
     let founded = async {
         buckets_meta::found_with_rows(disk, &store, era, generation * ENTRIES_PER_GENERATION, &copy.rows)
             .await?;
-        core.host.add_replica(disk, store.clone(), &preference(core, GroupId::ROOT)).await
+        core.host.add_replica(store.clone(), &preference(core, GroupId::ROOT)).await
     };
     founded.await.map_err(|error| failed(disk, &error))
 }

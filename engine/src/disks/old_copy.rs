@@ -18,7 +18,7 @@
 use crate::core::Core;
 use crate::disks::dispensable;
 use crate::disks::rebuild::are_repairs_pending;
-use crate::format::format_disk_with;
+use crate::format::format_disk;
 use crate::map::{DiskIndex, DiskState, NodeMap};
 use buckets_disk::{Disk, FormatMode, fast_folder};
 use buckets_ring::format::FormatJson;
@@ -102,8 +102,7 @@ pub(crate) async fn format_as_replacement(core: &Rc<Core>, index: DiskIndex, dis
     let sizes = core.options.disk_sizes;
     let fast_device = disk.fast_device();
     if let Err(error) =
-        format_disk_with(disk.env(), &mapped.path, fast_device, &format, None, FormatMode::Overwrite, sizes)
-            .await
+        format_disk(disk.env(), &mapped.path, fast_device, &format, None, FormatMode::Overwrite, sizes).await
     {
         tracing::error!(disk = %mapped.path.display(), %error, "cannot format an old copy of a disk: replace it");
         mapped.set_state(DiskState::Absent, &error.to_string());

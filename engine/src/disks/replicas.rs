@@ -192,7 +192,7 @@ async fn create_replica(
 /// Starts a replica whose store is on this core.
 pub(crate) async fn start_replica(core: &Core, store: ReplicaStore) -> Result<(), NotStarted> {
     let preference = preference(core, store.group());
-    core.host.start_replica(store, &preference).await.map_err(not_started)
+    core.host.add_replica(store, &preference).await.map_err(not_started)
 }
 
 /// Stops a replica, and returns once no core writes anything for it.

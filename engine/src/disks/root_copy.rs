@@ -21,6 +21,7 @@ use buckets_ring::id::GroupId;
 use buckets_ring::topology::{LEVEL_OF_ROOT_COPIES, MemberState};
 use bytes::Bytes;
 use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -150,7 +151,7 @@ async fn of_replica(core: &Core, disk: &Disk) -> Result<RootCopy, Refusal> {
     let Some(view) = core.host.replica_view(GroupId::ROOT, disk.uuid()) else {
         return Ok(RootCopy::default());
     };
-    let (mut scan, _) = view.scan_shown(Bytes::new());
+    let (mut scan, _) = view.scan_shown(Bytes::new(), Bound::Unbounded);
     let mut copy = RootCopy { version: view.applied().index, rows: Rows::new() };
     while let Some((row, record)) = scan.next().await.map_err(|error| failed(disk, &error))? {
         copy.rows.insert(row, record);

@@ -65,7 +65,7 @@ const READ_BYTES_MAX: u32 = 1 << 20;
 /// Starts the workers that verify and repair a disk for as long as it is open. `was_fenced` means that the
 /// disk has failed to write and was reopened.
 pub(crate) async fn scrub_disk(core: Rc<Core>, index: DiskIndex, disk: Disk, was_fenced: bool) {
-    let scrub = Rc::new(DiskScrub::new(disk.read_scrub_in(order_of(&core)).await, core.env.unix_millis()));
+    let scrub = Rc::new(DiskScrub::new(disk.read_scrub(order_of(&core)).await, core.env.unix_millis()));
     measure_space(&core, &disk, &scrub);
     scrub.errors.set(was_fenced.into());
     core.scrubs.borrow_mut().insert(index, scrub.clone());
@@ -146,7 +146,7 @@ async fn store(core: &Core, scrub: &DiskScrub, disk: &Disk) {
     let Some(record) = scrub.unstored() else { return };
     // The write may fail because the disk is full. The scrub continues anyway, but after a restart it resumes
     // from the last stored record, and so verifies some data again.
-    let written = disk.write_scrub_in(&record, order_of(core)).await;
+    let written = disk.write_scrub(&record, order_of(core)).await;
     if core.attempted("store the progress of a scrub", disk.path().display(), written).is_some() {
         scrub.set_stored(record);
     }

@@ -27,17 +27,6 @@ impl Store {
         request: RenameRequest,
         check: impl FnOnce(&ObjectInfo) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.rename_with_content_type(request, None, check).await
-    }
-
-    /// Like [`Store::rename`], but also sets the content type of the renamed object if `content_type` is
-    /// given.
-    pub async fn rename_with_content_type<E: From<ObjectError>>(
-        &self,
-        request: RenameRequest,
-        content_type: Option<&str>,
-        check: impl FnOnce(&ObjectInfo) -> Result<(), E>,
-    ) -> Result<(), E> {
         let core = &self.core;
         let bucket = self.own_bucket(&request.bucket, "renames").await?;
         let rename = RenameRecord {
@@ -55,7 +44,7 @@ impl Store {
         if may_be_repeated && self.was_renamed(bucket, &rename).await? {
             return Ok(());
         }
-        let ended = self.rename_once(&request, bucket, rename.clone(), content_type, check).await;
+        let ended = self.rename_once(&request, bucket, rename.clone(), check).await;
         // After a failure, check again: another request with the same token may have finished the rename in
         // the meantime.
         if ended.is_err() && may_be_repeated && self.was_renamed(bucket, &rename).await == Ok(true) {
@@ -70,7 +59,6 @@ impl Store {
         request: &RenameRequest,
         bucket: BucketId,
         mut rename: RenameRecord,
-        content_type: Option<&str>,
         check: impl FnOnce(&ObjectInfo) -> Result<(), E>,
     ) -> Result<(), E> {
         let core = &self.core;
@@ -78,7 +66,7 @@ impl Store {
         let begin = partition_op::BeginRename { bucket, rename: rename.clone() };
         let manifest = core.ask_group(former, begin).await.map_err(ObjectError::from)?;
         let (has_happened, error) = match check(&manifest.info(Versioning::Off)) {
-            Ok(()) => match self.write_renamed(request, bucket, &mut rename, &manifest, content_type).await {
+            Ok(()) => match self.write_renamed(request, bucket, &mut rename, &manifest).await {
                 Ok(()) => (Some(true), None),
                 Err(refusal) => {
                     (refusal.is_definite().then_some(false), Some(ObjectError::from(refusal).into()))
@@ -124,7 +112,6 @@ impl Store {
         bucket: BucketId,
         rename: &mut RenameRecord,
         manifest: &Manifest,
-        content_type: Option<&str>,
     ) -> Result<(), Refusal> {
         let core = &self.core;
         let owner = |key: &str, version| ChunkOwner { bucket, key: key.to_owned(), version, upload: None };
@@ -185,9 +172,9 @@ impl Store {
         // object for the copy of a key that the source has deleted.
         let mut headers: Vec<_> =
             manifest.headers.iter().filter(|(name, _)| name != MIGRATED_FROM).cloned().collect();
-        if let Some(content_type) = content_type {
+        if let Some(content_type) = &request.content_type {
             headers.retain(|(name, _)| name != "content-type");
-            headers.push(("content-type".to_owned(), content_type.to_owned()));
+            headers.push(("content-type".to_owned(), content_type.clone()));
         }
         let version = Manifest {
             headers,

@@ -259,7 +259,7 @@ async fn get_usage_history(
     without_majority: bool,
 ) -> Result<Vec<(u64, Usage)>, Refusal> {
     let view = core.read_view(GroupId::ROOT, &ReadFrom::leader_or_newest_log(without_majority)).await?;
-    let (mut scan, _) = view.scan_shown(rows::root_usage(0));
+    let (mut scan, _) = view.scan_shown(rows::root_usage(0), Bound::Unbounded);
     let mut samples = Vec::new();
     while let Some((row, record)) =
         scan.next().await.map_err(|error| core.index_refusal(GroupId::ROOT, &error))?
@@ -316,7 +316,7 @@ pub(crate) async fn load_root_without_majority(core: &Rc<Core>) -> Result<(), Re
 
 async fn load(core: &Rc<Core>, view: &View, version: u64) -> Result<RootState, Refusal> {
     let (mut scan, is_partial) =
-        view.scan_shown_to(RowKind::RootBucket.start(), Bound::Excluded(RowKind::RootIdentity.end()));
+        view.scan_shown(RowKind::RootBucket.start(), Bound::Excluded(RowKind::RootIdentity.end()));
     let mut changes = Vec::new();
     while let Some((row, record)) =
         scan.next().await.map_err(|error| core.index_refusal(GroupId::ROOT, &error))?

@@ -405,7 +405,7 @@ fn node_with_damaged_object() -> (Simulation, SimNode, Layout) {
         let format = format_of_new(&store.topology(), uuid, None);
         let path = path(3);
         let sizes = DiskSizes::Tiny;
-        format_disk(store.env(), path.as_ref(), &format, None, FormatMode::New, sizes).await.unwrap();
+        format_disk(store.env(), path.as_ref(), None, &format, None, FormatMode::New, sizes).await.unwrap();
         let disks = vec![NewDisk { uuid, endpoint: path.parse().unwrap(), capacity_bytes: 1 << 40 }];
         store.change_topology(Change::AddDisks { set: 0, disks }).await.unwrap();
         wait_for_moves(&cluster, &store).await;

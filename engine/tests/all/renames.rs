@@ -47,6 +47,7 @@ pub(crate) fn request(from: &str, to: &str, content: Content) -> RenameRequest {
         condition: WriteCondition::Always,
         customer_key: customer_key(content),
         token: None,
+        content_type: None,
         requester: None,
     }
 }

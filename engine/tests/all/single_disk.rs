@@ -62,7 +62,7 @@ pub(crate) async fn add_disks(node: &SimNode, store: &Store) {
         node.disk(&path);
         let uuid = DiskUuid::from_random(store.env().random_id());
         let format = format_of_new(&store.topology(), uuid, None);
-        format_disk(store.env(), path.as_ref(), &format, None, FormatMode::New, DiskSizes::Tiny)
+        format_disk(store.env(), path.as_ref(), None, &format, None, FormatMode::New, DiskSizes::Tiny)
             .await
             .unwrap();
         disks.push(NewDisk { uuid, endpoint: path.parse().unwrap(), capacity_bytes: 1 << 40 });

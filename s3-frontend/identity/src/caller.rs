@@ -208,14 +208,9 @@ impl Caller {
     }
 
     /// Loads the holder of a stored access key, and returns it with the key's encrypted secret key.
-    pub fn of_key(records: &Records, access_key: &str) -> Result<(Caller, Vec<u8>), CallerError> {
-        Caller::of_key_with_providers(records, access_key, None)
-    }
-
-    /// Like [`Caller::of_key`]. If `providers` is given, the key of a person from an identity provider gets
-    /// the rights that the current provider configuration grants.
-    #[doc(hidden)]
-    pub fn of_key_with_providers(
+    /// If `providers` is given, the key of a person from an identity provider gets the rights that the current
+    /// provider configuration grants.
+    pub fn of_key(
         records: &Records,
         access_key: &str,
         providers: Option<&ConfiguredProviders>,
@@ -356,7 +351,7 @@ impl Caller {
         caller.expires_unix_ms = Some(session.expires_unix_ms);
         let mut is_from_other_account = account != DEFAULT_ACCOUNT;
         if let Some(key) = session.parent_key.as_deref().filter(|key| *key != root_key) {
-            let (parent, _) = Caller::of_key(records, key)?;
+            let (parent, _) = Caller::of_key(records, key, None)?;
             if parent.lineage.parent_version != session.parent_version {
                 // The session was started with a former secret key, or with another access key of the same
                 // name.

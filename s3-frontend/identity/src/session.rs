@@ -138,7 +138,7 @@ impl Session {
     }
 }
 
-/// The plaintext of a session token. Earlier releases ignore its `claims` field.
+/// The plaintext of a session token. Every request reads the session, but only the first one needs the claims.
 #[derive(Serialize)]
 struct Token<'a> {
     #[serde(flatten)]
@@ -174,19 +174,9 @@ impl SessionKey {
         UnboundKey::new(&AES_256_GCM, secret).ok().map(|key| SessionKey(LessSafeKey::new(key)))
     }
 
-    /// Encrypts a session into a session token. `nonce` must be unique.
-    pub fn seal(&self, session: &Session, nonce: [u8; NONCE_LEN]) -> String {
-        self.seal_with_claims(session, &[], nonce)
-    }
-
-    /// Like [`SessionKey::seal`], but also stores `claims` in the token, in the form that
-    /// [`crate::Caller::with_claims`] takes.
-    pub fn seal_with_claims(
-        &self,
-        session: &Session,
-        claims: &[(String, String)],
-        nonce: [u8; NONCE_LEN],
-    ) -> String {
+    /// Encrypts a session into a session token. `claims` have the form that [`crate::Caller::with_claims`]
+    /// takes. `nonce` must be unique.
+    pub fn seal(&self, session: &Session, claims: &[(String, String)], nonce: [u8; NONCE_LEN]) -> String {
         let Ok(text) = serde_json::to_vec(&Token { session, claims }) else {
             unreachable!("every session can be written as JSON")
         };
@@ -293,9 +283,9 @@ mod tests {
             inherited: Vec::new(),
         };
         let key = SessionKey::new(&[1; 32]).unwrap();
-        let token = key.seal(&session, [2; 12]);
+        let token = key.seal(&session, &[], [2; 12]);
         let claims = vec![("jwt:groups".to_owned(), "staff".to_owned())];
-        let with_claims = key.seal_with_claims(&session, &claims, [3; 12]);
+        let with_claims = key.seal(&session, &claims, [3; 12]);
         assert_eq!(key.claims(&with_claims), Some(claims));
         assert_eq!(key.claims(&token), Some(Vec::new()));
         assert_eq!(key.open(&with_claims).as_ref(), Some(&session));

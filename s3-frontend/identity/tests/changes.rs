@@ -55,7 +55,7 @@ impl Store {
     }
 
     fn may(&self, access_key: &str, action: Action, key: &str) -> Result<bool, CallerError> {
-        Ok(Store::allows(&Caller::of_key(&self.records, access_key)?.0, action, key))
+        Ok(Store::allows(&Caller::of_key(&self.records, access_key, None)?.0, action, key))
     }
 
     fn allows(caller: &Caller, action: Action, key: &str) -> bool {
@@ -151,7 +151,7 @@ fn reads_while_disabled(provider: &str, own: &[Value], of_a: &[Value], of_b: &[V
             store.edit(|edit| edit.set_group_disabled(DEFAULT_ACCOUNT, name, is_disabled)).unwrap();
         }
         let caller = match provider {
-            "" => Caller::of_key(&store.records, &key).unwrap().0,
+            "" => Caller::of_key(&store.records, &key, None).unwrap().0,
             _ => Caller::of_session(&store.records, &session, ROOT).unwrap(),
         };
         Store::allows(&caller, Action::GetObject, "a")
@@ -437,7 +437,7 @@ fn a_renamed_user_keeps_its_keys_and_policies() {
     assert_eq!(rename(&mut store, "a/b"), Err(Problem::InvalidInput));
     rename(&mut store, "anna").unwrap();
     assert_eq!(store.may(&key, Action::GetObject, "k"), Ok(true));
-    let (caller, _) = Caller::of_key(&store.records, &key).unwrap();
+    let (caller, _) = Caller::of_key(&store.records, &key, None).unwrap();
     assert_eq!(caller.identity.arn, "arn:aws:iam::000000000000:user/anna");
     assert_eq!(rename(&mut store, "anna"), Err(Problem::NoSuchEntity));
 }
@@ -542,7 +542,7 @@ fn the_limits_of_a_user_count_for_the_roles_that_it_assumes() {
             edit.create_role(DEFAULT_ACCOUNT, "role", trust, role)
         })
         .unwrap();
-    let (alice, _) = Caller::of_key(&store.records, &key).unwrap();
+    let (alice, _) = Caller::of_key(&store.records, &key, None).unwrap();
     let new = NewSession::OfRole { account: DEFAULT_ACCOUNT, name: "role", id: &role.id, session: "s" };
     let session = alice.start_session(new, SessionPolicies::default(), 0, 900, &|| 7).unwrap();
     let holder = Caller::of_session(&store.records, &session, ROOT).unwrap();
@@ -555,7 +555,7 @@ fn a_session_ends_with_the_secret_key_whatever_the_clocks_say() {
     let mut store = Store::default();
     let key = store.add_user("alice");
     for secret_key in ["second-secret", "third-secret"] {
-        let (alice, _) = Caller::of_key(&store.records, &key).unwrap();
+        let (alice, _) = Caller::of_key(&store.records, &key, None).unwrap();
         // The session's start time (100) is later than the time of the key change (7), as on a node that does
         // not know of the change yet.
         let session =
@@ -571,7 +571,7 @@ fn a_session_ends_with_the_secret_key_whatever_the_clocks_say() {
 fn a_session_does_not_return_with_a_key_of_the_same_name_and_time() {
     let mut store = Store::default();
     let key = store.add_user("alice");
-    let (alice, _) = Caller::of_key(&store.records, &key).unwrap();
+    let (alice, _) = Caller::of_key(&store.records, &key, None).unwrap();
     let session =
         alice.start_session(NewSession::OfCaller, SessionPolicies::default(), 7, 900, &|| 7).unwrap();
     store.edit(|edit| edit.delete_key(&key)).unwrap();
@@ -584,7 +584,7 @@ fn a_session_does_not_return_with_a_key_of_the_same_name_and_time() {
 fn a_bucket_policy_shows_who_is_gone() {
     let mut store = Store::default();
     let key = store.add_user("alice");
-    let alice = Caller::of_key(&store.records, &key).unwrap().0.identity;
+    let alice = Caller::of_key(&store.records, &key, None).unwrap().0.identity;
     let trust = r#"{"Statement":{"Effect":"Allow","Principal":"*","Action":"sts:AssumeRole"}}"#;
     let role = Role { path: "/team/".to_owned(), ..Role::default() };
     let role = store.edit(|edit| edit.create_role(DEFAULT_ACCOUNT, "writer", trust, role)).unwrap();

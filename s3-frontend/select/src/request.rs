@@ -268,15 +268,8 @@ impl RequestReader {
         }
     }
 
-    /// Builds the request for the AWS dialect. Fails if an element is missing or invalid, or if elements
-    /// conflict.
-    pub fn finish(self) -> Result<Request> {
-        self.finish_as(Dialect::Aws)
-    }
-
-    /// Builds the request for `dialect`, whereas [`RequestReader::finish`] always uses the AWS dialect. Fails
-    /// if an element is missing or invalid, or if elements conflict.
-    pub fn finish_as(mut self, dialect: Dialect) -> Result<Request> {
+    /// Builds the request for `dialect`. Fails if an element is missing or invalid, or if elements conflict.
+    pub fn finish(mut self, dialect: Dialect) -> Result<Request> {
         let missing = |name| Code::MissingRequiredParameter.because(format!("The request has no {name}."));
         let expression = self.0.remove("Expression").ok_or_else(|| missing("Expression"))?;
         self.has("ExpressionType").then_some(()).ok_or_else(|| missing("ExpressionType"))?;

@@ -40,7 +40,7 @@ fn run_with(
     {
         request.add(path, text);
     }
-    let mut select = Select::new(request.finish()?, object.len() as u64, 0)?;
+    let mut select = Select::new(request.finish(Dialect::Aws)?, object.len() as u64, 0)?;
     let mut out = Vec::new();
     loop {
         match select.step(&mut out)? {

@@ -3,7 +3,7 @@
 use crate::access::{account, identities, user};
 use crate::client::{Reply, Request};
 use crate::fixture::{DAY, Fixture, with_options};
-use buckets_s3::server::{Delivered, EventTargets, Options};
+use buckets_s3::server::{Delivered, EventTargets, Options, Undelivered};
 use futures::future::join;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
@@ -24,9 +24,9 @@ impl EventTargets for Targets {
         name == "good"
     }
 
-    fn send(&self, name: &str, document: String, answer: Box<dyn FnOnce(Delivered) + Send>) {
+    fn deliver(&self, name: &str, document: String, answer: Box<dyn FnOnce(Delivered) + Send>) {
         if name == "bad" {
-            return answer(Err("it refuses".to_owned()));
+            return answer(Err(Undelivered::ForNow("it refuses".to_owned())));
         }
         self.sent.lock().unwrap().push(serde_json::from_str(&document).unwrap());
         answer(Ok(()));

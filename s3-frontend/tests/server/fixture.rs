@@ -456,7 +456,7 @@ fn format_disks(simulation: &Simulation, node: &SimNode, coding: Coding, level: 
             let format =
                 FormatJson { deployment, disk, sets: sets.clone(), coding, block_checksum, replaces: None };
             let path = endpoint.path().as_ref();
-            format::format_disk(&env, path, &format, Some(&topology), FormatMode::New, DiskSizes::Tiny)
+            format::format_disk(&env, path, None, &format, Some(&topology), FormatMode::New, DiskSizes::Tiny)
                 .await
                 .unwrap();
             members.push(Member { endpoint, disk, topology_is_current: true });

@@ -34,7 +34,7 @@ impl EventTargets for Receivers {
         false
     }
 
-    fn send(&self, name: &str, _: String, _: Box<dyn FnOnce(Delivered) + Send>) {
+    fn deliver(&self, name: &str, _: String, _: Box<dyn FnOnce(Delivered) + Send>) {
         panic!("{name} is not in the configuration");
     }
 
@@ -47,7 +47,7 @@ impl EventTargets for Receivers {
         _: &str,
         address: TargetAddress,
         document: String,
-        answer: Box<dyn FnOnce(Result<(), Undelivered>) + Send>,
+        answer: Box<dyn FnOnce(Delivered) + Send>,
     ) {
         assert_eq!(address.token, Some(format!("token of {}", address.url)));
         if address.url != UP {

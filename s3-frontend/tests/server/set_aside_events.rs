@@ -32,11 +32,7 @@ impl EventTargets for Target {
         false
     }
 
-    fn send(&self, name: &str, document: String, answer: Box<dyn FnOnce(Delivered) + Send>) {
-        self.deliver(name, document, Box::new(|result| answer(result.map_err(|why| why.to_string()))));
-    }
-
-    fn deliver(&self, _: &str, document: String, answer: Box<dyn FnOnce(Result<(), Undelivered>) + Send>) {
+    fn deliver(&self, _: &str, document: String, answer: Box<dyn FnOnce(Delivered) + Send>) {
         let event: Value = serde_json::from_str(&document).unwrap();
         let size = event["Records"][0]["s3"]["object"]["size"].as_u64().unwrap() as usize;
         if size == TOO_LARGE && !self.has_higher_limit.load(Ordering::Relaxed) {

@@ -24,14 +24,8 @@ pub struct Findings {
 }
 
 impl Repository {
-    /// Reads every byte that a generation needs. Returns the problems that were found, and the number of
-    /// generations.
-    pub fn check(&self) -> Result<(Vec<String>, usize)> {
-        self.examine().map(|findings| (findings.faults, findings.generations))
-    }
-
-    /// Like [`Repository::check`], but also reports whether a repair would help.
-    pub fn examine(&self) -> Result<Findings> {
+    /// Reads every byte that a generation needs.
+    pub fn check(&self) -> Result<Findings> {
         self.progress.begin("checking", 0);
         let Snapshots { generations, unreadable: mut faults, .. } = self.snapshots()?;
         faults.extend(self.backend.damaged_config_and_keys(&self.cipher())?);

@@ -58,7 +58,8 @@ pub enum Period {
 }
 
 impl Period {
-    pub(crate) fn from_duration(keep: Option<Duration>) -> Period {
+    /// Rounds `keep` to whole seconds. `None` means forever.
+    pub fn from_duration(keep: Option<Duration>) -> Period {
         keep.map_or(Period::Forever, |keep| Period::Seconds(keep.as_secs().max(1)))
     }
 

@@ -59,7 +59,7 @@ pub use progress::{Figures, Progress};
 pub use repair::Repaired;
 pub use repository::Repository;
 pub use restore::{Restore, Restored, Selection};
-pub use run::{Job, Outcome, back_up, back_up_with_recorded_periods};
+pub use run::{Job, Outcome, back_up};
 pub use salvage::{NoteOmission, SalvageJob, store_salvage};
 pub use server::buckets;
 

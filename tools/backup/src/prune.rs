@@ -22,6 +22,9 @@ const TRUSTED_PAUSE_MS: u64 = 3_600_000;
 const TRUSTED_PARTS_OF_PERIOD: u64 = 4;
 const TRUSTED_PAUSE_GROWTH: u64 = 2;
 
+/// The period of a new backup whose first run is given none: 30 days.
+const FIRST_PERIOD: Period = Period::Seconds(30 * 86_400);
+
 /// Returns how many generations at the start of `own` are outdated, because a later whole generation is at
 /// least `keep` old.
 fn count_outdated(own: &[Generation], now_unix_ms: u64, keep: Duration) -> usize {
@@ -54,15 +57,18 @@ pub(crate) enum Retention {
 }
 
 impl Retention {
-    /// Inherits the period of the deployment's last generation. A deployment without a generation, such as a
-    /// restored one, inherits from the last generation of any deployment. `first` is the period for a backup
-    /// that has no generation at all.
-    pub(crate) fn inherited(snapshots: &Snapshots, deployment: &str, first: Period) -> Retention {
+    /// Uses the period `keep` if it is given, and otherwise inherits the period of the deployment's last
+    /// generation. A deployment without a generation, such as a restored one, inherits from the last generation
+    /// of any deployment.
+    pub(crate) fn new(keep: Option<Period>, snapshots: &Snapshots, deployment: &str) -> Retention {
+        if let Some(period) = keep {
+            return Retention::Given(period);
+        }
         let mut finished = snapshots.generations.iter().filter(|one| one.state != State::Unfinished);
         let own = finished.clone().rfind(|one| one.deployment == deployment);
         Retention::Inherited(match own.or_else(|| finished.next_back()) {
             Some(predecessor) => predecessor.keep,
-            None if snapshots.unreadable.is_empty() => Some(first),
+            None if snapshots.unreadable.is_empty() => Some(FIRST_PERIOD),
             None => None,
         })
     }
@@ -141,26 +147,15 @@ impl Repository {
     }
 
     /// Returns the generations of a deployment that a run at `now_unix_ms` would remove if it produced a
-    /// whole generation, oldest first.
+    /// whole generation, oldest first. For `keep`, see [`crate::Job::keep`].
     pub fn outdated_generations(
         &self,
         deployment: &str,
         now_unix_ms: u64,
-        keep: Duration,
-    ) -> Result<Vec<Generation>> {
-        let retention = Retention::Given(Period::from_duration(Some(keep)));
-        Ok(retention.outdated(&self.removable(self.snapshots()?, deployment), now_unix_ms))
-    }
-
-    /// Like [`Repository::outdated_generations`], but for a run of
-    /// [`back_up_with_recorded_periods`](crate::back_up_with_recorded_periods).
-    pub fn outdated_by_recorded_periods(
-        &self,
-        deployment: &str,
-        now_unix_ms: u64,
+        keep: Option<Period>,
     ) -> Result<Vec<Generation>> {
         let snapshots = self.snapshots()?;
-        let retention = Retention::inherited(&snapshots, deployment, Period::Forever);
+        let retention = Retention::new(keep, &snapshots, deployment);
         Ok(retention.outdated(&self.removable(snapshots, deployment), now_unix_ms))
     }
 

@@ -25,7 +25,6 @@ use crate::server::{Server, buckets};
 use crate::source::Bucket;
 use buckets_admin_api::backup::{self as api, BucketPage, LastBackup};
 use buckets_client::{AdminClient, AdminClientError};
-use std::time::Duration;
 
 /// The most passes over the buckets if their access settings keep changing, or objects keep being renamed.
 const PASSES_MAX: u32 = 3;
@@ -33,8 +32,9 @@ const PASSES_MAX: u32 = 3;
 pub struct Job<'a> {
     /// The client is `'static` because `rustic_core` requires readers that borrow nothing.
     pub client: &'static AdminClient,
-    /// How long generations are kept. `None` keeps them forever.
-    pub keep: Option<Duration>,
+    /// How long all generations of the deployment are kept. If `None`, the new generation gets the period of its
+    /// predecessor, and each earlier generation is kept at least for its own period.
+    pub keep: Option<Period>,
     /// Fetches the export of the deployment's settings and users, as JSON.
     pub export: &'a dyn Fn() -> Result<Vec<u8>>,
     /// Callback that receives messages for the operator, such as one for each item that is missing from the
@@ -59,18 +59,8 @@ pub struct Outcome {
     pub has_failed_to_prune: bool,
 }
 
-/// Adds a generation, and applies `job.keep` to all generations of the deployment.
+/// Adds a generation, and removes the outdated generations of the deployment.
 pub fn back_up(repository: &Repository, job: &Job<'_>) -> Result<Outcome> {
-    run(repository, job, true)
-}
-
-/// Adds a generation with the retention period of its predecessor, and keeps each earlier generation at least
-/// for its own period. `job.keep` is only used for the first generation of a backup.
-pub fn back_up_with_recorded_periods(repository: &Repository, job: &Job<'_>) -> Result<Outcome> {
-    run(repository, job, false)
-}
-
-fn run(repository: &Repository, job: &Job<'_>, is_period_given: bool) -> Result<Outcome> {
     let mut before = buckets(job.client)?;
     let deployment = before.deployment_id.clone();
     repository.backend.check_outside(job.client, &before)?;
@@ -90,11 +80,7 @@ fn run(repository: &Repository, job: &Job<'_>, is_period_given: bool) -> Result<
             last.short_id()
         ));
     }
-    let retention = if is_period_given {
-        Retention::Given(Period::from_duration(job.keep))
-    } else {
-        Retention::inherited(&snapshots, &deployment, Period::from_duration(job.keep))
-    };
+    let retention = Retention::new(job.keep, &snapshots, &deployment);
     let succession = Succession::after(&snapshots.generations, before.unix_ms, retention.period());
     repository.backend.renew_spares(&repository.cipher(), job.tell)?;
     repository.repair_index(job.tell)?;

@@ -29,7 +29,7 @@ fn run(
     {
         request.add(path, text);
     }
-    let mut select = Select::new(request.finish_as(dialect)?, object.len() as u64, 0)?;
+    let mut select = Select::new(request.finish(dialect)?, object.len() as u64, 0)?;
     let mut result = Vec::new();
     let mut steps = 0;
     while steps < STEPS_MAX {

@@ -237,12 +237,8 @@ impl EventTargets for Targets {
         self.all.iter().map(listed).collect()
     }
 
-    fn send(&self, name: &str, document: String, answer: Box<dyn FnOnce(Delivered) + Send>) {
-        self.deliver(name, document, Box::new(|result| answer(result.map_err(|why| why.to_string()))));
-    }
-
     /// Calls `answer` with an error unless the target acknowledges the document.
-    fn deliver(&self, name: &str, document: String, answer: Box<dyn FnOnce(Result<(), Undelivered>) + Send>) {
+    fn deliver(&self, name: &str, document: String, answer: Box<dyn FnOnce(Delivered) + Send>) {
         let Some(target) = self.all.get(name).map(|(target, _)| target.clone()) else {
             return answer(Err(Undelivered::ForNow("there is no such target".to_owned())));
         };
@@ -264,7 +260,7 @@ impl EventTargets for Targets {
         name: &str,
         address: TargetAddress,
         document: String,
-        answer: Box<dyn FnOnce(Result<(), Undelivered>) + Send>,
+        answer: Box<dyn FnOnce(Delivered) + Send>,
     ) {
         let stored = self.stored.clone();
         let name = name.to_owned();

@@ -17,10 +17,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use uuid::Uuid;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
@@ -161,50 +159,11 @@ impl Drives {
     }
 }
 
-/// When the inode of a file was last changed.
-fn ctime(file: &fs::Metadata) -> SystemTime {
-    UNIX_EPOCH
-        + Duration::new(file.ctime().try_into().unwrap_or(0), file.ctime_nsec().try_into().unwrap_or(0))
-}
-
 impl Key {
     /// Returns whether [`Drives::remove`] was interrupted after it had renamed the key's `xl.meta` on all
     /// drives. Such a key has no versions.
     pub fn is_partly_removed(&self) -> bool {
         !self.files.is_empty() && self.files.iter().all(|file| file.is_freed)
-    }
-
-    /// Returns whether the key's `xl.meta` was created on any drive after `time`. The creation time is used
-    /// because copying a file can preserve its modification time, but not its creation time.
-    pub fn has_arrived_after(&self, time: SystemTime) -> io::Result<bool> {
-        for file in self.files.iter().filter(|file| !file.is_freed) {
-            let found = fs::metadata(file.folder.join(META))?;
-            if found.created().unwrap_or_else(|_| ctime(&found)) > time {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    /// Returns whether the key's `xl.meta`, or a folder above it, may have been moved to its current path
-    /// after `time`. The folder of the bucket is only checked if `with_bucket` is true.
-    ///
-    /// A move updates the ctime of the moved entry and the mtime of the destination folder. Both times must
-    /// be later than `time`, so that `chown`, which only updates the ctime, is not mistaken for a move.
-    /// Removing other keys can update both times, and can therefore cause a false positive.
-    pub fn may_be_moved_after(&self, time: SystemTime, with_bucket: bool) -> io::Result<bool> {
-        // The number of path components to check: `xl.meta`, the folders of the key, and optionally the
-        // folder of the bucket.
-        let depth = 1 + path_of(&self.name).split('/').count() + usize::from(with_bucket);
-        for file in self.files.iter().filter(|file| !file.is_freed) {
-            let meta = file.folder.join(META);
-            for (path, parent) in meta.ancestors().zip(file.folder.ancestors()).take(depth) {
-                if ctime(&fs::metadata(path)?) > time && fs::metadata(parent)?.modified()? > time {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(false)
     }
 
     /// Returns a hash that distinguishes this version of the key from all other versions in the bucket. The

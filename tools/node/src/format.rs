@@ -407,7 +407,7 @@ impl FormatPlan {
                 disks.iter().filter_map(|(disk, _)| disk.destroys.as_ref()).map(|stored| stored.bytes).sum();
             let count = disks.len() as u64;
             let total = disks.iter().find_map(|(disk, _)| local_disks::capacity_bytes(&disk.endpoint).ok());
-            let needed = format::bytes_needed_on(self.sizes, count, total.unwrap_or(u64::MAX));
+            let needed = format::bytes_needed(self.sizes, count, total.unwrap_or(u64::MAX));
             let too_small =
                 disks.iter().map(|(disk, free)| (disk, free + destroyed)).filter(|(_, free)| *free < needed);
             refused.extend(too_small.map(|(disk, free)| RefusedFormat {
@@ -555,17 +555,9 @@ async fn format_one(env: &Env, disk: &PlannedDisk, plan: &FormatPlan) -> Result<
             &io::Error::other("another directory has taken its path, and may have data"),
         ));
     }
-    format::format_disk_with(
-        &env,
-        path,
-        plan.fast_device.as_deref(),
-        &disk.format,
-        topology,
-        mode,
-        plan.sizes,
-    )
-    .await
-    .map_err(|error| failed(disk, &error))?;
+    format::format_disk(&env, path, plan.fast_device.as_deref(), &disk.format, topology, mode, plan.sizes)
+        .await
+        .map_err(|error| failed(disk, &error))?;
     if rustix::process::geteuid().is_root() {
         hand_over(disk, plan).map_err(|error| failed(disk, &error))
     } else {

@@ -23,12 +23,6 @@ use std::collections::BTreeSet;
 const LOST_RANGES_MAX: usize = 1024;
 
 impl Chunks {
-    /// Drops the damaged blocks of the chunk table if they contained no rows. Fails if they contained rows,
-    /// which only [`Chunks::discard_rows`] may discard, or if the table cannot be read.
-    pub async fn drop_damaged_rows(&self) -> Result<(), IndexError> {
-        self.find_lost_rows().await?.and_then(|lost| lost.damage()).map_or(Ok(()), Err)
-    }
-
     /// Returns the rows that were lost to damage, if any damage was found. A table file that has lost only
     /// its lookup structures, and no rows, is rewritten instead.
     pub async fn find_lost_rows(&self) -> Result<Option<LostRows>, IndexError> {

@@ -682,7 +682,7 @@ fn chunks_whose_rows_are_not_found_keep_their_space_only_until_the_next_start() 
             // fails, because it can be retried later.
             assert_eq!(chunks.delete(chunk(1, 0)).await.is_ok(), is_damaged);
             sim_disk.make_readable();
-            chunks.drop_damaged_rows().await.unwrap();
+            assert!(chunks.find_lost_rows().await.unwrap().is_none());
             env.sleep(Duration::from_secs(1)).await;
             assert!(chunks.lost_objects().is_empty());
             disk.close().await.unwrap();

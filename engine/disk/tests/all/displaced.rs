@@ -42,7 +42,8 @@ async fn swap_and_put_back(env: Env, place: PathBuf, swapped: &str, has_fast_dev
     disk.close().await.unwrap_err();
 
     let former = disk.directories();
-    assert!(Disk::open_again(&env, &path, options(), Some(&former)).await.is_err());
+    let open_again = async || Disk::inspect(&env, &path, options(), Some(&former)).await?.open().await;
+    assert!(open_again().await.is_err());
     if has_fast_device {
         // Even after a restart the copy must not open, because it would modify the files on the other device,
         // which it shares with the original.
@@ -52,7 +53,7 @@ async fn swap_and_put_back(env: Env, place: PathBuf, swapped: &str, has_fast_dev
 
     fs::remove_dir_all(&swapped).unwrap();
     fs::rename(&original, &swapped).unwrap();
-    let disk = Disk::open_again(&env, &path, options(), Some(&former)).await.unwrap();
+    let disk = open_again().await.unwrap();
     assert!(rig::holds(&disk, rig::chunk(1, 0), &CONTENT).await);
     assert_eq!(disk.groups(), [GroupId(2)]);
     assert_eq!(disk.read_root_copy().await.unwrap().unwrap(), b"rows");

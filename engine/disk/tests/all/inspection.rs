@@ -153,7 +153,7 @@ fn damaged_rows_of_the_chunk_table_are_kept_without_a_proof() {
     node.run(0, async |env| {
         let disk = open(&env).await;
         assert!(disk.chunks().table().verify().await.is_err());
-        assert!(disk.chunks().drop_damaged_rows().await.unwrap_err().is_damage());
+        assert!(disk.chunks().find_lost_rows().await.unwrap().unwrap().damage().unwrap().is_damage());
         // 800 chunks cause several flushes, which would trigger compactions in an undamaged table.
         for object in 100..900 {
             write(&disk, chunk(object, 0), &CONTENT, b"").await.unwrap();

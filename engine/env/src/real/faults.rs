@@ -23,19 +23,6 @@ pub fn set_disk_faults(faults: BTreeMap<PathBuf, DiskFaults>) {
     *FAULTS.lock().unwrap_or_else(PoisonError::into_inner) = Some(faults);
 }
 
-static FLUSH_DELAYS: Mutex<BTreeMap<PathBuf, Duration>> = Mutex::new(BTreeMap::new());
-
-/// Sets an extra delay for each flush and each flushed write of the files below the given directories. Has no
-/// effect on files that were opened before the first call of [`set_disk_faults`].
-pub fn set_flush_delays(delays: BTreeMap<PathBuf, Duration>) {
-    *FLUSH_DELAYS.lock().unwrap_or_else(PoisonError::into_inner) = delays;
-}
-
-fn flush_delay_of(path: &Path) -> Option<Duration> {
-    let delays = FLUSH_DELAYS.lock().unwrap_or_else(PoisonError::into_inner);
-    delays.iter().find(|(directory, _)| path.starts_with(directory)).map(|(_, delay)| *delay)
-}
-
 /// The faults of a file or directory.
 pub(super) fn faults_of(path: &Path) -> DiskFaults {
     let faults = FAULTS.lock().unwrap_or_else(PoisonError::into_inner);
@@ -83,7 +70,8 @@ impl FaultInjector {
 
     /// Sleeps for the flush delay that is configured for this file's disk, if any.
     pub(super) async fn delay_flush(&self) {
-        if let Some(delay) = flush_delay_of(&self.path).filter(|delay| !delay.is_zero()) {
+        let delay = Duration::from_millis(self.faults().flush_delay_ms.into());
+        if !delay.is_zero() {
             self.core.timers.sleep(delay).await;
         }
     }

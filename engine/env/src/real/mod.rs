@@ -69,7 +69,7 @@ pub use self::core::{CoreHandle, CoreOptions, run_core};
 pub use backend::{IoSetting, choose_io, io_report};
 pub use cpus::{pool_threads, set_core_count, usable_cpus};
 pub use env::{RealEnv, boot_id};
-pub use faults::{set_disk_faults, set_flush_delays};
+pub use faults::set_disk_faults;
 pub(crate) use file::SharedRealFile;
 pub use file::{RealFile, file_flushes};
 pub use file_lock::try_lock;

@@ -68,14 +68,4 @@ pub enum StartError {
         /// The kernel's error.
         error: io::Error,
     },
-    /// Direct I/O on the disk needs an alignment larger than 4096 bytes. Startup never fails with this error,
-    /// because such a disk uses the page cache instead.
-    #[error(
-        "the disk {} does not support direct I/O in units of 4096 bytes: use a file system with a block size of at most 4096 bytes",
-        path.display()
-    )]
-    DirectIoUnit {
-        /// The directory of the disk.
-        path: PathBuf,
-    },
 }

@@ -10,7 +10,7 @@ use super::executor::{CrashKind, Process};
 use super::file_system::FileSystem;
 use super::timeline::{Event, Trace};
 use super::world::World;
-use crate::DiskFaults;
+use crate::{DiskFaults, WriteMode};
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
@@ -89,7 +89,9 @@ fn start(world: &World, process: Process, op: DiskOp) -> u32 {
     }
     let is_queued = transfer.is_some() || matches!(op, DiskOp::Flush { .. });
     let queued_nanos = if is_queued { disk.head.queued_nanos(now) } else { 0 };
-    let DiskFaults { slow_factor, delay_ms, .. } = disk.faults;
+    let DiskFaults { slow_factor, delay_ms, flush_delay_ms, .. } = disk.faults;
+    let is_flush = matches!(op, DiskOp::Flush { .. } | DiskOp::Change { mode: WriteMode::Flushed, .. });
+    let delay_ms = delay_ms + if is_flush { flush_delay_ms } else { 0 };
     let is_large_read = matches!(op, DiskOp::Read { len, .. } if len >= 64 << 10);
     let delay_ms = delay_ms + if is_large_read { disk.read_delay_ms } else { 0 };
     let duration = world.options.disk_latency.draw(&op, slow_factor, &mut node.disk_rng);

@@ -14,12 +14,8 @@ impl ObjectReader {
     /// Returns a node that serves clients and stores more of `range` than this node does, by at least half of
     /// the range's length. The range should span several stripes, because each data chunk is assumed to
     /// contain an equal share of it.
-    pub fn nearer_node(&self, range: &Range<u64>) -> Option<&MappedNode> {
-        self.nearer_node_of(&self.source, range)
-    }
-
-    /// Like `nearer_node`, but also handles a range within one borrowed part, by looking up the version that
-    /// stores the part's bytes (its lender).
+    ///
+    /// For a range within one borrowed part, looks up the version that stores the part's bytes (its lender).
     pub async fn find_nearer_node(&self, range: &Range<u64>) -> Option<&MappedNode> {
         let mut lent = None;
         let mut range = range.clone();

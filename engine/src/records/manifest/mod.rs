@@ -23,9 +23,6 @@ pub(crate) use remote::{PIECE_BYTES, piece_key, piece_prefix, tier_folder};
 pub(crate) use v1::{get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme};
 pub(crate) use whiteout::{Baseline, Fingerprint, Whiteout, fingerprint_of, hash_of_state, hash_of_tags};
 
-// Keeps the former name of this public type available.
-pub use extensions::ManifestExtensions as Sharing;
-
 use crate::api::{
     ACL, BucketSettings, Checksum, ChecksumAlgorithm, ChecksumKind, ETag, ETagKind, EncryptionScheme, Epoch,
     ObjectHeaders, ObjectInfo, ObjectLock, Order, PutOutcome, Requester, RestoreStatus, SeenVersion,

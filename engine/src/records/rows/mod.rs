@@ -20,28 +20,10 @@ pub(crate) use remote::{Queued, orders_of, to_mirror, within_key};
 pub(crate) use snapshots::{parse_preserved, preserved, preserved_from, whiteout};
 pub(crate) use sums::{mirror_sums, parse_sums_epoch, preserved_sums, remote_sums, shared_sums, sums_of};
 
-// Keeps the former names of these public items available.
-pub use self::{
-    after_feed_entries as after_changes, all_feed_entries as all_changes, feed_entry as change,
-    parse_feed_entry as parse_change,
-};
-
 use crate::api::Order;
 use buckets_ring::id::{BucketId, ObjectId, UploadId};
 use bytes::{BufMut, Bytes, BytesMut};
 use std::ops::Range;
-
-/// The kind byte of the rows that [`root_bucket`] names.
-pub const ROOT_BUCKET: u8 = RowKind::RootBucket.byte();
-/// The kind byte of the rows that [`root_job`] names.
-pub const ROOT_JOB: u8 = RowKind::RootJob.byte();
-/// The kind byte of the row that [`root_key`] names.
-pub const ROOT_KEY: u8 = RowKind::RootKey.byte();
-/// The kind byte of the rows of the topology: see [`root_topology`].
-pub const ROOT_TOPOLOGY: u8 = RowKind::RootTopology.byte();
-/// The kind byte of the rows that [`root_identity`] names. In the root group's index, the kinds from
-/// `ROOT_BUCKET` up to this kind form one contiguous range.
-pub const ROOT_IDENTITY: u8 = RowKind::RootIdentity.byte();
 
 /// Whether every node has a copy of this row of the root group.
 pub fn is_on_every_node(row: &[u8]) -> bool {

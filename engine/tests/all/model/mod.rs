@@ -173,7 +173,7 @@ pub(crate) fn new_node_with_fast_device(
         };
         let topology = topology.clone();
         node.run(0, |env| async move {
-            format::format_disk_with(
+            format::format_disk(
                 &env,
                 path(disk).as_ref(),
                 fast_device,

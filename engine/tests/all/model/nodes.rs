@@ -258,7 +258,7 @@ impl Nodes {
             let format = format_of(&topology, disk.uuid);
             node.run(0, |env| async move {
                 let path = disk.endpoint.path().as_ref();
-                format::format_disk_with(
+                format::format_disk(
                     &env,
                     path,
                     fast_device,
@@ -375,7 +375,7 @@ impl Nodes {
         let (done, wait) = oneshot::channel();
         let fast_device = self.fast_device;
         env.spawn(async move {
-            format::format_disk_with(&inside, &path, fast_device, &format, None, mode, disk_sizes())
+            format::format_disk(&inside, &path, fast_device, &format, None, mode, disk_sizes())
                 .await
                 .unwrap();
             done.send(()).unwrap();

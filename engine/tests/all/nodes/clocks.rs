@@ -4,7 +4,7 @@
 use super::{run, run_nodes, three_nodes, with_bucket};
 use crate::model::nodes::Nodes;
 use crate::model::{BUCKET, Content, check_content, complete, put, upload};
-use buckets_engine::api::{SettingsChange, SharingChange, SnapshotSchedule, WriteCondition};
+use buckets_engine::api::{FeatureChange, SettingsChange, SnapshotSchedule, WriteCondition};
 use buckets_engine::message::ScrubChange;
 use buckets_env::Env;
 use buckets_env::sim::{Simulation, sweep};
@@ -103,7 +103,7 @@ fn a_schedule_goes_on_after_a_jump_and_removes_no_snapshot_early() {
         run(seed, three_nodes(), async |_, nodes, env| {
             let store = with_bucket(nodes, &env).await;
             let schedule = async |every_seconds| {
-                let change = SharingChange::Schedule(Some(SnapshotSchedule { every_seconds, keep: 1 }));
+                let change = FeatureChange::Schedule(Some(SnapshotSchedule { every_seconds, keep: 1 }));
                 let bucket = store.bucket(BUCKET).await.unwrap();
                 store.change_settings(&bucket, SettingsChange::Sharing(change)).await.unwrap();
             };

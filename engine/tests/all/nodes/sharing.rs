@@ -16,8 +16,8 @@ use crate::model::{
 };
 use crate::verify::{check_clean, verify};
 use buckets_engine::api::{
-    AccountId, CompletePart, CreateUploadRequest, ListEntry, ListRequest, NewBucket, ObjectError, ObjectLock,
-    SettingsChange, SharedUsage, SharingChange, UploadPartRequest, WriteCondition,
+    AccountId, CompletePart, CreateUploadRequest, FeatureChange, ListEntry, ListRequest, NewBucket,
+    ObjectError, ObjectLock, SettingsChange, SharedUsage, UploadPartRequest, WriteCondition,
 };
 use buckets_engine::object::get::ObjectReader;
 use buckets_engine::object::store::Store;
@@ -124,7 +124,7 @@ async fn copy_as_part(
     complete_in(store, bucket, key, upload, parts, WriteCondition::Always).await.map(drop)
 }
 
-async fn change(store: &Store, bucket: &str, change: SharingChange) -> Result<(), ObjectError> {
+async fn change(store: &Store, bucket: &str, change: FeatureChange) -> Result<(), ObjectError> {
     store.change_settings(&*store.bucket(bucket).await?, SettingsChange::Sharing(change)).await
 }
 
@@ -320,7 +320,7 @@ fn equal_parts_of_one_account_are_stored_once() {
                     .add_bucket(NewBucket { name: bucket.to_owned(), owner, ..NewBucket::default() })
                     .await
                     .unwrap();
-                change(&store, bucket, SharingChange::Deduplication(true)).await.unwrap();
+                change(&store, bucket, FeatureChange::Deduplication(true)).await.unwrap();
                 objects.extend((0..5).map(|number| (bucket, number.to_string(), content)));
                 objects.push((bucket, "encrypted".to_owned(), encrypted));
             }
@@ -351,7 +351,7 @@ fn objects_from_before_deduplication_was_switched_on_are_included() {
         for key in ["a", "b", "c"] {
             put(&store, BUCKET, key, LARGE).await;
         }
-        change(&store, BUCKET, SharingChange::Deduplication(true)).await.unwrap();
+        change(&store, BUCKET, FeatureChange::Deduplication(true)).await.unwrap();
         wait_until(&env, "one part is left", async || stored_part_ids(&store).await.len() == 1).await;
         check(&store, BUCKET, "b", Some(LARGE)).await;
     });
@@ -366,7 +366,7 @@ fn a_slow_reader_keeps_the_parts_that_deduplication_replaces() {
         let content = Content { len: SPREAD_BYTES_MIN, ..LARGE };
         put(&store, BUCKET, "key", content).await;
         let mut stream = store.open(BUCKET, "key", None).await.unwrap().read(0..content.len);
-        change(&store, BUCKET, SharingChange::Deduplication(true)).await.unwrap();
+        change(&store, BUCKET, FeatureChange::Deduplication(true)).await.unwrap();
         env.sleep(Duration::from_secs(120)).await;
         let mut bytes = Vec::new();
         while let Some(block) = stream.next().await.unwrap() {
@@ -418,7 +418,7 @@ fn nothing_is_shared_before_the_format_level_is_raised() {
             let changes = [
                 snapshot(&store, BUCKET).await.map(drop),
                 fork(&store, (BUCKET, None), "fork").await,
-                change(&store, BUCKET, SharingChange::Deduplication(true)).await,
+                change(&store, BUCKET, FeatureChange::Deduplication(true)).await,
             ];
             assert!(changes.iter().all(|changed| changed.is_ok() == (level == 5)), "{changes:?}");
         }

@@ -7,7 +7,7 @@ use std::fmt::Debug;
 const ONLY_CONFIGURED: &str = "this node reaches only the targets of its configuration";
 
 /// The result of sending a notification. An error explains why the target did not accept the notification.
-pub type Delivered = Result<(), String>;
+pub type Delivered = Result<(), Undelivered>;
 
 /// The address of a target, including its secrets. It is part of the record of a stored target.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,12 +56,7 @@ pub trait EventTargets: Debug + Send + Sync {
         Vec::new()
     }
     /// Sends a JSON document to the target `name`. `answer` is called later, on any thread.
-    fn send(&self, name: &str, document: String, answer: Box<dyn FnOnce(Delivered) + Send>);
-    /// Like `send`, but the error also reports whether a retry can help. By default, every failure counts as
-    /// temporary.
-    fn deliver(&self, name: &str, document: String, answer: Box<dyn FnOnce(Result<(), Undelivered>) + Send>) {
-        self.send(name, document, Box::new(|delivered| answer(delivered.map_err(Undelivered::ForNow))));
-    }
+    fn deliver(&self, name: &str, document: String, answer: Box<dyn FnOnce(Delivered) + Send>);
     /// Returns the address of a target in the configuration.
     fn address(&self, _name: &str) -> Option<TargetAddress> {
         None
@@ -77,7 +72,7 @@ pub trait EventTargets: Debug + Send + Sync {
         _name: &str,
         _address: TargetAddress,
         _document: String,
-        answer: Box<dyn FnOnce(Result<(), Undelivered>) + Send>,
+        answer: Box<dyn FnOnce(Delivered) + Send>,
     ) {
         answer(Err(Undelivered::ForNow(ONLY_CONFIGURED.to_owned())));
     }

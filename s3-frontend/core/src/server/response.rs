@@ -8,7 +8,8 @@ use crate::server::streams::event_stream::EventStream;
 use crate::server::streams::gzip::GzipStream;
 use crate::server::streams::live_requests::RequestStream;
 use crate::server::streams::select::SelectStream;
-use crate::server::streams::tar::TarStream;
+use crate::server::streams::tar::TarFile;
+use crate::server::streams::zip::ZipStream;
 use buckets_engine::api::{BodyBlock, ObjectError};
 use buckets_engine::object::get::BodyStream;
 use futures::future::{Either, select};
@@ -104,8 +105,10 @@ pub enum ResponseBody {
 
 /// A body that is generated while it is sent.
 pub enum StreamedBody {
-    /// Objects as an archive: a tar file or a zip file.
-    Tar(Box<TarStream>),
+    /// Objects as a tar file.
+    Tar(Box<TarFile>),
+    /// Objects as a zip file.
+    Zip(Box<ZipStream>),
     /// A website page or an object, compressed with gzip.
     Gzip(Box<GzipStream>),
     /// The events of a bucket, for as long as the client listens.
@@ -121,7 +124,8 @@ impl StreamedBody {
     /// Returns the next block, which is never empty, or `None` at the end.
     pub(crate) async fn next(&mut self, shared: &Shared) -> Result<Option<BodyBlock>, ObjectError> {
         match self {
-            StreamedBody::Tar(files) => files.next(shared).await,
+            StreamedBody::Tar(archive) => archive.next(shared).await,
+            StreamedBody::Zip(archive) => archive.next(shared).await,
             StreamedBody::Gzip(page) => page.next().await,
             StreamedBody::Events(stream) => Ok(stream.next(shared).await),
             StreamedBody::Requests(stream) => Ok(stream.next(shared).await),

@@ -13,7 +13,7 @@ pub(crate) async fn seal_session(
     session: &Session,
     claims: &[(String, String)],
 ) -> Result<String, ChangeError> {
-    Ok(session_key(call).await?.seal_with_claims(session, claims, nonce(call)))
+    Ok(session_key(call).await?.seal(session, claims, nonce(call)))
 }
 
 /// Creates the OAuth bearer token of a session.

@@ -93,7 +93,9 @@ impl Node {
         self.machine.cancel_crash();
         self.machine.run(0, |env| async move {
             let path = disk.path().as_ref();
-            format_disk(&env, path, format, topology, FormatMode::Overwrite, DiskSizes::Tiny).await.unwrap();
+            format_disk(&env, path, None, format, topology, FormatMode::Overwrite, DiskSizes::Tiny)
+                .await
+                .unwrap();
         });
     }
 

@@ -265,6 +265,7 @@ fn a_rename_from_a_backup_does_not_remove_a_later_object() {
             condition: WriteCondition::default(),
             customer_key: None,
             token: None,
+            content_type: None,
             requester: None,
         };
         world.fixtures[1].store.rename(request, |_| Ok::<(), ObjectError>(())).await.unwrap();

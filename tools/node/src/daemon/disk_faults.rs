@@ -7,32 +7,12 @@
 //! ```
 
 use buckets_env::DiskFaults;
-use buckets_env::real::{set_disk_faults, set_flush_delays};
-use serde::Deserialize;
-use serde_json::{Map, Value};
+use buckets_env::real::set_disk_faults;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-
-/// The JSON field for a disk's flush delay. It is parsed separately, because no more fields can be added to
-/// [`DiskFaults`].
-const FLUSH_DELAY_FIELD: &str = "flush_delay_ms";
-
-/// The parsed fault file, keyed by disk directory.
-#[derive(Debug, Default)]
-struct Faults {
-    of_disks: BTreeMap<PathBuf, DiskFaults>,
-    flush_delays: BTreeMap<PathBuf, Duration>,
-}
-
-impl Faults {
-    fn inject(self) {
-        set_disk_faults(self.of_disks);
-        set_flush_delays(self.flush_delays);
-    }
-}
 
 #[derive(Debug, thiserror::Error)]
 pub enum DiskFaultsError {
@@ -45,7 +25,7 @@ pub enum DiskFaultsError {
 /// Injects the faults of the file, and starts a thread that applies every change of the file.
 pub(crate) fn watch(path: PathBuf) -> Result<(), DiskFaultsError> {
     let mut seen = read(&path)?;
-    parse(&path, &seen)?.inject();
+    set_disk_faults(parse(&path, &seen)?);
     tracing::warn!(file = %path.display(), "injecting disk faults from this file");
     std::thread::spawn(move || {
         loop {
@@ -56,7 +36,7 @@ pub(crate) fn watch(path: PathBuf) -> Result<(), DiskFaultsError> {
             }
             match parse(&path, &text) {
                 Ok(faults) => {
-                    faults.inject();
+                    set_disk_faults(faults);
                     // Logged only after the faults are injected, because tests wait for this line.
                     tracing::warn!(faults = text.trim(), "the injected disk faults have changed");
                 }
@@ -73,18 +53,8 @@ fn read(path: &Path) -> Result<String, DiskFaultsError> {
     buckets_s3::text_file::read(path).map_err(|error| DiskFaultsError::Read { path: path.to_owned(), error })
 }
 
-fn parse(path: &Path, text: &str) -> Result<Faults, DiskFaultsError> {
-    let invalid = |error| DiskFaultsError::Syntax { path: path.to_owned(), error };
-    let disks: BTreeMap<PathBuf, Map<String, Value>> = serde_json::from_str(text).map_err(invalid)?;
-    let mut faults = Faults::default();
-    for (disk, mut fields) in disks {
-        if let Some(delay) = fields.remove(FLUSH_DELAY_FIELD) {
-            let delay_ms = u32::deserialize(delay).map_err(invalid)?;
-            faults.flush_delays.insert(disk.clone(), Duration::from_millis(delay_ms.into()));
-        }
-        faults.of_disks.insert(disk, DiskFaults::deserialize(Value::Object(fields)).map_err(invalid)?);
-    }
-    Ok(faults)
+fn parse(path: &Path, text: &str) -> Result<BTreeMap<PathBuf, DiskFaults>, DiskFaultsError> {
+    serde_json::from_str(text).map_err(|error| DiskFaultsError::Syntax { path: path.to_owned(), error })
 }
 
 #[cfg(test)]
@@ -100,9 +70,8 @@ mod tests {
         )
         .unwrap();
         let slow = DiskFaults { slow_factor: 100, ..DiskFaults::default() };
-        let unreadable = DiskFaults { read_error_per_million: 7, ..DiskFaults::default() };
-        assert_eq!(parsed.of_disks, BTreeMap::from([("/d1".into(), slow), ("/d2".into(), unreadable)]));
-        assert_eq!(parsed.flush_delays, BTreeMap::from([("/d2".into(), Duration::from_millis(5))]));
+        let unreadable = DiskFaults { read_error_per_million: 7, flush_delay_ms: 5, ..DiskFaults::default() };
+        assert_eq!(parsed, BTreeMap::from([("/d1".into(), slow), ("/d2".into(), unreadable)]));
         let error = parse(path, r#"{"/d1": {"slow": 100}}"#).unwrap_err();
         assert!(error.to_string().contains("unknown field `slow`"), "{error}");
     }

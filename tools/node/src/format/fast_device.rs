@@ -7,7 +7,7 @@ use super::{FormatDisksError, FormatPlan, PlannedDisk};
 use crate::local_disks;
 use crate::text::size::ByteSize;
 use buckets_disk::{fast_folder, use_count_file};
-use buckets_engine::format::bytes_needed_on;
+use buckets_engine::format::bytes_needed;
 use buckets_ring::Endpoint;
 use buckets_ring::format::LEVEL_OF_FAST_DEVICES;
 use buckets_ring::topology::TopologyDisk;
@@ -84,7 +84,7 @@ impl FormatPlan {
         // The sizes of logs and reserves depend on the size of the disks, so use the largest disk.
         let total =
             self.disks.iter().filter_map(|disk| local_disks::capacity_bytes(&disk.endpoint).ok()).max();
-        let needed = bytes_needed_on(self.sizes, self.disks.len() as u64, total.unwrap_or(u64::MAX));
+        let needed = bytes_needed(self.sizes, self.disks.len() as u64, total.unwrap_or(u64::MAX));
         // A file system without a size (ramfs) counts as unlimited.
         if stats.f_blocks > 0 && free < needed {
             return Err(format!(

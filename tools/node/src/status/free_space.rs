@@ -4,7 +4,7 @@
 //! share a file system with other disks. If it were ignored, more objects would seem to fit after a failure
 //! than before.
 
-use buckets_engine::format::{DiskSizes, bytes_needed_on};
+use buckets_engine::format::{DiskSizes, bytes_needed};
 use buckets_engine::object::status::NodeStatus;
 use buckets_engine::report::FileSystem;
 use buckets_engine::reserve::DiskUsage;
@@ -65,7 +65,7 @@ fn estimate(
         topology.sets.iter().map(|set| Reported::from_disks(&set.disks, usages, &places)).collect();
     for (set, _, disk) in silent.into_iter().filter(|(.., disk)| disk.capacity_bytes > 0) {
         let Some(others) = &others[set] else { continue };
-        let own_bytes = bytes_needed_on(DiskSizes::OnDemand, 1, disk.capacity_bytes).min(others.own_bytes);
+        let own_bytes = bytes_needed(DiskSizes::OnDemand, 1, disk.capacity_bytes).min(others.own_bytes);
         let stored_bytes = others.bytes_per_place * places.get(&disk.number).unwrap_or(&0);
         free.insert(disk.number, disk.capacity_bytes.saturating_sub(own_bytes + stored_bytes));
     }

@@ -4,7 +4,7 @@
 //! What must hold: the space of a copy counts as reserved until a measurement of free space includes it. A
 //! separate thread measures, because a core must not wait for a disk.
 
-use buckets_engine::format::{DiskSizes, bytes_needed_on};
+use buckets_engine::format::{DiskSizes, bytes_needed};
 use buckets_engine::map::NodeMap;
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -66,7 +66,7 @@ struct FileSystem {
 /// is returned.
 pub(crate) fn bytes_for_clients(folders: &[PathBuf]) -> u64 {
     let share = |of: FileSystem| {
-        let needed = |disks| bytes_needed_on(DiskSizes::OnDemand, disks, of.total_bytes);
+        let needed = |disks| bytes_needed(DiskSizes::OnDemand, disks, of.total_bytes);
         // The disks' logs grow with use to about 2.5 times their initial size, and freeing MinIO's files does
         // not recover that space. So the space for logs does not count as usable.
         let for_logs = (needed(of.folders) - needed(0)) * 5 / 2;
@@ -93,7 +93,7 @@ fn file_systems(folders: &[PathBuf]) -> BTreeMap<u64, FileSystem> {
         let (Ok(stats), Ok(file)) = (rustix::fs::statvfs(folder), fs::metadata(folder)) else { continue };
         let total_bytes = stats.f_blocks.saturating_mul(stats.f_frsize);
         let free_bytes = stats.f_bavail.saturating_mul(stats.f_frsize);
-        let reserve = bytes_needed_on(DiskSizes::OnDemand, 0, total_bytes)
+        let reserve = bytes_needed(DiskSizes::OnDemand, 0, total_bytes)
             .max(total_bytes.saturating_sub(free_bytes) / RESERVE_DIVISOR);
         let usable_bytes = free_bytes.saturating_sub(reserve);
         if total_bytes > 0 {

@@ -307,7 +307,7 @@ impl Cluster {
                     } else if store.conf().is_empty() {
                         prepare(&disk, &store).await.unwrap();
                     }
-                    if let Err(error) = host.add_replica(&disk, store, preference).await {
+                    if let Err(error) = host.add_replica(store, preference).await {
                         assert!(matches!(error.kind, AddReplicaErrorKind::Disk(_)), "{error}");
                     }
                 }
@@ -361,7 +361,7 @@ impl Cluster {
                 opened.remove_replica(group).await.ok()?;
                 prepare(&opened, &opened.replica(group).await.ok()?).await.ok()?;
             }
-            host.add_replica(&opened, opened.existing_replica(group)?, &preference).await.ok()?;
+            host.add_replica(opened.existing_replica(group)?, &preference).await.ok()?;
             Some(is_member == Some(false))
         };
         self.within(&env, replaced).flatten().unwrap_or(false)

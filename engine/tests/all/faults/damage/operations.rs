@@ -3,7 +3,7 @@
 use super::{DAY, OPERATION_WAIT, PACK_AFTER, World};
 use crate::model::BUCKET;
 use crate::model::cloud::Cloud;
-use buckets_engine::api::{ObjectError, SettingsChange, SharingChange};
+use buckets_engine::api::{FeatureChange, ObjectError, SettingsChange};
 use buckets_engine::lifecycle::{Lifecycle, LifecycleRule, Transition};
 use buckets_engine::message::ScrubChange;
 use buckets_env::sim::SimRng;
@@ -93,7 +93,7 @@ impl World {
             }
             Operation::Deduplicate => {
                 self.switch_packing_on();
-                self.change_settings(SettingsChange::Sharing(SharingChange::Deduplication(true)));
+                self.change_settings(SettingsChange::Sharing(FeatureChange::Deduplication(true)));
             }
             Operation::Tier => self.move_to_tier(),
             Operation::Scrub => self.start_scrubs(),

@@ -7,7 +7,7 @@ use crate::model::{BUCKET, Body, Content, complete, put_into, put_request, read_
 use crate::nodes::{counters, pages_of, wait_until, with_bucket};
 use crate::verify::{check_clean, verify};
 use buckets_engine::api::{
-    CompletePart, Difference, FORK_DEPTH_MAX, ListRequest, ObjectError, SharingChange, SnapshotSchedule,
+    CompletePart, Difference, FORK_DEPTH_MAX, FeatureChange, ListRequest, ObjectError, SnapshotSchedule,
     SnapshotUsage, UploadPartRequest, WriteCondition,
 };
 use buckets_env::sim::sweep;
@@ -104,7 +104,7 @@ fn a_schedule_keeps_its_newest_snapshots_and_leaves_others_alone() {
         change(
             &store,
             BUCKET,
-            SharingChange::Schedule(Some(SnapshotSchedule { every_seconds: 60, keep: 2 })),
+            FeatureChange::Schedule(Some(SnapshotSchedule { every_seconds: 60, keep: 2 })),
         )
         .await
         .unwrap();
@@ -128,12 +128,12 @@ fn a_schedule_keeps_its_newest_snapshots_and_leaves_others_alone() {
 fn a_shorter_schedule_keeps_snapshots_as_long_as_promised() {
     run(0, async |_, nodes, env| {
         let store = with_bucket(nodes, &env).await;
-        let schedule = |keep| SharingChange::Schedule(Some(SnapshotSchedule { every_seconds: 60, keep }));
+        let schedule = |keep| FeatureChange::Schedule(Some(SnapshotSchedule { every_seconds: 60, keep }));
         change(&store, BUCKET, schedule(6)).await.unwrap();
         env.sleep(Duration::from_secs(15)).await;
         let sharing = store.bucket(BUCKET).await.unwrap().settings.sharing.clone().unwrap();
         let first = sharing.complete_snapshots().next().unwrap().clone();
-        change(&store, BUCKET, SharingChange::Schedule(None)).await.unwrap();
+        change(&store, BUCKET, FeatureChange::Schedule(None)).await.unwrap();
         change(&store, BUCKET, schedule(1)).await.unwrap();
         env.sleep(Duration::from_secs(240)).await;
         let version = first.version.to_string();

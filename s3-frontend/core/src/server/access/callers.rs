@@ -252,7 +252,7 @@ impl Callers {
         let mut known = self.known.borrow_mut();
         if !known.of_keys.contains_key(access_key) {
             let key = get::<AccessKey>(&known.records, access_key).ok_or_else(|| unknown(access_key))?;
-            let load = || Caller::of_key_with_providers(&known.records, access_key, self.providers());
+            let load = || Caller::of_key(&known.records, access_key, self.providers());
             let (loaded, parsed_bytes) = self.parsing.run(&key.account, self.store.env().now(), load)?;
             let (caller, sealed) = loaded.map_err(|error| self.refusal(access_key, &error))?;
             let caller = Rc::new(caller);

@@ -9,7 +9,6 @@ use buckets_env::Instant;
 use rpds::HashTrieMapSync;
 use std::any::Any;
 use std::hash::{BuildHasher, Hash, RandomState};
-use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -41,9 +40,8 @@ pub struct NodeUsage {
     known: ArcSwap<HashTrieMapSync<u64, Arc<Usage>>>,
     hasher: RandomState,
     query_memory: OnceLock<Arc<QueryMemory>>,
-    /// State that the services of all cores share. `AssertUnwindSafe` preserves the auto traits of the public
-    /// type `NodeUsage`.
-    of_services: OnceLock<AssertUnwindSafe<Box<dyn Any + Send + Sync>>>,
+    /// State that the services of all cores share.
+    of_services: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 /// The usage of one `LimitHolder`, such as an account, a user or a bucket.
@@ -65,8 +63,7 @@ impl NodeUsage {
 
     /// Returns the state that the services of all cores share. All callers must use the same type `T`.
     pub fn of_services<T: Any + Default + Send + Sync>(&self) -> &T {
-        let AssertUnwindSafe(shared) =
-            self.of_services.get_or_init(|| AssertUnwindSafe(Box::new(T::default())));
+        let shared = self.of_services.get_or_init(|| Box::new(T::default()));
         shared.downcast_ref().unwrap_or_else(|| unreachable!("a node has one kind of services"))
     }
 

@@ -7,7 +7,7 @@ use crate::server::authorize::Subject;
 use crate::server::call::Call;
 use crate::server::response::{Response, ResponseBody, StreamedBody};
 use crate::server::streams::receiver::{CheckedObject, Receiver};
-use crate::server::streams::tar::{TarFile, TarStream};
+use crate::server::streams::tar::TarFile;
 use crate::server::streams::zip::ZipStream;
 use buckets_engine::api::{ListEntry, ListRequest, ObjectSummary};
 use buckets_policy::Action;
@@ -49,7 +49,7 @@ async fn tar(call: &Call<'_>, receiver: Receiver) -> S3Result<Response> {
     let mut head = call.start_response(200);
     head.header("Content-Type", "application/x-tar");
     head.header("Content-Disposition", &format!("attachment; filename=\"{}.tar\"", call.bucket()));
-    Ok(Response { head, body: streamed(TarStream::tar(archive.with_keys(keys))) })
+    Ok(Response { head, body: ResponseBody::Streamed(StreamedBody::Tar(Box::new(archive.with_keys(keys)))) })
 }
 
 async fn zip(call: &Call<'_>, receiver: Receiver) -> S3Result<Response> {
@@ -73,11 +73,7 @@ async fn zip(call: &Call<'_>, receiver: Receiver) -> S3Result<Response> {
     head.header("Content-Type", "application/zip");
     let name = encode(archive.name(), Slash::Encode);
     head.header("Content-Disposition", &format!("attachment; filename*=UTF-8''{name}.zip"));
-    Ok(Response { head, body: streamed(TarStream::zip(archive)) })
-}
-
-fn streamed(archive: TarStream) -> ResponseBody {
-    ResponseBody::Streamed(StreamedBody::Tar(Box::new(archive)))
+    Ok(Response { head, body: ResponseBody::Streamed(StreamedBody::Zip(Box::new(archive))) })
 }
 
 /// Calls `add` for each object below the request's prefix. Fails if the caller may not read one of the objects.

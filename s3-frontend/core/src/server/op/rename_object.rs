@@ -60,6 +60,7 @@ pub(crate) async fn rename_object(call: &Call<'_>) -> S3Result<Response> {
         condition: target_condition(call)?,
         customer_key: customer_key.clone(),
         token: token(call)?,
+        content_type: local_header(call, NEW_CONTENT_TYPE).map(str::to_owned),
         requester: requester(call),
     };
     let conditions = source_conditions(call)?;
@@ -74,8 +75,7 @@ pub(crate) async fn rename_object(call: &Call<'_>) -> S3Result<Response> {
         encryption::check_key(info.encryption.as_ref(), customer_key.as_ref())?;
         evaluate(&conditions, info)
     };
-    let content_type = local_header(call, NEW_CONTENT_TYPE);
-    match call.allowed_store()?.rename_with_content_type(request, content_type, check).await {
+    match call.allowed_store()?.rename(request, check).await {
         Err(error) if error.code == Code::InvalidBucketState => {
             Box::pin(check_no_version_is_replaced(call, &from)).await?;
             Err(error)

@@ -11,7 +11,7 @@ use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::server::call::Call;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
-use buckets_engine::api::{ObjectInfo, Warm};
+use buckets_engine::api::{ObjectInfo, RestoreStatus};
 
 /// The maximum number of days of a restore, as at AWS.
 const DAYS_MAX: u32 = 30_000;
@@ -38,7 +38,7 @@ pub(crate) async fn restore_object(call: &Call<'_>, body: &mut RequestBody<'_>) 
 }
 
 /// Returns the restore state of an object, or `None` unless the object is restored or being restored.
-pub(super) fn restore_state(call: &Call<'_>, info: &ObjectInfo) -> Option<Warm> {
+pub(super) fn restore_state(call: &Call<'_>, info: &ObjectInfo) -> Option<RestoreStatus> {
     info.warm.filter(|warm| {
         warm.until_unix_ms >= call.context.unix_ms && call.store.is_tier(storage_class(&info.headers))
     })
@@ -47,8 +47,10 @@ pub(super) fn restore_state(call: &Call<'_>, info: &ObjectInfo) -> Option<Warm> 
 /// Adds `x-amz-restore` if the object is restored, or being restored.
 pub(crate) fn add_restore_state(call: &Call<'_>, head: &mut ResponseHead, info: &ObjectInfo) {
     match restore_state(call, info) {
-        Some(Warm { is_on_its_way: true, .. }) => head.header("x-amz-restore", "ongoing-request=\"true\""),
-        Some(Warm { until_unix_ms, .. }) => {
+        Some(RestoreStatus { is_on_its_way: true, .. }) => {
+            head.header("x-amz-restore", "ongoing-request=\"true\"")
+        }
+        Some(RestoreStatus { until_unix_ms, .. }) => {
             let date = date::imf_fixdate(until_unix_ms / 1000);
             head.header(
                 "x-amz-restore",

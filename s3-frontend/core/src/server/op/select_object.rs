@@ -41,5 +41,5 @@ fn read_request(document: &[u8], dialect: Dialect) -> S3Result<Request> {
         request.add(below, text);
         if root == "SelectObjectContentRequest" { Ok(()) } else { Err(MalformedXml) }
     })?;
-    Ok(request.finish_as(dialect)?)
+    Ok(request.finish(dialect)?)
 }

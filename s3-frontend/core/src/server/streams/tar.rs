@@ -5,7 +5,6 @@
 //! ends with a slash is therefore written without its content.
 
 use super::receiver::{CheckedObject, Receiver};
-use super::zip::ZipStream;
 use crate::server::Shared;
 use crate::server::admission::Taken;
 use buckets_engine::api::{BodyBlock, EncryptionScheme, ObjectError};
@@ -22,39 +21,12 @@ const NAME_BYTES: usize = 100;
 /// A zip file with many keys counts as several archives.
 pub(in crate::server) const STREAMS_MAX: usize = 16;
 
-/// An archive that is being sent, as a tar file or a zip file. The name stays as it is, because the public enum
-/// `StreamedBody` contains this type.
-pub struct TarStream(Format);
-
-enum Format {
-    Tar(Box<TarFile>),
-    Zip(Box<ZipStream>),
-}
-
-impl TarStream {
-    pub(crate) fn tar(file: TarFile) -> TarStream {
-        TarStream(Format::Tar(Box::new(file)))
-    }
-
-    pub(crate) fn zip(file: ZipStream) -> TarStream {
-        TarStream(Format::Zip(Box::new(file)))
-    }
-
-    /// Returns the next block of the archive, which is never empty, or `None` at the end.
-    pub(crate) async fn next(&mut self, shared: &Shared) -> Result<Option<BodyBlock>, ObjectError> {
-        match &mut self.0 {
-            Format::Tar(file) => file.next(shared).await,
-            Format::Zip(file) => file.next(shared).await,
-        }
-    }
-}
-
 /// A tar file of the objects with the given keys. It omits:
 /// - objects that have been deleted in the meantime,
 /// - objects that are encrypted with a customer key (SSE-C),
 /// - objects whose key contains a null character, which terminates a name in a tar file,
 /// - objects whose key contains the path segment `..`, which would escape the destination folder.
-pub(crate) struct TarFile {
+pub struct TarFile {
     _slot: Taken,
     receiver: Receiver,
     keys: std::vec::IntoIter<(String, Option<CheckedObject>)>,
@@ -83,7 +55,7 @@ impl TarFile {
     }
 
     /// Returns the next block of the archive, which is never empty, or `None` at the end.
-    async fn next(&mut self, shared: &Shared) -> Result<Option<BodyBlock>, ObjectError> {
+    pub(crate) async fn next(&mut self, shared: &Shared) -> Result<Option<BodyBlock>, ObjectError> {
         if let Some((body, padding)) = &mut self.current {
             if let Some(block) = body.next().await? {
                 return Ok(Some(block));

@@ -76,7 +76,7 @@ enum Stage {
 }
 
 /// A zip file of the objects that were added with [`ZipStream::add`].
-pub(crate) struct ZipStream {
+pub struct ZipStream {
     slots: Vec<Taken>,
     receiver: Receiver,
     store: Store,

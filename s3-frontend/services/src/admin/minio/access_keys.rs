@@ -69,8 +69,7 @@ impl KeyInfo {
             }
             Owner::Person(_) => {
                 let callers = &call.access.callers;
-                let found =
-                    Caller::of_key_with_providers(&callers.records(), access_key, callers.providers());
+                let found = Caller::of_key(&callers.records(), access_key, callers.providers());
                 found.ok().map(|(caller, _)| caller)
             }
         };

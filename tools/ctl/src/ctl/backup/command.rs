@@ -10,7 +10,6 @@ use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output, ServerArgs};
 use buckets_backup::{
     Access, BackupError, DeletedData, Findings, Generation, Job, Outcome, Period, Repaired, State, back_up,
-    back_up_with_recorded_periods,
 };
 use buckets_s3::backup_format::Backup;
 use buckets_tools_node::text::age::{AgeLimit, duration};
@@ -19,10 +18,6 @@ use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
 use serde_json::json;
 use std::cell::RefCell;
-use std::time::Duration;
-
-/// The retention period of a new backup whose first run has no `--keep`.
-const FIRST_PERIOD: Duration = Duration::from_secs(30 * 86_400);
 
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -102,18 +97,11 @@ fn make(args: BackupArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
         exported.replace(backup);
         Ok(text.into_bytes())
     };
-    let keep = args.keep.map_or(Some(FIRST_PERIOD), |given| given.0);
+    let keep = args.keep.map(|given| Period::from_duration(given.0));
     let job = Job { client, keep, export: &export, tell: &tell };
     let access = if args.init { Access::Create } else { Access::Write };
     let outcome = args.target.with_backup(access, |repository| {
-        let deployment = &listed.deployment_id;
-        let outdated = match args.keep {
-            Some(AgeLimit(Some(keep))) => {
-                repository.outdated_generations(deployment, listed.unix_ms, keep)?
-            }
-            Some(AgeLimit(None)) => Vec::new(),
-            None => repository.outdated_by_recorded_periods(deployment, listed.unix_ms)?,
-        };
+        let outdated = repository.outdated_generations(&listed.deployment_id, listed.unix_ms, keep)?;
         // A regular run usually removes at most one generation. Removing several suggests that `--keep` was
         // shortened, so warn the user.
         if let [oldest, .., newest] = &outdated[..] {
@@ -125,11 +113,7 @@ fn make(args: BackupArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
             ));
             args.pause.wait();
         }
-        if args.keep.is_some() {
-            Ok(back_up(repository, &job)?)
-        } else {
-            Ok(back_up_with_recorded_periods(repository, &job)?)
-        }
+        Ok(back_up(repository, &job)?)
     })?;
     tell_left_out(&exported.borrow());
     let Outcome {
@@ -236,7 +220,7 @@ const AFTER_LOSSES: &str = "run `bucketsctl backup`: it copies again what the de
                             that stays incomplete, and `bucketsctl backup restore` with --generation and --accept-loss restores the rest of it";
 
 fn check(target: &TargetArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
-    let findings = target.with_backup(Access::Read, |repository| Ok(repository.examine()?))?;
+    let findings = target.with_backup(Access::Read, |repository| Ok(repository.check()?))?;
     let Findings { faults, generations, needs_repair, .. } = &findings;
     out.show(&json!(findings), |out| {
         faults.iter().try_for_each(|fault| writeln!(out, "{}", escape::line(fault)))?;

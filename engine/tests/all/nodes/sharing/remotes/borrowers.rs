@@ -10,7 +10,7 @@ use crate::model::{BUCKET, Body, put_request};
 use crate::nodes::sharing::{change, check_nothing_stays, copy, delete, open, put, snapshot};
 use crate::renames;
 use crate::verify::{check_clean, verify};
-use buckets_engine::api::{SettingsChange, SharingChange};
+use buckets_engine::api::{FeatureChange, SettingsChange};
 use buckets_engine::object::store::Store;
 
 /// Appends a part to an object that currently has `parts` parts.
@@ -54,7 +54,7 @@ fn copies_and_restores_from_a_snapshot_leave_the_class_of_the_version() {
                 let (source, content) = open(&earlier, BUCKET, key).await.unwrap();
                 store.restore(put_request(BUCKET, key, content), source).await.unwrap();
             }
-            change(&store, BUCKET, SharingChange::RemoveSnapshots(vec![epoch])).await.unwrap();
+            change(&store, BUCKET, FeatureChange::RemoveSnapshots(vec![epoch])).await.unwrap();
             wait_for_places(nodes, &store, ON_DISKS).await;
             check_clean(&verify(&store).await);
             for (key, parts) in objects {

@@ -92,7 +92,7 @@ def section_lines(structs: dict[str, list[Field]], struct: str, prefix: str) -> 
         inner = re.sub(r"(?:Option|Vec)<(.+)>", r"\1", field.type)
         if inner in structs:
             sections.append((field, inner))
-        elif not field.comment.startswith("Has no effect."):
+        else:
             yield from setting_lines(field, flags)
     for field, inner in sections:
         name = prefix + field.name

@@ -1,4 +1,4 @@
-"""Commit 30c5c399 was the first release: its names still work, and a script copies the objects from its disks."""
+"""Commit 30c5c399 was the first release: its JSON fields still work, and a script copies the objects from its disks."""
 
 import contextlib
 import json
@@ -22,7 +22,7 @@ OLD = TARGET / "30c5c399/debug"
 @pytest.fixture(scope="module")
 def node():
     with Bucketsd() as node:
-        yield node.configure('[limits]\nbody_bytes_per_core_max = "64MiB"\n').format().start()
+        yield node.format().start()
 
 
 def test_the_route_for_users_is_served(node):
@@ -40,19 +40,7 @@ def test_the_route_for_users_is_served(node):
     assert node.ask(path)[0] == 403
 
 
-def test_metrics_and_fields_keep_their_names(node, tmp_path):
-    client = node.client()
-    client.create_bucket(Bucket="names")
-    client.put_object(Bucket="names", Key="k", Body=b"x")
-    for _ in range(3):
-        client.head_object(Bucket="names", Key="k")
-    metrics = node.metrics()
-    assert metrics["buckets_location_hits_total"] == metrics["buckets_manifest_cache_hits_total"] != {"": 0}
-    for name in ("chunks_given_up", "location_misses", "orphans_collected", "questions_retried", "salvage_reads"):
-        assert len(metrics[f"buckets_{name}_total"]) == 1, name
-    assert len(metrics["buckets_disk_blocks_corrupt_total"]) == len(metrics["buckets_disk_table_corruptions_total"]) == 4
-    assert metrics["buckets_far"] == {"": 0}
-
+def test_json_fields_keep_their_names(node, tmp_path):
     info = node.info()
     assert info["damage"] == {"corruptBlocks": 0, "reconstructedBlocks": 0, "repairedChunks": 0, "corruptMetadata": 0}
     assert [(disk["slot"], disk["corruptions"]) for disk in info["sets"][0]["disks"]] == [(slot, 0) for slot in range(4)]

@@ -103,6 +103,10 @@ pub enum ConfigError {
         "log.level: `{0}` is neither a level (error, warn, info, debug, trace or off) nor a filter such as info,buckets_disk=debug"
     )]
     LogLevel(String),
+    #[error("log.level: no module begins with {former} any more; write {present}")]
+    LogPath { former: &'static str, present: &'static str },
+    #[error("limits.body_bytes_per_core_max: this setting had no effect and was removed; delete it from {}", .0.display())]
+    BodyBytesLimit(PathBuf),
     #[error("region: `{0}` is not a name of letters, digits, `-` and `_`")]
     Region(String),
     #[error("domains: `{0}` is not a domain such as s3.example.com, without a port")]

@@ -157,8 +157,6 @@ pub struct LimitsSection {
     pub connections_per_core_max: Option<u32>,
     /// Maximum number of requests in progress per core; further requests get 503 `SlowDown`. Default: `1024`.
     pub requests_per_core_max: Option<u32>,
-    /// Has no effect. Older files may have it.
-    pub body_bytes_per_core_max: Option<ByteSize>,
     /// The percentage of a core's time that remains for busy callers (callers with many outstanding requests)
     /// while other callers have priority: see "Fair shares" in docs/reference/quotas.md. Default: `10`.
     pub busy_caller_percent_min: Option<u32>,
@@ -182,6 +180,13 @@ pub struct LimitsSection {
     pub access_log_every: Option<AgeLimit>,
 }
 
+/// Whether a file sets `limits.body_bytes_per_core_max`. The usual error for an unknown setting would suggest
+/// another limit with a similar name.
+fn has_removed_limit(text: &str) -> bool {
+    let file: toml::Table = text.parse().unwrap_or_default();
+    file.get("limits").is_some_and(|limits| limits.get("body_bytes_per_core_max").is_some())
+}
+
 impl ConfigFile {
     /// Reads the configuration file at `path`. Relative paths of the files that it names are resolved against
     /// the directory of `path`.
@@ -191,6 +196,7 @@ impl ConfigFile {
             Err(_) if ClusterFile::parse(path, &text).is_ok() => {
                 return Err(ConfigError::IsClusterFile(path.to_owned()));
             }
+            Err(_) if has_removed_limit(&text) => return Err(ConfigError::BodyBytesLimit(path.to_owned())),
             parsed => parsed?,
         };
         file.disks_named_in = Some(path.to_owned());

@@ -455,10 +455,28 @@ pub(crate) fn is_domain(name: &str) -> bool {
     name.len() <= 253 && name.split('.').all(is_label) && !last.bytes().all(|byte| byte.is_ascii_digit())
 }
 
+/// The beginnings of module paths that a log filter could name until 0.4.0, each with what to write instead.
+const REMOVED_LOG_PATHS: [(&str, &str); 8] = [
+    ("buckets_s3::", "buckets_s3_core:: or buckets_s3_services::"),
+    ("buckets_tools::server", "buckets_tools_node::minio_cli"),
+    ("buckets_tools::", "buckets_tools_node::"),
+    ("buckets_tools_node::server", "buckets_tools_node::minio_cli"),
+    ("buckets_engine::core::failures", "buckets_engine::core::background::failures"),
+    ("buckets_engine::core::groups", "buckets_engine::core::raft::groups"),
+    ("buckets_engine::partition::ops::take_over", "buckets_engine::partition::ops::copy_up"),
+    ("buckets_index::background", "buckets_index::flush_and_compaction"),
+];
+
 /// Validates the log filter, which defaults to `info`. Fails if a comma-separated part is neither a level nor
-/// `MODULE=LEVEL`: such a part would be treated as a module name, and nothing else would be logged.
+/// `MODULE=LEVEL`: such a part would be treated as a module name, and nothing else would be logged. Also fails
+/// for a removed module path, which would select nothing.
 fn log_filter(text: Option<String>) -> Result<String, ConfigError> {
     let text = text.unwrap_or_else(|| "info".to_owned());
+    for (former, present) in REMOVED_LOG_PATHS {
+        if text.split(',').any(|part| part.trim().starts_with(former)) {
+            return Err(ConfigError::LogPath { former, present });
+        }
+    }
     let is_known = |part: &str| part.contains('=') || part.parse::<LevelFilter>().is_ok();
     if text.split(',').all(is_known) { Ok(text) } else { Err(ConfigError::LogLevel(text)) }
 }

@@ -77,7 +77,6 @@ fn the_documented_example_is_valid_and_has_the_default_limits() {
     let defaults = LimitsSection {
         connections_per_core_max: u32::try_from(server.connections_max).ok(),
         requests_per_core_max: u32::try_from(server.in_flight_max).ok(),
-        body_bytes_per_core_max: None,
         busy_caller_percent_min: Some(server.busy_caller_percent_min),
         inline_bytes_max: Some(ByteSize(INLINE_BYTES_DEFAULT as u64)),
         shutdown_seconds_max: u32::try_from(SHUTDOWN_DEFAULT.as_secs()).ok(),
@@ -363,6 +362,30 @@ fn errors_name_the_setting() {
     }
     let missing = NodeArgs { config: Some("/does/not/exist.toml".into()), ..NodeArgs::default() };
     assert!(missing.resolve(home).unwrap_err().to_string().contains("/does/not/exist.toml"));
+}
+
+#[test]
+fn removed_names_are_refused_with_what_to_write_instead() {
+    let file = |text: &str| config(&format!("disks = [\"/d\"]\n{text}"));
+    let (_directory, args) = file("[limits]\nbody_bytes_per_core_max = \"64MiB\"");
+    let error = args.resolve(home).unwrap_err().to_string();
+    assert!(error.contains("had no effect and was removed; delete it from"), "{error}");
+
+    let (_directory, args) = file("");
+    let with_filter =
+        |path: &str| NodeArgs { log_level: Some(format!("info,{path}=debug")), ..args.clone() }.resolve(home);
+    for (former, present) in [
+        ("buckets_s3::server::sites", "buckets_s3_services::"),
+        ("buckets_tools::server::first_start", "buckets_tools_node::minio_cli"),
+        ("buckets_tools::daemon", "buckets_tools_node::"),
+        ("buckets_engine::core::groups", "buckets_engine::core::raft::groups"),
+    ] {
+        let error = with_filter(former).unwrap_err().to_string();
+        assert!(error.ends_with(present), "{error}");
+        assert!(with_filter(present).is_ok(), "{present}");
+    }
+    // The manual names this prefix, which selects all crates of the S3 server.
+    assert!(with_filter("buckets_s3").is_ok());
 }
 
 #[test]

@@ -21,7 +21,6 @@ mod empty_start;
 mod greeting;
 mod joining;
 mod key_reload;
-mod log_filter;
 mod log_writer;
 mod network;
 mod new_folders;
@@ -572,7 +571,11 @@ fn reload_in_background(
 }
 
 fn start_log(config: &NodeConfig, trace: Arc<Trace>) -> Result<(), DaemonError> {
-    let filter = tracing_subscriber::EnvFilter::try_new(log_filter::directives(&config.log_level))
+    // The logs of these libraries are off by default. rustls and russh warn about each unusual handshake
+    // without naming the client, so anybody could flood the log. The rustls verifier logs each rejected
+    // certificate without naming the server, and its callers already report the rejection.
+    let directives = format!("russh=off,rustls=off,rustls_platform_verifier=off,{}", config.log_level);
+    let filter = tracing_subscriber::EnvFilter::try_new(directives)
         .map_err(|error| DaemonError::Log(error.to_string()))?;
     let style = match config.log_format {
         LogFormat::Json => LogStyle::Json,

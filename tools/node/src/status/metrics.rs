@@ -22,20 +22,6 @@ use std::fmt::{Display, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Pairs of a metric's current name and its former name. These metrics are exported under both names, for
-/// existing dashboards and alerts.
-const FORMER_NAMES: [(&str, &str); 9] = [
-    ("buckets_chunks_abandoned_total", "buckets_chunks_given_up_total"),
-    ("buckets_disk_blocks_damaged_total", "buckets_disk_blocks_corrupt_total"),
-    ("buckets_disk_table_damages_total", "buckets_disk_table_corruptions_total"),
-    ("buckets_leader_requests_retried_total", "buckets_questions_retried_total"),
-    ("buckets_manifest_cache_hits_total", "buckets_location_hits_total"),
-    ("buckets_manifest_cache_misses_total", "buckets_location_misses_total"),
-    ("buckets_node_slow", "buckets_far"),
-    ("buckets_quorum_loss_reads_total", "buckets_salvage_reads_total"),
-    ("buckets_unreferenced_chunks_removed_total", "buckets_orphans_collected_total"),
-];
-
 /// Metrics in the text format of Prometheus.
 #[derive(Default)]
 struct Text(String);
@@ -222,21 +208,7 @@ pub(crate) fn metrics(status: &NodeStatus) -> String {
         voters,
     );
     write_disks(&mut text, status);
-    write_former_names(&mut text);
     text.0
-}
-
-fn write_former_names(text: &mut Text) {
-    let mut copies = String::new();
-    for (name, former) in FORMER_NAMES {
-        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-        metric_header(&mut copies, former, &format!("The former name of `{name}`."), kind);
-        let samples = text.0.lines().filter_map(|line| line.strip_prefix(name));
-        copies.extend(
-            samples.filter(|rest| rest.starts_with([' ', '{'])).flat_map(|rest| [former, rest, "\n"]),
-        );
-    }
-    text.0.push_str(&copies);
 }
 
 /// Writes the metrics about this process's use of CPU, memory and I/O.

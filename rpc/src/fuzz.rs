@@ -27,8 +27,8 @@ fn identity(node: u8) -> Arc<Identity> {
 
 fn both_sides() -> (Handshake, Bytes, Handshake) {
     let target = Target { node: Some(NodeId([2; 16])), core: 3 };
-    let (here, hello) = Handshake::initiate(identity(1), 1, target, [1; 32]);
-    (here, hello, Handshake::accept(identity(2), [2; 32]))
+    let (here, hello) = Handshake::initiate(identity(1), None, 1, target, [1; 32]);
+    (here, hello, Handshake::accept(identity(2), None, [2; 32]))
 }
 
 fn decode_one(bytes: &[u8]) -> HandshakeFrame {

@@ -536,19 +536,8 @@ enum State {
 
 impl Handshake {
     /// Starts the connecting side of a handshake on `core`, and returns it with the first frame to send.
-    /// `nonce` must be random.
+    /// `own_start` is the random id that this process chose at startup. `nonce` must be random.
     pub fn initiate(
-        identity: Arc<Identity>,
-        core: u16,
-        target: Target,
-        nonce: [u8; NONCE_BYTES],
-    ) -> (Handshake, Bytes) {
-        Handshake::initiate_as(identity, None, core, target, nonce)
-    }
-
-    /// Like [`Handshake::initiate`], but also sends `own_start`, the random id that this process chose at
-    /// startup.
-    pub fn initiate_as(
         identity: Arc<Identity>,
         own_start: Option<StartId>,
         core: u16,
@@ -571,14 +560,9 @@ impl Handshake {
         (Handshake { identity, state, peer_passes_on: false, own_start, peer_start: None }, hello)
     }
 
-    /// Starts the accepting side of a handshake. `nonce` must be random.
-    pub fn accept(identity: Arc<Identity>, nonce: [u8; NONCE_BYTES]) -> Handshake {
-        Handshake::accept_as(identity, None, nonce)
-    }
-
-    /// Like [`Handshake::accept`], but also sends `own_start`, the random id that this process chose at
-    /// startup.
-    pub fn accept_as(
+    /// Starts the accepting side of a handshake. `own_start` is the random id that this process chose at
+    /// startup. `nonce` must be random.
+    pub fn accept(
         identity: Arc<Identity>,
         own_start: Option<StartId>,
         nonce: [u8; NONCE_BYTES],
@@ -812,8 +796,8 @@ pub(crate) mod tests {
     fn a_proved_verdict_follows_only_if_both_sides_have_a_start_id() {
         for starts in [[0, 0], [5, 0], [0, 6], [5, 6]] {
             let [own, other] = starts.map(StartId::new);
-            let (mut here, hello) = Handshake::initiate_as(Arc::new(identity(1)), own, 1, TARGET, [1; 32]);
-            let mut there = Handshake::accept_as(Arc::new(identity(2)), other, [2; 32]);
+            let (mut here, hello) = Handshake::initiate(Arc::new(identity(1)), own, 1, TARGET, [1; 32]);
+            let mut there = Handshake::accept(Arc::new(identity(2)), other, [2; 32]);
             let welcome = send(there.take(&only(&hello))).unwrap();
             let proof = send(here.take(&only(&welcome))).unwrap();
             let accepted = send(there.take(&only(&proof))).unwrap();
@@ -840,8 +824,8 @@ pub(crate) mod tests {
         target: Target,
         meddle: impl Fn(usize, Bytes) -> Bytes,
     ) -> Result<Both, HandshakeError> {
-        let (mut here, hello) = Handshake::initiate(Arc::new(here), 1, target, [1; 32]);
-        let mut there = Handshake::accept(Arc::new(there), [2; 32]);
+        let (mut here, hello) = Handshake::initiate(Arc::new(here), None, 1, target, [1; 32]);
+        let mut there = Handshake::accept(Arc::new(there), None, [2; 32]);
         let decode = |frame: Bytes| HandshakeFrame::decode(&frame)?.ok_or(HandshakeError::Ended);
         let welcome = send(there.take(&decode(meddle(0, hello))?.0))?;
         let proof = send(here.take(&decode(meddle(1, welcome))?.0))?;
@@ -984,8 +968,8 @@ pub(crate) mod tests {
     fn who_accepts_must_hold_the_secret_too() {
         // Simulate an acceptor that admits everyone regardless of their proof, but cannot produce a proof of
         // its own.
-        let (mut here, hello) = Handshake::initiate(Arc::new(identity(1)), 1, TARGET, [1; 32]);
-        let mut there = Handshake::accept(Arc::new(identity(2)), [2; 32]);
+        let (mut here, hello) = Handshake::initiate(Arc::new(identity(1)), None, 1, TARGET, [1; 32]);
+        let mut there = Handshake::accept(Arc::new(identity(2)), None, [2; 32]);
         let proof = send(here.take(&only(&send(there.take(&only(&hello))).unwrap()))).unwrap();
         // The initiator's own proof, reflected back as the acceptor's proof, must be rejected.
         let mirrored = encode_frame(Step::Accepted, only(&proof).body());
@@ -994,10 +978,10 @@ pub(crate) mod tests {
 
     #[test]
     fn a_recorded_handshake_cannot_be_played_again() {
-        let (mut here, hello) = Handshake::initiate(Arc::new(identity(1)), 1, TARGET, [1; 32]);
-        let mut there = Handshake::accept(Arc::new(identity(2)), [2; 32]);
+        let (mut here, hello) = Handshake::initiate(Arc::new(identity(1)), None, 1, TARGET, [1; 32]);
+        let mut there = Handshake::accept(Arc::new(identity(2)), None, [2; 32]);
         let proof = send(here.take(&only(&send(there.take(&only(&hello))).unwrap()))).unwrap();
-        let mut later = Handshake::accept(Arc::new(identity(2)), [3; 32]);
+        let mut later = Handshake::accept(Arc::new(identity(2)), None, [3; 32]);
         send(later.take(&only(&hello))).unwrap();
         assert_eq!(later.take(&only(&proof)).map(drop), Err(HandshakeError::WrongSecret));
     }
@@ -1051,7 +1035,7 @@ pub(crate) mod tests {
 
     #[test]
     fn frames_out_of_turn_end_it() {
-        let (mut here, hello) = Handshake::initiate(Arc::new(identity(1)), 1, TARGET, [1; 32]);
+        let (mut here, hello) = Handshake::initiate(Arc::new(identity(1)), None, 1, TARGET, [1; 32]);
         assert_eq!(here.take(&only(&hello)).map(drop), Err(HandshakeError::OutOfTurn));
         assert_eq!(here.take(&only(&hello)).map(drop), Err(HandshakeError::OutOfTurn));
     }
@@ -1059,7 +1043,7 @@ pub(crate) mod tests {
     #[test]
     fn a_refusal_arrives_by_its_name() {
         for (error, name) in ERRORS {
-            let (mut here, _) = Handshake::initiate(Arc::new(identity(1)), 1, TARGET, [1; 32]);
+            let (mut here, _) = Handshake::initiate(Arc::new(identity(1)), None, 1, TARGET, [1; 32]);
             assert_eq!(here.take(&only(&error.refusal())).map(drop), Err(error));
             assert_eq!(HandshakeError::kind_name(error.kind()), name);
         }

@@ -420,7 +420,7 @@ impl PeerState {
         let mut channel = Channel::connecting(stream, self.options.tls.as_ref(), &self.to.host)?;
         let nonce = nonce(&self.env);
         let (mut handshake, hello) =
-            Handshake::initiate_as(self.identity.clone(), own_start, self.core, self.to.target, nonce);
+            Handshake::initiate(self.identity.clone(), own_start, self.core, self.to.target, nonce);
         let (session, remote) = run_handshake(&self.env, &mut channel, &mut handshake, Some(hello)).await?;
         self.passes_on.set(handshake.peer_passes_on());
         Ok(Authenticated { channel, session, remote, handshake })

@@ -227,7 +227,7 @@ impl Server {
         let from = stream.peer_address().ok();
         let gate = self.service.gate();
         let own_start = gate.as_ref().map(|gate| gate.own_start());
-        let mut handshake = Handshake::accept_as(self.identity.clone(), own_start, nonce(&self.env));
+        let mut handshake = Handshake::accept(self.identity.clone(), own_start, nonce(&self.env));
         let (mut channel, session, remote) = match self.authenticate(stream, &mut handshake).await {
             Ok(authenticated) => authenticated,
             Err(refusal) => {

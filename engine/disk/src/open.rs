@@ -12,7 +12,6 @@ use crate::chunk::recover::{ChunkBase, recover, recover_for_reading};
 use crate::copies_state::SecondCopies;
 use crate::core::DiskCore;
 use crate::damage::{Condition, Damage, DiscardProof};
-use crate::directories::DiskDirectories;
 use crate::disk::Disk;
 use crate::error::DiskOpenError;
 use crate::fence::Fence;

@@ -55,8 +55,6 @@ def read_structs() -> dict[str, list[Field]]:
                 for comment, attributes, name, kind in field.findall(body)
                 if "serde(skip)" not in attributes
             ]
-    # A public struct cannot get more fields. Its successor contains it, and has the newer ones.
-    structs["NodeArgs"] += [newer for newer in structs["DaemonArgs"] if newer.type != "NodeArgs"]
     return structs
 
 
@@ -94,7 +92,7 @@ def section_lines(structs: dict[str, list[Field]], struct: str, prefix: str) -> 
         inner = re.sub(r"(?:Option|Vec)<(.+)>", r"\1", field.type)
         if inner in structs:
             sections.append((field, inner))
-        elif not field.comment.startswith("Has no effect."):
+        else:
             yield from setting_lines(field, flags)
     for field, inner in sections:
         name = prefix + field.name

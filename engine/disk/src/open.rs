@@ -12,7 +12,6 @@ use crate::chunk::recover::{ChunkBase, recover, recover_for_reading};
 use crate::copies_state::SecondCopies;
 use crate::core::DiskCore;
 use crate::damage::{Condition, Damage, DiscardProof};
-use crate::directories::DiskDirectories;
 use crate::disk::Disk;
 use crate::error::DiskOpenError;
 use crate::fence::Fence;
@@ -46,18 +45,7 @@ impl Disk {
     /// [`Disk::inspect`]. A disk must not be open twice at the same time. The caller must check that this is
     /// the expected disk ([`Disk::uuid`]).
     pub async fn open(env: &Env, path: &Path, options: DiskOptions) -> Result<Disk, DiskOpenError> {
-        Disk::open_again(env, path, options, None).await
-    }
-
-    /// Like [`Disk::open`]. If the disk was open before, `former` identifies its directories. Different
-    /// directories at the same paths are refused and left unchanged.
-    pub async fn open_again(
-        unpinned_env: &Env,
-        path: &Path,
-        options: DiskOptions,
-        former: Option<&DiskDirectories>,
-    ) -> Result<Disk, DiskOpenError> {
-        Disk::inspect(unpinned_env, path, options, former).await?.open().await
+        Disk::inspect(env, path, options, None).await?.open().await
     }
 }
 

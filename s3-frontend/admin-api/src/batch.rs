@@ -1,7 +1,7 @@
 //! Batch jobs, which apply one action to many objects. A job runs in the deployment, whether or not a client
 //! waits for it.
 
-use crate::KeySelection;
+use crate::{KeySelection, PlannedKey, Rewind, RewindChanges};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,6 +29,16 @@ pub enum BatchRequest {
         /// [`BatchJob::id`]
         job: String,
     },
+}
+
+/// Starts a rewind. The request is sent to [`BATCH_JOBS_PATH`], and returns a [`BatchJob`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RewindRequest {
+    /// The job, whose action must be `Restore`.
+    pub start: BatchTask,
+    /// The time to go back to, and what the job may do.
+    pub rewind: Rewind,
 }
 
 /// The definition of a batch job. The job acts on each object in the state in which it finds the object, and
@@ -209,6 +219,16 @@ pub struct BatchJob {
     /// all such objects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<BatchOutcome>,
+    /// The settings, if the job is a rewind.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rewind: Option<Rewind>,
+    /// The changes so far, if the job is a rewind.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub changes: Option<RewindChanges>,
+    /// For the dry run of a restore: the first keys that differ from their former state, up to 100. A report
+    /// lists all such keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub planned: Vec<PlannedKey>,
 }
 
 impl BatchJob {

@@ -1,5 +1,6 @@
 //! Accounts, users, groups, policies and access keys.
 
+use crate::QuotaUsage;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +15,7 @@ use std::num::{NonZeroU32, NonZeroU64};
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 pub enum IdentityRequest {
-    /// Lists the accounts. Returns `Vec<WithQuotaUsage<AccountInfo>>`.
+    /// Lists the accounts. Returns `Vec<AccountInfo>`.
     ListAccounts {},
     /// Creates an account. Returns the [`CreatedKey`] of its root user.
     AddAccount {
@@ -59,7 +60,7 @@ pub enum IdentityRequest {
         #[serde(skip_serializing_if = "Option::is_none")]
         account: Option<String>,
     },
-    /// Lists the usage of each user who has created buckets. Returns `Vec<WithQuotaUsage<UserUsage>>`.
+    /// Lists the usage of each user who has created buckets. Returns `Vec<UserUsage>`.
     ListUserUsages {
         #[serde(skip_serializing_if = "Option::is_none")]
         account: Option<String>,
@@ -528,6 +529,9 @@ pub struct AccountInfo {
     pub public_access_block: PublicAccessBlock,
     /// The rate limits that all of the account's users share.
     pub limits: RateLimits,
+    /// The usage that counts towards the quota; absent if not known, or if the account has no quota.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota_usage: Option<QuotaUsage>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -565,6 +569,9 @@ pub struct UserUsage {
     pub bytes: u64,
     #[serde(default)]
     pub quota: Quota,
+    /// The usage that counts towards the quota; absent if not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota_usage: Option<QuotaUsage>,
 }
 
 /// An access key without its secret key.

@@ -36,7 +36,7 @@
 //! POST   notification/targets NotificationTargetChange -> 204; 409 if it is impossible
 //! POST   notification/set-aside ReleaseEvents  -> the number of events
 //! GET    replication/targets                   -> [ReplicationTargetInfo]
-//! POST   replication/targets ReplicationTargetChange -> 204; 409 if it is impossible, or the target does not work
+//! POST   replication/targets ReplicationTargetRequest -> 204; 409 if it is impossible, or the target does not work
 //! GET    sites                                 -> Sites
 //! POST   sites                  SiteRequest    -> 204; 409 if it is impossible
 //! GET    permissions                           -> [String]: the actions of `admin:` that the sender may do, such as `admin:ServerInfo`
@@ -61,7 +61,7 @@
 //! POST   partitions/lost        GiveUpPartitions -> PartitionsGivenUp: their objects are gone for good; 409 if a partition is not lost
 //! GET    batch-jobs                            -> [BatchJob]
 //! POST   batch-jobs     BatchRequest           -> BatchJob: starts, pauses, resumes or cancels a job
-//! POST   batch-jobs     RewindRequest          -> BatchJobStatus: starts a job that goes back to a time
+//! POST   batch-jobs     RewindRequest          -> BatchJob: starts a job that goes back to a time
 //! GET    migrations                            -> [LiveMigration]
 //! GET    migrated-version?bucket&key&version   -> MigratedVersion
 //! POST   migrations     MigrationRequest       -> 204: begins or finishes the live migration of a bucket; 409 if that is impossible
@@ -123,7 +123,7 @@ mod workers;
 pub use advice::{Concern, DrainState, FailingWork, Severity, StopCheck};
 pub use batch::{
     BATCH_JOBS_PATH, BatchAction, BatchJob, BatchOutcome, BatchRequest, BatchResult, BatchState, BatchTask,
-    ObjectName, Objects,
+    ObjectName, Objects, RewindRequest,
 };
 pub use bucket_rights::{BUCKET_RIGHTS_PATH, BucketRights, PublicAccess};
 pub use event_targets::{EVENT_TARGETS_PATH, EventTarget};
@@ -160,21 +160,21 @@ pub use partitions::{
     LostObject, LostObjects, PartitionsGivenUp, PartitionsInfo,
 };
 pub use placements::{FormerCode, PlaceInfo, Placements};
-pub use quota_usage::{QuotaUsage, WithQuotaUsage};
+pub use quota_usage::QuotaUsage;
 pub use remote_location::{RemoteKeys, RemoteLocation, RemoteService};
 pub use remotes::{
     GatewayCache, IntelligentTiering, REMOTES_PATH, RemoteChange, RemoteInfo, RemoteKind, RemoteUsage,
     Remotes,
 };
 pub use replication_targets::{
-    REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo, STATED_RULES_HEADER,
-    WithSourceBuckets,
+    REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo, ReplicationTargetRequest,
+    STATED_RULES_HEADER,
 };
 pub use requests::{
     AFTER_PARAMETER, DiskTime, FILTER_PARAMETER, LIVE_REQUESTS_MAX, LiveRequest, LiveRequests, PartitionTime,
     REQUEST_PARAMETER, REQUESTS_PATH, SLOW_REQUESTS_PATH, SlowRequest, TraceFilter, Wait, WaitKind,
 };
-pub use rewind::{BatchJobStatus, Rewind, RewindChanges, RewindRequest};
+pub use rewind::{Rewind, RewindChanges};
 pub use secret_keys::{SECRET_KEY_PATH, SIGN_OUT_PATH, SecretKeyChange};
 pub use sites::{
     NewSite, OtherSite, SITE_CONFIRMATION_PATH, SITES_PATH, SiteAddress, SiteComparison, SiteRequest, Sites,
@@ -186,7 +186,7 @@ pub use snapshots::{
 };
 pub use sso_keys::{OWN_PARAMETER, SSO_KEYS_PATH, SsoKeyRequest, SsoKeys, SsoPerson};
 pub use stalls::{STALLS_PATH, Stall, StallCause, StallKind, Stalls};
-pub use state::{FlushMode, ServerState, SftpInfo};
+pub use state::{FlushMode, SftpInfo};
 pub use verify::{
     BadObject, ChunkId, ListedChunks, ListedDisk, PlacedPart, VERIFIED_GROUPS_MAX, VERIFY_PATH,
     VerifiedRecords, VerifyPlan, VerifyPosition, VerifyRequest, VersionSums, WrongUsage,
@@ -212,8 +212,8 @@ pub const ACTIVITY_PATH: &str = "/buckets/admin/v1/activity";
 /// Query parameter of [`INFO_PATH`] and [`ACTIVITY_PATH`]: the maximum age of a cached response, in
 /// milliseconds. Without the parameter, all nodes are queried.
 pub const AGE_MAX_PARAMETER: &str = "maxAgeMs";
-/// GET: a list of [`BucketUsage`], each wrapped in [`WithQuotaUsage`]. The parameter `bucket` restricts the
-/// list to one bucket. POST: sets a new [`Quota`] for the bucket named by `bucket`.
+/// GET: a list of [`BucketUsage`]. The parameter `bucket` restricts the list to one bucket.
+/// POST: sets a new [`Quota`] for the bucket named by `bucket`.
 pub const BUCKETS_PATH: &str = "/buckets/admin/v1/buckets";
 /// GET: a list of [`UsageSample`], oldest first, of all buckets or of the one that the parameter `bucket` names.
 pub const USAGE_HISTORY_PATH: &str = "/buckets/admin/v1/buckets/history";
@@ -404,6 +404,22 @@ pub struct ServerInfo {
     /// The other sites, without their URLs. They do not change the verdict.
     #[serde(default)]
     pub sites: Vec<OtherSite>,
+    #[serde(default)]
+    pub flush: FlushMode,
+    /// Whether the verdict would be `safe` if it were not for the `flush` mode.
+    #[serde(default)]
+    pub lacks_only_flushes: bool,
+    #[serde(default)]
+    pub last_backup: Option<backup::LastBackup>,
+    /// The SFTP server of the responding node; `null` if that node does not serve SFTP.
+    #[serde(default)]
+    pub sftp: Option<SftpInfo>,
+    /// Whether the responding node follows MinIO where MinIO and AWS differ; `null` from an older node.
+    #[serde(default)]
+    pub is_as_minio: Option<bool>,
+    /// The records of migrations, by bucket. Only a caller with `admin:ListTier` for a bucket sees its record.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub migrations: BTreeMap<String, MigrationRecord>,
 }
 
 impl ServerInfo {
@@ -420,6 +436,23 @@ impl ServerInfo {
     /// Whether any set has [`SetInfo::no_redundancy`].
     pub fn no_redundancy(&self) -> bool {
         self.sets.iter().any(|set| set.no_redundancy)
+    }
+
+    /// Sets `flush` to [`FlushMode::Background`], and lowers every `safe` verdict to `degraded`.
+    pub fn mark_background_flush(&mut self) {
+        self.flush = FlushMode::Background;
+        self.lacks_only_flushes = self.verdict == Verdict::Safe;
+        let of_sets = self.sets.iter_mut().map(|set| &mut set.verdict);
+        for verdict in of_sets.chain([&mut self.verdict]) {
+            *verdict = Verdict::Degraded.max(*verdict);
+        }
+        self.summary = format!("a power failure can lose or damage anything; {}", self.summary);
+    }
+
+    /// Returns the verdict without regard to the `flush` mode, which is the operator's choice rather than a
+    /// failure.
+    pub fn health(&self) -> Verdict {
+        if self.lacks_only_flushes { Verdict::Safe } else { self.verdict }
     }
 }
 
@@ -584,6 +617,10 @@ pub struct BucketUsage {
     /// cache.
     #[serde(default)]
     pub is_gateway: bool,
+    /// The usage that counts towards the quota; absent if not known. A list of all buckets includes it only
+    /// where a quota applies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota_usage: Option<QuotaUsage>,
 }
 
 /// The usage of one bucket, or of all buckets, at one point in time. Samples are kept for every hour of the

@@ -4,8 +4,7 @@ use crate::remote_location::{RemoteKeys, RemoteLocation};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// GET: a list of [`ReplicationTargetInfo`], ordered by name. POST: a [`ReplicationTargetChange`]. Each of
-/// these values is wrapped in a [`WithSourceBuckets`].
+/// GET: a list of [`ReplicationTargetInfo`], ordered by name. POST: a [`ReplicationTargetRequest`].
 pub const REPLICATION_TARGETS_PATH: &str = "/buckets/admin/v1/replication/targets";
 
 /// A header of PutBucketReplication with which `bucketsctl apply` and `bucketsctl migrate` say that the rules come
@@ -27,6 +26,10 @@ pub struct ReplicationTargetInfo {
     pub allows_permanent_deletes: bool,
     /// Why the target cannot be used; `null` if it responds.
     pub failure: Option<String>,
+    /// The buckets whose rules may refer to the target. If there are none, only administrators can give a
+    /// bucket its first rule for that target.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub source_buckets: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,22 +50,13 @@ pub enum ReplicationTargetChange {
     Remove { name: String },
 }
 
-/// A replication target or a change to one, together with the buckets whose rules may refer to the target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct WithSourceBuckets<T> {
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct ReplicationTargetRequest {
     #[serde(flatten)]
-    pub target: T,
-    /// The buckets whose rules may refer to the target. In a change, an empty set keeps the target's current
-    /// buckets. If a target has no source buckets, only administrators can give a bucket its first rule for
-    /// that target.
+    pub change: ReplicationTargetChange,
+    /// The new [`ReplicationTargetInfo::source_buckets`] of a target that is added. An empty set keeps the
+    /// target's current buckets.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub source_buckets: BTreeSet<String>,
-}
-
-impl<T> WithSourceBuckets<T> {
-    pub fn new(target: T, source_buckets: BTreeSet<String>) -> Self {
-        WithSourceBuckets { target, source_buckets }
-    }
 }

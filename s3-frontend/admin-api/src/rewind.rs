@@ -3,33 +3,12 @@
 //! A rewind is a job with the action [`BatchAction::Restore`](crate::BatchAction::Restore) and with
 //! additional settings. It only adds versions and delete markers.
 
-use crate::{BatchJob, BatchTask, PlannedKey};
 use serde::{Deserialize, Serialize};
 use std::ops::AddAssign;
-
-/// Starts a rewind. The request is sent to [`BATCH_JOBS_PATH`](crate::BATCH_JOBS_PATH), and returns a
-/// [`BatchJobStatus`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct RewindRequest {
-    /// The job, whose action must be `Restore`.
-    pub start: BatchTask,
-    /// The time to go back to, and what the job may do.
-    pub rewind: Rewind,
-}
-
-impl RewindRequest {
-    /// Returns the request that starts the job `start` as a rewind.
-    pub fn new(start: BatchTask, rewind: Rewind) -> RewindRequest {
-        RewindRequest { start, rewind }
-    }
-}
 
 /// The settings of a rewind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Rewind {
     /// The time to go back to, in Unix milliseconds.
     pub at_unix_ms: u64,
@@ -52,7 +31,6 @@ pub struct Rewind {
 /// Counts what a rewind has changed, or what it would change if it is a dry run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[non_exhaustive]
 pub struct RewindChanges {
     /// Objects that get their former version back.
     pub replaced: u64,
@@ -88,30 +66,5 @@ impl AddAssign for RewindChanges {
         self.expiring_now += other.expiring_now;
         self.expiring_later += other.expiring_later;
         self.expiring_if_wider += other.expiring_if_wider;
-    }
-}
-
-/// A batch job of any kind. Its JSON is that of a [`BatchJob`], with more fields for a rewind and for a dry run.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct BatchJobStatus {
-    /// The fields that all jobs have.
-    #[serde(flatten)]
-    pub job: BatchJob,
-    /// The settings, if the job is a rewind.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub rewind: Option<Rewind>,
-    /// The changes so far, if the job is a rewind.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub changes: Option<RewindChanges>,
-    /// For the dry run of a restore: the first keys that differ from their former state, up to 100. A report
-    /// lists all such keys.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub planned: Vec<PlannedKey>,
-}
-
-impl From<BatchJob> for BatchJobStatus {
-    fn from(job: BatchJob) -> BatchJobStatus {
-        BatchJobStatus { job, rewind: None, changes: None, planned: Vec::new() }
     }
 }

@@ -1,9 +1,7 @@
 //! Reports the usage of buckets and users to administrators and in metrics.
 
 use crate::sharing;
-use buckets_admin_api::{
-    BucketUsage, Compression, ETags, ForkSource, Quota, QuotaUsage, UserUsage, WithQuotaUsage,
-};
+use buckets_admin_api::{BucketUsage, Compression, ETags, ForkSource, Quota, QuotaUsage, UserUsage};
 use buckets_engine::api::{
     AccountId, BucketDocument, BucketInfo, DocumentId, ETagDigest, ObjectError, Usage,
 };
@@ -65,7 +63,7 @@ pub(super) async fn count_under_quota(
     QuotaUsages::count(store, &limited).await.ok()
 }
 
-/// Builds the admin API's description of a bucket from its settings and `usage`.
+/// Builds the admin API's description of a bucket from its settings and `usage`, without `quota_usage`.
 pub(super) async fn bucket_usage(
     call: &Call<'_>,
     bucket: &BucketInfo,
@@ -109,6 +107,7 @@ pub(super) async fn bucket_usage(
             bucket: source.name.clone(),
             snapshot: snapshot.version.to_string(),
         }),
+        quota_usage: None,
     })
 }
 
@@ -123,15 +122,15 @@ pub(super) async fn user_usages(
     store: &Store,
     records: &Records,
     account: &str,
-) -> Result<Vec<WithQuotaUsage<UserUsage>>, ObjectError> {
+) -> Result<Vec<UserUsage>, ObjectError> {
     let mut buckets = buckets_with_usage(store).await?;
     buckets.retain(|(bucket, _)| bucket.owner.as_str() == account);
     let creators = creators(store.env(), records, &buckets).await;
     let counted = QuotaUsages::count(store, &buckets).await.ok();
     let usages = creators.into_iter().map(|Creator { holder, name, buckets, usage, quota, .. }| {
         let Usage { objects, noncurrent_versions, bytes, .. } = usage;
-        let user = UserUsage { name, buckets, objects, noncurrent_versions, bytes, quota };
-        WithQuotaUsage::new(user, counted.as_ref().map(|counted| counted.of_holder(holder)))
+        let quota_usage = counted.as_ref().map(|counted| counted.of_holder(holder));
+        UserUsage { name, buckets, objects, noncurrent_versions, bytes, quota, quota_usage }
     });
     Ok(usages.collect())
 }

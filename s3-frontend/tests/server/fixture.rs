@@ -3,8 +3,8 @@
 use crate::client::Client;
 use arc_swap::ArcSwap;
 use buckets_admin_api::{
-    Activity, DrainState, NodeInfo, ScrubChange, ScrubChanged, ServerInfo, StopCheck, TopologyChange,
-    TopologyMoves, Verdict,
+    Activity, DrainState, FlushMode, NodeInfo, ScrubChange, ScrubChanged, ServerInfo, StopCheck,
+    TopologyChange, TopologyMoves, Verdict,
 };
 use buckets_disk::FormatMode;
 use buckets_engine::api::ObjectError;
@@ -25,6 +25,7 @@ use buckets_s3::server::{Limits, Metrics, NodeAdmin, Options, RootKey, Server, S
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -111,7 +112,7 @@ impl NodeAdmin for SharedReport {
             unreadable: Vec::new(),
             key_service_failures: Vec::new(),
             events_dropped: 0,
-            set_aside_events: std::collections::BTreeMap::new(),
+            set_aside_events: BTreeMap::new(),
             damage: Default::default(),
             late_targets: Vec::new(),
             failing_work: Vec::new(),
@@ -121,6 +122,12 @@ impl NodeAdmin for SharedReport {
             cached_bytes: 0,
             remotes: Vec::new(),
             sites: Vec::new(),
+            flush: FlushMode::Always,
+            lacks_only_flushes: false,
+            last_backup: None,
+            sftp: None,
+            is_as_minio: None,
+            migrations: BTreeMap::new(),
         };
         async { Ok(info) }.boxed_local()
     }

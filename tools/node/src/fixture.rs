@@ -4,12 +4,13 @@
 
 use crate::verdict::SetHealth;
 use buckets_admin_api::{
-    AfterLoss, DiskCondition, DiskInfo, DomainFailures, FullnessInfo, HealthInfo, LatencyInfo, NodeCondition,
-    NodeInfo, Placements, RepairInfo, ScrubInfo, ScrubState, ServerInfo, SetInfo, SpaceInfo,
+    AfterLoss, DiskCondition, DiskInfo, DomainFailures, FlushMode, FullnessInfo, HealthInfo, LatencyInfo,
+    NodeCondition, NodeInfo, Placements, RepairInfo, ScrubInfo, ScrubState, ServerInfo, SetInfo, SpaceInfo,
 };
 use buckets_ring::id::{DeploymentId, DiskUuid};
 use buckets_ring::topology::{FailureDomain, NewDisk, NodeLabels, TopologySet};
 use buckets_ring::{MemberState, TopologyJson};
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, channel};
@@ -142,9 +143,15 @@ pub fn info(conditions: [DiskCondition; 4]) -> ServerInfo {
         unreadable: Vec::new(),
         remotes: Vec::new(),
         sites: Vec::new(),
+        flush: FlushMode::Always,
+        lacks_only_flushes: false,
+        last_backup: None,
+        sftp: None,
+        is_as_minio: None,
+        migrations: BTreeMap::new(),
         key_service_failures: Vec::new(),
         events_dropped: 0,
-        set_aside_events: std::collections::BTreeMap::new(),
+        set_aside_events: BTreeMap::new(),
         damage: Default::default(),
         late_targets: Vec::new(),
         failing_work: Vec::new(),

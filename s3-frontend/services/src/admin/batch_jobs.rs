@@ -7,8 +7,8 @@ use crate::batch::record::{
 };
 use crate::batch::rewind;
 use buckets_admin_api::{
-    BatchAction, BatchJob, BatchJobStatus, BatchRequest, BatchState, BatchTask, ObjectName, Objects, Rewind,
-    RewindChanges, RewindRequest,
+    BatchAction, BatchJob, BatchRequest, BatchState, BatchTask, ObjectName, Objects, Rewind, RewindChanges,
+    RewindRequest,
 };
 use buckets_identity::{NewSession, Session, SessionPolicies};
 use buckets_policy::Action;
@@ -31,48 +31,43 @@ const LEVEL_OF_PATHS: u16 = 12;
 
 /// All jobs, the oldest one first.
 pub(super) fn list(call: &Call<'_>) -> Vec<BatchJob> {
-    statuses(call).into_iter().map(|status| status.job).collect()
-}
-
-fn statuses(call: &Call<'_>) -> Vec<BatchJobStatus> {
     let records = call.store.jobs();
-    let mut jobs: Vec<BatchJobStatus> =
-        records.values().filter_map(|record| Some(JobRecord::decode(record)?.into_status())).collect();
-    jobs.sort_by_key(|status| status.job.started_unix_ms);
+    let mut jobs: Vec<BatchJob> =
+        records.values().filter_map(|record| Some(JobRecord::decode(record)?.into_job())).collect();
+    jobs.sort_by_key(|job| job.started_unix_ms);
     jobs
 }
 
 /// Lists the jobs that the caller may see. The caller needs `ListBatchJobs` on every bucket of a job.
-pub(super) async fn list_allowed(call: &Call<'_>) -> S3Result<Vec<BatchJobStatus>> {
+pub(super) async fn list_allowed(call: &Call<'_>) -> S3Result<Vec<BatchJob>> {
     check_deployment(call, Action::ListBatchJobs)?;
     let mut shown = Vec::new();
-    for status in statuses(call) {
+    for job in list(call) {
         let mut is_allowed = true;
-        for name in bucket_names(&status.job.task) {
+        for name in bucket_names(&job.task) {
             is_allowed &= call.is_admin_on(Action::ListBatchJobs, name).await?;
         }
         if is_allowed {
-            shown.push(status);
+            shown.push(job);
         }
     }
     Ok(shown)
 }
 
 /// Starts or changes a job.
-pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<BatchJobStatus> {
+pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<BatchJob> {
     let client = call.context.client.map(tracing::field::display);
     let request: Value = read_json(body, SMALL_XML_BYTES_MAX).await?;
     let call = call.with_newest_caller()?;
     call.check_deployment_admin()?;
-    let status = if request.get("rewind").is_some() {
+    let job = if request.get("rewind").is_some() {
         let request: RewindRequest = parse_request(&call, request)?;
-        start_job(&call, request.start, Some(request.rewind)).await?
+        start(&call, request.start, Some(request.rewind)).await?
     } else {
         change(&call, parse_request(&call, request)?).await?
     };
-    let job = &status.job;
     tracing::info!(by = call.caller_name(), client, id = job.id, state = %job.state, "a batch job was changed");
-    Ok(status)
+    Ok(job)
 }
 
 /// Converts the JSON of a request to its type, and adds the request to the audit log.
@@ -83,9 +78,9 @@ fn parse_request<T: DeserializeOwned + Serialize>(call: &Call<'_>, json: Value) 
     Ok(request)
 }
 
-async fn change(call: &Call<'_>, request: BatchRequest) -> AdminResult<BatchJobStatus> {
+async fn change(call: &Call<'_>, request: BatchRequest) -> AdminResult<BatchJob> {
     let (job, from, to): (String, &[BatchState], BatchState) = match request {
-        BatchRequest::Start(task) => return start_job(call, task, None).await,
+        BatchRequest::Start(task) => return start(call, task, None).await,
         BatchRequest::Pause { job } => (job, &[BatchState::Running], BatchState::Paused),
         BatchRequest::Resume { job } => (job, &[BatchState::Paused, BatchState::Failed], BatchState::Running),
         BatchRequest::Cancel { job } => {
@@ -109,7 +104,7 @@ async fn change(call: &Call<'_>, request: BatchRequest) -> AdminResult<BatchJobS
         may_change
     };
     if let Some(changed) = update(&call.store, &job, set).await? {
-        return Ok(changed.into_status());
+        return Ok(changed.into_job());
     }
     match list(call).into_iter().find(|known| known.id == job) {
         Some(known) => {
@@ -128,16 +123,12 @@ async fn authorize(call: &Call<'_>, action: Action, task: &BatchTask) -> S3Resul
     Ok(())
 }
 
-pub(super) async fn start(call: &Call<'_>, task: BatchTask) -> AdminResult<BatchJob> {
-    Ok(start_job(call, task, None).await?.job)
-}
-
 /// Starts a job, which is a rewind if `rewind` is set.
-async fn start_job(
+pub(super) async fn start(
     call: &Call<'_>,
     mut task: BatchTask,
     rewind: Option<Rewind>,
-) -> AdminResult<BatchJobStatus> {
+) -> AdminResult<BatchJob> {
     let selection = task.selection();
     if let BatchAction::Restore { is_path } = &mut task.action {
         // A folder is stored as a plain prefix, which needs no format level.
@@ -188,7 +179,7 @@ async fn start_job(
         return Err(Code::InvalidRequest.with_message(why).into());
     }
     add(&call.store, &record).await?;
-    Ok(record.into_status())
+    Ok(record.into_job())
 }
 
 /// Returns the caller's ARN, which is the value for [`BatchJob::started_by`].

@@ -2,9 +2,7 @@
 
 use super::{AdminResult, Refused, check_deployment};
 use crate::usage_reports;
-use buckets_admin_api::{
-    BucketUsage, Compression, ETags, KEEP_PARAMETER, Quota, UsageSample, WithQuotaUsage,
-};
+use buckets_admin_api::{BucketUsage, Compression, ETags, KEEP_PARAMETER, Quota, UsageSample};
 use buckets_engine::api::{BucketDocument, DocumentId, ObjectError};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::json::to_json;
@@ -21,7 +19,7 @@ const ATTEMPTS_MAX: usize = 10;
 
 /// Returns the usage of the bucket that the request names, or of all buckets. Members of the default account
 /// see the buckets of all accounts, as far as their policies allow.
-pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<WithQuotaUsage<BucketUsage>>> {
+pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<BucketUsage>> {
     let (buckets, counted) = if let Some(bucket) = named_bucket(call).await? {
         let buckets = vec![(bucket.info.clone(), call.store.usage(&bucket.info.name).await?)];
         let counted = QuotaUsages::count(&call.store, &buckets).await.ok();
@@ -34,8 +32,8 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<WithQuotaUsage<Buck
     };
     let mut listed = Vec::new();
     for (bucket, usage) in buckets {
-        let used = counted.as_ref().and_then(|counted| counted.of_bucket(bucket.id));
-        listed.push(WithQuotaUsage::new(usage_reports::bucket_usage(call, &bucket, usage).await?, used));
+        let quota_usage = counted.as_ref().and_then(|counted| counted.of_bucket(bucket.id));
+        listed.push(BucketUsage { quota_usage, ..usage_reports::bucket_usage(call, &bucket, usage).await? });
         call.env.yield_if_needed().await;
     }
     Ok(listed)

@@ -11,7 +11,6 @@ use base64::engine::general_purpose::STANDARD;
 use buckets_admin_api::{
     AccountInfo, AccountUsage, CreatedKey, GroupInfo, IdentityRequest, KeyInfo, LimitHolder, PolicyDraft,
     PolicyHolder, PolicyInfo, PublicAccessBlock, Quota, SessionCredentials, Simulation, UserInfo,
-    WithQuotaUsage,
 };
 use buckets_engine::api::AccountId;
 use buckets_identity::person::{self, Person};
@@ -551,11 +550,7 @@ fn conflict(message: String) -> Refused {
 }
 
 /// Lists the accounts in which the caller may perform `action`.
-async fn accounts(
-    call: &Call<'_>,
-    action: Action,
-    records: &Records,
-) -> AdminResult<Vec<WithQuotaUsage<AccountInfo>>> {
+async fn accounts(call: &Call<'_>, action: Action, records: &Records) -> AdminResult<Vec<AccountInfo>> {
     let buckets = call.store.buckets().await.map_err(Refused::from)?;
     let mut all: Vec<_> = list::<Account>(records).map(|(id, account)| (id.to_owned(), account)).collect();
     if !all.iter().any(|(id, _)| id == DEFAULT_ACCOUNT) {
@@ -583,7 +578,12 @@ async fn accounts(
         }
         Some(sum)
     };
+    let quota_usage_of = |id: &str, account: &Account| {
+        account.quota_bytes.or(account.quota_objects)?;
+        Some(counted.as_ref()?.of_holder(QuotaHolder::Account(AccountId::parse(id)?)))
+    };
     let info = all.into_iter().map(|(id, account)| AccountInfo {
+        quota_usage: quota_usage_of(&id, &account),
         usage: usage_of(&id),
         canonical_id: canonical_id(&id),
         users: list_of_account::<User>(records, &id).count(),
@@ -595,13 +595,7 @@ async fn accounts(
         name: account.name,
         id,
     });
-    let with_quota_usage = |info: AccountInfo| {
-        let has_quota = info.quota_bytes.is_some() || info.quota_objects.is_some();
-        let holder = if has_quota { AccountId::parse(&info.id).map(QuotaHolder::Account) } else { None };
-        let used = counted.as_ref().zip(holder).map(|(counted, holder)| counted.of_holder(holder));
-        WithQuotaUsage::new(info, used)
-    };
-    Ok(info.map(with_quota_usage).collect())
+    Ok(info.collect())
 }
 
 /// Converts a public access block from the admin API's type to the stored type.

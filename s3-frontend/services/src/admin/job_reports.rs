@@ -12,7 +12,7 @@ use buckets_s3_core::server::call::Call;
 
 /// Adds a concern to `info` for each job that is not making progress.
 pub(super) async fn with_jobs(call: &Call<'_>, mut info: ServerInfo) -> ServerInfo {
-    for job in batch_jobs::list_allowed(call).await.unwrap_or_default().into_iter().map(|status| status.job) {
+    for job in batch_jobs::list_allowed(call).await.unwrap_or_default() {
         let bucket = call.store.cached_bucket(&job.task.objects.bucket);
         let is_converted = bucket.as_ref().is_some_and(|bucket| is_on_volume(&call.store, bucket));
         let origin = bucket.and_then(|bucket| bucket.settings.migration_source());
@@ -126,6 +126,9 @@ mod tests {
             expected: None,
             worked_ms: 0,
             problems: Vec::new(),
+            rewind: None,
+            changes: None,
+            planned: Vec::new(),
         }
     }
 

@@ -61,7 +61,7 @@ use buckets_admin_api::{
     ADMIT_PATH, CATCH_UP_PATH, DISPENSABLE_PATH, MIGRATED_VERSION_PATH, MIGRATIONS_PATH,
     NEW_DISK_SETTINGS_PATH, SITES_PATH,
 };
-use buckets_admin_api::{BUCKET_RIGHTS_PATH, FlushMode, SECRET_KEY_PATH, SSO_KEYS_PATH, ServerState};
+use buckets_admin_api::{BUCKET_RIGHTS_PATH, SECRET_KEY_PATH, SSO_KEYS_PATH};
 use buckets_admin_api::{DEPLOYMENT_ID_PATH, MIGRATION_NOTES_PATH, MIGRATION_RECORDS_PATH};
 use buckets_admin_api::{LIFECYCLE_PREVIEW_PATH, REMOVE_OLDER_PARAMETER, SIGN_OUT_PATH};
 use buckets_admin_api::{NOTIFICATION_TARGETS_PATH, SET_ASIDE_EVENTS_PATH};
@@ -264,16 +264,16 @@ async fn perform(call: &Call<'_>, path: String, body: &mut RequestBody<'_>) -> A
             info.attention.extend(secrets::concern_of_secret(call));
             info.attention.extend(backup::concern(call));
             info.attention.extend(people::concerns(call).await);
-            let info =
+            let mut info =
                 job_reports::with_jobs(call, with_sites(call, with_remotes(info, remotes), sites)).await;
-            let flush =
-                if call.store.flushes_in_background() { FlushMode::Background } else { FlushMode::Always };
-            let mut state = ServerState::new(info, flush);
-            state.last_backup = backup::last_backup(call);
-            state.sftp = call.node_admin.sftp();
-            state.is_as_minio = Some(call.options.is_as_minio());
-            state.migrations = Box::pin(migration_records::list_known(call)).await;
-            to_json(&state)
+            if call.store.flushes_in_background() {
+                info.mark_background_flush();
+            }
+            info.last_backup = backup::last_backup(call);
+            info.sftp = call.node_admin.sftp();
+            info.is_as_minio = Some(call.options.is_as_minio());
+            info.migrations = Box::pin(migration_records::list_known(call)).await;
+            to_json(&info)
         }
         (Method::Get, ACTIVITY_PATH) => {
             check(Action::ServerInfo)?;

@@ -14,7 +14,7 @@ use crate::replication::target::RemoteObject;
 use crate::replication::target::configured_target;
 use crate::replication::target::{allows_permanent_deletes, find_target, source_buckets};
 use buckets_admin_api::{
-    RemoteKeys, RemoteLocation, ReplicationTargetChange, ReplicationTargetInfo, WithSourceBuckets,
+    RemoteKeys, RemoteLocation, ReplicationTargetChange, ReplicationTargetInfo, ReplicationTargetRequest,
 };
 use buckets_engine::api::ObjectError;
 use buckets_policy::Action;
@@ -27,7 +27,6 @@ use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::op::bucket_notification::{present_rules, rules_in};
 use buckets_s3_core::server::request_body::RequestBody;
 use futures::{StreamExt, stream};
-use serde::Deserialize;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -48,9 +47,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(3);
 const ADD_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// All targets, except those that were added for a bucket that the caller may not see.
-pub(super) async fn list_allowed(
-    call: &Call<'_>,
-) -> AdminResult<Vec<WithSourceBuckets<ReplicationTargetInfo>>> {
+pub(super) async fn list_allowed(call: &Call<'_>) -> AdminResult<Vec<ReplicationTargetInfo>> {
     check_deployment(call, Action::GetBucketTarget)?;
     let mut hidden = BTreeSet::new();
     for target in StoredTarget::all(call) {
@@ -60,11 +57,7 @@ pub(super) async fn list_allowed(
             hidden.insert(target.name);
         }
     }
-    let with_buckets = |target: ReplicationTargetInfo| {
-        let buckets = source_buckets(call, &target.name);
-        WithSourceBuckets::new(target, buckets)
-    };
-    Ok(list(call, |name| !hidden.contains(name)).await?.into_iter().map(with_buckets).collect())
+    list(call, |name| !hidden.contains(name)).await
 }
 
 /// Lists and probes the targets whose names `is_wanted` accepts. The caller must already have checked the
@@ -83,7 +76,15 @@ pub(super) async fn list(
             None => Some("this node cannot decrypt its keys; add it again".to_owned()),
         };
         let allows_permanent_deletes = allows_permanent_deletes(call, &name);
-        ReplicationTargetInfo { name, location, is_configured, allows_permanent_deletes, failure }
+        let source_buckets = source_buckets(call, &name);
+        ReplicationTargetInfo {
+            name,
+            location,
+            is_configured,
+            allows_permanent_deletes,
+            failure,
+            source_buckets,
+        }
     });
     Ok(asked.buffered(ASKED_AT_ONCE).collect().await)
 }
@@ -100,22 +101,13 @@ async fn has_versioning(
     }
 }
 
-/// A [`WithSourceBuckets`] in which a misspelt field is an error.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct RequestedChange {
-    #[serde(flatten)]
-    target: ReplicationTargetChange,
-    #[serde(default)]
-    source_buckets: BTreeSet<String>,
-}
-
 pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<()> {
     check_deployment(call, Action::SetBucketTarget)?;
-    let change: RequestedChange = parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)?;
-    match change.target {
+    let ReplicationTargetRequest { change, source_buckets } =
+        parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)?;
+    match change {
         ReplicationTargetChange::Add { name, location, keys, allows_permanent_deletes } => {
-            let usage = TargetUse { source_buckets: change.source_buckets, allows_permanent_deletes };
+            let usage = TargetUse { source_buckets, allows_permanent_deletes };
             add(call, &name, location, keys, None, usage, None).await
         }
         ReplicationTargetChange::Remove { name } => remove(call, &name).await,

@@ -2,7 +2,7 @@
 //!
 //! What must hold: a record is only updated by compare-and-swap, so that two nodes never count the same step.
 
-use buckets_admin_api::{BatchJob, BatchJobStatus, BatchState, BatchTask, PlannedKey, Rewind, RewindChanges};
+use buckets_admin_api::{BatchJob, BatchState, BatchTask, PlannedKey, Rewind, RewindChanges};
 use buckets_engine::api::{JOB_BYTES_MAX, JOBS_MAX, ObjectError, ObjectInfo};
 use buckets_engine::object::store::Store;
 use buckets_s3_core::protocol::json::to_json;
@@ -35,7 +35,8 @@ const _: () = assert!(
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct JobRecord {
-    /// The part of the record that is shown to administrators.
+    /// The part of the record that is shown to administrators. Its fields `rewind`, `changes` and `planned`
+    /// stay empty, because the record stores these values in fields of its own: see [`JobRecord::into_job`].
     pub(crate) shown: BatchJob,
     /// The access key of the session with which the job acts as the user who started it. The secret key is
     /// stored encrypted in `token`.
@@ -59,7 +60,7 @@ pub(crate) struct JobRecord {
     /// Set if the job is a rewind, which goes back to a time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rewind: Option<RewindRecord>,
-    /// See [`BatchJobStatus::planned`].
+    /// See [`BatchJob::planned`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) planned: Vec<PlannedKey>,
 }
@@ -150,12 +151,13 @@ impl JobRecord {
     }
 
     /// Returns everything that administrators see of the job.
-    pub(crate) fn into_status(self) -> BatchJobStatus {
-        let mut status = BatchJobStatus::from(self.shown);
-        status.rewind = self.rewind.map(|rewind| rewind.settings);
-        status.changes = self.rewind.map(|rewind| rewind.changes);
-        status.planned = self.planned;
-        status
+    pub(crate) fn into_job(self) -> BatchJob {
+        BatchJob {
+            rewind: self.rewind.map(|rewind| rewind.settings),
+            changes: self.rewind.map(|rewind| rewind.changes),
+            planned: self.planned,
+            ..self.shown
+        }
     }
 
     /// Whether the job was created before this process started at `started_unix_ms`, so that its record may
@@ -189,6 +191,9 @@ pub(crate) fn new_job(id: String, task: BatchTask, started_by: String, started_u
         expected: None,
         worked_ms: 0,
         problems: Vec::new(),
+        rewind: None,
+        changes: None,
+        planned: Vec::new(),
     }
 }
 

@@ -170,7 +170,7 @@ impl Job<'_> {
         if progress.is_last {
             let mut record = self.record.clone();
             progress.add_to(&mut record, unix_ms);
-            let summary = serde_json::to_vec_pretty(&record.into_status()).unwrap_or_default();
+            let summary = serde_json::to_vec_pretty(&record.into_job()).unwrap_or_default();
             write("summary.json", "application/json", &summary).await?;
         }
         Ok(())

@@ -10,7 +10,7 @@ use buckets_admin_api::catalogs::{
 };
 use buckets_admin_api::{
     ACTIVITY_PATH, AFTER_PARAMETER, Activity, BATCH_JOBS_PATH, BUCKETS_PATH, BYTES_PARAMETER, BatchJob,
-    BatchJobStatus, BatchRequest, BucketUsage, COMPRESSION_PATH, Compression, CpuProfile, DEDUPLICATION_PATH,
+    BatchRequest, BucketUsage, COMPRESSION_PATH, Compression, CpuProfile, DEDUPLICATION_PATH,
     DEFAULT_ENCRYPTION_PATH, DISK_SPEED_PATH, DRAIN_PATH, DRY_RUN_PARAMETER, DiskSpeed, ETAGS_PATH, ETags,
     EVENT_TARGETS_PATH, EventTarget, FILTER_PARAMETER, FORMER_MASTER_KEYS_PATH, GROUP_PARAMETER,
     GiveUpPartitions, IDENTITIES_PATH, INFO_PATH, IdentityRequest, LOST_BODIES_PARAMETER, LOST_OBJECTS_PATH,
@@ -20,18 +20,16 @@ use buckets_admin_api::{
     REQUEST_PARAMETER, REQUESTS_PATH, RemoteChange, Remotes, RenewedSecrets, ReplacedDeploymentKey,
     RewindRequest, SCRUB_PATH, SECONDS_PARAMETER, SET_ASIDE_DEPLOYMENT_KEY_PATH, SHARING_PATH,
     SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, STALLS_PATH, STORED_MASTER_KEYS_PATH, ScrubChange, ScrubChanged,
-    ServerInfo, ServerState, SessionCredentials, SharingInfo, SlowRequest, SnapshotRequest, Snapshots,
-    Stalls, StopCheck, TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, TopologyChange, TopologyMoves, TraceFilter,
-    USAGE_HISTORY_PATH, UsageSample, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
+    ServerInfo, SessionCredentials, SharingInfo, SlowRequest, SnapshotRequest, Snapshots, Stalls, StopCheck,
+    TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH,
+    UsageSample, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
 };
-use buckets_admin_api::{CreatedKey, SECRET_KEY_PATH, SecretKeyChange, WithQuotaUsage};
+use buckets_admin_api::{CreatedKey, SECRET_KEY_PATH, SecretKeyChange};
 use buckets_admin_api::{
     NOTIFICATION_TARGETS_PATH, NotificationTargetChange, NotificationTargetInfo, ReleaseEvents,
     SET_ASIDE_EVENTS_PATH,
 };
-use buckets_admin_api::{
-    REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo, WithSourceBuckets,
-};
+use buckets_admin_api::{REPLICATION_TARGETS_PATH, ReplicationTargetInfo, ReplicationTargetRequest};
 use buckets_admin_api::{SITE_CONFIRMATION_PATH, SITES_PATH, SiteRequest, Sites};
 use buckets_admin_api::{SSO_KEYS_PATH, SsoKeyRequest, SsoKeys};
 use buckets_ring::TopologyJson;
@@ -65,11 +63,6 @@ impl AdminClient {
         self.ask("GET", INFO_PATH, &[], b"")
     }
 
-    /// Like [`AdminClient::info`], but includes the newer fields that `ServerInfo` does not have.
-    pub fn state(&self) -> Result<ServerState, AdminClientError> {
-        self.ask("GET", INFO_PATH, &[], b"")
-    }
-
     /// Returns statistics about the requests of clients.
     pub fn activity(&self) -> Result<Activity, AdminClientError> {
         self.ask("GET", ACTIVITY_PATH, &[], b"")
@@ -93,13 +86,8 @@ impl AdminClient {
         self.ask("GET", BATCH_JOBS_PATH, &[], b"")
     }
 
-    /// Like [`AdminClient::batch_jobs`], but includes the settings and changes of rewinds.
-    pub fn batch_job_statuses(&self) -> Result<Vec<BatchJobStatus>, AdminClientError> {
-        self.ask("GET", BATCH_JOBS_PATH, &[], b"")
-    }
-
     /// Starts a batch job that makes objects what they were at an earlier time.
-    pub fn start_rewind(&self, request: &RewindRequest) -> Result<BatchJobStatus, AdminClientError> {
+    pub fn start_rewind(&self, request: &RewindRequest) -> Result<BatchJob, AdminClientError> {
         self.ask("POST", BATCH_JOBS_PATH, &[], &to_json(request))
     }
 
@@ -194,11 +182,6 @@ impl AdminClient {
 
     /// Returns all buckets with their usage.
     pub fn buckets(&self) -> Result<Vec<BucketUsage>, AdminClientError> {
-        self.ask("GET", BUCKETS_PATH, &[], b"")
-    }
-
-    /// Returns all buckets with their usage, including the usage that counts towards their quotas.
-    pub fn buckets_with_quota_usage(&self) -> Result<Vec<WithQuotaUsage<BucketUsage>>, AdminClientError> {
         self.ask("GET", BUCKETS_PATH, &[], b"")
     }
 
@@ -312,25 +295,10 @@ impl AdminClient {
         self.ask("GET", REPLICATION_TARGETS_PATH, &[], b"")
     }
 
-    /// Returns the replication targets, each with the buckets that may use it.
-    pub fn replication_targets_with_sources(
-        &self,
-    ) -> Result<Vec<WithSourceBuckets<ReplicationTargetInfo>>, AdminClientError> {
-        self.ask("GET", REPLICATION_TARGETS_PATH, &[], b"")
-    }
-
     /// Adds or removes a target of replication.
     pub fn change_replication_target(
         &self,
-        change: &ReplicationTargetChange,
-    ) -> Result<(), AdminClientError> {
-        self.change_replication_target_with_sources(&WithSourceBuckets::new(change.clone(), [].into()))
-    }
-
-    /// Changes a replication target, and specifies the buckets that may use it.
-    pub fn change_replication_target_with_sources(
-        &self,
-        change: &WithSourceBuckets<ReplicationTargetChange>,
+        change: &ReplicationTargetRequest,
     ) -> Result<(), AdminClientError> {
         let client = self.clone().with_answer_timeout(REMOTE_CHANGE_TIMEOUT);
         client.send("POST", REPLICATION_TARGETS_PATH, &[], &to_json(change)).map(drop)

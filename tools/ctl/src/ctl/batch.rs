@@ -11,7 +11,7 @@ use super::rewind_text;
 use super::selection::{self, Place, PrefixArg};
 use super::{Consent, CtlError, Output, ServerArgs, read_bytes};
 use buckets_admin_api::{
-    BatchAction, BatchJobStatus, BatchRequest, BatchState, BatchTask, KeySelection, ObjectName, Objects,
+    BatchAction, BatchJob, BatchRequest, BatchState, BatchTask, KeySelection, ObjectName, Objects,
 };
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError};
@@ -169,24 +169,23 @@ pub(super) fn run(command: BatchCommand, out: &mut Output<'_>) -> Result<Exit, C
     // The SIGINT handler is installed before the job starts. Otherwise Ctrl-C could terminate the command and
     // leave the job running.
     let is_interrupted = interruption(&[SIGINT])?;
-    let status = match &rewind {
+    let job = match &rewind {
         Some(args) => rewind::start(&client, task, args, &is_interrupted, out)?,
-        None => client.change_batch_job(&BatchRequest::Start(task))?.into(),
+        None => client.change_batch_job(&BatchRequest::Start(task))?,
     };
     if detach {
-        let id = &status.job.id;
-        return out.show(&status, |out| writeln!(out, "job {id} has started: `bucketsctl job show {id}`"));
+        let id = &job.id;
+        return out.show(&job, |out| writeln!(out, "job {id} has started: `bucketsctl job show {id}`"));
     }
-    let status = follow(&client, status, &is_interrupted)?;
-    let job = &status.job;
-    tell_problems(job);
+    let job = follow(&client, job, &is_interrupted)?;
+    tell_problems(&job);
     if job.state == BatchState::Done && job.tried() == 0 {
         tell_nothing_found(&job.task.objects.bucket, &job.task.selection());
     }
-    out.show(&status, |out| {
-        write_plan(out, &status)?;
-        rewind_text::describe_changes(&status).iter().try_for_each(|line| writeln!(out, "{line}"))?;
-        writeln!(out, "{}", summary(&status))
+    out.show(&job, |out| {
+        write_plan(out, &job)?;
+        rewind_text::describe_changes(&job).iter().try_for_each(|line| writeln!(out, "{line}"))?;
+        writeln!(out, "{}", summary(&job))
     })?;
     Ok(if job.state == BatchState::Done && job.failed == 0 { Exit::Ok } else { Exit::Error })
 }
@@ -201,16 +200,16 @@ fn tell_nothing_found(bucket: &str, keys: &KeySelection) {
 }
 
 /// Names the keys that the dry run of a restore has found. Writes nothing for other jobs.
-fn write_plan(out: &mut dyn Write, status: &BatchJobStatus) -> io::Result<()> {
-    if status.planned.is_empty() {
+fn write_plan(out: &mut dyn Write, job: &BatchJob) -> io::Result<()> {
+    if job.planned.is_empty() {
         return Ok(());
     }
-    let bucket = &status.job.task.objects.bucket;
-    for planned in &status.planned {
+    let bucket = &job.task.objects.bucket;
+    for planned in &job.planned {
         selection::write_planned(out, planned.change, &format!("{bucket}/{}", planned.key))?;
     }
-    let all = rewind_text::differing_objects(status).unwrap_or(status.job.done);
-    match all.saturating_sub(status.planned.len() as u64) {
+    let all = rewind_text::differing_objects(job).unwrap_or(job.done);
+    match all.saturating_sub(job.planned.len() as u64) {
         0 => Ok(()),
         more => writeln!(out, "and {more} more; --report lists all of them"),
     }
@@ -252,9 +251,8 @@ fn store_keys(client: &AdminClient, keys: &KeyList, report: &Place) -> Result<Ob
 }
 
 /// Summarizes the outcome of a job for its objects, in one line.
-fn summary(status: &BatchJobStatus) -> String {
-    let job = &status.job;
-    let changed = rewind_text::changed_objects(status);
+fn summary(job: &BatchJob) -> String {
+    let changed = rewind_text::changed_objects(job);
     let done = changed.unwrap_or(job.done);
     let past = match job.task.action {
         _ if changed.is_some() => "changed",

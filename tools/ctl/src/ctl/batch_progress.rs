@@ -3,7 +3,7 @@
 use super::CtlError;
 use super::job::{no_such_job, progress_of};
 use super::progress::show_progress;
-use buckets_admin_api::{BatchJob, BatchJobStatus, BatchRequest, BatchState};
+use buckets_admin_api::{BatchJob, BatchRequest, BatchState};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_tools_node::text::escape::tell;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,21 +17,21 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// Shows the progress until the job has ended. Ctrl-C cancels the job. If this command is killed, the job continues.
 pub(super) fn follow(
     client: &AdminClient,
-    mut status: BatchJobStatus,
+    mut job: BatchJob,
     is_interrupted: &AtomicBool,
-) -> Result<BatchJobStatus, CtlError> {
-    let id = status.job.id.clone();
+) -> Result<BatchJob, CtlError> {
+    let id = job.id.clone();
     let mut heard = Instant::now();
-    while matches!(status.job.state, BatchState::Running | BatchState::Paused) {
+    while matches!(job.state, BatchState::Running | BatchState::Paused) {
         thread::sleep(PROGRESS_INTERVAL);
         if is_interrupted.load(Ordering::Relaxed) {
             // The result is ignored: if the job has finished or the server is unreachable, the status request
             // below reveals that.
             let _ = client.change_batch_job(&BatchRequest::Cancel { job: id.clone() });
         }
-        match client.batch_job_statuses() {
+        match client.batch_jobs() {
             Ok(jobs) => {
-                status = jobs.into_iter().find(|known| known.job.id == id).ok_or_else(|| no_such_job(&id))?;
+                job = jobs.into_iter().find(|known| known.id == id).ok_or_else(|| no_such_job(&id))?;
                 heard = Instant::now();
             }
             Err(error @ AdminClientError::Refused { status: ..500, .. }) => return Err(error.into()),
@@ -39,10 +39,10 @@ pub(super) fn follow(
             // The node may be restarting, so polling continues.
             Err(_) => {}
         }
-        show_progress(&format!("{}: {}", status.job.state, progress_of(&status.job)));
+        show_progress(&format!("{}: {}", job.state, progress_of(&job)));
     }
     show_progress("");
-    Ok(status)
+    Ok(job)
 }
 
 /// Names the last objects that a job has skipped or failed to process, on standard error.

@@ -138,7 +138,7 @@ impl<W: Write> Archive<W> {
     fn collect(&mut self, client: &AdminClient, settings: Option<&Settings>) -> io::Result<()> {
         let version = format!("bucketsctl {}\n", buckets_env::release::version());
         self.add("version.txt", "the version of bucketsctl; info.json has that of the node", Ok(version))?;
-        self.add("info.json", "state of nodes, sets, disks and repairs", json(client.state()))?;
+        self.add("info.json", "state of nodes, sets, disks and repairs", json(client.info()))?;
         self.add("activity.json", "requests and their durations, by node", json(client.activity()))?;
         self.add("moves.json", "what still has to move between disks", json(client.moves()))?;
         self.add(

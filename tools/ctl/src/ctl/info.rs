@@ -7,7 +7,7 @@ use super::{CtlError, Output, ServerArgs, describe};
 use buckets_admin_api::backup::LastBackup;
 use buckets_admin_api::catalogs::CatalogUsage;
 use buckets_admin_api::{
-    AfterLoss, BacklogInfo, MachineInfo, ServerInfo, ServerState, SetInfo, Severity, SharingInfo, Verdict,
+    AfterLoss, BacklogInfo, MachineInfo, ServerInfo, SetInfo, Severity, SharingInfo, Verdict,
 };
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_ring::MemberState;
@@ -41,18 +41,17 @@ pub(super) fn run(args: InfoArgs, out: &mut Output<'_>) -> Result<Exit, CtlError
     if let Some(seconds) = args.wait {
         wait_until_safe(&client, Duration::from_secs(seconds));
     }
-    let with_sharing = |state: &ServerState| {
-        let sharing = (state.info.verdict != Verdict::AtRisk).then(|| client.sharing().ok()).flatten();
-        let mut server = state.clone();
-        server.info = invocation.complete(&state.info, &client.url());
+    let with_sharing = |info: &ServerInfo| {
+        let sharing = (info.verdict != Verdict::AtRisk).then(|| client.sharing().ok()).flatten();
+        let server = invocation.complete(info, &client.url());
         let catalogs = sharing.as_ref().and_then(|_| client.catalogs().ok()).unwrap_or_default();
         Ok(Info { server, sharing, catalogs })
     };
-    args.view.show_state(out, &client, with_sharing, |out, Info { server, sharing, catalogs }, rate| {
+    args.view.show(out, &client, with_sharing, |out, Info { server, sharing, catalogs }, rate| {
         write_text(out, server, rate)?;
-        if !server.info.remotes.is_empty() {
+        if !server.remotes.is_empty() {
             writeln!(out)?;
-            super::remote::overview(&server.info.remotes).write(out)?;
+            super::remote::overview(&server.remotes).write(out)?;
         }
         super::catalog::write_summary(out, catalogs)?;
         sharing.iter().try_for_each(|sharing| write_sharing(out, sharing))
@@ -62,7 +61,7 @@ pub(super) fn run(args: InfoArgs, out: &mut Output<'_>) -> Result<Exit, CtlError
 #[derive(Serialize)]
 struct Info {
     #[serde(flatten)]
-    server: ServerState,
+    server: ServerInfo,
     /// Shared data and snapshots. Omitted if the verdict is "at risk", a partition does not respond, the
     /// caller lacks permission, or the server is too old.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -101,10 +100,10 @@ fn write_sharing(out: &mut dyn Write, sharing: &SharingInfo) -> io::Result<()> {
 fn wait_until_safe(client: &AdminClient, limit: Duration) {
     let start = Instant::now();
     while start.elapsed() < limit {
-        match client.state() {
-            Ok(state)
-                if state.health() == Verdict::Safe
-                    && state.info.repairs.is_some_and(|repairs| repairs.is_complete()) =>
+        match client.info() {
+            Ok(info)
+                if info.health() == Verdict::Safe
+                    && info.repairs.is_some_and(|repairs| repairs.is_complete()) =>
             {
                 return;
             }
@@ -116,9 +115,8 @@ fn wait_until_safe(client: &AdminClient, limit: Duration) {
     }
 }
 
-fn write_text(out: &mut dyn Write, server: &ServerState, rate: Option<&RepairRate>) -> io::Result<()> {
-    let info = &server.info;
-    writeln!(out, "{}: {}", verdict(server, info.verdict, info.no_redundancy()), info.summary)?;
+fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>) -> io::Result<()> {
+    writeln!(out, "{}: {}", verdict(info, info.verdict, info.no_redundancy()), info.summary)?;
     for concern in &info.attention {
         let mark = match concern.severity {
             Severity::Critical => Look::Bad.paint("!"),
@@ -132,10 +130,10 @@ fn write_text(out: &mut dyn Write, server: &ServerState, rate: Option<&RepairRat
         }
     }
     writeln!(out, "{}", stored_line(info))?;
-    writeln!(out, "{}", backup_line(server.last_backup.as_ref(), unix_ms()))?;
-    if !server.migrations.is_empty() {
-        let finished = server.migrations.values().filter(|record| record.is_finished).count();
-        let open = server.migrations.len() - finished;
+    writeln!(out, "{}", backup_line(info.last_backup.as_ref(), unix_ms()))?;
+    if !info.migrations.is_empty() {
+        let finished = info.migrations.values().filter(|record| record.is_finished).count();
+        let open = info.migrations.len() - finished;
         writeln!(out, "migrations of buckets: {finished} finished, {open} not finished")?;
     }
     writeln!(
@@ -147,7 +145,7 @@ fn write_text(out: &mut dyn Write, server: &ServerState, rate: Option<&RepairRat
         info.generation
     )?;
     write_machines(out, &info.machines)?;
-    if let Some(sftp) = &server.sftp {
+    if let Some(sftp) = &info.sftp {
         writeln!(
             out,
             "SFTP of this node: {}, host key {}, sessions: {}",
@@ -205,7 +203,7 @@ fn write_text(out: &mut dyn Write, server: &ServerState, rate: Option<&RepairRat
         };
         let disks = if set.disks.len() == 1 { "1 disk" } else { &format!("{} disks", set.disks.len()) };
         let class = set.class.as_ref().map_or(String::new(), |class| format!("class {class}, "));
-        writeln!(out, "set {} ({class}{}, {disks}{state}): {}", set.set, set.erasure, set_line(server, set))?;
+        writeln!(out, "set {} ({class}{}, {disks}{state}): {}", set.set, set.erasure, set_line(info, set))?;
         if set.class.is_some() {
             writeln!(out, "  space: {}", space(&[set]))?;
         }
@@ -230,9 +228,9 @@ fn write_text(out: &mut dyn Write, server: &ServerState, rate: Option<&RepairRat
 
 /// Formats a verdict for the terminal. Data without redundancy is shown as "no redundancy" instead of safe.
 /// Healthy disks that only flush in the background are shown as "not durable" instead of degraded.
-fn verdict(server: &ServerState, verdict: Verdict, no_redundancy: bool) -> String {
+fn verdict(info: &ServerInfo, verdict: Verdict, no_redundancy: bool) -> String {
     match verdict {
-        Verdict::Degraded if server.lacks_only_flushes => Look::Warning.paint("not durable"),
+        Verdict::Degraded if info.lacks_only_flushes => Look::Warning.paint("not durable"),
         Verdict::Safe if no_redundancy => Look::Warning.paint("no redundancy"),
         verdict => terminal::verdict(verdict),
     }
@@ -316,8 +314,8 @@ fn backup_line(last: Option<&LastBackup>, now_unix_ms: u64) -> String {
     format!("backup: the last whole one is {age} old (id {}){left_out}", last.generation)
 }
 
-fn set_line(server: &ServerState, set: &SetInfo) -> String {
-    let mut parts = vec![verdict(server, set.verdict, set.no_redundancy), failures(set)];
+fn set_line(info: &ServerInfo, set: &SetInfo) -> String {
+    let mut parts = vec![verdict(info, set.verdict, set.no_redundancy), failures(set)];
     if !set.writable {
         parts.push("writes are refused".to_owned());
     }
@@ -364,14 +362,12 @@ fn loss_line(info: &ServerInfo, set: &SetInfo) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use buckets_admin_api::{DiskCondition, FlushMode, FullnessInfo};
+    use buckets_admin_api::{DiskCondition, FullnessInfo};
     use buckets_tools_node::fixture::{info, written};
     use buckets_tools_node::status::health_summary;
 
     fn text(info: ServerInfo) -> String {
-        written(|out| {
-            write_text(out, &ServerState::new(health_summary::explained(info), FlushMode::Always), None)
-        })
+        written(|out| write_text(out, &health_summary::explained(info), None))
     }
 
     #[test]

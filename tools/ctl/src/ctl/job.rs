@@ -10,8 +10,8 @@ use super::table::Table;
 use super::watch::{RepairRate, ViewArgs};
 use super::{CtlError, Output, ServerArgs, describe, or_unknown};
 use buckets_admin_api::{
-    BatchAction, BatchJob, BatchJobStatus, BatchRequest, BatchState, BatchTask, ExpirationInfo, RecodedSet,
-    ScrubState, ServerInfo, SetInfo, ThrottleChange, TopologyChange,
+    BatchAction, BatchJob, BatchRequest, BatchState, BatchTask, ExpirationInfo, RecodedSet, ScrubState,
+    ServerInfo, SetInfo, ThrottleChange, TopologyChange,
 };
 use buckets_client::AdminClient;
 use buckets_ring::topology::Throttle;
@@ -79,20 +79,19 @@ struct Jobs {
     #[serde(flatten)]
     info: ServerInfo,
     /// The batch jobs, or `None` if the request for them failed.
-    batch_jobs: Option<Vec<BatchJobStatus>>,
+    batch_jobs: Option<Vec<BatchJob>>,
 }
 
 pub(super) fn run(command: JobCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     match command {
         JobCommand::List(ViewArgs { server, view }) => {
             let client = server.connect()?;
-            let choose = |info: &ServerInfo| {
-                Ok(Jobs { info: info.clone(), batch_jobs: client.batch_job_statuses().ok() })
-            };
+            let choose =
+                |info: &ServerInfo| Ok(Jobs { info: info.clone(), batch_jobs: client.batch_jobs().ok() });
             view.show(out, &client, choose, write_text)
         }
         JobCommand::Show(JobArgs { job: Some(id), server }) => {
-            let job = server.connect()?.batch_job_statuses()?.into_iter().find(|status| status.job.id == id);
+            let job = server.connect()?.batch_jobs()?.into_iter().find(|job| job.id == id);
             let job = job.ok_or_else(|| no_such_job(&id))?;
             out.show(&job, |out| write_batch_job(out, &job))
         }
@@ -190,14 +189,14 @@ pub(super) fn no_such_job(id: &str) -> CtlError {
 }
 
 /// Describes the task of a batch job in words.
-fn task_of(status: &BatchJobStatus) -> String {
-    let BatchTask { action, objects, keys, dry_run, .. } = &status.job.task;
+fn task_of(job: &BatchJob) -> String {
+    let BatchTask { action, objects, keys, dry_run, .. } = &job.task;
     let what = match action {
         BatchAction::Delete { all_versions: false } => format!("delete {objects}"),
         BatchAction::Delete { all_versions: true } => format!("delete all versions of {objects}"),
         BatchAction::Copy { to } => format!("copy {objects} to {to}"),
         BatchAction::Move { to } => format!("move {objects} to {to}"),
-        BatchAction::Restore { .. } => match rewind_text::time_of(status) {
+        BatchAction::Restore { .. } => match rewind_text::time_of(job) {
             Some(time) => format!("restore {objects} to {time}"),
             None => format!("restore {objects}"),
         },
@@ -253,11 +252,10 @@ pub(super) fn not_done(job: &BatchJob) -> String {
     counts.filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")).collect()
 }
 
-fn write_batch_job(out: &mut dyn Write, status: &BatchJobStatus) -> io::Result<()> {
-    let job = &status.job;
-    writeln!(out, "{}", task_of(status))?;
+fn write_batch_job(out: &mut dyn Write, job: &BatchJob) -> io::Result<()> {
+    writeln!(out, "{}", task_of(job))?;
     writeln!(out, "{}: {}", job.state, progress_of(job))?;
-    rewind_text::describe_changes(status).iter().try_for_each(|line| writeln!(out, "{line}"))?;
+    rewind_text::describe_changes(job).iter().try_for_each(|line| writeln!(out, "{line}"))?;
     if let Some(why) = job.why.as_ref()
         && job.state != BatchState::Running
     {
@@ -367,9 +365,8 @@ fn write_text(out: &mut dyn Write, jobs: &Jobs, rate: Option<&RepairRate>) -> io
     if batch_jobs.is_none() {
         table.row(vec!["batch jobs".to_owned(), "?".to_owned(), "?".to_owned()]);
     }
-    for status in batch_jobs.iter().flatten() {
-        let job = &status.job;
-        let task = format!("{}: {}", job.id, task_of(status));
+    for job in batch_jobs.iter().flatten() {
+        let task = format!("{}: {}", job.id, task_of(job));
         table.row(vec![task, job.state.to_string(), progress_of(job)]);
     }
     table.write(out)?;
@@ -442,6 +439,9 @@ mod tests {
             expected: Some(200),
             worked_ms: 2000,
             problems: Vec::new(),
+            rewind: None,
+            changes: None,
+            planned: Vec::new(),
         }
     }
 
@@ -464,7 +464,7 @@ mod tests {
             throttle: Throttle { bytes_per_second: Some(10 << 20), ..Throttle::default() },
             ..info([Ok, Ok, Ok, Ok])
         };
-        let mut jobs = Jobs { info, batch_jobs: Some(vec![batch_job().into()]) };
+        let mut jobs = Jobs { info, batch_jobs: Some(vec![batch_job()]) };
         let text = |jobs: &Jobs| written(|out| write_text(out, jobs, None));
         let expected = "\
 JOB                        STATE                        LEFT

@@ -4,9 +4,10 @@ use super::remote::read_secret;
 use super::table::Table;
 use super::{Confirmation, CtlError, Output, ServerArgs};
 use buckets_admin_api::{
-    RemoteKeys, RemoteLocation, ReplicationTargetChange, ReplicationTargetInfo, WithSourceBuckets,
+    RemoteKeys, RemoteLocation, ReplicationTargetChange, ReplicationTargetInfo, ReplicationTargetRequest,
 };
 use buckets_tools_node::verdict::Exit;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 #[derive(Debug, clap::Subcommand)]
@@ -90,8 +91,9 @@ pub(super) fn run(command: ReplicationCommand, out: &mut Output<'_>) -> Result<E
                 keys,
                 allows_permanent_deletes: allow_permanent_deletes,
             };
-            let change = WithSourceBuckets::new(change, source_buckets.into_iter().collect());
-            server.connect()?.change_replication_target_with_sources(&change)?;
+            let request =
+                ReplicationTargetRequest { change, source_buckets: source_buckets.into_iter().collect() };
+            server.connect()?.change_replication_target(&request)?;
             out.show(&Confirmation::Created(&name), |out| {
                 writeln!(
                     out,
@@ -100,7 +102,7 @@ pub(super) fn run(command: ReplicationCommand, out: &mut Output<'_>) -> Result<E
             })
         }
         TargetCommand::List(server) => {
-            let targets = server.connect()?.replication_targets_with_sources()?;
+            let targets = server.connect()?.replication_targets()?;
             out.show(&targets, |out| {
                 if targets.is_empty() {
                     writeln!(out, "there are no targets; `bucketsctl replication target add` adds one")
@@ -111,23 +113,24 @@ pub(super) fn run(command: ReplicationCommand, out: &mut Output<'_>) -> Result<E
         }
         TargetCommand::Remove(TargetArgs { name, server }) => {
             let change = ReplicationTargetChange::Remove { name: name.clone() };
-            server.connect()?.change_replication_target(&change)?;
+            let request = ReplicationTargetRequest { change, source_buckets: BTreeSet::new() };
+            server.connect()?.change_replication_target(&request)?;
             out.show(&Confirmation::Removed(&name), |out| writeln!(out, "target {name} removed"))
         }
     }
 }
 
-fn table(targets: &[WithSourceBuckets<ReplicationTargetInfo>]) -> Table {
+fn table(targets: &[ReplicationTargetInfo]) -> Table {
     let mut table =
         Table::new(&["TARGET", "LOCATION", "STORED IN", "STATE", "PERMANENT DELETES", "SOURCE BUCKETS"]);
-    for WithSourceBuckets { target, source_buckets, .. } in targets {
+    for target in targets {
         table.row(vec![
             target.name.clone(),
             target.location.to_string(),
             if target.is_configured { "configuration" } else { "deployment" }.to_owned(),
             target.failure.as_ref().map_or_else(|| "ok".to_owned(), |cause| format!("failing: {cause}")),
             if target.allows_permanent_deletes { "allowed" } else { "-" }.to_owned(),
-            Vec::from_iter(source_buckets.iter().map(String::as_str)).join(", "),
+            Vec::from_iter(target.source_buckets.iter().map(String::as_str)).join(", "),
         ]);
     }
     table

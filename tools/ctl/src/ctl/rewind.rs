@@ -8,7 +8,7 @@ use super::batch_progress::{follow, tell_problems};
 use super::output::confirm;
 use super::rewind_text::describe_changes;
 use super::{CtlError, Output, past_time};
-use buckets_admin_api::{BatchJobStatus, BatchState, BatchTask, Rewind, RewindChanges, RewindRequest};
+use buckets_admin_api::{BatchJob, BatchState, BatchTask, Rewind, RewindChanges, RewindRequest};
 use buckets_client::AdminClient;
 use buckets_tools_node::text::escape::tell;
 use jiff::Timestamp;
@@ -54,25 +54,26 @@ pub(super) fn start(
     args: &RewindArgs,
     is_interrupted: &AtomicBool,
     out: &mut Output<'_>,
-) -> Result<BatchJobStatus, CtlError> {
+) -> Result<BatchJob, CtlError> {
     let at = args.at.unwrap_or_default();
     if args.until.is_some_and(|until| until <= at) {
         return Err(CtlError::Other("the time of --until must be later than the time of --at".to_owned()));
     }
     let until_unix_ms = args.until.map(|until| until.as_millisecond().unsigned_abs());
-    let mut rewind = Rewind::default();
-    rewind.planned_unix_ms = until_unix_ms;
-    rewind.at_unix_ms = at.as_millisecond().unsigned_abs();
-    rewind.hide_added = !args.keep_added;
-    rewind.allow_expiry = true;
-    rewind.allow_wider_access = args.allow_wider_access;
+    let mut rewind = Rewind {
+        at_unix_ms: at.as_millisecond().unsigned_abs(),
+        hide_added: !args.keep_added,
+        allow_expiry: true,
+        allow_wider_access: args.allow_wider_access,
+        planned_unix_ms: until_unix_ms,
+    };
     // The report describes the job that the user has asked for, and not the dry run that precedes it. But if the
     // server will refuse the report's location, it should do so before the dry run.
     let is_refused =
         task.keys.is_none() && task.report.as_ref().is_some_and(|report| report.are_among(&task.objects));
     let report = if task.dry_run || is_refused { task.report.clone() } else { None };
     let dry_run = BatchTask { dry_run: true, report, ..task.clone() };
-    let plan = client.start_rewind(&RewindRequest::new(dry_run, rewind))?;
+    let plan = client.start_rewind(&RewindRequest { start: dry_run, rewind })?;
     say(out, &format!("{} goes back to {}", task.objects, past_time::describe(at)))?;
     if let Some(until) = args.until {
         say(out, &format!("keys that were changed after {} stay as they are", past_time::describe(until)))?;
@@ -81,8 +82,8 @@ pub(super) fn start(
         return Ok(plan);
     }
     let plan = follow(client, plan, is_interrupted)?;
-    if plan.job.state != BatchState::Done || is_interrupted.load(Ordering::Relaxed) {
-        let why = plan.job.why.as_deref().unwrap_or("the dry run was cancelled");
+    if plan.state != BatchState::Done || is_interrupted.load(Ordering::Relaxed) {
+        let why = plan.why.as_deref().unwrap_or("the dry run was cancelled");
         return Err(CtlError::Other(format!("nothing was changed: {why}")));
     }
     for line in describe_changes(&plan) {
@@ -92,7 +93,7 @@ pub(super) fn start(
     if let Some(consequence) = consequence(&changes, args.keep_added)
         && !args.yes
     {
-        tell_problems(&plan.job);
+        tell_problems(&plan);
         // While the question is open, Ctrl-C ends the command at once.
         let is_asking = Arc::new(AtomicBool::new(true));
         signal_hook::flag::register_conditional_default(SIGINT, is_asking.clone())?;
@@ -102,8 +103,8 @@ pub(super) fn start(
     rewind.allow_expiry = changes.expiring_now + changes.expiring_later > 0;
     // Without objects to hide in the plan, the user has not agreed to hide any.
     rewind.hide_added &= changes.added > 0;
-    rewind.planned_unix_ms = Some(plan.job.started_unix_ms.min(until_unix_ms.unwrap_or(u64::MAX)));
-    Ok(client.start_rewind(&RewindRequest::new(task, rewind))?)
+    rewind.planned_unix_ms = Some(plan.started_unix_ms.min(until_unix_ms.unwrap_or(u64::MAX)));
+    Ok(client.start_rewind(&RewindRequest { start: task, rewind })?)
 }
 
 /// Prints a line, to standard error if the standard output is JSON.

@@ -6,7 +6,7 @@
 
 use super::progress::seconds_left;
 use super::{CtlError, Output, ServerArgs};
-use buckets_admin_api::{RepairInfo, ServerInfo, ServerState};
+use buckets_admin_api::{RepairInfo, ServerInfo};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_tools_node::verdict::Exit;
 use serde::Serialize;
@@ -46,33 +46,21 @@ impl View {
         choose: impl Fn(&ServerInfo) -> Result<T, CtlError>,
         text: impl Fn(&mut dyn Write, &T, Option<&RepairRate>) -> io::Result<()>,
     ) -> Result<Exit, CtlError> {
-        self.show_state(out, client, |state| choose(&state.info), text)
-    }
-
-    /// Like `show`, but passes the whole `ServerState` to `choose`, for commands that need more than the
-    /// `ServerInfo`.
-    pub(super) fn show_state<T: Serialize>(
-        &self,
-        out: &mut Output<'_>,
-        client: &AdminClient,
-        choose: impl Fn(&ServerState) -> Result<T, CtlError>,
-        text: impl Fn(&mut dyn Write, &T, Option<&RepairRate>) -> io::Result<()>,
-    ) -> Result<Exit, CtlError> {
-        let state = client.state()?;
+        let info = client.info()?;
         let Some(seconds) = self.watch else {
-            let chosen = choose(&state)?;
+            let chosen = choose(&info)?;
             out.show(&chosen, |out| {
-                text(out, &chosen, RepairProgress::default().add(Instant::now(), state.info.repairs).as_ref())
+                text(out, &chosen, RepairProgress::default().add(Instant::now(), info.repairs).as_ref())
             })?;
-            return Ok(state.health().into());
+            return Ok(info.health().into());
         };
         let mut progress = RepairProgress::default();
-        let mut last: Result<ServerState, AdminClientError> = Ok(state);
+        let mut last: Result<ServerInfo, AdminClientError> = Ok(info);
         loop {
-            let rate = last.as_ref().ok().and_then(|state| progress.add(Instant::now(), state.info.repairs));
+            let rate = last.as_ref().ok().and_then(|info| progress.add(Instant::now(), info.repairs));
             match &last {
-                Ok(state) => {
-                    let chosen = choose(state)?;
+                Ok(info) => {
+                    let chosen = choose(info)?;
                     out.update(&chosen, |out| text(out, &chosen, rate.as_ref()))?;
                 }
                 Err(error) => {
@@ -80,7 +68,7 @@ impl View {
                 }
             }
             std::thread::sleep(Duration::from_secs(seconds));
-            last = client.state();
+            last = client.info();
         }
     }
 }

@@ -9,9 +9,9 @@ use crate::topology::recode::recoded_sets;
 use crate::verdict::{SetHealth, accepts_writes, overall};
 use buckets_admin_api::{
     AfterLoss, BacklogInfo, ConnectionsInfo, DamageInfo, DeploymentKeyInfo, DiskCondition, DiskInfo,
-    ExpirationInfo, FailingWork, FullnessInfo, HealDelay, HealthInfo, KeyServiceFailure, LateTarget,
-    LatencyInfo, MachineInfo, NodeCondition, NodeInfo, PartitionsInfo, Placements, RepairInfo, ScrubInfo,
-    ScrubState, ServerInfo, SetInfo, SpaceInfo, Verdict,
+    ExpirationInfo, FailingWork, FlushMode, FullnessInfo, HealDelay, HealthInfo, KeyServiceFailure,
+    LateTarget, LatencyInfo, MachineInfo, NodeCondition, NodeInfo, PartitionsInfo, Placements, RepairInfo,
+    ScrubInfo, ScrubState, ServerInfo, SetInfo, SpaceInfo, Verdict,
 };
 use buckets_engine::api::SITE_QUEUE;
 use buckets_engine::counters::{CoreCounters, RefusedConnections};
@@ -124,6 +124,12 @@ pub(crate) fn server_info(status: &NodeStatus) -> ServerInfo {
         cached_bytes: reports(status).map(|report| report.counters.block_cache_bytes).sum(),
         remotes: Vec::new(),
         sites: Vec::new(),
+        flush: FlushMode::Always,
+        lacks_only_flushes: false,
+        last_backup: None,
+        sftp: None,
+        is_as_minio: None,
+        migrations: BTreeMap::new(),
     }
 }
 

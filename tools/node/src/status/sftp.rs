@@ -5,11 +5,11 @@ use buckets_admin_api::{Concern, Severity, SftpInfo};
 use buckets_sftp::Status;
 
 pub(super) fn info(status: &Status) -> SftpInfo {
-    let mut info = SftpInfo::default();
-    info.address = status.address().to_string();
-    status.host_key().clone_into(&mut info.host_key);
-    info.sessions = status.sessions();
-    info
+    SftpInfo {
+        address: status.address().to_string(),
+        host_key: status.host_key().to_owned(),
+        sessions: status.sessions(),
+    }
 }
 
 pub(super) fn concerns(status: &Status) -> Vec<Concern> {

@@ -147,11 +147,12 @@ impl QuotaUsages {
         let mut all = all.buffer_unordered(BUCKETS_AT_ONCE);
         while let Some((bucket, usage, counted)) = all.next().await {
             let counted = counted?;
-            let mut one = QuotaUsage::default();
-            one.objects = counted.objects + counted.noncurrent_versions;
-            one.bytes = counted.bytes.saturating_add(counted.upload_bytes);
-            one.upload_bytes = counted.upload_bytes;
-            one.snapshot_bytes = counted.bytes.saturating_sub(usage.bytes);
+            let one = QuotaUsage {
+                objects: counted.objects + counted.noncurrent_versions,
+                bytes: counted.bytes.saturating_add(counted.upload_bytes),
+                upload_bytes: counted.upload_bytes,
+                snapshot_bytes: counted.bytes.saturating_sub(usage.bytes),
+            };
             usages.buckets.insert(bucket.id, one);
             for holder in QuotaHolder::for_bucket(bucket) {
                 *usages.holders.entry(holder).or_default() += one;

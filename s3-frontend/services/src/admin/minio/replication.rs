@@ -246,7 +246,7 @@ async fn copy_existing(call: &Call<'_>) -> S3Result<String> {
         dry_run: false,
         parallel: PARALLEL,
     };
-    let job = batch_jobs::start(call, task).await.map_err(|refused| {
+    let job = batch_jobs::start(call, task, None).await.map_err(|refused| {
         let code = match refused.status {
             403 => Code::AccessDenied,
             500.. => Code::ServiceUnavailable,

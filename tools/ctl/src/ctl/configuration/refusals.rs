@@ -3,7 +3,7 @@
 use super::action::{Action, root_of};
 use super::{Configuration, xml};
 use buckets_admin_api::{
-    Definition, IdentityRequest, RemoteKind, Remotes, ReplicationTargetInfo, ServerState,
+    Definition, IdentityRequest, RemoteKind, Remotes, ReplicationTargetInfo, ServerInfo,
 };
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError};
@@ -24,7 +24,7 @@ pub(super) struct Foresight {
     buckets: BTreeSet<String>,
     /// Whether everything that a setting names is taken to exist.
     checks_only_form: bool,
-    state: OnceLock<Option<ServerState>>,
+    info: OnceLock<Option<ServerInfo>>,
     remotes: OnceLock<Option<Remotes>>,
     replication_targets: OnceLock<Option<Vec<ReplicationTargetInfo>>>,
 }
@@ -51,7 +51,7 @@ impl Foresight {
                 parsed.map(drop).map_err(|error| error.to_string())
             }
             Action::SetBucket { setting, value, .. } => {
-                let is_as_minio = self.state(client).and_then(|state| state.is_as_minio).unwrap_or(true);
+                let is_as_minio = self.info(client).and_then(|info| info.is_as_minio).unwrap_or(true);
                 let exists =
                     |needed: Needed<'_>| self.checks_only_form || self.exists(client, needed).unwrap_or(true);
                 setting_checks::check(setting, &xml::to_xml(root_of(setting), value), is_as_minio, &exists)
@@ -61,8 +61,8 @@ impl Foresight {
         checked.map_err(AdminClientError::Unsuitable)
     }
 
-    fn state(&self, client: &AdminClient) -> Option<&ServerState> {
-        self.state.get_or_init(|| client.state().ok()).as_ref()
+    fn info(&self, client: &AdminClient) -> Option<&ServerInfo> {
+        self.info.get_or_init(|| client.info().ok()).as_ref()
     }
 
     fn exists(&self, client: &AdminClient, needed: Needed<'_>) -> Option<bool> {
@@ -70,8 +70,7 @@ impl Foresight {
             Needed::StorageClass(class) => {
                 let remotes = self.remotes.get_or_init(|| client.remotes().ok()).as_ref()?;
                 let mut tiers = remotes.remotes.iter().filter(|remote| remote.kind == RemoteKind::Tier);
-                let mut sets =
-                    self.state(client)?.info.sets.iter().filter(|set| set.state == MemberState::Active);
+                let mut sets = self.info(client)?.sets.iter().filter(|set| set.state == MemberState::Active);
                 tiers.any(|tier| tier.name == class && !tier.is_being_emptied)
                     || sets.any(|set| set.class.as_deref() == Some(class))
                     || class == INTELLIGENT_TIERING && remotes.intelligent_tiering.is_some()

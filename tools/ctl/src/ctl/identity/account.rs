@@ -5,9 +5,7 @@ use super::quota::{NewQuota, describe, describe_use};
 use super::{change, create_key, remove};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output, ServerArgs};
-use buckets_admin_api::{
-    AccountInfo, AccountUsage, IdentityRequest, LimitHolder, PublicAccessBlock, Quota, WithQuotaUsage,
-};
+use buckets_admin_api::{AccountInfo, AccountUsage, IdentityRequest, LimitHolder, PublicAccessBlock, Quota};
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
 
@@ -62,8 +60,7 @@ pub(in crate::ctl) fn run(command: AccountCommand, out: &mut Output<'_>) -> Resu
         }
         AccountCommand::List(server) => {
             let client = server.connect()?;
-            let accounts: Vec<WithQuotaUsage<AccountInfo>> =
-                client.identities(&IdentityRequest::ListAccounts {})?;
+            let accounts: Vec<AccountInfo> = client.identities(&IdentityRequest::ListAccounts {})?;
             let mut table = Table::new(&[
                 "ACCOUNT",
                 "ID",
@@ -75,7 +72,7 @@ pub(in crate::ctl) fn run(command: AccountCommand, out: &mut Output<'_>) -> Resu
                 ">USERS",
                 "PUBLIC ACCESS",
             ]);
-            for WithQuotaUsage { holder: account, quota_usage, .. } in &accounts {
+            for account in &accounts {
                 let unknown = || "-".to_owned();
                 let [objects, versions, size] = match account.usage {
                     Some(AccountUsage { objects, noncurrent_versions, bytes }) => {
@@ -90,7 +87,7 @@ pub(in crate::ctl) fn run(command: AccountCommand, out: &mut Output<'_>) -> Resu
                     objects,
                     versions,
                     size,
-                    describe_use(&quota_of(account), *quota_usage),
+                    describe_use(&quota_of(account), account.quota_usage),
                     account.users.to_string(),
                     describe_block(account.public_access_block).to_owned(),
                 ]);
@@ -108,13 +105,11 @@ pub(in crate::ctl) fn run(command: AccountCommand, out: &mut Output<'_>) -> Resu
         AccountCommand::Quota(QuotaArgs { name, new, server }) => {
             let client = server.connect()?;
             let Some(quota) = new.given() else {
-                let accounts: Vec<WithQuotaUsage<AccountInfo>> =
-                    client.identities(&IdentityRequest::ListAccounts {})?;
-                let account = accounts
-                    .into_iter()
-                    .find(|account| [&account.holder.name, &account.holder.id].contains(&&name));
+                let accounts: Vec<AccountInfo> = client.identities(&IdentityRequest::ListAccounts {})?;
+                let account =
+                    accounts.into_iter().find(|account| [&account.name, &account.id].contains(&&name));
                 let account = account.ok_or_else(|| CtlError::NoSuchIdentity(format!("account {name}")))?;
-                let quota = quota_of(&account.holder);
+                let quota = quota_of(&account);
                 let described = describe_use(&quota, account.quota_usage);
                 return out.show(&quota, |out| writeln!(out, "{name}: {described}"));
             };

@@ -6,7 +6,7 @@ use super::secret_key::{self, NewSecret};
 use super::{IdentityArgs, change, create_key, date, joined, read_secret, remove, user_flags};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output};
-use buckets_admin_api::{IdentityRequest, LimitHolder, QuotaUsage, UserInfo, UserUsage, WithQuotaUsage};
+use buckets_admin_api::{IdentityRequest, LimitHolder, QuotaUsage, UserInfo, UserUsage};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
@@ -125,17 +125,16 @@ pub(in crate::ctl) fn run(command: UserCommand, out: &mut Output<'_>) -> Result<
         }
         UserCommand::Usage(common) => {
             let (account, client) = common.connect()?;
-            let users: Vec<WithQuotaUsage<UserUsage>> =
-                client.identities(&IdentityRequest::ListUserUsages { account })?;
+            let users: Vec<UserUsage> = client.identities(&IdentityRequest::ListUserUsages { account })?;
             let mut table = Table::new(&["USER", ">BUCKETS", ">OBJECTS", ">OLD VERSIONS", ">SIZE", "QUOTA"]);
-            for WithQuotaUsage { holder: user, quota_usage, .. } in &users {
+            for user in &users {
                 table.row(vec![
                     user.name.clone(),
                     user.buckets.to_string(),
                     user.objects.to_string(),
                     user.noncurrent_versions.to_string(),
                     ByteSize(user.bytes).to_string(),
-                    describe_use(&user.quota, *quota_usage),
+                    describe_use(&user.quota, user.quota_usage),
                 ]);
             }
             out.show(&users, |out| table.write(out))
@@ -172,13 +171,12 @@ fn quota_usage(
     account: Option<String>,
     name: &str,
 ) -> Result<Option<QuotaUsage>, CtlError> {
-    let users: Vec<WithQuotaUsage<UserUsage>> =
-        match client.identities(&IdentityRequest::ListUserUsages { account }) {
-            Err(AdminClientError::Refused { status: 403 | 503, .. }) => return Ok(None),
-            users => users?,
-        };
+    let users: Vec<UserUsage> = match client.identities(&IdentityRequest::ListUserUsages { account }) {
+        Err(AdminClientError::Refused { status: 403 | 503, .. }) => return Ok(None),
+        users => users?,
+    };
     // A user who has created no bucket is not listed, and has a usage of zero.
-    let user = users.iter().find(|user| user.holder.name == name);
+    let user = users.iter().find(|user| user.name == name);
     Ok(user.map_or(Some(QuotaUsage::default()), |user| user.quota_usage))
 }
 

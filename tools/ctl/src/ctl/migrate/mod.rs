@@ -118,7 +118,7 @@ pub(super) fn run(
     let source = source.apart_from(&destination)?;
     // Fails early if the destination flushes in the background. If the credentials may not query the state,
     // this check is skipped and the server rejects each copy instead.
-    if destination.state().is_ok_and(|state| state.flush == FlushMode::Background) {
+    if destination.info().is_ok_and(|info| info.flush == FlushMode::Background) {
         let why = "a migration is not possible while the deployment flushes in the background: restart its node with `--flush always`";
         return Err(CtlError::Other(why.to_owned()));
     }

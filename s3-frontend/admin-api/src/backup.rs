@@ -97,7 +97,6 @@ pub struct BackupBucket {
     pub is_gateway: bool,
     pub snapshots: usize,
     /// Whether the bucket has an Iceberg catalog. Also true if that is not known.
-    #[serde(default)]
     pub may_have_catalog: bool,
 }
 
@@ -112,7 +111,6 @@ pub struct RestoredVersion {
     pub is_displaced: bool,
     /// The numbers of the parts that the deployment stores but cannot read. These parts must be sent with
     /// [`MEND`].
-    #[serde(default)]
     pub damaged: Vec<u16>,
     /// Whether the key had the version before this request.
     #[serde(default)]

@@ -32,7 +32,6 @@ pub struct CatalogContents {
     /// The tables and views whose metadata files the sender may read, ordered by name.
     pub tables: Vec<CatalogTable>,
     /// All namespaces, each as the list of its levels. Empty unless the sender may read all tables.
-    #[serde(default)]
     pub namespaces: Vec<Vec<String>>,
 }
 

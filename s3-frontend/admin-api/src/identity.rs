@@ -550,7 +550,6 @@ pub struct UserInfo {
     /// The rate limits that all of the user's access keys share.
     pub limits: RateLimits,
     /// The combined quota of the buckets that the user has created.
-    #[serde(default)]
     pub quota: Quota,
 }
 
@@ -567,7 +566,6 @@ pub struct UserUsage {
     pub noncurrent_versions: u64,
     /// The total size of all objects and versions.
     pub bytes: u64,
-    #[serde(default)]
     pub quota: Quota,
     /// The usage that counts towards the quota; absent if not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,6 +1,7 @@
 //! The admin API: JSON over HTTP under `/buckets/admin/v1/`, with one type for each request and answer.
 //!
 //! Invariants: a value that is not known is `null` or `unknown`, never zero. Fields are only added; their meaning never changes.
+//! A field of an answer has a default only if the last release does not send it, or if it is also stored.
 //!
 //! ```text
 //! GET    info?maxAgeMs=N                       -> ServerInfo; a client that polls may get a cached answer of up to N ms ago
@@ -336,15 +337,12 @@ pub struct ServerInfo {
     pub not_ready: Option<String>,
     /// All nodes; empty if the deployment has local disks only.
     pub nodes: Vec<NodeInfo>,
-    /// How each responding node uses its machine. Present even if the deployment has local disks only. Older
-    /// versions do not report this field.
-    #[serde(default)]
+    /// How each responding node uses its machine. Present even if the deployment has local disks only.
     pub machines: Vec<MachineInfo>,
     /// All sets that are not removed.
     pub sets: Vec<SetInfo>,
-    /// The progress of splits and the unavailable partitions; `null` from older versions.
-    #[serde(default)]
-    pub partitions: Option<PartitionsInfo>,
+    /// The progress of splits and the unavailable partitions.
+    pub partitions: PartitionsInfo,
     /// The number of partition places that are moving between disks, for example because disks were added,
     /// lost or rebalanced, or are being removed.
     pub moves: u64,
@@ -368,7 +366,6 @@ pub struct ServerInfo {
     /// [`AfterLoss`].
     pub keeps_reserve: bool,
     /// The damage that the nodes have found and repaired since they started.
-    #[serde(default)]
     pub damage: DamageInfo,
     /// Progress of repairs; `null` if not known.
     pub repairs: Option<RepairInfo>,
@@ -376,46 +373,34 @@ pub struct ServerInfo {
     /// record is damaged. Each entry contains the bucket, key, version and problem.
     pub unreadable: Vec<String>,
     /// The nodes that cannot obtain keys from the key service (`[kms]`).
-    #[serde(default)]
     pub key_service_failures: Vec<KeyServiceFailure>,
     /// Events that the nodes have dropped since they started.
-    #[serde(default)]
     pub events_dropped: u64,
     /// Targets for which events have been waiting for more than a minute.
     pub late_targets: Vec<LateTarget>,
     /// The number of events that are set aside, by the name of the target that could not store them.
     #[serde(default)]
-    pub set_aside_events: std::collections::BTreeMap<String, u64>,
+    pub set_aside_events: BTreeMap<String, u64>,
     /// Background work that has been failing for more than a minute, or that has repeatedly failed with an
     /// error that cannot resolve by itself.
-    #[serde(default)]
     pub failing_work: Vec<FailingWork>,
     /// The pending work of lifecycle rules; `null` if nothing is due.
     pub expirations: Option<ExpirationInfo>,
     /// The kinds of background work that are behind.
-    #[serde(default)]
     pub backlogs: Vec<BacklogInfo>,
     /// Bytes of bodies that the nodes keep in memory.
-    #[serde(default)]
     pub cached_bytes: u64,
     /// Tiers, gateway buckets and the sources of live migrations, without their locations. They do not change the verdict.
-    #[serde(default)]
     pub remotes: Vec<RemoteInfo>,
     /// The other sites, without their URLs. They do not change the verdict.
-    #[serde(default)]
     pub sites: Vec<OtherSite>,
-    #[serde(default)]
     pub flush: FlushMode,
     /// Whether the verdict would be `safe` if it were not for the `flush` mode.
-    #[serde(default)]
     pub lacks_only_flushes: bool,
-    #[serde(default)]
     pub last_backup: Option<backup::LastBackup>,
     /// The SFTP server of the responding node; `null` if that node does not serve SFTP.
-    #[serde(default)]
     pub sftp: Option<SftpInfo>,
-    /// Whether the responding node follows MinIO where MinIO and AWS differ; `null` from an older node.
-    #[serde(default)]
+    /// Whether the responding node follows MinIO where MinIO and AWS differ; `null` from a node of 0.4.0.
     pub is_as_minio: Option<bool>,
     /// The records of migrations, by bucket. Only a caller with `admin:ListTier` for a bucket sees its record.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -426,11 +411,6 @@ impl ServerInfo {
     /// The disks of all sets.
     pub fn disks(&self) -> impl Iterator<Item = &DiskInfo> {
         self.sets.iter().flat_map(|set| &set.disks)
-    }
-
-    /// Whether partitions are splitting or about to split.
-    pub fn is_splitting(&self) -> bool {
-        self.partitions.as_ref().is_some_and(|partitions| partitions.is_splitting)
     }
 
     /// Whether any set has [`SetInfo::no_redundancy`].
@@ -602,20 +582,15 @@ pub struct BucketUsage {
     /// How the ETags of new objects are computed.
     pub etags: ETags,
     /// Whether identical parts of the bucket's objects are stored only once.
-    #[serde(default)]
     pub deduplication: bool,
     /// The number of snapshots of the bucket.
-    #[serde(default)]
     pub snapshots: usize,
-    #[serde(default)]
     pub snapshot_schedule: Option<SnapshotSchedule>,
     /// The source of the bucket, if it is a fork. The usage of a fork counts only the data written to the
     /// fork itself.
-    #[serde(default)]
     pub fork_of: Option<ForkSource>,
     /// Whether the bucket is a caching proxy for a bucket of another store. If so, the usage counts only its
     /// cache.
-    #[serde(default)]
     pub is_gateway: bool,
     /// The usage that counts towards the quota; absent if not known. A list of all buckets includes it only
     /// where a quota applies.
@@ -855,7 +830,6 @@ pub struct SetInfo {
     pub erasure: Coding,
     /// The storage class of the objects that the set stores; `null` for an ordinary set, which is not
     /// dedicated to a storage class.
-    #[serde(default)]
     pub class: Option<String>,
     /// Active or draining.
     pub state: MemberState,
@@ -863,11 +837,10 @@ pub struct SetInfo {
     /// How many more disks may fail while everything stays readable; `null` if some data is not readable now.
     pub failures_tolerated: Option<u8>,
     /// Like `failures_tolerated`, but counts devices: disks that are directories of one file system fail
-    /// together. Older versions always report `null`.
+    /// together.
     pub device_failures_tolerated: Option<u8>,
     /// Whether the failure of one device loses data even while all disks are healthy, because the code is 1+0
     /// or too many disks share a file system. This does not affect the verdict.
-    #[serde(default)]
     pub no_redundancy: bool,
     pub writable: bool,
     /// Whether the set keeps space free for the chunks of a lost node. Even with
@@ -1004,7 +977,6 @@ pub struct DiskInfo {
     /// The number of the disk in the deployment.
     pub number: u16,
     /// The position of the disk among the disks of its set.
-    #[serde(default)]
     pub slot: usize,
     /// Whether the disk's chunks are being moved away so that the disk can be removed.
     pub draining: bool,

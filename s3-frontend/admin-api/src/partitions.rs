@@ -38,7 +38,6 @@ pub struct PartitionsInfo {
     /// abandoned and are being recreated, and the partitions of a new set with a storage class.
     pub opening: u64,
     /// Whether more than half of the root group's voters are out of service. Then no partition can be used.
-    #[serde(default)]
     pub is_root_unavailable: bool,
 }
 

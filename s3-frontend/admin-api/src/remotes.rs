@@ -32,7 +32,6 @@ pub struct RemoteInfo {
     pub failure: Option<String>,
     /// For a tier, a description of the deleted data that its store still retains, and why; `null` if no such
     /// data is known.
-    #[serde(default)]
     pub unfreed_space: Option<String>,
     /// The usage of the remote store; `null` if a partition does not respond.
     pub usage: Option<RemoteUsage>,

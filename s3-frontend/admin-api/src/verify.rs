@@ -171,6 +171,5 @@ pub struct VersionSums {
     pub bytes: u64,
     /// The total size of all parts of uploads in progress. A mismatch in this field is reported as a separate
     /// `WrongUsage`, in which the other fields are 0.
-    #[serde(default)]
     pub upload_bytes: u64,
 }

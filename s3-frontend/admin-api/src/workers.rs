@@ -12,7 +12,7 @@ pub struct Workers {
     /// The workers, ordered by name. Workers with the same name on all cores and nodes are merged into one
     /// entry.
     pub workers: Vec<Worker>,
-    /// The nodes that did not answer, or run a version that does not report its workers.
+    /// The nodes that did not answer.
     pub unreported: Vec<String>,
 }
 

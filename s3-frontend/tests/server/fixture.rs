@@ -3,8 +3,8 @@
 use crate::client::Client;
 use arc_swap::ArcSwap;
 use buckets_admin_api::{
-    Activity, DrainState, FlushMode, NodeInfo, ScrubChange, ScrubChanged, ServerInfo, StopCheck,
-    TopologyChange, TopologyMoves, Verdict,
+    Activity, DrainState, FlushMode, NodeInfo, PartitionsInfo, ScrubChange, ScrubChanged, ServerInfo,
+    StopCheck, TopologyChange, TopologyMoves, Verdict,
 };
 use buckets_disk::FormatMode;
 use buckets_engine::api::ObjectError;
@@ -98,7 +98,7 @@ impl NodeAdmin for SharedReport {
             not_ready: None,
             nodes: self.0.nodes.borrow().clone(),
             sets: Vec::new(),
-            partitions: None,
+            partitions: PartitionsInfo::default(),
             moves: 0,
             moves_wait_for: Vec::new(),
             moves_lack_space_on: Vec::new(),

@@ -3,7 +3,7 @@
 //! What must hold: a version counts as gone only if the server reports that it does not exist. A body signals
 //! its end only after all its bytes were read.
 
-use crate::error::{Result, fail};
+use crate::error::Result;
 use crate::locked;
 use crate::progress::Progress;
 use crate::retry_policy::{RetryPolicy, ask_first, ends_all};
@@ -30,9 +30,6 @@ pub fn buckets(client: &AdminClient) -> Result<BucketPage> {
         // Only a 503 response is retried for long, so that a wrong address is reported without delay.
         let answer = match ask_first(ask) {
             Err(AdminClientError::Refused { status: 503, .. }) => RetryPolicy::default().ask(ask)?,
-            Err(AdminClientError::Refused { status: 404, .. }) => {
-                return fail("this node runs a release without `bucketsctl backup`; upgrade it");
-            }
             answer => answer?,
         };
         let mut page: BucketPage =
@@ -122,7 +119,7 @@ impl Server {
     pub(crate) fn renames(&self, after: Option<&str>) -> Result<Option<RenamePage>, Failure> {
         let query = Vec::from_iter(after.map(|after| (api::AFTER, after)));
         match self.patience.ask(|| self.client.send("GET", api::RENAMES_PATH, &query, b"")) {
-            // An earlier release does not know the route (405), and an earlier format level is a conflict (409).
+            // Release 0.4.0 does not know the route (405), and its format level is a conflict (409).
             Err(AdminClientError::Refused { status: 405 | 409, .. }) => Ok(None),
             answer => serde_json::from_slice(&answer?)
                 .map(Some)

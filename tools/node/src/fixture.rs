@@ -5,7 +5,8 @@
 use crate::verdict::SetHealth;
 use buckets_admin_api::{
     AfterLoss, DiskCondition, DiskInfo, DomainFailures, FlushMode, FullnessInfo, HealthInfo, LatencyInfo,
-    NodeCondition, NodeInfo, Placements, RepairInfo, ScrubInfo, ScrubState, ServerInfo, SetInfo, SpaceInfo,
+    NodeCondition, NodeInfo, PartitionsInfo, Placements, RepairInfo, ScrubInfo, ScrubState, ServerInfo,
+    SetInfo, SpaceInfo,
 };
 use buckets_ring::id::{DeploymentId, DiskUuid};
 use buckets_ring::topology::{FailureDomain, NewDisk, NodeLabels, TopologySet};
@@ -129,7 +130,7 @@ pub fn info(conditions: [DiskCondition; 4]) -> ServerInfo {
             placements: Placements::new([vec![0, 1, 2, 3]]),
             former_codes: Vec::new(),
         }],
-        partitions: None,
+        partitions: PartitionsInfo::default(),
         moves: 0,
         moves_wait_for: Vec::new(),
         moves_lack_space_on: Vec::new(),

@@ -7,7 +7,6 @@ import pathlib
 import urllib.parse
 from collections.abc import Iterator
 
-import boto3
 import httpx
 import pytest
 from playwright.sync_api import Locator, Page, expect
@@ -257,24 +256,6 @@ def test_a_user_gives_a_key_a_name_an_end_and_a_policy(page, server, s3, bucket,
     expect(row.get_by_role("button", name="Delete")).to_be_in_viewport(ratio=1)
     row.get_by_role("button", name="Limited by a policy").click()
     assert "s3:DeleteObject" in policy.input_value()
-
-
-def test_a_key_is_removed_if_the_node_does_not_confirm_its_limits(page, server, user):
-    def answer_as_an_older_node(route):
-        answer = route.fetch()
-        route.fulfill(response=answer, body=answer.text().replace("<DetailsApplied>true</DetailsApplied>", ""))
-
-    enter(page, server, *user)
-    go(page, "Users and access")
-    page.route(f"{server.endpoint}/", answer_as_an_older_node)
-    ask(page, "Create access key").get_by_role("switch", name="Limit it with a policy").click()
-    confirm(page, user[1], "Create")
-    expect(page.get_by_role("alert")).to_contain_text("This node is too old")
-    page.unroute_all(behavior="wait")
-    iam = boto3.client(
-        "iam", "us-east-1", endpoint_url=server.endpoint, aws_access_key_id=server.access_key, aws_secret_access_key=server.secret_key
-    )
-    assert [key["AccessKeyId"] for key in iam.list_access_keys(UserName=user[0])["AccessKeyMetadata"]] == [user[0]]
 
 
 def test_a_phone_shows_the_dates_of_versions_and_the_buttons_of_snapshots(page, server, s3, bucket):

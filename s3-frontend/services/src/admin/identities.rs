@@ -666,8 +666,7 @@ pub(super) async fn key_infos(
     found: Vec<(String, AccessKey)>,
 ) -> Vec<KeyInfo> {
     let names: Vec<String> = found.iter().map(|(access_key, _)| access_key_record(access_key)).collect();
-    // Errors are ignored, because during an upgrade the leader of the root group may run an older version
-    // that does not track when keys were last used.
+    // Errors are ignored, because the keys can be listed even while the root group has no leader.
     let last_uses = call.store.last_uses(&names).await.unwrap_or_default();
     let last_uses = last_uses.into_iter().chain(std::iter::repeat(None));
     let info = found.into_iter().zip(last_uses).map(|((access_key, key), last_used_unix_ms)| KeyInfo {

@@ -22,7 +22,7 @@ export interface BatchProgress {
 }
 
 export function progressOf(job: BatchJob): BatchProgress {
-  const { task, state, done, missing = 0, expected, workedMs } = job;
+  const { task, state, done, missing, expected, workedMs } = job;
   const tried = done + job.skipped + job.failed;
   const skipsMissing = "delete" in task.action || "replicate" in task.action;
   const [skipped, failed] = skipsMissing ? [job.skipped - missing, job.failed] : [job.skipped, job.failed - missing];

@@ -30,7 +30,7 @@ export interface RewindChanges {
   expiringNow: number;
   expiringLater: number;
   /** Further old versions that a rule removes if the objects with wider access are restored, too. */
-  expiringIfWider?: number;
+  expiringIfWider: number;
 }
 
 /** Only a job that goes back to a time has the two additional fields. */

@@ -35,7 +35,7 @@ export interface ServerInfo {
   nodes: NodeInfo[];
   machines: MachineInfo[];
   sets: SetInfo[];
-  partitions: PartitionsInfo | null;
+  partitions: PartitionsInfo;
   /** Places of partitions that still have to move. */
   moves: number;
   /** New disks that have yet to get their share. */

@@ -61,11 +61,6 @@ export async function createOwnKey(
   const details = { Description: name, Expiration: expires?.toISOString() ?? "", PolicyDocument: policy ?? "" };
   const root = parseXml(await (await send(signer, ownRequest("CreateAccessKey", details))).text());
   const at = (name: string) => textAt(root, `CreateAccessKeyResult/AccessKey/${name}`) ?? "";
-  // During an upgrade, an older node may answer. It ignores the details, and creates a key without limits.
-  if (Object.values(details).some(Boolean) && at("DetailsApplied") !== "true") {
-    await removeOwnKey(signer, at("AccessKeyId"));
-    throw new Error("This node is too old to give a key a name, an end or a policy. Try again after its upgrade.");
-  }
   return { accessKey: at("AccessKeyId"), secretKey: at("SecretAccessKey") };
 }
 

@@ -348,8 +348,8 @@ fn is_at_rest(info: &ServerInfo) -> bool {
 /// Returns whether partitions are splitting, or are about to be redistributed over the disks after a split.
 /// Redistribution requires all disks to be in service.
 fn is_refining(info: &ServerInfo) -> bool {
-    let is_uneven = info.partitions.as_ref().is_some_and(|partitions| partitions.uneven_sets > 0);
-    info.is_splitting()
+    let is_uneven = info.partitions.uneven_sets > 0;
+    info.partitions.is_splitting
         || (is_uneven && info.disks().all(|disk| disk.condition.is_in_service() && !disk.lost))
 }
 
@@ -362,7 +362,7 @@ mod tests {
 
     #[test]
     fn new_disks_are_not_done_before_the_splits_and_the_moves_after_them() {
-        let with = |partitions| ServerInfo { partitions: Some(partitions), ..info([Ok, Ok, Ok, Ok]) };
+        let with = |partitions| ServerInfo { partitions, ..info([Ok, Ok, Ok, Ok]) };
         let splitting = with(PartitionsInfo {
             count: 12,
             splits_left: 20,

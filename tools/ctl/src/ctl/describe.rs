@@ -245,7 +245,10 @@ pub(super) fn pieces(count: u64) -> String {
 
 /// Describes the progress of partition splits. Returns `None` if no splits are pending.
 pub(super) fn splits(info: &ServerInfo) -> Option<String> {
-    let partitions = info.partitions.as_ref().filter(|partitions| partitions.splits_left > 0)?;
+    let partitions = &info.partitions;
+    if partitions.splits_left == 0 {
+        return None;
+    }
     let waits = if partitions.is_splitting { "" } else { ", waiting" };
     Some(format!(
         "splitting partitions: {} of {}{waits}",

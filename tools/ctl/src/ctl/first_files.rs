@@ -8,11 +8,11 @@ use buckets_ring::{Endpoint, TopologyJson};
 use buckets_s3::server::decrypt_new_disk_settings;
 use buckets_tools_node::format::first_files;
 
-/// Fetches and decrypts the settings for new disks. Returns `None` if the server is too old, or if the client
-/// does not use the root user's credentials.
+/// Fetches and decrypts the settings for new disks. Returns `None` if the client does not use the root
+/// user's credentials.
 pub(super) fn ask(client: &AdminClient) -> Result<Option<NewDiskSettings>, CtlError> {
     let answer = match client.send("GET", NEW_DISK_SETTINGS_PATH, &[], b"") {
-        Err(AdminClientError::Refused { status: 403 | 404, .. }) => return Ok(None),
+        Err(AdminClientError::Refused { status: 403, .. }) => return Ok(None),
         answer => answer?,
     };
     let settings = decrypt_new_disk_settings(&answer, &client.credentials().secret_key);

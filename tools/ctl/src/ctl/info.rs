@@ -62,8 +62,8 @@ pub(super) fn run(args: InfoArgs, out: &mut Output<'_>) -> Result<Exit, CtlError
 struct Info {
     #[serde(flatten)]
     server: ServerInfo,
-    /// Shared data and snapshots. Omitted if the verdict is "at risk", a partition does not respond, the
-    /// caller lacks permission, or the server is too old.
+    /// Shared data and snapshots. Omitted if the verdict is "at risk", a partition does not respond, or the
+    /// caller lacks permission.
     #[serde(skip_serializing_if = "Option::is_none")]
     sharing: Option<SharingInfo>,
     /// The Iceberg catalogs. Omitted if there are none, if they cannot be fetched, or if `sharing` is

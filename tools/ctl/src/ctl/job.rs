@@ -323,7 +323,8 @@ fn write_text(out: &mut dyn Write, jobs: &Jobs, rate: Option<&RepairRate>) -> io
         let left = lost.join(", ");
         table.row(vec!["chunks of lost disks".to_owned(), state, left]);
     }
-    if let Some(partitions) = info.partitions.as_ref().filter(|partitions| partitions.splits_left > 0) {
+    let partitions = &info.partitions;
+    if partitions.splits_left > 0 {
         let state = if partitions.is_splitting {
             if info.disks().all(|disk| disk.lost || disk.condition.is_in_service()) {
                 "running"
@@ -340,7 +341,7 @@ fn write_text(out: &mut dyn Write, jobs: &Jobs, rate: Option<&RepairRate>) -> io
     }
     if info.waiting_disks > 0 {
         let state = match (info.moves, lost.is_empty()) {
-            _ if info.is_splitting() => "waits for the splits",
+            _ if info.partitions.is_splitting => "waits for the splits",
             (0, true) => "waits until all disks of the set are in service",
             (0, false) => "waits for space for the chunks of lost disks",
             _ => "waits for the other moves",

@@ -97,8 +97,7 @@ pub(super) fn run(args: RecoverArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
         check_writable(&path).map_err(|error| report_not_written(&path, &error))?;
     }
     let has_copies = info.level >= Some(LEVEL_OF_ROOT_COPIES);
-    let is_root_lost =
-        accept_loss && has_copies && info.partitions.as_ref().is_some_and(|all| all.is_root_unavailable);
+    let is_root_lost = accept_loss && has_copies && info.partitions.is_root_unavailable;
     let root_era = || client.topology().ok().map(|topology| topology.groups.refounded.era);
     let request = TopologyChange::LoseDisks { disks, accept_loss };
     let era_before = root_era();
@@ -210,8 +209,7 @@ fn is_removed(topology: &TopologyJson, name: &str) -> bool {
 /// Describes what `--accept-loss` will do to the partitions that are currently unavailable. Returns `None` if
 /// there are none.
 fn consequence(info: &ServerInfo) -> Option<String> {
-    let affected =
-        info.partitions.as_ref().filter(|partitions| partitions.unavailable > 0)?.unavailable_text();
+    let affected = (info.partitions.unavailable > 0).then(|| info.partitions.unavailable_text())?;
     Some(if info.level >= Some(LEVEL_OF_SPLITS) {
         format!(
             "{affected}, are unavailable: their objects are given up for good, even if the disks come back"
@@ -308,9 +306,7 @@ fn write_findings(out: &mut dyn Write, given_up: &GivenUp) -> io::Result<()> {
 /// Waits until the partitions that were abandoned in topology `generation` accept requests again.
 fn wait_until_open(client: &AdminClient, generation: u64) -> Result<(), CtlError> {
     let began = Instant::now();
-    let is_open = |info: ServerInfo| {
-        info.generation >= generation && info.partitions.is_some_and(|partitions| partitions.opening == 0)
-    };
+    let is_open = |info: ServerInfo| info.generation >= generation && info.partitions.opening == 0;
     while !client.info().is_ok_and(is_open) {
         if began.elapsed() > OPENING_TIMEOUT {
             return Err(CtlError::Other(
@@ -357,12 +353,8 @@ mod tests {
     fn the_consequence_depends_on_the_format_level() {
         let mut info = info([DiskCondition::Ok; 4]);
         assert_eq!(consequence(&info), None);
-        info.partitions = Some(PartitionsInfo {
-            count: 8,
-            unavailable: 2,
-            unavailable_share: 0.25,
-            ..PartitionsInfo::default()
-        });
+        info.partitions =
+            PartitionsInfo { count: 8, unavailable: 2, unavailable_share: 0.25, ..PartitionsInfo::default() };
         assert!(consequence(&info).unwrap().contains("bucketsctl upgrade finish"));
         info.level = Some(LEVEL_OF_SPLITS);
         let text = consequence(&info).unwrap();

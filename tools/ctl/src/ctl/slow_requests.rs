@@ -42,8 +42,7 @@ pub(super) fn run(
             writeln!(out)?;
             list_stalls(out, &stalls, CAUSES_MAX)
         }
-        // A failure here is not fatal: a node of an older version cannot report stalls, but can still explain
-        // its requests.
+        // A failure here is not fatal, because the slow requests are known all the same.
         Err(error) => writeln!(out, "the stalls are not known: {error}"),
     };
     let requests = client.slow_requests(request.as_deref())?;

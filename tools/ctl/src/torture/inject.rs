@@ -358,7 +358,7 @@ fn why_not_safe(info: &ServerInfo, awaited: &Awaited) -> Option<String> {
     if let Some(uuid) = awaited.present.iter().find(|uuid| !info.disks().any(|disk| disk.uuid == **uuid)) {
         return Some(format!("the new disk {uuid} is not used yet"));
     }
-    if info.is_splitting() || info.waiting_disks > 0 {
+    if info.partitions.is_splitting || info.waiting_disks > 0 {
         return Some("partitions split, or new disks wait for their share".to_owned());
     }
     if info.moves > 0 || awaited.gone.iter().any(|uuid| info.disks().any(|disk| disk.uuid == *uuid)) {

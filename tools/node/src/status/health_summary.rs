@@ -250,7 +250,10 @@ fn of_set(info: &ServerInfo, set: &SetInfo) -> Vec<Concern> {
 /// Returns a concern about partitions that are lost unless their disks come back. The recovery command is
 /// embedded in the text, because nobody should run it without reading the explanation.
 fn of_unavailable_partitions(info: &ServerInfo) -> Option<Concern> {
-    let partitions = info.partitions.as_ref().filter(|all| all.unavailable > 0)?;
+    let partitions = &info.partitions;
+    if partitions.unavailable == 0 {
+        return None;
+    }
     // Report nothing if every set is readable and writable. The count of unavailable partitions is
     // pessimistic during moves: it ignores the replicas on the target disks, which may be enough for a
     // quorum.
@@ -626,8 +629,7 @@ mod tests {
             missing_disks: vec![4, 5, 6],
             ..PartitionsInfo::default()
         };
-        let mut info =
-            ServerInfo { level: Some(LEVEL_OF_SPLITS), partitions: Some(partitions(4)), ..healthy() };
+        let mut info = ServerInfo { level: Some(LEVEL_OF_SPLITS), partitions: partitions(4), ..healthy() };
         info.sets[0].failures_tolerated = None;
         let found = of_unavailable_partitions(&info).unwrap();
         assert_eq!(found.title, "4 of 12 partitions, with 33 % of all keys, are unavailable");
@@ -638,7 +640,7 @@ mod tests {
         );
         info.level = Some(LEVEL_OF_SPLITS - 1);
         assert!(of_unavailable_partitions(&info).unwrap().detail.contains("bucketsctl upgrade finish"));
-        info.partitions = Some(partitions(12));
+        info.partitions = partitions(12);
         assert!(of_unavailable_partitions(&info).unwrap().detail.ends_with(SALVAGE_THEN_RESTORE));
         let damaged = FailingWork {
             work: work::READ_ONLY_COPY.to_owned(),
@@ -651,7 +653,7 @@ mod tests {
         assert!(
             of_unavailable_partitions(&ServerInfo { failing_work: vec![damaged], ..info.clone() }).is_none()
         );
-        info.partitions = Some(partitions(0));
+        info.partitions = partitions(0);
         assert!(of_unavailable_partitions(&info).is_none());
     }
 

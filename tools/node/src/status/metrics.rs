@@ -177,7 +177,7 @@ pub(crate) fn metrics(status: &NodeStatus) -> String {
     write_nodes(&mut text, status);
     let info = server_info(status);
     text.gauge("buckets_places_moving", "Places of partitions that are moving between disks.", info.moves);
-    let partitions = info.partitions.clone().unwrap_or_default();
+    let partitions = &info.partitions;
     text.gauge("buckets_partitions", "Partitions of the deployment.", partitions.count);
     text.gauge(
         "buckets_partition_splits_left",

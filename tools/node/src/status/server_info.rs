@@ -101,7 +101,7 @@ pub(crate) fn server_info(status: &NodeStatus) -> ServerInfo {
         nodes,
         machines: status.nodes.iter().filter_map(machine_info).collect(),
         sets,
-        partitions: Some(PartitionsInfo { is_root_unavailable, ..partitions_info(topology, &missing) }),
+        partitions: PartitionsInfo { is_root_unavailable, ..partitions_info(topology, &missing) },
         moves: topology.moves_under_way().count() as u64,
         waiting_disks: topology.waiting_disks().len() as u64,
         moves_wait_for: moves_wait_for(status, topology),

@@ -105,10 +105,9 @@ fn of_moves(info: &ServerInfo) -> Option<Concern> {
 }
 
 fn of_splits(info: &ServerInfo) -> Option<Concern> {
-    info.partitions.as_ref().filter(|partitions| partitions.splits_left > 0)?;
     // Moves and erasure code changes run before splits, and have their own concerns that explain what they
     // are waiting for.
-    if info.moves > 0 || !info.recoded.is_empty() {
+    if info.partitions.splits_left == 0 || info.moves > 0 || !info.recoded.is_empty() {
         return None;
     }
     let sets = || info.sets.iter().filter(|set| set.class.is_none());
@@ -123,7 +122,7 @@ fn of_splits(info: &ServerInfo) -> Option<Concern> {
 }
 
 fn of_waiting_disks(info: &ServerInfo) -> Option<Concern> {
-    if info.waiting_disks == 0 || info.moves > 0 || !info.recoded.is_empty() || info.is_splitting() {
+    if info.waiting_disks == 0 || info.moves > 0 || !info.recoded.is_empty() || info.partitions.is_splitting {
         return None;
     }
     let away = [missing(info.disks()), to_replace(info)].concat();
@@ -133,7 +132,7 @@ fn of_waiting_disks(info: &ServerInfo) -> Option<Concern> {
 }
 
 fn of_new_partitions(info: &ServerInfo) -> Option<Concern> {
-    let opening = info.partitions.as_ref().map_or(0, |partitions| partitions.opening);
+    let opening = info.partitions.opening;
     let away = missing(info.disks());
     let title = format!("{} cannot open while disks are out of service", count(opening, "new partition"));
     (opening > 0 && !away.is_empty()).then(|| waits(title, bring_back(&away)))
@@ -214,12 +213,11 @@ mod tests {
     }
 
     fn split(info: &mut ServerInfo) {
-        info.partitions =
-            Some(PartitionsInfo { splits_left: 4, is_splitting: true, ..PartitionsInfo::default() });
+        info.partitions = PartitionsInfo { splits_left: 4, is_splitting: true, ..PartitionsInfo::default() };
     }
 
     fn open(info: &mut ServerInfo) {
-        info.partitions = Some(PartitionsInfo { opening: 8, ..PartitionsInfo::default() });
+        info.partitions = PartitionsInfo { opening: 8, ..PartitionsInfo::default() };
     }
 
     fn lose(info: &mut ServerInfo) {

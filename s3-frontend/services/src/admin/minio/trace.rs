@@ -140,7 +140,6 @@ fn trace_info(request: &LiveRequest, kind: u64, host: &str) -> Value {
     let ended = parse_iso8601_millis(time).and_then(|time| u64::try_from(time).ok());
     let client = request.client.as_deref().and_then(|client| client.rsplit_once(':'));
     let user_agent: Vec<&Value> = request.other.get("userAgent").into_iter().collect();
-    // Nodes that run older releases do not send the HTTP details.
     let http = request.other.get("http").unwrap_or(&Value::Null);
     json!({
         "type": kind,

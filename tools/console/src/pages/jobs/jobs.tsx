@@ -43,7 +43,7 @@ export default function Jobs() {
       {info.data && (
         <>
           <RepairsSection info={info.data} />
-          {!!info.data.partitions?.splitsLeft && <SplitsSection {...info.data.partitions} />}
+          {info.data.partitions.splitsLeft > 0 && <SplitsSection {...info.data.partitions} />}
           <MovesSection info={info.data} />
           {info.data.recoded.length > 0 && <RecodedSection info={info.data} />}
           <ScrubSection info={info.data} />
@@ -62,7 +62,7 @@ export default function Jobs() {
           <ThrottleSection throttle={info.data.throttle} />
         </Allowed>
       )}
-      {!!info.data?.backlogs?.length && <BacklogSection backlogs={info.data.backlogs} />}
+      {!!info.data?.backlogs.length && <BacklogSection backlogs={info.data.backlogs} />}
       {info.data && <WorkerSection />}
     </Page>
   );

@@ -116,10 +116,10 @@ const loss = (number: number, path: string): PlannedChange => ({
 });
 
 function latencies({ latency }: DiskInfo): string | undefined {
-  const parts: [name: string, micros: number | null | undefined][] = [
-    ["reads", latency?.readMicros],
-    ["writes", latency?.writeMicros],
-    ["flushes", latency?.flushMicros],
+  const parts: [name: string, micros: number | null][] = [
+    ["reads", latency.readMicros],
+    ["writes", latency.writeMicros],
+    ["flushes", latency.flushMicros],
   ];
   const known = parts.flatMap(([name, micros]) =>
     typeof micros === "number" ? `${name} ${formatMicros(micros)}` : [],

@@ -105,7 +105,7 @@ function Disks({ info, onOpenNode, onOpenDisk, onPlan }: DisksProps) {
       ) : (
         sets.map(set => <SetSection key={set.set} set={set} {...ofSets} />)
       )}
-      {info.machines?.length > 0 && <Machines machines={info.machines} cachedBytes={info.cachedBytes} />}
+      {info.machines.length > 0 && <Machines machines={info.machines} cachedBytes={info.cachedBytes} />}
       {info.nodes.length === 0 && (
         <Allowed to="Profiling">
           <Section title="CPU">

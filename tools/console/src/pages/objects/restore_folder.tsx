@@ -136,7 +136,7 @@ interface PlanProps {
 
 function Plan({ changes, consent, onChange }: PlanProps) {
   const { replaced, undeleted, deleted, added, widerAccess, expiringNow, expiringLater } = changes;
-  const ofWider = consent.allowWiderAccess ? (changes.expiringIfWider ?? 0) : 0;
+  const ofWider = consent.allowWiderAccess ? changes.expiringIfWider : 0;
   const expiring = expiringNow + expiringLater + ofWider;
   const ofWiderText = ofWider > 0 ? `, and ${formatCount(ofWider)} of the objects with wider access` : "";
   const agreed = (name: keyof Consent) => ({

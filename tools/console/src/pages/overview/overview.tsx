@@ -73,7 +73,7 @@ function DeploymentOverview() {
         {info.data && <Capacity info={info.data} />}
         <LargestBuckets />
       </SimpleGrid>
-      {info.data?.remotes?.length ? (
+      {info.data?.remotes.length ? (
         <Section title="Remote stores" about="Tiers, gateway buckets, and the servers that buckets are migrated from.">
           <RemoteList remotes={info.data.remotes} />
         </Section>

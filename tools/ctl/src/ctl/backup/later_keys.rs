@@ -4,7 +4,7 @@ use super::post_encrypted;
 use super::target::tell;
 use crate::ctl::CtlError;
 use buckets_admin_api::backup::{LATER_KEYS_PATH, LaterKey, LaterKeys, LaterKeysRequest};
-use buckets_client::{AdminClient, AdminClientError};
+use buckets_client::AdminClient;
 use buckets_identity::access_key_record;
 use buckets_s3::backup_format::Backup;
 
@@ -20,15 +20,7 @@ pub(super) fn review(
     let mut request = LaterKeysRequest::default();
     request.known = known.map(str::to_owned).collect();
     request.disables = disables;
-    let later: LaterKeys = match post_encrypted(client, LATER_KEYS_PATH, &request) {
-        Err(CtlError::Client(AdminClientError::Refused { status: 405, .. })) if !disables => {
-            tell(
-                "access keys that are not in the backup stay valid, and this node's release cannot list them",
-            );
-            return Ok(Vec::new());
-        }
-        answer => answer?,
-    };
+    let later: LaterKeys = post_encrypted(client, LATER_KEYS_PATH, &request)?;
     for LaterKey { access_key, owner, is_disabled, .. } in &later.keys {
         let fate = match (is_disabled, disables) {
             (true, _) => "is disabled now",

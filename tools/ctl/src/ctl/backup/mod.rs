@@ -93,12 +93,7 @@ fn send(
         matches!(error, AdminClientError::Refused { status: 503, .. })
             || method == "GET" && error.is_interruption()
     };
-    match retry(PAUSES_MS.map(Duration::from_millis), is_busy, || client.send(method, path, query, body)) {
-        Err(AdminClientError::Refused { status: 404, code, .. }) if code == "InvalidRequest" => {
-            other("this node runs a release without encrypted backups; upgrade it")
-        }
-        answer => Ok(answer?),
-    }
+    Ok(retry(PAUSES_MS.map(Duration::from_millis), is_busy, || client.send(method, path, query, body))?)
 }
 
 /// Posts a JSON request, encrypted with the client's secret key, and parses the response.

@@ -68,7 +68,7 @@ pub(in crate::ctl) fn export(args: ExportArgs, out: &mut Output<'_>) -> Result<E
             Some(is_on) => configuration.default_encryption = is_on.then_some(true),
             None => note_denied("the default encryption of the deployment"),
         }
-        // Errors are ignored, because older servers do not support this request.
+        // Errors are ignored, because the caller may lack the permissions for these requests.
         if client
             .remotes()
             .is_ok_and(|all| all.remotes.iter().any(|remote| remote.kind != RemoteKind::Migration))

@@ -2,8 +2,8 @@
 //! these disks even if enough other disks are left, because the other disks may be missing chunks.
 //!
 //! Invariant: if the chunks cannot be counted, a disk is abandoned only if no other disk of its partitions is
-//! missing, or if the server reports that no part is missing a chunk. The first case is safe because, with
-//! any code that has parity, a write reaches at least one more disk than a read needs.
+//! missing. That is safe because, with any code that has parity, a write reaches at least one more disk than a
+//! read needs.
 
 use super::super::CtlError;
 use super::super::change::CHECK_TIMEOUT;
@@ -16,25 +16,12 @@ use buckets_engine::api::ObjectError;
 use buckets_ring::TopologyJson;
 use std::collections::BTreeSet;
 
-/// Queries a running node, and fails if objects need the `lost` disks. `silent` contains the disks that
-/// cannot be read, or on which an unknown set of chunks is missing.
-pub(super) fn ask_running(running: &Running, lost: &[u16], silent: &BTreeSet<u16>) -> Result<(), CtlError> {
+/// Queries a running node, and fails if objects need the `lost` disks.
+pub(super) fn ask_running(running: &Running, lost: &[u16]) -> Result<(), CtlError> {
     let disks = lost.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
     let client = running.client.clone().with_answer_timeout(CHECK_TIMEOUT);
     match client.send("GET", DISPENSABLE_PATH, &[(DISKS_PARAMETER, &disks)], b"") {
         Ok(_) => Ok(()),
-        Err(AdminClientError::Refused { status: 404, .. }) => {
-            let repairs = running.info.repairs;
-            let lacks_nothing =
-                repairs.is_some_and(|all| all.partitions_unknown == 0 && all.parts_lacking() == 0);
-            if lacks_nothing || is_only_one_missing(&running.topology, lost, silent) {
-                Ok(())
-            } else {
-                Err(refusal(
-                    "objects lack chunks, and the server is too old to report whether these objects need these disks",
-                ))
-            }
-        }
         Err(AdminClientError::Refused { status: 409, message, .. }) => {
             Err(refusal(message.trim_end_matches('.')))
         }
@@ -66,7 +53,8 @@ pub(super) fn ask_stopped(stopped: &Stopped, lost: &[u16], is_dry_run: bool) -> 
 }
 
 /// Returns whether every partition that uses a `lost` disk has at most one place (chunk slot) that is lost,
-/// unreadable or being moved.
+/// unreadable or being moved. `silent` contains the disks that cannot be read, or on which an unknown set of
+/// chunks is missing.
 fn is_only_one_missing(topology: &TopologyJson, lost: &[u16], silent: &BTreeSet<u16>) -> bool {
     let is_missing = |disk: u16| lost.contains(&disk) || silent.contains(&disk);
     let mut layouts = topology.partitions.iter().flat_map(|partition| partition.layouts());

@@ -241,7 +241,7 @@ pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
     plans.iter().try_for_each(|plan| plan.check_redundancy(args.fast.fast_device_is_mirrored))?;
     plans.iter().try_for_each(|plan| plan.check_level(plan.topology.level))?;
     if let Ok(Running { info, .. }) = &running
-        && info.partitions.as_ref().is_some_and(|partitions| partitions.is_root_unavailable)
+        && info.partitions.is_root_unavailable
     {
         return Err(CtlError::Other(format!(
             "nothing was replaced, because the deployment cannot use new disks while most disks with its buckets, users and keys are missing: \
@@ -255,7 +255,7 @@ pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
             let silent = silent_disks(&running.topology, &running.info);
             let lost = given_up(&running.topology, &silent, &plans)?;
             if !lost.is_empty() {
-                needed::ask_running(running, &lost, &silent)?;
+                needed::ask_running(running, &lost)?;
             }
         }
         (_, Some(stopped)) => {

@@ -109,8 +109,8 @@ impl Running {
         match told.or(cluster.map(|file| file.block_checksum)) {
             Some(block_checksum) => Ok(NewDisks { block_checksum, settings }),
             None => Err(CtlError::Other(
-                "the server does not say how disks are formatted, because it is too old or the keys are not root's: copy the cluster \
-                 file from another node, and name it with --cluster"
+                "the server does not say how disks are formatted, because the keys are not root's: copy the cluster file \
+                 from another node, and name it with --cluster"
                     .to_owned(),
             )),
         }

@@ -8,9 +8,7 @@ use super::{ServerArgs, date};
 use crate::ctl::removal_notice::{self, Pause};
 use crate::ctl::table::Table;
 use crate::ctl::{Confirmation, CtlError, Output, Switch, bucket_name};
-use buckets_admin_api::{
-    BucketUsage, COMPRESSION_PATH, Compression, ETags, KEEP_PARAMETER, LimitHolder, SNAPSHOTS_PATH,
-};
+use buckets_admin_api::{BucketUsage, COMPRESSION_PATH, Compression, ETags, KEEP_PARAMETER, LimitHolder};
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, element};
 use buckets_tools_node::text::size::ByteSize;
@@ -225,15 +223,7 @@ fn change_compression(
 ) -> Result<(), AdminClientError> {
     let Some(kept) = kept else { return client.set_compression(name, new) };
     let body = serde_json::to_vec(new).unwrap_or_default();
-    match client.send("POST", COMPRESSION_PATH, &[("bucket", name), (KEEP_PARAMETER, kept)], &body) {
-        // Older servers reject `KEEP_PARAMETER`, so fall back to replacing the whole setting.
-        Err(AdminClientError::Refused { status: 400, .. }) => client.set_compression(name, new),
-        changed => changed.map(drop),
-    }
-}
-
-fn is_unknown_request(error: &AdminClientError) -> bool {
-    matches!(error, AdminClientError::Refused { status: 404, .. })
+    client.send("POST", COMPRESSION_PATH, &[("bucket", name), (KEEP_PARAMETER, kept)], &body).map(drop)
 }
 
 /// Fetches the usage and settings of the bucket with this name.
@@ -289,15 +279,6 @@ pub(in crate::ctl) fn run(command: BucketCommand, out: &mut Output<'_>) -> Resul
         BucketCommand::Fork(ForkArgs { source, name, snapshot, server }) => {
             let client = server.connect()?;
             let path = format!("/{}", escape_path(&name));
-            // Check that the server supports forks, because an older version would ignore the fork headers
-            // and create an empty bucket.
-            match client.send("GET", SNAPSHOTS_PATH, &[], b"") {
-                Err(error) if is_unknown_request(&error) => {
-                    return Err(CtlError::Other("this version of the server has no forks".to_owned()));
-                }
-                Err(error) if error.is_temporary() => return Err(error.into()),
-                _ => {}
-            }
             let mut headers = vec![("x-tigris-fork-source-bucket", source.as_str())];
             headers.extend(
                 snapshot.as_deref().map(|snapshot| ("x-tigris-fork-source-bucket-snapshot", snapshot)),

@@ -42,8 +42,8 @@ fn parse_expiration(iam: &Iam<'_>, text: &str) -> QueryResult<u64> {
         .ok_or_else(|| QueryError::invalid("The expiry date must be in the future."))
 }
 
-/// Confirms that the new key has the details of the request. Older nodes ignore the parameters, and the
-/// missing confirmation is the only way for a client to notice that.
+/// Confirms that the new key has the details of the request. The console of release 0.4.0 removes a new
+/// key that lacks this confirmation.
 pub(super) fn confirm(iam: &Iam<'_>, xml: &mut XmlWriter) {
     if are_wanted(iam) {
         xml.text("DetailsApplied", "true");

@@ -198,8 +198,7 @@ impl Run<'_> {
             Ok(true) => return true,
             Ok(false) if user == Some(name) => ("secret", "user"),
             Ok(false) => ("secret", "key"),
-            // Skip the comparison if it is rejected, for example by an older server that does not support the
-            // request.
+            // Skip the comparison if it is rejected, for example for lack of a permission.
             Err(error @ AdminClientError::Refused { status: 400 | 403, .. }) => {
                 note(&format!("{KEY}{name}: its secret is not compared: {error}"));
                 return true;
@@ -239,7 +238,7 @@ impl Run<'_> {
             self.tried.insert(item.clone(), done.is_ok());
             match done {
                 // The rejection of a new key is only a warning, because the operator may have chosen not to
-                // migrate the identity provider, or the server may be too old to support the request.
+                // migrate the identity provider.
                 Err(AdminClientError::Refused { status: 404 | 409, message, .. })
                     if !self.present.keys.contains_key(&access_key) =>
                 {

@@ -6,6 +6,16 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::{NonZeroU32, NonZeroU64};
 
+/// POST: [`IdentityRequest`].
+pub const IDENTITIES_PATH: &str = "/buckets/admin/v1/identities";
+/// A simplified form of [`IDENTITIES_PATH`] for managing users who may read and write all buckets. GET lists
+/// the users. POST adds a user, with an optional `accessKey` and `secretKey`. DELETE removes a user.
+pub const USERS_PATH: &str = "/buckets/admin/v1/users";
+/// Query parameter of DELETE on [`USERS_PATH`]: the user to remove.
+pub const ACCESS_KEY_PARAMETER: &str = "accessKey";
+/// GET: a list of the admin actions that the caller may perform, such as `admin:ServerInfo`.
+pub const PERMISSIONS_PATH: &str = "/buckets/admin/v1/permissions";
+
 /// A request about identities, for example `{"addUser":{"name":"alice","policies":["readwrite"]}}`. Each
 /// variant documents the type of its response.
 ///
@@ -644,4 +654,17 @@ pub struct Simulation {
     /// A human-readable reason for the result, such as the policy statement that determined it, or that no
     /// statement allows the action.
     pub reason: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_about_identities_have_their_documented_form() {
+        let text = r#"{"addUser":{"name":"alice","policies":["readwrite"]}}"#;
+        let request: IdentityRequest = serde_json::from_str(text).unwrap();
+        assert_eq!(serde_json::to_string(&request).unwrap(), text);
+        assert!(serde_json::from_str::<IdentityRequest>(r#"{"addUser":{"nmae":"typo"}}"#).is_err());
+    }
 }

@@ -1,15 +1,17 @@
 //! The admin API for the usage, quotas, compression and ETags of buckets.
 
-use super::{AdminResult, Refused, check_deployment};
+use super::{AdminResult, Refused, check_deployment, read_json};
 use crate::usage_reports;
 use buckets_admin_api::{BucketUsage, Compression, ETags, KEEP_PARAMETER, Quota, UsageSample};
 use buckets_engine::api::{BucketDocument, DocumentId, ObjectError};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
 use buckets_s3_core::server::access::bucket::BucketAccess;
 use buckets_s3_core::server::access::usage::QuotaUsages;
 use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::request_body::RequestBody;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::rc::Rc;
@@ -65,7 +67,9 @@ async fn named_bucket(call: &Call<'_>) -> AdminResult<Option<Rc<BucketAccess>>> 
 }
 
 /// Replaces the quota of a bucket.
-pub(super) async fn set_quota(call: &Call<'_>, new: Quota) -> AdminResult<()> {
+pub(super) async fn set_quota(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<()> {
+    let new: Quota = read_json(body, SMALL_XML_BYTES_MAX).await?;
+    let call = &call.with_newest_caller()?;
     let text = (new != Quota::default()).then(|| to_json(&new));
     let name = set_document(call, Action::SetBucketQuota, BucketDocument::Quota, text).await?;
     log_quota(call, name, new);
@@ -94,7 +98,9 @@ fn log_quota(call: &Call<'_>, name: &str, new: Quota) {
 
 /// Changes a bucket's compression settings: which new objects are compressed, and whether responses are
 /// compressed with gzip. The `KEEP_PARAMETER` of the request can leave one of these two settings unchanged.
-pub(super) async fn set_compression(call: &Call<'_>, new: &Compression) -> AdminResult<()> {
+pub(super) async fn set_compression(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<()> {
+    let new = &read_json::<Compression>(body, SMALL_XML_BYTES_MAX).await?;
+    let call = &call.with_newest_caller()?;
     let (name, bucket) = changed_bucket(call, Action::ConfigUpdate).await?;
     if new.suffixes.iter().chain(&new.types).any(String::is_empty) {
         let message = "A suffix or type is empty. The type * compresses all objects.";
@@ -135,7 +141,9 @@ pub(super) async fn set_compression(call: &Call<'_>, new: &Compression) -> Admin
 }
 
 /// Sets the digest from which the ETags of a bucket's new objects are computed.
-pub(super) async fn set_etags(call: &Call<'_>, new: ETags) -> AdminResult<()> {
+pub(super) async fn set_etags(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<()> {
+    let new: ETags = read_json(body, SMALL_XML_BYTES_MAX).await?;
+    let call = &call.with_newest_caller()?;
     let text = (new != ETags::default()).then(|| to_json(&new));
     let name = set_document(call, Action::ConfigUpdate, BucketDocument::ETags, text).await?;
     tracing::info!(

@@ -2,7 +2,7 @@
 
 use super::{AdminResult, CHANGE_BYTES_MAX, check_deployment, people, read_json};
 use buckets_admin_api::{
-    DISKS_PARAMETER, DRY_RUN_PARAMETER, NODE_PARAMETER, ScrubChange, ScrubChanged, TopologyChange,
+    DISKS_PARAMETER, DRY_RUN_PARAMETER, NODE_PARAMETER, ScrubChange, ScrubChanged, StopCheck, TopologyChange,
     TopologyMoves,
 };
 use buckets_engine::api::ObjectError;
@@ -14,9 +14,14 @@ use buckets_s3_core::server::request_body::RequestBody;
 use serde_json::json;
 
 /// The node that the request names.
-pub(super) fn named_node<'a>(call: &Call<'a>) -> S3Result<&'a str> {
+fn named_node<'a>(call: &Call<'a>) -> S3Result<&'a str> {
     let node = call.query(NODE_PARAMETER).filter(|node| !node.is_empty());
     node.ok_or_else(|| Code::InvalidRequest.with_message("The node is missing: add ?node=host:port."))
+}
+
+pub(super) async fn stop_check(call: &Call<'_>) -> AdminResult<StopCheck> {
+    check_deployment(call, Action::ServerInfo)?;
+    Ok(call.node_admin.stop_check(named_node(call)?).await?)
 }
 
 /// Starts draining a node if `is_draining` is true, and otherwise ends the drain.
@@ -37,6 +42,7 @@ pub(super) async fn admit(call: &Call<'_>) -> AdminResult<()> {
 
 /// Fails unless every object can be read without the disks that the request names.
 pub(super) async fn check_dispensable(call: &Call<'_>) -> AdminResult<()> {
+    check_deployment(call, Action::PoolInfo)?;
     let topology = call.store.topology();
     let known = |number: &str| number.parse().ok().filter(|number| topology.disk(*number).is_some());
     let disks: Option<Vec<u16>> =
@@ -45,6 +51,16 @@ pub(super) async fn check_dispensable(call: &Call<'_>) -> AdminResult<()> {
         Code::InvalidRequest.with_message("Name existing disks by their numbers: add ?disks=1,2.")
     })?;
     Ok(call.store.check_dispensable(&disks).await?)
+}
+
+pub(super) async fn moves(call: &Call<'_>) -> AdminResult<TopologyMoves> {
+    check_deployment(call, Action::PoolInfo)?;
+    Ok(call.node_admin.moves().await)
+}
+
+pub(super) async fn topology_file(call: &Call<'_>) -> AdminResult<Vec<u8>> {
+    check_deployment(call, Action::PoolInfo)?;
+    Ok(call.store.topology().to_bytes())
 }
 
 /// Changes sets and disks, or in a dry run only reports which data the change would move.
@@ -87,6 +103,11 @@ pub(super) async fn change_scrubs(call: &Call<'_>, body: &mut RequestBody<'_>) -
         "the scrubs of the disks were changed"
     );
     Ok(changed)
+}
+
+pub(super) async fn encrypts_by_default(call: &Call<'_>) -> AdminResult<bool> {
+    check_deployment(call, Action::ServerInfo)?;
+    Ok(call.store.encrypts_by_default())
 }
 
 /// Sets whether objects are encrypted in buckets without a default encryption.

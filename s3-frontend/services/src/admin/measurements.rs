@@ -1,11 +1,12 @@
 //! The part of the admin API for troubleshooting: recent warnings, disk and network speed tests, and CPU
 //! profiles.
 
-use super::AdminResult;
+use super::{AdminResult, check_deployment};
 use buckets_admin_api::{
     BYTES_PARAMETER, DiskSpeed, LogWarning, NODE_PARAMETER, NetworkSpeed, PROFILE_SECONDS,
     PROFILE_SECONDS_MAX, SECONDS_PARAMETER,
 };
+use buckets_policy::Action;
 use buckets_s3_core::protocol::s3::error::Code;
 use buckets_s3_core::server::call::Call;
 use std::time::Duration;
@@ -17,16 +18,21 @@ const NETWORK_MEASURED_FOR: Duration = Duration::from_secs(2);
 
 /// Returns the recent log warnings of all nodes that respond. The warnings of each node are ordered from
 /// oldest to newest.
-pub(super) async fn warnings(call: &Call<'_>) -> Vec<LogWarning> {
+pub(super) async fn warnings(call: &Call<'_>) -> AdminResult<Vec<LogWarning>> {
+    check_deployment(call, Action::ConsoleLog)?;
     let of_nodes = call.store.warnings().await.into_iter();
     let line = |node: &str, line: &[u8]| LogWarning {
         node: node.to_owned(),
         text: String::from_utf8_lossy(line).into_owned(),
     };
-    of_nodes.flat_map(|(node, found)| found.lines.into_iter().map(move |text| line(&node, &text))).collect()
+    let lines =
+        of_nodes.flat_map(|(node, found)| found.lines.into_iter().map(move |text| line(&node, &text)));
+    Ok(lines.collect())
 }
 
 pub(super) async fn measure_disks(call: &Call<'_>) -> AdminResult<Vec<DiskSpeed>> {
+    check_deployment(call, Action::OBDInfo)?;
+    call.notes.only_reads.set(Some(true));
     let parse = |text: &str| {
         text.parse()
             .map_err(|_| Code::InvalidRequest.with_message(format!("`{text}` is not a number of bytes.")))
@@ -48,7 +54,9 @@ pub(super) async fn measure_disks(call: &Call<'_>) -> AdminResult<Vec<DiskSpeed>
     Ok(speeds.collect())
 }
 
-pub(super) async fn measure_network(call: &Call<'_>) -> Vec<NetworkSpeed> {
+pub(super) async fn measure_network(call: &Call<'_>) -> AdminResult<Vec<NetworkSpeed>> {
+    check_deployment(call, Action::OBDInfo)?;
+    call.notes.only_reads.set(Some(true));
     let speeds = call.store.measure_network(NETWORK_MEASURED_FOR).await.into_iter();
     let speeds = speeds.map(|(node, measured)| {
         let (speed, error) = match measured {
@@ -62,11 +70,13 @@ pub(super) async fn measure_network(call: &Call<'_>) -> Vec<NetworkSpeed> {
             error,
         }
     });
-    speeds.collect()
+    Ok(speeds.collect())
 }
 
 /// Records a CPU profile and returns it as JSON.
 pub(super) async fn profile_cpu(call: &Call<'_>) -> AdminResult<Vec<u8>> {
+    check_deployment(call, Action::Profiling)?;
+    call.notes.only_reads.set(Some(true));
     let parse = |text: &str| {
         let seconds = text.parse::<u64>().ok().filter(|seconds| (1..=PROFILE_SECONDS_MAX).contains(seconds));
         let message = format!("A profile takes 1 to {PROFILE_SECONDS_MAX} seconds, not `{text}`.");

@@ -1,9 +1,10 @@
 //! The part of the admin API that shows requests live.
 
-use super::AdminResult;
+use super::{AdminResult, check_deployment};
 use buckets_admin_api::{
     AFTER_PARAMETER, FILTER_PARAMETER, LiveRequests, REQUEST_PARAMETER, SlowRequest, TraceFilter,
 };
+use buckets_policy::Action;
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::streams::live_requests::{self, Positions};
@@ -11,6 +12,7 @@ use buckets_s3_core::server::telemetry::slow_requests;
 
 /// Returns the requests that the nodes have served since the caller's last poll.
 pub(super) async fn live_requests(call: &Call<'_>) -> AdminResult<LiveRequests> {
+    check_deployment(call, Action::ServerTrace)?;
     let filter = live_requests::encode(read_filter(call.query(FILTER_PARAMETER))?);
     let mut positions = read_positions(call.query(AFTER_PARAMETER).unwrap_or_default());
     let (mut requests, lost) = live_requests::read(&call.store, &filter, &mut positions).await;
@@ -29,6 +31,7 @@ fn read_filter(json: Option<&str>) -> S3Result<TraceFilter> {
 
 /// Returns the slow requests that the nodes have recorded, or only the request whose id the caller specifies.
 pub(super) async fn slow_requests(call: &Call<'_>) -> AdminResult<Vec<SlowRequest>> {
+    check_deployment(call, Action::ServerTrace)?;
     let parse = |id: &str| {
         let message =
             format!("`{id}` is not the id of a request: x-amz-request-id has 16 hexadecimal digits.");

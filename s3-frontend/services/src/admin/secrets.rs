@@ -26,6 +26,17 @@ async fn authorized<'a>(call: &Call<'a>) -> AdminResult<Call<'a>> {
     Ok(call)
 }
 
+pub(super) async fn must_replace_secret(call: &Call<'_>) -> AdminResult<bool> {
+    check_deployment(call, Action::ServerInfo)?;
+    Ok(concern_of_secret(call).is_some())
+}
+
+/// Fails if encryption is refused because the master key lies in a data folder.
+pub(super) async fn check_stored_key(call: &Call<'_>) -> AdminResult<()> {
+    check_deployment(call, Action::ServerInfo)?;
+    Ok(call.store.check_stored_key()?)
+}
+
 /// Re-encrypts the stored secrets with the deployment's current secret. An outdated key for session tokens is
 /// replaced instead.
 pub(super) async fn renew_secrets(call: &Call<'_>) -> AdminResult<RenewedSecrets> {

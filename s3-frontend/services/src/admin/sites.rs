@@ -22,6 +22,11 @@ pub(super) async fn status(call: &Call<'_>) -> AdminResult<Sites> {
     Ok(Box::pin(sites::status(call)).await?)
 }
 
+/// Tells the node's own set-up whether this site is known to have the settings of the other sites.
+pub(super) async fn is_confirmed(call: &Call<'_>) -> AdminResult<bool> {
+    Ok(!sites::may_lack_settings(call))
+}
+
 pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<()> {
     call.check_deployment_admin()?;
     change(call, parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)?).await

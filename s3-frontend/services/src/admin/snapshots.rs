@@ -4,7 +4,7 @@
 //! write or delete the current object.
 
 use super::buckets::changed_bucket;
-use super::{AdminResult, check_deployment};
+use super::{AdminResult, check_deployment, read_json};
 use crate::restored_settings::check_restored_settings;
 use crate::sharing;
 use crate::usage_reports;
@@ -18,6 +18,7 @@ use buckets_engine::api::{
 };
 use buckets_policy::Action;
 use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::protocol::s3::names::Resource;
 use buckets_s3_core::protocol::s3::object_headers::{REPLICATION_STATUS, SOURCE_VERSION};
@@ -30,6 +31,7 @@ use buckets_s3_core::server::op::as_caller::InnerRequest;
 use buckets_s3_core::server::op::bucket_replication::add_targets;
 use buckets_s3_core::server::op::put_object::new_object;
 use buckets_s3_core::server::op::snapshots::{check_removal, managed_bucket, own_bucket, remove, take_named};
+use buckets_s3_core::server::request_body::RequestBody;
 use futures::{StreamExt, stream};
 use serde_json::json;
 use std::time::Duration;
@@ -69,7 +71,9 @@ pub(super) async fn sharing(call: &Call<'_>) -> AdminResult<SharingInfo> {
     call.env.timeout(SHARING_TIMEOUT, info).await.unwrap_or_else(late)
 }
 
-pub(super) async fn set_deduplication(call: &Call<'_>, is_on: bool) -> AdminResult<()> {
+pub(super) async fn set_deduplication(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<()> {
+    let is_on: bool = read_json(body, SMALL_XML_BYTES_MAX).await?;
+    let call = &call.with_newest_caller()?;
     let (name, bucket) = changed_bucket(call, Action::ConfigUpdate).await?;
     if is_on || bucket.info.settings.sharing.is_some() {
         call.store
@@ -86,7 +90,9 @@ pub(super) async fn set_deduplication(call: &Call<'_>, is_on: bool) -> AdminResu
 }
 
 /// Serves a request about snapshots. Returns the JSON of the response, if it has a body.
-pub(super) async fn answer(call: &Call<'_>, request: SnapshotRequest) -> AdminResult<Option<Vec<u8>>> {
+pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Option<Vec<u8>>> {
+    let request: SnapshotRequest = read_json(body, SMALL_XML_BYTES_MAX).await?;
+    let call = &call.with_newest_caller()?;
     call.note_details(|| json!(request));
     let name = call.query("bucket").filter(|name| !name.is_empty()).ok_or_else(missing_bucket)?;
     let bucket = match request {

@@ -1,12 +1,14 @@
 //! The part of the admin API that shows the stalls of all nodes.
 
-use super::AdminResult;
+use super::{AdminResult, check_deployment};
 use buckets_admin_api::{Stall, StallCause, StallKind, Stalls};
+use buckets_policy::Action;
 use buckets_s3_core::protocol::date;
 use buckets_s3_core::server::call::Call;
 use std::cmp::Reverse;
 
 pub(super) async fn of_all_nodes(call: &Call<'_>) -> AdminResult<Stalls> {
+    check_deployment(call, Action::ServerTrace)?;
     let mut all = Stalls::default();
     for node in call.store.status_of_all().await?.nodes {
         let Some(report) = node.report else {

@@ -1,6 +1,6 @@
 //! The part of the admin API that verifies that all stored data is still present.
 
-use super::{AdminResult, Refused};
+use super::{AdminResult, CHANGE_BYTES_MAX, Refused, check_deployment, read_json};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_admin_api::{
@@ -11,9 +11,12 @@ use buckets_engine::api::Usage;
 use buckets_engine::message;
 use buckets_engine::object::store::Store;
 use buckets_engine::verified::{Verified, VerifyFrom};
+use buckets_policy::Action;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::error::Code;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::request_body::RequestBody;
 use futures::future::join_all;
 use std::time::Duration;
 
@@ -28,7 +31,16 @@ pub async fn answer_verification(store: &Store, request: VerifyRequest) -> Resul
     serve(store, request).await.map_err(Refused::message)
 }
 
-pub(super) async fn serve(store: &Store, request: VerifyRequest) -> AdminResult<Vec<u8>> {
+/// Serves one request of a verification, and returns the JSON of the response.
+pub(super) async fn step(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Vec<u8>> {
+    check_deployment(call, Action::Heal)?;
+    call.notes.only_reads.set(Some(true));
+    let request = read_json(body, CHANGE_BYTES_MAX).await?;
+    check_deployment(&call.with_newest_caller()?, Action::Heal)?;
+    serve(&call.store, request).await
+}
+
+async fn serve(store: &Store, request: VerifyRequest) -> AdminResult<Vec<u8>> {
     let too_many = |what: &str| Code::InvalidRequest.with_message(format!("Too many {what} in one request."));
     Ok(match request {
         VerifyRequest::Plan {} => {

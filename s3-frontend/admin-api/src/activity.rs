@@ -8,6 +8,7 @@ pub const ACTIVITY_PATH: &str = "/buckets/admin/v1/activity";
 /// Counters of the requests of S3 clients, excluding the requests of operators and monitoring. To compute
 /// rates, query the counters twice and take the difference.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Activity {
     /// How long ago the nodes reported these counters.
@@ -20,6 +21,7 @@ pub struct Activity {
 
 /// The request counters of one node, counted since the node started.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct NodeActivity {
     /// [`crate::NodeInfo::name`]; `null` if the deployment has local disks only.
@@ -47,6 +49,7 @@ pub struct NodeActivity {
 /// One bucket of a latency histogram: the requests that took longer than the previous bucket's bound, and at
 /// most `up_to`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct LatencyCount {
     /// The upper bound in microseconds; `null` for the last bucket, which has no bound.

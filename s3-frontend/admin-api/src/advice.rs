@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// Background work that keeps failing. It is tried again until it succeeds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct FailingWork {
     /// The work that is failing, such as `apply lifecycle rules`.
@@ -26,6 +27,7 @@ pub struct FailingWork {
 
 /// A problem that needs attention, with the recommended next step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Concern {
     pub severity: Severity,
@@ -45,6 +47,7 @@ pub struct Concern {
 
 /// How urgent something is, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
     /// Requests fail, or some data cannot be read.
@@ -58,6 +61,7 @@ pub enum Severity {
 
 /// Whether a node may be stopped, and what effect stopping it would have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct StopCheck {
     /// The progress of the node's drain, which shows whether the node is ready to be stopped.
@@ -77,6 +81,7 @@ pub struct StopCheck {
 
 /// The progress of a node's drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(tag = "state", rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum DrainState {
     /// The node is not being drained.

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// Progress of repairs: writing lost or damaged chunks again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct RepairInfo {
     /// Parts of objects whose chunks have to be written to a disk.
@@ -62,6 +63,7 @@ impl RepairInfo {
 
 /// A kind of background work, on the core where it is furthest behind.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct BacklogInfo {
     /// The name of the kind of work, as used in metrics.
@@ -75,6 +77,7 @@ pub struct BacklogInfo {
 
 /// Progress of lifecycle rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct ExpirationInfo {
     /// The number of objects that lifecycle rules are due to examine, because the objects may have expired.
@@ -86,6 +89,7 @@ pub struct ExpirationInfo {
 /// A target that rejects events about objects, or accepts them too slowly. The target is a webhook, a message
 /// broker or a bucket of another deployment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct LateTarget {
     /// The target's name in the configuration, prefixed with `replication/` for a replication target. Empty

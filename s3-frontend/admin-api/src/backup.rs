@@ -166,6 +166,7 @@ pub struct Rename {
 
 /// The last complete backup generation that `bucketsctl backup` has made.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct LastBackup {

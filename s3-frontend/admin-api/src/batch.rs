@@ -44,17 +44,18 @@ pub struct RewindRequest {
 /// The definition of a batch job. The job acts on each object in the state in which it finds the object, and
 /// skips objects that were changed after the job started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct BatchTask {
     pub action: BatchAction,
     pub objects: Objects,
     /// If set, the job is restricted to the keys listed in this object. The list has one complete key per
     /// line, in UTF-8 or UTF-16.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<ObjectName>,
     /// Where to write the report. The report consists of objects with one [`BatchOutcome`] per line, and a
     /// summary at the end.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<Objects>,
     /// Changes nothing, and only counts and reports what would be done.
     #[serde(default)]
@@ -77,6 +78,7 @@ fn parallel_default() -> u16 {
 
 /// The action that a job applies to each object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 pub enum BatchAction {
     Delete {
@@ -122,6 +124,7 @@ impl BatchAction {
 
 /// All objects of a bucket whose keys begin with a prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Objects {
     pub bucket: String,
@@ -144,6 +147,7 @@ impl fmt::Display for Objects {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ObjectName {
     pub bucket: String,
@@ -152,6 +156,7 @@ pub struct ObjectName {
 
 /// The state of a batch job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum BatchState {
     /// The job is running, or will run when an earlier job has finished.
@@ -185,6 +190,7 @@ impl fmt::Display for BatchState {
 
 /// A batch job and its progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct BatchJob {
     /// The id of the job.
@@ -193,12 +199,14 @@ pub struct BatchJob {
     /// The ARN of the principal who started the job. The job runs with that principal's permissions.
     pub started_by: String,
     pub started_unix_ms: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub ended_unix_ms: Option<u64>,
     /// The current state of the job.
     pub state: BatchState,
     /// Why the job cannot continue or, if it is running, what it is waiting for.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub why: Option<String>,
     /// The number of objects that were processed successfully.
     pub done: u64,
@@ -220,10 +228,12 @@ pub struct BatchJob {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<BatchOutcome>,
     /// The settings, if the job is a rewind.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub rewind: Option<Rewind>,
     /// The changes so far, if the job is a rewind.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub changes: Option<RewindChanges>,
     /// For the dry run of a restore: the first keys that differ from their former state, up to 100. A report
     /// lists all such keys.
@@ -245,6 +255,7 @@ impl BatchJob {
 
 /// The outcome for one object, which is one line of a report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct BatchOutcome {
     pub key: String,
@@ -254,12 +265,14 @@ pub struct BatchOutcome {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub missing: bool,
     /// An explanation, unless the result is `Done`. For a failure, it begins with the S3 error code.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub why: Option<String>,
 }
 
 /// The result of applying a job's action to one object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum BatchResult {
     /// The object was changed, or needed no change.

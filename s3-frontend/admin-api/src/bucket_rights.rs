@@ -8,6 +8,7 @@ pub const BUCKET_RIGHTS_PATH: &str = "/buckets/admin/v1/buckets/rights";
 
 /// What the sender and the public may do in a bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct BucketRights {
@@ -22,6 +23,7 @@ pub struct BucketRights {
 /// The highest level of access that a bucket's policy or access control list grants to everybody. Grants do
 /// not count while public access is blocked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum PublicAccess {

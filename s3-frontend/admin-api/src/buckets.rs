@@ -21,6 +21,7 @@ pub const DEFAULT_ENCRYPTION_PATH: &str = "/buckets/admin/v1/buckets/default-enc
 
 /// A bucket with its usage and settings. Incomplete multipart uploads are not counted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct BucketUsage {
     pub name: String,
@@ -51,12 +52,14 @@ pub struct BucketUsage {
     /// The usage that counts towards the quota; absent if not known. A list of all buckets includes it only
     /// where a quota applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub quota_usage: Option<QuotaUsage>,
 }
 
 /// The usage of one bucket, or of all buckets, at one point in time. Samples are kept for every hour of the
 /// last week, and for the start of each of the last 400 days.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct UsageSample {
     pub unix_ms: u64,
@@ -71,6 +74,7 @@ pub struct UsageSample {
 /// Selects the new objects of a bucket that are compressed: objects that match one of `suffixes` or one of
 /// `types`. If both lists are empty, no object is compressed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Compression {
     /// Key suffixes, such as `.log`.
@@ -79,12 +83,13 @@ pub struct Compression {
     pub types: Vec<String>,
     /// Whether the S3 API sends objects and listings with gzip to clients that accept it, regardless of how
     /// the objects are stored.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gzip: bool,
 }
 
 /// How the ETags of a bucket's new objects are computed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum ETags {
     /// The MD5 of the object.

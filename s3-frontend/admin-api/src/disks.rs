@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct DiskInfo {
     /// The number of the disk in the deployment.
@@ -16,6 +17,7 @@ pub struct DiskInfo {
     pub draining: bool,
     /// Whether the disk was declared lost, either by an operator or because it was missing for too long.
     pub lost: bool,
+    #[cfg_attr(test, ts(as = "String"))]
     pub uuid: DiskUuid,
     /// The disk's directory. In a cluster, the name of the node precedes it.
     pub endpoint: String,
@@ -54,6 +56,7 @@ pub struct DiskInfo {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum DiskCondition {
     /// The disk is in service and has all of its chunks.
@@ -95,6 +98,7 @@ impl fmt::Display for DiskCondition {
 
 /// How full a disk is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "kebab-case")]
 pub enum FullnessInfo {
     /// At least 10% of the disk is free for objects.
@@ -112,6 +116,7 @@ pub enum FullnessInfo {
 /// if the node cannot query it. All fields except the temperature require the service `buckets-smart` to run
 /// on the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct HealthInfo {
     /// In degrees Celsius.
@@ -129,6 +134,7 @@ pub struct HealthInfo {
 /// The average latency of a disk's recent operations in microseconds, as measured by the requesting nodes. A
 /// field is `null` if there was no such operation in the last five minutes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct LatencyInfo {
     /// The latency of reading blocks of objects.

@@ -21,6 +21,7 @@ pub const REPLACE_SECRET_PATH: &str = "/buckets/admin/v1/secrets/replace";
 
 /// The key of the deployment that encrypts the data keys of new objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct DeploymentKeyInfo {
     /// 1 for the first key; each replacement adds one.

@@ -23,6 +23,7 @@ pub const PERMISSIONS_PATH: &str = "/buckets/admin/v1/permissions";
 /// another account.
 // `Debug` is not derived, because some variants contain secret keys.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 pub enum IdentityRequest {
     /// Lists the accounts. Returns `Vec<AccountInfo>`.
@@ -32,7 +33,7 @@ pub enum IdentityRequest {
         name: String,
         /// The id of the new account, for recreating an account of another deployment whose policies refer to
         /// it by id. Generated if omitted. Only a root user can choose the id.
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         id: Option<String>,
     },
     /// Returns [`SessionCredentials`], valid for an hour, with which the root user of the default account
@@ -51,33 +52,33 @@ pub enum IdentityRequest {
         /// The id or name of the account.
         account: String,
         /// The maximum total size of the account's buckets. Unlimited if omitted.
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         bytes: Option<u64>,
         /// The maximum number of objects in the account's buckets, including old versions and delete markers.
         /// Unlimited if omitted.
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         objects: Option<u64>,
     },
     /// Sets which kinds of public access to the buckets of an account are blocked. Returns nothing.
     BlockPublicAccess {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         /// The new settings, which replace the current ones.
         block: PublicAccessBlock,
     },
     /// Lists the users of an account. Returns `Vec<UserInfo>`.
     ListUsers {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
     },
     /// Lists the usage of each user who has created buckets. Returns `Vec<UserUsage>`.
     ListUserUsages {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
     },
     /// Sets the combined quota of the buckets that a user has created. Returns nothing.
     SetUserQuota {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         name: String,
         /// The new quota, which replaces the current one.
@@ -85,14 +86,14 @@ pub enum IdentityRequest {
     },
     /// Creates a user with an access key. Returns the [`CreatedKey`].
     AddUser {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         /// The user's name. Generated if omitted. In the default account, the name is also the user's first
         /// access key.
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         name: Option<String>,
         /// The secret key. Generated if left out.
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         secret_key: Option<String>,
         /// The policies to attach to the new user.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -103,13 +104,13 @@ pub enum IdentityRequest {
     },
     /// Removes a user and the user's access keys. Returns nothing.
     RemoveUser {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         name: String,
     },
     /// Enables or disables a user. Requests of a disabled user are refused. Returns nothing.
     EnableUser {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         name: String,
         /// Whether the user's requests are accepted.
@@ -117,28 +118,28 @@ pub enum IdentityRequest {
     },
     /// Lists the access keys of one user, or of all users. Returns `Vec<KeyInfo>`.
     ListKeys {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         user: Option<String>,
     },
     /// Creates an access key. Returns the [`CreatedKey`].
     AddKey {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         /// The user; the caller if left out.
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         user: Option<String>,
         /// The access key. Generated if left out.
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         access_key: Option<String>,
         /// The secret key. Generated if left out.
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         secret_key: Option<String>,
         /// A policy document that limits the key.
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         policy: Option<String>,
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         expires_unix_ms: Option<u64>,
         #[serde(default, skip_serializing_if = "String::is_empty")]
         description: String,
@@ -152,43 +153,43 @@ pub enum IdentityRequest {
     CompareSecret { access_key: String, secret_key: String },
     /// Lists the groups of an account. Returns `Vec<GroupInfo>`.
     ListGroups {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
     },
     /// Adds users to a group, which is created if it does not exist. Returns nothing.
     AddToGroup {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         group: String,
         users: Vec<String>,
     },
     /// Removes users from a group. Returns nothing.
     RemoveFromGroup {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         group: String,
         users: Vec<String>,
     },
     /// Removes a group, which must be empty. Returns nothing.
     RemoveGroup {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         group: String,
     },
     /// Removes a role with its inline policies, and so ends its sessions. Returns nothing.
     RemoveRole {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         name: String,
     },
     /// Lists the policies of an account, including the built-in ones. Returns `Vec<PolicyInfo>`.
     ListPolicies {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
     },
     /// Adds or replaces a policy. Returns nothing.
     PutPolicy {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         name: String,
         /// The policy document.
@@ -196,14 +197,14 @@ pub enum IdentityRequest {
     },
     /// Removes a policy, which must not be attached to anybody. Returns nothing.
     RemovePolicy {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         name: String,
     },
     /// Attaches a managed policy to a user or a group, or detaches the policy with this name, which may also
     /// be an inline policy. Returns nothing.
     AttachPolicy {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         name: String,
         /// The user or group whose policies are changed.
@@ -216,22 +217,22 @@ pub enum IdentityRequest {
     /// request.
     Limit {
         /// The user's account, if the limits are those of a user.
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         of: LimitHolder,
         /// The new limits, which replace all present ones. Nothing changes if left out.
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         limits: Option<RateLimits>,
     },
     /// Exports the [`Identities`] of an account, which include everything except access keys.
     Export {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
     },
     /// Creates a policy, user, group, role or OpenID Connect provider, or updates the existing one to match
     /// the definition. Returns the [`CreatedKey`] of a new user, and `null` otherwise.
     Define {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         /// The name of the identity or, for an OpenID Connect provider, its URL.
         name: String,
@@ -239,14 +240,14 @@ pub enum IdentityRequest {
     },
     /// Creates a user without an access key, and fails if the user exists. Returns nothing.
     CreateUser {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         name: String,
         definition: UserDefinition,
     },
     /// Returns a [`Simulation`], which reports whether a user may perform an action, and why.
     Simulate {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
         /// The user to simulate. Empty to simulate an anonymous request. Not needed if `draft` is an identity
         /// policy.
@@ -257,7 +258,7 @@ pub enum IdentityRequest {
         /// `bucket` or `bucket/key`; empty for actions on the account.
         resource: String,
         /// A policy that is not saved yet.
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         draft: Option<PolicyDraft>,
         /// The values of condition keys, such as `aws:SourceIp`. Keys that are not listed take their values
         /// from this request.
@@ -268,6 +269,7 @@ pub enum IdentityRequest {
 
 /// A policy that is not saved yet, as a JSON document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum PolicyDraft {
     /// An identity policy. The simulation is run for a user who has only this policy.
@@ -286,12 +288,13 @@ pub struct Identities {
     pub roles: BTreeMap<String, RoleDefinition>,
     pub users: BTreeMap<String, UserDefinition>,
     /// The OpenID Connect providers, keyed by URL. Only the default account has providers.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub open_id_providers: BTreeMap<String, OpenIdProviderDefinition>,
 }
 
 /// The definition of a user, group, role, managed policy or OpenID Connect provider.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum Definition {
     User(UserDefinition),
@@ -303,29 +306,32 @@ pub enum Definition {
 
 /// A user without its access keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct UserDefinition {
     /// Whether the user's requests are accepted.
     pub enabled: bool,
     /// The path in the user's ARN, if it is not `/`.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub path: Option<String>,
     /// The names of the managed policies that are attached to the user.
     pub policies: BTreeSet<String>,
     /// The documents of the user's inline policies, keyed by name.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub inline_policies: BTreeMap<String, Value>,
     /// The managed policy that is the user's permissions boundary.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub boundary: Option<String>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, String>,
     pub groups: BTreeSet<String>,
     /// The rate limits that all of the user's access keys share.
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub limits: RateLimits,
     /// The combined quota of the buckets that the user has created.
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub quota: Quota,
 }
 
@@ -347,14 +353,16 @@ impl Default for UserDefinition {
 
 /// A group without its users.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct GroupDefinition {
     /// Whether the group's policies are in effect.
     pub enabled: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub path: Option<String>,
     pub policies: BTreeSet<String>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub inline_policies: BTreeMap<String, Value>,
 }
 
@@ -370,52 +378,59 @@ impl Default for GroupDefinition {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct RoleDefinition {
     /// The path in the role's ARN, if it is not `/`. A role's path cannot be changed.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub path: Option<String>,
-    #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
     /// The trust policy, which specifies who may assume the role.
     pub trust: Value,
     /// The maximum duration of a session; one hour if omitted.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub session_seconds_max: Option<u32>,
     pub policies: BTreeSet<String>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub inline_policies: BTreeMap<String, Value>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub boundary: Option<String>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct PolicyDefinition {
     /// The path in the policy's ARN, if it is not `/`. A policy's path cannot be changed.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub path: Option<String>,
     /// The purpose of the policy. The description cannot be changed after the policy is created.
-    #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
     /// The policy itself.
     pub document: Value,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, String>,
 }
 
 /// An OpenID Connect provider that was registered with IAM.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct OpenIdProviderDefinition {
     /// The client ids (audiences) for which the provider's tokens are accepted.
     pub client_ids: BTreeSet<String>,
     /// The thumbprints (certificate hashes) that were registered for the provider, as in AWS IAM.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub thumbprints: Vec<String>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, String>,
 }
 
@@ -424,6 +439,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum PolicyHolder {
     /// The user of this name.
@@ -433,6 +449,7 @@ pub enum PolicyHolder {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum LimitHolder {
     /// The user of this name.
@@ -446,33 +463,36 @@ pub enum LimitHolder {
 /// Limits on requests. They apply separately on each node, so a deployment of three nodes allows three times
 /// as much. An omitted field means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct RateLimits {
     /// The maximum number of requests per second. Further requests get 503 `SlowDown`.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requests_per_second: Option<NonZeroU32>,
     /// The maximum number of requests in progress. Further requests get 503 `SlowDown`.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub concurrent_requests: Option<NonZeroU32>,
     /// The maximum combined rate of request and response bodies. Faster transfers are throttled.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_per_second: Option<NonZeroU64>,
 }
 
 /// The storage limit of a bucket, or of all buckets of a user or account. An omitted field means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Quota {
     /// The maximum total size of all objects and versions.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
     /// The maximum number of objects, including old versions and delete markers.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub objects: Option<u64>,
 }
 
 /// Which public access to the buckets of an account is blocked, as in S3.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct PublicAccessBlock {
     /// Refuses requests that set public access control lists.
@@ -507,6 +527,7 @@ impl PublicAccessBlock {
 
 /// The combined usage of the buckets of an account.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct AccountUsage {
     /// Current objects.
@@ -518,6 +539,7 @@ pub struct AccountUsage {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct AccountInfo {
     /// The account id, which has 12 digits.
@@ -530,10 +552,12 @@ pub struct AccountInfo {
     /// The combined usage of the account's buckets; `None` if a partition does not respond.
     pub usage: Option<AccountUsage>,
     /// The maximum total size of the account's buckets.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub quota_bytes: Option<u64>,
     /// The maximum number of objects in the account's buckets, including old versions and delete markers.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub quota_objects: Option<u64>,
     /// Which kinds of public access to the account's buckets are blocked.
     pub public_access_block: PublicAccessBlock,
@@ -541,10 +565,12 @@ pub struct AccountInfo {
     pub limits: RateLimits,
     /// The usage that counts towards the quota; absent if not known, or if the account has no quota.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub quota_usage: Option<QuotaUsage>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct UserInfo {
     pub name: String,
@@ -566,6 +592,7 @@ pub struct UserInfo {
 /// The combined usage of the buckets that a user has created, regardless of who wrote the objects. Incomplete
 /// multipart uploads are not counted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase")]
 pub struct UserUsage {
     pub name: String,
@@ -584,6 +611,7 @@ pub struct UserUsage {
 
 /// An access key without its secret key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct KeyInfo {
     pub access_key: String,
@@ -603,6 +631,7 @@ pub struct KeyInfo {
 /// A new access key with its secret key. Listings of keys do not contain the secret key, so the caller has to
 /// save it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct CreatedKey {
     /// The account's id.
@@ -623,6 +652,7 @@ pub struct SessionCredentials {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct GroupInfo {
     pub name: String,
@@ -634,6 +664,7 @@ pub struct GroupInfo {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct PolicyInfo {
     pub name: String,
@@ -648,6 +679,7 @@ pub struct PolicyInfo {
 
 /// The result of simulating a user's request against the policies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Simulation {
     pub is_allowed: bool,

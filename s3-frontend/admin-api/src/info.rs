@@ -20,10 +20,12 @@ pub const AGE_MAX_PARAMETER: &str = "maxAgeMs";
 
 /// The state of a deployment, as seen by the node that answers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct ServerInfo {
     /// Version of `bucketsd`.
     pub version: String,
+    #[cfg_attr(test, ts(as = "String"))]
     pub deployment_id: DeploymentId,
     /// Version of the topology.
     pub generation: u64,
@@ -73,6 +75,7 @@ pub struct ServerInfo {
     /// Endpoints of the disks that are out of service and that the re-encoding of objects is waiting for.
     pub recoding_waits_for: Vec<String>,
     /// Limits for moves and repairs.
+    #[cfg_attr(test, ts(as = "crate::typescript::Throttle"))]
     pub throttle: Throttle,
     /// Whether uploads are refused before they use up the space that is needed to rebuild a lost node. See
     /// [`crate::AfterLoss`].
@@ -149,6 +152,7 @@ impl ServerInfo {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "kebab-case")]
 pub enum Verdict {
     /// All disks are healthy and nothing needs repair.
@@ -172,6 +176,7 @@ impl fmt::Display for Verdict {
 
 /// When a deployment flushes a write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum FlushMode {
     /// A write is flushed before it is acknowledged.
@@ -196,6 +201,7 @@ impl FromStr for FlushMode {
 
 /// How a node uses its machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct MachineInfo {
     /// [`NodeInfo::name`]; `null` if the deployment has local disks only.
@@ -211,6 +217,7 @@ pub struct MachineInfo {
 
 /// The SFTP server of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct SftpInfo {
     pub address: String,
@@ -222,6 +229,7 @@ pub struct SftpInfo {
 
 /// A node that cannot use the key service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct KeyServiceFailure {
     /// The name of the node; empty if the deployment has no cluster file.
@@ -231,6 +239,7 @@ pub struct KeyServiceFailure {
 
 /// Counts of damage, summed over the nodes that responded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct DamageInfo {
     /// Blocks with a wrong checksum, and missing chunks.

@@ -56,6 +56,7 @@ impl KeySelection {
 
 /// What a restore would do with a key or a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum PlannedChange {
     /// Bring back what is missing or deleted.
@@ -83,6 +84,7 @@ impl fmt::Display for PlannedChange {
 
 /// A key that the dry run of a batch job has found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct PlannedKey {
     pub key: String,
     pub change: PlannedChange,

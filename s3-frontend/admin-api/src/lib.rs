@@ -129,6 +129,8 @@ mod snapshots;
 mod sso_keys;
 mod stalls;
 mod topology;
+#[cfg(test)]
+mod typescript;
 mod verify;
 mod workers;
 

@@ -8,6 +8,7 @@ pub const LIFECYCLE_PREVIEW_PATH: &str = "/buckets/admin/v1/buckets/lifecycle-pr
 /// The data that new lifecycle rules would remove earlier than the bucket's current rules. Locked versions
 /// are counted, although they would not be removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct LifecyclePreview {
@@ -22,6 +23,7 @@ pub struct LifecyclePreview {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct LifecycleRemovals {

@@ -15,6 +15,7 @@ pub const NETWORK_SPEED_PATH: &str = "/buckets/admin/v1/network/speed";
 
 /// A warning or an error in the log of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct LogWarning {
     /// The name of the node; empty if the deployment has local disks only.
     pub node: String,
@@ -34,7 +35,7 @@ pub struct DiskSpeed {
     pub read_per_second: u64,
     /// The mean duration of a small flushed write, in microseconds.
     pub flush_micros: u64,
-    #[serde(skip_serializing_if = "Option::is_none", default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
@@ -47,7 +48,7 @@ pub struct NetworkSpeed {
     pub sent_per_second: u64,
     /// Bytes that the node received per second.
     pub received_per_second: u64,
-    #[serde(skip_serializing_if = "Option::is_none", default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
@@ -63,6 +64,7 @@ pub const PROFILE_SECONDS_MAX: u64 = 60;
 
 /// A profile of how a node spent its CPU time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct CpuProfile {
     /// The name of the node; empty if the deployment has local disks only.
@@ -85,6 +87,7 @@ pub struct CpuProfile {
 
 /// The CPU time of a thread.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct ThreadTime {
     /// The name of the thread, such as `core-0`.
     pub name: String,
@@ -94,6 +97,7 @@ pub struct ThreadTime {
 
 /// The CPU time of a function, as a fraction (0 to 1) of the CPU time of all threads.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct FunctionTime {
     pub name: String,
     /// The fraction of CPU time spent in the function itself.

@@ -86,7 +86,7 @@ pub struct FormerServer {
     /// The remaining work of the migration; `null` if a partition does not respond.
     pub left: Option<LeftToMigrate>,
     /// Why the former server cannot be used at present.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 }
 

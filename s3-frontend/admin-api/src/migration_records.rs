@@ -32,6 +32,7 @@ pub fn wrong_address_in(error: &str) -> Option<&'static str> {
 
 /// Everything by which a migration can recognize the store that a bucket comes from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase")]
 pub struct SourceIdentity {
     /// The deployment id of MinIO or Buckets. A server tells its id only to administrators.
@@ -72,6 +73,7 @@ impl SourceIdentity {
 
 /// The record of the migration of one bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct MigrationRecord {
     pub source: SourceIdentity,

@@ -12,10 +12,12 @@ pub const DRAIN_PATH: &str = "/buckets/admin/v1/nodes/drain";
 pub const NODE_PARAMETER: &str = "node";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct NodeInfo {
     /// `host:port`, as in the cluster file.
     pub name: String,
+    #[cfg_attr(test, ts(as = "crate::typescript::NodeLabels"))]
     pub labels: NodeLabels,
     /// Whether this is the node that answers the request.
     pub own: bool,
@@ -57,6 +59,7 @@ pub struct NodeInfo {
 
 /// Whether a node is responding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum NodeCondition {
     /// The node is responding.
@@ -88,6 +91,7 @@ impl fmt::Display for NodeCondition {
 /// Why the data of an unresponsive node is rebuilt on other disks only after six times `heal_after`, which is
 /// later than usual.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "kebab-case")]
 pub enum HealDelay {
     /// The node was drained.
@@ -103,6 +107,7 @@ pub enum HealDelay {
 /// Counters of the connections from one node to another since the connecting node started, summed over all
 /// cores.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct ConnectionsInfo {
     pub made: u64,

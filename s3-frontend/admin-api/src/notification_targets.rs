@@ -17,6 +17,7 @@ pub enum ReleaseEvents {
 
 /// A notification target without its secrets, as the responding node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct NotificationTargetInfo {
@@ -39,6 +40,7 @@ pub struct NotificationTargetInfo {
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 #[non_exhaustive]
 pub enum NotificationTargetChange {

@@ -16,6 +16,7 @@ pub const GROUP_PARAMETER: &str = "group";
 
 /// The state of all partitions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionsInfo {
     /// The number of partitions.

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// One of the K+M places of a partition. A place stores at most one chunk of each part. Disks are identified
 /// by number.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct PlaceInfo {
     /// The disk that new chunks are written to.
     pub disk: u16,
@@ -21,14 +22,17 @@ pub struct PlaceInfo {
 
 /// The places of all partitions of a set, without duplicates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(transparent)]
 pub struct Placements(BTreeSet<Vec<PlaceInfo>>);
 
 /// The location of the objects that still have a former erasure code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct FormerCode {
     /// The former erasure code, K+M.
+    #[cfg_attr(test, ts(as = "crate::typescript::Coding"))]
     pub erasure: Coding,
     /// The disks that store the chunks with the former code.
     pub placements: Placements,

@@ -5,6 +5,7 @@ use std::ops::AddAssign;
 
 /// The usage that counts towards the quota of a bucket, a user or an account.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct QuotaUsage {
     /// Objects, old versions, delete markers, and the objects that only snapshots hold.

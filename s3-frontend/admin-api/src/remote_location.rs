@@ -9,6 +9,7 @@ use std::num::NonZeroU16;
 
 /// The API of a remote store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum RemoteService {
     #[default]
@@ -22,6 +23,7 @@ pub enum RemoteService {
 
 /// A bucket or container of another store, or a folder of it. It has no secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct RemoteLocation {
     pub service: RemoteService,
@@ -50,6 +52,7 @@ struct SourceAddress {
 
 /// The credentials for a remote store.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(tag = "kind", rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum RemoteKeys {
     /// Requests are not signed.

@@ -18,6 +18,7 @@ pub struct Remotes {
 
 /// A remote store, as the responding node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct RemoteInfo {
     /// The storage class of a tier, or the bucket that uses the store.
@@ -40,6 +41,7 @@ pub struct RemoteInfo {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "kebab-case")]
 pub enum RemoteKind {
     Tier,
@@ -63,6 +65,7 @@ impl RemoteKind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct RemoteUsage {
     /// For a tier, the number of bodies and packs stored in it. For a gateway bucket, the number of cache
@@ -75,6 +78,7 @@ pub struct RemoteUsage {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct GatewayCache {
     /// The size of the cache; 0 disables caching.

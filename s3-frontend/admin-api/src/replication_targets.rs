@@ -14,6 +14,7 @@ pub const STATED_RULES_HEADER: &str = "x-buckets-stated-rules";
 
 /// A replication target, as the responding node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct ReplicationTargetInfo {
     /// The name of the target. Replication rules refer to the target as `arn:aws:s3:::NAME`.

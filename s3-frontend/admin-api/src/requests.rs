@@ -21,6 +21,7 @@ pub const REQUEST_PARAMETER: &str = "request";
 
 /// Requests that have ended since the last poll.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct LiveRequests {
     /// The requests, ordered by time. If a node had more than [`LIVE_REQUESTS_MAX`], the rest come with the
@@ -35,6 +36,7 @@ pub struct LiveRequests {
 
 /// Selects the requests to trace. A request must meet all conditions, and the nodes record no other requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct TraceFilter {
     /// If true, only requests with a status of 400 or higher match.
@@ -42,10 +44,10 @@ pub struct TraceFilter {
     /// Only requests that took at least this many milliseconds match.
     pub slow_ms: u64,
     /// Only requests to this bucket match.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bucket: Option<String>,
     /// Only requests for this operation match. The comparison ignores case.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<String>,
     /// Only requests whose `BUCKET/KEY`, caller or client address contains this text match. The comparison
     /// ignores case.
@@ -54,6 +56,7 @@ pub struct TraceFilter {
 
 /// A request, as in the audit log.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", default)]
 pub struct LiveRequest {
     /// When the request arrived, in ISO 8601.
@@ -83,10 +86,11 @@ pub struct LiveRequest {
     pub duration_us: u64,
     /// The request's longest wait; `null` if the request was fast. A specific kind of wait is preferred to
     /// `WaitKind::Other` if it took at least half as long.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub longest_wait: Option<Wait>,
     /// All waits of the request, longest first. Waits may overlap.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waits: Vec<Wait>,
     /// The remaining fields of the audit log entry.
     #[serde(flatten)]
@@ -95,6 +99,7 @@ pub struct LiveRequest {
 
 /// The kinds of things that a request can wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum WaitKind {
     /// Waiting because of the bandwidth limit of an account, a user or a bucket.
@@ -137,6 +142,7 @@ impl WaitKind {
 
 /// How long a request waited for something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Wait {
     /// What the request waited for.
     #[serde(rename = "for")]
@@ -147,6 +153,7 @@ pub struct Wait {
 
 /// A slow request that a node remembers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct SlowRequest {
     /// One sentence that explains why the request was slow.
@@ -181,6 +188,7 @@ pub struct SlowRequest {
 
 /// The time that one disk spent on the operations of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct DiskTime {
     /// The disk's directory, preceded by the name of its node if the node has a name.
@@ -196,6 +204,7 @@ pub struct DiskTime {
 
 /// The timing of one request to the leader of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionTime {
     /// The partition, or `root` for the root group, which stores the state of the whole deployment.

@@ -8,6 +8,7 @@ use std::ops::AddAssign;
 
 /// The settings of a rewind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase")]
 pub struct Rewind {
     /// The time to go back to, in Unix milliseconds.
@@ -30,6 +31,7 @@ pub struct Rewind {
 
 /// Counts what a rewind has changed, or what it would change if it is a dry run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", default)]
 pub struct RewindChanges {
     /// Objects that get their former version back.

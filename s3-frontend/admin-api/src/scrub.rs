@@ -8,6 +8,7 @@ pub const SCRUB_PATH: &str = "/buckets/admin/v1/scrub";
 
 /// The progress of a disk's scrub, which reads the data and compares it with its checksums.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct ScrubInfo {
     /// Whether the scrub is off, paused, scheduled or started by an operator.
@@ -32,6 +33,7 @@ pub struct ScrubInfo {
 
 /// Whether the data of a disk is being verified.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum ScrubState {
     /// There is no schedule, so a scrub runs only if an operator starts it.
@@ -62,6 +64,7 @@ impl fmt::Display for ScrubState {
 
 /// What to do with the scrubs of all disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum ScrubChange {
     /// Verify all data now.
@@ -74,6 +77,7 @@ pub enum ScrubChange {
 
 /// The answer to a [`ScrubChange`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct ScrubChanged {
     /// Endpoints of the disks that are not in service or did not respond. The change was not applied to these

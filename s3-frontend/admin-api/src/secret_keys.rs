@@ -16,7 +16,7 @@ pub const SIGN_OUT_PATH: &str = "/buckets/admin/v1/sign-out";
 pub struct SecretKeyChange {
     pub access_key: String,
     /// The new secret key. Generated if omitted.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_key: Option<String>,
 }
 

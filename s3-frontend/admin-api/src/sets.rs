@@ -6,16 +6,19 @@ use buckets_ring::{Coding, MemberState};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct SetInfo {
     /// The number of the set.
     pub set: u16,
     /// The set's erasure code, K+M.
+    #[cfg_attr(test, ts(as = "crate::typescript::Coding"))]
     pub erasure: Coding,
     /// The storage class of the objects that the set stores; `null` for an ordinary set, which is not
     /// dedicated to a storage class.
     pub class: Option<String>,
     /// Active or draining.
+    #[cfg_attr(test, ts(as = "crate::typescript::MemberState"))]
     pub state: MemberState,
     pub verdict: Verdict,
     /// How many more disks may fail while everything stays readable; `null` if some data is not readable now.
@@ -63,6 +66,7 @@ impl SetInfo {
 
 /// The used and free space of a set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct SpaceInfo {
     /// Bytes of chunks, parity included.
@@ -77,6 +81,7 @@ pub struct SpaceInfo {
 /// Whether the remaining disks of a set can store the chunks of a lost node (or of a lost disk, if all disks
 /// are local), in the worst case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(tag = "rebuild", rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum AfterLoss {
     /// The chunks fit on the remaining disks.
@@ -103,11 +108,14 @@ pub enum AfterLoss {
 /// Which nodes may fail at the same time: all nodes of any one zone, all nodes of any one rack, or any one
 /// node. `null` means that not even one node may fail.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct DomainFailures {
     /// The largest kind of failure domain that may fail while reads and writes continue.
+    #[cfg_attr(test, ts(as = "Option<crate::typescript::FailureDomain>"))]
     pub reads_and_writes: Option<FailureDomain>,
     /// The largest kind of failure domain that may fail while all data stays readable.
+    #[cfg_attr(test, ts(as = "Option<crate::typescript::FailureDomain>"))]
     pub reads: Option<FailureDomain>,
     /// Whether more failures could be tolerated, but only by filling the smallest nodes, racks or zones
     /// before the others.
@@ -116,6 +124,7 @@ pub struct DomainFailures {
 
 /// How many arbitrary nodes may fail at the same time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct NodeFailures {
     /// How many nodes may fail while reads and writes continue.

@@ -11,6 +11,7 @@ pub const SITE_CONFIRMATION_PATH: &str = "/buckets/admin/v1/sites/confirmation";
 
 /// This deployment and the other sites, as known to this deployment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Sites {
     /// This deployment's own address as a site; `null` if it is not a site.
@@ -26,6 +27,7 @@ pub struct Sites {
 
 /// A site, and the URL at which the other sites reach it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct SiteAddress {
     pub name: String,
@@ -36,6 +38,7 @@ pub struct SiteAddress {
 
 /// Another site, and how far it is behind this one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct OtherSite {
     pub address: SiteAddress,
@@ -77,6 +80,7 @@ impl OtherSite {
 
 /// The progress of a comparison of objects with another site.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct SiteComparison {
     /// The bucket that the comparison has reached; empty before the comparison begins.
@@ -91,6 +95,7 @@ pub struct SiteComparison {
 
 /// A deployment that is to become a site.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct NewSite {
     pub name: String,
@@ -109,6 +114,7 @@ impl fmt::Debug for NewSite {
 
 /// A change of the sites.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum SiteRequest {
     /// Joins deployments into one group of sites with this deployment. The list may also contain this

@@ -14,6 +14,7 @@ pub const DEDUPLICATION_PATH: &str = "/buckets/admin/v1/buckets/deduplication";
 pub const SHARING_PATH: &str = "/buckets/admin/v1/buckets/sharing";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Snapshots {
     /// The snapshots of the bucket, oldest first.
@@ -22,6 +23,7 @@ pub struct Snapshots {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotInfo {
     pub bucket: String,
@@ -43,6 +45,7 @@ pub struct SnapshotInfo {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "kebab-case")]
 pub enum SnapshotKind {
     Manual,
@@ -54,6 +57,7 @@ pub enum SnapshotKind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct SnapshotSchedule {
     pub every_seconds: u64,
@@ -107,6 +111,7 @@ pub struct SnapshotRange {
 
 /// The changes since a snapshot, within one page of about a thousand keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotChanges {
     pub changes: Vec<ChangedKey>,
@@ -122,6 +127,7 @@ pub struct SnapshotChanges {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct ChangedKey {
     pub key: String,
@@ -131,6 +137,7 @@ pub struct ChangedKey {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "kebab-case")]
 pub enum KeyChange {
     Added,
@@ -140,6 +147,7 @@ pub enum KeyChange {
 
 /// The snapshot that a bucket was made from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct ForkSource {
     pub bucket: String,
@@ -149,6 +157,7 @@ pub struct ForkSource {
 
 /// The space that copies and deduplication save, and the space that snapshots retain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct SharingInfo {
     /// The total size of all objects, versions and parts of uploads, as clients see them.

@@ -10,6 +10,7 @@ pub const SSO_KEYS_PATH: &str = "/buckets/admin/v1/keys/sso";
 pub const OWN_PARAMETER: &str = "own";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct SsoKeys {
@@ -22,6 +23,7 @@ pub struct SsoKeys {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct SsoPerson {

@@ -7,6 +7,7 @@ pub const STALLS_PATH: &str = "/buckets/admin/v1/stalls";
 
 /// The stalls of all nodes since they started.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Stalls {
     /// The cause with the longest total time comes first.
@@ -17,6 +18,7 @@ pub struct Stalls {
 
 /// The kind of operation that stalled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum StallKind {
     /// One iteration of a core's event loop, in which each runnable task runs once.
@@ -27,6 +29,7 @@ pub enum StallKind {
 
 /// The stalls of one node that have the same kind and cause.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct StallCause {
     /// The name of the node; empty if the deployment has local disks only.
@@ -45,6 +48,7 @@ pub struct StallCause {
 
 /// One stall.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Stall {
     /// When the stall ended, in ISO 8601.

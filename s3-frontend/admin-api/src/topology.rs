@@ -16,6 +16,7 @@ pub const DRY_RUN_PARAMETER: &str = "dryRun";
 
 /// A change of the topology, for example `{"removeSet":{"set":0}}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub enum TopologyChange {
     /// Adds a set of at least K+M disks.
@@ -26,7 +27,8 @@ pub enum TopologyChange {
         class: String,
         /// The erasure code of the new set. Defaults to the code of the newest set with this class, or else
         /// of the newest set without a class.
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[cfg_attr(test, ts(as = "Option<crate::typescript::Coding>"))]
         erasure: Option<Coding>,
     },
     /// Adds disks to a set.
@@ -44,8 +46,9 @@ pub enum TopologyChange {
     /// Switches new objects to another erasure code, and re-encodes the existing objects.
     Recode {
         /// The set to re-encode. If omitted, all active sets without a storage class are re-encoded.
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         set: Option<u16>,
+        #[cfg_attr(test, ts(as = "crate::typescript::Coding"))]
         erasure: Coding,
     },
     /// Limits moves and repairs.
@@ -58,6 +61,7 @@ pub enum TopologyChange {
         node: String,
         /// The new labels, which replace the node's former labels.
         #[serde(deserialize_with = "requested_labels")]
+        #[cfg_attr(test, ts(as = "crate::typescript::NodeLabels"))]
         labels: NodeLabels,
     },
     /// Gives the machine of a deployment with local disks a node name, so that other nodes can join.
@@ -99,16 +103,18 @@ fn requested_labels<'de, D: Deserializer<'de>>(deserializer: D) -> Result<NodeLa
 /// New limits for moves and repairs. An omitted field keeps its value, so a concurrent change by another
 /// operator is not overwritten.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct ThrottleChange {
     /// Whether moves of intact chunks are paused. See [`Throttle::paused`].
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
     /// The new [`Throttle::bytes_per_second`]; 0 means no limit.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_per_second: Option<u64>,
     /// The times of day at which automatic rebalancing may move data. See [`Throttle::rebalance`].
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(as = "Option<String>"))]
     pub rebalance: Option<TimesOfDay>,
 }
 
@@ -126,8 +132,10 @@ impl ThrottleChange {
 
 /// A formatted disk that belongs to no set yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct AddedDisk {
+    #[cfg_attr(test, ts(as = "String"))]
     pub uuid: DiskUuid,
     /// The disk's directory or, in a cluster, its URL, such as `http://node4:9100/mnt/disk1`.
     pub endpoint: String,
@@ -138,6 +146,7 @@ pub struct AddedDisk {
 
 /// Data that moves between disks. A partition has K+M places, each on its own disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct TopologyMoves {
     /// A generation of the topology that contains the moves. When waiting for the moves to finish, ignore
@@ -154,16 +163,19 @@ pub struct TopologyMoves {
     pub nodes_may_fail: Option<NodeFailures>,
     /// The effect of the change once all moves have finished. Present only if disks are added or removed or
     /// nodes get labels, and if the moves begin immediately or after splits.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub outcome: Option<Outcome>,
     /// The number of partitions after the splits that precede these moves. Present only if there are such
     /// splits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub partitions_after_splits: Option<u64>,
 }
 
 /// The effect of a change of disks on capacity and fault tolerance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Outcome {
     /// Bytes of objects that fit on all disks now; `null` if the size of a disk is not known.
@@ -177,13 +189,16 @@ pub struct Outcome {
 
 /// A set whose objects are being re-encoded with another erasure code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct RecodedSet {
     /// The number of the set.
     pub set: u16,
     /// The former code.
+    #[cfg_attr(test, ts(as = "crate::typescript::Coding"))]
     pub from: Coding,
     /// The code of new objects.
+    #[cfg_attr(test, ts(as = "crate::typescript::Coding"))]
     pub to: Coding,
     /// Partitions in which objects may still have the former code.
     pub partitions: u64,
@@ -194,6 +209,7 @@ pub struct RecodedSet {
 
 /// The data that moves from one disk to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct DiskMoves {
     /// The endpoint of the source disk; `null` if that disk was replaced or removed, so that its chunks are

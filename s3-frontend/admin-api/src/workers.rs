@@ -7,6 +7,7 @@ pub const WORKERS_PATH: &str = "/buckets/admin/v1/workers";
 
 /// The workers of some nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Workers {
     /// The workers, ordered by name. Workers with the same name on all cores and nodes are merged into one
@@ -18,6 +19,7 @@ pub struct Workers {
 
 /// One kind of background work.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Worker {
     pub name: String,
@@ -31,6 +33,7 @@ pub struct Worker {
 
 /// Whether a worker is busy or idle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum WorkerState {
     /// A step is under way.
@@ -41,6 +44,7 @@ pub enum WorkerState {
 
 /// An error of a worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct WorkerError {
     /// The node on which the error occurred; empty if the deployment has local disks only.

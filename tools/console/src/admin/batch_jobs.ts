@@ -1,11 +1,10 @@
 /** Batch jobs in words, as `bucketsctl job list` writes them. */
 
 import { formatCount, formatDuration, formatMoment } from "../ui/format";
-import type { RewindJob } from "./rewind";
 import type { BatchJob } from "./types";
 
 /** `copy photos/2026/ to archive/` */
-export function taskOf({ task: { action, objects, dryRun }, rewind }: RewindJob): string {
+export function taskOf({ task: { action, objects, dryRun }, rewind }: BatchJob): string {
   const nameOf = ({ bucket, prefix }: { bucket: string; prefix: string }) => `${bucket}/${prefix}`;
   const [[kind, options] = ["unknown", {}]] = Object.entries(action);
   const { to, allVersions } = options as { to?: BatchJob["task"]["objects"]; allVersions?: boolean };

@@ -2,7 +2,6 @@
 
 import { type ServiceRequest, type Signer, send } from "../aws/request";
 import { request } from "../session/session";
-import type { Rewind, RewindJob } from "./rewind";
 import type {
   Activity,
   BatchJob,
@@ -13,17 +12,16 @@ import type {
   Compression,
   CpuProfile,
   CreatedKey,
-  IdentityRequests,
+  AccountInfo, GroupInfo, IdentityRequest, KeyInfo, PolicyInfo, RateLimits, RemoteKeys, RemoteLocation, Rewind, ScrubChange, ScrubChanged, Simulation, UserInfo, UserUsage,
   LifecyclePreview,
   LiveRequests,
   LogWarning,
-  NewRemote,
   NotificationTargetChange,
   NotificationTargetInfo,
   Objects,
   Quota,
   ReplicationTargetInfo,
-  ServerState,
+  ServerInfo,
   SharingInfo,
   SiteRequest,
   Sites,
@@ -39,7 +37,6 @@ import type {
   TopologyMoves,
   TraceFilter,
   UsageSample,
-  WithQuotaUsage,
   Workers,
 } from "./types";
 
@@ -62,15 +59,15 @@ async function call<T>(path: string, options: Omit<ServiceRequest, "path"> = {},
 
 /** `isNew`: others must not have got the answer before. */
 export const getInfo = (isNew: boolean) =>
-  call<ServerState>("info", { query: { maxAgeMs: isNew ? undefined : SHARED_MS } });
+  call<ServerInfo>("info", { query: { maxAgeMs: isNew ? undefined : SHARED_MS } });
 
 export const getActivity = () => call<Activity>("activity", { query: { maxAgeMs: SHARED_MS } });
 export const getWorkers = () => call<Workers>("workers", { query: { maxAgeMs: SHARED_MS } });
 /** Of all buckets, which may be thousands. */
-export const getAllUsage = () => call<WithQuotaUsage<BucketUsage>[]>("buckets");
+export const getAllUsage = () => call<BucketUsage[]>("buckets");
 
-export async function getUsage(bucket: string): Promise<WithQuotaUsage<BucketUsage>> {
-  const [usage] = await call<[WithQuotaUsage<BucketUsage>]>("buckets", { query: { bucket } });
+export async function getUsage(bucket: string): Promise<BucketUsage> {
+  const [usage] = await call<[BucketUsage]>("buckets", { query: { bucket } });
   return usage;
 }
 
@@ -87,7 +84,7 @@ export const getBatchJobs = () => call<BatchJob[]>("batch-jobs");
 export const getWarnings = () => call<LogWarning[]>("warnings");
 
 /** `after` is the position of the answer before with this filter. */
-export const getLiveRequests = (filter: TraceFilter, after?: string) =>
+export const getLiveRequests = (filter: Partial<TraceFilter>, after?: string) =>
   call<LiveRequests>("requests", { query: { after, filter: JSON.stringify(filter) } });
 
 /** The slowest ones that the nodes remember, the slowest first. */
@@ -112,7 +109,7 @@ export function drainNode(node: string, isDraining: boolean): Promise<void> {
   return call("nodes/drain", { method: isDraining ? "POST" : "DELETE", query: { node } });
 }
 
-export function changeScrubs(change: "start" | "pause" | "resume"): Promise<{ unreached: string[] }> {
+export function changeScrubs(change: ScrubChange): Promise<ScrubChanged> {
   return call("scrub", { method: "POST", body: JSON.stringify(change) });
 }
 
@@ -123,6 +120,9 @@ export function changeNotificationTarget(change: NotificationTargetChange): Prom
 }
 
 export const getReplicationTargets = () => call<ReplicationTargetInfo[]>("replication/targets");
+
+/** A tier or a target of replication. */
+export type NewRemote = { name: string; location: Partial<RemoteLocation>; keys: RemoteKeys };
 
 export function addReplicationTarget(target: NewRemote & { allowsPermanentDeletes: boolean }): Promise<void> {
   return call("replication/targets", { method: "POST", body: JSON.stringify({ add: target }) });
@@ -138,12 +138,12 @@ export function changeSites(change: SiteRequest): Promise<void> {
   return call("sites", { method: "POST", body: JSON.stringify(change) });
 }
 
-export function startBatchJob(start: BatchTask): Promise<BatchJob> {
+export function startBatchJob(start: Omit<BatchTask, "parallel">): Promise<BatchJob> {
   return call("batch-jobs", { method: "POST", body: JSON.stringify({ start }) });
 }
 
 /** Restores what `listObjectsAt` shows for `rewind.atUnixMs`: the versions from before that time. The job would also accept that very millisecond. */
-export function startRewind(objects: Objects, dryRun: boolean, rewind: Rewind): Promise<RewindJob> {
+export function startRewind(objects: Objects, dryRun: boolean, rewind: Rewind): Promise<BatchJob> {
   const start = { action: { restore: { isPath: true } }, objects, dryRun, parallel: REWIND_PARALLEL };
   return call("batch-jobs", {
     method: "POST",
@@ -218,12 +218,30 @@ export const getOwnSsoKeys = () => call<SsoKeys>("keys/sso", { query: { own: "tr
 export const revokeSsoKeys = (person: string) =>
   call<string[]>("keys/sso", { method: "POST", body: JSON.stringify({ revoke: { person } }) });
 
+/** The answers to the requests about identities. A request that is not listed has no answer. */
+interface IdentityAnswers {
+  listAccounts: AccountInfo[];
+  addAccount: CreatedKey;
+  listUsers: UserInfo[];
+  listUserUsages: UserUsage[];
+  addUser: CreatedKey;
+  listKeys: KeyInfo[];
+  addKey: CreatedKey;
+  listGroups: GroupInfo[];
+  listPolicies: PolicyInfo[];
+  limit: RateLimits;
+  simulate: Simulation;
+}
+
+/** The parameters of each request about identities, by the name of the request. */
+type IdentityParameters = { [Request in IdentityRequest as keyof Request]: Request[keyof Request] };
+
 /** For example `askIdentities("addUser", { name: "alice" })`. */
-export function askIdentities<Name extends keyof IdentityRequests>(
+export function askIdentities<Name extends keyof IdentityParameters>(
   name: Name,
-  parameters: IdentityRequests[Name][0],
+  parameters: IdentityParameters[Name],
   signer?: Signer,
-): Promise<IdentityRequests[Name][1]> {
+): Promise<Name extends keyof IdentityAnswers ? IdentityAnswers[Name] : undefined> {
   // All of these requests are a POST, but some only read.
   const signal = /^(list|simulate)/.test(name) ? AbortSignal.timeout(ANSWER_MS_MAX) : undefined;
   return call("identities", { method: "POST", signal, body: JSON.stringify({ [name]: parameters }) }, signer);

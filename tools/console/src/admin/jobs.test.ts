@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "vitest";
 import { progressOf, taskOf } from "./batch_jobs";
-import { changesOf, type RewindJob } from "./rewind";
+import { changesOf } from "./rewind";
 import { scrubSummary } from "./scrubs";
 import type { BatchJob, ServerInfo } from "./types";
 
@@ -36,7 +36,7 @@ test("a job that goes back to a time names the time and its changes", () => {
     task: { action: { restore: {} }, objects: { bucket: "work", prefix: "a/" }, dryRun: true },
     rewind: { atUnixMs: 1_800_000_000_000, hideAdded: false, allowExpiry: true, allowWiderAccess: false },
     changes: { replaced: 5000, undeleted: 2, deleted: 0, added: 3, widerAccess: 1, expiringNow: 4, expiringLater: 2 },
-  } as unknown as RewindJob;
+  } as unknown as BatchJob;
   assert.match(taskOf(job), /^restore work\/a\/ as it was on .*2027.* \(changes nothing\)$/);
   assert.equal(
     changesOf(job),

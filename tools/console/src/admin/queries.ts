@@ -14,7 +14,7 @@ import {
   getUsage,
   getUsageHistory,
 } from "./client";
-import type { BucketRights, ServerState } from "./types";
+import type { BucketRights, ServerInfo } from "./types";
 
 const INFO = queryOptions({
   queryKey: ["info"],
@@ -29,7 +29,7 @@ export function useInfo() {
 }
 
 /** For pages that are about something else, so it is rarely asked. Undefined if the user may not see it. */
-function usePartOfInfo<T>(select: (info: ServerState) => T): T | undefined {
+function usePartOfInfo<T>(select: (info: ServerInfo) => T): T | undefined {
   const enabled = useMay()?.("ServerInfo") ?? false;
   return useQuery({ ...INFO, select, refetchInterval: unlessRefused(30_000), enabled }).data;
 }

@@ -3,7 +3,7 @@ import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
 import { askIdentities } from "../../admin/client";
 import { useAccounts } from "../../admin/queries";
-import type { AccountInfo, CreatedKey, WithQuotaUsage } from "../../admin/types";
+import type { AccountInfo, CreatedKey } from "../../admin/types";
 import { currentSession } from "../../session/session";
 import { ActionModal } from "../../ui/action_modal";
 import { BytesInput } from "../../ui/bytes_input";
@@ -45,7 +45,7 @@ export function Accounts() {
   );
 }
 
-function AccountRow({ account }: { account: WithQuotaUsage<AccountInfo> }) {
+function AccountRow({ account }: { account: AccountInfo }) {
   const { id, name, usage, quotaUsage } = account;
   const [isRemoving, setRemoving] = useState(false);
   const [isLimiting, setLimiting] = useState(false);

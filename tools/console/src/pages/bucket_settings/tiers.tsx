@@ -2,7 +2,7 @@ import { Button, PasswordInput, Select, SimpleGrid, Text, Textarea, TextInput } 
 import { useState } from "react";
 import { addTier } from "../../admin/client";
 import { useRemoteStores } from "../../admin/queries";
-import type { NewRemote } from "../../admin/types";
+import type { NewRemote } from "../../admin/client";
 import { ActionModal } from "../../ui/action_modal";
 import { Plus } from "../../ui/icons";
 import { RemoteList } from "../../ui/remote_list";

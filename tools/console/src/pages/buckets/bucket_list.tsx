@@ -1,7 +1,7 @@
 import { ActionIcon, Button, Group, Menu, Skeleton, Table, Text, TextInput, VisuallyHidden } from "@mantine/core";
 import { useState } from "react";
 import { useAllUsage } from "../../admin/queries";
-import type { BucketUsage, WithQuotaUsage } from "../../admin/types";
+import type { BucketUsage } from "../../admin/types";
 import { goTo, pageLink, replaceRoute, TextLink } from "../../router";
 import { useBuckets } from "../../s3/queries";
 import { EmptyState } from "../../ui/empty_state";
@@ -24,7 +24,7 @@ import { PublicBadge } from "./public_access";
 interface Row {
   name: string;
   created: Date;
-  usage?: WithQuotaUsage<BucketUsage>;
+  usage?: BucketUsage;
 }
 
 const SORT_KEYS = {
@@ -127,7 +127,7 @@ export function BucketList({ isCreating }: { isCreating: boolean }) {
 }
 
 /** Operators also see the buckets of other accounts, which `ListBuckets` leaves out. */
-function rowsOf(buckets: { name: string; created: Date }[], usages: WithQuotaUsage<BucketUsage>[]): Row[] {
+function rowsOf(buckets: { name: string; created: Date }[], usages: BucketUsage[]): Row[] {
   const rows = new Map<string, Row>(buckets.map(bucket => [bucket.name, bucket]));
   for (const usage of usages) {
     rows.set(usage.name, { name: usage.name, created: new Date(usage.createdUnixMs), usage });

@@ -3,7 +3,8 @@ import { useMutation } from "@tanstack/react-query";
 import { useEffect, useRef, useState } from "react";
 import { progressOf } from "../../admin/batch_jobs";
 import { changeBatchJob, startRewind } from "../../admin/client";
-import { changesOf, type Rewind, type RewindChanges, type RewindJob } from "../../admin/rewind";
+import { changesOf } from "../../admin/rewind";
+import type { BatchJob, Rewind, RewindChanges } from "../../admin/types";
 import type { Objects } from "../../admin/types";
 import { goTo, pageLink } from "../../router";
 import { ErrorNotice } from "../../ui/error_notice";
@@ -94,7 +95,7 @@ export default function RestoreFolder({ objects, atUnixMs, onClose }: RestoreFol
 /** Starts a dry run, and cancels it if the dialog is closed early: only a few jobs can run at a time. */
 function useDryRun(objects: Objects, atUnixMs: number) {
   const { bucket, prefix } = objects;
-  const [started, setStarted] = useState<{ job?: RewindJob; error?: Error }>({});
+  const [started, setStarted] = useState<{ job?: BatchJob; error?: Error }>({});
   const { job, error } = useRewindJob(started.job);
   const latest = useRef(job);
   latest.current = job;
@@ -113,7 +114,7 @@ function useDryRun(objects: Objects, atUnixMs: number) {
   return { job, error: started.error ?? error };
 }
 
-function JobState({ job, doing }: { job?: RewindJob; doing: string }) {
+function JobState({ job, doing }: { job?: BatchJob; doing: string }) {
   const state = job?.state ?? "running";
   const title = state === "running" ? doing : state === "failed" ? "The job has failed" : `The job is ${state}`;
   const changes = job && !job.task.dryRun && changesOf(job);
@@ -180,7 +181,7 @@ function Plan({ changes, consent, onChange }: PlanProps) {
   );
 }
 
-function Problems({ job: { problems = [], failed } }: { job: RewindJob }) {
+function Problems({ job: { problems = [], failed } }: { job: BatchJob }) {
   if (problems.length === 0) return null;
   return (
     <div>

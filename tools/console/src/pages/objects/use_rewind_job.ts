@@ -1,15 +1,15 @@
 import { useQuery } from "@tanstack/react-query";
 import { getBatchJobs } from "../../admin/client";
-import type { RewindJob } from "../../admin/rewind";
+import type { BatchJob } from "../../admin/types";
 import { unlessRefused } from "../../ui/queries";
 
 const POLL_MS = 1000;
 
 /** Follows a job until it has ended. `started` is the answer to the request that started the job. */
-export function useRewindJob(started: RewindJob | undefined): { job?: RewindJob; error: Error | null } {
+export function useRewindJob(started: BatchJob | undefined): { job?: BatchJob; error: Error | null } {
   const { data, error } = useQuery({
     queryKey: ["batch job", started?.id],
-    queryFn: async (): Promise<RewindJob> => {
+    queryFn: async (): Promise<BatchJob> => {
       const job = (await getBatchJobs()).find(({ id }) => id === started?.id);
       if (!job) throw new Error("The job is no longer in the list of batch jobs.");
       return job;
@@ -21,6 +21,6 @@ export function useRewindJob(started: RewindJob | undefined): { job?: RewindJob;
 }
 
 /** A job that is paused or has failed can still be resumed. */
-export function hasEnded(job: RewindJob | undefined): boolean {
+export function hasEnded(job: BatchJob | undefined): boolean {
   return job?.state === "done" || job?.state === "cancelled";
 }

@@ -1,7 +1,7 @@
 import { Group, SimpleGrid, Skeleton, Stack, Text, ThemeIcon } from "@mantine/core";
 import { lazy, Suspense } from "react";
 import { useInfo, useMay } from "../../admin/queries";
-import type { LastBackup, ServerInfo, ServerState, Verdict } from "../../admin/types";
+import type { LastBackup, ServerInfo, Verdict } from "../../admin/types";
 import { ErrorNotice } from "../../ui/error_notice";
 import { isDenied, messageOf } from "../../ui/errors";
 import { capitalize, formatAge, formatDate, formatDuration, plural } from "../../ui/format";
@@ -31,7 +31,7 @@ const hasRedundancy = ({ sets }: ServerInfo) => !sets.some(set => set.noRedundan
 const UNKNOWN = { title: "The current state is unknown", color: "gray", icon: ShieldAlert };
 
 /** The verdict is about the data only. Clients may still get errors, for example because disks are full. */
-function stateOf(info: ServerState) {
+function stateOf(info: ServerInfo) {
   const { verdict, attention } = info;
   const urgent = attention.find(({ severity }) => severity === "critical");
   if (info.lacksOnlyFlushes && !urgent) return NOT_DURABLE;
@@ -89,7 +89,7 @@ function DeploymentOverview() {
 
 interface StateBannerProps {
   /** The last answer. */
-  info: ServerState;
+  info: ServerInfo;
   answeredUnixMs: number;
   /** Why there is no newer one. */
   error: Error | null;

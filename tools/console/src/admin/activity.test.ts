@@ -6,6 +6,8 @@ import type { NodeActivity } from "./types";
 const node = (name: string, uptimeSeconds: number, requests: number): NodeActivity => ({
   node: name,
   uptimeSeconds,
+  cpuMicros: null,
+  cores: null,
   requests,
   clientErrors: 0,
   serverErrors: 0,
@@ -18,10 +20,10 @@ const node = (name: string, uptimeSeconds: number, requests: number): NodeActivi
 });
 
 test("rates are summed over the nodes that answered twice", () => {
-  const before = { unixMs: 0, activity: { ageMs: 0, nodes: [node("a", 10, 100), node("b", 10, 50)] } };
+  const before = { unixMs: 0, activity: { ageMs: 0, silentNodes: [], nodes: [node("a", 10, 100), node("b", 10, 50)] } };
   const after = {
     unixMs: 2000,
-    activity: { ageMs: 0, nodes: [node("a", 12, 140), node("b", 12, 60), node("c", 12, 999)] },
+    activity: { ageMs: 0, silentNodes: [], nodes: [node("a", 12, 140), node("b", 12, 60), node("c", 12, 999)] },
   };
   const point = pointBetween(before, after);
   assert.equal(point.requestsPerSecond, 25);
@@ -30,13 +32,16 @@ test("rates are summed over the nodes that answered twice", () => {
 });
 
 test("a node that was restarted counts from zero", () => {
-  const before = { unixMs: 0, activity: { ageMs: 0, nodes: [node("a", 500, 1000)] } };
-  const after = { unixMs: 2000, activity: { ageMs: 0, nodes: [node("a", 1, 10)] } };
+  const before = { unixMs: 0, activity: { ageMs: 0, silentNodes: [], nodes: [node("a", 500, 1000)] } };
+  const after = { unixMs: 2000, activity: { ageMs: 0, silentNodes: [], nodes: [node("a", 1, 10)] } };
   assert.equal(pointBetween(before, after).requestsPerSecond, 5);
 });
 
 test("a history has one point for each new answer, and forgets old ones", () => {
-  const sample = (unixMs: number) => ({ unixMs, activity: { ageMs: 0, nodes: [node("a", 10 + unixMs, unixMs)] } });
+  const sample = (unixMs: number) => ({
+    unixMs,
+    activity: { ageMs: 0, silentNodes: [], nodes: [node("a", 10 + unixMs, unixMs)] },
+  });
   const add = (history: History | undefined, unixMs: number) => addSample(history, sample(unixMs));
   const history = [0, 3000, 3100, 6000].reduce<History | undefined>(add, undefined);
   assert.deepEqual(

@@ -71,7 +71,7 @@ export interface RequestFilter {
 export const NO_FILTER: RequestFilter = { text: "", onlyErrors: false, operation: null };
 
 /** For the nodes, so that rare requests are seen on busy ones, too. */
-export function traceFilter({ text, onlyErrors, slowerThanMs, operation }: RequestFilter): TraceFilter {
+export function traceFilter({ text, onlyErrors, slowerThanMs, operation }: RequestFilter): Partial<TraceFilter> {
   return { errors: onlyErrors, slowMs: slowerThanMs, operation: operation ?? undefined, text };
 }
 

@@ -28,6 +28,7 @@ const upload: SlowRequest = {
     leader: "node3:9100/mnt/disk1",
     writes: true,
     us: 4000,
+    leaderlessUs: 0,
     lastFlush: null,
   },
 };

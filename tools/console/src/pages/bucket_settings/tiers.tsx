@@ -1,8 +1,8 @@
 import { Button, PasswordInput, Select, SimpleGrid, Text, Textarea, TextInput } from "@mantine/core";
 import { useState } from "react";
+import type { NewRemote } from "../../admin/client";
 import { addTier } from "../../admin/client";
 import { useRemoteStores } from "../../admin/queries";
-import type { NewRemote } from "../../admin/client";
 import { ActionModal } from "../../ui/action_modal";
 import { Plus } from "../../ui/icons";
 import { RemoteList } from "../../ui/remote_list";

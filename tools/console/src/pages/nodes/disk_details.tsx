@@ -112,7 +112,7 @@ const loss = (number: number, path: string): PlannedChange => ({
   action: "Declare lost",
   explanation:
     "The deployment continues without it, and never uses its data again. Only do this if you cannot bring it back.",
-  change: { loseDisks: { disks: [number] } },
+  change: { loseDisks: { disks: [number], accept_loss: false } },
 });
 
 function latencies({ latency }: DiskInfo): string | undefined {

@@ -53,7 +53,7 @@ export function ChangeSite({ site, onClose }: { site: OtherSite; onClose: () => 
   const { name } = site.address;
   const [url, setUrl] = useState(site.address.url);
   const [limit, setLimit] = useState(site.bytesPerSecondMax ?? undefined);
-  const update = { name, url: url === site.address.url ? undefined : url, bytesPerSecondMax: limit ?? 0 };
+  const update = { name, url: url === site.address.url ? null : url, bytesPerSecondMax: limit ?? 0 };
   return (
     <ActionModal
       title={`Change the site ${name}`}

@@ -1,7 +1,7 @@
 //! Batch jobs, which apply one action to many objects. A job runs in the deployment, whether or not a client
 //! waits for it.
 
-use crate::KeySelection;
+use crate::{KeySelection, PlannedKey, Rewind, RewindChanges};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -31,20 +31,31 @@ pub enum BatchRequest {
     },
 }
 
+/// Starts a rewind. The request is sent to [`BATCH_JOBS_PATH`], and returns a [`BatchJob`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RewindRequest {
+    /// The job, whose action must be `Restore`.
+    pub start: BatchTask,
+    /// The time to go back to, and what the job may do.
+    pub rewind: Rewind,
+}
+
 /// The definition of a batch job. The job acts on each object in the state in which it finds the object, and
 /// skips objects that were changed after the job started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct BatchTask {
     pub action: BatchAction,
     pub objects: Objects,
     /// If set, the job is restricted to the keys listed in this object. The list has one complete key per
     /// line, in UTF-8, or in UTF-16 with a byte order mark.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<ObjectName>,
     /// Where to write the report. The report consists of objects with one [`BatchOutcome`] per line, and a
     /// summary at the end.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<Objects>,
     /// Changes nothing, and only counts and reports what would be done.
     #[serde(default)]
@@ -67,6 +78,7 @@ fn parallel_default() -> u16 {
 
 /// The action that a job applies to each object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 pub enum BatchAction {
     Delete {
@@ -112,6 +124,7 @@ impl BatchAction {
 
 /// All objects of a bucket whose keys begin with a prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Objects {
     pub bucket: String,
@@ -134,6 +147,7 @@ impl fmt::Display for Objects {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ObjectName {
     pub bucket: String,
@@ -142,6 +156,7 @@ pub struct ObjectName {
 
 /// The state of a batch job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum BatchState {
     /// The job is running, or will run when an earlier job has finished.
@@ -175,6 +190,7 @@ impl fmt::Display for BatchState {
 
 /// A batch job and its progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct BatchJob {
     /// The id of the job.
@@ -183,12 +199,14 @@ pub struct BatchJob {
     /// The ARN of the principal who started the job. The job runs with that principal's permissions.
     pub started_by: String,
     pub started_unix_ms: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub ended_unix_ms: Option<u64>,
     /// The current state of the job.
     pub state: BatchState,
     /// Why the job cannot continue or, if it is running, what it is waiting for.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub why: Option<String>,
     /// The number of objects that were processed successfully.
     pub done: u64,
@@ -209,6 +227,18 @@ pub struct BatchJob {
     /// all such objects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<BatchOutcome>,
+    /// The settings, if the job is a rewind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub rewind: Option<Rewind>,
+    /// The changes so far, if the job is a rewind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub changes: Option<RewindChanges>,
+    /// For the dry run of a restore: the first keys that differ from their former state, up to 100. A report
+    /// lists all such keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub planned: Vec<PlannedKey>,
 }
 
 impl BatchJob {
@@ -225,6 +255,7 @@ impl BatchJob {
 
 /// The outcome for one object, which is one line of a report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct BatchOutcome {
     pub key: String,
@@ -234,12 +265,14 @@ pub struct BatchOutcome {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub missing: bool,
     /// An explanation, unless the result is `Done`. For a failure, it begins with the S3 error code.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     pub why: Option<String>,
 }
 
 /// The result of applying a job's action to one object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum BatchResult {
     /// The object was changed, or needed no change.

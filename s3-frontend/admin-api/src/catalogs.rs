@@ -26,18 +26,19 @@ pub struct CatalogUsage {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct CatalogContents {
     /// The tables and views whose metadata files the sender may read, ordered by name.
     pub tables: Vec<CatalogTable>,
     /// All namespaces, each as the list of its levels. Empty unless the sender may read all tables.
-    #[serde(default)]
     pub namespaces: Vec<Vec<String>>,
 }
 
 /// A table or a view.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct CatalogTable {
@@ -51,6 +52,7 @@ pub struct CatalogTable {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct TableDetails {
@@ -61,6 +63,7 @@ pub struct TableDetails {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct TableColumn {
@@ -70,6 +73,7 @@ pub struct TableColumn {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct TableSnapshot {

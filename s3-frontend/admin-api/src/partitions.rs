@@ -16,6 +16,7 @@ pub const GROUP_PARAMETER: &str = "group";
 
 /// The state of all partitions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionsInfo {
     /// The number of partitions.
@@ -38,7 +39,6 @@ pub struct PartitionsInfo {
     /// abandoned and are being recreated, and the partitions of a new set with a storage class.
     pub opening: u64,
     /// Whether more than half of the root group's voters are out of service. Then no partition can be used.
-    #[serde(default)]
     pub is_root_unavailable: bool,
 }
 

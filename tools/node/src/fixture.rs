@@ -4,12 +4,14 @@
 
 use crate::verdict::SetHealth;
 use buckets_admin_api::{
-    AfterLoss, DiskCondition, DiskInfo, DomainFailures, FullnessInfo, HealthInfo, LatencyInfo, NodeCondition,
-    NodeInfo, Placements, RepairInfo, ScrubInfo, ScrubState, ServerInfo, SetInfo, SpaceInfo,
+    AfterLoss, DiskCondition, DiskInfo, DomainFailures, FlushMode, FullnessInfo, HealthInfo, LatencyInfo,
+    NodeCondition, NodeInfo, PartitionsInfo, Placements, RepairInfo, ScrubInfo, ScrubState, ServerInfo,
+    SetInfo, SpaceInfo,
 };
 use buckets_ring::id::{DeploymentId, DiskUuid};
 use buckets_ring::topology::{FailureDomain, NewDisk, NodeLabels, TopologySet};
 use buckets_ring::{MemberState, TopologyJson};
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, channel};
@@ -128,7 +130,7 @@ pub fn info(conditions: [DiskCondition; 4]) -> ServerInfo {
             placements: Placements::new([vec![0, 1, 2, 3]]),
             former_codes: Vec::new(),
         }],
-        partitions: None,
+        partitions: PartitionsInfo::default(),
         moves: 0,
         moves_wait_for: Vec::new(),
         moves_lack_space_on: Vec::new(),
@@ -142,9 +144,15 @@ pub fn info(conditions: [DiskCondition; 4]) -> ServerInfo {
         unreadable: Vec::new(),
         remotes: Vec::new(),
         sites: Vec::new(),
+        flush: FlushMode::Always,
+        lacks_only_flushes: false,
+        last_backup: None,
+        sftp: None,
+        is_as_minio: None,
+        migrations: BTreeMap::new(),
         key_service_failures: Vec::new(),
         events_dropped: 0,
-        set_aside_events: std::collections::BTreeMap::new(),
+        set_aside_events: BTreeMap::new(),
         damage: Default::default(),
         late_targets: Vec::new(),
         failing_work: Vec::new(),

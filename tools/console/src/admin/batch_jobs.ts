@@ -1,11 +1,10 @@
 /** Batch jobs in words, as `bucketsctl job list` writes them. */
 
 import { formatCount, formatDuration, formatMoment } from "../ui/format";
-import type { RewindJob } from "./rewind";
 import type { BatchJob } from "./types";
 
 /** `copy photos/2026/ to archive/` */
-export function taskOf({ task: { action, objects, dryRun }, rewind }: RewindJob): string {
+export function taskOf({ task: { action, objects, dryRun }, rewind }: BatchJob): string {
   const nameOf = ({ bucket, prefix }: { bucket: string; prefix: string }) => `${bucket}/${prefix}`;
   const [[kind, options] = ["unknown", {}]] = Object.entries(action);
   const { to, allVersions } = options as { to?: BatchJob["task"]["objects"]; allVersions?: boolean };
@@ -22,7 +21,7 @@ export interface BatchProgress {
 }
 
 export function progressOf(job: BatchJob): BatchProgress {
-  const { task, state, done, missing = 0, expected, workedMs } = job;
+  const { task, state, done, missing, expected, workedMs } = job;
   const tried = done + job.skipped + job.failed;
   const skipsMissing = "delete" in task.action || "replicate" in task.action;
   const [skipped, failed] = skipsMissing ? [job.skipped - missing, job.failed] : [job.skipped, job.failed - missing];

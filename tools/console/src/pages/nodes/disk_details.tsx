@@ -112,14 +112,14 @@ const loss = (number: number, path: string): PlannedChange => ({
   action: "Declare lost",
   explanation:
     "The deployment continues without it, and never uses its data again. Only do this if you cannot bring it back.",
-  change: { loseDisks: { disks: [number] } },
+  change: { loseDisks: { disks: [number], accept_loss: false } },
 });
 
 function latencies({ latency }: DiskInfo): string | undefined {
-  const parts: [name: string, micros: number | null | undefined][] = [
-    ["reads", latency?.readMicros],
-    ["writes", latency?.writeMicros],
-    ["flushes", latency?.flushMicros],
+  const parts: [name: string, micros: number | null][] = [
+    ["reads", latency.readMicros],
+    ["writes", latency.writeMicros],
+    ["flushes", latency.flushMicros],
   ];
   const known = parts.flatMap(([name, micros]) =>
     typeof micros === "number" ? `${name} ${formatMicros(micros)}` : [],

@@ -8,10 +8,7 @@ use super::{ServerArgs, date};
 use crate::ctl::removal_notice::{self, Pause};
 use crate::ctl::table::Table;
 use crate::ctl::{Confirmation, CtlError, Output, Switch, bucket_name};
-use buckets_admin_api::{
-    BucketUsage, COMPRESSION_PATH, Compression, ETags, KEEP_PARAMETER, LimitHolder, SNAPSHOTS_PATH,
-    WithQuotaUsage,
-};
+use buckets_admin_api::{BucketUsage, COMPRESSION_PATH, Compression, ETags, KEEP_PARAMETER, LimitHolder};
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_client_protocol::element;
@@ -227,24 +224,12 @@ fn change_compression(
 ) -> Result<(), AdminClientError> {
     let Some(kept) = kept else { return client.set_compression(name, new) };
     let body = serde_json::to_vec(new).unwrap_or_default();
-    match client.send("POST", COMPRESSION_PATH, &[("bucket", name), (KEEP_PARAMETER, kept)], &body) {
-        // Older servers reject `KEEP_PARAMETER`, so fall back to replacing the whole setting.
-        Err(AdminClientError::Refused { status: 400, .. }) => client.set_compression(name, new),
-        changed => changed.map(drop),
-    }
-}
-
-fn is_unknown_request(error: &AdminClientError) -> bool {
-    matches!(error, AdminClientError::Refused { status: 404, .. })
+    client.send("POST", COMPRESSION_PATH, &[("bucket", name), (KEEP_PARAMETER, kept)], &body).map(drop)
 }
 
 /// Fetches the usage and settings of the bucket with this name.
 fn find(client: &AdminClient, name: &str) -> Result<BucketUsage, CtlError> {
-    Ok(find_with_quota_usage(client, name)?.holder)
-}
-
-fn find_with_quota_usage(client: &AdminClient, name: &str) -> Result<WithQuotaUsage<BucketUsage>, CtlError> {
-    let found = client.buckets_with_quota_usage()?.into_iter().find(|bucket| bucket.holder.name == name);
+    let found = client.buckets()?.into_iter().find(|bucket| bucket.name == name);
     found.ok_or_else(|| CtlError::NoSuchIdentity(format!("bucket {name}")))
 }
 
@@ -252,12 +237,11 @@ pub(in crate::ctl) fn run(command: BucketCommand, out: &mut Output<'_>) -> Resul
     match command {
         BucketCommand::Limit(args) => limit::run(args, LimitHolder::Bucket, out),
         BucketCommand::List(server) => {
-            let buckets = server.connect()?.buckets_with_quota_usage()?;
+            let buckets = server.connect()?.buckets()?;
             out.show(&buckets, |out| {
                 table(&buckets).write(out)?;
-                let buckets = buckets.iter().map(|bucket| &bucket.holder);
                 for (name, source) in
-                    buckets.clone().filter_map(|bucket| Some((&bucket.name, bucket.fork_of.as_ref()?)))
+                    buckets.iter().filter_map(|bucket| Some((&bucket.name, bucket.fork_of.as_ref()?)))
                 {
                     writeln!(
                         out,
@@ -265,7 +249,7 @@ pub(in crate::ctl) fn run(command: BucketCommand, out: &mut Output<'_>) -> Resul
                         source.bucket
                     )?;
                 }
-                for gateway in buckets.filter(|bucket| bucket.is_gateway) {
+                for gateway in buckets.iter().filter(|bucket| bucket.is_gateway) {
                     writeln!(out, "{} is a gateway bucket; only its cache counts", gateway.name)?;
                 }
                 Ok(())
@@ -296,15 +280,6 @@ pub(in crate::ctl) fn run(command: BucketCommand, out: &mut Output<'_>) -> Resul
         BucketCommand::Fork(ForkArgs { source, name, snapshot, server }) => {
             let client = server.connect()?;
             let path = format!("/{}", escape_path(&name));
-            // Check that the server supports forks, because an older version would ignore the fork headers
-            // and create an empty bucket.
-            match client.send("GET", SNAPSHOTS_PATH, &[], b"") {
-                Err(error) if is_unknown_request(&error) => {
-                    return Err(CtlError::Other("this version of the server has no forks".to_owned()));
-                }
-                Err(error) if error.is_temporary() => return Err(error.into()),
-                _ => {}
-            }
             let mut headers = vec![("x-tigris-fork-source-bucket", source.as_str())];
             headers.extend(
                 snapshot.as_deref().map(|snapshot| ("x-tigris-fork-source-bucket-snapshot", snapshot)),
@@ -368,9 +343,9 @@ pub(in crate::ctl) fn run(command: BucketCommand, out: &mut Output<'_>) -> Resul
         BucketCommand::Quota(QuotaArgs { name, new, server }) => {
             let client = server.connect()?;
             let Some(quota) = new.given() else {
-                let bucket = find_with_quota_usage(&client, &name)?;
-                let described = describe_use(&bucket.holder.quota, bucket.quota_usage);
-                return out.show(&bucket.holder.quota, |out| writeln!(out, "{name}: {described}"));
+                let bucket = find(&client, &name)?;
+                let described = describe_use(&bucket.quota, bucket.quota_usage);
+                return out.show(&bucket.quota, |out| writeln!(out, "{name}: {described}"));
             };
             client.set_quota(&name, &quota)?;
             out.show(&Confirmation::Changed(&name), |out| writeln!(out, "{name}: {}", describe(&quota)))
@@ -444,7 +419,7 @@ pub(in crate::ctl) fn run(command: BucketCommand, out: &mut Output<'_>) -> Resul
     }
 }
 
-fn table(buckets: &[WithQuotaUsage<BucketUsage>]) -> Table {
+fn table(buckets: &[BucketUsage]) -> Table {
     let mut table = Table::new(&[
         "BUCKET",
         "ACCOUNT",
@@ -456,14 +431,14 @@ fn table(buckets: &[WithQuotaUsage<BucketUsage>]) -> Table {
         "ETAGS",
         "CREATED",
     ]);
-    for WithQuotaUsage { holder: bucket, quota_usage, .. } in buckets {
+    for bucket in buckets {
         table.row(vec![
             bucket.name.clone(),
             bucket.account.clone(),
             bucket.objects.to_string(),
             bucket.noncurrent_versions.to_string(),
             ByteSize(bucket.bytes).to_string(),
-            describe_use(&bucket.quota, *quota_usage),
+            describe_use(&bucket.quota, bucket.quota_usage),
             summarize_compression(&bucket.compression).to_owned(),
             digest_name(bucket.etags).to_owned(),
             date(bucket.created_unix_ms),

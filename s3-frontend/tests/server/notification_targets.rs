@@ -151,7 +151,9 @@ fn a_target_stays_while_a_rule_names_it_or_events_wait() {
         assert!(remove(&mut root).await.expect(409).text().contains("the bucket bucket names"));
         root.put("/bucket?notification", "<NotificationConfiguration/>").await.expect(200);
         assert!(remove(&mut root).await.expect(409).text().contains("discard:"));
-        assert!(root.get(TARGETS).await.text().contains(r#""waiting":1,"setAside":0,"failure":"it is down""#));
+        assert!(
+            root.get(TARGETS).await.text().contains(r#""waiting":1,"setAside":0,"failure":"it is down""#)
+        );
         add(&mut root, UP, false).await.expect(204);
         fixture.env.sleep(Duration::from_secs(30)).await;
         remove(&mut root).await.expect(204);

@@ -32,7 +32,7 @@ use crate::process::{StartId, Verdict};
 use crate::secrets::SharedSecrets;
 use crate::session::{Secret, Session, whole};
 use buckets_ring::id::DeploymentId;
-use buckets_ring::topology::LEVEL_NEWEST;
+use buckets_ring::topology::{LEVEL_NEWEST, LEVEL_OLDEST};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use ring::{digest, hmac};
 use std::ops::RangeInclusive;
@@ -42,7 +42,7 @@ use subtle::ConstantTimeEq;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The protocol versions that this build supports.
-pub const VERSIONS: RangeInclusive<u16> = 1..=LEVEL_NEWEST;
+pub const VERSIONS: RangeInclusive<u16> = LEVEL_OLDEST..=LEVEL_NEWEST;
 /// The length of each side's random nonce, in bytes.
 pub const NONCE_BYTES: usize = 32;
 /// The length of the header that precedes the body of a handshake frame, in bytes.
@@ -153,7 +153,7 @@ pub enum HandshakeError {
     OutOfTurn,
     /// The versions of the two sides do not overlap.
     #[error(
-        "one of the two nodes runs an older version than the deployment was upgraded to; install at least that version there, and restart it"
+        "one of the two nodes runs an older version than the other node or the deployment needs; install the newer version there, and restart it"
     )]
     Version,
     /// The peer belongs to another deployment.
@@ -927,7 +927,7 @@ pub(crate) mod tests {
             frame
         });
         assert_eq!(raised.map(drop), Err(HandshakeError::Version));
-        assert!(HandshakeError::Version.to_string().contains("install at least that version"));
+        assert!(HandshakeError::Version.to_string().contains("install the newer version"));
     }
 
     #[test]

@@ -100,6 +100,7 @@ impl Peer {
             remote: Cell::new(None),
             passes_on: Cell::new(false),
             may_rest: Cell::new(false),
+            last_refusal: Cell::new(None),
             logged_refusal: Cell::new(None),
             waiting: Cell::new(0),
             early: RefCell::new(Some(Vec::new())),
@@ -195,6 +196,12 @@ impl Peer {
         self.handle.state.remote.get()
     }
 
+    /// Returns why the handshake of the last attempt to connect has failed. Returns `None` if that handshake
+    /// has succeeded, or if the attempt has not reached the node.
+    pub fn last_refusal(&self) -> Option<HandshakeError> {
+        self.handle.state.last_refusal.get()
+    }
+
     /// Returns the current values of this peer's connection counters.
     pub fn counts(&self) -> PeerCounts {
         self.handle.state.counts.borrow().clone()
@@ -253,6 +260,7 @@ struct PeerState {
     may_rest: Cell<bool>,
     /// The kind of the last connection refusal that was logged, and when it was logged.
     logged_refusal: Cell<Option<(usize, Duration)>>,
+    last_refusal: Cell<Option<HandshakeError>>,
     /// The number of requests that are waiting for a connection.
     waiting: Cell<usize>,
     /// Messages queued until the first connection attempt has finished. `None` afterwards.
@@ -367,7 +375,12 @@ impl PeerState {
     /// Makes one attempt to connect and authenticate. Returns `None` if the attempt fails, or if either
     /// node's `Gate` refuses the other node's process.
     async fn attempt(&self) -> Option<(Authenticated, Permit)> {
-        match self.admit(self.open().await?).await {
+        let admitted = match self.open().await {
+            Some(stream) => self.admit(stream).await,
+            None => Ok(None),
+        };
+        self.last_refusal.set(admitted.as_ref().err().map(|refusal| refusal.error));
+        match admitted {
             Ok(admitted) => admitted,
             Err(refusal) => {
                 self.counts.borrow_mut().refused[refusal.error.kind()] += 1;

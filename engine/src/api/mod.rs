@@ -112,6 +112,9 @@ pub const REPLICATION_SOURCE: &str = "x-buckets-source-version";
 /// target.
 pub const REPLICATION_QUEUE: &str = "replication/";
 
+/// The identity record that exists while people from an identity provider may not create keys.
+pub const KEYS_OF_PEOPLE_FORBIDDEN: &str = "person-keys/forbidden";
+
 /// The maximum total number of accounts, users, policies and keys. Every node holds all of them in memory.
 pub const IDENTITIES_MAX: usize = 200_000;
 

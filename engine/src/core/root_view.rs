@@ -11,6 +11,7 @@ use crate::times;
 use arc_swap::ArcSwap;
 use buckets_env::FairLock;
 use buckets_ring::id::{BucketId, GroupId};
+use buckets_ring::topology::LEVEL_OLDEST;
 use bytes::Bytes;
 use futures::future::join_all;
 use std::cell::{Cell, RefCell};
@@ -141,10 +142,15 @@ let request = &request;
             // ignored.
             return;
         }
-        self.map.start.note_root(&state, self.env.unix_millis());
-        self.root.state.rcu(|held| {
-            if state.is_better_than(held.version, held.is_partial) { state.clone() } else { held.clone() }
-        });
+        // A node that waits for the format level keeps only the topology. Without buckets and users, the node
+        // serves no client, and runs no job.
+        let is_raised = state.topology.as_ref().is_some_and(|topology| topology.level >= LEVEL_OLDEST);
+        if is_raised || !self.map.awaits_raised_level() {
+            self.map.start.note_root(&state, self.env.unix_millis());
+            self.root.state.rcu(|held| {
+                if state.is_better_than(held.version, held.is_partial) { state.clone() } else { held.clone() }
+            });
+        }
         if let Some(topology) = &state.topology {
             self.map.apply_topology(topology);
         }

@@ -51,7 +51,7 @@ pub(crate) fn apply_topology(core: &Rc<Core>) {
         if is_done && followed == generation && !is_due {
             return;
         }
-        if followed != generation || is_due {
+        if (followed != generation || is_due) && !core.map.has_old_level() {
             files.update(core);
         }
         if followed != generation {

@@ -1,6 +1,6 @@
 //! Tracks whether the other nodes accept this process as the node that it claims to be. Unless they do, the
 //! process is *fenced*: it writes no chunk to its own disks, and its replicas neither send messages nor serve
-//! requests.
+//! requests. A process is also fenced while it waits for the format level: see [`super::old_level`].
 //!
 //! What must hold:
 //! - A process that most other nodes have accepted is fenced again only if it is superseded, which means that
@@ -16,6 +16,7 @@ use super::{NodeIndex, NodeMap, NodeState};
 use crate::times;
 use buckets_env::Instant;
 use buckets_peer::Verdict;
+use buckets_ring::id::GroupId;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -65,6 +66,17 @@ impl NodeMap {
     }
 
     pub(crate) fn is_fenced(&self) -> bool {
+        self.is_refused() || self.awaits_raised_level()
+    }
+
+    /// Returns whether the replicas of `group` are fenced. The root group works at an old format level,
+    /// because that group has to record the new level.
+    pub(crate) fn is_fenced_in(&self, group: GroupId) -> bool {
+        if group == GroupId::ROOT { self.is_refused() } else { self.is_fenced() }
+    }
+
+    /// Returns whether this process is fenced because the other nodes do not accept it.
+    fn is_refused(&self) -> bool {
         self.acceptance.is_fenced.load(Ordering::Acquire)
     }
 
@@ -74,9 +86,11 @@ impl NodeMap {
         self.tally().state == State::Accepted
     }
 
-    /// Returns why this process is fenced, with advice for the operator, or `None` if it is not fenced.
+    /// Returns why this process is fenced, with advice for the operator, or `None` if there is no
+    /// such advice.
     pub(crate) fn why_fenced(&self) -> Option<String> {
-        if self.is_fenced() { self.explain(self.tally().state) } else { None }
+        let refusal = || if self.is_refused() { self.explain(self.tally().state) } else { None };
+        self.why_level_is_not_raised().or_else(refusal)
     }
 
     /// Returns why this process has to stop, if another process has superseded it.

@@ -14,6 +14,7 @@ mod disk;
 mod empty_disks;
 mod groups;
 mod node;
+mod old_level;
 mod places;
 mod process_start;
 pub(crate) mod processes;
@@ -110,6 +111,8 @@ pub struct NodeMap {
     topology: ArcSwap<TopologyJson>,
     /// The format level of the topology, which handshakes check.
     pub(crate) level: Arc<AtomicU16>,
+    /// False for a node that only verifies disks, which reads them at any format level and never raises it.
+    requires_raised_level: AtomicBool,
     admissions: empty_disks::Admissions,
     /// The throttle for moves, repairs and rewrites, which determines when the next part may begin.
     pub(crate) write_limit: TokenBucket,
@@ -160,6 +163,7 @@ impl NodeMap {
             replica_cores: ArcSwap::default(),
             topology: ArcSwap::from_pointee(topology.clone()),
             level: Arc::new(topology.level.into()),
+            requires_raised_level: AtomicBool::new(false),
             admissions: Default::default(),
             write_limit: TokenBucket::default(),
             block_limit: TokenBucket::default(),

@@ -54,6 +54,7 @@ pub struct MappedNode {
     cores: AtomicU16,
     passes_on: AtomicBool,
     newest_level: AtomicU16,
+    refuses_version: AtomicBool,
     state: AtomicU8,
     /// When the node was last found to be reachable again, in nanoseconds of the monotonic clock. A change
     /// makes connections to the node retry without waiting.
@@ -96,6 +97,7 @@ impl MappedNode {
             cores: AtomicU16::new(0),
             passes_on: AtomicBool::new(false),
             newest_level: AtomicU16::new(0),
+            refuses_version: AtomicBool::new(false),
             state: AtomicU8::new(NodeState::Awaited as u8),
             found_at: AtomicU64::new(0),
             silent_since: AtomicU64::new(0),
@@ -135,6 +137,11 @@ impl MappedNode {
     /// Returns the newest format level that the node understands.
     pub(crate) fn newest_level(&self) -> u16 {
         self.newest_level.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the node is running, but has no protocol version in common with the local node.
+    pub(crate) fn refuses_version(&self) -> bool {
+        self.refuses_version.load(Ordering::Acquire)
     }
 
     /// Returns the node's host in the form used by certificates, in which an IPv6 address has no brackets.
@@ -254,6 +261,10 @@ impl MappedNode {
 
     pub(crate) fn set_newest_level(&self, level: u16) {
         self.newest_level.store(level, Ordering::Release);
+    }
+
+    pub(crate) fn set_refuses_version(&self, refuses: bool) {
+        self.refuses_version.store(refuses, Ordering::Release);
     }
 
     pub(crate) fn set_state(&self, state: NodeState) {

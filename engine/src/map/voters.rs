@@ -90,11 +90,16 @@ impl NodeMap {
     /// suffices. If the voters may belong to either of two erasure codes, the more available set of voters is
     /// counted.
     pub fn voters_in_service(&self, group: GroupId) -> Voters {
-        let present = self.count_in_service(group, Code::Present);
+        self.voters_among(group, |disk| self.in_service(disk))
+    }
+
+    /// Like [`NodeMap::voters_in_service`], but `counts` decides which disks count as in service.
+    pub(super) fn voters_among(&self, group: GroupId, counts: impl Fn(DiskIndex) -> bool) -> Voters {
+        let present = self.count_among(group, Code::Present, &counts);
         if present.are_majority() {
             return present;
         }
-        let former = self.count_in_service(group, Code::Former);
+        let former = self.count_among(group, Code::Former, &counts);
         let can_more =
             former.are_majority() || former.intersects_every_quorum() && !present.intersects_every_quorum();
         if can_more { former } else { present }
@@ -103,15 +108,15 @@ impl NodeMap {
     /// Returns whether a group has a majority of its voters in service under its current erasure code, and
     /// also under its former code if those voters may still vote.
     pub(crate) fn surely_has_majority(&self, group: GroupId) -> bool {
-        let former = self.count_in_service(group, Code::Former);
-        self.count_in_service(group, Code::Present).are_majority()
-            && (former.all == 0 || former.are_majority())
+        let count = |code| self.count_among(group, code, |disk| self.in_service(disk));
+        let former = count(Code::Former);
+        count(Code::Present).are_majority() && (former.all == 0 || former.are_majority())
     }
 
-    fn count_in_service(&self, group: GroupId, code: Code) -> Voters {
+    fn count_among(&self, group: GroupId, code: Code, counts: impl Fn(DiskIndex) -> bool) -> Voters {
         Voters::count(self.voter_places(group, code), |place| {
             let from = place.moving.and_then(|moving| moving.from);
-            self.in_service(place.disk) || from.is_some_and(|from| self.in_service(from))
+            counts(place.disk) || from.is_some_and(&counts)
         })
     }
 

@@ -31,8 +31,8 @@ use crate::times;
 use buckets_env::{Env, Instant};
 use buckets_meta::GroupMessage;
 use buckets_peer::{
-    Gate, Handoff, Identity, Message, NodeId, Peer, PeerAddress, PeerOptions, PeerServer, RequestError,
-    SharedSecrets, Target,
+    Gate, Handoff, HandshakeError, Identity, Message, NodeId, Peer, PeerAddress, PeerOptions, PeerServer,
+    RequestError, SharedSecrets, Target,
 };
 use buckets_rpc::secrets::SecretChange;
 use std::cell::{Cell, RefCell};
@@ -276,6 +276,14 @@ impl Nodes {
         let peers = self.peers.borrow();
         let known = peers.get(&(CoreId { node, core: 0 }, Traffic::Control))?;
         known.peer.remote().is_some().then(|| known.peer.passes_on())
+    }
+
+    /// Returns whether the last attempt to connect to `node` for heartbeats has failed because the two nodes
+    /// have no protocol version in common.
+    pub(crate) fn refuses_version(&self, node: NodeIndex) -> bool {
+        let peers = self.peers.borrow();
+        let known = peers.get(&(CoreId { node, core: 0 }, Traffic::Control));
+        known.is_some_and(|known| known.peer.last_refusal() == Some(HandshakeError::Version))
     }
 
     /// The connection to a core; `None` if the address of its node is unknown.

@@ -20,7 +20,7 @@ pub(super) struct GroupLink {
 impl Transport for GroupLink {
     fn send(&self, message: GroupMessage) {
         let Some(core) = self.core.borrow().upgrade() else { return };
-        if core.map.is_fenced() {
+        if core.map.is_fenced_in(message.group) {
             return;
         }
         let Some(disk) = core.map.disk_of(message.to) else { return };

@@ -152,6 +152,7 @@ async fn send_heartbeat(core: &Rc<Core>, node: NodeIndex) {
     mapped.expect_answer(sent);
     let answer = core.nodes.try_ask(to, &request::Heartbeat.into_message(), times::HEARTBEAT_TIMEOUT).await;
     let now = core.env.now();
+    mapped.set_refuses_version(core.nodes.refuses_version(node));
     match answer.map(request::Heartbeat::result_of) {
         Ok(Ok(heartbeat)) => {
             mapped.set_answered();

@@ -10,6 +10,7 @@ mod group_link;
 pub(crate) mod heartbeat;
 mod links;
 mod other_nodes;
+mod raising;
 pub(crate) mod serve;
 mod to_replicas;
 
@@ -122,7 +123,7 @@ pub struct NodeOptions {
     /// Whether this node encrypts new objects (SSE-S3) even if neither their bucket nor the deployment has a default encryption.
     pub always_encrypts: bool,
     /// Whether the node runs background maintenance (repairs, moves, scrubs, packing, expiry and so on). If
-    /// false, the node only answers requests.
+    /// false, the node only answers requests, and leaves an old format level as it is.
     pub maintains: bool,
 }
 
@@ -161,6 +162,9 @@ pub fn connect(
     network: Option<&Network>,
 ) -> Vec<CoreSetup> {
     map.own_node().set_newest_level(*options.versions.end());
+    if options.maintains {
+        map.require_raised_level();
+    }
     let mut of_network: Vec<Option<NetworkSetup>> = match network {
         Some(network) => {
             let identity = network.identity(&map, wakers.len(), &options.versions);
@@ -204,8 +208,9 @@ pub fn connect(
     setups.collect()
 }
 
-/// Starts a core, and returns once it has tried to open its disks. The core then runs in its own tasks. Fails
-/// if the core cannot listen on the address for other nodes.
+/// Starts a core, and returns once it has tried to open its disks, or at once if the disks have to wait for
+/// the format level. The core then runs in its own tasks. Fails if the core cannot listen on the address for
+/// other nodes.
 ///
 /// The future is boxed, so that the engine is compiled in this crate only, not again in every program that
 /// starts a core.
@@ -316,16 +321,33 @@ async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
             env.spawn(follow_acceptance(env.clone(), core.map.clone()));
         }
     }
-    let present: Vec<DiskIndex> = own_disks(&core).filter(|disk| core.map.disk(*disk).is_member).collect();
-    let opened = join_all(present.iter().map(|disk| open_unless_it_hangs(&core, *disk, opening))).await;
+    if options.maintains {
+        addresses::announce(&core);
+    }
+    raising::start(&core);
+    if core.map.obstacle_to_raising().is_some() {
+        let core = core.clone();
+        env.spawn(async move {
+            raising::until_disks_may_open(&core).await;
+            open_disks(&core, &options, opening).await;
+        });
+    } else {
+        open_disks(&core, &options, opening).await;
+    }
+    Ok(Store::new(core))
+}
+
+/// Opens the disks of a core, and starts the work that needs them.
+async fn open_disks(core: &Rc<Core>, options: &NodeOptions, opening: Opening) {
+    let present: Vec<DiskIndex> = own_disks(core).filter(|disk| core.map.disk(*disk).is_member).collect();
+    let opened = join_all(present.iter().map(|disk| open_unless_it_hangs(core, *disk, opening))).await;
     let hanging: HangingDisks = opened.into_iter().flatten().collect();
     if options.maintains {
-        start_maintenance(&core, &options, hanging);
+        start_maintenance(core, options, hanging);
     } else {
-        hanging.into_values().for_each(|opening| env.spawn(opening));
+        hanging.into_values().for_each(|opening| core.env.spawn(opening));
     }
-    load_root(&core);
-    Ok(Store::new(core))
+    load_root(core);
 }
 
 /// Starts the background maintenance tasks of this core.
@@ -365,7 +387,6 @@ fn start_maintenance(core: &Rc<Core>, options: &NodeOptions, hanging: HangingDis
     root::snapshots::follow_schedules(core);
     watch_disks(core, hanging);
     admission::admit_when_safe(core);
-    addresses::announce(core);
     replicas::apply_topology(core);
     reconciler::reconcile(core, options.heal_after, options.rebalance_every, dispensable::check);
     reserve::keep_reserve(core);
@@ -472,7 +493,7 @@ fn watch_leaders(core: &Rc<Core>) {
 async fn on_become_leader(core: Rc<Core>, leadership: Leadership) {
     let group = leadership.group;
     let mut pause = times::LEADER_WORK_RETRY;
-    while core.leads(leadership) && !core.map.is_serving(group) {
+    while core.leads(leadership) && (!core.map.is_serving(group) || core.map.awaits_raised_level()) {
         core.env.sleep(times::LEADER_SEARCH_PAUSE_MAX).await;
     }
     while core.leads(leadership) && core.map.is_serving(group) {

@@ -7,8 +7,8 @@ mod snapshots;
 
 use crate::api::{
     AccountId, BucketDocument, BucketInfo, BucketLock, BucketSettings, DocumentId, IDENTITIES_MAX,
-    IdentityChange, JOB_BYTES_MAX, JOBS_MAX, NewBucket, ObjectError, SITE_HISTORY_RECORD, SITE_QUEUE,
-    SettingsChange, Versioning,
+    IdentityChange, JOB_BYTES_MAX, JOBS_MAX, KEYS_OF_PEOPLE_FORBIDDEN, NewBucket, ObjectError,
+    SITE_HISTORY_RECORD, SITE_QUEUE, SettingsChange, Versioning,
 };
 use crate::net::message::results::{BegunSettings, RemovalAttempt};
 use crate::net::message::{EndedPhase, Removal, Reply, RootOp, TypedRequest, root_op};
@@ -32,6 +32,8 @@ const BUCKETS_OF_ACCOUNT_MAX: usize = 10_000;
 const IDENTITY_BYTES_MAX: usize = 64 << 10;
 /// Maximum size of one change of the topology, in bytes. The changed rows must fit into one Raft log entry.
 const TOPOLOGY_CHANGE_BYTES_MAX: usize = buckets_meta::limits::ENTRY_BYTES_MAX - (64 << 10);
+/// Below this format level, people from an identity provider could not create lasting access keys.
+const LEVEL_OF_LASTING_KEYS: u16 = 10;
 
 /// Returns the batch and the reply for an operation, or the error with which it is refused. `founded` is the
 /// topology to use if `state` has none.
@@ -257,7 +259,14 @@ fn change_topology(
 ) -> Result<(), ObjectError> {
     match present.after(change) {
         Ok(next) if (TopologyJson { generation: next.generation, ..present.clone() }) == next => {}
-        Ok(next) => put_topology(batch, state, &next)?,
+        Ok(next) => {
+            put_topology(batch, state, &next)?;
+            // The prohibition is committed together with the level, so that raising the level never allows
+            // such keys, not even briefly.
+            if present.level < LEVEL_OF_LASTING_KEYS && next.level >= LEVEL_OF_LASTING_KEYS {
+                batch.put(rows::root_identity(KEYS_OF_PEOPLE_FORBIDDEN), Bytes::from_static(b"1"));
+            }
+        }
         // The next three cases recognise a retry of a change that was already applied, and let the retry
         // succeed.
         Err(PlanError::KnownDisk(_)) if has_added(present, change) => {}

@@ -30,7 +30,7 @@ use crate::records::rows::{self, RowKind};
 use buckets_index::WriteBatch;
 use buckets_ring::id::{BucketId, GroupId};
 use buckets_ring::plan::Change as TopologyChange;
-use buckets_ring::topology::{MemberState, TopologyDisk};
+use buckets_ring::topology::{LEVEL_OLDEST, MemberState, TopologyDisk};
 use bytes::Bytes;
 use change::change;
 use space::SpaceCheck;
@@ -58,6 +58,9 @@ pub(crate) async fn serve(core: &Rc<Core>, op: RootOp) -> Answer {
         }
         op => op,
     };
+    if core.map.has_old_level() {
+        return Err(ObjectError::Unavailable("the format level has to be raised first".into()).into());
+    }
     if core.host.is_out_of_space(GroupId::ROOT) {
         return Err(Refusal::NoSpace);
     }
@@ -68,6 +71,15 @@ pub(crate) async fn serve(core: &Rc<Core>, op: RootOp) -> Answer {
     let is_repeated = matches!(answer, Err(Refusal::Object(ObjectError::OperationAborted)));
     core.root.identity_turns.end(turn, is_repeated, core.env.now());
     answer
+}
+
+/// Raises the format level to [`LEVEL_OLDEST`], on the root group's leader. Below that level, this is the only
+/// change that the group accepts.
+pub(crate) async fn raise_old_level(core: &Rc<Core>) -> Result<(), Refusal> {
+    let raise = TopologyChange::RaiseLevel { level: LEVEL_OLDEST };
+    let committed = commit(core, RootOp::ChangeTopology(Box::new(raise))).await;
+    // The leader's log may have had a later level than its topology file, in which case the change is refused.
+    if core.map.has_old_level() { committed.map(drop) } else { Ok(()) }
 }
 
 /// Executes an operation that changes the state.
@@ -86,7 +98,9 @@ async fn commit(core: &Rc<Core>, op: RootOp) -> Answer {
             RootOp::SetKey { present, sealed }
         }
         RootOp::ChangeTopology(change) => {
-            if matches!(*change, TopologyChange::RaiseLevel { level } if level > core.map.topology().level) {
+            // Older disks are raised whatever their master key is, because their data would stay closed.
+            let present = core.map.topology().level.max(LEVEL_OLDEST);
+            if matches!(*change, TopologyChange::RaiseLevel { level } if level > present) {
                 core.check_stored_key_for_upgrade()?;
             }
             RootOp::ChangeTopology(change)

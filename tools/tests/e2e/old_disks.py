@@ -54,7 +54,12 @@ def key_of_client(key: str) -> dict[str, str]:
 
 def node(directory: pathlib.Path, target_port: int, pack_after: str = "never") -> Any:
     """A node for these disks. Its notifications go to a port of this machine."""
-    server = Bucketsd(directory, arguments=["--cache", "64MiB", "--sse-c-over-http", "--master-keys", directory / "master.keys"])
+    return configure(Bucketsd(directory, arguments=["--cache", "64MiB"]), directory / "master.keys", target_port, pack_after)
+
+
+def configure(server: Any, master_keys: pathlib.Path, target_port: int, pack_after: str = "never") -> Any:
+    """Gives a node the settings that the records in the archives need."""
+    server.arguments += ["--sse-c-over-http", "--master-keys", master_keys]
     return server.configure(f"""
         limits = {{ pack_after = "{pack_after}", upload_age_max = "never" }}
         events.targets.hook = "http://127.0.0.1:{target_port}/hook"
@@ -231,10 +236,14 @@ def read_all(server: Any) -> Any:
 # The archive
 
 
+def write_master_key(path: pathlib.Path) -> None:
+    path.touch(0o600)
+    path.write_text("01" * 32 + "\n")
+
+
 def write_disks(directory: pathlib.Path, target_port: int) -> dict[str, Any]:
     """Writes all kinds of records three times: to be packed, to be flushed to tables, and to stay in the log."""
-    (directory / "master.keys").touch(0o600)
-    (directory / "master.keys").write_text("01" * 32 + "\n")
+    write_master_key(directory / "master.keys")
     node(directory, target_port).format()
     users = {}
     for name in ("packed", "tables", "log"):
@@ -275,15 +284,19 @@ def make(folder: pathlib.Path) -> pathlib.Path:
         target.bind(("127.0.0.1", 0))
         directory = pathlib.Path(temporary)
         written = write_disks(directory, target.getsockname()[1])
-        (directory / "written.json").write_text(json.dumps(written, indent=1))
-        # Files are mostly zeroes, which tar only leaves out if a file has holes.
-        (directory / "sparse").mkdir()
-        members = ["written.json", "master.keys", *sorted(disk.name for disk in directory.glob("disk*"))]
-        subprocess.run(["cp", "--archive", "--sparse=always", *members, "sparse"], cwd=directory, check=True)
-        archive = folder / f"level{written['level']}.tar.xz"
-        options = ["--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-I", "xz -9"]
-        with archive.open("xb") as file:
-            subprocess.run(["tar", "--create", *options, *members], cwd=directory / "sparse", stdout=file, check=True)
+        return pack(folder / f"level{written['level']}.tar.xz", directory, written, ["master.keys", "disk*"])
+
+
+def pack(archive: pathlib.Path, directory: pathlib.Path, written: dict[str, Any], patterns: list[str]) -> pathlib.Path:
+    """Creates an archive with `written` and with the files of `directory` that match the patterns."""
+    (directory / "written.json").write_text(json.dumps(written, indent=1))
+    members = ["written.json", *(path.relative_to(directory) for pattern in patterns for path in sorted(directory.glob(pattern)))]
+    # Files are mostly zeroes, which tar only leaves out if a file has holes.
+    (directory / "sparse").mkdir()
+    subprocess.run(["cp", "--archive", "--parents", "--sparse=always", *members, "sparse"], cwd=directory, check=True)
+    options = ["--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-I", "xz -9"]
+    with archive.open("xb") as file:
+        subprocess.run(["tar", "--create", *options, *members], cwd=directory / "sparse", stdout=file, check=True)
     return archive
 
 

@@ -4,17 +4,22 @@ import contextlib
 import http.server
 import json
 import queue
+import re
 import shutil
 import threading
 
 import pytest
 
 import old_disks
-from bucketsd import scratch
+from bucketsd import scratch, wait_until
 from errors import refused
 
 ARCHIVES = sorted(old_disks.ARCHIVES.glob("level*.tar.xz"), key=lambda archive: (len(archive.name), archive.name))
 ROUNDS = ("packed", "tables", "log")
+# Older disks are raised to this level when they are opened.
+RAISED_LEVEL = 11
+# From this level on, people from an identity provider can create lasting keys, unless a setting forbids that.
+LEVEL_OF_LASTING_KEYS = 10
 
 
 @contextlib.contextmanager
@@ -52,6 +57,15 @@ def assert_contains(found, expected, path=""):
             assert_contains(one, value, f"{path}/{number}")
     else:
         assert found == expected, path
+
+
+def stored_levels(server):
+    """The levels in the topology files of a node's disks."""
+    return {int(re.search(r'"level": *(\d+)|$', (disk / ".buckets.sys/topology.json").read_text())[1] or 1) for disk in server.disks}
+
+
+def are_lasting_keys_allowed(server):
+    return json.loads(server.control("key", "sso", "status", "--json", check=True).stdout)["isAllowed"]
 
 
 def check_verdict(server, versions):
@@ -100,16 +114,16 @@ def check_upgrade(archive):
         bodies = {name: write_more(s3, name) for name in ROUNDS}
 
         info = server.info()
-        assert (info["level"], info["canFinishUpgrade"]) == (written["level"], True)
-        if written["level"] == 1:
-            early = server.control("master-key", "replace-deployment-key", "--yes")
-            assert early.returncode == 1 and "bucketsctl upgrade finish" in early.stderr, early
+        assert (info["level"], info["canFinishUpgrade"]) == (RAISED_LEVEL, True)
+        wait_until(lambda: stored_levels(server) == {RAISED_LEVEL})
+        assert are_lasting_keys_allowed(server) == (written["level"] >= LEVEL_OF_LASTING_KEYS)
         server.control("upgrade", "finish", "--yes", check=True)
         server.control("master-key", "replace-deployment-key", "--yes", check=True)
         assert server.terminate() == 0
         s3 = server.start().client()
         info = server.info()
-        assert info["level"] > written["level"] and not info["canFinishUpgrade"]
+        assert info["level"] > RAISED_LEVEL and not info["canFinishUpgrade"]
+        assert are_lasting_keys_allowed(server) == (written["level"] >= LEVEL_OF_LASTING_KEYS)
         for name in ROUNDS:
             for key, body in bodies[name].items():
                 assert s3.get_object(Bucket=f"{name}-objects", Key=key)["Body"].read() == body, (name, key)

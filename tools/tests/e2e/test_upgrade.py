@@ -1,7 +1,8 @@
 """A rolling upgrade: nodes of the previous format level and of this build work together in one deployment, in any order of restarts.
+Below the previous level, a node of this build waits, and names the step.
 
-The older builds are made from the git history, unless BUCKETS_RELEASE_BINARIES (the last release, which has the previous level),
-BUCKETS_OLD_BINARIES (version 0.3.0) and BUCKETS_FIRST_BINARIES (level 1) name folders with their bucketsd and bucketsctl.
+The older builds are made from the git history, unless BUCKETS_RELEASE_BINARIES (the last release, which has the previous level)
+and BUCKETS_OLD_BINARIES (version 0.3.0) name folders with their bucketsd and bucketsctl.
 """
 
 import datetime
@@ -9,6 +10,7 @@ import hashlib
 import json
 import os
 import pathlib
+import shutil
 import subprocess
 import time
 
@@ -23,17 +25,16 @@ from bodies import MIB, body
 from bucketsd import BINARIES, REPOSITORY, TARGET, Bucketsd, wait_until
 from clients import Clients
 from deployment import Deployment
-from real_mc import Mc
-from test_growing import check, fill, wait_until_freed
-from test_growing_in_steps import topology
-from test_old_disks import check_upgrade, opened
+from old_cluster import make as make_cluster_archive
+from operator_shell import Shell
+from test_growing import check, fill
+from test_old_disks import are_lasting_keys_allowed, assert_contains, check_upgrade, opened
 from test_openid_rights import issuer, section, token_of  # noqa: F401
-from test_splits import here, new_disks
+from test_raising import check_whole, file_states, old_cluster, why_not_ready
 from wire import Wire
 
 RELEASE_LEVEL, RELEASE_COMMIT = 11, "bd55ecf2"
 OLD_LEVEL, OLD_COMMIT = 10, "b40172d8"
-FIRST_LEVEL, FIRST_COMMIT = 1, "d18a0b8c"
 SIGN_OUT, EMPTY_SHA256 = "/buckets/admin/v1/sign-out", hashlib.sha256().hexdigest()
 
 # Alone, because the build takes all CPUs for minutes.
@@ -63,11 +64,6 @@ def release():
 @pytest.fixture(scope="module")
 def old_binaries():
     return binaries_of(OLD_COMMIT, "BUCKETS_OLD_BINARIES")
-
-
-@pytest.fixture(scope="module")
-def first_binaries():
-    return binaries_of(FIRST_COMMIT, "BUCKETS_FIRST_BINARIES")
 
 
 def restart_each(deployment, clients, binaries, after_each=lambda node: None):
@@ -250,71 +246,66 @@ def test_a_backup_of_an_earlier_release_restores_and_is_continued(level, build, 
 
 
 @pytest.mark.seconds(3600)
-def test_an_update_below_level_10_drops_the_settings_that_version_0_3_stored_as_written(old_binaries, server, bucket, tmp_path):
-    server.client().put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
-    there = f"http://{server.access_key}:{server.secret_key}@{server.host}:{server.port}"
-    with opened(old_disks.ARCHIVES / "level9.tar.xz") as (node, _, _):
+def test_a_new_node_among_nodes_before_the_last_release_waits_until_all_are_restarted(old_binaries, monkeypatch):
+    with monkeypatch.context() as old:
+        old.setattr(bucketsd, "BINARIES", old_binaries)
+        deployment = Deployment()
+        deployment.format()
+    first, *others = deployment.nodes
+    with deployment:
+        bodies = fill(deployment.start().nodes[0])
+        assert first.terminate() == 0
+        first.binaries, before = BINARIES, file_states(first)
+        why_not_ready(first.spawn(), "a version before 0.4.0: stop all nodes")
+        check(others[0], bodies)
+        assert file_states(first) == before
 
-        def listed_path():
-            with Wire(node) as wire:
-                (target,) = json.loads(wire.request("GET", "/minio/admin/v3/list-remote-targets", [("bucket", "source")]).body)
-            return target["path"]
-
-        node.binaries = old_binaries
-        node.start()
-        mc = Mc(tmp_path, it=f"http://{node.access_key}:{node.secret_key}@{node.host}:{node.port}", there=there)
-        mc.piped("mb", "--with-versioning", "it/source")
-        mc.piped("replicate", "add", "it/source", "--id", "rule", "--remote-bucket", f"{there}/{bucket}", "--path", "on")
-        assert node.terminate() == 0
-        node.binaries = BINARIES
-        node.start()
-        assert listed_path() == "on"
-        mc.piped("replicate", "update", "it/source", "--id", "rule", "--remote-bucket", f"{there}/{bucket}", "--path", "auto")
-        assert listed_path() == "auto"
+        for node in deployment.nodes:
+            assert node.terminate() == 0
+            node.binaries = BINARIES
+        deployment.start().wait_whole()
+        assert first.info()["level"] == RELEASE_LEVEL
+        check(first, bodies)
 
 
 @pytest.mark.seconds(3600)
-def test_the_first_level_is_upgraded_and_then_grows_with_splits(first_binaries, monkeypatch):
-    with monkeypatch.context() as old:
-        old.setattr(bucketsd, "BINARIES", first_binaries)
-        deployment = Deployment()
-        deployment.format()
-    first, *_, last = deployment.nodes
-    with deployment:
-        deployment.start()
-        bodies = fill(first)
-        # Without retries.
-        clients = Clients(deployment, tries=1)
-        try:
-            for binaries in (BINARIES, first_binaries, BINARIES):
-                restart_each(deployment, clients, binaries)
-            assert [node.info()["level"] for node in deployment.nodes] == [FIRST_LEVEL] * 3
-            wait_until(lambda: first.info()["canFinishUpgrade"])
-            first.control("upgrade", "finish", "--yes", check=True)
-            wait_until(lambda: [node.info()["level"] for node in deployment.nodes] == [RELEASE_LEVEL + 1] * 3)
+def test_a_new_node_among_nodes_of_the_last_release_waits_until_their_upgrade_is_finished(release):
+    with old_cluster() as (cluster, written):
+        first, second, last = cluster.nodes
+        for node in cluster.nodes:
+            node.binaries = release
+        cluster.start().wait_whole()
+        assert last.terminate() == 0
+        last.binaries, before = BINARIES, file_states(last)
+        why = why_not_ready(last.spawn(), "runs version 0.4.0")
+        assert f"node {first.name} " in why
+        # The other nodes go on serving.
+        second.client().put_object(Bucket="log-objects", Key="meanwhile", Body=body(MIB, "meanwhile"))
+        second.client().delete_object(Bucket="log-objects", Key="meanwhile")
+        assert file_states(last) == before and first.info()["level"] == written["level"]
 
-            deployment.wait_whole()
-            with clients.without(last):
-                time.sleep(0.5)
-                assert last.terminate() == 0
-                last.binaries = first_binaries
-                with pytest.raises(AssertionError, match=f"(?s)bucketsd ended with 1.*the deployment has format level {RELEASE_LEVEL + 1}"):
-                    last.start()
-                last.binaries = BINARIES
-                last.start(60)
-            deployment.wait_whole()
+        Shell(first).follow(why, "bucketsctl upgrade finish")
+        last.wait_ready(60)
+        cluster.wait_whole()
+        check_whole(last, written)
 
-            founded = len(topology(first)["partitions"])
-            for node in deployment.nodes:
-                node.control("disk", "add", *new_disks(node, 1), *here(node), check=True)
-                wait_until(node.has_shares, 600, node.info)
-            assert len(topology(first)["partitions"]) > founded
-        finally:
-            clients.stop()
-        clients.check()
-        assert not any(clients.failed.values()), clients.failed
-        check(last, bodies)
-        wait_until_freed(first, 600)
+
+@pytest.mark.seconds(3600)
+def test_the_last_release_recovers_old_disks_without_a_majority_and_runs_on_raised_disks(release):
+    with opened(old_disks.ARCHIVES / "level9.tar.xz") as (node, written, _):
+        for disk in node.disks[:2]:
+            shutil.rmtree(disk)
+        why = why_not_ready(node.spawn(), "start version 0.4.0")
+        assert node.terminate() == 0
+        node.binaries = release
+        Shell(node.start(), PATH=f"{release}:{os.environ['PATH']}").follow(why, "bucketsctl recover", "0 1")
+
+        for binaries in (BINARIES, release):
+            assert node.terminate() == 0
+            node.binaries = binaries
+            s3 = node.start().client()
+            assert node.info()["level"] == RELEASE_LEVEL and not are_lasting_keys_allowed(node)
+            assert_contains(old_disks.as_json(old_disks.read_bucket(s3, "log-objects")), written["answers"]["buckets"]["log-objects"])
 
 
 def test_signing_out_and_lapsing_keys_begin_when_the_upgrade_is_finished(release, issuer, monkeypatch):  # noqa: F811
@@ -386,3 +377,11 @@ def test_the_script_for_old_disks_still_works(release, monkeypatch, tmp_path):
         archive = old_disks.make(tmp_path)
     assert archive.name == f"level{RELEASE_LEVEL}.tar.xz"
     check_upgrade(archive)
+
+
+def test_the_script_for_the_old_cluster_still_works(release, monkeypatch, tmp_path):
+    with monkeypatch.context() as old:
+        old.setattr(bucketsd, "BINARIES", release)
+        archive = make_cluster_archive(tmp_path)
+    with old_cluster(archive) as (cluster, written):
+        check_whole(cluster.start().nodes[0], written)

@@ -31,7 +31,7 @@ impl Core {
 
     /// Returns the leadership of a group like `lead`, but also for a group that does not serve requests yet.
     pub(crate) fn lead_any(&self, group: GroupId) -> Result<Lead, Refusal> {
-        if self.map.is_fenced() {
+        if self.map.is_fenced_in(group) {
             return Err(Refusal::NotLeader);
         }
         let led = self.host.leader_view(group).filter(|(term, _)| !self.map.is_former_root(group, *term));
@@ -131,7 +131,7 @@ impl Core {
 
     /// Returns a view of a group's rows that includes every acknowledged write.
     pub(crate) async fn read_view(self: &Rc<Self>, group: GroupId, from: &ReadFrom) -> Result<View, Refusal> {
-        if self.map.is_fenced() {
+        if self.map.is_fenced_in(group) {
             return Err(Refusal::NotLeader);
         }
         let ReadFrom::Leader(asker) = from else {

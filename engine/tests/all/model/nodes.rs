@@ -59,6 +59,8 @@ pub(crate) struct Nodes {
     lives: RefCell<Vec<Option<Life>>>,
     /// The protocol versions that nodes support from their next start on.
     pub(crate) versions: RefCell<RangeInclusive<u16>>,
+    /// [`NodeOptions::maintains`] for each node from its next start on.
+    pub(crate) maintains: Cell<bool>,
     /// [`NodeOptions::pack_after`] for each node from its next start on.
     pub(crate) pack_after: Cell<Option<Duration>>,
     /// [`NodeOptions::unpacked_bytes_max`] for each node from its next start on.
@@ -287,6 +289,7 @@ impl Nodes {
             topology,
             lives,
             versions,
+            maintains: Cell::new(true),
             pack_after,
             unpacked_bytes_max,
             master_keys,
@@ -595,6 +598,7 @@ impl Nodes {
         let stores = Rc::new(RefCell::new(vec![None; cores]));
         let options = NodeOptions {
             versions: self.versions.borrow().clone(),
+            maintains: self.maintains.get(),
             pack_after: self.pack_after.get(),
             unpacked_bytes_max: self.unpacked_bytes_max.get(),
             master_keys: self.master_keys_of(sim),

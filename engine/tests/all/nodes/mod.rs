@@ -28,6 +28,7 @@ mod needed_disks;
 mod old_copy;
 mod pace;
 mod packs;
+mod raising;
 mod rebalance;
 mod recode;
 mod recovery;

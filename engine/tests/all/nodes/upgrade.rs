@@ -11,12 +11,12 @@ use buckets_engine::object::store::Store;
 use buckets_env::Env;
 use buckets_env::sim::{Simulation, sweep};
 use buckets_ring::plan::Change;
-use buckets_ring::topology::LEVEL_NEWEST;
+use buckets_ring::topology::{LEVEL_NEWEST, LEVEL_OLDEST};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// The format level of the deployment before the upgrade.
-const FORMER: u16 = LEVEL_NEWEST - 1;
+const FORMER: u16 = LEVEL_OLDEST;
 /// The protocol versions that the previous release supports.
 const OLD: RangeInclusive<u16> = FORMER..=FORMER;
 const NEW: RangeInclusive<u16> = FORMER..=LEVEL_NEWEST;

@@ -267,6 +267,12 @@ impl NodeAdmin for StoreAdmin {
             let not_ready = self.ready().err();
             let mut info =
                 health_summary::explained(ServerInfo { verdict, not_ready, moves_wait_until, ..info });
+            if let Some(why) = self.options.map.why_level_is_not_raised() {
+                // The usual advice is left out, because none of its commands works at an old format level.
+                let summary = "the format level is not raised yet".to_owned();
+                let attention = vec![concern(Severity::Critical, &summary, why)];
+                return Ok(ServerInfo { summary, attention, can_finish_upgrade: false, ..info });
+            }
             broken_links::explain(&mut info, &links);
             if let Some(concern) = stored_key {
                 info.summary = format!("{}; {}", concern.title, info.summary);
@@ -428,6 +434,9 @@ impl NodeAdmin for StoreAdmin {
         is_dry_run: bool,
     ) -> LocalBoxFuture<'_, Result<TopologyMoves, ObjectError>> {
         async move {
+            if let Some(why) = self.options.map.why_level_is_not_raised() {
+                return Err(ObjectError::Conflict(why));
+            }
             // Fetch the status of the disks first, because that may wait for other nodes. The checks below
             // then see the state immediately before the change.
             let disks = self.disks().await?;

@@ -11,6 +11,7 @@
 use super::format::Record;
 use super::records::{self, UNDECRYPTABLE};
 use crate::admin::people::{NO_SIGN_INS_POLICY, how_to_allow_sign_ins};
+use buckets_engine::api::KEYS_OF_PEOPLE_FORBIDDEN;
 use buckets_engine::salvage::{Fate, Omission, SalvagedRoot, State};
 use buckets_identity::sites::{DENIAL_PREFIX, denial_record};
 use buckets_identity::{
@@ -25,8 +26,6 @@ const DENY_ALL: &str =
     r#"{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}"#;
 /// The name of the inline policy that disables a group or a role.
 const DENYING_POLICY: &str = "DisabledBySalvage";
-/// The record that exists while people from an identity provider may not create keys.
-const KEYS_OF_PEOPLE_FORBIDDEN: &str = "person-keys/forbidden";
 
 pub(super) const ALL_BLOCKED: PublicAccessBlock = PublicAccessBlock {
     block_public_acls: true,

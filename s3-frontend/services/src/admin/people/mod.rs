@@ -46,21 +46,12 @@ pub(super) fn check_level(shared: &Shared) -> Result<(), ObjectError> {
 /// Stores the settings for the keys of people that must be in place when the format level is raised. Earlier
 /// releases can read these settings, so a failed upgrade can still be rolled back.
 pub(super) async fn prepare_upgrade(call: &Call<'_>) -> AdminResult<()> {
-    let level = call.store.topology().level;
-    if level >= LEVEL_OF_DEFAULT_LAPSE {
+    if call.store.topology().level >= LEVEL_OF_DEFAULT_LAPSE {
         return Ok(());
     }
     call.node_admin.change_topology(TopologyChange::FinishUpgrade {}, true).await?;
     let call = &with_newest_records::<Refused>(call).await?;
-    let prepared = change(call, |edit| {
-        if level < LEVEL {
-            // At the old format level, people cannot create long-term access keys. The prohibition becomes
-            // an explicit setting, so that the upgrade never allows such keys, not even briefly.
-            edit.allow_keys_of_people(false);
-        }
-        edit.start_lapse_of_existing_keys()
-    });
-    Ok(prepared.await?)
+    Ok(change(call, |edit| edit.start_lapse_of_existing_keys()).await?)
 }
 
 /// Returns the sender's person id, if the sender signed in through an identity provider or uses the access

@@ -290,7 +290,7 @@ def make(folder: pathlib.Path) -> pathlib.Path:
 def pack(archive: pathlib.Path, directory: pathlib.Path, written: dict[str, Any], patterns: list[str]) -> pathlib.Path:
     """Creates an archive with `written` and with the files of `directory` that match the patterns."""
     (directory / "written.json").write_text(json.dumps(written, indent=1))
-    members = ["written.json", *(path.relative_to(directory) for pattern in patterns for path in sorted(directory.glob(pattern)))]
+    members = ["written.json", *(str(path.relative_to(directory)) for pattern in patterns for path in sorted(directory.glob(pattern)))]
     # Files are mostly zeroes, which tar only leaves out if a file has holes.
     (directory / "sparse").mkdir()
     subprocess.run(["cp", "--archive", "--parents", "--sparse=always", *members, "sparse"], cwd=directory, check=True)

@@ -2,6 +2,8 @@
 //! does I/O.
 
 pub(crate) mod format_level;
+#[cfg(test)]
+pub(crate) mod golden;
 pub mod lifecycle_rules;
 pub mod manifest;
 pub(crate) mod packages;

@@ -19,6 +19,8 @@ pub mod bench;
 #[cfg(feature = "fuzz")]
 #[doc(hidden)]
 pub mod fuzz;
+#[cfg(test)]
+mod golden;
 pub mod pem_file;
 pub mod protocol;
 pub mod server;

@@ -29,6 +29,8 @@ pub mod directory;
 mod edit;
 mod error;
 pub mod former_claims;
+#[cfg(test)]
+mod golden;
 mod group;
 mod holders;
 mod names;

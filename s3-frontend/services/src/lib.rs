@@ -13,6 +13,8 @@ mod events;
 #[cfg(feature = "fuzz")]
 #[doc(hidden)]
 pub mod fuzz;
+#[cfg(test)]
+mod golden;
 #[doc(hidden)]
 pub mod minio_format;
 mod notification_targets;

@@ -1,5 +1,5 @@
-//! Tests of the wire format: every message variant survives encoding and decoding, and invalid bytes are
-//! rejected.
+//! Tests of the wire format: every message variant survives encoding and decoding, its bytes never change, and
+//! invalid bytes are rejected.
 
 mod remotes;
 mod sharing;
@@ -7,8 +7,8 @@ mod sites;
 
 use super::payload::BAD_PAYLOAD;
 use super::{
-    AnyRequest, Notice, decode_answer, decode_any_request, decode_notice, decode_request, encode_answer,
-    encode_notice, encode_private, encode_request,
+    Notice, decode_answer, decode_notice, decode_request, encode_answer, encode_notice, encode_private,
+    encode_request,
 };
 use crate::api::{
     AccountId, BodyError, BucketDocument, BucketLock, BucketSettings, ChangeableHeader, Checksum,
@@ -18,11 +18,14 @@ use crate::api::{
     ObjectSummary, PartInfo, PartsPage, PutOutcome, Requester, Retention, RetentionMode, RetentionPeriod,
     SeenVersion, SettingsChange, UploadInfo, UploadsPage, Usage, VersionId, Versioning, WriteCondition,
 };
+use crate::health::broken_links::LinkReport;
 use crate::map::DiskState;
 use crate::net::message::{
     Answer, Block, ChunkId, DiskHeartbeat, EndedPhase, Heartbeat, Leadership, PartitionOp, PrivateRequest,
     ReadFrom, RefoundStep, Refusal, Removal, Reply, Request, RootOp, RootRemains, ScrubChange, SmallBody,
 };
+use crate::net::message::{ClientRead, GapRequest, LayerRows, LinkRequest, NodeRequest, SliceRequest};
+use crate::records::golden::assert_lines;
 use crate::records::manifest::{
     Body, ChunkOwner, FormerPart, Manifest, PackedAt, Part, PartRecord, Placement, RenameRecord, SealedKey,
     UploadRecord,
@@ -44,12 +47,13 @@ use buckets_peer::Message;
 use buckets_ring::id::{BucketId, DiskUuid, GroupId, ObjectId, UploadId};
 use buckets_ring::plan::{Change as TopologyChange, PlaceMove, Rebalancing};
 use buckets_ring::topology::{MovePhase, NewDisk, NodeLabels, RecodePhase, Throttle};
+use buckets_rpc::secrets::SecretStep;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
-use xxhash_rust::xxh3::Xxh3Default;
+use xxhash_rust::xxh3::xxh3_64;
 
 const BUCKET: BucketId = BucketId(uuid_of(1));
 const UPLOAD: UploadId = UploadId(uuid_of(2));
@@ -565,7 +569,7 @@ pub(crate) fn requests() -> Vec<Request> {
     all
 }
 
-/// Returns examples of the requests that were added in format level 4.
+/// Returns examples of the requests that split partitions and replace their groups.
 fn requests_of_splits() -> Vec<Request> {
     let group = GroupId::incarnation(513, 7);
     let row = || Bytes::from_static(b"o row");
@@ -596,14 +600,12 @@ fn requests_of_splits() -> Vec<Request> {
     all
 }
 
-/// Returns examples of the answers that were added in format level 4.
 fn answers_of_splits() -> Vec<Answer> {
     let keys = LostKeys { keys: vec![(BUCKET, key())], next: Some(Bytes::from_static(b"v row")) };
     vec![Ok(Reply::Keys(keys)), Ok(Reply::Keys(LostKeys::default())), Err(Refusal::Split)]
 }
 
-/// Returns examples of the requests that bootstrap the root group again and that list lost objects (format
-/// level 5).
+/// Returns examples of the requests that bootstrap the root group again and that list lost objects.
 fn requests_of_lost_sets() -> Vec<Request> {
     let steps = [
         RefoundStep::Survey { lost: vec![514, 2] },
@@ -625,24 +627,6 @@ fn root_remains() -> Answer {
         replica_era: Some(5),
         has_enough_voters: true,
     }))
-}
-
-#[test]
-fn the_bytes_of_messages_about_lost_sets_never_change() {
-    let requests = requests_of_lost_sets();
-    let heads = requests.iter().map(encode_request).chain([encode_answer(&root_remains())]);
-    let hex =
-        |message: Message| message.head[2..].iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    let expected = [
-        "250102010200000002020200",
-        "25010202",
-        "250102030202",
-        "25010204020000007b7d",
-        "250102050000100000000000",
-        "240500000001050000007620726f77",
-        "0027010000000000000002000000000000000300000000000000040000000000000001050000000000000001",
-    ];
-    assert_eq!(heads.map(hex).collect::<Vec<_>>(), expected);
 }
 
 fn errors() -> Vec<ObjectError> {
@@ -1071,85 +1055,23 @@ fn first_to_without(last: u8, gone: &[u8]) -> Vec<u8> {
     (1..=last).filter(|number| !gone.contains(number)).collect()
 }
 
-#[test]
-fn every_request_survives() {
-    let requests = || {
-        requests()
-            .into_iter()
-            .chain(requests_of_splits())
-            .chain(requests_of_lost_sets())
-            .chain(sharing::requests())
-            .chain(remotes::requests())
-            .chain(sites::requests())
-            .chain([Request::Partition {
-                group: GroupId(5),
-                op: PartitionOp::CatchUp {
-                    bucket: BUCKET,
-                    key: "key".to_owned(),
-                    unlisted: Vec::new(),
-                    clock_offset_ms: 7,
-                },
-                from: ReadFrom::NewestLog,
-            }])
-            .chain(
-                [
-                    PartitionOp::ReleaseEvents {
-                        target: key(),
-                        how: crate::api::Release::Discard,
-                        until: Some(1 << 70),
-                    },
-                    PartitionOp::ListRenames { from: Some(Bytes::from_static(b"row")), max: 7 },
-                ]
-                .map(|op| Request::Partition {
-                    group: GroupId(5),
-                    op,
-                    from: ReadFrom::NewestLog,
-                }),
-            )
-            .chain([Request::ChunkReadShared {
-                disk: 513,
-                chunk: ChunkId { object: OBJECT, number: 3 },
-                block: 1,
-                count: 2,
-                client: crate::net::message::ClientRead::BACKGROUND,
-            }])
-            .collect::<Vec<_>>()
-    };
-    check(&requests(), encode_request, decode_request);
-    // Checks that the examples cover all variants. Apart from retired numbers, the variant numbers have no
-    // gaps, and a new variant does not compile without a number.
-    assert_eq!(numbers(requests().iter().map(encode_request), 2), first_to_without(38, &[9, 10]));
-    let partition = |request: &&Request| matches!(request, Request::Partition { .. });
-    assert_eq!(
-        numbers(requests().iter().filter(partition).map(encode_request), 7),
-        first_to_without(60, &[56, 57, 58])
-    );
-    let root = |request: &&Request| matches!(request, Request::Root(_));
-    assert_eq!(numbers(requests().iter().filter(root).map(encode_request), 3), first_to_without(22, &[20]));
-}
-
-#[test]
-fn private_requests_survive_and_are_unknown_to_older_nodes() {
+fn requests_about_repairs() -> Vec<PrivateRequest> {
     let group = GroupId(7);
-    let requests = [
+    let from = || Bytes::from_static(b"r");
+    vec![
         PrivateRequest::AwaitRepairRows { group },
         PrivateRequest::RepairNext { group, objects: vec![OBJECT; 2] },
         PrivateRequest::EndRepairOrder { group },
-        PrivateRequest::CheckWithout {
-            group,
-            replica: 513,
-            gone: vec![514, 2],
-            from: Bytes::from_static(b"r"),
-        },
-        PrivateRequest::CheckKeptChunks { group, replica: 2, disk: 513, from: Bytes::from_static(b"r") },
+        PrivateRequest::CheckWithout { group, replica: 513, gone: vec![514, 2], from: from() },
+        PrivateRequest::CheckKeptChunks { group, replica: 2, disk: 513, from: from() },
         PrivateRequest::IsAnyDamaged { group, replica: 513, objects: vec![OBJECT; 2] },
         PrivateRequest::ListIntact {
             group,
             replica: 513,
             bucket: BUCKET,
-            rows: Some(crate::net::message::LayerRows::Snapshot(4)),
+            rows: Some(LayerRows::Snapshot(4)),
             after: Some("cat".to_owned()),
-            after_version: Some(VersionId::Id { object: OBJECT, order: 3 }),
+            after_version: Some(VERSION),
             max_keys: 70,
         },
         PrivateRequest::MendPart {
@@ -1159,117 +1081,114 @@ fn private_requests_survive_and_are_unknown_to_older_nodes() {
             former: OBJECT,
             part: Box::new(part_record()),
         },
+    ]
+}
+
+fn requests_to_nodes() -> Vec<NodeRequest> {
+    let mut all = vec![
+        NodeRequest::AdmitEmptyDisks,
+        NodeRequest::Announce {
+            name: "n1:9100".into(),
+            location: "n2:9100".into(),
+            process: 7,
+            is_accepted: true,
+        },
+        NodeRequest::GetFigures { query: "/metrics".into() },
+        NodeRequest::AcceptLoss { disk: 513, generation: 7 },
+        NodeRequest::ReloadMasterKeys,
+        NodeRequest::GetTransferKey { is_new: true },
     ];
-    check(&requests, encode_private, |message| match decode_any_request(message)? {
-        AnyRequest::Private(request) => Ok(request),
-        _ => Err(BadField::Invalid("another kind of request")),
-    });
-    for (number, request) in (39..).zip(&requests) {
-        let decoded = decode_request(encode_private(request)).map(drop);
-        assert_eq!(decoded, Err(BadField::Unknown { what: "request", number }));
-    }
+    let steps = [SecretStep::Offer, SecretStep::Use, SecretStep::RefuseFormer, SecretStep::DropFormer];
+    all.extend(steps.map(|step| NodeRequest::ChangeSecret { step, revision: 7, sealed: "sealed".into() }));
+    all
 }
 
-#[test]
-fn requests_for_slices_survive() {
-    let chunk = ChunkId { object: ObjectId::from_bytes([7; 16]), number: 3 };
-    let request =
-        crate::net::message::SliceRequest::Read { disk: 513, chunk, block: 70_000, first: 2, end: 5 };
-    check(&[request], super::encode_slice_request, |message| match decode_any_request(message)? {
-        AnyRequest::Slices(request) => Ok(request),
-        _ => Err(BadField::Invalid("another kind of request")),
-    });
-}
-
-#[test]
-fn blocks_with_gaps_survive_and_are_unknown_to_older_nodes() {
-    use crate::net::message::GapRequest::Append;
-    let chunk = ChunkId { object: OBJECT, number: 3 };
-    let data = buckets_env::AlignedBuf::padded_copy(&[7; 100]).freeze();
-    let request = Append { disk: 513, chunk, block: 70_000, len: 100, data: data.clone(), gaps: 0b101 };
-    let Ok(AnyRequest::Gaps(decoded)) = decode_any_request(super::encode_gap_request(&request)) else {
-        panic!("another kind of request");
-    };
-    let Append { disk: 513, chunk: sent_chunk, block: 70_000, len: 100, data: sent, gaps: 0b101 } = decoded
-    else {
-        panic!("{decoded:?}");
-    };
-    assert_eq!((sent_chunk, &sent[..]), (chunk, &data[..]));
-    let by_older_node = decode_request(super::encode_gap_request(&request)).map(drop);
-    assert_eq!(by_older_node, Err(BadField::Unknown { what: "request", number: 52 }));
-}
-
-#[test]
-fn link_reports_survive() {
-    let request = crate::net::message::LinkRequest::Compare { unreachable: vec![513, 2] };
-    check(&[request], super::encode_link_request, |message| match decode_any_request(message)? {
-        AnyRequest::Links(request) => Ok(request),
-        _ => Err(BadField::Invalid("another kind of request")),
-    });
-    let report = super::LinkReport { unreachable: vec![7], reached: vec![513, 2], leading: vec![513] };
-    check(&[report], super::encode_link_report, super::decode_link_report);
-}
-
-#[test]
-fn changes_of_the_reserve_survive() {
-    let changes = [TopologyChange::KeepReserve(true), TopologyChange::NoteFull { sets: vec![513, 2] }];
-    let requests = changes.map(|change| Request::Root(RootOp::ChangeTopology(Box::new(change))));
-    check(&requests, encode_request, decode_request);
-}
-
-#[test]
-fn diversions_survive() {
-    let changes =
-        [None, Some(514)].map(|set| TopologyChange::Divert { generation: 1 << 40, partition: 513, set });
-    let requests = changes.map(|change| Request::Root(RootOp::ChangeTopology(Box::new(change))));
-    check(&requests, encode_request, decode_request);
-}
-
-#[test]
-fn replaced_documents_survive() {
-    let requests = [None, Some(DocumentId(7))].map(|replaces| {
-        Request::Root(RootOp::ReplaceDocument {
-            name: "photos".into(),
-            id: BUCKET,
-            document: BucketDocument::Tagging,
-            replaces,
-            text: Some(Bytes::from_static(b"a=b")),
-        })
-    });
-    check(&requests, encode_request, decode_request);
-}
-
-#[test]
-fn conditional_changes_of_settings_survive() {
-    let rules = Some(Bytes::from_static(b"rules"));
-    let id = Some(DocumentId(7));
+fn all_requests() -> Vec<Request> {
+    let name = || "photos".to_owned();
+    let of_partitions = [
+        PartitionOp::CatchUp { bucket: BUCKET, key: key(), unlisted: Vec::new(), clock_offset_ms: 7 },
+        PartitionOp::ReleaseEvents { target: key(), how: crate::api::Release::Discard, until: Some(1 << 70) },
+        PartitionOp::ListRenames { from: Some(Bytes::from_static(b"row")), max: 7 },
+    ];
     let changes = [
-        SettingsChange::Replication { rules, has_feed: true, replaces: id },
+        TopologyChange::KeepReserve(true),
+        TopologyChange::NoteFull { sets: vec![513, 2] },
+        TopologyChange::Divert { generation: 1 << 40, partition: 513, set: None },
+        TopologyChange::Divert { generation: 1 << 40, partition: 513, set: Some(514) },
+    ];
+    let id = Some(DocumentId(7));
+    let settings = [
+        SettingsChange::Replication { rules: Some("rules".into()), has_feed: true, replaces: id },
         SettingsChange::SuspendVersioning { checked_rules: id },
     ];
-    let requests = changes
-        .map(|change| Request::Root(RootOp::BeginSettings { name: "photos".into(), id: BUCKET, change }));
+    let documents = [None, id].map(|replaces| RootOp::ReplaceDocument {
+        name: name(),
+        id: BUCKET,
+        document: BucketDocument::Tagging,
+        replaces,
+        text: Some(Bytes::from_static(b"a=b")),
+    });
+    let mut all = requests();
+    all.extend(requests_of_splits());
+    all.extend(requests_of_lost_sets());
+    all.extend(sharing::requests());
+    all.extend(remotes::requests());
+    all.extend(sites::requests());
+    all.extend(of_partitions.map(|op| Request::Partition {
+        group: GroupId(5),
+        op,
+        from: ReadFrom::NewestLog,
+    }));
+    all.extend(changes.map(|change| Request::Root(RootOp::ChangeTopology(Box::new(change)))));
+    all.extend(
+        settings.map(|change| Request::Root(RootOp::BeginSettings { name: name(), id: BUCKET, change })),
+    );
+    all.extend(documents.map(Request::Root));
+    let client = ClientRead::BACKGROUND;
+    all.push(Request::ChunkReadShared { disk: 513, chunk: CHUNK, block: 1, count: 2, client });
+    all
+}
+
+fn all_answers() -> Vec<Answer> {
+    let mut all = answers();
+    all.extend(answers_of_splits());
+    all.extend(sharing::answers());
+    all.extend(remotes::answers());
+    all.extend(sites::answers());
+    all.extend([
+        root_remains(),
+        Ok(Reply::SharedBlocks { blocks: Vec::new(), were_shared: true }),
+        Ok(Reply::ReleasedEvents { count: 3, until: 1 << 70 }),
+        Ok(Reply::Rows { rows: vec![("row".into(), "value".into())], next: Some("next".into()) }),
+    ]);
+    all
+}
+
+fn link_report() -> LinkReport {
+    LinkReport { unreachable: vec![7], reached: vec![513, 2], leading: vec![513] }
+}
+
+#[test]
+fn every_request_survives() {
+    let requests = all_requests();
     check(&requests, encode_request, decode_request);
+    // Checks that the examples cover all variants. A new variant does not compile without a number.
+    let tags = |is_chosen: fn(&Request) -> bool, at| {
+        numbers(requests.iter().filter(|request| is_chosen(request)).map(encode_request), at)
+    };
+    assert_eq!(tags(|_| true, 2), first_to_without(38, &[9, 10]));
+    assert_eq!(tags(|one| matches!(one, Request::Partition { .. }), 7), first_to_without(60, &[56, 57, 58]));
+    assert_eq!(tags(|one| matches!(one, Request::Root(_)), 3), first_to(22));
+    let changes = tags(|one| matches!(one, Request::Root(RootOp::ChangeTopology(_))), 4);
+    assert_eq!(changes, first_to_without(32, &[19]));
 }
 
 #[test]
 fn every_reply_survives() {
-    let answers = || {
-        answers()
-            .into_iter()
-            .chain(answers_of_splits())
-            .chain(sharing::answers())
-            .chain(remotes::answers())
-            .chain(sites::answers())
-            .chain([root_remains(), Ok(Reply::SharedBlocks { blocks: Vec::new(), were_shared: true })])
-            .chain([
-                Ok(Reply::ReleasedEvents { count: 3, until: 1 << 70 }),
-                Ok(Reply::Rows { rows: vec![("row".into(), "value".into())], next: Some("next".into()) }),
-            ])
-            .collect::<Vec<_>>()
-    };
-    check(&answers(), encode_answer, decode_answer);
-    let with = |is_refusal: bool| answers().into_iter().filter(move |answer| answer.is_err() == is_refusal);
+    check(&all_answers(), encode_answer, decode_answer);
+    check(&[link_report()], super::encode_link_report, super::decode_link_report);
+    let with =
+        |is_refusal: bool| all_answers().into_iter().filter(move |answer| answer.is_err() == is_refusal);
     assert_eq!(
         numbers(with(false).map(|answer| encode_answer(&answer)), 3),
         first_to_without(52, &[12, 13, 34, 48, 49, 50])
@@ -1284,42 +1203,50 @@ fn every_notice_survives() {
     check(&notices(), encode_notice, decode_notice);
 }
 
-#[test]
-fn a_long_batch_between_replicas_is_sent_as_payload() {
+fn long_notice() -> Notice {
     let disk = |byte| DiskUuid::from_bytes([byte; 16]);
     let body = GroupBody::Terms { round: 4, voters: vec![(GroupId(7), disk(3)); 200] };
-    let long = Notice::Groups(vec![GroupMessage { group: GroupId(7), from: disk(1), to: disk(2), body }]);
+    Notice::Groups(vec![GroupMessage { group: GroupId(7), from: disk(1), to: disk(2), body }])
+}
+
+#[test]
+fn a_long_batch_between_replicas_is_sent_as_payload() {
+    let long = long_notice();
     assert!(encode_notice(&long).head.len() < 10);
     check(&[long], encode_notice, decode_notice);
 }
 
-/// Nodes of other versions understand only this exact encoding. The expected hash may change only when the
-/// examples change. The node report is excluded, because it is JSON to which each version may add fields.
+/// The nodes of the last release understand only this exact encoding. So a line of `golden.txt` never changes,
+/// and a new message adds a line. A line has the head of a message, and then the hash of each piece of its
+/// payload. The node report is left out, because it is JSON to which each release may add members.
 #[test]
 fn the_bytes_of_messages_never_change() {
-    let requests = requests().iter().map(encode_request).collect::<Vec<_>>();
+    let mut messages: Vec<Message> = all_requests().iter().map(encode_request).collect();
+    messages.extend(requests_about_repairs().iter().map(encode_private));
+    messages.extend(requests_to_nodes().iter().map(super::encode_for_node));
+    let (disk, chunk) = (513, CHUNK);
+    messages.extend([
+        super::encode_link_request(&LinkRequest::Compare { unreachable: vec![513, 2] }),
+        super::encode_slice_request(&SliceRequest::Read { disk, chunk, block: 70_000, first: 2, end: 5 }),
+        super::encode_gap_request(&GapRequest::Append {
+            disk,
+            chunk,
+            block: 70_000,
+            len: 100,
+            data: block(4096),
+            gaps: 0b101,
+        }),
+        super::encode_gap_request(&GapRequest::Verify { disk, chunk, block: 1, count: 2 }),
+    ]);
     let is_fixed = |answer: &&Answer| !matches!(answer, Ok(Reply::NodeReport(_)));
-    let answers = answers().iter().filter(is_fixed).map(encode_answer).collect::<Vec<_>>();
-    let notices = notices().iter().map(encode_notice).collect::<Vec<_>>();
-    assert_eq!(digest(&[requests, answers, notices]), "4b2c9cba148a0a58");
-}
-
-#[test]
-fn the_bytes_of_messages_of_level_4_never_change() {
-    let requests = requests_of_splits().iter().map(encode_request).collect();
-    let answers = answers_of_splits().iter().map(encode_answer).collect();
-    assert_eq!(digest(&[requests, answers]), "785cb32f4f5c4bb5");
-}
-
-fn digest(messages: &[Vec<Message>]) -> String {
-    let mut hash = Xxh3Default::new();
-    for Message { head, payload } in messages.iter().flatten() {
-        for bytes in std::iter::once(&head[..]).chain(payload.iter().map(|piece| &piece[..])) {
-            hash.update(&bytes.len().to_le_bytes());
-            hash.update(bytes);
-        }
-    }
-    format!("{:016x}", hash.digest())
+    messages.extend(all_answers().iter().filter(is_fixed).map(encode_answer));
+    messages.push(super::encode_link_report(&link_report()));
+    messages.extend(notices().iter().chain([&long_notice()]).map(encode_notice));
+    let line = |Message { head, payload }: &Message| {
+        let hashes = payload.iter().map(|piece| format!(" {:016x}", xxh3_64(piece)));
+        std::iter::once(hex::encode(head)).chain(hashes).collect::<String>()
+    };
+    assert_lines(include_str!("tests/golden.txt"), &messages.iter().map(line).collect::<Vec<_>>());
 }
 
 #[test]

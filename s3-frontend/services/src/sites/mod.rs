@@ -24,6 +24,8 @@ mod deliver;
 mod denials;
 mod fetch;
 mod follow;
+#[cfg(test)]
+mod golden;
 mod greeting;
 mod group;
 mod history;

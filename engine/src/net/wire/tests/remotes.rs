@@ -1,7 +1,7 @@
-//! Tests of the messages about storage classes and remote stores (format level 5), and of the records that
+//! Tests of the messages about storage classes and remote stores, and of the records that
 //! they carry.
 
-use super::{BUCKET, OBJECT, SETTINGS, digest, encode_answer, encode_request, key, manifest, owner};
+use super::{BUCKET, OBJECT, SETTINGS, key, manifest, owner};
 use crate::api::{
     BucketFeatures, BucketRemote, BucketSettings, Created, FeatureChange, Gateway, MigrationSource,
     ObjectError, RemoteId, RemoteVersion, SettingsChange, WriteCondition,
@@ -97,11 +97,4 @@ pub(super) fn requests() -> Vec<Request> {
 
 pub(super) fn answers() -> Vec<Answer> {
     vec![Err(Refusal::Object(ObjectError::Unsupported(key())))]
-}
-
-#[test]
-fn their_bytes_never_change() {
-    let requests = requests().iter().map(encode_request).collect();
-    let answers = answers().iter().map(encode_answer).collect();
-    assert_eq!(digest(&[requests, answers]), "cb196ffc8d8f8934");
 }

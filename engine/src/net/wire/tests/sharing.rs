@@ -1,6 +1,6 @@
-//! The messages about loans, snapshots and forks (format level 5), with the records that they carry.
+//! The messages about loans, snapshots and forks, with the records that they carry.
 
-use super::{BUCKET, OBJECT, SETTINGS, digest, encode_answer, encode_request, key, manifest, owner, part};
+use super::{BUCKET, OBJECT, SETTINGS, key, manifest, owner, part};
 use crate::api::{
     AccountId, BucketFeatures, BucketSettings, FeatureChange, Layer, ListRequest, NewBucket, ObjectError,
     SettingsChange, Snapshot, SnapshotKind, SnapshotSchedule,
@@ -117,11 +117,4 @@ pub(super) fn answers() -> Vec<Answer> {
         Ok(Reply::Below(None)),
         Err(Refusal::Object(ObjectError::NoSuchSnapshot)),
     ]
-}
-
-#[test]
-fn their_bytes_never_change() {
-    let requests = requests().iter().map(encode_request).collect();
-    let answers = answers().iter().map(encode_answer).collect();
-    assert_eq!(digest(&[requests, answers]), "494c88f211b7cc15");
 }

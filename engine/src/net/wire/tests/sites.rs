@@ -1,6 +1,6 @@
-//! The messages about sites (format level 6), with the records that they carry.
+//! The messages about sites, with the records that they carry.
 
-use super::{BUCKET, OBJECT, SETTINGS, digest, encode_answer, encode_request, key, manifest};
+use super::{BUCKET, OBJECT, SETTINGS, key, manifest};
 use crate::api::{
     BucketFeatures, BucketSettings, BucketSites, ChangeStamps, Deletion, FeatureChange, LockStamps,
     ObjectLock, RemovedVersion, SettingsChange, SiteBacklog, WriteCondition,
@@ -94,11 +94,4 @@ pub(super) fn answers() -> Vec<Answer> {
         Ok(Reply::Backlog(Box::new(SiteBacklog { changes: 1, bytes: 2, oldest_ms: 3, why: key() }))),
         Ok(Reply::Lacking(vec![1, 10_000])),
     ]
-}
-
-#[test]
-fn their_bytes_never_change() {
-    let requests = requests().iter().map(encode_request).collect();
-    let answers = answers().iter().map(encode_answer).collect();
-    assert_eq!(digest(&[requests, answers]), "e22772160518e929");
 }

@@ -1,5 +1,5 @@
 //! Writes and reads blocks on a disk of this node. The calling core computes and checks the checksums, even
-//! if another core owns the disk. Only `GapRequest::Verify` checks them on the disk's core.
+//! if another core owns the disk. Only [`verify`] checks them on the disk's core.
 //!
 //! What must hold:
 //! - An append is sent to the disk's core when it is first polled, so the blocks of a chunk stay in order.
@@ -9,7 +9,7 @@
 use crate::core::Core;
 use crate::in_place::pin_in_place;
 use crate::map::DiskIndex;
-use crate::net::message::{Block, GapRequest, Refusal, SliceRequest, TypedRequest, request};
+use crate::net::message::{Block, Refusal, request};
 use crate::records::format_level::LEVEL_OF_SLICES;
 use crate::times;
 use buckets_disk::{ChecksummedBlocks, ChunkReadError, ChunkWriteError, ReadGrant};
@@ -73,38 +73,23 @@ pub(super) async fn append_with_lazy_record(
     core.env.timeout(times::REQUEST_TIMEOUT, written).await.unwrap_or(Err(Refusal::Unknown))
 }
 
-/// Sends a request about blocks with lost slices (gaps) to a disk on any node. A node of an older release
-/// rejects the request.
-pub(super) async fn ask_about_gaps(
+/// Appends a block of which some slices are lost.
+pub(super) async fn append_with_gaps(
     core: &Rc<Core>,
-    disk: DiskIndex,
-    request: GapRequest,
+    append: request::ChunkAppendWithGaps,
 ) -> Result<(), Refusal> {
-    let owner = core.map.core_of(disk).ok_or(Refusal::DiskFailed)?;
-    if owner.node == core.map.own {
-        return serve_gaps(core, request).await;
-    }
-    request::ChunkAppend::result_of(core.nodes.ask_about_gaps(owner, &request, times::REQUEST_TIMEOUT).await)
+    let request::ChunkAppendWithGaps { disk, chunk, block, len, data, gaps } = append;
+    write(core, request::ChunkAppend { disk, chunk, block, data, len, finish: None }, gaps, false).await
 }
 
-/// Writes or verifies blocks of which some slices may be lost, on a disk of this node.
-pub(crate) async fn serve_gaps(core: &Rc<Core>, request: GapRequest) -> Result<(), Refusal> {
-    if core.map.is_fenced() {
-        return Err(Refusal::Unreachable);
-    }
-    match request {
-        GapRequest::Append { disk, chunk, block, len, data, gaps } => {
-            let append = request::ChunkAppend { disk, chunk, block, data, len, finish: None };
-            write(core, append, gaps, false).await
-        }
-        GapRequest::Verify { disk, chunk, block, count } => {
-            let verified = core.call(owner_of(core, disk)?, async move |core| {
-                core.own_disk(disk)?.chunks().verify(chunk, block, count).await.map_err(read_refusal)
-            });
-            // The timeout is needed because the disk may hang.
-            core.env.timeout(times::REQUEST_TIMEOUT, verified).await.ok_or(Refusal::Unknown)??
-        }
-    }
+/// Verifies blocks of which some slices may be lost.
+pub(super) async fn verify(core: &Rc<Core>, verify: request::ChunkVerify) -> Result<(), Refusal> {
+    let request::ChunkVerify { disk, chunk, block, count } = verify;
+    let verified = core.call(owner_of(core, disk)?, async move |core| {
+        core.own_disk(disk)?.chunks().verify(chunk, block, count).await.map_err(read_refusal)
+    });
+    // The timeout is needed because the disk may hang.
+    core.env.timeout(times::REQUEST_TIMEOUT, verified).await.ok_or(Refusal::Unknown)??
 }
 
 async fn write(
@@ -166,8 +151,11 @@ async fn read_with_grant(
 
 /// Reads and verifies some slices of a block on a disk of this node. Returns the whole block if its chunk has
 /// no checksums for slices.
-pub(crate) async fn read_slices(core: &Rc<Core>, request: SliceRequest) -> Result<Vec<Block>, Refusal> {
-    let SliceRequest::Read { disk, chunk, block, first, end } = request;
+pub(super) async fn read_slices(
+    core: &Rc<Core>,
+    read: request::ChunkReadSlices,
+) -> Result<Vec<Block>, Refusal> {
+    let request::ChunkReadSlices { disk, chunk, block, first, end } = read;
     let owner = owner_of(core, disk)?;
     let granted = grant(core, owner, request::ChunkRead { disk, chunk, block, count: 1 }, Reader::Client);
     // The look-up also needs a timeout, because it may wait for the disk.

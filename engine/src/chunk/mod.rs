@@ -16,7 +16,6 @@ mod stripes;
 mod write;
 mod write_through;
 
-pub(crate) use blocks::{read_slices, serve_gaps};
 pub(crate) use inventory::{FoundChunks, Shortage, chunk_sizes, find_chunks, lacked_by, list_confirmed};
 pub(crate) use located::{Located, RemotePart, StoredStream};
 pub(crate) use partial_recovery::{ReadErrors, Remains};

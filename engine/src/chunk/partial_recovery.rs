@@ -11,13 +11,12 @@
 //!   is only out of service or unresponsive, the slice is *in doubt*: it may still be recovered later.
 //! - Nothing is read from a cache, and nothing is put into a cache.
 
-use super::blocks::ask_about_gaps;
 use super::inventory::chunk_sizes;
 use super::slices::read_uncached;
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::map::DiskIndex;
-use crate::net::message::{Block, ChunkId, GapRequest, Refusal, request};
+use crate::net::message::{Block, ChunkId, Refusal, request};
 use crate::records::format_level::LEVEL_OF_SLICES;
 use crate::records::manifest::Part;
 use crate::times;
@@ -189,8 +188,8 @@ impl<'a> Remains<'a> {
     pub(crate) async fn is_undamaged_on(&self, number: u8, disk: DiskIndex) -> bool {
         let chunk = self.chunk_id(number);
         for block in self.stripes() {
-            let request = GapRequest::Verify { disk, chunk, block, count: 1 };
-            if ask_about_gaps(self.core, disk, request).await.is_err() {
+            let request = request::ChunkVerify { disk, chunk, block, count: 1 };
+            if self.core.ask_owner(disk, request).await.is_err() {
                 return false;
             }
         }

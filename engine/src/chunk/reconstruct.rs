@@ -8,7 +8,6 @@
 //!   request waits for its disks several times in a row, each time behind whatever a move has queued or left
 //!   unflushed there.
 
-use super::blocks::ask_about_gaps;
 use super::partial_recovery::Remains;
 use super::read::{PartReader, WINDOW_BYTES, Window};
 use crate::api::ObjectError;
@@ -16,7 +15,7 @@ use crate::core::Core;
 use crate::core::background::backlog::Work;
 use crate::core::background::priority::{Class, Pacer};
 use crate::map::DiskIndex;
-use crate::net::message::{Block, ChunkId, GapRequest, Refusal, request};
+use crate::net::message::{Block, ChunkId, Refusal, request};
 use crate::records::manifest::Part;
 use crate::times;
 use buckets_env::{ALIGNMENT, AlignedBuf, AlignedBytes};
@@ -212,10 +211,9 @@ pub(crate) async fn copy_remains(
                 )
                 .await?;
             } else {
-                ask_about_gaps(
-                    core,
+                core.ask_owner(
                     disk,
-                    GapRequest::Append { disk, chunk, block: stripe, len, data, gaps },
+                    request::ChunkAppendWithGaps { disk, chunk, block: stripe, len, data, gaps },
                 )
                 .await?;
             }

@@ -13,8 +13,11 @@ use std::rc::Rc;
 
 /// Serves a request for chunks on a disk of this node.
 pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
-    if core.map.is_fenced() && !matches!(request, Request::ChunkRead { .. } | Request::ChunkReadShared { .. })
-    {
+    let is_read = matches!(
+        request,
+        Request::ChunkRead { .. } | Request::ChunkReadShared { .. } | Request::ChunkReadSlices { .. }
+    );
+    if core.map.is_fenced() && !is_read {
         // A fenced node, which the other nodes have not accepted, may be a clone of the real node. It must
         // not even report which chunks it has, because a repair would rely on that answer.
         return Err(Refusal::Unreachable);
@@ -29,6 +32,10 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
         ChunkAppend { disk, chunk, block, data, len, finish } => {
             blocks::append(core, request::ChunkAppend { disk, chunk, block, data, len, finish }).await
         },
+        ChunkAppendWithGaps { disk, chunk, block, len, data, gaps } => {
+            let append = request::ChunkAppendWithGaps { disk, chunk, block, len, data, gaps };
+            Box::pin(blocks::append_with_gaps(core, append)).await
+        },
         ChunkFinish { disk, chunk, blocks, owner } => {
             let disk = core.own_disk(disk)?;
             let chunks = disk.chunks();
@@ -41,6 +48,12 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
         ChunkReadShared { disk, chunk, block, count, client } => {
             let blocks = block..block.saturating_add(count);
             Box::pin(shared::serve(core, disk, chunk, blocks, client)).await
+        },
+        ChunkReadSlices { disk, chunk, block, first, end } => {
+            Box::pin(blocks::read_slices(core, request::ChunkReadSlices { disk, chunk, block, first, end })).await
+        },
+        ChunkVerify { disk, chunk, block, count } => {
+            Box::pin(blocks::verify(core, request::ChunkVerify { disk, chunk, block, count })).await
         },
         ChunkDropMoved { disk, chunk, partition, place, since } => {
             let is_dropping = || core.map.is_dropping(disk, partition, place, since);
@@ -95,7 +108,12 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
 /// request.
 fn disk_to_ask(request: &Request) -> Option<DiskIndex> {
     match request {
-        Request::ChunkAppend { .. } | Request::ChunkRead { .. } | Request::ChunkReadShared { .. } => None,
+        Request::ChunkAppend { .. }
+        | Request::ChunkAppendWithGaps { .. }
+        | Request::ChunkRead { .. }
+        | Request::ChunkReadShared { .. }
+        | Request::ChunkReadSlices { .. }
+        | Request::ChunkVerify { .. } => None,
         _ => request.disk_of_chunks(),
     }
 }

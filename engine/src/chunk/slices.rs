@@ -11,7 +11,7 @@ use crate::core::Core;
 use crate::core::caches::block_cache::key_of_slice;
 use crate::map::DiskIndex;
 use crate::net::message::results::SharedBlocks;
-use crate::net::message::{Block, ChunkId, ClientRead, Refusal, SliceRequest, TypedRequest, request};
+use crate::net::message::{Block, ChunkId, ClientRead, Refusal, request};
 use crate::stats::counters::count;
 use crate::times;
 use buckets_disk::{SLICE_BYTES, slices_of};
@@ -155,9 +155,9 @@ pub(super) async fn read_uncached(
         return Err(Refusal::DiskFailed);
     }
     let owner = core.map.core_of(disk).ok_or(Refusal::DiskFailed)?;
-    let request = SliceRequest::Read { disk, chunk, block, first: slices.start, end: slices.end };
+    let request = request::ChunkReadSlices { disk, chunk, block, first: slices.start, end: slices.end };
     if owner.node == core.map.own {
         return blocks::read_slices(core, request).await;
     }
-    request::ChunkRead::result_of(core.nodes.read_slices(owner, &request, times::REQUEST_TIMEOUT).await)
+    core.nodes.ask(owner, request, times::REQUEST_TIMEOUT).await
 }

@@ -55,7 +55,7 @@ pub(crate) fn admit_when_safe(core: &Rc<Core>) {
     });
 }
 
-pub(crate) fn empty_disks(map: &NodeMap, node: NodeIndex) -> Vec<DiskIndex> {
+fn empty_disks(map: &NodeMap, node: NodeIndex) -> Vec<DiskIndex> {
     map.disks_of(node).filter(|(_, disk)| disk.awaits_admission()).map(|(index, _)| index).collect()
 }
 
@@ -109,7 +109,7 @@ fn check_readable(map: &NodeMap, disks: &[DiskIndex]) -> Result<(), String> {
 }
 
 /// Fails unless all objects are known to be readable without `disks`, which are about to be replaced.
-pub(crate) async fn check_chunks(core: &Rc<Core>, disks: &[DiskIndex]) -> Result<(), String> {
+async fn check_chunks(core: &Rc<Core>, disks: &[DiskIndex]) -> Result<(), String> {
     dispensable::check(core, disks).await.map_err(|error| with_advice(dispensable::reason(error)))
 }
 

@@ -16,7 +16,8 @@ use crate::api::ObjectError;
 use crate::core::Core;
 use crate::disks::rebuild::are_repairs_pending;
 use crate::map::{DiskIndex, DiskState, NodeMap};
-use crate::net::message::{PrivateRequest, Refusal, Reply};
+use crate::net::message::results::NextPage;
+use crate::net::message::{Refusal, request};
 use crate::partition;
 use crate::records::rows;
 use crate::times;
@@ -187,10 +188,9 @@ async fn ask_voters(
     voters.sort_by_key(|voter| Some(*voter) != leader);
     let mut failure = Refusal::NotLeader;
     for replica in voters {
-        let request =
-            PrivateRequest::CheckWithout { group, replica, gone: gone.to_vec(), from: from.clone() };
-        match partition::ask_replica(core, replica, request).await {
-            Ok(Reply::NextPage(next)) => return Ok(next),
+        let request = request::CheckWithout { group, replica, gone: gone.to_vec(), from: from.clone() };
+        match partition::ask_replica(core, group, replica, request).await {
+            Ok(NextPage(next)) => return Ok(next),
             Err(refusal @ Refusal::Object(ObjectError::Conflict(_) | ObjectError::Internal(_))) => {
                 return Err(refusal);
             }
@@ -198,7 +198,7 @@ async fn ask_voters(
                 failure = Refusal::Overloaded;
             }
             Err(refusal @ Refusal::Object(_)) => failure = refusal,
-            Ok(_) | Err(_) => {}
+            Err(_) => {}
         }
     }
     Err(failure)

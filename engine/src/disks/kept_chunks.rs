@@ -13,8 +13,8 @@
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::map::DiskIndex;
-use crate::net::message::{PrivateRequest, Refusal, Reply, request};
-use crate::partition::ask_leader_privately;
+use crate::net::message::{Refusal, request};
+use crate::partition::ask_leader_among_voters;
 use crate::records::rows;
 use crate::stats::report::work;
 use buckets_ring::id::GroupId;
@@ -72,11 +72,8 @@ async fn is_empty(core: &Rc<Core>, disk: DiskIndex) -> bool {
 async fn check_partition(core: &Rc<Core>, group: GroupId, disk: DiskIndex) -> Result<(), Refusal> {
     let mut next = Some(rows::all_repairs().start);
     while let Some(from) = next {
-        let request = |replica| PrivateRequest::CheckKeptChunks { group, replica, disk, from: from.clone() };
-        match ask_leader_privately(core, group, request).await? {
-            Reply::NextPage(following) => next = following,
-            _ => return Err(Refusal::Unknown),
-        }
+        let request = |replica| request::CheckKeptChunks { group, replica, disk, from: from.clone() };
+        next = ask_leader_among_voters(core, group, request).await?.0;
     }
     Ok(())
 }

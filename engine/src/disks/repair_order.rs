@@ -15,7 +15,7 @@
 
 use crate::core::Core;
 use crate::map::DiskIndex;
-use crate::net::message::{PrivateRequest, Refusal, Reply};
+use crate::net::message::{Refusal, Request, TypedRequest, request};
 use crate::{partition, times};
 use buckets_disk::{Disk, ObjectsInOrder, REGIONS_KEPT};
 use buckets_env::Instant;
@@ -151,7 +151,7 @@ impl Sweeps {
         if self.followers.values().any(|follower| matches!(follower.state, State::New(_))) {
             return false;
         }
-        let answers = self.ask_all(core, |group, _| PrivateRequest::AwaitRepairRows { group }).await;
+        let answers = self.ask_all(core, |group, _| request::AwaitRepairRows { group }).await;
         if answers.iter().any(|(_, answer)| *answer != Ok(true)) {
             return false;
         }
@@ -169,7 +169,7 @@ impl Sweeps {
         let page = std::mem::take(&mut self.page);
         let request = |group, follower: &Follower| {
             let objects = if follower.has_page { Vec::new() } else { page.clone() };
-            PrivateRequest::RepairNext { group, objects }
+            request::RepairNext { group, objects }
         };
         let mut result = Ok(());
         for (group, answer) in self.ask_all(core, request).await {
@@ -191,7 +191,7 @@ impl Sweeps {
         for (group, follower) in &mut self.followers {
             if follower.state == State::Following {
                 follower.state = State::Done;
-                done.push(ask_leader(core, PrivateRequest::EndRepairOrder { group: *group }));
+                done.push(ask_leader(core, *group, request::EndRepairOrder { group: *group }));
             }
         }
         // Errors are ignored: a leader that misses this request stops waiting for the sweep when
@@ -201,15 +201,15 @@ impl Sweeps {
 
     /// Sends a request to the leaders of all partitions that take part in the sweep, and leaves out
     /// partitions that have been failing for too long.
-    async fn ask_all(
+    async fn ask_all<Q: TypedRequest<Message = Request, Result = bool>>(
         &mut self,
         core: &Rc<Core>,
-        request: impl Fn(GroupId, &Follower) -> PrivateRequest,
+        request: impl Fn(GroupId, &Follower) -> Q,
     ) -> Vec<(GroupId, Result<bool, Refusal>)> {
         let followers = self.followers.iter_mut().filter(|(_, follower)| follower.takes_part());
         let requests = followers.map(async |(group, follower)| {
             let asked_at = core.env.now();
-            let answer = ask_leader(core, request(*group, follower)).await;
+            let answer = ask_leader(core, *group, request(*group, follower)).await;
             let now = core.env.now();
             follower.fails_since = answer.is_err().then(|| follower.fails_since.unwrap_or(asked_at));
             if let Err(refusal) = &answer
@@ -224,17 +224,11 @@ impl Sweeps {
     }
 }
 
-async fn ask_leader(core: &Rc<Core>, request: PrivateRequest) -> Result<bool, Refusal> {
-    let (leader, _) = core.leading_core(request.group()).ok_or(Refusal::NotLeader)?;
-    let answer = if leader.node == core.map.own {
-        // Even a local request needs a timeout, because the leader's disk may hang.
-        let answer = partition::serve_private(core, request);
-        core.env.timeout(times::REQUEST_TIMEOUT, answer).await.ok_or(Refusal::Unknown)?
-    } else {
-        core.nodes.send_private(leader, &request, times::REQUEST_TIMEOUT).await
-    };
-    match answer? {
-        Reply::Bool(is_done) => Ok(is_done),
-        _ => Err(Refusal::Unknown),
-    }
+async fn ask_leader<Q: TypedRequest<Message = Request>>(
+    core: &Rc<Core>,
+    group: GroupId,
+    request: Q,
+) -> Result<Q::Result, Refusal> {
+    let (_, leader) = core.leading_core(group).ok_or(Refusal::NotLeader)?;
+    partition::ask_replica(core, group, leader, request).await
 }

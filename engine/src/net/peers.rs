@@ -19,10 +19,7 @@ use crate::health::broken_links::{LinkReport, Reachability};
 use crate::health::slow_nodes::RoundTrips;
 use crate::health::wrong_clocks::Clocks;
 use crate::map::{CoreId, NodeIndex, NodeMap, NodeState};
-use crate::net::message::{
-    Answer, GapRequest, LinkRequest, NodeRequest, PrivateRequest, Refusal, Request, SliceRequest,
-    TypedRequest,
-};
+use crate::net::message::{Answer, Refusal, Request, TypedRequest};
 use crate::net::process_gate::ProcessGate;
 use crate::net::wire::{self, Notice};
 use crate::stats::figures::Totals;
@@ -162,6 +159,12 @@ fn goes_directly(request: &Request) -> bool {
             | Request::GetSlowCommits
             | Request::MeasureNetwork { .. }
             | Request::RecoverRoot { .. }
+            | Request::AdmitEmptyDisks
+            | Request::GetFigures { .. }
+            | Request::AcceptLoss { .. }
+            | Request::ReloadMasterKeys
+            | Request::GetTransferKey { .. }
+            | Request::ChangeSecret { .. }
     )
 }
 
@@ -374,41 +377,14 @@ impl Nodes {
         self.try_ask(to, request, limit).await.map_err(refusal_of)?
     }
 
-    /// Sends a `PrivateRequest` to a core of another node, and returns the answer.
-    pub(crate) async fn send_private(&self, to: CoreId, request: &PrivateRequest, limit: Duration) -> Answer {
-        let to = self.partner_for(to, Traffic::Data).unwrap_or(to);
-        let peer = self.peer(to, Traffic::Data).ok_or(Refusal::Unreachable)?;
-        let answer = peer.request(wire::encode_private(request), limit).await.map_err(refusal_of)?;
-        wire::decode_answer(answer).unwrap_or(Err(Refusal::Unknown))
-    }
-
-    /// Sends a request for slices of a block to a core of another node, and returns the answer.
-    pub(crate) async fn read_slices(&self, to: CoreId, request: &SliceRequest, limit: Duration) -> Answer {
-        let to = self.partner_for(to, Traffic::Data).unwrap_or(to);
-        let peer = self.peer(to, Traffic::Data).ok_or(Refusal::Unreachable)?;
-        let answer = peer.request(self.count_sent(wire::encode_slice_request(request)), limit).await;
-        wire::decode_answer(self.count_received(answer.map_err(refusal_of)?)).unwrap_or(Err(Refusal::Unknown))
-    }
-
-    /// Sends a request about blocks with gaps (slices whose data is lost) to the node of their disk, and
-    /// returns the answer.
-    pub(crate) async fn ask_about_gaps(&self, to: CoreId, request: &GapRequest, limit: Duration) -> Answer {
-        let to = self.partner_for(to, Traffic::Data).unwrap_or(to);
-        let peer = self.peer(to, Traffic::Data).ok_or(Refusal::Unreachable)?;
-        let answer = peer.request(self.count_sent(wire::encode_gap_request(request)), limit).await;
-        wire::decode_answer(answer.map_err(refusal_of)?).unwrap_or(Err(Refusal::Unknown))
-    }
-
-    /// Sends a request that concerns a whole node to core 0 of that node, and returns the answer.
-    pub(crate) async fn send_to_node(
+    /// Sends a request that concerns a whole node to core 0 of that node, and returns its result.
+    pub(crate) async fn ask_node<Q: TypedRequest<Message = Request>>(
         &self,
         node: NodeIndex,
-        request: &NodeRequest,
+        request: Q,
         limit: Duration,
-    ) -> Answer {
-        let peer = self.peer(CoreId { node, core: 0 }, Traffic::Data).ok_or(Refusal::Unreachable)?;
-        let answer = peer.request(wire::encode_for_node(request), limit).await.map_err(refusal_of)?;
-        wire::decode_answer(answer).unwrap_or(Err(Refusal::Unknown))
+    ) -> Result<Q::Result, Refusal> {
+        self.ask(CoreId { node, core: 0 }, request, limit).await
     }
 
     /// Opens a connection on which this process uses a random node id, like a gateway. The remote node
@@ -452,7 +428,7 @@ impl Nodes {
         unreachable: Vec<NodeIndex>,
     ) -> Option<LinkReport> {
         let peer = self.peer(CoreId { node, core: 0 }, Traffic::Control)?;
-        let request = wire::encode_link_request(&LinkRequest::Compare { unreachable });
+        let request = wire::encode_request(&Request::CompareLinks { unreachable });
         wire::decode_link_report(peer.request(request, times::HEARTBEAT_TIMEOUT).await.ok()?).ok()
     }
 

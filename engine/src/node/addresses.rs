@@ -13,7 +13,7 @@
 
 use crate::core::Core;
 use crate::map::{NodeIndex, NodeState};
-use crate::net::message::NodeRequest;
+use crate::net::message::{TypedRequest, request};
 use crate::net::wire;
 use crate::times;
 use buckets_peer::Peer;
@@ -38,23 +38,18 @@ pub(super) fn announce(core: &Rc<Core>) {
         let mut peers = BTreeMap::new();
         loop {
             core.env.sleep(times::ANNOUNCE_INTERVAL).await;
-            if core.map.topology().level >= NodeRequest::LEVEL {
-                connect_to_unreachable(&core, &mut peers);
-                let own = core.map.own_node();
-                let request = NodeRequest::Announce {
-                    name: own.name.clone(),
-                    location: own.location(),
-                    process,
-                    is_accepted: core.map.is_accepted(),
-                };
-                // Failures are ignored, because the next round repeats the announcement.
-                join_all(
-                    peers
-                        .values()
-                        .map(|peer| peer.request(wire::encode_for_node(&request), times::ANNOUNCE_INTERVAL)),
-                )
+            connect_to_unreachable(&core, &mut peers);
+            let own = core.map.own_node();
+            let request = request::Announce {
+                name: own.name.clone(),
+                location: own.location(),
+                process,
+                is_accepted: core.map.is_accepted(),
+            };
+            let message = wire::encode_request(&request.into_message());
+            // Failures are ignored, because the next round repeats the announcement.
+            join_all(peers.values().map(|peer| peer.request(message.clone(), times::ANNOUNCE_INTERVAL)))
                 .await;
-            }
         }
     });
 }

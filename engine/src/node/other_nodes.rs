@@ -6,17 +6,12 @@
 //! - Requests for a whole node ([`Request::NodeReport`], [`Request::Drain`]) cover all its cores.
 
 use super::disk_credits::DiskCredits;
-use super::{addresses, forward, links, to_replicas};
-use crate::chunk::{read_slices, serve_gaps};
+use super::{forward, links, to_replicas};
 use crate::core::Core;
-use crate::disks::{admission, kept_chunks};
-use crate::map::{DiskIndex, NodeState};
-use crate::net::message::{
-    Answer, GapRequest, LinkRequest, NodeRequest, Reply, Request, SliceRequest, TypedRequest, request,
-};
+use crate::map::NodeState;
+use crate::net::message::{Answer, Request, TypedRequest, request};
 use crate::net::peers::{NetworkSetup, options_for_partners};
-use crate::net::wire::{self, AnyRequest, Notice};
-use crate::partition::serve_private;
+use crate::net::wire::{self, Notice};
 use crate::times;
 use buckets_env::Instant;
 use buckets_peer::{Gate, Message, PeerServer, Remote, Service};
@@ -74,46 +69,12 @@ impl Service for ServeNodes {
         let Some(core) = self.core.upgrade() else { return decline() };
         let message = core.nodes.count_received(message);
         let bytes = message.bytes();
-        // Returns `None` if this sender already has too many requests in flight for the disk.
-        let take_credit = |disk: Option<DiskIndex>| match self.credits.as_ref().zip(disk) {
-            Some((credits, disk)) => credits.take(from, disk, bytes).map(Some),
-            None => Some(None),
-        };
-        let request = match wire::decode_any_request(message) {
-            Ok(AnyRequest::Public(request)) => request,
-            Ok(AnyRequest::Node(request)) => {
-                return Box::pin(
-                    async move { Some(wire::encode_answer(&serve_for_node(&core, request).await)) },
-                );
-            }
-            Ok(AnyRequest::Links(LinkRequest::Compare { unreachable })) => {
+        let request = match wire::decode_request(message) {
+            Ok(Request::CompareLinks { unreachable }) => {
                 let report = links::serve(&core, from.node, unreachable);
                 return Box::pin(async move { Some(wire::encode_link_report(&report)) });
             }
-            Ok(AnyRequest::Private(request)) => {
-                return Box::pin(
-                    async move { Some(wire::encode_answer(&serve_private(&core, request).await)) },
-                );
-            }
-            Ok(AnyRequest::Slices(request @ SliceRequest::Read { disk, .. })) => {
-                let Some(credit) = take_credit(Some(disk)) else { return decline() };
-                return Box::pin(async move {
-                    let _credit = credit;
-                    core.note_disk_use();
-                    let answer = request::ChunkRead::answer(read_slices(&core, request).await);
-                    Some(core.nodes.count_sent(wire::encode_answer(&answer)))
-                });
-            }
-            Ok(AnyRequest::Gaps(
-                request @ (GapRequest::Append { disk, .. } | GapRequest::Verify { disk, .. }),
-            )) => {
-                let Some(credit) = take_credit(Some(disk)) else { return decline() };
-                return Box::pin(async move {
-                    let _credit = credit;
-                    let answer = request::ChunkAppend::answer(serve_gaps(&core, request).await);
-                    Some(wire::encode_answer(&answer))
-                });
-            }
+            Ok(request) => request,
             Err(error) => {
                 tracing::error!(node = %from.node, %error, "another node sent a request that this version cannot read");
                 return decline();
@@ -128,7 +89,12 @@ impl Service for ServeNodes {
         if matches!(request, Request::Heartbeat) {
             links::note_heartbeat(&core, from.node);
         }
-        let Some(credit) = take_credit(request.disk_of_chunks()) else { return decline() };
+        let disk_credits = self.credits.as_ref().zip(request.disk_of_chunks());
+        let credit = disk_credits.map(|(credits, disk)| credits.take(from, disk, bytes));
+        if matches!(credit, Some(None)) {
+            // This sender already has too many requests in flight for the disk.
+            return decline();
+        }
         Box::pin(async move {
             let _credit = credit;
             let answer = wire::encode_answer(&serve(&core, request).await);
@@ -167,27 +133,4 @@ async fn serve(core: &Rc<Core>, request: Request) -> Answer {
         }
         _ => to_replicas::serve(core, request).await,
     }
-}
-
-async fn serve_for_node(core: &Rc<Core>, request: NodeRequest) -> Answer {
-    let is_done = match request {
-        NodeRequest::AdmitEmptyDisks => admission::admit(core).await.map(|()| true)?,
-        NodeRequest::Announce { name, location, process, is_accepted } => {
-            addresses::learn(core, &name, &location, process, is_accepted)
-        }
-        NodeRequest::AcceptLoss { disk, generation } => kept_chunks::accept_loss(core, disk, generation),
-        NodeRequest::ReloadMasterKeys => core.reload_master_keys().await,
-        NodeRequest::GetTransferKey { is_new } => {
-            return Ok(Reply::Document(Some(core.new_transfer_key(is_new)?)));
-        }
-        NodeRequest::ChangeSecret { step, revision, sealed } => {
-            core.receive_secret(step, revision, &sealed).await.map(|()| true)?
-        }
-        NodeRequest::GetFigures { query } => {
-            let collect = core.hooks.figures.borrow().clone();
-            let Some(collect) = collect else { return Ok(Reply::Document(None)) };
-            return Ok(Reply::Document(collect(query).await));
-        }
-    };
-    Ok(Reply::Bool(is_done))
 }

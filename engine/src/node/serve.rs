@@ -2,11 +2,11 @@
 
 use crate::api::ObjectError;
 use crate::core::Core;
-use crate::disks::{new_root, scrub};
+use crate::disks::{admission, kept_chunks, new_root, scrub};
 use crate::in_place::pin_in_place;
 use crate::net::message::results::{Document, KnownEra};
 use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, Request, TypedRequest, answer, request};
-use crate::node::heartbeat;
+use crate::node::{addresses, heartbeat};
 use crate::placement::recovery;
 use crate::stats::slow_commits::{SlowCommit, newest_of_all};
 use crate::status::{disk_speed, network_speed};
@@ -24,7 +24,10 @@ pub(crate) fn boxed(core: &Rc<Core>, request: Request) -> LocalBoxFuture<'_, Ans
         Request::Partition { op, .. } => op.is_of_client(),
         other => matches!(other, Request::List { .. } | Request::ChunkReadShared { .. }),
     };
-    let is_for_chunk = matches!(request, Request::ChunkAppend { .. } | Request::ChunkRead { .. });
+    let is_for_chunk = matches!(
+        request,
+        Request::ChunkAppend { .. } | Request::ChunkRead { .. } | Request::ChunkReadSlices { .. }
+    );
     if is_of_client {
         core.current.note_client_work();
     } else if is_for_chunk || matches!(request, Request::Partition { .. }) {
@@ -110,16 +113,50 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
             drain(core, draining);
             Ok(())
         },
+        AdmitEmptyDisks => Ok(Box::pin(admission::admit(core)).await.map(|()| true)?),
+        Announce { name, location, process, is_accepted } => {
+            Ok(addresses::learn(core, &name, &location, process, is_accepted))
+        },
+        AcceptLoss { disk, generation } => Ok(kept_chunks::accept_loss(core, disk, generation)),
+        ReloadMasterKeys => Ok(Box::pin(core.reload_master_keys()).await),
+        GetTransferKey { is_new } => Ok(Document(Some(core.new_transfer_key(is_new)?))),
+        ChangeSecret { step, revision, sealed } => {
+            Ok(Box::pin(core.receive_secret(step, revision, &sealed)).await.map(|()| true)?)
+        },
+        GetFigures { query } => {
+            let collect = core.hooks.figures.borrow().clone();
+            match collect {
+                Some(collect) => Ok(Document(collect(query).await)),
+                None => Ok(Document(None)),
+            }
+        },
     } else {
+        Request::CompareLinks { .. } => unreachable!("the server for other nodes answers this request"),
+        Request::AwaitRepairRows { group }
+        | Request::RepairNext { group, .. }
+        | Request::EndRepairOrder { group } => {
+            let (_, leader) = core.leading_core(group).ok_or(Refusal::NotLeader)?;
+            Box::pin(partition::serve_on_replica(core, group, leader, request)).await
+        }
+        Request::CheckWithout { group, replica, .. }
+        | Request::CheckKeptChunks { group, replica, .. }
+        | Request::IsAnyDamaged { group, replica, .. }
+        | Request::ListIntact { group, replica, .. }
+        | Request::MendPart { group, replica, .. } => {
+            Box::pin(partition::serve_on_replica(core, group, replica, request)).await
+        }
         Request::ChunkAbort { .. }
         | Request::ChunkAppend { .. }
+        | Request::ChunkAppendWithGaps { .. }
         | Request::ChunkConfirm { .. }
         | Request::ChunkDrop { .. }
         | Request::ChunkDropMoved { .. }
         | Request::ChunkFinish { .. }
         | Request::ChunkRead { .. }
         | Request::ChunkReadShared { .. }
+        | Request::ChunkReadSlices { .. }
         | Request::ChunkSizes { .. }
+        | Request::ChunkVerify { .. }
         | Request::ListChunks { .. }
         | Request::OldestPendingChunk { .. } => chunk::serve::serve(core, request).await,
         Request::Partition { group, op, from } => serve_partition(core, group, op, from).await,

@@ -2,7 +2,7 @@
 
 use super::store::Store;
 use crate::map::NodeState;
-use crate::net::message::{NodeRequest, Reply};
+use crate::net::message::request;
 use crate::stats::figures::{CollectFigures, Totals};
 use crate::times;
 use bytes::Bytes;
@@ -14,22 +14,14 @@ impl Store {
         self.core.hooks.figures.replace(Some(collect));
     }
 
-    /// Returns the statistics of the other nodes that answer within a second. Nodes that run older releases
-    /// are not queried.
+    /// Returns the statistics of the other nodes that answer within a second.
     pub async fn figures_of_others(&self, query: &str) -> Vec<Bytes> {
         let core = &self.core;
-        let request = NodeRequest::GetFigures { query: query.to_owned() };
-        let asked = core.map.other_nodes().filter(|index| {
-            let node = core.map.node(*index);
-            node.state() == NodeState::Up && node.newest_level() >= NodeRequest::FIGURES_LEVEL
-        });
+        let request = request::GetFigures { query: query.to_owned() };
+        let asked = core.map.other_nodes().filter(|node| core.map.node(*node).state() == NodeState::Up);
         let requests: Vec<_> =
-            asked.map(|node| core.nodes.send_to_node(node, &request, times::QUESTION_TIMEOUT)).collect();
-        let figures = join_all(requests).await.into_iter().filter_map(|answer| match answer {
-            Ok(Reply::Document(figures)) => figures,
-            _ => None,
-        });
-        figures.collect()
+            asked.map(|node| core.nodes.ask_node(node, request.clone(), times::QUESTION_TIMEOUT)).collect();
+        join_all(requests).await.into_iter().filter_map(|figures| figures.ok()?.0).collect()
     }
 
     /// Returns the totals over all cores of this node, or `None` if a core does not answer.

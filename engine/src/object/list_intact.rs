@@ -6,8 +6,8 @@ use super::list::{ListedRows, first_share};
 use super::overlay::{self, Side};
 use super::store::Store;
 use crate::api::{Epoch, Layer, ListEntry, ListPage, ListRequest, ObjectError};
-use crate::net::message::{LayerRows, PrivateRequest, TypedRequest, partition_op};
-use crate::partition::ask_leader_privately;
+use crate::net::message::{LayerRows, request};
+use crate::partition::ask_leader_among_voters;
 use buckets_ring::id::BucketId;
 use futures::future::{LocalBoxFuture, try_join_all};
 
@@ -57,7 +57,7 @@ impl Store {
         let max_keys = first_share(request.max_keys, 1, ranges.len());
         let answers = ranges.iter().map(|range| async move {
             let group = range.group;
-            let private = |replica| PrivateRequest::ListIntact {
+            let of_replica = |replica| request::ListIntact {
                 group,
                 replica,
                 bucket,
@@ -66,7 +66,7 @@ impl Store {
                 after_version: request.after_version,
                 max_keys,
             };
-            partition_op::List::result_of(ask_leader_privately(&self.core, group, private).await)
+            ask_leader_among_voters(&self.core, group, of_replica).await
         });
         let lists = try_join_all(answers).await?;
         // The page ends at the earliest last entry of any truncated partition. All versions of a key are in

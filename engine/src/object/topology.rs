@@ -5,7 +5,7 @@ use super::store::Store;
 use crate::api::ObjectError;
 use crate::disks::{admission, dispensable, kept_chunks};
 use crate::map::{DiskIndex, MappedNode, NodeState, Voters};
-use crate::net::message::{NodeRequest, Refusal};
+use crate::net::message::{Refusal, request};
 use crate::placement::level_sets::missing_for_return;
 use crate::placement::{lost_root, rebalance, recovery, upload_room};
 use crate::records::format_level::LOST_PARTITIONS;
@@ -81,18 +81,8 @@ impl Store {
             Some((_, node)) if node.state() != NodeState::Up => {
                 refuse("does not answer; start it with its empty disks first")
             }
-            Some((_, node)) if node.newest_level() < NodeRequest::LEVEL => {
-                refuse("runs an older version; run `bucketsctl disk replace` there")
-            }
             Some((index, _)) => {
-                // Before sending the request, check that no object needs the former disks. If the receiving
-                // node runs an older release, its own check only counts the disks.
-                core.watch_all_nodes().await;
-                let disks = admission::empty_disks(&core.map, index);
-                admission::check_chunks(core, &disks).await.map_err(ObjectError::Conflict)?;
-                core.nodes
-                    .send_to_node(index, &NodeRequest::AdmitEmptyDisks, times::ADMISSION_TIMEOUT)
-                    .await?;
+                core.nodes.ask_node(index, request::AdmitEmptyDisks, times::ADMISSION_TIMEOUT).await?;
                 Ok(())
             }
         }
@@ -113,8 +103,8 @@ impl Store {
         let generation = core.map.generation();
         if !kept_chunks::accept_loss(core, disk, generation) {
             let node = core.map.core_of(disk).ok_or(Refusal::Unreachable)?.node;
-            let request = NodeRequest::AcceptLoss { disk, generation };
-            core.nodes.send_to_node(node, &request, times::REQUEST_TIMEOUT).await?;
+            let request = request::AcceptLoss { disk, generation };
+            core.nodes.ask_node(node, request, times::REQUEST_TIMEOUT).await?;
         }
         Ok(())
     }

@@ -77,7 +77,7 @@ pub(crate) use ops::sites::restored;
 use proposal::Proposal;
 pub(crate) use refound::{list_replica, open_refounded};
 pub(crate) use repair::lost_chunks::find_lost_chunks;
-pub(crate) use repair::order::{ask_leader_privately, ask_replica, serve_private};
+pub(crate) use repair::order::{ask_leader_among_voters, ask_replica, serve_on_replica};
 pub(crate) use repair::paged_scan::PagedScan;
 pub(crate) use repair::replicas::digest_rows;
 pub(crate) use repair::verify::damaged_records;

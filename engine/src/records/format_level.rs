@@ -68,6 +68,9 @@ pub(crate) const LEVEL_OF_JUMPS: u16 = 12;
 /// The format level from which the whiteout of a migrated key holds its [`super::manifest::Baseline`].
 pub(crate) const LEVEL_OF_BASELINES: u16 = 12;
 
+/// The format level from which a node can be asked to read its master keys again.
+pub(crate) const LEVEL_OF_KEY_RELOAD: u16 = 12;
+
 /// Covers the rows of notifications that are set aside, and the request that releases these notifications.
 pub(crate) const SET_ASIDE_EVENTS: Feature = Feature::since(12, "setting events aside");
 

@@ -10,7 +10,8 @@
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::map::NodeIndex;
-use crate::net::message::{NodeRequest, Reply};
+use crate::net::message::request;
+use crate::records::format_level::LEVEL_OF_KEY_RELOAD;
 use crate::times;
 use futures::future::join_all;
 use std::rc::Rc;
@@ -62,7 +63,7 @@ impl Core {
     pub(crate) async fn reload_all_master_keys(self: &Rc<Self>) -> Result<(), ObjectError> {
         self.refresh_root().await?;
         let mut nodes = vec![self.map.own];
-        if self.map.topology().level >= NodeRequest::KEY_RELOAD_LEVEL {
+        if self.map.topology().level >= LEVEL_OF_KEY_RELOAD {
             nodes.extend(self.all_other_node_reports().await?.into_keys());
         }
         join_all(nodes.into_iter().map(|node| self.reload_master_keys_of(node))).await.into_iter().collect()
@@ -70,15 +71,15 @@ impl Core {
 
     async fn reload_master_keys_of(self: &Rc<Self>, node: NodeIndex) -> Result<(), ObjectError> {
         let answer = if node == self.map.own {
-            Ok(Reply::Bool(self.reload_master_keys().await))
+            Ok(self.reload_master_keys().await)
         } else {
             let timeout = times::KEY_RELOAD_MAX + times::QUESTION_TIMEOUT;
-            self.nodes.send_to_node(node, &NodeRequest::ReloadMasterKeys, timeout).await
+            self.nodes.ask_node(node, request::ReloadMasterKeys, timeout).await
         };
         // The reason is only logged, because it can quote a key command with its credentials.
         let problem = match answer {
-            Ok(Reply::Bool(true)) => return Ok(()),
-            Ok(_) => "cannot read its master keys again, and its log says why",
+            Ok(true) => return Ok(()),
+            Ok(false) => "cannot read its master keys again, and its log says why",
             Err(_) => "does not answer",
         };
         let name = if node == self.map.own {

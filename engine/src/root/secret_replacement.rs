@@ -16,7 +16,7 @@ use crate::api::{IdentityChange, ObjectError, SecretState};
 use crate::body::secrets::fingerprint;
 use crate::core::Core;
 use crate::map::NodeIndex;
-use crate::net::message::{NodeRequest, Refusal, Reply, root_op};
+use crate::net::message::{Refusal, request, root_op};
 use crate::net::peers::SecretFile;
 use crate::records::format_level::REPLACED_SECRET;
 use crate::times;
@@ -193,8 +193,8 @@ impl Core {
             let send = async || {
                 let key = self.transfer_key_of(node, false).await?;
                 let sealed = secret_transfer::seal(new, &key).ok_or(Refusal::Unknown)?.into();
-                let request = NodeRequest::ChangeSecret { step, revision, sealed };
-                self.nodes.send_to_node(node, &request, times::REQUEST_TIMEOUT).await
+                let request = request::ChangeSecret { step, revision, sealed };
+                self.nodes.ask_node(node, request, times::REQUEST_TIMEOUT).await
             };
             self.until_answered(node, send).await?;
         }
@@ -202,11 +202,8 @@ impl Core {
     }
 
     async fn transfer_key_of(&self, node: NodeIndex, is_new: bool) -> Result<Bytes, Refusal> {
-        let request = NodeRequest::GetTransferKey { is_new };
-        match self.nodes.send_to_node(node, &request, times::QUESTION_TIMEOUT).await? {
-            Reply::Document(Some(key)) => Ok(key),
-            _ => Err(Refusal::Unknown),
-        }
+        let request = request::GetTransferKey { is_new };
+        self.nodes.ask_node(node, request, times::QUESTION_TIMEOUT).await?.0.ok_or(Refusal::Unknown)
     }
 
     /// Repeats `request` for a while, because a step may close the connection that carries its reply.
@@ -231,7 +228,7 @@ impl Core {
         }
     }
 
-    /// Serves [`NodeRequest::GetTransferKey`].
+    /// Serves [`request::GetTransferKey`].
     pub(crate) fn new_transfer_key(&self, is_new: bool) -> Result<Bytes, ObjectError> {
         self.check_secret_file(is_new).map_err(|why| self.conflict_of_node(why))?;
         let key = TransferKey::generate();
@@ -240,7 +237,7 @@ impl Core {
         Ok(public)
     }
 
-    /// Serves [`NodeRequest::ChangeSecret`].
+    /// Serves [`request::ChangeSecret`].
     pub(crate) async fn receive_secret(
         self: &Rc<Self>,
         step: SecretStep,

@@ -1,5 +1,4 @@
-//! Runs a function on another core of this node. Unlike a request, such a call needs no encoding, and no
-//! older node has to understand it.
+//! Runs a function on another core of this node. Unlike a request, such a call needs no encoding.
 //!
 //! What must hold: the calls from one core to another begin in the order in which they were sent. As with
 //! requests, a call is rejected if the queue is full, and a call that times out may still have run.

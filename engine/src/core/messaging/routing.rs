@@ -61,6 +61,7 @@ impl Core {
                 request,
                 Request::ChunkRead { .. }
                     | Request::ChunkAppend { .. }
+                    | Request::ChunkAppendWithGaps { .. }
                     | Request::ChunkFinish { .. }
                     | Request::MeasureDisk { .. }
             );
@@ -95,7 +96,10 @@ impl Core {
     /// Sends a request to the core that owns a disk, regardless of the state of the disk.
     pub(in crate::core) async fn send_to_owner(self: &Rc<Self>, disk: DiskIndex, request: Request) -> Answer {
         let mut to = self.map.core_of(disk).ok_or(Refusal::Unreachable)?;
-        let has_blocks = matches!(request, Request::ChunkAppend { .. } | Request::ChunkRead { .. });
+        let has_blocks = matches!(
+            request,
+            Request::ChunkAppend { .. } | Request::ChunkAppendWithGaps { .. } | Request::ChunkRead { .. }
+        );
         if has_blocks && to.node == self.map.own && self.cores_with_disks() < self.cores() {
             // Serve the request on this core: it processes the bytes, and calls the disk's core only for the
             // remaining steps. That takes load off the disk's core. If all cores have disks, there is nothing

@@ -12,7 +12,6 @@
 #![allow(missing_docs, reason = "fields whose names and types say everything need no comment")]
 
 pub(crate) mod partition_op;
-mod private;
 pub(crate) mod refound_step;
 mod reply;
 pub(crate) mod request;
@@ -23,7 +22,6 @@ mod typed;
 
 pub use buckets_disk::{Block, ChunkId};
 pub use partition_op::{LayerRows, PartitionOp, USAGES_MAX};
-pub(crate) use private::{GapRequest, LinkRequest, NodeRequest, PrivateRequest, SliceRequest};
 pub use refound_step::RefoundStep;
 pub use reply::{
     Answer, DiskHeartbeat, Heartbeat, Leadership, LowerLayer, Refusal, Reply, RootRemains, SmallBody,

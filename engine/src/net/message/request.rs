@@ -1,25 +1,29 @@
 //! The requests that a core serves. They concern its disks, the groups that it leads, and its node.
 
-use super::partition_op::PartitionOp;
+use super::partition_op::{LayerRows, PartitionOp};
 use super::refound_step::RefoundStep;
 use super::reply;
-use super::results::{ChunkPage, Document, KnownEra, Listed, RowsDigest, SharedBlocks, SizesOfChunks};
+use super::results::{
+    ChunkPage, Document, KnownEra, Listed, NextPage, RowsDigest, SharedBlocks, SizesOfChunks,
+};
 use super::root_op::RootOp;
 use super::typed::{TypedRequest, requests};
-use crate::api::{ListRequest, LostKeys};
+use crate::api::{ListRequest, LostKeys, VersionId};
 use crate::map::{DiskIndex, NodeIndex};
+use crate::records::manifest::{ChunkOwner, PartRecord};
 use crate::records::root_state::{RootQuery, RootUpdate};
 use crate::stats::activity::{TraceQuery, TracedRequests};
 use crate::stats::report::{self, DiskSpeed};
 use crate::stats::slow_commits::SlowCommit;
 use buckets_disk::{Block, ChunkId};
 use buckets_env::AlignedBytes;
-use buckets_ring::id::{BucketId, GroupId};
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use buckets_rpc::secrets::SecretStep;
 use bytes::Bytes;
 use std::time::Duration;
 
 requests! {
-    /// A request to the core that owns a disk or leads a group.
+    /// A request to a node, or to its core that owns a disk or leads a group.
     #[derive(Debug)]
     pub enum Request {
         /// Writes the next block of a chunk, or several blocks that need no padding, without flushing. The
@@ -37,6 +41,16 @@ requests! {
             /// If set, also finishes the chunk for this owner record, as `ChunkFinish` does. A writer sets it
             /// on the last block if it knows that no more follow.
             finish: Option<Bytes>,
+        } -> (),
+        /// Appends one block in which some slices are lost, and marks these slices so that they stay
+        /// unreadable. Bit `i` of `gaps` represents slice `i`.
+        ChunkAppendWithGaps {
+            disk: DiskIndex,
+            chunk: ChunkId,
+            block: u32,
+            len: u32,
+            data: AlignedBytes,
+            gaps: u32,
         } -> (),
         /// Flushes a chunk's blocks and records the chunk, durably.
         ChunkFinish {
@@ -59,6 +73,11 @@ requests! {
         /// Reads blocks like `ChunkRead`, but for a client: the blocks may come from the cache or from a
         /// concurrent read. Sent only between the cores of one node.
         ChunkReadShared { disk: DiskIndex, chunk: ChunkId, block: u32, count: u32, client: ClientRead } -> SharedBlocks,
+        /// Reads and verifies the slices `first..end` of a block, or the whole block if its chunk has no
+        /// checksums for slices.
+        ChunkReadSlices { disk: DiskIndex, chunk: ChunkId, block: u32, first: u32, end: u32 } -> Vec<Block>,
+        /// Succeeds if the disk returns these blocks as they were written, with or without gaps.
+        ChunkVerify { disk: DiskIndex, chunk: ChunkId, block: u32, count: u32 } -> (),
         /// Removes a chunk, finished or not. The sender guarantees that no record refers to the chunk, or
         /// ever will.
         ChunkDrop { disk: DiskIndex, chunk: ChunkId } -> (),
@@ -134,6 +153,46 @@ requests! {
             /// The row to start from. `None` starts at the first row.
             from: Option<Bytes>,
         } -> LostKeys,
+        /// Asks the leader of a partition whether it has added all repair rows for the missing chunks of a new
+        /// disk. This request and the next two come from the hard disk that sets the order in which the
+        /// partition's parts are rebuilt or moved.
+        AwaitRepairRows { group: GroupId } -> bool,
+        /// Schedules the repair of the parts in `objects` that are in the repair queue, once the repairs of the
+        /// previous request have begun. The partition's other queued parts keep waiting for a later request,
+        /// even if `objects` is empty. The result tells whether the parts were scheduled.
+        RepairNext { group: GroupId, objects: Vec<ObjectId> } -> bool,
+        /// Ends the ordered repair, so that the partition's remaining parts no longer wait. The result is true.
+        EndRepairOrder { group: GroupId } -> bool,
+        /// Asks the replica on the disk `replica` whether the parts in one page of repair rows can be read
+        /// without the disks in `gone`.
+        CheckWithout { group: GroupId, replica: DiskIndex, gone: Vec<DiskIndex>, from: Bytes } -> NextPage,
+        /// Asks the leader, on the disk `replica`, whether a part in one page of repair rows needs a damaged
+        /// chunk that `disk` has kept.
+        CheckKeptChunks { group: GroupId, replica: DiskIndex, disk: DiskIndex, from: Bytes } -> NextPage,
+        /// Asks the leader, on the disk `replica`, whether any of these parts is known to have a damaged chunk.
+        IsAnyDamaged { group: GroupId, replica: DiskIndex, objects: Vec<ObjectId> } -> bool,
+        /// Asks the leader, on the disk `replica`, for the next versions of a bucket, skipping versions whose
+        /// rows are damaged.
+        ListIntact {
+            group: GroupId,
+            replica: DiskIndex,
+            bucket: BucketId,
+            /// The layer to list, or `None` for the versions that the bucket currently has.
+            rows: Option<LayerRows>,
+            after: Option<String>,
+            after_version: Option<VersionId>,
+            max_keys: usize,
+        } -> Listed,
+        /// Asks the leader, on the disk `replica`, to replace a part, or a body in a pack, with a part from a
+        /// backup. The result tells whether the record of `owner` contains the new part.
+        MendPart {
+            group: GroupId,
+            replica: DiskIndex,
+            owner: ChunkOwner,
+            /// The id of the old part or pack.
+            former: ObjectId,
+            part: Box<PartRecord>,
+        } -> bool,
         /// Runs one step of bootstrapping the root group again on the given disk.
         RefoundRoot { disk: DiskIndex, step: RefoundStep },
         /// An operation for the leader of the root group.
@@ -186,6 +245,47 @@ requests! {
         /// With `true`, the node hands over all leaderships and accepts no new ones, so that it can be
         /// stopped. With `false`, the node may lead again.
         Drain(bool) -> (),
+        /// Names the nodes that the sender cannot reach. The receiver responds with a
+        /// [`crate::health::broken_links::LinkReport`] instead of a reply.
+        CompareLinks { unreachable: Vec<NodeIndex> },
+        /// An operator permits the node to format its empty disks as replacements. The result is true.
+        AdmitEmptyDisks -> bool,
+        /// Announces the address of the node with this name. The result tells whether the address was new, and
+        /// was accepted.
+        Announce {
+            name: String,
+            /// Where the node listens, as `host:port`.
+            location: String,
+            /// A random id for each start.
+            process: u64,
+            /// Whether most other nodes have accepted that process.
+            is_accepted: bool,
+        } -> bool,
+        /// Requests statistics: see [`crate::stats::figures`].
+        GetFigures { query: String } -> Document,
+        /// An operator permits the removal of `disk` although damaged objects need its chunks. The result tells
+        /// whether the disk belongs to the node.
+        AcceptLoss {
+            disk: DiskIndex,
+            /// The topology generation in which the disk is being removed.
+            generation: u64,
+        } -> bool,
+        /// Makes the node read its master keys again, and encrypt the deployment key with them. The result is
+        /// false if the node cannot read the keys. Needs format level 12.
+        ReloadMasterKeys -> bool,
+        /// Requests the public key for the next `ChangeSecret`. Refused if the node cannot take part in the
+        /// replacement of the secret. Needs format level 12.
+        GetTransferKey {
+            /// Whether no replacement of the secret has begun.
+            is_new: bool,
+        } -> Document,
+        /// Takes one step in replacing the deployment's secret. The result is true. Needs format level 12.
+        ChangeSecret {
+            step: SecretStep,
+            revision: u64,
+            /// The new secret, encrypted for the key of the last `GetTransferKey`.
+            sealed: Bytes,
+        } -> bool,
     }
 }
 
@@ -230,13 +330,16 @@ impl Request {
         match self {
             Request::ChunkAbort { disk, .. }
             | Request::ChunkAppend { disk, .. }
+            | Request::ChunkAppendWithGaps { disk, .. }
             | Request::ChunkConfirm { disk, .. }
             | Request::ChunkDrop { disk, .. }
             | Request::ChunkDropMoved { disk, .. }
             | Request::ChunkFinish { disk, .. }
             | Request::ChunkRead { disk, .. }
             | Request::ChunkReadShared { disk, .. }
+            | Request::ChunkReadSlices { disk, .. }
             | Request::ChunkSizes { disk, .. }
+            | Request::ChunkVerify { disk, .. }
             | Request::ListChunks { disk, .. }
             | Request::OldestPendingChunk { disk } => Some(*disk),
             _ => None,
@@ -248,7 +351,7 @@ impl Request {
     pub fn must_complete(&self) -> bool {
         match self {
             Request::Partition { op, .. } => !op.is_read(),
-            Request::Root(_) | Request::RefoundRoot { .. } => true,
+            Request::Root(_) | Request::RefoundRoot { .. } | Request::MendPart { .. } => true,
             _ => false,
         }
     }

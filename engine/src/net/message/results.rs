@@ -262,6 +262,7 @@ pub(crate) struct LastUses(pub(crate) Vec<Option<u64>>);
 
 in_reply! {
     () { [()] = [Reply::Done] }
+    bool { [value] = [Reply::Bool(value)] }
 
     // Objects and uploads.
     Lookup {

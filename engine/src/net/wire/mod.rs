@@ -15,7 +15,6 @@
 
 mod blocks;
 mod codec;
-mod links;
 mod partition_op;
 mod payload;
 mod reply;
@@ -26,9 +25,7 @@ mod tests;
 mod values;
 
 use crate::health::broken_links::LinkReport;
-use crate::net::message::{
-    Answer, GapRequest, LinkRequest, NodeRequest, PrivateRequest, Request, SliceRequest,
-};
+use crate::net::message::{Answer, Request};
 use blocks::InPayload;
 use buckets_fields::{BadField, Fields};
 use buckets_meta::{GroupMessage, decode_list, encode_list};
@@ -101,50 +98,12 @@ pub fn decode_request(message: Message) -> Result<Request, BadField> {
     match &request {
         // `len` is the length of a block without its padding, so it must not exceed the length of the
         // payload.
-        Ok(Request::ChunkAppend { data, len, .. }) if *len as usize > data.len() => Err(BAD_PAYLOAD),
+        Ok(Request::ChunkAppend { data, len, .. } | Request::ChunkAppendWithGaps { data, len, .. })
+            if *len as usize > data.len() =>
+        {
+            Err(BAD_PAYLOAD)
+        }
         _ => request,
-    }
-}
-
-/// A request of any kind.
-pub(crate) enum AnyRequest {
-    Public(Request),
-    Links(LinkRequest),
-    Node(NodeRequest),
-    Private(PrivateRequest),
-    Slices(SliceRequest),
-    Gaps(GapRequest),
-}
-
-pub(crate) fn encode_gap_request(request: &GapRequest) -> Message {
-    encode(kind::REQUEST, request)
-}
-
-pub(crate) fn encode_slice_request(request: &SliceRequest) -> Message {
-    encode(kind::REQUEST, request)
-}
-
-pub(crate) fn encode_private(request: &PrivateRequest) -> Message {
-    encode(kind::REQUEST, request)
-}
-
-pub(crate) fn encode_for_node(request: &NodeRequest) -> Message {
-    encode(kind::REQUEST, request)
-}
-
-/// Like [`decode_request`], but decodes every kind of request.
-pub(crate) fn decode_any_request(message: Message) -> Result<AnyRequest, BadField> {
-    match message.head[..] {
-        [_, _, links::COMPARE, ..] => decode(kind::REQUEST, message).map(AnyRequest::Links),
-        [_, _, request::READ_SLICES, ..] => decode(kind::REQUEST, message).map(AnyRequest::Slices),
-        [_, _, request::APPEND_WITH_GAPS | request::VERIFY_WITH_GAPS, ..] => {
-            decode(kind::REQUEST, message).map(AnyRequest::Gaps)
-        }
-        [_, _, request::FIRST_FOR_NODE..=u8::MAX, ..] => decode(kind::REQUEST, message).map(AnyRequest::Node),
-        [_, _, request::FIRST_PRIVATE..request::FIRST_FOR_NODE, ..] => {
-            decode(kind::REQUEST, message).map(AnyRequest::Private)
-        }
-        _ => decode_request(message).map(AnyRequest::Public),
     }
 }
 
@@ -158,10 +117,7 @@ pub fn decode_answer(message: Message) -> Result<Answer, BadField> {
     decode(kind::ANSWER, message)
 }
 
-pub(crate) fn encode_link_request(request: &LinkRequest) -> Message {
-    encode(kind::REQUEST, request)
-}
-
+/// Encodes the response to [`Request::CompareLinks`], which has neither a variant byte nor a number.
 pub(crate) fn encode_link_report(report: &LinkReport) -> Message {
     encode(kind::ANSWER, report)
 }

@@ -8,6 +8,7 @@ use crate::api::{
     BodyError, Deleted, ListEntry, ListedVersion, ObjectError, ObjectSummary, PartInfo, PartsPage,
     PutOutcome, SiteBacklog, UploadInfo, UploadsPage, VersionId,
 };
+use crate::health::broken_links::LinkReport;
 use crate::net::message::{DiskHeartbeat, Heartbeat, LowerLayer, Refusal, Reply, RootRemains, SmallBody};
 use crate::stats::activity::TracedRequests;
 use crate::stats::report::DiskSpeed;
@@ -25,6 +26,8 @@ wire! { enum Result<Reply, Refusal> "reply" {
     0 => Ok(reply),
     1 => Err(refusal),
 } }
+
+wire! { struct LinkReport { unreachable, reached, leading } }
 
 // The tags 12, 13 and 34 belonged to replies that have been removed.
 wire! { enum Reply "reply" {
@@ -173,8 +176,8 @@ wire! { enum ObjectError "error" {
     34 => KeyRefused(text),
     35 => NoSuchSnapshot,
     36 => Unsupported(why),
-    // This error arises only on the node that answers the client, and is never sent. Older releases therefore
-    // need not know its tag, and no format level guards it.
+    // This error arises only on the node that answers the client, and is never sent, so no format level
+    // guards it.
     37 => RemoteRefusal { status, code },
 } }
 

@@ -2,10 +2,7 @@
 
 use super::codec::{Codec, In, Out, Wire, get, put, wire};
 use super::values::Micros32;
-use crate::net::message::{
-    ClientRead, GapRequest, NodeRequest, PrivateRequest, ReadFrom, RefoundStep, Request, ScrubChange,
-    SliceRequest,
-};
+use crate::net::message::{ClientRead, ReadFrom, RefoundStep, Request, ScrubChange};
 use crate::stats::activity::TraceQuery;
 use buckets_fields::BadField;
 use buckets_rpc::secrets::SecretStep;
@@ -31,7 +28,7 @@ wire! { enum Request "request" {
     18 => RecoverRoot { lost },
     19 => KnowsLaterEra { disk, group, era },
     20 => ChunkDropMoved { disk, chunk, partition, place, since },
-    // Older releases do not know tag 31, so a query without a filter is sent with tag 21.
+    // A query with a filter has tag 31.
     21 (number, filter: Unsent) => GetTrace(TraceQuery::After { number, filter }) if filter.is_empty(),
     22 (request) => GetTrace(TraceQuery::Slow(request)),
     23 => GetSlowCommits,
@@ -50,12 +47,6 @@ wire! { enum Request "request" {
     36 => ListLostBodies { group, from },
     37 => RefoundRoot { disk, step },
     38 (disk, chunk, block, count, client: Unsent) => ChunkReadShared { disk, chunk, block, count, client },
-} }
-
-/// The first wire tag of `PrivateRequest`. Its tags follow those of `Request`.
-pub(super) const FIRST_PRIVATE: u8 = 39;
-
-wire! { enum PrivateRequest "request" {
     39 => AwaitRepairRows { group },
     40 => RepairNext { group, objects },
     41 => EndRepairOrder { group },
@@ -64,25 +55,10 @@ wire! { enum PrivateRequest "request" {
     44 => IsAnyDamaged { group, replica, objects },
     45 => ListIntact { group, replica, bucket, rows, after, after_version, max_keys },
     46 => MendPart { group, replica, owner, former, part },
-} }
-
-pub(super) const READ_SLICES: u8 = 51;
-
-wire! { enum SliceRequest "request" {
-    51 => Read { disk, chunk, block, first, end },
-} }
-
-pub(super) const APPEND_WITH_GAPS: u8 = 52;
-pub(super) const VERIFY_WITH_GAPS: u8 = 53;
-
-wire! { enum GapRequest "request" {
-    52 => Append { disk, chunk, block, len, data, gaps },
-    53 => Verify { disk, chunk, block, count },
-} }
-
-pub(super) const FIRST_FOR_NODE: u8 = 60;
-
-wire! { enum NodeRequest "request" {
+    50 => CompareLinks { unreachable },
+    51 => ChunkReadSlices { disk, chunk, block, first, end },
+    52 => ChunkAppendWithGaps { disk, chunk, block, len, data, gaps },
+    53 => ChunkVerify { disk, chunk, block, count },
     60 => AdmitEmptyDisks,
     61 => Announce { name, location, process, is_accepted },
     65 => GetFigures { query },

@@ -7,8 +7,7 @@ mod sites;
 
 use super::payload::BAD_PAYLOAD;
 use super::{
-    Notice, decode_answer, decode_notice, decode_request, encode_answer, encode_notice, encode_private,
-    encode_request,
+    Notice, decode_answer, decode_notice, decode_request, encode_answer, encode_notice, encode_request,
 };
 use crate::api::{
     AccountId, BodyError, BucketDocument, BucketLock, BucketSettings, ChangeableHeader, Checksum,
@@ -21,10 +20,10 @@ use crate::api::{
 use crate::health::broken_links::LinkReport;
 use crate::map::DiskState;
 use crate::net::message::{
-    Answer, Block, ChunkId, DiskHeartbeat, EndedPhase, Heartbeat, Leadership, PartitionOp, PrivateRequest,
-    ReadFrom, RefoundStep, Refusal, Removal, Reply, Request, RootOp, RootRemains, ScrubChange, SmallBody,
+    Answer, Block, ChunkId, DiskHeartbeat, EndedPhase, Heartbeat, Leadership, PartitionOp, ReadFrom,
+    RefoundStep, Refusal, Removal, Reply, Request, RootOp, RootRemains, ScrubChange, SmallBody,
 };
-use crate::net::message::{ClientRead, GapRequest, LayerRows, LinkRequest, NodeRequest, SliceRequest};
+use crate::net::message::{ClientRead, LayerRows};
 use crate::records::golden::assert_lines;
 use crate::records::manifest::{
     Body, ChunkOwner, FormerPart, Manifest, PackedAt, Part, PartRecord, Placement, RenameRecord, SealedKey,
@@ -1055,17 +1054,17 @@ fn first_to_without(last: u8, gone: &[u8]) -> Vec<u8> {
     (1..=last).filter(|number| !gone.contains(number)).collect()
 }
 
-fn requests_about_repairs() -> Vec<PrivateRequest> {
+fn requests_about_repairs() -> Vec<Request> {
     let group = GroupId(7);
     let from = || Bytes::from_static(b"r");
     vec![
-        PrivateRequest::AwaitRepairRows { group },
-        PrivateRequest::RepairNext { group, objects: vec![OBJECT; 2] },
-        PrivateRequest::EndRepairOrder { group },
-        PrivateRequest::CheckWithout { group, replica: 513, gone: vec![514, 2], from: from() },
-        PrivateRequest::CheckKeptChunks { group, replica: 2, disk: 513, from: from() },
-        PrivateRequest::IsAnyDamaged { group, replica: 513, objects: vec![OBJECT; 2] },
-        PrivateRequest::ListIntact {
+        Request::AwaitRepairRows { group },
+        Request::RepairNext { group, objects: vec![OBJECT; 2] },
+        Request::EndRepairOrder { group },
+        Request::CheckWithout { group, replica: 513, gone: vec![514, 2], from: from() },
+        Request::CheckKeptChunks { group, replica: 2, disk: 513, from: from() },
+        Request::IsAnyDamaged { group, replica: 513, objects: vec![OBJECT; 2] },
+        Request::ListIntact {
             group,
             replica: 513,
             bucket: BUCKET,
@@ -1074,7 +1073,7 @@ fn requests_about_repairs() -> Vec<PrivateRequest> {
             after_version: Some(VERSION),
             max_keys: 70,
         },
-        PrivateRequest::MendPart {
+        Request::MendPart {
             group,
             replica: 2,
             owner: owner(),
@@ -1084,22 +1083,23 @@ fn requests_about_repairs() -> Vec<PrivateRequest> {
     ]
 }
 
-fn requests_to_nodes() -> Vec<NodeRequest> {
+fn requests_to_nodes() -> Vec<Request> {
     let mut all = vec![
-        NodeRequest::AdmitEmptyDisks,
-        NodeRequest::Announce {
+        Request::CompareLinks { unreachable: vec![513, 2] },
+        Request::AdmitEmptyDisks,
+        Request::Announce {
             name: "n1:9100".into(),
             location: "n2:9100".into(),
             process: 7,
             is_accepted: true,
         },
-        NodeRequest::GetFigures { query: "/metrics".into() },
-        NodeRequest::AcceptLoss { disk: 513, generation: 7 },
-        NodeRequest::ReloadMasterKeys,
-        NodeRequest::GetTransferKey { is_new: true },
+        Request::GetFigures { query: "/metrics".into() },
+        Request::AcceptLoss { disk: 513, generation: 7 },
+        Request::ReloadMasterKeys,
+        Request::GetTransferKey { is_new: true },
     ];
     let steps = [SecretStep::Offer, SecretStep::Use, SecretStep::RefuseFormer, SecretStep::DropFormer];
-    all.extend(steps.map(|step| NodeRequest::ChangeSecret { step, revision: 7, sealed: "sealed".into() }));
+    all.extend(steps.map(|step| Request::ChangeSecret { step, revision: 7, sealed: "sealed".into() }));
     all
 }
 
@@ -1131,6 +1131,8 @@ fn all_requests() -> Vec<Request> {
     let mut all = requests();
     all.extend(requests_of_splits());
     all.extend(requests_of_lost_sets());
+    all.extend(requests_about_repairs());
+    all.extend(requests_to_nodes());
     all.extend(sharing::requests());
     all.extend(remotes::requests());
     all.extend(sites::requests());
@@ -1145,7 +1147,13 @@ fn all_requests() -> Vec<Request> {
     );
     all.extend(documents.map(Request::Root));
     let client = ClientRead::BACKGROUND;
-    all.push(Request::ChunkReadShared { disk: 513, chunk: CHUNK, block: 1, count: 2, client });
+    let (disk, chunk) = (513, CHUNK);
+    all.extend([
+        Request::ChunkReadShared { disk, chunk, block: 1, count: 2, client },
+        Request::ChunkReadSlices { disk, chunk, block: 70_000, first: 2, end: 5 },
+        Request::ChunkAppendWithGaps { disk, chunk, block: 70_000, len: 100, data: block(4096), gaps: 0b101 },
+        Request::ChunkVerify { disk, chunk, block: 1, count: 2 },
+    ]);
     all
 }
 
@@ -1176,7 +1184,8 @@ fn every_request_survives() {
     let tags = |is_chosen: fn(&Request) -> bool, at| {
         numbers(requests.iter().filter(|request| is_chosen(request)).map(encode_request), at)
     };
-    assert_eq!(tags(|_| true, 2), first_to_without(38, &[9, 10]));
+    let unused = [9, 10, 47, 48, 49, 54, 55, 56, 57, 58, 59, 62, 63, 64, 67, 69];
+    assert_eq!(tags(|_| true, 2), first_to_without(71, &unused));
     assert_eq!(tags(|one| matches!(one, Request::Partition { .. }), 7), first_to_without(60, &[56, 57, 58]));
     assert_eq!(tags(|one| matches!(one, Request::Root(_)), 3), first_to(22));
     let changes = tags(|one| matches!(one, Request::Root(RootOp::ChangeTopology(_))), 4);
@@ -1222,22 +1231,6 @@ fn a_long_batch_between_replicas_is_sent_as_payload() {
 #[test]
 fn the_bytes_of_messages_never_change() {
     let mut messages: Vec<Message> = all_requests().iter().map(encode_request).collect();
-    messages.extend(requests_about_repairs().iter().map(encode_private));
-    messages.extend(requests_to_nodes().iter().map(super::encode_for_node));
-    let (disk, chunk) = (513, CHUNK);
-    messages.extend([
-        super::encode_link_request(&LinkRequest::Compare { unreachable: vec![513, 2] }),
-        super::encode_slice_request(&SliceRequest::Read { disk, chunk, block: 70_000, first: 2, end: 5 }),
-        super::encode_gap_request(&GapRequest::Append {
-            disk,
-            chunk,
-            block: 70_000,
-            len: 100,
-            data: block(4096),
-            gaps: 0b101,
-        }),
-        super::encode_gap_request(&GapRequest::Verify { disk, chunk, block: 1, count: 2 }),
-    ]);
     let is_fixed = |answer: &&Answer| !matches!(answer, Ok(Reply::NodeReport(_)));
     messages.extend(all_answers().iter().filter(is_fixed).map(encode_answer));
     messages.push(super::encode_link_report(&link_report()));
@@ -1290,8 +1283,11 @@ fn the_nesting_of_errors_is_limited() {
 fn blocks_of_invalid_length_are_refused() {
     let chunk = CHUNK;
     for (bytes, len) in [(5000, 5000), (4096, 4097)] {
-        let request =
-            Request::ChunkAppend { disk: 1, chunk, block: 0, data: block(bytes), len, finish: None };
-        assert_eq!(decode_request(encode_request(&request)).map(drop), Err(BAD_PAYLOAD));
+        for request in [
+            Request::ChunkAppend { disk: 1, chunk, block: 0, data: block(bytes), len, finish: None },
+            Request::ChunkAppendWithGaps { disk: 1, chunk, block: 0, data: block(bytes), len, gaps: 1 },
+        ] {
+            assert_eq!(decode_request(encode_request(&request)).map(drop), Err(BAD_PAYLOAD));
+        }
     }
 }

@@ -16,11 +16,11 @@ use crate::api::{BodyError, BodySource, ChecksumAlgorithm, ETagDigest, Filling, 
 use crate::body::encryption::DataKey;
 use crate::chunk::{WriteOptions, drop_part, lenders};
 use crate::digest::BodyDigest;
-use crate::net::message::{PrivateRequest, Reply};
+use crate::net::message::request;
 use crate::object::get::health::{ChunkState, HealthCheck};
 use crate::object::get::{Found, ObjectReader, Purpose};
 use crate::object::put::{BodyWriter, Stored, is_compressed};
-use crate::partition::ask_leader_privately;
+use crate::partition::ask_leader_among_voters;
 use crate::records::manifest::{Body, ChunkOwner, Manifest, PartRecord};
 use buckets_ring::id::ObjectId;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -237,7 +237,7 @@ impl Receiver<'_> {
         let record =
             PartRecord { etag: target.manifest.etag, modified_unix_ms: 0, checksum: None, part: new };
         let group = core.map.group_for(owner.bucket, &owner.key);
-        let request = |replica| PrivateRequest::MendPart {
+        let request = |replica| request::MendPart {
             group,
             replica,
             owner: owner.clone(),
@@ -246,7 +246,7 @@ impl Receiver<'_> {
         };
         // After a failure the chunks are kept, because another voter may have committed them.
         // `pending_chunks` decides later whether to remove them.
-        if !matches!(ask_leader_privately(core, group, request).await?, Reply::Bool(true)) {
+        if !ask_leader_among_voters(core, group, request).await? {
             return Err(ObjectError::Unavailable("its body has moved while it was being repaired".into()));
         }
         if let Stored::Chunked(written) = &stored {

@@ -14,7 +14,7 @@ use buckets_ring::id::{BucketId, GroupId};
 use std::pin::pin;
 use std::rc::Rc;
 
-/// Serves [`crate::net::message::PrivateRequest::ListIntact`].
+/// Serves [`crate::net::message::Request::ListIntact`].
 pub(in crate::partition) async fn run(
     core: &Rc<Core>,
     group: GroupId,

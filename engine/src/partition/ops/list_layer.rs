@@ -47,7 +47,7 @@ pub(in crate::partition) async fn run(
     Ok(listed)
 }
 
-/// Serves [`crate::net::message::PrivateRequest::ListIntact`] for a layer of a fork. The listing continues
+/// Serves [`crate::net::message::Request::ListIntact`] for a layer of a fork. The listing continues
 /// past damaged rows, so the backup has to confirm each entry with a read.
 pub(in crate::partition) async fn run_intact(
     core: &Rc<Core>,

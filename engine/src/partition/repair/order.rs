@@ -7,7 +7,8 @@
 use super::{kept_chunks, without_disks};
 use crate::core::Core;
 use crate::map::DiskIndex;
-use crate::net::message::{Answer, PrivateRequest, Refusal, Reply, TypedRequest, partition_op};
+use crate::net::message::results::NextPage;
+use crate::net::message::{Answer, Refusal, Request, TypedRequest, answer, request};
 use crate::partition::ops::{list_intact, list_layer};
 use crate::partition::rewrite::part_replacement;
 use crate::partition::scan::read_repair;
@@ -15,21 +16,21 @@ use crate::times;
 use buckets_ring::id::{GroupId, ObjectId};
 use std::rc::Rc;
 
-/// Sends a `PrivateRequest` to the leader of a partition. The known leader is tried first, then the other
-/// voters, which reject the request unless they are the leader. `request` is called with the disk of the
-/// replica that is asked.
-pub(crate) async fn ask_leader_privately(
+/// Sends a request to the leader of a partition. The known leader is tried first, then the other voters, which
+/// reject the request unless they are the leader. `request` is called with the disk of the replica that is
+/// asked.
+pub(crate) async fn ask_leader_among_voters<Q: TypedRequest<Message = Request>>(
     core: &Rc<Core>,
     group: GroupId,
-    request: impl Fn(DiskIndex) -> PrivateRequest,
-) -> Answer {
+    request: impl Fn(DiskIndex) -> Q,
+) -> Result<Q::Result, Refusal> {
     let leader = core.leading_core(group).map(|(_, disk)| disk);
     let mut voters = core.map.possible_voters(group);
     voters.retain(|voter| core.map.is_readable(*voter));
     voters.sort_by_key(|voter| Some(*voter) != leader);
     let mut failure = Refusal::NotLeader;
     for replica in voters {
-        match ask_replica(core, replica, request(replica)).await {
+        match ask_replica(core, group, replica, request(replica)).await {
             Err(Refusal::NotLeader) => {}
             answer @ (Ok(_) | Err(Refusal::Object(_))) => return answer,
             Err(refusal) => failure = refusal,
@@ -38,69 +39,63 @@ pub(crate) async fn ask_leader_privately(
     Err(failure)
 }
 
-/// Sends a `PrivateRequest` to the replica on the disk `replica`, which may belong to any node.
-pub(crate) async fn ask_replica(core: &Rc<Core>, replica: DiskIndex, request: PrivateRequest) -> Answer {
-    let to = core.map.core_of_replica(request.group(), replica).ok_or(Refusal::NotLeader)?;
-    if to.node != core.map.own {
-        return core.nodes.send_private(to, &request, times::REQUEST_TIMEOUT).await;
-    }
-    // Even a local call needs a timeout, because the replica's disk may hang.
-    core.env.timeout(times::REQUEST_TIMEOUT, serve_private(core, request)).await.ok_or(Refusal::Unknown)?
+/// Sends a request to the replica of `group` on the disk `replica`, which may belong to any node.
+pub(crate) async fn ask_replica<Q: TypedRequest<Message = Request>>(
+    core: &Rc<Core>,
+    group: GroupId,
+    replica: DiskIndex,
+    request: Q,
+) -> Result<Q::Result, Refusal> {
+    let to = core.map.core_of_replica(group, replica).ok_or(Refusal::NotLeader)?;
+    // Even a local request needs a timeout, because the replica's disk may hang.
+    core.env.timeout(times::REQUEST_TIMEOUT, core.ask_at(to, request)).await.ok_or(Refusal::Unknown)?
 }
 
-/// Serves a `PrivateRequest`. May be called on any core of the replica's node, and forwards the request to
-/// the replica's core.
-pub(crate) async fn serve_private(core: &Rc<Core>, request: PrivateRequest) -> Answer {
-    let group = request.group();
-    let replica = match request {
-        PrivateRequest::CheckWithout { replica, .. }
-        | PrivateRequest::CheckKeptChunks { replica, .. }
-        | PrivateRequest::IsAnyDamaged { replica, .. }
-        | PrivateRequest::ListIntact { replica, .. }
-        | PrivateRequest::MendPart { replica, .. } => Some(replica),
-        _ => core.leading_core(group).map(|(_, leader)| leader),
-    };
-    let there =
-        replica.and_then(|disk| core.map.own_core_of_replica(group, disk)).ok_or(Refusal::NotLeader)?;
-    core.call(there, async move |core| serve_on_replica(core, request).await).await?
+/// Serves a request about repairs or damage on the core of this node that has the replica of `group` on the
+/// disk `replica`.
+pub(crate) async fn serve_on_replica(
+    core: &Rc<Core>,
+    group: GroupId,
+    replica: DiskIndex,
+    request: Request,
+) -> Answer {
+    let there = core.map.own_core_of_replica(group, replica).ok_or(Refusal::NotLeader)?;
+    core.call(there, async move |core| serve(core, request).await).await?
 }
 
-async fn serve_on_replica(core: &Rc<Core>, request: PrivateRequest) -> Answer {
+async fn serve(core: &Rc<Core>, request: Request) -> Answer {
     let repairs = &core.partitions.repairs;
-    match request {
-        PrivateRequest::AwaitRepairRows { group } => {
+    answer! { match request: Request in request {
+        AwaitRepairRows { group } => {
             core.lead(group)?;
-            Ok(Reply::Bool(!repairs.are_rows_coming(group, core.env.now())))
-        }
-        PrivateRequest::RepairNext { group, objects } => {
-            repair_next(core, group, objects).await.map(Reply::Bool)
-        }
-        PrivateRequest::EndRepairOrder { group } => {
+            Ok(!repairs.are_rows_coming(group, core.env.now()))
+        },
+        RepairNext { group, objects } => repair_next(core, group, objects).await,
+        EndRepairOrder { group } => {
             core.lead(group)?;
             repairs.end_order(group);
-            Ok(Reply::Bool(true))
-        }
-        PrivateRequest::CheckWithout { group, gone, from, .. } => {
-            without_disks::check_page(core, group, &gone, from).await.map(Reply::NextPage)
-        }
-        PrivateRequest::CheckKeptChunks { group, disk, from, .. } => {
-            kept_chunks::check_page(core, group, disk, from).await.map(Reply::NextPage)
-        }
-        PrivateRequest::IsAnyDamaged { group, objects, .. } => {
-            kept_chunks::is_any_damaged(core, group, &objects).await.map(Reply::Bool)
-        }
-        PrivateRequest::MendPart { group, owner, former, part, .. } => {
-            Box::pin(part_replacement::replace(core, group, &owner, former, part.part)).await.map(Reply::Bool)
-        }
-        PrivateRequest::ListIntact { group, bucket, rows: Some(rows), after, max_keys, .. } => {
-            let listed = list_layer::run_intact(core, group, (bucket, rows), after, max_keys);
-            partition_op::List::answer(Box::pin(listed).await)
-        }
-        PrivateRequest::ListIntact { group, bucket, rows: None, after, after_version, max_keys, .. } => {
+            Ok(true)
+        },
+        CheckWithout { group, gone, from, .. } => {
+            without_disks::check_page(core, group, &gone, from).await.map(NextPage)
+        },
+        CheckKeptChunks { group, disk, from, .. } => {
+            kept_chunks::check_page(core, group, disk, from).await.map(NextPage)
+        },
+        IsAnyDamaged { group, objects, .. } => kept_chunks::is_any_damaged(core, group, &objects).await,
+        MendPart { group, owner, former, part, .. } => {
+            Box::pin(part_replacement::replace(core, group, &owner, former, part.part)).await
+        },
+        ListIntact { group, bucket, rows: Some(rows), after, max_keys, .. } => {
+            Box::pin(list_layer::run_intact(core, group, (bucket, rows), after, max_keys)).await
+        },
+        ListIntact { group, bucket, rows: None, after, after_version, max_keys, .. } => {
             let after = after.map(|key| (key, after_version));
-            partition_op::List::answer(Box::pin(list_intact::run(core, group, bucket, after, max_keys)).await)
-        }
-    }
+            Box::pin(list_intact::run(core, group, bucket, after, max_keys)).await
+        },
+    } else {
+        _ => unreachable!("not a request about repairs or damage"),
+    } }
 }
 
 /// Schedules `objects` as the next parts to repair. Fails with `Overloaded` if more urgent parts keep the

@@ -18,7 +18,7 @@ use crate::records::manifest::{Body, BodyPart, ChunkOwner, Extent, FormerPart};
 use buckets_ring::id::{GroupId, ObjectId};
 use std::rc::Rc;
 
-/// Serves [`crate::net::message::PrivateRequest::MendPart`]: replaces the damaged part `former` with `new`.
+/// Serves [`crate::net::message::Request::MendPart`]: replaces the damaged part `former` with `new`.
 /// Returns false if the record of `owner` no longer contains `former`.
 pub(in crate::partition) async fn replace(
     core: &Rc<Core>,

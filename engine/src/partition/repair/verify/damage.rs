@@ -10,8 +10,8 @@
 use super::unreadable::Unreadable;
 use crate::chunk::{ReadErrors, Remains};
 use crate::core::Core;
-use crate::net::message::{PrivateRequest, Reply};
-use crate::partition::repair::order::ask_leader_privately;
+use crate::net::message::request;
+use crate::partition::repair::order::ask_leader_among_voters;
 use crate::records::manifest::Part;
 use crate::times;
 use buckets_env::Instant;
@@ -52,7 +52,7 @@ impl DamageCheck<'_> {
     }
 
     /// Whether any of these parts has a repair row that marks it as damaged. A partition that does not
-    /// answer, for example because its leader runs an older release, counts as having no damage.
+    /// answer counts as having no damage.
     pub(super) async fn is_any_reported<'p>(&self, parts: impl Iterator<Item = &'p Part>) -> bool {
         let mut by_partition: BTreeMap<u16, Vec<ObjectId>> = BTreeMap::new();
         for part in parts {
@@ -60,12 +60,12 @@ impl DamageCheck<'_> {
         }
         for (partition, objects) in by_partition {
             let group = self.core.map.group_of(partition);
-            let request = |replica| PrivateRequest::IsAnyDamaged { group, replica, objects: objects.clone() };
+            let request = |replica| request::IsAnyDamaged { group, replica, objects: objects.clone() };
             let answer = self
                 .core
                 .env
-                .timeout(times::QUESTION_TIMEOUT, ask_leader_privately(self.core, group, request));
-            if matches!(answer.await, Some(Ok(Reply::Bool(true)))) {
+                .timeout(times::QUESTION_TIMEOUT, ask_leader_among_voters(self.core, group, request));
+            if matches!(answer.await, Some(Ok(true))) {
                 return true;
             }
         }

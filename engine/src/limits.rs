@@ -72,6 +72,9 @@ pub struct Limits {
     /// With at most this many other nodes, a node always sends heartbeats to all of them. In a larger
     /// cluster, it only sends heartbeats to the nodes that are relevant to it.
     pub watched_nodes_max: usize,
+    /// Whether partitions split until new disks can get an even share of them. Tests of moves turn this off,
+    /// so that the moves begin at once.
+    pub splits_for_new_disks: bool,
     /// A node with at most this many cores receives each message directly on the destination core. A node
     /// with more cores forwards messages between its cores.
     pub(crate) direct_cores_max: usize,
@@ -109,6 +112,7 @@ impl Limits {
         cached_rules_bytes_max: 16 << 20,
         partition_versions_max: 20_000_000,
         watched_nodes_max: 128,
+        splits_for_new_disks: true,
         direct_cores_max: 4,
         small_topology_partitions_max: 512,
         always_uses_sha256_lanes: false,
@@ -140,6 +144,7 @@ impl Limits {
         cached_rules_bytes_max: 512 << 10,
         partition_versions_max: 3000,
         watched_nodes_max: 128,
+        splits_for_new_disks: true,
         direct_cores_max: 2,
         small_topology_partitions_max: 8,
         always_uses_sha256_lanes: true,

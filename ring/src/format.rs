@@ -18,8 +18,6 @@ pub const FORMAT_VERSION: u32 = 1;
 /// The format version of a disk whose log and indexes are on a separate fast device. Older builds refuse this
 /// version, instead of concluding that the log and indexes are lost.
 const FORMAT_VERSION_WITH_FAST_DEVICE: u32 = 2;
-/// The format level from which disks may have a fast device.
-pub const LEVEL_OF_FAST_DEVICES: u16 = 5;
 
 /// The kind of block checksum. It is chosen when a deployment is created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -39,7 +39,7 @@ use crate::topology::{
     DISKS_MAX, LEVEL_NEWEST, MemberState, Move, MovePhase, NewDisk, NodeLabels, Partition, Place, SETS_MAX,
     Throttle, TopologyDisk, TopologyJson, TopologySet, partitions_default,
 };
-use crate::topology::{Groups, LEVEL_OF_SPLITS, Splits};
+use crate::topology::{Groups, Splits};
 pub use error::PlanError;
 pub use lost_root::GENERATIONS_SKIPPED;
 pub use rebalance::{DiskUse, PlaceMove, Rebalancing, Step, Stored, first_moves};
@@ -315,6 +315,12 @@ impl TopologyJson {
     /// Returns the next generation of the topology, with `change` applied and the moves that the change
     /// requires.
     pub fn after(&self, change: &Change) -> Result<TopologyJson, PlanError> {
+        self.after_with_splits(change, true)
+    }
+
+    /// Like [`TopologyJson::after`]. But unless `may_split` is set, new disks get their share of the present
+    /// partitions at once, however uneven that share is.
+    pub fn after_with_splits(&self, change: &Change, may_split: bool) -> Result<TopologyJson, PlanError> {
         let mut next = self.clone();
         next.generation += 1;
         // Update `Partition::emptied` first, because a topology written by an older build does not record it.
@@ -324,13 +330,13 @@ impl TopologyJson {
         match change {
             Change::AddSet { disks } => {
                 let set = next.append_set(disks, self.newest_coding(None).unwrap_or(self.founding_coding))?;
-                next.grow_or_wait(set, is_moving)?;
+                next.grow_or_wait(set, is_moving, may_split)?;
             }
             Change::AddClassSet { disks, class, coding } => next.add_class_set(disks, class, *coding)?,
             Change::AddDisks { set, disks } => {
                 let set = next.active_set(*set)?;
                 next.append_disks(set, disks, WAITS)?;
-                next.grow_or_wait(set, is_moving)?;
+                next.grow_or_wait(set, is_moving, may_split)?;
             }
             Change::RemoveDisks { disks } if self.are_lost(disks) => next.remove_lost(disks)?,
             // Disks and sets that are still waiting for their share, and have no places yet, can be removed
@@ -410,9 +416,7 @@ impl TopologyJson {
             Change::BeginSplit { group, term } => next.begin_split(*group, *term)?,
             Change::CancelSplit { group } => drop(next.cancel_split(*group)?),
             Change::FinishSplit { lower } => next.finish_split(*lower)?,
-            Change::SpreadRoot
-                if self.level < LEVEL_OF_SPLITS
-                    || self.wanted_root_partitions() == self.root_partitions() => {}
+            Change::SpreadRoot if self.wanted_root_partitions() == self.root_partitions() => {}
             Change::SpreadRoot => next.groups.root = self.wanted_root_partitions(),
             Change::RefoundPartitions { groups } => next.refound(groups)?,
             Change::OpenGroup { group } => {
@@ -584,8 +588,10 @@ impl TopologyJson {
 
     /// Gives the new disks of a set their share of the data, unless they have to wait for moves, splits or a
     /// lost disk.
-    fn grow_or_wait(&mut self, set: usize, is_moving: bool) -> Result<(), PlanError> {
-        self.want_enough_partitions();
+    fn grow_or_wait(&mut self, set: usize, is_moving: bool, may_split: bool) -> Result<(), PlanError> {
+        if may_split {
+            self.want_enough_partitions();
+        }
         if !is_moving && !self.is_splitting() {
             match self.grow(set) {
                 Err(PlanError::Lost(_)) => {}

@@ -18,7 +18,7 @@ mod groups;
 mod rows;
 mod v2;
 
-pub use classes::{CLASS_BYTES_MAX, LEVEL_OF_CLASSES, check_class_name, partition_of_class_part};
+pub use classes::{CLASS_BYTES_MAX, check_class_name, partition_of_class_part};
 pub use groups::{Groups, NewGroup, ROOT_VOTERS_MAX, Refounded, Splits};
 
 use crate::coding::Coding;
@@ -53,11 +53,6 @@ const PARTITIONS_OF_FEW_DISKS_MAX: usize = 512;
 pub const LEVEL_NEWEST: u16 = 12;
 /// From this level on, a disk stores its checkpoint outside its log, and keeps second copies of its small files.
 pub const LEVEL_OF_SECOND_COPIES: u16 = 10;
-/// From this level on, partitions get new groups, the root group has voters in several sets, and the topology is stored as rows.
-pub const LEVEL_OF_SPLITS: u16 = 4;
-/// From this format level on, sets without a voter of the root group keep copies of that group's state, from
-/// which a lost root group can be recreated.
-pub const LEVEL_OF_ROOT_COPIES: u16 = 5;
 
 /// Returns the maximum number of partitions for a new deployment with `disks` disks.
 pub fn partitions_max(disks: usize) -> usize {

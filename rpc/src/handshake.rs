@@ -52,12 +52,9 @@ const MAGIC: [u8; 4] = *b"BKTH";
 const PROOF_BYTES: usize = 32;
 const HELLO_BYTES: usize = 64 + NONCE_BYTES;
 const WELCOME_BYTES: usize = 44 + NONCE_BYTES;
-/// The flag in a welcome frame which announces that each core accepts messages for the node's other cores
-/// ([`Handshake::peer_passes_on`]).
-const PASSES_ON: u8 = 1;
-/// A node sets the `PASSES_ON` flag only if it supports at least this protocol version. The version cannot
-/// replace the flag, because some older builds support this version and do not set the flag.
-const PASSES_ON_VERSION_MIN: u16 = 7;
+/// The flags of every welcome frame. Bit 0 tells version 0.4.0 that each core accepts messages for the node's
+/// other cores.
+const WELCOME_FLAGS: u8 = 1;
 const _: () = assert!(HANDSHAKE_HEADER_BYTES + HELLO_BYTES <= HANDSHAKE_BYTES_MAX / 2);
 
 /// The 16-byte id of a node. The engine normally derives it from a hash of the deployment's id and the node's
@@ -369,7 +366,7 @@ fn checksum(header: &[u8], body: &[u8]) -> [u8; 8] {
 /// 54  wanted core      2
 /// 56  topology         8   (a hash)
 /// 64  random number   32
-/// 96  start id         8   (older builds and gateways end before it)
+/// 96  start id         8   (the hello of a gateway ends before it)
 /// ```
 struct Hello {
     versions: RangeInclusive<u16>,
@@ -435,8 +432,8 @@ impl Hello {
 /// 20  node             16
 /// 36  topology          8   (a hash)
 /// 44  random number    32
-/// 76  flags             1   (older builds end before it)
-/// 77  start id          8   (older builds end before it)
+/// 76  flags             1
+/// 77  start id          8   (optional)
 /// ```
 struct Welcome {
     version: u16,
@@ -445,7 +442,6 @@ struct Welcome {
     node: NodeId,
     topology: u64,
     nonce: [u8; NONCE_BYTES],
-    passes_on: bool,
     start: Option<StartId>,
 }
 
@@ -458,9 +454,7 @@ impl Welcome {
         body.put_slice(&self.node.0);
         body.put_u64_le(self.topology);
         body.put_slice(&self.nonce);
-        if self.passes_on || self.start.is_some() {
-            body.put_u8(if self.passes_on { PASSES_ON } else { 0 });
-        }
+        body.put_u8(WELCOME_FLAGS);
         put_start(&mut body, self.start);
         encode_frame(Step::Welcome, &body)
     }
@@ -476,7 +470,6 @@ impl Welcome {
             node: NodeId(array(&mut body)),
             topology: body.get_u64_le(),
             nonce: array(&mut body),
-            passes_on: body.first().is_some_and(|flags| flags & PASSES_ON != 0),
             start: body.get(1..).and_then(get_start),
         })
     }
@@ -519,7 +512,6 @@ pub enum Progress {
 pub struct Handshake {
     identity: Arc<Identity>,
     state: State,
-    peer_passes_on: bool,
     own_start: Option<StartId>,
     peer_start: Option<StartId>,
 }
@@ -568,7 +560,7 @@ impl Handshake {
         }
         .encode();
         let state = State::AwaitsWelcome { hello: hello.clone(), nonce, target, core };
-        (Handshake { identity, state, peer_passes_on: false, own_start, peer_start: None }, hello)
+        (Handshake { identity, state, own_start, peer_start: None }, hello)
     }
 
     /// Starts the accepting side of a handshake. `nonce` must be random.
@@ -584,7 +576,7 @@ impl Handshake {
         nonce: [u8; NONCE_BYTES],
     ) -> Handshake {
         let state = State::AwaitsHello { nonce };
-        Handshake { identity, state, peer_passes_on: false, own_start, peer_start: None }
+        Handshake { identity, state, own_start, peer_start: None }
     }
 
     /// Returns the random id that the peer's process chose at startup. The id is authenticated only once the
@@ -625,13 +617,6 @@ impl Handshake {
             Some(_) => State::AwaitsVerdict { transcript, secret: secret.clone() },
             None => State::Over,
         }
-    }
-
-    /// Whether each core of the accepting node accepts messages for the node's other cores, and lets
-    /// connections rest without pings ([`crate::connection`]). Only the connecting side learns this flag, and
-    /// it is authenticated only once the handshake is done.
-    pub fn peer_passes_on(&self) -> bool {
-        self.peer_passes_on
     }
 
     /// Processes the peer's next frame. After an error, the handshake cannot continue.
@@ -697,10 +682,8 @@ impl Handshake {
             return Err(HandshakeError::NoSuchCore);
         }
         let Identity { cores, deployment, node, topology, .. } = **own;
-        let passes_on = *own.versions.end() >= PASSES_ON_VERSION_MIN;
         let start = self.own_start;
-        let welcome =
-            Welcome { version, cores, deployment, node, topology, nonce, passes_on, start }.encode();
+        let welcome = Welcome { version, cores, deployment, node, topology, nonce, start }.encode();
         self.peer_start = hello.start;
         let Hello { node, core, wanted_core: for_core, .. } = hello;
         let remote = Remote { node, core, for_core, cores: 0, version };
@@ -739,8 +722,7 @@ impl Handshake {
         let transcript = transcript(hello, &frame.whole);
         let secret = own.secrets.load().current.clone();
         let proof = initiator_proof(&secret, &transcript);
-        let Welcome { node, cores, version, passes_on, .. } = welcome;
-        self.peer_passes_on = passes_on;
+        let Welcome { node, cores, version, .. } = welcome;
         self.peer_start = welcome.start;
         let remote = Remote { node, core: target.core, for_core: core, cores, version };
         self.state = State::AwaitsAcceptance { transcript, secret, proof, remote };

@@ -3,7 +3,7 @@
 
 use std::num::NonZeroU64;
 
-/// A random id that a process chooses when it starts. Older builds and gateways send none.
+/// A random id that a process chooses when it starts. Gateways send none.
 pub type StartId = NonZeroU64;
 
 /// A node's decision on whether to admit a process of another node.

@@ -19,7 +19,7 @@ pub trait Gate {
     fn judge(&self, process: PeerProcess) -> LocalBoxFuture<'_, (Verdict, Permit)>;
 
     /// Receives the verdict on this process from a node to which it has connected. `verdict` is `None` if
-    /// that node sends none, for example because it runs an older build.
+    /// that node sends none.
     fn take_verdict(&self, node: NodeId, verdict: Option<Verdict>);
 }
 
@@ -29,8 +29,8 @@ pub trait Gate {
 pub struct PeerProcess {
     /// The node that the remote process claims to be.
     pub node: NodeId,
-    /// The random id that the process chose at startup. `None` for a process without a `Gate`, such as an
-    /// older build or a gateway.
+    /// The random id that the process chose at startup. `None` for a process without a `Gate`, such as a
+    /// gateway.
     pub start: Option<StartId>,
     /// The IP address of the process, if the socket reports one.
     pub ip: Option<IpAddr>,

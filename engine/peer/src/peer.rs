@@ -98,7 +98,6 @@ impl Peer {
             closing: Notify::default(),
             is_closed: Cell::new(false),
             remote: Cell::new(None),
-            passes_on: Cell::new(false),
             may_rest: Cell::new(false),
             logged_refusal: Cell::new(None),
             waiting: Cell::new(0),
@@ -121,17 +120,11 @@ impl Peer {
         Some(state.process_of(&authenticated))
     }
 
-    /// Lets later connections rest, which means to stop sending pings while they have no requests, if the
-    /// remote node supports that. The caller must then monitor the node itself, and call [`Peer::reset`] when
-    /// the node is unreachable. The first request after a rest takes one extra round trip.
+    /// Lets later connections rest, which means to stop sending pings while they have no requests. The caller
+    /// must then monitor the node itself, and call [`Peer::reset`] when the node is unreachable. The first
+    /// request after a rest takes one extra round trip.
     pub fn allow_rest(&self) {
         self.handle.state.may_rest.set(true);
-    }
-
-    /// Whether the remote node announced in the last handshake that each of its cores accepts messages for
-    /// all its other cores.
-    pub fn passes_on(&self) -> bool {
-        self.handle.state.passes_on.get()
     }
 
     /// Starts connecting immediately instead of on first use.
@@ -247,8 +240,6 @@ struct PeerState {
     closing: Notify,
     is_closed: Cell<bool>,
     remote: Cell<Option<Remote>>,
-    /// Whether each core of the remote node accepts messages for its other cores. See [`Peer::passes_on`].
-    passes_on: Cell<bool>,
     /// Whether idle connections may stop sending pings. See [`Peer::allow_rest`].
     may_rest: Cell<bool>,
     /// The kind of the last connection refusal that was logged, and when it was logged.
@@ -422,7 +413,6 @@ impl PeerState {
         let (mut handshake, hello) =
             Handshake::initiate_as(self.identity.clone(), own_start, self.core, self.to.target, nonce);
         let (session, remote) = run_handshake(&self.env, &mut channel, &mut handshake, Some(hello)).await?;
-        self.passes_on.set(handshake.peer_passes_on());
         Ok(Authenticated { channel, session, remote, handshake })
     }
 
@@ -435,7 +425,7 @@ impl PeerState {
         permit: Permit,
     ) -> LinkEnd {
         let (link, opener) = Link::new(&self.env, &self.options, session, &self.identity.secrets, permit);
-        if self.may_rest.get() && self.passes_on.get() {
+        if self.may_rest.get() {
             link.allow_rest();
         }
         self.remote.set(Some(remote));

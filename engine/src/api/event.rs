@@ -61,8 +61,7 @@ pub enum EventKind {
     /// The access control list was set.
     Acl,
     /// A batch job requests replication of the version to [`EventDetails::target`], or the version's lock has
-    /// changed: see [`EventDetails::lock_edit`]. Clients are not notified of this event. Requires format
-    /// level 6.
+    /// changed: see [`EventDetails::lock_edit`]. Clients are not notified of this event.
     ToReplicate,
 }
 
@@ -162,7 +161,7 @@ pub struct EventDetails {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
     /// The version's state before the event. It is only set for [`EventKind::Removed`] of a version and for
-    /// [`EventKind::ToReplicate`]. Earlier builds neither write nor read this field.
+    /// [`EventKind::ToReplicate`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former: Option<Box<FormerVersion>>,
 }
@@ -218,7 +217,7 @@ const LOCK_EDIT: &str = "lock";
 
 impl EventDetails {
     /// Converts this event into an event about a lock change. Such an event is stored as `ToReplicate` with
-    /// an empty target name, from format level 10 on.
+    /// an empty target name.
     pub(crate) fn about_lock(self, edit: LockEdit) -> EventDetails {
         let headers = vec![(LOCK_EDIT.to_owned(), edit.name().to_owned())];
         EventDetails { kind: EventKind::ToReplicate, target: Some(String::new()), headers, ..self }
@@ -276,8 +275,7 @@ pub enum Release {
 }
 
 /// The start of the text of [`ObjectError::Unavailable`](super::ObjectError::Unavailable) for a write that is
-/// refused because of a full event queue. S3 clients get such an error as `SlowDown`. The error has no
-/// variant of its own, because nodes of every format level must be able to pass it on.
+/// refused because of a full event queue. S3 clients get such an error as `SlowDown`.
 pub const EVENT_QUEUE_FULL: &str = "Too many events are waiting";
 
 /// Routes events to targets according to the notification rules, and delivers them.

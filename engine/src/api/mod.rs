@@ -230,9 +230,9 @@ pub enum WriteCondition {
     /// For appends: the current object must have been created by the write with this id. The new object's
     /// body begins with the current body, and the new object keeps the current headers.
     Extends(ObjectId),
-    /// Like `Extends`, but the current object must also still have the given length. Used from format level 5
-    /// on, where the id alone is not enough: once a body has been moved, a concurrent append may add a part
-    /// to it without changing the object's id.
+    /// Like `Extends`, but the current object must also still have the given length. The id alone is not
+    /// enough: once a body has been moved, a concurrent append may add a part to it without changing the
+    /// object's id.
     ExtendsAt(ObjectId, u64),
     /// The current object must still be exactly as a reader saw it: not replaced or appended to, and with the
     /// same tags and ACL.
@@ -255,7 +255,7 @@ pub enum WriteCondition {
         until: Option<i64>,
     },
     /// Like `IfMatch` or `IfAbsent`, but in addition nothing may have been written to or deleted from the key
-    /// since a reader looked at it. Requires format level 6.
+    /// since a reader looked at it.
     IfNewest {
         /// The required ETag, as in `IfMatch`. `None` requires that there is no current object.
         etag: Option<String>,

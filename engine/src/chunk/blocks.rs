@@ -10,14 +10,12 @@ use crate::core::Core;
 use crate::in_place::pin_in_place;
 use crate::map::DiskIndex;
 use crate::net::message::{Block, Refusal, request};
-use crate::records::format_level::LEVEL_OF_SLICES;
 use crate::times;
 use buckets_disk::{ChecksummedBlocks, ChunkReadError, ChunkWriteError, ReadGrant};
 use buckets_env::panics::never_contain;
 use buckets_stripe::checksum::ChunkIdentity;
 use std::future::poll_fn;
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 
 /// A read of more blocks than this, such as the repair of a pack, runs with long time slices, so that it does
 /// not wait for its turn on a busy core after each block.
@@ -42,7 +40,7 @@ pub(super) fn owner_of(core: &Core, disk: DiskIndex) -> Result<usize, Refusal> {
 /// Whether new chunks get a checksum for each slice of a block, so that short ranges can be read as slices.
 /// This is off for hard disks, which read a whole block in less time than a seek takes.
 pub(super) fn has_slices(core: &Core) -> bool {
-    !core.options.hard_disks && core.map.level.load(Ordering::Relaxed) >= LEVEL_OF_SLICES
+    !core.options.hard_disks
 }
 
 /// Computes the checksums on this core, and passes the blocks to the disk's core for writing.

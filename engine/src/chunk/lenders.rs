@@ -3,12 +3,11 @@
 //! partition, and for bodies with a storage class.
 //!
 //! What must hold: large bodies get no lender while every partition uses all disks, because another partition
-//! would fill the same disks. No body gets a lender before the format level that supports borrowed parts.
+//! would fill the same disks.
 
 use crate::api::{CLASS_BODY_BYTES_MIN, ObjectError, ObjectHeaders, STORAGE_CLASS};
 use crate::core::Core;
 use crate::map::DiskIndex;
-use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::manifest::ChunkOwner;
 use buckets_ring::id::{BucketId, ObjectId, UploadId};
 use buckets_ring::topology::{MemberState, TopologyJson};
@@ -32,7 +31,7 @@ pub(crate) fn number_of(upload: UploadId, part: u16) -> u64 {
 pub(crate) fn of_large_body(core: &Core, number: u64) -> Option<ChunkOwner> {
     let topology = core.map.topology();
     let has_other_disks = topology.disks().nth(topology.partitions.first()?.places.len()).is_some();
-    if topology.level < LEVEL_OF_SHARING || !has_other_disks {
+    if !has_other_disks {
         return None;
     }
     let version = ObjectId::from_random(core.env.random_id());
@@ -66,7 +65,6 @@ pub(crate) fn of_class(core: &Core, class: &str, number: u64) -> Option<ChunkOwn
     let mut partitions: Vec<u16> = topology.groups.keyless.iter().copied().filter(is_of_class).collect();
     let first = number.checked_rem(partitions.len() as u64)?;
     partitions.rotate_left(first as usize);
-    debug_assert!(topology.level >= LEVEL_OF_SHARING, "older nodes cannot read a borrowed part");
     let version = ObjectId::from_random(core.env.random_id());
     let lender = |partition: u16| {
         ChunkOwner::numbered(BucketId::CLASS_PARTS, u64::from(partition) << 48 | number >> 16, version)

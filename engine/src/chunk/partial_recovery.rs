@@ -17,7 +17,6 @@ use crate::api::ObjectError;
 use crate::core::Core;
 use crate::map::DiskIndex;
 use crate::net::message::{Block, ChunkId, Refusal, request};
-use crate::records::format_level::LEVEL_OF_SLICES;
 use crate::records::manifest::Part;
 use crate::times;
 use buckets_disk::SLICE_BYTES;
@@ -29,7 +28,6 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 
 const _: () =
     assert!(buckets_disk::BLOCK_BYTES_MAX <= (u32::BITS * SLICE_BYTES) as usize, "a bit for each slice");
@@ -357,7 +355,7 @@ impl<'a> Remains<'a> {
         block: &mut PartialBlock,
     ) -> bool {
         block.is_on_a_disk = true;
-        if block.len <= SLICE_BYTES || self.core.map.level.load(Ordering::Relaxed) < LEVEL_OF_SLICES {
+        if block.len <= SLICE_BYTES {
             return true;
         }
         for slice in 0..block.len.div_ceil(SLICE_BYTES) {

@@ -14,7 +14,6 @@
 
 use crate::api::ObjectError;
 use crate::core::Core;
-use crate::disks::rebuild::are_repairs_pending;
 use crate::map::{DiskIndex, DiskState, NodeMap};
 use crate::net::message::results::NextPage;
 use crate::net::message::{Refusal, request};
@@ -164,9 +163,6 @@ async fn check_group(core: &Rc<Core>, group: GroupId, gone: &[DiskIndex]) -> Res
             Err(refusal @ Refusal::Object(ObjectError::Conflict(_) | ObjectError::Internal(_))) => {
                 return Err(refusal);
             }
-            // A node with an older release answers `CheckWithout` with `Overloaded`. It can still confirm
-            // that no other disk is missing a chunk, which is sufficient.
-            Err(Refusal::Overloaded) if are_others_complete(core, group, gone).await => return Ok(()),
             Err(refusal) if core.env.now().since(answered_at) >= times::RETRY => return Err(refusal),
             Err(_) => core.env.sleep(times::POLL_FOR_OPERATORS).await,
         }
@@ -194,30 +190,9 @@ async fn ask_voters(
             Err(refusal @ Refusal::Object(ObjectError::Conflict(_) | ObjectError::Internal(_))) => {
                 return Err(refusal);
             }
-            Err(Refusal::Overloaded) if leader.is_none_or(|leader| leader == replica) => {
-                failure = Refusal::Overloaded;
-            }
             Err(refusal @ Refusal::Object(_)) => failure = refusal,
             Err(_) => {}
         }
     }
     Err(failure)
-}
-
-/// Returns whether the partition confirms that no repair is queued for any of its remaining readable disks.
-async fn are_others_complete(core: &Rc<Core>, group: GroupId, gone: &[DiskIndex]) -> bool {
-    // Chunks that exist only on a disk that was declared lost count as unrepairable, not as queued, so an
-    // empty repair queue proves nothing.
-    if gone.iter().any(|disk| core.map.disk(*disk).is_lost()) {
-        return false;
-    }
-    let places = core.map.places(group.as_partition().unwrap_or_default());
-    let others = places.map(|(_, place)| place.disk).filter(|disk| !gone.contains(disk));
-    let others: Vec<DiskIndex> = others.filter(|disk| core.map.is_readable(*disk)).collect();
-    for other in others {
-        if are_repairs_pending(core, group, other).await {
-            return false;
-        }
-    }
-    true
 }

@@ -18,7 +18,7 @@ use crate::records::rows::{self, RowKind};
 use crate::times;
 use buckets_disk::Disk;
 use buckets_ring::id::GroupId;
-use buckets_ring::topology::{LEVEL_OF_ROOT_COPIES, MemberState};
+use buckets_ring::topology::MemberState;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -42,9 +42,7 @@ pub(crate) fn keep_current(core: &Rc<Core>, index: DiskIndex, disk: Disk) {
         let topology = core.map.topology();
         let now = core.env.now();
         let mut pause = times::ROOT_COPY_INTERVAL;
-        if topology.level < LEVEL_OF_ROOT_COPIES
-            || topology.sets.len() == 1 && topology.groups.refounded.era == 0
-        {
+        if topology.sets.len() == 1 && topology.groups.refounded.era == 0 {
             return Next::After(pause);
         }
         let (version, read_at) = match stored {

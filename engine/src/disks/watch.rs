@@ -26,7 +26,6 @@ use crate::disks::{
 };
 use crate::map::{DiskIndex, DiskState};
 use crate::net::message::Leadership;
-use crate::records::format_level;
 use crate::stats::report::Fullness;
 use crate::times;
 use buckets_disk::{
@@ -443,8 +442,6 @@ async fn begin_to_use_fast_device(core: &Core, disk: &Disk) -> Result<(), String
     if disk.fast_device().is_none() || !core.options.maintains {
         return Ok(());
     }
-    // The deployment's format level is checked here, because `bucketsctl disk prepare` may not know it.
-    format_level::FAST_DEVICE.check(&core.map.topology()).map_err(|error| error.to_string())?;
     disk.record_use().await.map_err(|error| format!("cannot write to it, or to its fast device: {error}"))
 }
 

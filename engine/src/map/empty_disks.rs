@@ -2,7 +2,7 @@
 //! engine finds these directories and formats them. The engine decides when formatting is permitted
 //! ([`crate::disks::admission`]).
 //!
-//! Other nodes learn of an empty disk from its `reason` text, which heartbeats carry at every format level.
+//! Other nodes learn of an empty disk from its `reason` text, which heartbeats carry.
 
 use super::{DiskIndex, DiskState, MappedDisk, NodeMap};
 use std::sync::Mutex;

@@ -21,7 +21,7 @@ use std::time::Duration;
 /// that wait to be accepted.
 const REMEMBERED_MAX: usize = 256;
 
-/// The processes of one other node. All processes of older builds have the start id `None`.
+/// The processes of one other node.
 #[derive(Default)]
 pub(crate) struct Processes {
     accepted: Option<(Answer, Permit)>,

@@ -4,8 +4,8 @@
 //! - A request to another node uses a connection of this core. Its result indicates whether the request may
 //!   have been executed.
 //! - On each remote node with many cores, this core has one *partner* core, which forwards its messages. So
-//!   the number of connections grows linearly with the number of cores, not quadratically. Small nodes and
-//!   nodes with older releases receive each message on the core that it is for.
+//!   the number of connections grows linearly with the number of cores, not quadratically. Small nodes
+//!   receive each message on the core that it is for.
 //! - The partner changes only when a node restarts, so the blocks of a chunk stay in order.
 //! - Connections to a partner send hardly any pings while they have no requests. The heartbeats to the node
 //!   replace these pings.
@@ -46,10 +46,6 @@ const NOTICE_BYTES: usize = 1 << 20;
 /// A connection to a partner core, which forwards messages within its node, carries the requests for all
 /// disks of that node. Its limits are therefore this many times the usual limits.
 const PARTNER_LIMITS_FACTOR: usize = 4;
-
-/// Builds whose newest protocol version is lower than this have no start ids, which are the random numbers
-/// that identify each process of a node.
-const START_ID_VERSION_MIN: u16 = 8;
 
 /// Returns the options for both ends of a connection to a partner core, which forwards messages within its
 /// node.
@@ -94,7 +90,7 @@ impl NetworkSetup {
     /// checks the start ids of other processes. A proxy node does not, because a process that it rejected
     /// would never learn of the rejection.
     pub(crate) fn has_gate(&self) -> bool {
-        self.network.listen.is_some() && *self.identity.versions.end() >= START_ID_VERSION_MIN
+        self.network.listen.is_some()
     }
 
     fn gate(&self, env: &Env, map: &Arc<NodeMap>, core: u16) -> Option<Rc<dyn Gate>> {
@@ -271,14 +267,6 @@ impl Nodes {
     fn partner_for(&self, to: CoreId, traffic: Traffic) -> Option<CoreId> {
         let has_heartbeats = self.core == 0 && to.core == 0 && traffic == Traffic::Control;
         if has_heartbeats { None } else { self.partner(to.node) }
-    }
-
-    /// Returns whether a node that has just answered a heartbeat can forward messages between its cores.
-    /// Returns `None` if the heartbeat connection to that node is not established.
-    pub(crate) fn can_pass_on(&self, node: NodeIndex) -> Option<bool> {
-        let peers = self.peers.borrow();
-        let known = peers.get(&(CoreId { node, core: 0 }, Traffic::Control))?;
-        known.peer.remote().is_some().then(|| known.peer.passes_on())
     }
 
     /// The connection to a core; `None` if the address of its node is unknown.

@@ -44,11 +44,6 @@ impl Gate for ProcessGate {
             let Some(node) = self.map.index_of_node(process.node) else {
                 return (Verdict::NoMember, Permit::default());
             };
-            if process.is_incoming && process.start.is_none() {
-                // An older build sends no verdict, but it has reached this process at this node's address,
-                // which counts as acceptance.
-                self.map.note_verdict(node, Verdict::Accepted, self.env.now());
-            }
             self.judge_member(node, process).await
         })
     }

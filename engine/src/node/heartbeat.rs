@@ -185,7 +185,7 @@ async fn report_slow_node(core: &Core, node: NodeIndex) {
     let Some(took) = measured.filter(|took| *took > times::ROUND_TRIP_REPORTED_MIN) else { return };
     let query = request::ReportSlowNode { by: core.map.own, took };
     if let Err(refusal) = core.nodes.ask(CoreId { node, core: 0 }, query, times::HEARTBEAT_TIMEOUT).await {
-        // A node with an older release declines this request, so the failure is only logged at debug level.
+        // The report is repeated while the node stays slow, so a failure is only logged at debug level.
         tracing::debug!(node = core.map.node(node).name, %refusal, "cannot inform a node that it is slow");
     }
 }
@@ -205,9 +205,7 @@ async fn apply_heartbeat(core: &Rc<Core>, node: NodeIndex, heartbeat: Heartbeat)
     let mapped = map.node(node);
     // Record whether the node forwards messages between its cores before recording its core count, because
     // the other local cores start sending to the node as soon as the count is known.
-    if let Some(can_pass_on) = core.nodes.can_pass_on(node) {
-        mapped.set_passes_on(can_pass_on && usize::from(heartbeat.cores) > core.limits.direct_cores_max);
-    }
+    mapped.set_passes_on(usize::from(heartbeat.cores) > core.limits.direct_cores_max);
     mapped.set_cores(heartbeat.cores);
     mapped.set_newest_level(heartbeat.newest_level);
     // Fetch the root state before marking the node's disks as usable, because chunks may have moved while the

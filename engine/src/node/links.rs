@@ -20,10 +20,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Nodes that understand this format level answer requests for link reports, regardless of the deployment's
-/// current level.
-const LEVEL_OF_LINK_REPORTS: u16 = 8;
-
 /// Watches the network links between nodes. Runs on the core that sends the heartbeats.
 pub(super) struct LinkWatch {
     core: Rc<Core>,
@@ -55,7 +51,7 @@ impl LinkWatch {
         let core = &self.core;
         let is_reachable = core.map.node(node).state() != NodeState::Unreachable;
         core.nodes.reachability.borrow_mut().set_reachable(node, is_reachable);
-        if can_report(core, node) && self.is_report_due(node) {
+        if answers(core, node) && self.is_report_due(node) {
             self.asked_at.borrow_mut().insert(node, core.env.now());
             // The comparison runs in its own task, so that it does not delay any heartbeat.
             core.env.spawn(self.clone().compare_with(node));
@@ -151,8 +147,7 @@ impl LinkWatch {
             links.retain(|link| link.to != map.own);
         } else if !self.has_joined.get() {
             // A starting node detects broken incoming links by missing heartbeats. Link reports are not
-            // enough: older releases send none, and after a quick restart the reports describe the previous
-            // process.
+            // enough, because after a quick restart the reports describe the previous process.
             let watchers: BTreeSet<NodeIndex> = if core.has_many_nodes() {
                 core.nodes_with_shared_partitions()
             } else {
@@ -193,7 +188,7 @@ impl LinkWatch {
         if self.has_lasted(core.started) {
             return None;
         }
-        let can_ask = map.other_nodes().any(|node| can_report(core, node));
+        let can_ask = map.other_nodes().any(|node| answers(core, node));
         let is_in_doubt = |node: &NodeIndex| match map.node(*node).state() {
             NodeState::Awaited => true,
             NodeState::Unreachable => can_ask && !self.compared.borrow().contains(node),
@@ -227,10 +222,6 @@ pub(super) fn serve(core: &Core, from: NodeId, unreachable: Vec<NodeIndex>) -> L
 fn answers(core: &Core, node: NodeIndex) -> bool {
     let map = &core.map;
     map.is_other_node(node) && map.node(node).state() == NodeState::Up && map.node(node).is_watched()
-}
-
-fn can_report(core: &Core, node: NodeIndex) -> bool {
-    answers(core, node) && core.map.node(node).newest_level() >= LEVEL_OF_LINK_REPORTS
 }
 
 fn has_disks(map: &NodeMap) -> bool {

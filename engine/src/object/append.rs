@@ -16,7 +16,6 @@ use crate::api::{
 use crate::chunk::WriteOptions;
 use crate::digest::BodyDigest;
 use crate::net::message::{Refusal, partition_op};
-use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::manifest::{Body, BodyPart, Borrowed, ChunkOwner, Manifest, PartRecord};
 use crate::stats::counters::count;
 use buckets_ring::id::{BucketId, ObjectId};
@@ -118,10 +117,8 @@ impl Store {
             length: request.length.map(|length| size + length),
             condition: if may_grow {
                 WriteCondition::IfUnchanged(seen)
-            } else if self.core.map.topology().level >= LEVEL_OF_SHARING {
-                WriteCondition::ExtendsAt(object, size)
             } else {
-                WriteCondition::Extends(object)
+                WriteCondition::ExtendsAt(object, size)
             },
             content_md5: None,
             checksum: checksum.map(|known| ChecksumRequest { algorithm: known.algorithm, expected: None }),

@@ -8,7 +8,6 @@ use crate::api::{
 };
 use crate::in_place::pin_in_place;
 use crate::net::message::{Refusal, RootOp, TypedRequest, root_op};
-use crate::records::format_level;
 use crate::records::lifecycle_rules::{Calendar, Lifecycle, Subject};
 use crate::records::remote::DEFAULT_ENCRYPTION_RECORD;
 use crate::records::root_state::records::BucketRecord;
@@ -237,10 +236,6 @@ impl Store {
             check_length(rules.as_ref())?;
         }
         match &change {
-            SettingsChange::Sharing(FeatureChange::Sites(_)) => {
-                format_level::SITES.check(&self.core.map.topology())?
-            }
-            SettingsChange::Sharing(_) => format_level::SHARING.check(&self.core.map.topology())?,
             SettingsChange::Replication { .. } => self.check_flushed("replication")?,
             SettingsChange::Encryption(Some(default))
                 if bucket.settings.encryption.as_ref() != Some(default)

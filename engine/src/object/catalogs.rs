@@ -19,7 +19,6 @@ use crate::chunk::WriteOptions;
 use crate::digest::BodyDigest;
 use crate::net::message::results::Listed;
 use crate::net::message::{Refusal, partition_op, root_op};
-use crate::records::format_level;
 use crate::records::manifest::{Body, ChunkOwner, FormerPart, Manifest, ManifestExtensions};
 use crate::records::root_state::records::BucketRecord;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
@@ -117,9 +116,6 @@ impl Store {
 
     /// Fails with `InvalidBucketState` if the bucket cannot have a catalog, as far as this node knows.
     pub fn check_may_have_catalog(&self, bucket: &BucketInfo) -> Result<(), ObjectError> {
-        if let Err(error) = format_level::CATALOGS.check(&self.core.map.topology()) {
-            return Err(ObjectError::InvalidBucketState(error.to_string()));
-        }
         let settings = &bucket.settings;
         let why = match settings.remote() {
             Some(BucketRemote::Gateway(_)) => {
@@ -224,7 +220,6 @@ impl Store {
         mut bytes: &[u8],
     ) -> Result<(Manifest, Stored), ObjectError> {
         let core = &self.core;
-        format_level::CATALOGS.check(&core.map.topology())?;
         if bytes.len() > CATALOG_BYTES_MAX {
             return Err(ObjectError::TooLarge);
         }
@@ -268,9 +263,6 @@ impl Store {
     /// listing does not count as disk activity, so idle disks stay idle.
     pub fn list_catalogs(&self) -> LocalBoxFuture<'_, (Vec<ListedCatalog>, Option<ObjectError>)> {
         Box::pin(async move {
-            if format_level::CATALOGS.check(&self.core.map.topology()).is_err() {
-                return (Vec::new(), None);
-            }
             let all = RefCell::new(Vec::new());
             let listed = self.core.in_all_partitions(ASKED_AT_ONCE, async |range| {
                 let found = self.catalogs_in(range.group).await?;

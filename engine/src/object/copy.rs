@@ -11,7 +11,6 @@ use crate::api::{
 };
 use crate::partition::borrowing::{borrow, borrow_all};
 use crate::partition::classes::Location;
-use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::manifest::{BodyPart, Borrowed, ChunkOwner, Manifest, PartRecord, SealedKey};
 use crate::stats::counters::count;
 use buckets_ring::id::{BucketId, ObjectId};
@@ -110,7 +109,6 @@ impl Store {
         bytes > self.core.limits.rename_copied_bytes_max
             && source.parts().iter().filter_map(BodyPart::remote).all(is_tier)
             && !source.parts().is_empty()
-            && self.core.map.topology().level >= LEVEL_OF_SHARING
     }
 
     /// Returns the source's data key, encrypted for the copy. Returns `None` if the copy needs a different

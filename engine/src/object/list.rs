@@ -22,7 +22,6 @@ use crate::net::message::{LayerRows, ReadFrom, Refusal, partition_op, request};
 use crate::partition::classes::hide_removed_class;
 
 use buckets_ring::id::{BucketId, UploadId};
-use buckets_ring::topology::LEVEL_OF_SPLITS;
 use futures::future::{join_all, try_join_all};
 use std::cmp::Ordering;
 use std::collections::binary_heap::PeekMut;
@@ -153,12 +152,9 @@ impl Store {
     fn sources(&self, ranges: Vec<KeyRange>) -> Vec<Source> {
         let map = &self.core.map;
         let mut sources = Vec::new();
-        // Nodes with older releases do not support the request that lists several partitions at once.
-        let do_all_merge = map.topology().level >= LEVEL_OF_SPLITS;
         let mut of_cores: BTreeMap<CoreId, (DiskIndex, Vec<KeyRange>)> = BTreeMap::new();
         for range in ranges {
-            match self.core.leading_core(range.group).filter(|(core, _)| do_all_merge || core.node == map.own)
-            {
+            match self.core.leading_core(range.group) {
                 Some((core, disk)) => of_cores.entry(core).or_insert((disk, Vec::new())).1.push(range),
                 None => sources.push(Source::Partition(range)),
             }

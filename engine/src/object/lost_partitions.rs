@@ -14,7 +14,6 @@ use crate::api::{LostKeys, ObjectError};
 use crate::map::DiskIndex;
 use crate::net::message::{Refusal, partition_op, request};
 use crate::placement::lost_root::SALVAGE_THEN_RESTORE;
-use crate::records::format_level::{LOST_BODIES, LOST_PARTITIONS};
 
 impl Store {
     /// Returns the groups of the partitions that have too few voters left on disks that were not declared
@@ -42,10 +41,6 @@ impl Store {
     pub fn check_giving_up(&self, lost: &[DiskIndex]) -> Result<(), ObjectError> {
         let after = self.topology().after(&Change::LoseDisks { disks: lost.to_vec() });
         let after = after.map_err(|error| ObjectError::Conflict(error.to_string()))?;
-        // At an older format level, partitions are never abandoned, so there is nothing to check.
-        if LOST_PARTITIONS.check(&after).is_err() {
-            return Ok(());
-        }
         let mut groups = Vec::new();
         for partition in after.lost_partitions() {
             self.check_disks_answer(&after, partition)?;
@@ -76,7 +71,6 @@ impl Store {
         group: GroupId,
         from: Option<Bytes>,
     ) -> Result<Option<LostKeys>, ObjectError> {
-        LOST_PARTITIONS.check(&self.topology())?;
         for disk in remaining_disks(&self.topology(), group.as_partition().unwrap_or_default()) {
             match self.core.ask_disk(disk, request::ListReplica { disk, group, from: from.clone() }).await {
                 Ok(keys) => return Ok(Some(keys)),
@@ -95,7 +89,6 @@ impl Store {
         group: GroupId,
         from: Option<Bytes>,
     ) -> Result<LostKeys, ObjectError> {
-        LOST_BODIES.check(&self.topology())?;
         Ok(self.core.ask_core_of_leader(group, request::ListLostBodies { group, from }).await?)
     }
 }

@@ -19,7 +19,6 @@ use crate::core::Core;
 use crate::core::remotes::Remote;
 use crate::net::message::root_op;
 use crate::partition::classes::Location;
-use crate::records::format_level;
 use crate::records::manifest::piece_key;
 use crate::records::remote::{INTELLIGENT_RECORD, RemoteRecord};
 use crate::times;
@@ -206,7 +205,6 @@ impl Store {
         let core = &self.core;
         self.check_flushed("a tier, a gateway bucket or a live migration")?;
         core.refresh_root().await?;
-        format_level::REMOTES.check(&core.map.topology())?;
         if core.known_remotes().stores.len() >= REMOTES_MAX {
             return conflict(format!(
                 "there are {REMOTES_MAX} tiers, gateway buckets and live migrations, which is the maximum"

@@ -53,12 +53,11 @@ impl Store {
         }
     }
 
-    /// Fetches the newest root state, and fails with `Conflict` unless the format level and the flush mode
-    /// allow replication targets.
+    /// Fetches the newest root state, and fails with `Conflict` unless the flush mode allows replication
+    /// targets.
     pub async fn check_stored_targets(&self) -> Result<(), ObjectError> {
         self.check_flushed("replication")?;
-        self.core.refresh_root().await?;
-        crate::records::format_level::STORED_TARGETS.check(&self.core.map.topology())
+        self.core.refresh_root().await
     }
 
     /// Returns a queue ticket to include in each attempt of [`Store::change_identities`], so that later
@@ -133,7 +132,7 @@ impl Store {
         let reports = self.core.all_other_node_reports().await?;
         if let Some((node, _)) = reports.iter().find(|(_, report)| report.secret != own) {
             return Err(ObjectError::Conflict(format!(
-                "node {} uses another secret than this node, or runs an older version: reload the cluster file on both, and check their logs",
+                "node {} uses another secret than this node: reload the cluster file on both, and check their logs",
                 self.core.map.node(*node).name
             )));
         }
@@ -177,8 +176,7 @@ impl Store {
 
     /// Creates a new deployment key, which only the current master keys can decrypt. The new key encrypts the
     /// data keys of all later versions and uploads, and the former keys still decrypt the existing data keys.
-    /// Fails with `NoMasterKey`. Fails with `Conflict` before format level 2, or unless all nodes report the
-    /// same master keys.
+    /// Fails with `NoMasterKey`. Fails with `Conflict` unless all nodes report the same master keys.
     pub async fn replace_deployment_key(&self) -> Result<ReplacedKey, ObjectError> {
         self.core.reload_all_master_keys().await?;
         self.core.replace_deployment_key().await
@@ -222,7 +220,7 @@ impl Store {
 
     /// Creates a new deployment key after the master keys were lost. The previous deployment keys stay
     /// stored, and decrypt their objects again if the nodes get one of the lost master keys back. Fails with
-    /// `Conflict` before format level 8, or unless all nodes report the same master keys and none of these
+    /// `Conflict` unless all nodes report the same master keys and none of these
     /// decrypts the deployment key.
     pub async fn set_aside_deployment_key(&self) -> Result<ReplacedKey, ObjectError> {
         self.core.reload_all_master_keys().await?;

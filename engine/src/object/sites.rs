@@ -19,7 +19,6 @@ use crate::api::{
 use crate::net::message::partition_op::InBucket;
 use crate::net::message::results::{DigestsPage, Entry, EntryDigests};
 use crate::net::message::{Refusal, SiteOp, TypedRequest, site_op};
-use crate::records::format_level;
 use buckets_ring::id::BucketId;
 use std::collections::BTreeMap;
 
@@ -48,12 +47,11 @@ pub struct KeyDigests {
 }
 
 impl Store {
-    /// Fetches the newest root state, and fails with `Conflict` unless the format level and the flush mode
-    /// allow site replication.
+    /// Fetches the newest root state, and fails with `Conflict` unless the flush mode allows site
+    /// replication.
     pub async fn check_may_be_site(&self) -> Result<(), ObjectError> {
         self.check_flushed("being one of several sites")?;
-        self.core.refresh_root().await?;
-        format_level::SITES.check(&self.core.map.topology())
+        self.core.refresh_root().await
     }
 
     /// Returns the site numbers that every bucket should be configured with, as far as this node knows.

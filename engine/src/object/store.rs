@@ -93,11 +93,6 @@ impl Store {
         }
     }
 
-    /// Whether the format level allows [`crate::api::WriteCondition::IfNewest`], and setting [`crate::api::ChangeableHeader::ReplicationTo`] to pending.
-    pub fn orders_replication(&self) -> bool {
-        crate::records::format_level::ORDERED_REPLICATION.check(&self.core.map.topology()).is_ok()
-    }
-
     /// Returns whether this core leads the root group. Normally exactly one core in the deployment does, but
     /// not during a leader change or while the group has no majority.
     pub fn leads_root(&self) -> bool {

@@ -8,13 +8,12 @@ use crate::map::{DiskIndex, MappedNode, NodeState, Voters};
 use crate::net::message::{Refusal, request};
 use crate::placement::level_sets::missing_for_return;
 use crate::placement::{lost_root, rebalance, recovery, upload_room};
-use crate::records::format_level::LOST_PARTITIONS;
 use crate::stats::report::CheckSpace;
 use crate::times;
 use buckets_ring::id::GroupId;
 use buckets_ring::placement;
 use buckets_ring::plan::{Change as TopologyChange, Rebalancing};
-use buckets_ring::topology::{LEVEL_OF_ROOT_COPIES, TopologyJson};
+use buckets_ring::topology::TopologyJson;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -53,7 +52,6 @@ impl Store {
         match change {
             TopologyChange::LoseDisks { disks } => recovery::lose_disks(&self.core, disks).await?,
             TopologyChange::RefoundPartitions { groups } => {
-                LOST_PARTITIONS.check(&self.topology())?;
                 let lost = self.lost_partitions().await?;
                 if let Some(group) =
                     groups.iter().find(|group| !lost.contains(group) && !self.core.map.has_left(**group))
@@ -122,11 +120,8 @@ impl Store {
 
     /// Bootstraps the root group again if the disks in `lost` held more than half of its voters, and returns
     /// whether it did so. The group's last changes may be lost, so an operator must have accepted that.
-    /// [`Change::LoseDisks`] has to follow. Does nothing before format level 5.
+    /// [`Change::LoseDisks`] has to follow.
     pub async fn refound_root(&self, lost: &[DiskIndex]) -> Result<bool, ObjectError> {
-        if self.topology().level < LEVEL_OF_ROOT_COPIES {
-            return Ok(false);
-        }
         self.check_newly_lost(lost)?;
         lost_root::refound(&self.core, lost).await
     }

@@ -17,7 +17,6 @@ use super::scan::read_row;
 use super::version::KeyTransaction;
 use crate::api::{BucketSettings, ObjectError, ObjectLock, Retention, RetentionMode};
 use crate::net::message::Refusal;
-use crate::records::format_level::LEVEL_OF_LAGS;
 use crate::records::manifest::{Manifest, decode_numbers, encode_numbers};
 use crate::records::rows;
 
@@ -78,7 +77,7 @@ pub(super) async fn lock_new(
         let until_unix_ms = begins.saturating_add(default.period.millis());
         manifest.lock.retention = Some(Retention { mode: default.mode, until_unix_ms });
         let lag_ms = Times::read(core, key.lead, key.group).await?.lag_ms(core, begins);
-        if lag_ms > 0 && core.map.topology().level >= LEVEL_OF_LAGS {
+        if lag_ms > 0 {
             let row = rows::retention_lag(key.bucket, key.key.as_bytes(), manifest.object);
             proposal.batch.put(row, encode_numbers([until_unix_ms, lag_ms]));
         }

@@ -23,7 +23,6 @@ use crate::core::Core;
 use crate::core::led_partitions::lock_clocks::LockClock;
 use crate::core::raft::groups::Lead;
 use crate::net::message::Refusal;
-use crate::records::format_level::LEVEL_OF_LAGS;
 use crate::records::manifest::{decode_numbers, encode_numbers};
 use crate::records::rows;
 use crate::times;
@@ -289,12 +288,9 @@ async fn keep_clock(core: &Rc<Core>, group: GroupId, stores: bool) -> Result<(),
         0
     };
     let unix_ms = shown + gained;
-    // An earlier leader may have stored the clock at a format level that this node has not learned of yet. A
-    // stored gain shows that the level was reached.
-    let has_lags = core.map.topology().level >= LEVEL_OF_LAGS || clock.gained_ms > 0;
-    let gained_ms = if has_lags { clock.gained_ms.saturating_add(gained) } else { 0 };
+    let gained_ms = clock.gained_ms.saturating_add(gained);
     let behind_ms = behind_ms(core, unix_ms, core.wall_unix_ms());
-    let confirmed_lag_ms = if has_lags && is_wall_clock_right(core) {
+    let confirmed_lag_ms = if is_wall_clock_right(core) {
         behind_ms
     } else {
         behind_ms.min(clock.confirmed_lag_ms.saturating_sub(gained))

@@ -19,7 +19,6 @@ use crate::core::Core;
 use crate::core::led_partitions::lock_clocks::WriteLags;
 use crate::core::raft::groups::Lead;
 use crate::net::message::Refusal;
-use crate::records::format_level::LEVEL_OF_LAGS;
 use crate::records::lifecycle_rules::{Calendar, days_after};
 use crate::records::manifest::{decode_number, encode_number};
 use crate::records::rows::{self, RowKind};
@@ -72,7 +71,7 @@ pub(super) async fn note(
     let lags = all.get_mut(&group).filter(|lags| lags.term == lead.term).ok_or(Refusal::NotLeader)?;
     let day = days_after(written_unix_ms, 0, core.options.day_ms);
     if !lags.by_day.contains_key(&day) {
-        if lag_ms == 0 || core.map.topology().level < LEVEL_OF_LAGS {
+        if lag_ms == 0 {
             return Ok(());
         }
         if lags.by_day.len() >= DAYS_MAX

@@ -78,9 +78,6 @@ pub(super) async fn decide(core: &Rc<Core>, lost: &[DiskIndex]) -> Result<Option
             Err(PlanError::NoSetLeft) => {
                 return Err(dead_end("every partition has lost most of its replicas"));
             }
-            Err(PlanError::NeedsLevel { .. }) => {
-                return Err(dead_end("its format level keeps no copies of the buckets, users and keys"));
-            }
             Err(error) => return Err(ObjectError::Conflict(error.to_string())),
         };
         choose_copies(core, &remains)?;

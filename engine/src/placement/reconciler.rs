@@ -15,7 +15,6 @@ use crate::placement::rebalance::Rebalancer;
 use crate::times;
 use buckets_ring::id::GroupId;
 use buckets_ring::plan::Change;
-use buckets_ring::topology::LEVEL_OF_SPLITS;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -76,9 +75,6 @@ fn waits_for_splits(core: &Core) -> bool {
 /// voters are available.
 async fn spread_root(core: &Rc<Core>) -> Result<(), Refusal> {
     let topology = core.map.topology();
-    if topology.level < LEVEL_OF_SPLITS {
-        return Ok(());
-    }
     let present = topology.root_partitions();
     let wanted = topology.wanted_root_partitions();
     if wanted != present

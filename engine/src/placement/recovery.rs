@@ -20,7 +20,6 @@ use crate::times;
 use buckets_meta::Recovery;
 use buckets_ring::id::GroupId;
 use buckets_ring::plan::Change;
-use buckets_ring::topology::LEVEL_OF_ROOT_COPIES;
 use futures::future::join_all;
 use std::rc::Rc;
 
@@ -31,10 +30,7 @@ pub(crate) async fn check_root_continues(
     lost: &[DiskIndex],
     accepts_loss: bool,
 ) -> Result<(), ObjectError> {
-    if accepts_loss
-        && core.map.topology().level >= LEVEL_OF_ROOT_COPIES
-        && lost_root::decide(core, lost).await?.is_some()
-    {
+    if accepts_loss && lost_root::decide(core, lost).await?.is_some() {
         return Ok(());
     }
     if core.map.voters_in_service(GroupId::ROOT).are_majority() && core.refresh_root().await.is_ok() {

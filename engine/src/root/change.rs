@@ -10,6 +10,7 @@ use crate::api::{
     IdentityChange, JOB_BYTES_MAX, JOBS_MAX, NewBucket, ObjectError, SITE_HISTORY_RECORD, SITE_QUEUE,
     SettingsChange, Versioning,
 };
+use crate::limits::Limits;
 use crate::net::message::results::{BegunSettings, RemovalAttempt};
 use crate::net::message::{EndedPhase, Removal, Reply, RootOp, TypedRequest, root_op};
 use crate::records::root_state::records::{self, BucketRecord};
@@ -18,7 +19,6 @@ use crate::records::rows;
 use buckets_index::{VALUE_BYTES_MAX, WriteBatch};
 use buckets_ring::id::BucketId;
 use buckets_ring::plan::{Change as TopologyChange, PlanError};
-use buckets_ring::topology::LEVEL_OF_SPLITS;
 use buckets_ring::topology::TopologyJson;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -38,6 +38,7 @@ const TOPOLOGY_CHANGE_BYTES_MAX: usize = buckets_meta::limits::ENTRY_BYTES_MAX -
 pub(super) fn change(
     state: &RootState,
     founded: &TopologyJson,
+    limits: &Limits,
     op: RootOp,
 ) -> Result<(WriteBatch, Reply), ObjectError> {
     let mut batch = WriteBatch::new();
@@ -149,7 +150,7 @@ pub(super) fn change(
             }
             batch.put(rows::root_key(), sealed);
         }
-        RootOp::ChangeTopology(change) => change_topology(&mut batch, state, topology, &change)?,
+        RootOp::ChangeTopology(change) => change_topology(&mut batch, state, topology, limits, &change)?,
         RootOp::EndPhases(ended) => end_phases(&mut batch, state, topology, ended)?,
         RootOp::ChangeJob { id, present, next } => change_job(&mut batch, state, &id, present, next)?,
         RootOp::ChangeIdentities(changes) => change_identities(&mut batch, state, changes)?,
@@ -253,9 +254,10 @@ fn change_topology(
     batch: &mut WriteBatch,
     state: &RootState,
     present: &TopologyJson,
+    limits: &Limits,
     change: &TopologyChange,
 ) -> Result<(), ObjectError> {
-    match present.after(change) {
+    match present.after_with_splits(change, limits.splits_for_new_disks) {
         Ok(next) if (TopologyJson { generation: next.generation, ..present.clone() }) == next => {}
         Ok(next) => put_topology(batch, state, &next)?,
         // The next three cases recognise a retry of a change that was already applied, and let the retry
@@ -396,14 +398,12 @@ fn put_topology(
     state: &RootState,
     topology: &TopologyJson,
 ) -> Result<(), ObjectError> {
-    let records =
-        if topology.level >= LEVEL_OF_SPLITS { topology.to_rows() } else { vec![topology.to_short_bytes()] };
     let too_much = || {
         ObjectError::Conflict(
             "too much would move at the same time for one change of this large deployment: add or remove fewer disks at a time".into(),
         )
     };
-    for (index, record) in records.into_iter().enumerate() {
+    for (index, record) in topology.to_rows().into_iter().enumerate() {
         let row = rows::root_topology_row(index);
         if record.len() > VALUE_BYTES_MAX {
             return Err(too_much());
@@ -603,7 +603,7 @@ mod tests {
             (replace(Some(b"a="), b"b="), false),
         ] {
             let state = RootState::of_rows(1, false, &changes);
-            match change(&state, &founded(), op) {
+            match change(&state, &founded(), &Limits::USUAL, op) {
                 Ok((batch, _)) if !is_refused => {
                     changes.extend(batch.iter().map(|(row, record)| (row.clone(), record.cloned())));
                 }
@@ -628,13 +628,10 @@ mod tests {
         for place in topology.partitions.iter_mut().flat_map(|partition| &mut partition.places[..16]) {
             place.moving = Some(Move { from, since, phase, goes_back: false, may_lack_chunks: true });
         }
-        for level in [LEVEL_OF_SPLITS - 1, LEVEL_OF_SPLITS] {
-            topology.level = level;
-            assert_eq!(
-                put_topology(&mut WriteBatch::new(), &RootState::of_rows(1, false, &[]), &topology),
-                Ok(())
-            );
-        }
+        assert_eq!(
+            put_topology(&mut WriteBatch::new(), &RootState::of_rows(1, false, &[]), &topology),
+            Ok(())
+        );
     }
 
     #[test]
@@ -652,29 +649,34 @@ mod tests {
         };
         let mut changes = Vec::new();
         for op in (1..BUCKETS_MAX).map(create).chain((1..IDENTITIES_MAX).map(add)) {
-            let (batch, _) = change(&RootState::default(), &founded(), op).unwrap();
+            let (batch, _) = change(&RootState::default(), &founded(), &Limits::USUAL, op).unwrap();
             changes.extend(batch.iter().map(|(row, record)| (row.clone(), record.cloned())));
         }
         let almost_full = RootState::of_rows(1, false, &changes);
-        let (bucket, _) = change(&almost_full, &founded(), create(BUCKETS_MAX)).unwrap();
-        let (user, _) = change(&almost_full, &founded(), add(IDENTITIES_MAX)).unwrap();
+        let (bucket, _) = change(&almost_full, &founded(), &Limits::USUAL, create(BUCKETS_MAX)).unwrap();
+        let (user, _) = change(&almost_full, &founded(), &Limits::USUAL, add(IDENTITIES_MAX)).unwrap();
         changes.extend([bucket, user].iter().flat_map(|batch| {
             batch.iter().map(|(row, record)| (row.clone(), record.cloned())).collect::<Vec<_>>()
         }));
         let full = RootState::of_rows(1, false, &changes);
         assert_eq!(
-            change(&full, &founded(), create(BUCKETS_MAX + 1)).err(),
+            change(&full, &founded(), &Limits::USUAL, create(BUCKETS_MAX + 1)).err(),
             Some(ObjectError::TooManyBuckets)
         );
-        assert!(matches!(change(&full, &founded(), add(IDENTITIES_MAX + 1)), Err(ObjectError::Conflict(_))));
+        assert!(matches!(
+            change(&full, &founded(), &Limits::USUAL, add(IDENTITIES_MAX + 1)),
+            Err(ObjectError::Conflict(_))
+        ));
         assert!(full.is_nearly_full_of_identities());
 
         let mut long = RootState::of_rows(1, false, &[]);
         assert!(!long.is_nearly_full_of_identities());
         long.identity_bytes = IDENTITIES_BYTES_MAX - "record".len();
-        assert!(long.is_nearly_full_of_identities() && change(&long, &founded(), add(1)).is_ok());
+        assert!(
+            long.is_nearly_full_of_identities() && change(&long, &founded(), &Limits::USUAL, add(1)).is_ok()
+        );
         long.identity_bytes += 1;
-        assert!(matches!(change(&long, &founded(), add(1)), Err(ObjectError::Conflict(_))));
+        assert!(matches!(change(&long, &founded(), &Limits::USUAL, add(1)), Err(ObjectError::Conflict(_))));
     }
 
     #[test]
@@ -687,11 +689,13 @@ mod tests {
         let [tenant, other] = ["123456789012", "210987654321"].map(|id| AccountId::parse(id).unwrap());
         let mut changes = Vec::new();
         for number in 0..BUCKETS_OF_ACCOUNT_MAX {
-            let (batch, _) = change(&RootState::default(), &founded(), create(number, tenant)).unwrap();
+            let (batch, _) =
+                change(&RootState::default(), &founded(), &Limits::USUAL, create(number, tenant)).unwrap();
             changes.extend(batch.iter().map(|(row, record)| (row.clone(), record.cloned())));
         }
         let state = RootState::of_rows(1, false, &changes);
-        let create = |owner| change(&state, &founded(), create(BUCKETS_OF_ACCOUNT_MAX, owner)).err();
+        let create =
+            |owner| change(&state, &founded(), &Limits::USUAL, create(BUCKETS_OF_ACCOUNT_MAX, owner)).err();
         let expected = [Some(ObjectError::TooManyBuckets), None, None];
         assert_eq!([tenant, other, AccountId::DEFAULT].map(create), expected);
     }
@@ -701,7 +705,7 @@ mod tests {
         let record = |text: &'static str| Some(Bytes::from_static(text.as_bytes()));
         let change_job = |state: &RootState, id: &str, present, next| {
             let op = RootOp::ChangeJob { id: id.to_owned(), present, next };
-            let (batch, _) = change(state, &founded(), op)?;
+            let (batch, _) = change(state, &founded(), &Limits::USUAL, op)?;
             Ok::<_, ObjectError>(
                 batch.iter().map(|(row, next)| (row.clone(), next.cloned())).collect::<Vec<_>>(),
             )
@@ -724,7 +728,7 @@ mod tests {
         let change_one = |state: &RootState, present, next| {
             let needs_no_buckets_of = Some(AccountId::DEFAULT);
             let op = IdentityChange { name: "alice".to_owned(), present, next, needs_no_buckets_of };
-            let (batch, _) = change(state, &founded(), RootOp::ChangeIdentities(vec![op]))?;
+            let (batch, _) = change(state, &founded(), &Limits::USUAL, RootOp::ChangeIdentities(vec![op]))?;
             Ok(batch.iter().map(|(_, record)| record.cloned()).collect::<Vec<_>>())
         };
         let empty = RootState::default();
@@ -739,7 +743,7 @@ mod tests {
         let id = BucketId::from_random([3; 16]);
         let create = |needs_record: &str| {
             let bucket = NewBucket { needs_record: Some(needs_record.to_owned()), ..NewBucket::default() };
-            change(&held, &founded(), RootOp::CreateBucket { id, created_unix_ms: 1, bucket })
+            change(&held, &founded(), &Limits::USUAL, RootOp::CreateBucket { id, created_unix_ms: 1, bucket })
         };
         assert_eq!(create("bob").err(), Some(ObjectError::OperationAborted));
         let (batch, _) = create("alice").unwrap();

@@ -10,7 +10,6 @@ use crate::body::encryption::{DeploymentKey, DeploymentKeys, KeyRecord, MasterKe
 use crate::core::Core;
 use crate::map::{CoreId, NodeIndex};
 use crate::net::message::{request, root_op};
-use crate::records::format_level::{LOST_KEY, REPLACED_KEY};
 use crate::records::root_state::RootQuery;
 use crate::stats::report::{KEY_ONLY_IN_MEMORY, work};
 use crate::times;
@@ -23,7 +22,6 @@ impl Core {
     /// [`crate::object::store::Store::replace_deployment_key`].
     pub(crate) async fn replace_deployment_key(self: &Rc<Self>) -> Result<ReplacedKey, ObjectError> {
         self.refresh_root().await?;
-        REPLACED_KEY.check(&self.map.topology())?;
         let masters = self.common_master_keys().await?;
         self.deployment_key().await?;
         let present = self.root.state.load().sealed_key.clone();
@@ -38,7 +36,6 @@ impl Core {
     pub(crate) async fn set_aside_deployment_key(self: &Rc<Self>) -> Result<ReplacedKey, ObjectError> {
         let refused = |why: &str| Err(ObjectError::Conflict(why.to_owned()));
         self.refresh_root().await?;
-        LOST_KEY.check(&self.map.topology())?;
         let masters = match self.keys.master.get() {
             Err(ObjectError::NoMasterKey) => {
                 return refused("this node has no master key: first give all nodes a new one");

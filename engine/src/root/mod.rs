@@ -131,12 +131,13 @@ async fn commit(core: &Rc<Core>, op: RootOp) -> Answer {
     }
     let topology = state.topology.clone().unwrap_or_else(|| core.map.topology());
     let fits = space.map_or(Ok(()), |space| space.check(&topology));
-    let decided = fits.and_then(|()| change(&state, &topology, op)).and_then(|(batch, reply)| {
-        for (subject, violation) in invariants::violations(&state, &batch) {
-            core.enforce(Err(violation), &subject)?;
-        }
-        Ok((batch, reply))
-    });
+    let decided =
+        fits.and_then(|()| change(&state, &topology, &core.limits, op)).and_then(|(batch, reply)| {
+            for (subject, violation) in invariants::violations(&state, &batch) {
+                core.enforce(Err(violation), &subject)?;
+            }
+            Ok((batch, reply))
+        });
     let (batch, reply) = match decided {
         Ok(change) => change,
         Err(error) => {

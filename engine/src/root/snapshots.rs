@@ -10,7 +10,6 @@ use crate::api::{BucketInfo, FeatureChange, ObjectError, SettingsChange, Snapsho
 use crate::core::Core;
 use crate::net::message::results::{BarrierEnd, BarrierStart, BegunSettings};
 use crate::net::message::{PartitionOp, TypedRequest, partition_op, root_op};
-use crate::records::format_level;
 use crate::stats::counters::count;
 use crate::times;
 use buckets_env::Instant;
@@ -31,7 +30,6 @@ impl Core {
         name: &str,
         kind: SnapshotKind,
     ) -> Result<Snapshot, ObjectError> {
-        format_level::SHARING.check(&self.map.topology())?;
         for _ in 0..ATTEMPTS {
             let begin =
                 FeatureChange::BeginSnapshot { unix_ms: self.wall_unix_ms(), name: name.to_owned(), kind };

@@ -77,8 +77,7 @@ pub struct NodeReport {
     pub scrubs: BTreeMap<DiskIndex, ScrubProgress>,
     /// Connections to other nodes.
     pub links: BTreeMap<NodeIndex, LinkStats>,
-    /// The number of Raft groups that the node leads. `None` if the node runs an older release that does not
-    /// report this number.
+    /// The number of Raft groups that the node leads. `None` in the report of a single core.
     pub leads: Option<u64>,
     /// Whether the node is drained.
     pub is_draining: bool,
@@ -87,11 +86,10 @@ pub struct NodeReport {
     /// How far the node's wall clock is ahead of the clocks of most nodes, in milliseconds. Negative if the
     /// clock is behind. 0 if the clocks agree, or if no majority of nodes agrees on the time.
     pub clock_error_ms: i64,
-    /// The CPU time of the node's process since its start, in microseconds. `None` if the node runs an older
-    /// release that does not report CPU time.
+    /// The CPU time of the node's process since its start, in microseconds. `None` in the report of a single
+    /// core.
     pub cpu_us: Option<u64>,
-    /// Fingerprints of the master keys that the node encrypts with. Empty if the node has no master key yet,
-    /// or runs an older release.
+    /// Fingerprints of the master keys that the node encrypts with. Empty if the node has no master key yet.
     pub master_keys: BTreeSet<u64>,
     /// The fingerprint of the deployment secret that the node uses. `None` if the node has no secret.
     pub secret: Option<u64>,
@@ -100,14 +98,12 @@ pub struct NodeReport {
     pub key_service_failure: Option<String>,
     /// Statistics of the client requests that the node has served.
     pub activity: Activity,
-    /// The version of the node's program. Empty if the node runs an older release that does not report its
-    /// version.
+    /// The version of the node's program. Empty in the report of a single core.
     pub version: String,
-    /// How the node uses its machine. `None` if the node runs an older release that does not report this.
+    /// How the node uses its machine. `None` in the report of a single core.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub machine: Option<Machine>,
-    /// The node's replication statistics. `None` if the node runs an older release, which also does not
-    /// replicate the deletion of versions.
+    /// The node's replication statistics. `None` in the report of a single core.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replication: Option<ReplicationReport>,
 }

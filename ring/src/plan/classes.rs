@@ -9,8 +9,7 @@ use super::PlanError;
 use crate::coding::Coding;
 use crate::placement::voters;
 use crate::topology::{
-    LEVEL_OF_CLASSES, MemberState, NewDisk, NewGroup, PARTITIONS_MAX, Partition, TopologyJson,
-    check_class_name,
+    MemberState, NewDisk, NewGroup, PARTITIONS_MAX, Partition, TopologyJson, check_class_name,
 };
 
 /// The minimum number of partitions of a set with a storage class, which otherwise gets one partition per
@@ -24,12 +23,6 @@ impl TopologyJson {
         class: &str,
         coding: Option<Coding>,
     ) -> Result<(), PlanError> {
-        if self.level < LEVEL_OF_CLASSES {
-            return Err(PlanError::NeedsLevel {
-                what: "a set with a storage class",
-                level: LEVEL_OF_CLASSES,
-            });
-        }
         check_class_name(class).map_err(PlanError::ClassName)?;
         let coding = coding.or_else(|| self.newest_coding(Some(class))).or_else(|| self.newest_coding(None));
         let coding = coding.unwrap_or(self.founding_coding);

@@ -3,7 +3,6 @@
 use crate::coding::Coding;
 use crate::endpoint::Endpoint;
 use crate::id::DiskUuid;
-use crate::topology::LEVEL_OF_SPLITS;
 use crate::topology::{DISKS_MAX, SETS_MAX, TopologyError};
 
 /// Why a change was rejected.
@@ -177,10 +176,7 @@ pub enum PlanError {
     )]
     LastSet(u16),
     /// There are too few partitions for the new disks.
-    #[error(
-        "the deployment has {partitions} partitions, too few for more disks: some would store nothing; partitions split from format level \
-         {LEVEL_OF_SPLITS} on: run `bucketsctl upgrade finish` first"
-    )]
+    #[error("the deployment has {partitions} partitions, too few for more disks: some would store nothing")]
     TooFewPartitions {
         /// Number of partitions.
         partitions: usize,
@@ -197,16 +193,6 @@ pub enum PlanError {
         "no set has enough disks left for the lost partitions: replace the lost disks first, or add a set"
     )]
     NoSetLeft,
-    /// The change needs a later format level.
-    #[error(
-        "{what} needs format level {level}: when all nodes and gateways run this version, run `bucketsctl upgrade finish`"
-    )]
-    NeedsLevel {
-        /// A description of the change, for the error message.
-        what: &'static str,
-        /// The format level that the change needs.
-        level: u16,
-    },
     /// A bug: the planned topology is not valid.
     #[error("the change cannot be made, which is a bug: {0}")]
     Invalid(TopologyError),

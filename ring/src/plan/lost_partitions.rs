@@ -15,9 +15,7 @@ use super::PlanError;
 use crate::id::GroupId;
 use crate::placement::voters;
 use crate::spread::fullness;
-use crate::topology::{
-    Eras, LEVEL_OF_SPLITS, MemberState, Move, MovePhase, Partition, Place, ROOT_VOTERS_MAX, TopologyJson,
-};
+use crate::topology::{Eras, MemberState, Move, MovePhase, Partition, Place, ROOT_VOTERS_MAX, TopologyJson};
 
 /// The maximum number of sets in which the root group has voters.
 const ROOT_SETS: usize = 3;
@@ -74,9 +72,6 @@ impl TopologyJson {
     /// Replaces the given lost Raft groups with new, empty groups. Each partition stays in its set if that
     /// set has enough disks left, and moves to another set otherwise.
     pub(super) fn refound(&mut self, groups: &[GroupId]) -> Result<(), PlanError> {
-        if self.level < LEVEL_OF_SPLITS {
-            return Err(PlanError::NeedsLevel { what: "giving up partitions", level: LEVEL_OF_SPLITS });
-        }
         let lost = self.lost_partitions();
         // Groups that are no longer current are skipped, because an earlier request has already recreated
         // their partitions.

@@ -6,7 +6,7 @@
 
 use super::PlanError;
 use crate::placement::voters;
-use crate::topology::{LEVEL_OF_ROOT_COPIES, Refounded, TopologyJson};
+use crate::topology::{Refounded, TopologyJson};
 
 /// The number of topology generations that a recreated root group skips. It cannot be much larger, because
 /// parts store generations in 32 bits.
@@ -32,10 +32,6 @@ impl TopologyJson {
         known_era: u64,
         random: u64,
     ) -> Result<TopologyJson, PlanError> {
-        if self.level < LEVEL_OF_ROOT_COPIES {
-            let what = "founding the root group again";
-            return Err(PlanError::NeedsLevel { what, level: LEVEL_OF_ROOT_COPIES });
-        }
         let mut next = self.clone();
         next.set_lost(lost, true)?;
         next.generation += GENERATIONS_SKIPPED;

@@ -12,7 +12,7 @@
 use super::PlanError;
 use crate::id::GroupId;
 use crate::placement::voters;
-use crate::topology::{LEVEL_OF_SPLITS, MemberState, NewGroup, PARTITIONS_MAX, Partition, TopologyJson};
+use crate::topology::{MemberState, NewGroup, PARTITIONS_MAX, Partition, TopologyJson};
 
 /// Partitions are added until no disk has to deviate from its share of the places by more than this fraction.
 const DEVIATION_MAX: f64 = 0.07;
@@ -28,9 +28,6 @@ const AT_ONCE: u16 = 128;
 impl TopologyJson {
     /// Schedules as many splits as are needed to give each disk an even share of the places.
     pub(super) fn want_enough_partitions(&mut self) {
-        if self.level < LEVEL_OF_SPLITS {
-            return;
-        }
         let mut weights = self.set_weights();
         let count = self.key_ranges().count;
         weights
@@ -83,8 +80,7 @@ impl TopologyJson {
 
     /// Whether a round of splits may begin because partitions are large.
     pub fn may_split_for_size(&self) -> bool {
-        self.level >= LEVEL_OF_SPLITS
-            && self.splits.left == 0
+        self.splits.left == 0
             && self.key_ranges().after_round().is_some_and(|after| self.can_number(after))
             && self.partitions.len() < FOR_SIZE_PER_DISK_MAX * self.disks().count()
     }

@@ -34,14 +34,8 @@ pub(crate) fn topology(sets: u8) -> TopologyJson {
     TopologyJson::found(deployment(), (0..sets).map(set).collect(), Some(4 * u16::from(sets)))
 }
 
-/// A topology of the last format level at which partitions do not split. New disks get their share at once.
-pub(crate) fn found_fixed(sets: Vec<TopologySet>, partitions: Option<u16>) -> TopologyJson {
-    TopologyJson { level: LEVEL_OF_SPLITS - 1, ..TopologyJson::found(deployment(), sets, partitions) }
-}
-
-/// Returns [`topology`] at the last format level at which partitions do not split.
-fn fixed(sets: u8) -> TopologyJson {
-    found_fixed(topology(sets).sets, Some(4 * u16::from(sets)))
+pub(crate) fn found_with(sets: Vec<TopologySet>, partitions: Option<u16>) -> TopologyJson {
+    TopologyJson::found(deployment(), sets, partitions)
 }
 
 /// The disks of a partition, by place.
@@ -96,15 +90,16 @@ fn new_disks(set: u8, disks: std::ops::Range<u8>) -> Vec<NewDisk> {
     disks.map(|disk| new_disk(set, disk)).collect()
 }
 
+/// Returns the topology after `change` and its moves. New disks cause no splits.
 fn changed(topology: &TopologyJson, change: Change) -> TopologyJson {
-    let next = topology.after(&change).unwrap();
+    let next = topology.after_with_splits(&change, false).unwrap();
     assert_eq!((next.generation, next.founding), (topology.generation + 1, topology.founding));
     finished(next, 0)
 }
 
 #[test]
 fn replacing_a_disk_that_is_copied_leaves_the_others_their_sources() {
-    let mut moving = fixed(2).after(&Change::RemoveSet { set: 0 }).unwrap();
+    let mut moving = topology(2).after(&Change::RemoveSet { set: 0 }).unwrap();
     let partition = usize::from(moving.moves().next().unwrap().0);
     let before = moving.partitions[partition].clone();
     let source = |topology: &TopologyJson, place: usize| {
@@ -134,14 +129,14 @@ fn replacing_a_disk_that_is_copied_leaves_the_others_their_sources() {
 
 #[test]
 fn the_first_topology_never_changes() {
-    let of_two_sets = fixed(2);
+    let of_two_sets = topology(2);
     assert_eq!(of_two_sets.check(), Ok(()));
     for partition in 0..8 {
         let expected = if partition < 4 { [0, 1, 2, 3] } else { [4, 5, 6, 7] };
         assert_eq!(disks(&of_two_sets, partition), expected);
     }
     let set = |set, count| TopologySet::new(0, "2+2".parse().unwrap(), new_disks(set, 0..count));
-    let uneven = found_fixed(vec![set(0, 6), set(1, 4)], Some(10));
+    let uneven = found_with(vec![set(0, 6), set(1, 4)], Some(10));
     assert_eq!(uneven.check(), Ok(()));
     let expected =
         [[0, 1, 2, 3], [0, 1, 4, 5], [2, 3, 4, 5], [0, 1, 2, 3], [5, 0, 1, 4], [5, 2, 3, 4], [6, 7, 8, 9]];
@@ -153,18 +148,15 @@ fn the_first_topology_never_changes() {
 #[test]
 fn what_cannot_be_founded_is_found_out_by_its_check() {
     let small = TopologySet::new(0, "2+2".parse().unwrap(), new_disks(0, 0..3));
-    let cannot = [
-        found_fixed(Vec::new(), None),
-        found_fixed(vec![small], None),
-        found_fixed(topology(1).sets, Some(0)),
-    ];
+    let cannot =
+        [found_with(Vec::new(), None), found_with(vec![small], None), found_with(topology(1).sets, Some(0))];
     assert!(cannot.iter().all(|topology| topology.check().is_err()));
 }
 
 #[test]
 fn a_new_set_takes_its_share_and_leaders_stay_spread() {
-    let before = fixed(2);
-    let next = before.after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
+    let before = topology(2);
+    let next = before.after_with_splits(&Change::AddSet { disks: new_disks(2, 0..4) }, false).unwrap();
     let moved: Vec<usize> = (0..8).filter(|p| next.partitions[*p] != before.partitions[*p]).collect();
     // The new set's share is a third of eight partitions, so one partition moves from each old set.
     assert_eq!(moved, [3, 7]);
@@ -184,8 +176,9 @@ fn a_new_set_takes_its_share_and_leaders_stay_spread() {
 fn a_set_that_is_added_to_n_gets_one_in_n_plus_one_partitions() {
     for sets in 1..=6u8 {
         for partitions in [12, 25, 39] {
-            let before = found_fixed(topology(sets).sets, Some(partitions));
-            let next = before.after(&Change::AddSet { disks: new_disks(sets, 0..4) }).unwrap();
+            let before = found_with(topology(sets).sets, Some(partitions));
+            let next =
+                before.after_with_splits(&Change::AddSet { disks: new_disks(sets, 0..4) }, false).unwrap();
             let pairs = before.partitions.iter().zip(&next.partitions);
             let moved = pairs.filter(|(was, now)| was != now).count();
             let all = usize::from(partitions);
@@ -199,8 +192,9 @@ fn a_set_that_is_added_to_n_gets_one_in_n_plus_one_partitions() {
 
 #[test]
 fn a_place_that_stays_keeps_its_slot() {
-    let before = fixed(1);
-    let next = before.after(&Change::AddDisks { set: 0, disks: new_disks(0, 4..5) }).unwrap();
+    let before = topology(1);
+    let next =
+        before.after_with_splits(&Change::AddDisks { set: 0, disks: new_disks(0, 4..5) }, false).unwrap();
     // The new disk gets 3 of the 16 places, which are now spread over five disks.
     assert_eq!(next.moves().count(), 3);
     for partition in 0..4 {
@@ -217,10 +211,10 @@ fn a_place_that_stays_keeps_its_slot() {
 fn a_set_of_larger_disks_gets_more_once_all_sizes_are_known() {
     let disk = |number| NewDisk { capacity_bytes: 0, ..new_disk(0, number) };
     let set = TopologySet::new(0, "2+2".parse().unwrap(), (0..4).map(disk).collect());
-    let founded = found_fixed(vec![set], Some(10));
+    let founded = found_with(vec![set], Some(10));
     let larger = || (0..4).map(|number| NewDisk { capacity_bytes: 16 << 40, ..new_disk(1, number) });
     let share = |topology: &TopologyJson| {
-        let added = topology.after(&Change::AddSet { disks: larger().collect() }).unwrap();
+        let added = topology.after_with_splits(&Change::AddSet { disks: larger().collect() }, false).unwrap();
         added.homes().into_iter().filter(|home| *home == 1).count()
     };
     assert_eq!(share(&founded), 5);
@@ -237,7 +231,7 @@ fn the_smallest_disks_limit_what_fits() {
         ..new_disk(0, number)
     };
     let set = TopologySet::new(0, "2+1".parse().unwrap(), (0..4).map(disk).collect());
-    let topology = found_fixed(vec![set], Some(4));
+    let topology = found_with(vec![set], Some(4));
     let numbered = |space: &[u64]| -> BTreeMap<u16, u64> { (0..).zip(space.iter().copied()).collect() };
     // Each disk has a place in three of the four partitions.
     let fits = |space: &[u64]| topology.fitting_bytes(&numbered(space))[0];
@@ -256,8 +250,8 @@ fn a_set_is_full_only_as_long_as_a_reserve_is_kept() {
     let note = |sets: &[u16]| Change::NoteFull { sets: sets.to_vec() };
     let full =
         |topology: &TopologyJson| -> Vec<bool> { topology.sets.iter().map(|set| set.is_full).collect() };
-    assert_eq!(full(&fixed(2).after(&note(&[1])).unwrap()), [false, false]);
-    let kept = fixed(2).after(&Change::KeepReserve(true)).unwrap();
+    assert_eq!(full(&topology(2).after(&note(&[1])).unwrap()), [false, false]);
+    let kept = topology(2).after(&Change::KeepReserve(true)).unwrap();
     let noted = kept.after(&note(&[1])).unwrap();
     assert_eq!(TopologyJson::parse(&noted.to_bytes()), Ok(noted.clone()));
     assert_eq!(
@@ -311,15 +305,17 @@ fn added_disks_never_reduce_the_usable_space() {
     ];
     for (coding, nodes, new, expected) in table {
         let set = TopologySet::new(0, coding.parse().unwrap(), disks_at(nodes, 0));
-        let before = found_fixed(vec![set], Some(24));
+        let before = found_with(vec![set], Some(24));
         let add = Change::AddDisks { set: 0, disks: disks_at(new, 50) };
         let after = changed(&before, add.clone());
         assert!(usable_gib(&after) >= usable_gib(&before), "{coding} {nodes:?} {new:?}");
         assert!(most_at_a_node(&after) <= expected, "{coding} {nodes:?} {new:?}");
         assert_eq!(TopologyJson::parse(&after.to_bytes()), Ok(after.clone()));
         // The usable space must not shrink either if the new disks have to wait for other moves.
-        let busy = before.after(&Change::AddDisks { set: 0, disks: disks_at(&nodes[..1], 40) }).unwrap();
-        let waiting = finished(busy.after(&add).unwrap(), 1);
+        let busy = before
+            .after_with_splits(&Change::AddDisks { set: 0, disks: disks_at(&nodes[..1], 40) }, false)
+            .unwrap();
+        let waiting = finished(busy.after_with_splits(&add, false).unwrap(), 1);
         let levelled = changed(&waiting, Change::LevelSet { set: 0 });
         assert!(usable_gib(&levelled) >= usable_gib(&waiting), "{coding} {nodes:?} {new:?}");
     }
@@ -328,9 +324,10 @@ fn added_disks_never_reduce_the_usable_space() {
 #[test]
 fn disks_that_leave_again_leave_the_places_as_they_were() {
     let set = TopologySet::new(0, "2+2".parse().unwrap(), disks_at(&[1; 8], 0));
-    let founded = found_fixed(vec![set], Some(24));
+    let founded = found_with(vec![set], Some(24));
     let small = changed(&founded, Change::AddDisks { set: 0, disks: disks_at(&[2; 2], 8) });
-    let growing = small.after(&Change::AddDisks { set: 0, disks: disks_at(&[2; 6], 10) }).unwrap();
+    let growing =
+        small.after_with_splits(&Change::AddDisks { set: 0, disks: disks_at(&[2; 6], 10) }, false).unwrap();
     assert_eq!(most_at_a_node(&growing), 2);
     let back = finished(growing.after(&Change::CancelMoves).unwrap(), 1);
     assert_eq!(usable_gib(&back), usable_gib(&small));
@@ -343,7 +340,7 @@ fn disks_that_leave_again_leave_the_places_as_they_were() {
 fn labels_of_single_nodes_cost_little_space() {
     let nodes: Vec<u8> = (0..20).map(|disk| disk / 2).collect();
     let set = TopologySet::new(0, "4+2".parse().unwrap(), disks_at(&nodes, 0));
-    let founded = found_fixed(vec![set], Some(30));
+    let founded = found_with(vec![set], Some(30));
     let mut topology = founded.clone();
     for node in 0..10 {
         let rack = Some(format!("r{}", node / 5));
@@ -363,7 +360,7 @@ fn labels_of_single_nodes_cost_little_space() {
 
 #[test]
 fn a_drained_disk_is_removed_when_nothing_is_left_on_it() {
-    let five = changed(&fixed(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..5) });
+    let five = changed(&topology(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..5) });
     let mut next = five.after(&Change::RemoveDisks { disks: vec![1] }).unwrap();
     let since = next.generation;
     while let Some((partition, place, moving)) = next.clone().moves().next() {
@@ -373,7 +370,7 @@ fn a_drained_disk_is_removed_when_nothing_is_left_on_it() {
     assert_eq!(next.disk(1).unwrap().state, MemberState::Removed);
     assert!(next.partitions.iter().any(|partition| partition.settled == since));
     // The number and the identity of a removed disk are never reused, but its endpoint may be.
-    let known = next.after(&Change::AddDisks { set: 0, disks: new_disks(0, 1..2) });
+    let known = next.after_with_splits(&Change::AddDisks { set: 0, disks: new_disks(0, 1..2) }, false);
     assert_eq!(known, Err(PlanError::RemovedDisk(disk_uuid(0, 1))));
     let again = NewDisk { uuid: disk_uuid(0, 9), ..new_disk(0, 1) };
     assert_eq!(changed(&next, Change::AddDisks { set: 0, disks: vec![again] }).sets[0].disks[5].number, 5);
@@ -381,7 +378,7 @@ fn a_drained_disk_is_removed_when_nothing_is_left_on_it() {
 
 #[test]
 fn partitions_of_a_removed_set_go_to_the_others() {
-    let before = fixed(3);
+    let before = topology(3);
     let next = before.after(&Change::RemoveSet { set: 1 }).unwrap();
     assert_eq!(next.sets[1].state, MemberState::Draining);
     assert_eq!(next.moves().count(), 16);
@@ -394,7 +391,8 @@ fn partitions_of_a_removed_set_go_to_the_others() {
 /// A disk fails while data moves from it to another set, so it never removes the moved chunks.
 #[test]
 fn a_set_with_a_failed_disk_can_be_removed() {
-    let growing = fixed(1).after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
+    let growing =
+        topology(1).after_with_splits(&Change::AddSet { disks: new_disks(1, 0..4) }, false).unwrap();
     let remove = Change::RemoveSet { set: 0 };
     assert!(matches!(growing.after(&remove), Err(PlanError::Moving { .. })));
     let mut stuck = growing.clone();
@@ -415,8 +413,8 @@ fn a_set_with_a_failed_disk_can_be_removed() {
 
 #[test]
 fn a_lost_disk_is_replaced_while_its_places_move() {
-    let before = fixed(2);
-    let growing = before.after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
+    let before = topology(2);
+    let growing = before.after_with_splits(&Change::AddSet { disks: new_disks(2, 0..4) }, false).unwrap();
     let replace = |old, new| Change::ReplaceDisk { old, new };
     // For a move to the lost disk, the former disk still has all chunks and stays the source.
     let towards = growing.after(&replace(disk_uuid(2, 0), new_disk(2, 9))).unwrap();
@@ -441,7 +439,8 @@ fn a_lost_disk_is_replaced_while_its_places_move() {
 
 #[test]
 fn a_lost_disk_is_found_again_or_replaced() {
-    let growing = fixed(2).after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
+    let growing =
+        topology(2).after_with_splits(&Change::AddSet { disks: new_disks(2, 0..4) }, false).unwrap();
     let lost = growing.after(&Change::LoseDisks { disks: vec![1, 6] }).unwrap();
     let of = |topology: &TopologyJson| [1, 6].map(|disk| topology.disk(disk).unwrap().is_lost);
     // No new moves begin, because a partition needs four disks and no set has more.
@@ -456,7 +455,7 @@ fn a_lost_disk_is_found_again_or_replaced() {
 
 #[test]
 fn others_take_the_places_of_a_lost_disk_until_it_is_back() {
-    let before = changed(&fixed(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..6) });
+    let before = changed(&topology(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..6) });
     let held: Vec<usize> = (0..4).filter(|partition| disks(&before, *partition).contains(&1)).collect();
     let lost = before.after(&Change::LoseDisks { disks: vec![1] }).unwrap();
     let moves: Vec<_> = lost.moves().collect();
@@ -472,7 +471,8 @@ fn others_take_the_places_of_a_lost_disk_until_it_is_back() {
     assert!((0..4).all(|partition| disks(&again, partition) == disks(&lost, partition)));
     assert_eq!(finished(returned.clone(), 1).after(&Change::LevelSet { set: 0 }).unwrap().moves().count(), 0);
     // A late duplicate of `ReadmitDisk` does not reverse moves that have another cause.
-    let growing = before.after(&Change::AddDisks { set: 0, disks: new_disks(0, 6..7) }).unwrap();
+    let growing =
+        before.after_with_splits(&Change::AddDisks { set: 0, disks: new_disks(0, 6..7) }, false).unwrap();
     let disk = growing.moves().next().and_then(|(.., moving)| moving.from).unwrap();
     assert_eq!(growing.after(&Change::ReadmitDisk { disk }).unwrap().partitions, growing.partitions);
     // After the copying, the chunks on the lost disk cannot be removed yet. No move is under way, but other
@@ -485,11 +485,11 @@ fn others_take_the_places_of_a_lost_disk_until_it_is_back() {
     assert_eq!(copied.after(&Change::RemoveDisks { disks: vec![2] }), Err(PlanError::Lost(1)));
     // As an exception, disks can still be added.
     let add = Change::AddDisks { set: 0, disks: new_disks(0, 8..9) };
-    assert!(disks_used(&copied.after(&add).unwrap()).contains(&6));
+    assert!(disks_used(&copied.after_with_splits(&add, false).unwrap()).contains(&6));
     // First outcome: the lost disk is gone for good, and is removed.
     let removed = copied.after(&Change::RemoveDisks { disks: vec![1] }).unwrap();
     assert_eq!((removed.moves().count(), removed.disk(1).unwrap().state), (0, MemberState::Removed));
-    assert!(removed.after(&add).is_ok());
+    assert!(removed.after_with_splits(&add, false).is_ok());
     // Second outcome: the lost disk returns.
     let found = copied.after(&Change::ReadmitDisk { disk: 1 }).unwrap();
     assert_eq!(found.moves_under_way().count(), held.len());
@@ -505,7 +505,7 @@ fn others_take_the_places_of_a_lost_disk_until_it_is_back() {
 
 #[test]
 fn a_move_may_lack_chunks_once_its_new_disk_was_lost() {
-    let after = |topology: &TopologyJson, change: Change| topology.after(&change).unwrap();
+    let after = |topology: &TopologyJson, change: Change| topology.after_with_splits(&change, false).unwrap();
     let marked =
         |topology: &TopologyJson| topology.moves().filter(|(.., moving)| moving.may_lack_chunks).count();
     // One place moves, and another disk is free.
@@ -542,7 +542,7 @@ fn a_move_may_lack_chunks_once_its_new_disk_was_lost() {
 /// disk 5.
 #[test]
 fn objects_of_all_times_need_their_disks_while_places_move() {
-    let mut topology = changed(&fixed(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..6) });
+    let mut topology = changed(&topology(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..6) });
     let moving = |from, since, goes_back| Some(Move { goes_back, ..Move::begin(Some(from), since) });
     let places = [(0, moving(4, 9, true)), (5, moving(1, 8, false)), (2, None), (3, None)];
     topology.partitions.truncate(1);
@@ -564,7 +564,7 @@ fn what_a_replaced_disk_had_counts_as_lost_until_it_is_written_again() {
     let shortage = |topology: &TopologyJson, gone: &[u16]| topology.shortage_without(gone, &BTreeSet::new());
     // Partitions move to a new set, and one disk of that set is lost with the chunks that were written to it
     // during the move.
-    let moving = fixed(1).after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
+    let moving = topology(1).after_with_splits(&Change::AddSet { disks: new_disks(1, 0..4) }, false).unwrap();
     assert_eq!(shortage(&moving, &[5, 6]), None);
     let replaced = moving.after(&Change::ReplaceDisk { old: disk_uuid(1, 0), new: new_disk(1, 9) }).unwrap();
     assert_eq!([shortage(&replaced, &[5]), shortage(&replaced, &[5, 6])], [None, Some((1, 2))]);
@@ -598,7 +598,8 @@ fn places_of_a_lost_disk_wait_for_new_disks_where_the_others_have_no_space() {
         replaced.partitions[usize::from(partition)].place(place).unwrap().disk
     };
     assert_eq!(replaced.moves().map(to).collect::<Vec<_>>(), vec![6; held]);
-    let added = waiting.after(&Change::AddDisks { set: 0, disks: new_disks(0, 9..10) }).unwrap();
+    let added =
+        waiting.after_with_splits(&Change::AddDisks { set: 0, disks: new_disks(0, 9..10) }, false).unwrap();
     let used = disks_used(&added);
     assert!(used.contains(&6) && !used.contains(&1));
 }
@@ -612,7 +613,7 @@ fn partitions_are_spread_again_after_a_lost_node_has_returned() {
         ..new_disk(0, number)
     };
     let set = TopologySet::new(0, "4+2".parse().unwrap(), (0..12).map(disk).collect());
-    let founded = found_fixed(vec![set], Some(12));
+    let founded = found_with(vec![set], Some(12));
     let lost = founded.after(&Change::LoseDisks { disks: (8..12).collect() }).unwrap();
     // With only two nodes left, three of the six places on one node are unavoidable.
     assert_eq!([&founded, &lost].map(most_at_a_node), [2, 3]);
@@ -640,10 +641,11 @@ fn a_place_goes_back_where_no_other_disk_is_free() {
         range.map(disk).collect()
     };
     let set = TopologySet::new(0, "2+2".parse().unwrap(), on_nodes(0..4));
-    let founded = found_fixed(vec![set], Some(4));
+    let founded = found_with(vec![set], Some(4));
     // Double the number of disks. In some partitions, every disk is then either the source or the target of a
     // move.
-    let growing = founded.after(&Change::AddDisks { set: 0, disks: on_nodes(4..8) }).unwrap();
+    let growing =
+        founded.after_with_splits(&Change::AddDisks { set: 0, disks: on_nodes(4..8) }, false).unwrap();
     let of = |topology: &TopologyJson, partition: usize, disk: u16| {
         let of_partition = &topology.partitions[partition].places;
         of_partition.iter().position(|place| place.disk == disk).map(|place| of_partition[place])
@@ -676,7 +678,7 @@ fn partitions_are_spread_over_zones_and_racks_where_one_of_them_may_be_lost() {
         ..new_disk(0, number)
     };
     let set = TopologySet::new(0, "2+2".parse().unwrap(), (0..8).map(disk).collect());
-    let founded = found_fixed(vec![set], Some(16));
+    let founded = found_with(vec![set], Some(16));
     // Labels a node with a zone and a rack, and finishes the resulting moves.
     let label = |topology: TopologyJson, node: u8, zone: &str, rack: &str| {
         let labels = NodeLabels { zone: Some(zone.to_owned()), rack: Some(rack.to_owned()) };
@@ -698,7 +700,7 @@ fn partitions_are_spread_over_zones_and_racks_where_one_of_them_may_be_lost() {
     assert!(most(&racks, 0..4) <= 2);
     assert_eq!(TopologyJson::parse(&racks.to_bytes()), Ok(racks));
     // With a lost disk, a set may have too few disks for all places, so a change of labels is refused.
-    let lost = fixed(1).after(&Change::LoseDisks { disks: vec![1] }).unwrap();
+    let lost = topology(1).after(&Change::LoseDisks { disks: vec![1] }).unwrap();
     let refused = lost.after(&Change::LabelNode { node: "n1:9100".into(), labels: NodeLabels::default() });
     assert!(matches!(refused, Err(PlanError::TooFewLeft { .. })), "{refused:?}");
 }
@@ -706,7 +708,8 @@ fn partitions_are_spread_over_zones_and_racks_where_one_of_them_may_be_lost() {
 #[test]
 fn local_disks_become_those_of_a_node_and_nothing_moves() {
     let node = |name: &str| name.parse::<NodeAddress>().unwrap();
-    let growing = fixed(1).after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
+    let growing =
+        topology(1).after_with_splits(&Change::AddSet { disks: new_disks(1, 0..4) }, false).unwrap();
     let named = growing.after(&Change::NameNode { node: node("n1:9100") }).unwrap();
     assert_eq!((&named.partitions, named.founding), (&growing.partitions, growing.founding));
     assert!(named.disks().all(|(.., disk)| disk.endpoint.to_string().starts_with("http://n1:9100/disk")));
@@ -714,7 +717,9 @@ fn local_disks_become_those_of_a_node_and_nothing_moves() {
     let renamed = named.after(&Change::NameNode { node: node("n2:9100") }).unwrap();
     assert_eq!(renamed.only_node(), Some(&node("n2:9100")));
     let other = NewDisk { endpoint: "http://n3:9100/d".parse().unwrap(), ..new_disk(0, 9) };
-    let grown = finished(renamed, 1).after(&Change::AddDisks { set: 0, disks: vec![other] }).unwrap();
+    let grown = finished(renamed, 1)
+        .after_with_splits(&Change::AddDisks { set: 0, disks: vec![other] }, false)
+        .unwrap();
     let refused = grown.after(&Change::NameNode { node: node("n1:9100") });
     assert_eq!(refused, Err(PlanError::HasNodes("n2:9100".to_owned())));
 }
@@ -724,7 +729,7 @@ fn a_later_era_is_begun_from_the_last_that_was_written_in() {
     let begin = |from, era| Change::BeginEra { partition: 1, from, era };
     let write = |era| Change::NoteEra { partition: 1, era };
     let refused = Err(PlanError::LaterEra(1));
-    let first = fixed(1).after(&begin(0, 1)).unwrap();
+    let first = topology(1).after(&begin(0, 1)).unwrap();
     assert_eq!(first.after(&begin(0, 1)), refused, "somebody else has begun it");
     // Nothing has been written in era 1 yet (an era is the range of Raft terms that a recovery starts). So
     // the replicas of era 0 may begin era 2, and then nothing can be written in era 1.
@@ -739,7 +744,7 @@ fn a_later_era_is_begun_from_the_last_that_was_written_in() {
 
 #[test]
 fn who_is_drained_is_known_until_it_leaves() {
-    let named = fixed(2).after(&Change::NameNode { node: "n1:9100".parse().unwrap() }).unwrap();
+    let named = topology(2).after(&Change::NameNode { node: "n1:9100".parse().unwrap() }).unwrap();
     let drain = |node: &str, is_drained| Change::MaintainNode { node: node.to_owned(), is_drained };
     let drained = named.after(&drain("n1:9100", true)).unwrap();
     assert_eq!(TopologyJson::parse(&drained.to_bytes()), Ok(drained.clone()));
@@ -751,8 +756,8 @@ fn who_is_drained_is_known_until_it_leaves() {
 #[test]
 fn the_level_only_goes_up_also_while_disks_move() {
     let raise = |level| Change::RaiseLevel { level };
-    let founded = fixed(2);
-    let growing = founded.after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
+    let founded = TopologyJson { level: 3, ..topology(2) };
+    let growing = founded.after_with_splits(&Change::AddSet { disks: new_disks(2, 0..4) }, false).unwrap();
     let raised = growing.after(&raise(5)).unwrap();
     assert_eq!(TopologyJson { generation: 2, level: 3, ..raised.clone() }, growing);
     assert_eq!((raised.level, raised.after(&raise(5)).unwrap().level), (5, 5));
@@ -763,9 +768,9 @@ fn the_level_only_goes_up_also_while_disks_move() {
 /// endpoints, so new disks are added instead of replacements.
 #[test]
 fn new_disks_take_what_lost_ones_were_getting() {
-    let moving = fixed(2).after(&Change::RemoveSet { set: 0 }).unwrap();
+    let moving = topology(2).after(&Change::RemoveSet { set: 0 }).unwrap();
     let lost = moving.after(&Change::LoseDisks { disks: vec![4, 5] }).unwrap();
-    let add = |disks| lost.after(&Change::AddDisks { set: 1, disks: new_disks(1, disks) });
+    let add = |disks| lost.after_with_splits(&Change::AddDisks { set: 1, disks: new_disks(1, disks) }, false);
     assert!(matches!(add(4..5), Err(PlanError::TooFewLeft { .. })));
     let added = add(4..6).unwrap();
     assert_eq!(added.partitions, lost.partitions);
@@ -783,7 +788,7 @@ fn new_disks_take_what_lost_ones_were_getting() {
 /// copied.
 #[test]
 fn what_was_complete_on_a_lost_disk_is_taken_from_its_former_disk() {
-    let moving = fixed(2).after(&Change::RemoveSet { set: 0 }).unwrap();
+    let moving = topology(2).after(&Change::RemoveSet { set: 0 }).unwrap();
     let is_new = |(.., moving): &(u16, u8, Move)| moving.phase == MovePhase::Copying;
     let (partition, place, Move { from, since, phase, .. }) = moving.moves().find(is_new).unwrap();
     let place_of =
@@ -792,7 +797,8 @@ fn what_was_complete_on_a_lost_disk_is_taken_from_its_former_disk() {
     let first = place_of(&complete).disk;
     let lost = vec![first, if first == 4 { 5 } else { 4 }];
     let without = complete.after(&Change::LoseDisks { disks: lost.clone() }).unwrap();
-    let added = without.after(&Change::AddDisks { set: 1, disks: new_disks(1, 4..6) }).unwrap();
+    let added =
+        without.after_with_splits(&Change::AddDisks { set: 1, disks: new_disks(1, 4..6) }, false).unwrap();
     assert_eq!(place_of(&added), place_of(&complete));
     let removed = added.after(&Change::RemoveDisks { disks: lost }).unwrap();
     assert_eq!(
@@ -804,29 +810,33 @@ fn what_was_complete_on_a_lost_disk_is_taken_from_its_former_disk() {
 
 #[test]
 fn disks_are_added_though_every_partition_has_half_moved_to_lost_ones() {
-    let mut growing = fixed(1).after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
+    let mut growing =
+        topology(1).after_with_splits(&Change::AddSet { disks: new_disks(1, 0..4) }, false).unwrap();
     for (partition, place, moving) in growing.moves().collect::<Vec<_>>() {
         if growing.partitions[usize::from(partition)].place(place).unwrap().disk == 4 {
             growing = growing.after_phase(partition, place, moving.since, moving.phase).unwrap();
         }
     }
     let lost = growing.after(&Change::LoseDisks { disks: vec![4, 5] }).unwrap();
-    let added = lost.after(&Change::AddDisks { set: 1, disks: new_disks(1, 4..6) }).unwrap();
+    let added =
+        lost.after_with_splits(&Change::AddDisks { set: 1, disks: new_disks(1, 4..6) }, false).unwrap();
     let removed = added.after(&Change::RemoveDisks { disks: vec![4, 5] }).unwrap();
     assert_eq!(finished(removed, 1).check_idle(), Ok(()));
 }
 
 #[test]
 fn a_new_set_is_cancelled_with_the_disks_that_it_got_since() {
-    let growing = fixed(1).after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
-    let waiting = growing.after(&Change::AddDisks { set: 1, disks: new_disks(1, 4..5) }).unwrap();
+    let growing =
+        topology(1).after_with_splits(&Change::AddSet { disks: new_disks(1, 0..4) }, false).unwrap();
+    let waiting =
+        growing.after_with_splits(&Change::AddDisks { set: 1, disks: new_disks(1, 4..5) }, false).unwrap();
     let ended = finished(waiting.after(&Change::CancelMoves).unwrap(), 1);
     assert_eq!(ended.sets[1].state, MemberState::Removed);
 }
 
 #[test]
 fn a_replaced_disk_gets_nothing_from_one_that_is_being_emptied() {
-    let mut moving = fixed(2).after(&Change::RemoveSet { set: 0 }).unwrap();
+    let mut moving = topology(2).after(&Change::RemoveSet { set: 0 }).unwrap();
     let partition = moving.moves().next().unwrap().0;
     let places = moving.partitions[usize::from(partition)].places.clone();
     for (place, left) in (0..places.len()).zip((0..places.len()).rev()) {
@@ -844,7 +854,9 @@ fn a_replaced_disk_gets_nothing_from_one_that_is_being_emptied() {
 
 #[test]
 fn a_disk_that_is_lost_for_good_leaves_while_others_move() {
-    let growing = fixed(1).after(&Change::AddDisks { set: 0, disks: new_disks(0, 4..9) }).unwrap();
+    let growing = topology(1)
+        .after_with_splits(&Change::AddDisks { set: 0, disks: new_disks(0, 4..9) }, false)
+        .unwrap();
     let refused = growing.after(&Change::RemoveDisks { disks: vec![2] });
     assert!(matches!(refused, Err(PlanError::Moving { .. })));
     let lost = growing.after(&Change::LoseDisks { disks: vec![2] }).unwrap();
@@ -856,16 +868,21 @@ fn a_disk_that_is_lost_for_good_leaves_while_others_move() {
 
 #[test]
 fn new_disks_get_their_share_when_nothing_else_moves() {
-    let founded = found_fixed(topology(2).sets, Some(16));
+    let founded = found_with(topology(2).sets, Some(16));
     let busy = founded.after(&Change::RemoveDisks { disks: vec![1] });
     assert!(matches!(busy, Err(PlanError::TooFewLeft { .. })));
-    let busy = founded.after(&Change::AddDisks { set: 0, disks: new_disks(0, 4..5) }).unwrap();
-    let grown = busy.after(&Change::AddDisks { set: 0, disks: new_disks(0, 5..6) }).unwrap();
-    let grown = grown.after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
+    let busy =
+        founded.after_with_splits(&Change::AddDisks { set: 0, disks: new_disks(0, 4..5) }, false).unwrap();
+    let grown =
+        busy.after_with_splits(&Change::AddDisks { set: 0, disks: new_disks(0, 5..6) }, false).unwrap();
+    let grown = grown.after_with_splits(&Change::AddSet { disks: new_disks(2, 0..4) }, false).unwrap();
     assert_eq!(grown.partitions, busy.partitions);
     let replaced = grown.after(&Change::ReplaceDisk { old: disk_uuid(0, 5), new: new_disk(0, 6) }).unwrap();
     assert!(replaced.waiting_disks().contains(&14), "the replacement of a disk that waits stays empty");
-    assert!(busy.after(&Change::AddDisks { set: 0, disks: new_disks(0, 5..99) }).is_err(), "too many disks");
+    assert!(
+        busy.after_with_splits(&Change::AddDisks { set: 0, disks: new_disks(0, 5..99) }, false).is_err(),
+        "too many disks"
+    );
     // Disks and sets that are still waiting for their share can be removed at once.
     let fewer = grown.after(&Change::RemoveDisks { disks: vec![9] }).unwrap();
     let fewer = fewer.after(&Change::RemoveSet { set: 2 }).unwrap();
@@ -889,11 +906,11 @@ fn new_disks_get_their_share_when_nothing_else_moves() {
 /// for lack of space.
 #[test]
 fn a_new_set_gets_what_does_not_move_while_other_data_moves() {
-    let founded = found_fixed(topology(1).sets, Some(10));
+    let founded = found_with(topology(1).sets, Some(10));
     let five = changed(&founded, Change::AddDisks { set: 0, disks: new_disks(0, 4..5) });
     // Two of the partitions have no place on this disk.
     let busy = five.after(&Change::RemoveDisks { disks: vec![0] }).unwrap();
-    let waiting = busy.after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
+    let waiting = busy.after_with_splits(&Change::AddSet { disks: new_disks(1, 0..4) }, false).unwrap();
     let level = Change::LevelSet { set: 1 };
     let begun = waiting.after(&level).unwrap();
     let of_new_set = |topology: &TopologyJson| topology.homes().into_iter().filter(|home| *home == 1).count();
@@ -914,11 +931,11 @@ fn a_new_set_gets_what_does_not_move_while_other_data_moves() {
 /// second set with the disks `new` waits for its share.
 fn all_moving(new: std::ops::Range<u8>) -> TopologyJson {
     let set = TopologySet::new(0, "2+2".parse().unwrap(), new_disks(0, 0..6));
-    let founded = found_fixed(vec![set], Some(12));
+    let founded = found_with(vec![set], Some(12));
     let busy = founded.after(&Change::RemoveDisks { disks: vec![0, 3] }).unwrap();
     let moving: BTreeSet<u16> = busy.moves().map(|(partition, ..)| partition).collect();
     assert_eq!(moving.len(), 12);
-    busy.after(&Change::AddSet { disks: new_disks(1, new) }).unwrap()
+    busy.after_with_splits(&Change::AddSet { disks: new_disks(1, new) }, false).unwrap()
 }
 
 /// Finishes the moves of one partition of a set.
@@ -995,7 +1012,7 @@ fn a_new_set_that_is_cancelled_keeps_no_empty_disks() {
 /// After the loss of a node with disks of both sets, the lost disks are replaced one after the other.
 #[test]
 fn a_set_keeps_its_partitions_while_its_lost_disk_is_not_replaced() {
-    let lost = fixed(2).after(&Change::LoseDisks { disks: vec![3, 7] }).unwrap();
+    let lost = topology(2).after(&Change::LoseDisks { disks: vec![3, 7] }).unwrap();
     let replaced = changed(&lost, Change::ReplaceDisk { old: disk_uuid(0, 3), new: new_disk(0, 9) });
     assert!(replaced.sets[0].is_uneven);
     assert_eq!(changed(&replaced, Change::LevelSet { set: 0 }).homes(), lost.homes());
@@ -1003,7 +1020,8 @@ fn a_set_keeps_its_partitions_while_its_lost_disk_is_not_replaced() {
 
 #[test]
 fn a_phase_ends_once() {
-    let growing = fixed(2).after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
+    let growing =
+        topology(2).after_with_splits(&Change::AddSet { disks: new_disks(2, 0..4) }, false).unwrap();
     let (partition, place, moving) = growing.moves().next().unwrap();
     let dropping = growing.after_phase(partition, place, moving.since, MovePhase::Copying).unwrap();
     assert_eq!(dropping.after_phase(partition, place, moving.since, MovePhase::Copying), None);
@@ -1015,9 +1033,10 @@ fn a_phase_ends_once() {
 
 #[test]
 fn what_cannot_be_is_refused_with_what_to_do() {
-    let growing = fixed(2).after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
+    let growing =
+        topology(2).after_with_splits(&Change::AddSet { disks: new_disks(2, 0..4) }, false).unwrap();
     let add = |disks| Change::AddDisks { set: 0, disks };
-    let two = || fixed(2);
+    let two = || topology(2);
     let table = [
         (growing, Change::RemoveSet { set: 0 }, "8 pieces of data still have to move"),
         (two(), add(Vec::new()), "name at least one"),
@@ -1046,21 +1065,21 @@ fn what_cannot_be_is_refused_with_what_to_do() {
             Change::RemoveDisks { disks: vec![0, 1] },
             "2 disks left, and 2+2 needs 4; add 2 to it first",
         ),
-        (fixed(1), Change::RemoveSet { set: 0 }, "add another set first"),
-        (fixed(1), add(new_disks(0, 4..17)), "4 partitions, too few"),
+        (topology(1), Change::RemoveSet { set: 0 }, "add another set first"),
+        (topology(1), add(new_disks(0, 4..17)), "4 partitions, too few"),
     ];
     for (topology, change, what) in table {
-        let refused = topology.after(&change).unwrap_err().to_string();
+        let refused = topology.after_with_splits(&change, false).unwrap_err().to_string();
         assert!(refused.contains(what), "{what}: {refused}");
     }
 }
 
 #[test]
 fn what_is_cancelled_goes_back_and_what_has_moved_stays() {
-    let before = fixed(2);
+    let before = topology(2);
     assert_eq!(before.after(&Change::CancelMoves), Err(PlanError::NothingToCancel));
     // Two of eight partitions move to the new set. One of them arrives before the cancellation.
-    let mut growing = before.after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
+    let mut growing = before.after_with_splits(&Change::AddSet { disks: new_disks(2, 0..4) }, false).unwrap();
     let arrived: Vec<_> = growing.moves().filter(|(partition, ..)| *partition == 3).collect();
     for (partition, place, moving) in arrived {
         growing = growing.after_phase(partition, place, moving.since, MovePhase::Copying).unwrap();
@@ -1069,15 +1088,16 @@ fn what_is_cancelled_goes_back_and_what_has_moved_stays() {
     assert_eq!(disks(&back, 3), disks(&growing, 3));
     assert_eq!(disks(&back, 7), disks(&before, 7));
     assert_eq!(back.sets[2].state, MemberState::Active);
-    let coming = before.after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
+    let coming = before.after_with_splits(&Change::AddSet { disks: new_disks(2, 0..4) }, false).unwrap();
     let back = finished(coming.after(&Change::CancelMoves).unwrap(), 0);
     assert_eq!(back.sets[2].state, MemberState::Removed);
-    let coming = before.after(&Change::AddDisks { set: 0, disks: new_disks(2, 0..1) }).unwrap();
+    let coming =
+        before.after_with_splits(&Change::AddDisks { set: 0, disks: new_disks(2, 0..1) }, false).unwrap();
     let back = finished(coming.after(&Change::CancelMoves).unwrap(), 0);
     assert_eq!((back.disks().count(), disks(&back, 0)), (8, disks(&before, 0)));
 
     // A former disk of one of the two moving partitions is lost, so only the other partition goes back.
-    let coming = before.after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
+    let coming = before.after_with_splits(&Change::AddSet { disks: new_disks(2, 0..4) }, false).unwrap();
     let lost = coming.after(&Change::LoseDisks { disks: vec![4] }).unwrap();
     let back = lost.after(&Change::CancelMoves).unwrap();
     assert_eq!((disks(&back, 3), disks(&back, 7)), (disks(&before, 3), disks(&coming, 7)));
@@ -1101,7 +1121,7 @@ fn what_is_cancelled_goes_back_and_what_has_moved_stays() {
 
 /// Six disks in one set of 2+2.
 fn six_disks() -> TopologyJson {
-    changed(&fixed(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..6) })
+    changed(&topology(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..6) })
 }
 
 fn recode(coding: &str) -> Change {
@@ -1142,7 +1162,8 @@ fn a_change_of_the_code_can_only_be_taken_back_while_it_is_under_way() {
     let refused = wider.after(&recode("3+1"));
     assert!(matches!(refused, Err(PlanError::Recoding { set: 0, .. })), "{refused:?}");
     // Disks may be added during the change.
-    let grown = wider.after(&Change::AddDisks { set: 0, disks: new_disks(0, 6..7) }).unwrap();
+    let grown =
+        wider.after_with_splits(&Change::AddDisks { set: 0, disks: new_disks(0, 6..7) }, false).unwrap();
     assert!(grown.moves().count() > 0);
     let back = wider.after(&recode("2+2")).unwrap();
     assert_eq!(back.moves().count(), 0);
@@ -1174,8 +1195,9 @@ fn a_disk_that_is_lost_while_the_code_changes_can_be_replaced_or_removed() {
     // Changing back to 4+2 requires adding a disk first.
     let refused = finished_moves(removed.clone()).after(&recode("4+2"));
     assert!(matches!(refused, Err(PlanError::TooFewDisks { disks: 5, .. })), "{refused:?}");
-    let grown =
-        finished_moves(removed).after(&Change::AddDisks { set: 0, disks: new_disks(0, 8..9) }).unwrap();
+    let grown = finished_moves(removed)
+        .after_with_splits(&Change::AddDisks { set: 0, disks: new_disks(0, 8..9) }, false)
+        .unwrap();
     let back = finished_moves(grown).after(&recode("4+2")).unwrap();
     assert!(back.moves().any(|(.., moving)| moving.from.is_none()));
     assert!(!finished(back, 1).used_disks().contains(&1));
@@ -1192,17 +1214,18 @@ fn finished_moves(mut topology: TopologyJson) -> TopologyJson {
 #[test]
 fn partitions_do_not_move_between_sets_with_different_codes() {
     let narrow = Change::Recode { set: Some(1), coding: "2+1".parse().unwrap() };
-    let mixed = finished(fixed(2).after(&narrow).unwrap(), 0);
+    let mixed = finished(topology(2).after(&narrow).unwrap(), 0);
     assert_eq!([0, 4].map(|partition| disks(&mixed, partition).len()), [4, 3]);
     let refused = mixed.after(&Change::RemoveSet { set: 0 }).unwrap_err();
     assert!(matches!(refused, PlanError::OtherCode { .. }), "{refused}");
     assert!(refused.to_string().contains("from a set with 2+2 to one with 2+1: give both the same code"));
     // Sets with the same code do exchange partitions. A new set gets the code of the newest set.
-    let added = mixed.after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
+    let added = mixed.after_with_splits(&Change::AddSet { disks: new_disks(2, 0..4) }, false).unwrap();
     assert_eq!(added.sets[2].coding, "2+1".parse().unwrap());
     assert_eq!(added.homes(), [0, 0, 0, 0, 1, 1, 2, 2]);
     for set in [0, 1] {
-        let grown = mixed.after(&Change::AddDisks { set, disks: new_disks(2, 0..2) }).unwrap();
+        let grown =
+            mixed.after_with_splits(&Change::AddDisks { set, disks: new_disks(2, 0..2) }, false).unwrap();
         assert_eq!(grown.homes(), mixed.homes());
         let shrunk = finished_moves(grown).after(&Change::RemoveDisks { disks: vec![4 * set] }).unwrap();
         assert_eq!(shrunk.homes(), mixed.homes());
@@ -1214,8 +1237,8 @@ fn partitions_do_not_move_between_sets_with_different_codes() {
 
 #[test]
 fn a_new_set_takes_over_from_one_that_has_too_few_disks_left() {
-    let lost = fixed(1).after(&Change::LoseDisks { disks: vec![1] }).unwrap();
-    let grown = lost.after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
+    let lost = topology(1).after(&Change::LoseDisks { disks: vec![1] }).unwrap();
+    let grown = lost.after_with_splits(&Change::AddSet { disks: new_disks(1, 0..4) }, false).unwrap();
     assert!(grown.homes().iter().all(|home| *home == 1), "{:?}", grown.homes());
 }
 
@@ -1228,7 +1251,7 @@ fn former_places_on_lost_disks_go_to_nodes_without_a_chunk() {
         ..new_disk(0, number)
     };
     let set = TopologySet::new(0, "5+1".parse().unwrap(), (0..8).map(disk).collect());
-    let recoded = found_fixed(vec![set], Some(8)).after(&recode("4+2")).unwrap();
+    let recoded = found_with(vec![set], Some(8)).after(&recode("4+2")).unwrap();
     for lost in 0..8 {
         let next = recoded.after(&Change::LoseDisks { disks: vec![lost] }).unwrap();
         for partition in &next.partitions {
@@ -1244,7 +1267,7 @@ fn former_places_on_lost_disks_go_to_nodes_without_a_chunk() {
 #[test]
 fn a_former_place_does_not_move_to_a_removed_disk_for_ever() {
     let set = TopologySet::new(0, "5+1".parse().unwrap(), new_disks(0, 0..7));
-    let recoded = found_fixed(vec![set], Some(7)).after(&recode("2+1")).unwrap();
+    let recoded = found_with(vec![set], Some(7)).after(&recode("2+1")).unwrap();
     let mut now = recoded.after(&Change::LoseDisks { disks: vec![0] }).unwrap();
     for lost in 1..3 {
         now = now.after(&Change::LoseDisks { disks: vec![lost] }).unwrap();
@@ -1265,10 +1288,10 @@ fn codes_that_a_set_cannot_carry_are_refused_with_what_is_needed() {
             ..new_disk(0, number)
         };
         let set = TopologySet::new(0, "2+2".parse().unwrap(), (0..disks).map(disk).collect());
-        found_fixed(vec![set], Some(disks.into()))
+        found_with(vec![set], Some(disks.into()))
     };
     let refused = |topology: &TopologyJson, coding| topology.after(&recode(coding)).unwrap_err().to_string();
-    let few = refused(&fixed(1), "4+2");
+    let few = refused(&topology(1), "4+2");
     assert!(
         few.starts_with("4+2 needs 6 disks, and set 0 has 4 that can be used; add 2 to it first"),
         "{few}"
@@ -1289,17 +1312,20 @@ fn disks_have_nodes_where_the_others_have() {
         endpoint: format!("http://n1:9100{}", disk.endpoint.path()).parse().unwrap(),
         ..disk
     };
-    let local = fixed(1);
+    let local = topology(1);
     let disks = (0..4).map(|disk| at_node(new_disk(0, disk))).collect();
     let set = TopologySet::new(0, "2+2".parse().unwrap(), disks);
-    let of_nodes = found_fixed(vec![set], None);
+    let of_nodes = found_with(vec![set], None);
     let new = new_disk(0, 4);
     let add = |disk: &NewDisk| Change::AddDisks { set: 0, disks: vec![disk.clone()] };
-    assert_eq!(of_nodes.after(&add(&new)), Err(PlanError::WithoutNode(new.endpoint.clone())));
-    assert!(local.after(&add(&new)).is_ok());
+    assert_eq!(
+        of_nodes.after_with_splits(&add(&new), false),
+        Err(PlanError::WithoutNode(new.endpoint.clone()))
+    );
+    assert!(local.after_with_splits(&add(&new), false).is_ok());
     let new = at_node(new);
-    assert_eq!(local.after(&add(&new)), Err(PlanError::WithNode(new.endpoint.clone())));
-    assert!(of_nodes.after(&add(&new)).is_ok());
+    assert_eq!(local.after_with_splits(&add(&new), false), Err(PlanError::WithNode(new.endpoint.clone())));
+    assert!(of_nodes.after_with_splits(&add(&new), false).is_ok());
 }
 
 /// Returns the number of places on each active disk of a set.
@@ -1320,7 +1346,7 @@ proptest! {
         partitions in 12u16..40,
         steps in proptest::collection::vec((0u8..12, any::<u8>(), 1u8..5, any::<u16>()), 1..12),
     ) {
-        let mut now = found_fixed(topology(sets).sets, Some(partitions));
+        let mut now = found_with(topology(sets).sets, Some(partitions));
         now.check().unwrap();
         let mut fresh = 100u8;
         for (kind, which, count, seed) in steps {
@@ -1355,7 +1381,7 @@ proptest! {
             // Disks that wait get their share later.
             let is_busy = now.check_idle().is_err() || !now.waiting_disks().is_empty();
             let are_alike = now.sets.iter().all(|set| set.coding == now.sets[0].coding);
-            let next = match now.after(&change) {
+            let next = match now.after_with_splits(&change, false) {
                 Ok(next) => next,
                 Err(PlanError::Invalid(error)) => return Err(TestCaseError::fail(error.to_string())),
                 Err(_) if !is_lost => continue,

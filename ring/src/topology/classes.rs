@@ -11,8 +11,6 @@ use super::{TopologyError, TopologyJson, contradiction};
 use crate::id::BucketId;
 use crate::key::{KeyHash, KeyRanges};
 
-/// The first format level at which sets can have a storage class.
-pub const LEVEL_OF_CLASSES: u16 = 5;
 /// The longest name of a storage class, in bytes.
 pub const CLASS_BYTES_MAX: usize = 32;
 
@@ -115,9 +113,6 @@ impl TopologyJson {
         let has_classes = self.sets.iter().any(|set| set.class.is_some());
         if keyless.is_empty() && !has_classes {
             return Ok(());
-        }
-        if self.level < LEVEL_OF_CLASSES {
-            return Err(contradiction(format!("it has storage classes at format level {}", self.level)));
         }
         let is_in_order = keyless.is_sorted_by(|one, next| one < next);
         if !is_in_order

@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{LEVEL_OF_ROOT_COPIES, LEVEL_OF_SPLITS, TopologyError, TopologyJson, contradiction};
+use super::{TopologyError, TopologyJson, contradiction};
 use crate::id::GroupId;
 
 /// The maximum number of voters in the root group.
@@ -129,19 +129,11 @@ impl TopologyJson {
                 "it has {count} partitions after {done} splits, with {left} left"
             )));
         }
-        if self.level < LEVEL_OF_SPLITS
-            && (self.splits != Splits::default() || self.groups != Groups::default())
-        {
-            return Err(contradiction(format!("it has new groups at format level {}", self.level)));
-        }
         let Refounded { generation, era } = self.groups.refounded;
-        let is_possible = self.level >= LEVEL_OF_ROOT_COPIES
-            && generation <= self.generation.min(u32::MAX.into())
-            && era < ERAS_MAX;
+        let is_possible = generation <= self.generation.min(u32::MAX.into()) && era < ERAS_MAX;
         if !self.groups.refounded.is_never() && !is_possible {
             return Err(contradiction(format!(
-                "its root group cannot have begun in generation {generation} and era {era} at format level {}",
-                self.level
+                "its root group cannot have begun in generation {generation} and era {era} "
             )));
         }
         if let Some(partition) = self.groups.root.iter().find(|partition| usize::from(**partition) >= count) {

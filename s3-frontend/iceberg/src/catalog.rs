@@ -396,14 +396,6 @@ impl Catalog {
         self.replace(&Replacement::new(name.clone(), self.entry(name).cloned(), entry))
     }
 
-    /// Removes the data that a catalog cannot store below format level 11: the recorded paths of tables, and
-    /// the users whom namespaces and entries are charged to.
-    pub fn forget_paths_and_shares(&mut self) {
-        self.entries.values_mut().for_each(|entry| Arc::make_mut(entry).forget_paths());
-        self.namespace_shares.clear();
-        self.entry_shares.clear();
-    }
-
     fn create_namespace(&mut self, namespace: &Namespace, properties: &Properties) -> Result<()> {
         if self.namespaces.contains_key(namespace) {
             return Err(Cause::AlreadyExists.with(format!("Namespace already exists: {namespace}")));

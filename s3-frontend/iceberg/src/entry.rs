@@ -154,11 +154,4 @@ impl Entry {
             self.disown_folder();
         }
     }
-
-    /// Resets the fields that a catalog cannot store below format level 11.
-    pub fn forget_paths(&mut self) {
-        self.other_paths = None;
-        self.was_empty = false;
-        self.writes_elsewhere = false;
-    }
 }

@@ -34,7 +34,7 @@ impl Author {
     }
 
     /// Returns an author who may write to only part of the bucket. `user` is `None` if the author is
-    /// anonymous, or if the format level does not let the catalog store per-user shares yet.
+    /// anonymous.
     pub fn of_part(user: Option<&str>) -> Author {
         let share = user.map(|user| sha256(user.as_bytes())[..SHARE_DIGITS].into());
         Author { writes_everywhere: false, share }

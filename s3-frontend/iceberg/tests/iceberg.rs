@@ -334,17 +334,16 @@ fn the_properties_of_a_namespace_cannot_grow_beyond_their_limit() {
 }
 
 #[test]
-fn the_fields_of_level_11_are_stored_and_can_be_removed() {
+fn the_optional_fields_of_a_catalog_are_stored_only_if_they_are_set() {
     let old = r#"{"format":1,"counter":7,"namespaces":[{"name":["sales"],"properties":{},"entries":{"orders":{"folder":"o","file":"1","sha256":"00"}}}]}"#;
     let new = old
         .replace(r#""00""#, r#""00","paths":["a/b"],"empty":true,"elsewhere":true,"share":"01""#)
         .replace(r#""entries""#, r#""share":"02","entries""#);
-    let mut catalog = Catalog::parse(new.as_bytes()).unwrap();
+    let catalog = Catalog::parse(new.as_bytes()).unwrap();
     assert_eq!(String::from_utf8(catalog.to_bytes()).unwrap(), new);
     let users = ["a", "a/b/c", "a/bc", "o"].map(|folder| catalog.users_of(folder).count());
     assert_eq!(users, [1, 1, 0, 1]);
-    catalog.forget_paths_and_shares();
-    assert_eq!(String::from_utf8(catalog.to_bytes()).unwrap(), old);
+    assert_eq!(Catalog::parse(old.as_bytes()).unwrap().to_bytes(), old.as_bytes());
     assert!(Catalog::parse(new.replace("a/b", "a/*").as_bytes()).is_err());
     assert!(Catalog::parse(old.replace(r#"["sales"]"#, r#"["no","parent"]"#).as_bytes()).is_err());
 }

@@ -22,7 +22,7 @@ use crate::sign_in::SignedIn;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The first format level at which the records of people and their settings are written.
+/// The first format level with records of people and their settings. Disks of earlier levels have none.
 pub const LEVEL: u16 = 10;
 /// The first format level at which the keys of OpenID Connect users lapse although no period is set.
 pub const LEVEL_OF_DEFAULT_LAPSE: u16 = 12;
@@ -224,11 +224,6 @@ pub fn name_of_owner(records: &Records, key: &AccessKey) -> Option<String> {
         Some(id) => Some(get::<Person>(records, id).map_or_else(|| id.to_owned(), |one| one.profile.name())),
         None => key.user.as_ref().map(|(name, _)| name.clone()),
     }
-}
-
-/// Whether the record with this name may be written only at format level [`LEVEL`] or later.
-pub fn needs_level(name: &str) -> bool {
-    name.split_once('/').is_some_and(|(kind, _)| [Person::KIND, Setting::KIND].contains(&kind))
 }
 
 pub fn are_keys_allowed(records: &Records) -> bool {

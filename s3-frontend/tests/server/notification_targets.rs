@@ -8,12 +8,11 @@ use buckets_admin_api::NOTIFICATION_TARGETS_PATH as TARGETS;
 use buckets_engine::api::IdentityChange;
 use buckets_engine::object::store::Store;
 use buckets_env::Env;
-use buckets_env::sim::{Simulation, sweep};
+use buckets_env::sim::sweep;
 use buckets_ring::coding::Coding;
 use buckets_s3::server::{Delivered, EventTargets, Options, TargetAddress, Undelivered};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -181,16 +180,5 @@ fn only_administrators_of_the_whole_deployment_see_and_change_targets() {
             other.delete("/minio/admin/v3/del-config-kv").await.expect(403);
             add(&mut other, DOWN, true).await.expect(403);
         }
-    });
-}
-
-#[test]
-fn an_earlier_format_level_stores_no_target() {
-    let machines = Machines::at_level(&Rc::new(Simulation::new(0)), "server", Coding::new(1, 1).unwrap(), 8);
-    let fixture = machines.start(options(&Arc::default()));
-    machines.run(async {
-        let mut root = fixture.client().await;
-        assert!(add(&mut root, UP, false).await.expect(409).text().contains("bucketsctl upgrade finish"));
-        assert_eq!(root.get(TARGETS).await.text(), "[]");
     });
 }

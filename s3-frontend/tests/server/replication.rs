@@ -12,7 +12,6 @@ use crate::fixture::{DAY, Fixture, Machines, VERSIONED, with_coding, with_option
 use buckets_engine::api::{LockChange, Retention, RetentionMode};
 use buckets_env::sim::Simulation;
 use buckets_ring::coding::Coding;
-use buckets_ring::topology::LEVEL_NEWEST;
 use buckets_s3::server::{HttpClient, HttpRequest, HttpResponse, Options, Replication, ReplicationTarget};
 use futures::StreamExt;
 use futures::future::join;
@@ -207,14 +206,8 @@ pub(crate) fn options_with_target() -> Options {
 
 /// Runs `test` with a versioned bucket, on a server whose replication target is the fake server `Other`.
 fn with_other<F: Future<Output = ()>>(test: impl Fn(Fixture, Client, Arc<Other>) -> F) {
-    with_other_at(LEVEL_NEWEST, test);
-}
-
-/// Like `with_other`, but at the format level `level`.
-fn with_other_at<F: Future<Output = ()>>(level: u16, test: impl Fn(Fixture, Client, Arc<Other>) -> F) {
     let other = Arc::new(Other::default());
-    let machines =
-        Machines::at_level(&Rc::new(Simulation::new(0)), "server", Coding::new(1, 1).unwrap(), level);
+    let machines = Machines::within(&Rc::new(Simulation::new(0)), "server", Coding::new(1, 1).unwrap());
     let fixture = machines.start(options(&other));
     machines.run(async {
         let mut client = fixture.client().await;
@@ -366,30 +359,28 @@ fn a_job_queues_only_the_current_version() {
 
 #[test]
 fn a_job_reports_why_the_target_has_refused_an_object() {
-    for level in [5, LEVEL_NEWEST] {
-        for (status, code) in [(400, "EntityTooLarge"), (403, "AccessDenied"), (400, "QuotaExceeded")] {
-            with_other_at(level, |fixture, mut client, other| async move {
-                client.put("/bucket/key", "1").await.expect(200);
-                client.put("/bucket?replication", RULES).await.expect(200);
-                start_job(&mut client).await;
-                for _ in 0..600 {
-                    fixture.env.sleep(Duration::from_millis(100)).await;
-                    let next = other.requests.lock().unwrap().pop_front();
-                    match next {
-                        Some((request, answer)) if request.url == "https://other/photos/" => {
-                            answer(Ok(HttpResponse { status: 200, ..HttpResponse::default() }));
-                        }
-                        Some(put) if put.0.method == "PUT" => refuse(put, status, code),
-                        Some(head) => drop(other.serve(head).await),
-                        None => {}
+    for (status, code) in [(400, "EntityTooLarge"), (403, "AccessDenied"), (400, "QuotaExceeded")] {
+        with_other(|fixture, mut client, other| async move {
+            client.put("/bucket/key", "1").await.expect(200);
+            client.put("/bucket?replication", RULES).await.expect(200);
+            start_job(&mut client).await;
+            for _ in 0..600 {
+                fixture.env.sleep(Duration::from_millis(100)).await;
+                let next = other.requests.lock().unwrap().pop_front();
+                match next {
+                    Some((request, answer)) if request.url == "https://other/photos/" => {
+                        answer(Ok(HttpResponse { status: 200, ..HttpResponse::default() }));
                     }
+                    Some(put) if put.0.method == "PUT" => refuse(put, status, code),
+                    Some(head) => drop(other.serve(head).await),
+                    None => {}
                 }
-                let job = expect_job(&fixture, "done", [0, 0, 1]).await;
-                assert!(job.contains(code), "{job}");
-                let status = status_of(&mut fixture.client().await, "key").await.0;
-                assert_eq!(status.as_deref(), (level > 5).then_some("FAILED"));
-            });
-        }
+            }
+            let job = expect_job(&fixture, "done", [0, 0, 1]).await;
+            assert!(job.contains(code), "{job}");
+            let status = status_of(&mut fixture.client().await, "key").await.0;
+            assert_eq!(status.as_deref(), Some("FAILED"));
+        });
     }
 }
 
@@ -442,53 +433,6 @@ fn what_a_job_queues_is_in_no_change_feed() {
         let changes = fixture.client().await.get("/bucket?changes").await.expect(200).text();
         assert!(changes.contains("ObjectCreated") && !changes.contains("Replication"), "{changes}");
     });
-}
-
-/// Tests the behavior below format level 6. The source object is deleted while the job copies it, so the job
-/// deletes its copy at the target again.
-#[test]
-fn a_job_that_takes_back_its_copy_deletes_nothing_newer() {
-    #[derive(Clone, Copy, PartialEq)]
-    enum Written {
-        Nowhere,
-        Here,
-        There,
-    }
-    for written in [Written::Nowhere, Written::Here, Written::There] {
-        with_other_at(5, |fixture, mut client, other| async move {
-            client.put("/bucket/key", "1").await.expect(200);
-            client.put("/bucket?replication", RULES).await.expect(200);
-            start_job(&mut client).await;
-            other.serve_next(&fixture, &[404, 404]).await;
-            let put = other.next(&fixture).await;
-            // The deletion is replicated before the copy arrives, so it finds nothing to delete at the
-            // target.
-            client.delete("/bucket/key").await.expect(204);
-            other.serve_next(&fixture, &[404]).await;
-            let (_, answer) = other.next(&fixture).await;
-            let body = b"<Error><Code>NoSuchKey</Code></Error>".to_vec();
-            answer(Ok(HttpResponse { status: 404, headers: Vec::new(), body }));
-            assert_eq!(other.serve(put).await, 200);
-            let head = other.next(&fixture).await;
-            match written {
-                Written::Nowhere => {}
-                Written::Here => {
-                    client.put("/bucket/key", "22").await.expect(200);
-                    other.serve_next(&fixture, &[200, 200]).await;
-                }
-                Written::There => {
-                    other.sources.lock().unwrap().clear();
-                    *other.written_by_client.lock().unwrap() = Some("Fri, 01 Jan 2100 00:00:00 GMT");
-                }
-            }
-            assert_eq!(other.serve(head).await, 200);
-            if written == Written::Nowhere {
-                other.serve_next(&fixture, &[204]).await;
-            }
-            other.expect_no_request(&fixture).await;
-            assert_eq!(other.objects.lock().unwrap().is_empty(), written == Written::Nowhere);
-        });
-    }
 }
 
 /// A former leader that was paused may send a request long after the next leader has replicated newer

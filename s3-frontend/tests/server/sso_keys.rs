@@ -452,19 +452,6 @@ fn a_revocation_removes_the_keys_of_one_person_and_outlasts_the_session() {
 }
 
 #[test]
-fn nothing_is_stored_at_an_earlier_format_level() {
-    let mut world = World::at_level(0, 1, 100, 9);
-    world.restart_with(0, Providers::new());
-    let fixture = &world.fixtures[0];
-    world.machines[0].run(async {
-        prepare(fixture).await;
-        let reply = ask(fixture, &session(fixture, OPENID, "writers").await, json!({ "addKey": {} })).await;
-        assert!(reply.expect(409).text().contains("upgrade finish"));
-        administer(fixture, json!({ "lapse": { "seconds": 1 } })).await.expect(409);
-    });
-}
-
-#[test]
 fn keys_their_rights_and_their_revocation_reach_other_sites() {
     for seed in 0..3 {
         let mut world = World::joined(seed, 2, 100);

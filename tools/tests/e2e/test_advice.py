@@ -231,14 +231,11 @@ def test_a_paused_batch_job_is_resumed_or_ended(node, shell):
     shell.wait_until_gone(job)
 
 
-def test_the_upgrade_is_finished_for_a_feature_that_needs_it(tmp_path):
-    old_disks.unpack(old_disks.ARCHIVES / "level9.tar.xz", tmp_path)
+def test_the_upgrade_is_finished_as_info_advises(tmp_path):
+    old_disks.unpack(old_disks.ARCHIVES / "level11.tar.xz", tmp_path)
     with old_disks.node(tmp_path, free_port()) as node:
         shell = Shell(node.start())
-        texts = [shell.wait_for("an upgrade can be finished"), shell.refusal("bucketsctl key sso allow")]
-        (command,) = {advised(text, "bucketsctl upgrade finish") for text in texts}
-        shell.run(command)
-        shell.run("bucketsctl key sso allow")
+        shell.follow(shell.wait_for("an upgrade can be finished"), "bucketsctl upgrade finish")
         shell.wait_until_gone("an upgrade can be finished")
 
 

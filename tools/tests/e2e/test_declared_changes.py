@@ -210,7 +210,7 @@ def test_an_item_without_a_record_only_loses_access():
 
 @pytest.mark.long
 def test_records_are_kept_only_after_the_upgrade_is_finished():
-    with opened(old_disks.ARCHIVES / "level10.tar.xz") as (node, _, _):
+    with opened(old_disks.ARCHIVES / "level11.tar.xz") as (node, _, _):
         wanted = check_the_rule_without_records(node.start())
         shell = Shell(node)
         shell.follow(shell.concerns("does not apply all changes"), "bucketsctl upgrade finish")

@@ -13,7 +13,6 @@ from event_stores import PASSWORD, Mosquitto, Postgres, Redis
 from programs import program, running
 from server_command import Server
 from test_notification_targets import mc, shown, targets
-from test_old_disks import ARCHIVES, opened
 from test_server_targets import trust
 
 SUBSYSTEMS = {Redis: "redis", Mosquitto: "mqtt", Postgres: "postgres"}
@@ -218,10 +217,3 @@ def test_variables_that_cannot_be_carried_out_do_not_prevent_the_start():
         assert [target["arn"] for target in targets(node.start()).values()] == ["arn:minio:sqs::SAME:webhook"]
         assert all(why in node.log() for why in ("KEY_SAME: it is required", "WebSocket", "without +, #", "certs/CAs"))
         assert "hidden" not in node.log()
-
-
-@pytest.mark.long
-def test_an_earlier_format_level_stores_no_such_target():
-    with opened(ARCHIVES[0]) as (node, _, _):
-        done = node.start().control("event", "target", "add", "cache", "--url", f"redis://127.0.0.1:{free_port()}?key=events")
-        assert done.returncode != 0 and "needs format level 10" in done.stderr, done

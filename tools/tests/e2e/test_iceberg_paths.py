@@ -9,11 +9,13 @@ import pytest
 
 import old_disks
 import test_iceberg
+from bucketsd import BINARIES
 from errors import refused
 from iceberg_rest import SCHEMA, Rest, append
 from test_catalog_copies import COPY, ask, restore_text
 from test_iceberg import FORBIDDEN, INVALID, ORDERS, VENDED, key_of, keys
 from test_old_disks import opened
+from test_upgrade import RELEASE_COMMIT, binaries_of
 from wire import Wire
 
 rest = test_iceberg.rest
@@ -231,33 +233,33 @@ def test_compressed_metadata_is_registered_loaded_and_committed_to(rest, server,
     assert rest.ok("POST", ORDERS, append(1))["metadata"]["current-snapshot-id"] == 1
 
 
-def test_at_format_level_10_the_paths_are_read_from_the_metadata():
-    with opened(old_disks.ARCHIVES / "level10.tar.xz") as (server, _, _), Wire(server.start()) as wire:
-        s3 = server.client()
-        s3.create_bucket(Bucket="lake")
-        rest = Rest(wire, "lake")
-        rest.ok("POST", "namespaces", {"namespace": ["sales"]})
-        lenders = {name: rest.create("sales", name)["metadata"]["location"] for name in ("before", "after", "alone")}
-        rest.create("sales", "orders", location=f"{lenders['before']}/in", properties={"write.data.path": f"{lenders['after']}/in"})
-        update(rest, "orders", action="set-location", location="s3://lake/moved")
-        rest.create("sales", "placed", location="s3://lake/placed", properties={"write.data.path": "s3://lake/data"})
-        vended_client(server, rest).put_object(Bucket="lake", Key=f"{key_of(lenders['before'])}/in/1")
-        with refused(409, "InvalidBucketState"):
-            expire(s3, "lake", "data/")
-        for name in ("before", "alone"):
-            purge(rest, name)
+@pytest.mark.long
+def test_the_paths_of_tables_from_format_level_10_are_read_from_the_metadata():
+    """Only the last release still writes a catalog without paths."""
+    with opened(old_disks.ARCHIVES / "level10.tar.xz") as (server, _, _):
+        server.binaries = binaries_of(RELEASE_COMMIT, "BUCKETS_RELEASE_BINARIES")
+        with Wire(server.start()) as wire:
+            server.client().create_bucket(Bucket="lake")
+            rest = Rest(wire, "lake")
+            rest.ok("POST", "namespaces", {"namespace": ["sales"]})
+            lenders = {name: rest.create("sales", name)["metadata"]["location"] for name in ("before", "after", "alone")}
+            rest.create("sales", "orders", location=f"{lenders['before']}/in", properties={"write.data.path": f"{lenders['after']}/in"})
+            update(rest, "orders", action="set-location", location="s3://lake/moved")
+            rest.create("sales", "placed", location="s3://lake/placed", properties={"write.data.path": "s3://lake/data"})
+        server.stop()
 
-        packed = "old/1.gz.metadata.json"
-        s3.put_object(Bucket="lake", Key=packed, Body=gzip.compress(json.dumps(stage(rest, "old", "s3://lake/old")).encode()))
-        answer = rest.send("POST", "namespaces/sales/register", {"name": "old", "metadata-location": f"s3://lake/{packed}"})
-        assert answer.status == 400 and b"bucketsctl upgrade finish" in answer.body, answer
-        listed = json.loads(wire.request("GET", "/buckets/admin/v1/backup/buckets").body)["buckets"]
-        query = [("bucket", "lake"), ("bucketId", next(found["id"] for found in listed if found["name"] == "lake"))]
-        stored = json.loads(json.loads(wire.request("GET", "/buckets/admin/v1/backup/catalog", query).body))
-        assert set(stored["namespaces"][0]["entries"]["placed"]) == {"folder", "file", "sha256"}
-
-        server.control("upgrade", "finish", "--yes", check=True)
-        register(rest, "old", f"s3://lake/{packed}")
-        update(rest, "orders", action="remove-properties", removals=["write.data.path"])
-        purge(rest, "after")
-        assert [name for name, location in lenders.items() if keys(s3, "lake", f"{key_of(location)}/metadata/")] == ["before", "after"]
+        server.binaries = BINARIES
+        with Wire(server.start()) as wire:
+            s3, rest = server.client(), Rest(wire, "lake")
+            listed = json.loads(wire.request("GET", "/buckets/admin/v1/backup/buckets").body)["buckets"]
+            query = [("bucket", "lake"), ("bucketId", next(found["id"] for found in listed if found["name"] == "lake"))]
+            stored = json.loads(json.loads(wire.request("GET", "/buckets/admin/v1/backup/catalog", query).body))
+            assert set(stored["namespaces"][0]["entries"]["placed"]) == {"folder", "file", "sha256"}
+            vended_client(server, rest).put_object(Bucket="lake", Key=f"{key_of(lenders['before'])}/in/1")
+            with refused(409, "InvalidBucketState"):
+                expire(s3, "lake", "data/")
+            for name in ("before", "alone"):
+                purge(rest, name)
+            update(rest, "orders", action="remove-properties", removals=["write.data.path"])
+            purge(rest, "after")
+            assert [name for name, location in lenders.items() if keys(s3, "lake", f"{key_of(location)}/metadata/")] == ["before", "after"]

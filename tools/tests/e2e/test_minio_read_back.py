@@ -12,7 +12,6 @@ import xml.etree.ElementTree as tree
 
 import pytest
 
-import old_disks
 import sigv4
 from bucketsd import ACCESS_KEY, SECRET_KEY
 from generations import running
@@ -21,7 +20,6 @@ from programs import program
 from real_mc import Mc
 from seeded_requests import signed_form
 from server_command import Server
-from test_old_disks import opened
 from wire import Answer, Wire
 
 KMS = {"MINIO_KMS_SECRET_KEY": "main-key:" + base64.b64encode(b"1" * 32).decode()}
@@ -202,28 +200,6 @@ def test_a_tier_reads_back_as_it_was_added(wire, mc, server, bucket):
     assert refusal(mc, *add) == ("XMinioAdminTierAlreadyExists", "Specified remote tier already exists")
     assert [wire.request("DELETE", "/minio/admin/v3/tier/COLD").status for _ in range(2)] == [204, 204]
     assert refusal(mc, "ilm", "tier", "check", "it", "COLD")[1].startswith("Specified remote tier was not found")
-
-
-def test_settings_are_stored_as_written_only_from_level_10_on(server, bucket, tmp_path):
-    server.client().put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
-    server.client().create_bucket(Bucket=f"{bucket}-cold")
-    there = f"http://{server.access_key}:{server.secret_key}@{server.host}:{server.port}"
-    with opened(old_disks.ARCHIVES / "level9.tar.xz") as (node, _, _), Wire(node.start()) as wire:
-        mc = Mc(tmp_path, it=f"http://{node.access_key}:{node.secret_key}@{node.host}:{node.port}", there=there)
-
-        def read_back(name):
-            flags = ["--endpoint", server.endpoint, "--access-key", server.access_key, "--secret-key", server.secret_key]
-            mc.piped("ilm", "tier", "add", "minio", "it", name.upper(), *flags, "--bucket", f"{bucket}-cold", "--prefix", name)
-            mc.piped("mb", "--with-versioning", f"it/{name}")
-            rule = ["--remote-bucket", f"{there}/{bucket}", "--replicate", "delete-marker"]
-            mc.piped("replicate", "add", f"it/{name}", *rule, "--path", "on")
-            tiers = {tier["Name"]: tier["Type"] for tier in json.loads(wire.request("GET", "/minio/admin/v3/tier").body)}
-            (target,) = json.loads(wire.request("GET", "/minio/admin/v3/list-remote-targets", [("bucket", name)]).body)
-            return tiers[name.upper()], target["path"]
-
-        assert read_back("before") == ("s3", "auto")
-        node.control("upgrade", "finish", "--yes", check=True)
-        assert read_back("after") == ("minio", "on")
 
 
 def test_every_site_lists_the_sites_in_the_same_order(tmp_path):

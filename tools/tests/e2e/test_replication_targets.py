@@ -11,7 +11,6 @@ from bucketsd import Bucketsd, clean_environment, run, wait_until
 from deployment import Deployment
 from errors import refused
 from programs import program
-from test_old_disks import ARCHIVES, opened
 from test_replication import rules
 from test_secret import change_file
 
@@ -149,13 +148,6 @@ def test_what_cannot_work_is_refused(sides, tmp_path):
         done = run("bucketsctl", *command, "--endpoint", node.endpoint, environment=user)
         assert done.returncode != 0 and "BucketTarget" in done.stderr, done
     assert "new" not in targets(node) and "taken" in targets(node)
-
-
-def test_an_earlier_format_level_stores_no_target(sides, tmp_path):
-    _, other = sides
-    with opened(ARCHIVES[0]) as (node, _, _):
-        done = node.start().control(*adding("backup", other.endpoint, "photos", (other.access_key, other.secret_key), tmp_path))
-        assert done.returncode != 0 and "needs format level 6" in done.stderr, done
 
 
 def test_mc_sets_up_changes_and_ends_replication(sides, tmp_path):

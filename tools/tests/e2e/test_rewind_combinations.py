@@ -176,12 +176,10 @@ def test_a_node_with_more_cores_than_disks():
 
 
 @pytest.mark.long
-def test_older_disks_go_back_after_the_advised_upgrade():
+def test_older_disks_go_back_before_the_upgrade_is_finished():
     with opened(old_disks.ARCHIVES / "level10.tar.xz") as (node, _, _):
         good, at = ruin(versioned(node.start().client()))
-        shell, command = Shell(node), f"bucketsctl batch restore {BUCKET} --at {at} --yes"
-        shell.follow(shell.refusal(command), "bucketsctl upgrade finish")
-        shell.run(command)
+        Shell(node).run(f"bucketsctl batch restore {BUCKET} --at {at} --yes")
         assert contents(restarted(node), BUCKET) == good
 
 

@@ -423,22 +423,6 @@ fn a_server_that_is_paused_during_or_after_a_rest_serves_nothing_late() {
     }
 }
 
-#[test]
-fn an_older_node_goes_on_getting_pings() {
-    let simulation = Simulation::new(1);
-    let (client, server) = nodes(&simulation);
-    let options = PeerOptions::default();
-    let _serving = serve(&server, Identity { versions: 1..=6, ..identity(2, 1) }, &options);
-    client.run(0, async |env: Env| {
-        let peer = peer(&env, identity(1, 1), &server, 0, &options);
-        peer.allow_rest();
-        peer.request(text("hello"), SECOND).await.unwrap();
-        assert!(!peer.passes_on());
-        env.sleep(60 * SECOND).await;
-    });
-    assert!(simulation.network_counts().segments >= 2 * 60);
-}
-
 /// The server is still writing a long response, which the cut link to the client holds up.
 #[test]
 fn a_server_that_was_paused_serves_requests_before_its_writes_end() {

@@ -32,8 +32,7 @@ pub(crate) struct LockClock {
     /// Whether the clock was started in this term after a forward jump of the wall clock, which may yet be
     /// undone.
     pub(crate) began_in_jump: bool,
-    /// The total time that the clock has gained by catching up with the wall clock, in milliseconds. It is
-    /// counted from format level 10 on.
+    /// The total time that the clock has gained by catching up with the wall clock, in milliseconds.
     pub(crate) gained_ms: u64,
     /// How far the clock is known to be behind, in milliseconds, as confirmed by a wall clock that was steady
     /// for days.

@@ -12,7 +12,6 @@ use crate::net::message::results::EpochSums;
 use crate::net::message::{
     Answer, Leadership, PartitionOp, ReadFrom, Refusal, Request, RootOp, partition_op, root_op,
 };
-use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::manifest::SHARED_PARTS;
 use crate::stats::counters::count;
 use crate::stats::timings::GroupTime;
@@ -213,15 +212,12 @@ impl Core {
     }
 
     /// Returns the usage totals that a partition stores for the snapshots of `bucket`, or for shared bytes if
-    /// `bucket` is `SHARED_PARTS`. The result is empty below the format level `LEVEL_OF_SHARING`.
+    /// `bucket` is `SHARED_PARTS`.
     pub(crate) async fn sums_in(
         self: &Rc<Self>,
         group: GroupId,
         bucket: BucketId,
     ) -> Result<Vec<EpochSums>, Refusal> {
-        if self.map.topology().level < LEVEL_OF_SHARING {
-            return Ok(Vec::new());
-        }
         self.ask_group(group, partition_op::GetSums { bucket }).await
     }
 

@@ -69,9 +69,6 @@ pub(super) struct Migrated {
 pub(super) enum NullId {
     /// The id that is unique to this migration.
     OfMigration,
-    /// The usual id, for a key that needs several batches: an older release may resume the copy-up after a
-    /// batch, and would recognize only the usual id.
-    Usual,
     /// A random id, for a version that may replace a version `null` of this migration.
     Random,
 }
@@ -98,12 +95,11 @@ pub(in crate::partition) async fn take_over(
         listed = versions_there(core, &remote, key, settings.versioning, Vec::new()).await?;
     }
     let mut batches = listed.chunks(VERSIONS_AT_ONCE).rev().peekable();
-    let null_id = if listed.len() <= VERSIONS_AT_ONCE { NullId::OfMigration } else { NullId::Usual };
     let mut baseline = Baseline::default();
     let mut originals = Vec::new();
     loop {
         let described = stream::iter(batches.next().unwrap_or_default().iter().rev())
-            .map(|version| describe(own, &remote, &settings, version, null_id));
+            .map(|version| describe(own, &remote, &settings, version, NullId::OfMigration));
         let versions: Vec<Option<Migrated>> = described.buffered(VERSIONS_AT_ONCE).try_collect().await?;
         let versions: Vec<_> = versions.into_iter().flatten().collect();
         let is_last = batches.peek().is_none();
@@ -211,7 +207,6 @@ pub(super) async fn describe(
         ("null", NullId::Random) => ObjectId::from_random(core.env.random_id()),
         ("null", NullId::OfMigration) => of_migration,
         _ if own.kept(usual).await?.is_none() => usual,
-        ("null", NullId::Usual) => of_migration,
         _ => {
             marks::reach(Mark::MigratedIdIsInUse);
             of_migration

@@ -29,7 +29,6 @@ use crate::partition::upload_clock::upload_clock_ms;
 use crate::partition::version::{KeyView, check_condition};
 use crate::partition::write_lags;
 use crate::partition::{abandoned_parts, latch, moves, next_check};
-use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::lifecycle_rules::Written;
 use crate::records::manifest::{
     Body, BodyPart, ChunkOwner, FormerPart, Manifest, ManifestExtensions, ManifestSummary, PartRecord,
@@ -210,7 +209,7 @@ pub(in crate::partition) async fn complete(
         sharing: ManifestExtensions::default(),
     };
     check_lenders(manifest.parts())?;
-    keep_part_etags(core, &mut manifest, &chosen);
+    keep_part_etags(&mut manifest, &chosen);
     manifest.part_checksums = part_checksums(manifest.checksum.as_ref(), &chosen);
 
     let versions = versions.begin(&lead).await?;
@@ -263,10 +262,9 @@ fn check_lenders(parts: &[BodyPart]) -> Result<(), ObjectError> {
 }
 
 /// Stores the ETags of the parts in the manifest, for later copies of these parts. The ETags are omitted if
-/// the object is encrypted, if its record would be too long, or if the deployment's format level is below
-/// `LEVEL_OF_SHARING`.
-fn keep_part_etags(core: &Core, manifest: &mut Manifest, chosen: &[PartRecord]) {
-    if core.map.topology().level >= LEVEL_OF_SHARING && manifest.encryption.is_none() {
+/// the object is encrypted, or if its record would be too long.
+fn keep_part_etags(manifest: &mut Manifest, chosen: &[PartRecord]) {
+    if manifest.encryption.is_none() {
         manifest.sharing.part_etags = chosen.iter().map(|part| part.etag).collect();
         if manifest.encode().len() > WITH_ETAGS_BYTES_MAX {
             manifest.sharing.part_etags.clear();

@@ -39,7 +39,6 @@ use crate::partition::references::{self, Found, OnDamage, Page, Versions, Walked
 use crate::partition::scan::{is_damage, next_row, read_repair};
 use crate::partition::usage::{compare_with_count, stored_usage, usage_of, usage_of_versions};
 use crate::partition::version::KeyView;
-use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::manifest::{Body, BodyPart, ChunkOwner, Manifest, PackedAt, Part, PartRecord, Placement};
 use crate::records::rows::{self, RowKind};
 use crate::stats::verified::{BadPart, DamagedRecord, PlacedPart, Verified, VerifyFrom, WrongUsage};
@@ -271,9 +270,7 @@ impl Verify<'_> {
         let (_, next) = self.parts(from.clone()).await?;
         let packed = self.packed_bodies_kept(from..next.clone().unwrap_or(rows::all_kept().end)).await?;
         self.packs_of(packed).await?;
-        let has_loans = self.core.map.topology().level >= LEVEL_OF_SHARING;
-        let then = if has_loans { RowKind::Loan } else { RowKind::Garbage };
-        self.page.next = Some(VerifyFrom::row(next.unwrap_or(then.start())));
+        self.page.next = Some(VerifyFrom::row(next.unwrap_or(RowKind::Loan.start())));
         Ok(())
     }
 

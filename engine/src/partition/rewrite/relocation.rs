@@ -24,7 +24,6 @@ use crate::core::Core;
 use crate::net::message::Refusal;
 use crate::partition::classes::Location;
 use crate::partition::scan::{Row, read_page};
-use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::manifest::BodyPart;
 use crate::records::rows::{Queued, RowKind};
 use crate::stats::report::work;
@@ -63,9 +62,7 @@ pub(crate) fn relocate_bodies(core: &Rc<Core>) {
         let is_in_use = !known.stores.is_empty() || !topology.groups.keyless.is_empty();
         // If no remote store or class location is in use, the only rows are for classes that were removed, so
         // the queues are checked less often.
-        if topology.level < LEVEL_OF_SHARING
-            || !is_in_use && core.env.now().since(last) < times::HOUSEKEEPING_INTERVAL
-        {
+        if !is_in_use && core.env.now().since(last) < times::HOUSEKEEPING_INTERVAL {
             return;
         }
         last = core.env.now();

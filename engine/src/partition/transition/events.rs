@@ -5,7 +5,6 @@ use crate::api::{BucketSettings, EventDetails, EventKind, LockEdit, ObjectLock, 
 use crate::partition::lock::may_change;
 use crate::partition::proposal::Proposal;
 use crate::partition::version::{KeyTransaction, former_version};
-use crate::records::format_level::LOCK_EDITS;
 use crate::records::manifest::Manifest;
 
 pub(super) fn derive(
@@ -42,7 +41,6 @@ pub(super) fn derive(
         }
         if let (Some(before), Cause::Edit(_) | Cause::Merge(_)) = (&step.before, transition.cause)
             && before.manifest.lock != version.lock
-            && LOCK_EDITS.check(&key.core.map.topology()).is_ok()
         {
             let edits = lock_edits(before.manifest.lock, version.lock, key.core.wall_unix_ms());
             for edit in edits.into_iter().flatten() {

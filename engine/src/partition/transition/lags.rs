@@ -11,7 +11,6 @@ use crate::net::message::Refusal;
 use crate::partition::proposal::Proposal;
 use crate::partition::version::KeyTransaction;
 use crate::partition::write_lags;
-use crate::records::format_level::LEVEL_OF_LAGS;
 use crate::records::rows;
 
 pub(super) async fn derive(
@@ -38,7 +37,6 @@ pub(super) async fn derive(
             && before.lock.retention.is_some()
             && (transition.cause == Cause::Edit(Attribute::Retention)
                 || after.is_none_or(|after| after.lock.retention != before.lock.retention))
-            && key.core.map.topology().level >= LEVEL_OF_LAGS
         {
             proposal.batch.delete(rows::retention_lag(key.bucket, key.key.as_bytes(), before.object));
         }

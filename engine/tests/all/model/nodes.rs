@@ -23,9 +23,7 @@ use buckets_ring::endpoint::{Endpoint, expand, group};
 use buckets_ring::format::{BlockChecksum, FormatJson};
 use buckets_ring::id::{DeploymentId, DiskUuid};
 use buckets_ring::rebuild_progress::{REBUILD_FILE, RebuildProgress};
-use buckets_ring::topology::{
-    LEVEL_OF_SPLITS, NewDisk, TOPOLOGY_FILE, TopologyDisk, TopologyJson, TopologySet,
-};
+use buckets_ring::topology::{NewDisk, TOPOLOGY_FILE, TopologyDisk, TopologyJson, TopologySet};
 use futures::channel::oneshot;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -152,12 +150,6 @@ impl Plan {
     }
 }
 
-/// Returns `topology` at the last format level at which partitions do not split. At that level, new disks get
-/// their share of the data at once.
-pub(crate) fn fixed(topology: TopologyJson) -> TopologyJson {
-    TopologyJson { level: LEVEL_OF_SPLITS - 1, ..topology }
-}
-
 /// The identity file of a founding disk.
 pub(crate) fn format_of(topology: &TopologyJson, disk: DiskUuid) -> FormatJson {
     let uuids = |set: &TopologySet| set.disks.iter().map(|disk| disk.uuid).collect();
@@ -203,9 +195,11 @@ impl Nodes {
         Nodes::format_as(simulation, plan, topology, spares)
     }
 
-    /// As [`Nodes::format_beside`], with [`fixed`] partitions.
+    /// As [`Nodes::format_beside`], with partitions that do not split for new disks.
     pub(crate) fn format_fixed(simulation: &Simulation, plan: Plan, spares: usize) -> Nodes {
-        Nodes::format_as(simulation, plan, fixed(plan.topology(&mut simulation.rng())), spares)
+        let nodes = Nodes::format_beside(simulation, plan, spares);
+        nodes.set_splits_for_new_disks(false);
+        nodes
     }
 
     /// As [`Nodes::format_beside`], with this first topology.
@@ -310,6 +304,17 @@ impl Nodes {
         let mut limits = self.limits.get();
         limits.watched_nodes_max = nodes;
         self.limits.set(limits);
+    }
+
+    /// Sets [`Limits::splits_for_new_disks`] for each node from its next start on.
+    pub(crate) fn set_splits_for_new_disks(&self, splits: bool) {
+        let mut limits = self.limits.get();
+        limits.splits_for_new_disks = splits;
+        self.limits.set(limits);
+    }
+
+    pub(crate) fn splits_for_new_disks(&self) -> bool {
+        self.limits.get().splits_for_new_disks
     }
 
     /// Sets [`Limits::spread_bytes_min`] for each node from its next start on.

@@ -8,9 +8,8 @@ use buckets_engine::map::NodeState;
 use buckets_engine::object::store::Store;
 use buckets_engine::report::work;
 use buckets_env::Env;
-use buckets_env::sim::{SimNode, Simulation, sweep};
+use buckets_env::sim::{SimNode, sweep};
 use buckets_ring::coding::Coding;
-use buckets_ring::topology::TopologyJson;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -179,26 +178,6 @@ fn a_restarted_node_is_accepted_while_one_of_the_others_cannot_reach_it() {
             env.sleep(SETTLE).await;
             assert_eq!(life.why_not(0), None);
             assert_eq!(reported_clone(&store).await, None);
-        });
-    });
-}
-
-#[test]
-fn a_clone_is_refused_among_nodes_without_start_ids() {
-    sweep(0..2, |seed| {
-        let simulation = Simulation::new(seed);
-        let topology = TopologyJson { level: 7, ..plan(3, 1).topology(&mut simulation.rng()) };
-        let nodes = Nodes::format_as(&simulation, plan(3, 1), topology, 0);
-        let newest = nodes.versions.replace(1..=7);
-        super::run_nodes(simulation, nodes, async |simulation, nodes, env| {
-            with_bucket(nodes, &env).await;
-            nodes.versions.replace(newest);
-            nodes.kill(2);
-            nodes.start(2);
-            let clone = nodes.start_clone(2, &simulation.node("clone")).await;
-            env.sleep(SETTLE).await;
-            check_refused(&clone, "to reach this process").await;
-            check_serves(nodes, &env, 2).await;
         });
     });
 }

@@ -4,11 +4,9 @@ use super::{run, run_partitions, with_bucket};
 use crate::model::nodes::{Nodes, Plan};
 use crate::model::{Content, check_content, put};
 use buckets_engine::api::WriteCondition;
-use buckets_engine::node::VERSIONS;
 use buckets_env::Env;
 use buckets_env::sim::{Simulation, sweep};
 use buckets_ring::coding::Coding;
-use buckets_ring::topology::TopologyJson;
 use std::time::Duration;
 
 const SETTLED_AFTER: Duration = Duration::from_secs(15);
@@ -59,27 +57,21 @@ fn a_core_has_two_connections_to_a_node_and_sends_no_pings() {
 }
 
 #[test]
-fn a_node_may_return_with_other_cores_or_an_older_version() {
+fn a_node_may_return_with_another_number_of_cores() {
     sweep(0..2, |seed| {
         let simulation = Simulation::new(seed);
-        let topology = TopologyJson { level: 6, ..plan(5).with_one_set(2, &mut simulation.rng()) };
+        let topology = plan(5).with_one_set(2, &mut simulation.rng());
         let mut nodes = Nodes::format_as(&simulation, plan(5), topology, 0);
         let env = simulation.node("operator").env(0);
         nodes.start_all();
         simulation.run_until(with_bucket(&nodes, &env));
-        let connections =
-            [(3, VERSIONS), (2, VERSIONS), (7, 1..=6), (7, VERSIONS)].map(|(cores, versions)| {
-                nodes.crash(2);
-                nodes.plan.cores = cores;
-                nodes.versions.replace(versions);
-                nodes.start(2);
-                simulation.run_for(SETTLED_AFTER);
-                simulation.run_until(use_cores(&nodes, &env, 2));
-                simulation.network_counts().connections
-            });
-        // A node with the older version needs more connections, because each of its disks is reached on that
-        // disk's own core.
-        assert!(connections[2] > connections[3], "{connections:?}");
+        for cores in [3, 2, 7] {
+            nodes.crash(2);
+            nodes.plan.cores = cores;
+            nodes.start(2);
+            simulation.run_for(SETTLED_AFTER);
+            simulation.run_until(use_cores(&nodes, &env, 2));
+        }
     });
 }
 

@@ -8,7 +8,6 @@ use buckets_engine::api::{ObjectError, ReplacedKey, WriteCondition};
 use buckets_engine::object::store::Store;
 use buckets_env::Env;
 use buckets_env::sim::{Simulation, sweep};
-use buckets_ring::plan::Change;
 use futures::channel::oneshot;
 use futures::future::join;
 use std::time::Duration;
@@ -223,16 +222,12 @@ fn two_replacements_at_the_same_time_lose_no_key() {
 }
 
 #[test]
-fn the_key_is_only_replaced_at_level_2_and_if_all_nodes_have_the_same_master_keys() {
+fn the_key_is_only_replaced_if_all_nodes_have_the_same_master_keys() {
     sweep(0..2, |seed| {
         let simulation = Simulation::new(seed);
-        let mut nodes = Nodes::format(&simulation, three_nodes());
-        nodes.topology.level = 1;
+        let nodes = Nodes::format(&simulation, three_nodes());
         let operator = simulation.node("operator");
         operator.run(0, async |env: Env| {
-            for node in 0..3 {
-                nodes.write_topology(node, &nodes.topology).await;
-            }
             nodes.start_all();
             let store = with_bucket(&nodes, &env).await;
             assert_eq!(key_number(&store).await, None);
@@ -245,8 +240,6 @@ fn the_key_is_only_replaced_at_level_2_and_if_all_nodes_have_the_same_master_key
                 );
                 assert_eq!(key_number(&store).await, Some(1));
             };
-            check_refusal("`bucketsctl upgrade finish`").await;
-            store.change_topology(Change::RaiseLevel { level: 2 }).await.unwrap();
             restart(&nodes, &env, 1, &[NEW, FORMER]).await;
             check_refusal(&format!("n2:{PORT} has other master keys")).await;
             nodes.kill(1);

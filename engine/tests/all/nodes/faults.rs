@@ -17,7 +17,7 @@ use super::clones::check_writes_fail;
 use super::joins::SharedLog;
 use super::links::break_one_link;
 use crate::model::history::{Begun, Did, History, Version};
-use crate::model::nodes::{Life, Nodes, Plan, fixed};
+use crate::model::nodes::{Life, Nodes, Plan};
 use crate::model::{
     self, BUCKET, Content, Kept, UNPACKED_BYTES_MAX, complete, keep_versions, keeps_versions, pack_after,
     put_with, read, read_version, renames, upload,
@@ -165,10 +165,8 @@ fn run(seed: u64, operators: Operators) -> BTreeSet<Kind> {
     let partitions_max = if changes_disks { usize::MAX } else { PARTITIONS_MAX };
     let mut topology = plan.with_partitions(partitions_max, &mut simulation.rng());
     topology.keeps_reserve = model::keeps_reserve(seed);
-    if changes_disks && !has_splits {
-        topology = fixed(topology);
-    }
     let nodes = Nodes::format_as(&simulation, plan, topology, usize::from(changes_disks));
+    nodes.set_splits_for_new_disks(has_splits);
     if !is_found && plan.nodes < MANY_NODES && SimRng::new(seed.rotate_left(32)).one_in(2) {
         nodes.further_cores_max.set(2 * plan.disks_per_node + 3);
     }

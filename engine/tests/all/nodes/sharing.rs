@@ -7,7 +7,7 @@ mod mending;
 mod remotes;
 mod snapshots;
 
-use super::{counters, run_fixed, run_nodes, three_nodes, wait_until, with_bucket};
+use super::{counters, run_nodes, wait_until, with_bucket};
 use crate::joins::stored_part_ids;
 use crate::model::nodes::{Nodes, Plan};
 use crate::model::{
@@ -402,25 +402,5 @@ fn a_slow_reader_of_a_deleted_copy_keeps_its_loan_after_a_split() {
             assert!(bytes == LARGE.bytes());
         }
         wait_until(&env, "all chunks are removed", async || stored_part_ids(&store).await.is_empty()).await;
-    });
-}
-
-#[test]
-fn nothing_is_shared_before_the_format_level_is_raised() {
-    run_fixed(0, three_nodes(), async |_, nodes, env| {
-        let store = with_bucket(nodes, &env).await;
-        put(&store, BUCKET, "source", LARGE).await;
-        for level in [4, 5] {
-            store.change_topology(Change::RaiseLevel { level }).await.unwrap();
-            let parts = stored_part_ids(&store).await.len();
-            copy(&store, (BUCKET, "source"), (BUCKET, &level.to_string())).await.unwrap();
-            assert_eq!(stored_part_ids(&store).await.len(), parts + usize::from(level == 4));
-            let changes = [
-                snapshot(&store, BUCKET).await.map(drop),
-                fork(&store, (BUCKET, None), "fork").await,
-                change(&store, BUCKET, SharingChange::Deduplication(true)).await,
-            ];
-            assert!(changes.iter().all(|changed| changed.is_ok() == (level == 5)), "{changes:?}");
-        }
     });
 }

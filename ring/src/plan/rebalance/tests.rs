@@ -1,6 +1,6 @@
 use super::*;
 use crate::plan::Change;
-use crate::plan::tests::{disk_uuid, found_fixed};
+use crate::plan::tests::{disk_uuid, found_with};
 use crate::topology::{NewDisk, PLACES_MAX, Partition, RecodePhase, Throttle, TopologySet};
 use proptest::prelude::*;
 
@@ -15,7 +15,7 @@ fn founded(coding: &str, sets: &[&[u8]], partitions: u16) -> TopologyJson {
         };
         TopologySet::new(0, coding.parse().unwrap(), (0..).zip(*nodes).map(disk).collect())
     };
-    found_fixed((0..).zip(sets).map(set).collect(), Some(partitions))
+    found_with((0..).zip(sets).map(set).collect(), Some(partitions))
 }
 
 /// The actual contents of the disks.
@@ -178,7 +178,7 @@ fn later_changes_keep_what_was_levelled_out() {
     assert_eq!(labelled.partitions, level.partitions);
     let endpoint = "http://n5:9100/new".parse().unwrap();
     let new = NewDisk { uuid: disk_uuid(7, 7), endpoint, capacity_bytes: 0 };
-    let grown = level.after(&Change::AddDisks { set: 0, disks: vec![new] }).unwrap();
+    let grown = level.after_with_splits(&Change::AddDisks { set: 0, disks: vec![new] }, false).unwrap();
     let disk_of = |(partition, place, _): (u16, u8, Move)| {
         grown.partitions[usize::from(partition)].place(place).unwrap().disk
     };
@@ -199,7 +199,7 @@ fn disks_stay_level_after_one_has_returned() {
     let lose = Change::LoseDisks { disks: vec![2] };
     let find = Change::ReadmitDisk { disk: 2 };
     for change in [lose, find, Change::LevelSet { set: 0 }] {
-        topology = topology.after(&change).unwrap();
+        topology = topology.after_with_splits(&change, false).unwrap();
         while let Some((partition, place, moving)) = topology.clone().moves_under_way().next() {
             topology = topology.after_phase(partition, place, moving.since, moving.phase).unwrap();
         }
@@ -290,7 +290,7 @@ fn new_disks_relieve_full_ones_whose_moves_lack_space() {
     };
     assert!(matches!(lost.after(&Change::Rebalance(plan(&lost))), Err(PlanError::Moving { .. })));
     let new = NewDisk { uuid: disk_uuid(7, 7), endpoint: "/new".parse().unwrap(), capacity_bytes: 0 };
-    let waiting = lost.after(&Change::AddDisks { set: 0, disks: vec![new] }).unwrap();
+    let waiting = lost.after_with_splits(&Change::AddDisks { set: 0, disks: vec![new] }, false).unwrap();
     let plan = plan(&waiting);
     let [moved] = plan.moves[..] else { panic!("{plan:?}") };
     assert!(moved.to == 8 && lost.moves().all(|(partition, ..)| partition != moved.partition));
@@ -305,7 +305,7 @@ fn disks_that_are_getting_their_share_get_no_more() {
     let add = |topology: &TopologyJson, number: u8| {
         let endpoint = format!("/new{number}").parse().unwrap();
         let new = NewDisk { uuid: disk_uuid(7, number), endpoint, capacity_bytes: 0 };
-        topology.after(&Change::AddDisks { set: 0, disks: vec![new] }).unwrap()
+        topology.after_with_splits(&Change::AddDisks { set: 0, disks: vec![new] }, false).unwrap()
     };
     let waiting = add(&add(&founded, 1), 2);
     // Nothing has arrived yet.
@@ -375,7 +375,7 @@ fn only_moves_that_nobody_asked_for_wait_for_their_time() {
         let until = next.moves_wait_until(NOON).map(|minute| minute.to_string());
         assert_eq!(until.is_some(), next.are_moves_waiting(moving, NOON));
         let new = NewDisk { uuid: disk_uuid(7, 7), endpoint: "/new".parse().unwrap(), capacity_bytes: 0 };
-        let grown = next.after(&Change::AddDisks { set: 0, disks: vec![new] }).unwrap();
+        let grown = next.after_with_splits(&Change::AddDisks { set: 0, disks: vec![new] }, false).unwrap();
         assert!(!grown.waiting_disks().is_empty() && !grown.are_moves_waiting(moving, NOON));
         // Moves that begin later wait for the rebalancing hours again, even while the new disk still waits
         // for its share.
@@ -404,7 +404,7 @@ fn cancelled_moves_do_not_begin_again_by_themselves() {
     let new = NewDisk { uuid: disk_uuid(7, 7), endpoint: "/new".parse().unwrap(), capacity_bytes: 0 };
     let grow = Change::AddDisks { set: 0, disks: vec![new] };
     let times = [plan(true), plan(false), grow].map(|change| {
-        let moving = topology.after(&change).unwrap();
+        let moving = topology.after_with_splits(&change, false).unwrap();
         moving.after(&Change::CancelMoves).unwrap().throttle.rebalance
     });
     assert_eq!(times, [TimesOfDay::Never, TimesOfDay::Never, TimesOfDay::Always]);

@@ -1,6 +1,6 @@
 //! Sets with a storage class get partitions of their own, to which no key hashes.
 
-use super::{changed, fixed, new_disks, topology};
+use super::{changed, new_disks, topology};
 use crate::id::BucketId;
 use crate::plan::{Change, PlanError};
 use crate::topology::TopologyJson;
@@ -51,8 +51,7 @@ fn the_partitions_of_a_removed_set_stay_in_its_class() {
 }
 
 #[test]
-fn a_class_needs_a_name_and_the_level() {
-    assert!(matches!(fixed(1).after(&add_class(1, "HDD")), Err(PlanError::NeedsLevel { .. })));
+fn a_class_needs_a_name() {
     for name in ["", "cold", "STANDARD", "A B"] {
         assert!(matches!(topology(1).after(&add_class(1, name)), Err(PlanError::ClassName(_))), "{name}");
     }

@@ -1,6 +1,6 @@
 //! When moves wait for space, whole partitions are diverted to another set to make room.
 
-use super::{finished, found_fixed, new_disks};
+use super::{finished, found_with, new_disks};
 use crate::plan::{Change, DiskUse, PlanError, Stored};
 use crate::topology::{MemberState, MovePhase, TopologyJson, TopologySet};
 use std::collections::BTreeSet;
@@ -76,9 +76,9 @@ impl Sizes {
 /// Returns a set of four disks, of which `disks` are being removed, and a newly added set of two disks.
 fn removing(partitions: u16, disks: &[u16]) -> TopologyJson {
     let set = TopologySet::new(0, "1+1".parse().unwrap(), new_disks(0, 0..4));
-    let founded = found_fixed(vec![set], Some(partitions));
+    let founded = found_with(vec![set], Some(partitions));
     let removing = founded.after(&Change::RemoveDisks { disks: disks.to_vec() }).unwrap();
-    removing.after(&Change::AddSet { disks: new_disks(1, 0..2) }).unwrap()
+    removing.after_with_splits(&Change::AddSet { disks: new_disks(1, 0..2) }, false).unwrap()
 }
 
 fn is_removed(topology: &TopologyJson, disk: u16) -> bool {

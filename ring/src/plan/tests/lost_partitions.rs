@@ -1,6 +1,6 @@
 //! The root group votes in several sets, and only lost partitions are founded again.
 
-use super::{fixed, topology};
+use super::topology;
 use crate::id::GroupId;
 use crate::plan::{Change, PlanError};
 use crate::topology::TopologyJson;
@@ -17,7 +17,6 @@ fn refound(partitions: std::ops::Range<u16>) -> Change {
 fn the_root_group_votes_in_up_to_three_sets() {
     let spread = |of: TopologyJson| of.after(&Change::SpreadRoot).unwrap().root_partitions().to_vec();
     assert_eq!([1, 2, 5].map(|sets| spread(topology(sets))), [vec![0], vec![0, 4], vec![0, 4, 8]]);
-    assert_eq!(spread(fixed(3)), [0]);
 }
 
 #[test]
@@ -47,5 +46,4 @@ fn partitions_are_only_given_up_if_they_are_lost_and_have_a_set() {
     assert_eq!(without(&topology(2), 4..6).after(&refound(4..5)), Err(PlanError::NotLost(4)));
     assert_eq!(without(&topology(2), 4..8).after(&refound(3..8)), Err(PlanError::NotLost(3)));
     assert_eq!(without(&topology(1), 0..3).after(&refound(0..4)), Err(PlanError::NoSetLeft));
-    assert!(matches!(without(&fixed(2), 4..8).after(&refound(4..8)), Err(PlanError::NeedsLevel { .. })));
 }

@@ -1,20 +1,21 @@
 //! Changes that happen while moves are under way leave no more chunks of an object on one node than
 //! necessary.
 
-use super::{after_phases, disks_at, found_fixed, most_at_a_node};
+use super::{after_phases, disks_at, found_with, most_at_a_node};
 use crate::plan::Change;
 use crate::topology::{FailureDomain, Move, MovePhase, Place, TopologyJson, TopologySet};
 
 fn founded(coding: &str, nodes: &[u8]) -> TopologyJson {
     let set = TopologySet::new(0, coding.parse().unwrap(), disks_at(nodes, 0));
-    found_fixed(vec![set], Some(6))
+    found_with(vec![set], Some(6))
 }
 
 /// Any of the moves may be reversed while the other moves finish.
 #[test]
 fn no_place_leaves_a_node_that_gets_another_place_of_its_partition() {
     let disks = disks_at(&[1, 2, 3], 3);
-    let growing = founded("2+1", &[0, 1, 2]).after(&Change::AddDisks { set: 0, disks }).unwrap();
+    let growing =
+        founded("2+1", &[0, 1, 2]).after_with_splits(&Change::AddDisks { set: 0, disks }, false).unwrap();
     let nodes = growing.failure_domains(FailureDomain::Node);
     for partition in &growing.partitions {
         let is_alone = |place: &Place| {
@@ -28,15 +29,18 @@ fn no_place_leaves_a_node_that_gets_another_place_of_its_partition() {
 #[test]
 fn a_new_node_leads_partitions_of_a_set_that_is_also_on_the_old_nodes() {
     let set = TopologySet::new(0, "4+2".parse().unwrap(), disks_at(&[0, 0, 1, 1, 2, 2, 3, 3], 0));
-    let before = found_fixed(vec![set], Some(48));
-    let after = before.after(&Change::AddSet { disks: disks_at(&[0, 1, 2, 3, 4, 4], 8) }).unwrap();
+    let before = found_with(vec![set], Some(48));
+    let after =
+        before.after_with_splits(&Change::AddSet { disks: disks_at(&[0, 1, 2, 3, 4, 4], 8) }, false).unwrap();
     assert!((8..14).all(|disk| (0..48).any(|partition| after.leader(partition) == disk)));
 }
 
 #[test]
 fn no_place_goes_back_to_a_node_that_has_taken_one_of_a_lost_disk() {
     let disks = disks_at(&[3, 1, 4], 6);
-    let growing = founded("2+1", &[0, 0, 1, 1, 2, 2]).after(&Change::AddDisks { set: 0, disks }).unwrap();
+    let growing = founded("2+1", &[0, 0, 1, 1, 2, 2])
+        .after_with_splits(&Change::AddDisks { set: 0, disks }, false)
+        .unwrap();
     let room = vec![(0, 3), (1, 3)];
     let mut relieved = growing.after(&Change::RelieveDisks { disks: vec![6], room }).unwrap();
     let since = relieved.generation;
@@ -107,7 +111,7 @@ fn after_any_changes_a_node_may_be_lost_or_the_set_is_spread_again() {
         let mut now = founded(coding, nodes);
         for _ in 0..12 {
             let change = any_change(&now, &mut random);
-            let Ok(next) = now.after(&change) else { continue };
+            let Ok(next) = now.after_with_splits(&change, false) else { continue };
             if most_at_a_node(&next) > usize::from(next.sets[0].coding.m()) {
                 assert!(next.sets[0].is_uneven || !next.could_be_spread_better(0), "seed {seed}: {change:?}");
                 break;

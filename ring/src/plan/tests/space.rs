@@ -1,7 +1,7 @@
 //! Disks are lost, return, are added and are removed. No disk gets fuller than necessary, the data is as safe
 //! as possible, and all moves eventually stop.
 
-use super::{changed, disk_uuid, disks, disks_at, found_fixed, most_at_a_node, new_disk, usable_gib};
+use super::{changed, disk_uuid, disks, disks_at, found_with, most_at_a_node, new_disk, usable_gib};
 use crate::plan::{Change, PlanError};
 use crate::topology::{MovePhase, NewDisk, NodeLabels, Rebalanced, TopologyJson, TopologySet};
 
@@ -13,13 +13,13 @@ fn four_nodes(disks_per_node: u8) -> TopologyJson {
 
 fn founded(coding: &str, nodes: &[u8], partitions: u16) -> TopologyJson {
     let set = TopologySet::new(0, coding.parse().unwrap(), disks_at(nodes, 0));
-    found_fixed(vec![set], Some(partitions))
+    found_with(vec![set], Some(partitions))
 }
 
 /// Applies `change`, and finishes all moves that can proceed. Lost disks still have their former chunks
 /// afterwards.
 fn rested(before: &TopologyJson, change: Change) -> TopologyJson {
-    let mut topology = before.after(&change).unwrap();
+    let mut topology = before.after_with_splits(&change, false).unwrap();
     while let Some((partition, place, moving)) = topology.clone().moves_under_way().next() {
         topology = topology.after_phase(partition, place, moving.since, moving.phase).unwrap();
     }
@@ -58,7 +58,7 @@ fn a_node_that_returns_with_half_of_its_disks_gets_only_their_share() {
 #[test]
 fn a_new_disk_does_not_have_to_take_all_that_a_node_had() {
     let full = rested(&four_nodes(2), relieve(&[6, 7], &[]));
-    let waiting = full.after(&add(4, 8)).unwrap();
+    let waiting = full.after_with_splits(&add(4, 8), false).unwrap();
     assert_eq!((&waiting.partitions, waiting.waiting_disks().len()), (&full.partitions, 1));
     // Levelling is refused, so the other disks do not get fuller either.
     assert!(matches!(waiting.after(&LEVEL), Err(PlanError::Lost(_))));
@@ -66,7 +66,7 @@ fn a_new_disk_does_not_have_to_take_all_that_a_node_had() {
     let places = taken.count_places();
     assert_eq!((&places[..6], places[6] + places[7], places[8]), (&[24; 6][..], 24, 24));
     // With a second new disk there is space for all places, and no disk has to wait.
-    let enough = taken.after(&add(4, 9)).unwrap();
+    let enough = taken.after_with_splits(&add(4, 9), false).unwrap();
     assert_eq!(enough.count_places(), [24, 24, 24, 24, 24, 24, 0, 0, 24, 24]);
     assert!(enough.waiting_disks().is_empty() && !enough.sets[0].is_uneven);
 }
@@ -88,7 +88,8 @@ fn new_disks_get_their_share_after_they_have_taken_a_few_places_of_lost_ones() {
     for rebalanced in [vec![], vec![Rebalanced { since: 1, automatic: true }]] {
         let before = TopologyJson { rebalanced, ..four_nodes(2) };
         let busy = before.after(&relieve(&[7], &[3; 6])).unwrap();
-        let waiting = busy.after(&Change::AddDisks { set: 0, disks: disks_at(&[4, 4], 8) }).unwrap();
+        let waiting =
+            busy.after_with_splits(&Change::AddDisks { set: 0, disks: disks_at(&[4, 4], 8) }, false).unwrap();
         let taken = rested(&waiting, relieve(&[7], &[0, 0, 0, 0, 0, 0, 0, 0, 20, 20]));
         let places = taken.count_places();
         assert!(places[7] == 0 && places[8] < 10 && places[9] < 10, "{places:?}");
@@ -108,9 +109,9 @@ fn a_node_may_have_one_chunk_more_if_no_other_has_space_and_it_may_still_be_lost
     let nodes = [0, 0, 0, 0, 1, 1, 1, 1, 2, 2, 2, 2];
     let waiting = rested(&founded("4+2", &nodes, 48), relieve(&[11], &[9, 9, 9, 9, 9, 9, 9, 9, 2, 2, 2]));
     assert!(waiting.count_places()[11] > 0 && most_at_a_node(&waiting) == 2);
-    assert!(!waiting.after(&add(0, 12)).unwrap().waiting_disks().is_empty());
+    assert!(!waiting.after_with_splits(&add(0, 12), false).unwrap().waiting_disks().is_empty());
     for node in [2, 3] {
-        let healed = waiting.after(&add(node, 12)).unwrap();
+        let healed = waiting.after_with_splits(&add(node, 12), false).unwrap();
         assert_eq!((healed.count_places()[11], most_at_a_node(&healed)), (0, 2));
     }
 }
@@ -140,7 +141,8 @@ fn any_node_may_still_be_lost_with_a_wider_code() {
 #[test]
 fn cancelled_moves_do_not_begin_again() {
     let before = founded("2+2", &[1; 8], 24);
-    let growing = before.after(&Change::AddDisks { set: 0, disks: disks_at(&[2; 8], 8) }).unwrap();
+    let growing =
+        before.after_with_splits(&Change::AddDisks { set: 0, disks: disks_at(&[2; 8], 8) }, false).unwrap();
     // Some partitions have arrived, so the new disks stay.
     let mut half = growing.clone();
     for (partition, place, moving) in growing.moves().filter(|(partition, ..)| *partition < 8) {

@@ -1,10 +1,10 @@
 //! Partitions split one after the other until new disks can get their share. Each attempt splits a partition
 //! at most once.
 
-use super::{changed, fixed, new_disk, new_disks, topology};
+use super::{new_disk, new_disks, topology};
 use crate::id::GroupId;
 use crate::plan::{Change, PlanError};
-use crate::topology::{LEVEL_OF_SPLITS, Splits, TopologyJson};
+use crate::topology::{Splits, TopologyJson};
 
 /// Adds disks to a set, lets the partitions split, and finishes the moves. Checks the share of each disk, and
 /// how many places have moved.
@@ -59,14 +59,6 @@ fn sets_are_added_one_after_the_other() {
 fn nothing_splits_if_the_partitions_can_be_shared_evenly() {
     let next = topology(1).after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
     assert_eq!((next.splits, next.partitions_of_sets()), (Splits::default(), vec![2, 2]));
-}
-
-#[test]
-fn nothing_splits_before_the_level_is_raised() {
-    let old = changed(&in_round(&fixed(1)), Change::AddDisks { set: 0, disks: new_disks(0, 4..5) });
-    assert_eq!(old.splits, Splits::default());
-    let raised = old.after(&Change::RaiseLevel { level: LEVEL_OF_SPLITS }).unwrap();
-    assert_eq!(in_round(&raised).splits.left, 4);
 }
 
 #[test]

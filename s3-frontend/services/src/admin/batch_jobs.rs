@@ -5,7 +5,6 @@ use crate::admin::session_key::seal_session;
 use crate::batch::record::{
     JobRecord, NEW_BYTES_MAX, NamedKeys, Position, RewindRecord, add, new_job, update,
 };
-use crate::batch::rewind;
 use buckets_admin_api::{
     BatchAction, BatchJob, BatchJobStatus, BatchRequest, BatchState, BatchTask, ObjectName, Objects, Rewind,
     RewindChanges, RewindRequest,
@@ -253,11 +252,6 @@ async fn check_rewind(call: &Call<'_>, task: &BatchTask, settings: &Rewind) -> S
     let Objects { bucket, prefix } = &task.objects;
     if !matches!(task.action, BatchAction::Restore { .. }) {
         return refuse("Only the action restore can go back to a time.");
-    }
-    if call.store.topology().level < rewind::LEVEL {
-        return refuse(
-            "Going back to a time needs a later format level: when all nodes run this version, run `bucketsctl upgrade finish`.",
-        );
     }
     if settings.at_unix_ms > call.store.wall_unix_ms() {
         return refuse("The time to go back to is in the future, by the clock of the server.");

@@ -27,9 +27,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The format level from which the records of tiers and replication targets have the member `asWritten`.
-const LEVEL_OF_AS_WRITTEN: u16 = 10;
-
 /// The maximum time to live of a gateway bucket's cache: one year. A limit is needed because the engine adds
 /// the value to times in milliseconds.
 const CACHE_SECONDS_MAX: u64 = 365 * 86_400;
@@ -79,12 +76,6 @@ pub(super) struct TierAsWritten {
     pub(super) r#type: String,
     pub(super) endpoint: String,
     pub(super) prefix: String,
-}
-
-/// Returns the settings as a MinIO client wrote them, if the deployment's format level allows storing them.
-/// Readers accept them at any level, because version 0.3.0 stored them at any level.
-pub(super) fn if_storable<T>(call: &Call<'_>, as_written: Option<T>) -> Option<T> {
-    if call.store.topology().level >= LEVEL_OF_AS_WRITTEN { as_written } else { None }
 }
 
 /// The stored address of a tier. Its JSON is also valid input for [`RemoteLocation::from_address`], which
@@ -141,7 +132,6 @@ async fn apply(call: &Call<'_>, request: RemoteChange, as_written: Option<TierAs
     match request {
         RemoteChange::AddTier { name, location, keys } => {
             check_apart(call, &location, RemoteKind::Gateway).await?;
-            let as_written = if_storable(call, as_written);
             let address = serde_json::to_string(&TierAddress { location, as_written }).unwrap_or_default();
             store.add_tier(&name, RemoteAccess { address, keys: keys.to_text() }).await?;
         }

@@ -7,7 +7,7 @@
 //! - A target is stored only after it has responded. Its location never changes, because the rules and
 //!   versions that name the target refer to that remote bucket.
 
-use super::remotes::{if_storable, parse_with_keys};
+use super::remotes::parse_with_keys;
 use super::{AdminResult, check_deployment, missing};
 use crate::replication::stored_targets::{StoredTarget, TargetAsWritten, TargetUse};
 use crate::replication::target::RemoteObject;
@@ -204,14 +204,9 @@ pub(super) async fn add(
     if named.is_empty() {
         named = present.as_ref().map(StoredTarget::source_buckets).unwrap_or_default();
     }
-    // If a MinIO client has sent new settings, the stored settings are outdated. So the stored settings are
-    // dropped even if the format level does not allow storing the new settings in their place.
-    let as_written = match as_written {
-        Some(_) => if_storable(call, as_written),
-        None => {
-            present.as_ref().filter(|present| present.location == location).and_then(StoredTarget::as_written)
-        }
-    };
+    let as_written = as_written.or_else(|| {
+        present.as_ref().filter(|present| present.location == location).and_then(StoredTarget::as_written)
+    });
     let usage = TargetUse { source_buckets: named, allows_permanent_deletes };
     StoredTarget::put(call, name, (&location, &keys), source_bucket, usage, as_written, present.as_ref())
         .await?;

@@ -6,7 +6,7 @@ use super::identity_change::{change, with_newest_records};
 use super::minio::cluster::{KeyHolder, authorize_import, has_secret, import_key};
 use super::people::from_minio::person_of;
 use super::people::revocation::revoke;
-use super::people::{check_level, is_sender_without_limits, sender, with_keys};
+use super::people::{is_sender_without_limits, sender, with_keys};
 use super::{AdminResult, Refused, check_deployment, read_json};
 use crate::minio_format::service_account::ServiceAccount;
 use buckets_admin_api::{OWN_PARAMETER, SsoKeyRequest, SsoKeys, SsoPerson};
@@ -42,7 +42,7 @@ pub(super) async fn list_people(call: &Call<'_>) -> AdminResult<SsoKeys> {
     let counts: Vec<usize> = keys.iter().map(Vec::len).collect();
     let mut infos = key_infos(call, &records, keys.concat()).await.into_iter();
     let mut answer = SsoKeys::default();
-    answer.is_allowed = check_level(call).is_ok() && person::are_keys_allowed(&records);
+    answer.is_allowed = person::are_keys_allowed(&records);
     let level = call.store.topology().level;
     answer.lapse_seconds = person::lapse_seconds(&records, level);
     for (person, count) in people.iter().zip(counts).filter(|(_, count)| *count > 0) {
@@ -74,7 +74,6 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
     let answer = match request {
         SsoKeyRequest::Allow { is_allowed } => {
             check_deployment(call, Action::ConfigUpdate)?;
-            check_level(call)?;
             change(call, |edit| {
                 edit.allow_keys_of_people(is_allowed);
                 Ok(None)
@@ -83,7 +82,6 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         }
         SsoKeyRequest::Lapse { seconds } => {
             check_deployment(call, Action::ConfigUpdate)?;
-            check_level(call)?;
             if seconds == Some(0) {
                 return Err(Code::InvalidRequest.with_message("The duration must be greater than 0.").into());
             }

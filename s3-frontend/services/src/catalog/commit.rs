@@ -68,7 +68,7 @@ pub(super) async fn one(scope: &Scope<'_>, commit: Commit) -> CatalogResult<Resp
             return Ok(scope.answer_with_metadata(None, &answer.json, fields));
         }
         let key = new.file.clone();
-        scope.change(replacements(scope, &parts)).await?;
+        scope.change(replacements(&parts)).await?;
         Ok(scope.answer_with_metadata(Some(&key), &answer.json, fields))
     };
     let result = scope.with_catalog(attempt).await;
@@ -99,7 +99,7 @@ pub(super) async fn several(scope: &Scope<'_>, commits: Vec<Commit>) -> CatalogR
                 part.prepared = Some(prepare(scope, catalog, &part.commit).await?.0);
             }
         }
-        scope.change(replacements(scope, &parts)).await?;
+        scope.change(replacements(&parts)).await?;
         Ok(scope.call.empty(204))
     };
     let result = scope.with_catalog(attempt).await;
@@ -205,11 +205,10 @@ fn apply(
     Ok(Some(Applied { file, places }))
 }
 
-fn replacements(scope: &Scope<'_>, parts: &[Part]) -> Change {
+fn replacements(parts: &[Part]) -> Change {
     let replacement = |part: &Part| {
         let Some(Prepared { old, new, .. }) = &part.prepared else { unreachable!("every part is prepared") };
-        let new = if old.as_ref() == Some(new) { new.clone() } else { scope.storable(new.clone()) };
-        Replacement::new(part.commit.name().clone(), old.clone(), Some(new))
+        Replacement::new(part.commit.name().clone(), old.clone(), Some(new.clone()))
     };
     Change::Replace(parts.iter().map(replacement).collect())
 }

@@ -6,7 +6,6 @@
 
 use super::scope::Scope;
 use crate::admin::session_key::session_key;
-use crate::warehouse;
 use crate::warehouse::error::CatalogResult;
 use crate::warehouse::uuid_mark::{is_marked, marked};
 use buckets_engine::api::{ListEntry, ListRequest};
@@ -17,14 +16,10 @@ use buckets_s3_core::protocol::s3::error::S3Error;
 /// cannot be used, because it contains the UUID.
 const CHOSEN_FOLDER: &str = "";
 
-/// Returns the random bytes for the UUID of a new table. If the format level stores table paths, the bytes
-/// carry the mark for an empty folder in two cases: the commit requests a folder that is empty, or it stages
-/// a table whose folder the catalog chooses.
+/// Returns the random bytes for the UUID of a new table. The bytes carry the mark for an empty folder in two
+/// cases: the commit requests a folder that is empty, or it stages a table whose folder the catalog chooses.
 pub(super) async fn new_uuid(scope: &Scope<'_>, commit: &Commit) -> CatalogResult<[u8; 16]> {
     let uuid = scope.call.env.random_id();
-    if !warehouse::stores_paths(scope.call) {
-        return Ok(uuid);
-    }
     let folder = match commit.requested_folder(&scope.bucket.name) {
         Some(folder) if is_empty(scope, folder).await? => folder,
         None if commit.is_staged() => CHOSEN_FOLDER,
@@ -41,7 +36,7 @@ pub(super) async fn decide_ownership(
     entry: &mut Entry,
     uuid: Option<[u8; 16]>,
 ) -> CatalogResult<()> {
-    if entry.kind != Kind::Table || commit.is_staged() || !warehouse::stores_paths(scope.call) {
+    if entry.kind != Kind::Table || commit.is_staged() {
         return Ok(());
     }
     let has_mark = |folder: &str| is_marked(scope.call, &scope.bucket, folder, uuid);

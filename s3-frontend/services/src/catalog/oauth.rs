@@ -7,7 +7,6 @@
 use super::sign_in::{self, BEARER, JAVA_TOKEN_PREFIX};
 use crate::AllServices;
 use crate::admin::session_key::seal_bearer;
-use crate::warehouse;
 use crate::warehouse::error::{CatalogError, CatalogResult};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -115,9 +114,7 @@ async fn token(call: &Call<'_>, caller: &Caller) -> CatalogResult<Value> {
     let mut token = seal_bearer(call, &session, caller.claims()).await?;
     let is_java =
         call.header("x-client-version").is_some_and(|version| version.starts_with("Apache Iceberg"));
-    // `JAVA_TOKEN_PREFIX` is added only once the deployment has reached the format level that stores table
-    // paths, because nodes at earlier levels do not recognize this prefix.
-    if is_java && warehouse::stores_paths(call) {
+    if is_java {
         token.insert_str(0, JAVA_TOKEN_PREFIX);
     }
     Ok(json!({

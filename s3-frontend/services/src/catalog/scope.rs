@@ -135,18 +135,7 @@ impl<'a> Scope<'a> {
         if self.may_write_everywhere() {
             return Author::of_whole_bucket();
         }
-        if !warehouse::stores_paths(self.call) {
-            return Author::of_part(None);
-        }
         Author::of_part(self.call.caller.as_ref().map(|caller| caller.limited_user.as_str()))
-    }
-
-    /// Returns `entry` without the information that the deployment's format level cannot store.
-    pub(super) fn storable(&self, mut entry: Entry) -> Entry {
-        if !warehouse::stores_paths(self.call) {
-            entry.forget_paths();
-        }
-        entry
     }
 
     /// Adds to a table's entry each path of `places` in which the caller may write. Returns whether a path

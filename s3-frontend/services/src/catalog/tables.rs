@@ -2,7 +2,6 @@
 
 use super::scope::Scope;
 use super::{credentials, purge};
-use crate::warehouse;
 use crate::warehouse::error::{CatalogError, CatalogResult};
 use crate::warehouse::files::Purpose;
 use buckets_iceberg::{
@@ -50,11 +49,6 @@ pub(super) async fn register(
             Code::NoSuchKey => CatalogError::invalid(format!("There is no file {}.", scope.location(key))),
             _ => error.into(),
         })?;
-        if file.content.is_compressed
-            && let Some(refusal) = warehouse::refusal_of_compressed(scope.call)
-        {
-            return Err(CatalogError::invalid(refusal));
-        }
         let bucket = scope.bucket.name.clone();
         let key = key.clone();
         let check = move |content: &MetadataFile| {
@@ -73,7 +67,7 @@ pub(super) async fn register(
         scope.add_paths(&mut entry, &places).await?;
         scope.check_new_place(&entry).await?;
         let fields = credentials::fields(scope, name, &entry).await?;
-        let replacement = Replacement::new(name.clone(), old.cloned(), Some(scope.storable(entry.clone())));
+        let replacement = Replacement::new(name.clone(), old.cloned(), Some(entry.clone()));
         scope.change(Change::Replace(vec![replacement])).await?;
         Ok(scope.answer_with_metadata(Some(&entry.file), &file.content.json, fields))
     };

@@ -15,15 +15,6 @@ use serde::{Deserialize, Serialize};
 
 const PREFIX: &str = "notification-target/";
 
-/// Returns the format level that a stored target with this address requires. Builds of earlier levels would
-/// not deliver to the target.
-fn level_of(address: &TargetAddress) -> u16 {
-    match TargetKind::of_url(&address.url) {
-        Some(TargetKind::Redis | TargetKind::Mqtt | TargetKind::Postgres) => 10,
-        _ => 9,
-    }
-}
-
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Record {
@@ -128,14 +119,6 @@ impl StoredTarget {
         present: Option<&StoredTarget>,
         settings: &Settings,
     ) -> Result<(), ObjectError> {
-        let level = shared.store.topology().level;
-        let needed = level_of(&settings.address);
-        if level < needed {
-            return Err(ObjectError::Conflict(format!(
-                "a target of notifications that is not in the configuration needs format level {needed}, and the deployment has level \
-                 {level}: when all nodes and gateways run this version, run `bucketsctl upgrade finish`"
-            )));
-        }
         let sealed =
             shared.store.encrypt_secret(&record_name(name), &String::from_utf8_lossy(&to_json(settings)));
         replace(shared, name, present, Some(sealed)).await

@@ -3,21 +3,18 @@
 //! What must hold: the copy is ordered with the other changes of its key. So the job sends nothing itself. It
 //! sets the status of the newest version to pending, which adds a change to the partition's queue, and waits
 //! until that status changes. A current version is queued only if it is still current. The queued change
-//! sends the [older versions](super::older_versions) first. Below format level 6, partitions cannot queue
-//! such a change: see [`copy_beside_queue`].
+//! sends the [older versions](super::older_versions) first.
 
 use super::copies::{OwnVersion, VERSIONS_MAX, completed, id_in, is_completed, status_at, target_with_copy};
-use super::failure::{Failure, FailureKind};
+use super::failure::Failure;
 use super::older_versions::{Need, WITHHELD};
-use super::{Attempt, Change, ChangeKind, Replicator, check_path, is_away};
-use buckets_engine::api::{ChangeableHeader, ObjectError, ObjectInfo, TAGGING, WriteCondition};
+use super::{Change, Replicator, check_path, is_away};
+use buckets_engine::api::{ChangeableHeader, ObjectError, TAGGING, WriteCondition};
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::protocol::s3::object_headers::{FAILED, PENDING, header_of};
 use buckets_s3_core::protocol::s3::replication::{ReplicationRule, ReplicationRules};
 use buckets_s3_core::server::Shared;
 use buckets_s3_core::server::op::bucket_replication::source_of;
-use futures::FutureExt;
-use futures::future::ready;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -124,14 +121,6 @@ impl ExistingKey<'_> {
         if current.is_none() && !denied.is_empty() {
             return Err(skipped(OLDER_DENIED));
         }
-        if !shared.store.orders_replication() {
-            if let Some(object) = &current {
-                copy_beside_queue(&replicator, &change, object).await.map_err(to_error)?;
-            }
-            let why =
-                "Only current objects are copied below format level 6: run `bucketsctl upgrade finish`.";
-            return if current.is_some() && first == last { Ok(()) } else { Err(skipped(why)) };
-        }
         self.withhold_denied(&replicator, last).await.map_err(changed)?;
         let pending = (ChangeableHeader::ReplicationTo(rule.target.clone()), Some(PENDING.to_owned()));
         let (id, condition) = match current {
@@ -189,9 +178,6 @@ fn changed(error: ObjectError) -> S3Error {
         ObjectError::PreconditionFailed | ObjectError::NoSuchKey | ObjectError::NoSuchVersion => {
             Code::OperationAborted.with_message("It is being changed.")
         }
-        ObjectError::DeleteMarker { .. } => Code::InvalidRequest.with_message(
-            "A node of an earlier version cannot copy deleted objects. Upgrade it, and repeat the job.",
-        ),
         error => error.into(),
     }
 }
@@ -279,43 +265,6 @@ async fn wait_for_status(
         if waited > WAIT_MAX + transfer {
             let why = "The object still waits to be copied: `bucketsctl info` says why.";
             return Err(Code::InvalidRequest.with_message(why));
-        }
-    }
-}
-
-/// Copies the object directly, bypassing the queue. Then repeats any deletion or tag change, which the queue
-/// may have sent before the copy existed. If this function is interrupted between the two steps, that
-/// deletion or tag change does not reach the copy.
-async fn copy_beside_queue(
-    replicator: &Replicator<'_>,
-    change: &Change,
-    object: &ObjectInfo,
-) -> Result<(), Failure> {
-    let Replicator { shared, bucket, key, rules, rule, .. } = *replicator;
-    let Attempt::Made(id) = make_at_once(replicator, change.clone()).await? else { return Ok(()) };
-    replicator.note_status(&completed(id.as_deref())).await?;
-    let (kind, version, modified_unix_ms) = match shared.store.head(bucket, key, None).await {
-        Err(ObjectError::DeleteMarker { version, modified_unix_ms }) if rule.copies_delete_markers => {
-            (ChangeKind::Delete, Some(version.to_string()), Some(modified_unix_ms))
-        }
-        Ok(now) if now.seen.tagging != object.seen.tagging => (ChangeKind::Tag, change.version.clone(), None),
-        _ => return Ok(()),
-    };
-    let missed = Change { kind, version, modified_unix_ms, is_of_job: false, ..change.clone() };
-    make_at_once(&Replicator::new(shared, bucket, rules, rule, &missed)?, missed.clone()).await.map(drop)
-}
-
-/// Performs all steps of a change, and returns the result of the last step.
-async fn make_at_once(replicator: &Replicator<'_>, mut change: Change) -> Result<Attempt, Failure> {
-    loop {
-        match replicator.attempt(&change, &|| ready(true).boxed_local()).await {
-            Ok(Attempt::Rest(rest)) => change = *rest,
-            Ok(Attempt::GivenUp(why)) => return Err(FailureKind::Lasting.because(why)),
-            Ok(ended) => return Ok(ended),
-            Err(why) => {
-                replicator.remote.abort(change.upload.as_deref()).await;
-                return Err(why.into());
-            }
         }
     }
 }

@@ -75,8 +75,7 @@ const DENIED: &str = "AccessDenied";
 /// Maximum length, in characters, of the reason that is stored with the status `FAILED`.
 const WHY_CHARS_MAX: usize = 300;
 
-/// A queued change that is to be applied at a replication target. Earlier builds read the same rows, and
-/// ignore the fields that they do not know.
+/// A queued change that is to be applied at a replication target.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Change {
     bucket: [u8; 16],
@@ -91,13 +90,12 @@ pub(super) struct Change {
     /// The id of a multipart upload at the target, which may already have some parts.
     #[serde(skip_serializing_if = "Option::is_none")]
     upload: Option<String>,
-    /// Set once the target has refused the object with its checksums. A node that does not know this field
-    /// still sends the checksums.
+    /// Set once the target has refused the object with its checksums.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     omits_checksums: bool,
     /// Start of the limited period during which a refused change is retried. Set when the target first
     /// refuses the change with an error that may be permanent, and set again if the period ends while the
-    /// target's whole bucket is unusable. A node that does not know this field keeps retrying.
+    /// target's whole bucket is unusable.
     #[serde(skip_serializing_if = "Option::is_none")]
     refused_unix_ms: Option<u64>,
     /// When the change happened.
@@ -109,7 +107,7 @@ pub(super) struct Change {
     #[serde(skip_serializing_if = "Option::is_none")]
     modified_unix_ms: Option<u64>,
     /// Whether a batch job is copying an existing version. Such a change does not replace an object at the
-    /// target that is newer or unknown locally. Stored from format level 6 on.
+    /// target that is newer or unknown locally.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_of_job: bool,
     /// The ETag of the version, without quotes.
@@ -141,12 +139,10 @@ enum ChangeKind {
     Write,
     Delete,
     Tag,
-    /// The removal of a version. Stored as `Tag` with [`Change::former`] set, so that an earlier build finds
-    /// no version to tag, and its queue is not blocked.
+    /// The removal of a version. Stored as `Tag` with [`Change::former`] set.
     #[serde(rename(serialize = "tag"))]
     Remove,
-    /// A change of retention or legal hold. Stored as `Tag` with [`Change::lock`] set, so that an earlier
-    /// build merely resends the tags, and its queue is not blocked.
+    /// A change of retention or legal hold. Stored as `Tag` with [`Change::lock`] set.
     #[serde(rename(serialize = "tag"))]
     Lock,
 }

@@ -192,7 +192,7 @@ impl Replicator<'_> {
             Need::From(history[..last].iter().rposition(was_tried).map_or(0, |at| at + 1))
         };
         let older = match need {
-            Need::From(first) if first < last && self.shared.store.orders_replication() => {
+            Need::From(first) if first < last => {
                 let rest = history[first].listed.order..end;
                 let mut older = OlderVersions { steps: Vec::new(), rest, was_absent: newest.status != 200 };
                 self.add_steps(&mut older, &history, change);

@@ -87,7 +87,6 @@ async fn check_change(
     if !with_removals.is_empty() {
         call.check_all_objects(Action::DeleteObjectVersion, &*call.allowed_bucket()?)?;
         with_removals.into_iter().try_for_each(|target| check_allows_removals(call, target))?;
-        check_nodes_copy_removals(call).await?;
     }
     if call.allowed_bucket()?.info.settings.versioning != Versioning::Enabled {
         return Err(Code::InvalidRequest.with_message(
@@ -153,20 +152,6 @@ fn has_allowing_twin(call: &Call<'_>, target: &str) -> bool {
                 == (&of_mc.location.endpoint, &of_mc.location.bucket)
             && other.source_buckets().contains(call.bucket())
     })
-}
-
-/// Fails if a reachable node runs an earlier build, which would silently drop the removals in its partitions.
-async fn check_nodes_copy_removals(call: &Call<'_>) -> S3Result<()> {
-    for node in call.store.status_of_all().await?.nodes {
-        if node.report.is_some_and(|report| report.replication.is_none()) {
-            return Err(Code::InvalidRequest.with_message(format!(
-                "The node {} runs an earlier version, which does not copy deletions of versions. Upgrade it, or disable \
-                 DeleteReplication (with mc: --replicate delete-marker,existing-objects).",
-                node.name
-            )));
-        }
-    }
-    Ok(())
 }
 
 pub(crate) async fn delete_bucket_replication(call: &Call<'_>) -> S3Result<Response> {

@@ -188,7 +188,7 @@ impl<'a> Channel<'a> {
         let message = Message::Greet(own);
         let answer =
             self.shared.env.timeout(TIMEOUT, self.post(&message, None, None, Throttle::default())).await;
-        greeting::note_answer(self.shared, self.site, last, answer.ok_or("it does not answer")?).await?;
+        greeting::note_answer(self.shared, self.site, last, answer.ok_or("it does not answer")??).await?;
         SiteState::from_shared(self.shared).greeted.borrow_mut().insert(self.site, last);
         Ok(last)
     }

@@ -28,9 +28,6 @@ const PROBLEM_AFTER: Duration = Duration::from_secs(5);
 /// response, so the expiry of objects is delayed by the interval between two such requests.
 const HEARINGS_PER_DAY: u64 = 1440;
 const HEARING_INTERVAL_MIN: Duration = Duration::from_secs(3);
-/// A site counts as running an older release for this long after one of its older nodes has responded. During
-/// an upgrade, its nodes respond differently.
-const OLDER_FOR: Duration = Duration::from_secs(10);
 /// Maximum number of items that one message requests.
 const ITEMS_AT_ONCE: usize = 500;
 
@@ -111,13 +108,7 @@ pub(super) async fn follow(
             }
             Err(failure) => vec![failure.why.clone()],
         };
-        let is_older = SiteState::from_shared(shared)
-            .older_seen
-            .borrow()
-            .get(&number)
-            .is_some_and(|seen| now.since(*seen) < OLDER_FOR);
         let record = |link: &mut Link| {
-            link.is_older = is_older;
             for since in [&mut link.away_since_unix_ms, &mut link.differs_since_unix_ms] {
                 since.take_if(|since| is_in_future(*since, unix_ms));
             }
@@ -147,13 +138,7 @@ pub(super) async fn follow(
 /// time at which this site had the other site's settings.
 async fn hear(shared: &Shared, site: &Site, unix_ms: u64, stuck: &BTreeMap<String, Stuck>) -> Option<()> {
     let channel = Channel::to(shared, site).ok()?;
-    let behind = match channel.ask::<Option<Behind>>(&Message::BehindByBucket).await {
-        Err(failure) if failure.is_unknown_message() => Behind {
-            all_ms: channel.ask::<Option<u64>>(&Message::Behind).await.ok()??,
-            held_ms: BTreeMap::new(),
-        },
-        answer => answer.ok()??,
-    };
+    let behind = channel.ask::<Option<Behind>>(&Message::BehindByBucket).await.ok()??;
     let mut heard = Heard {
         until_unix_ms: unix_ms.saturating_sub(behind.all_ms),
         held: behind.held_ms.into_iter().map(|(bucket, ms)| (bucket, unix_ms.saturating_sub(ms))).collect(),
@@ -191,15 +176,9 @@ async fn pull(
         let survey = Message::Survey { digests: digests.clone(), since_unix_ms, from };
         let found: Differences =
             shared.env.timeout(SURVEY_TIMEOUT, channel.ask(&survey)).await.ok_or("it does not answer")??;
-        if !found.checks_marks && !peer.theirs.is_older {
-            channel.greet().await?;
-        }
         if !found.removed.is_subset(&group.removed) {
             join::remove(shared, &found.removed).await?;
             return Ok(Pulled::Partly);
-        }
-        if !found.orders_access {
-            SiteState::from_shared(shared).older_seen.borrow_mut().insert(site.number, shared.env.now());
         }
         let differs = |(name, digest): &(String, u64)| lww_map::digest(&records, name) != Some(*digest);
         names.extend(found.items.into_iter().filter(differs).map(|(name, _)| name));

@@ -30,13 +30,13 @@ fn the_members_of_the_records_of_a_site_never_change() {
         r#"{"group": "g", "marks": [{"number": 1, "process": 2, "unixMs": 3}], "confirmed": 1, "doubtsTiers": true,
         "namedObjects": ["o"], "peers": {"2": {
         "theirs": {"marks": [], "verdict": "catchingUp", "restores": 4, "lacksSinceUnixMs": 5,
-        "isComparisonWanted": true, "hasSettings": true, "level": 11, "isOlder": false},
+        "isComparisonWanted": true, "hasSettings": true},
         "ours": {"verdict": "tooOld", "answered": 6, "doubtedSinceUnixMs": 7, "hasSettings": true,
         "unknownSites": ["c"]}}}}"#,
     );
     assert_survives::<Link>(
         r#"{"awaySinceUnixMs": 1, "sameAt": 2, "differsSinceUnixMs": 3, "problems": ["p"], "unsent": ["u"],
-        "isOlder": false, "beganUnixMs": 4, "comparedUnixMs": 5,
+        "beganUnixMs": 4, "comparedUnixMs": 5,
         "wanted": {"buckets": ["b"], "missedUnixMs": 6, "dueUnixMs": 7},
         "running": {"scope": {"buckets": null, "missedUnixMs": null, "dueUnixMs": 8}, "beganUnixMs": 9, "after": "k",
         "unsent": [], "progress": {"bucket": "b", "keys": 1, "sentKeys": 2, "sentBytes": 3, "failedKeys": 4}}}"#,

@@ -10,15 +10,12 @@ use buckets_s3_core::server::Shared;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The header that carries [`Marks`] as JSON. Older releases neither send nor read it.
+/// The header that carries [`Marks`] as JSON.
 pub(super) const MARKS_HEADER: &str = "x-buckets-marks";
 /// How long to wait for this process's first history mark to be recorded, which normally takes less than a
 /// second.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-const RESTORED_WITH_RELEASE: &str =
-    "a site was restored together with an older release: upgrade it, and it will catch up";
 
 /// The latest history marks of both sites, as known to the sender of a message.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -76,12 +73,8 @@ pub(super) async fn note_answer(
     shared: &Shared,
     site: u8,
     sent: Mark,
-    answer: Result<Greeting, Failure>,
+    answer: Greeting,
 ) -> Result<(), Failure> {
-    let answer = match answer {
-        Err(failure) if failure.is_unknown_message() => return note_older_release(shared, site, sent).await,
-        answer => answer?,
-    };
     let group = Group::from_shared(shared).unwrap_or_default();
     let mut unknown = answer.sites.clone();
     unknown.retain(|number, _| {
@@ -93,19 +86,6 @@ pub(super) async fn note_answer(
         learn(shared, history, site, &answer);
         history.note_verdict(site, sent.number, answer.verdict);
         history.peer_mut(site).ours.unknown_sites = unknown.values().cloned().collect();
-    };
-    Ok(update(shared, note).await?)
-}
-
-/// Records that `site` runs a release without history marks. Such a site cannot judge whether this site was
-/// restored, so its verdict is not awaited.
-async fn note_older_release(shared: &Shared, site: u8, sent: Mark) -> Result<(), Failure> {
-    if read(shared).peer(site).theirs.must_have_marks() {
-        return Err(RESTORED_WITH_RELEASE.into());
-    }
-    let note = |history: &mut History| {
-        history.peer_mut(site).theirs.is_older = true;
-        history.note_verdict(site, sent.number, history.peer(site).ours.verdict);
     };
     Ok(update(shared, note).await?)
 }
@@ -136,9 +116,7 @@ pub(super) async fn admit(
 
 fn check_marks(history: &History, site: u8, start: u64, header: Option<&str>) -> Result<(), &'static str> {
     let theirs = history.peer(site).theirs;
-    let Some(header) = header else {
-        return if theirs.must_have_marks() { Err(RESTORED_WITH_RELEASE) } else { Ok(()) };
-    };
+    let header = header.ok_or("the request has no history marks: upgrade the site that has sent it")?;
     let marks: Marks = serde_json::from_str(header).map_err(|_| "it cannot read the marks of the request")?;
     let knows_start =
         marks.receiver.is_some_and(|mark| mark.number >= start && history.marks.contains(&mark));

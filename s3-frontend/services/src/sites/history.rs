@@ -8,8 +8,7 @@
 //! What must hold:
 //! - A message is served only if the receiving site has recorded a mark that was added after the sending
 //!   process started, and the sending site has recorded a mark that was added after the receiving process
-//!   started. The exceptions are the kinds of messages that carry no marks (`Flow::Unmarked`), and messages
-//!   from older releases without marks.
+//!   started. The exceptions are the kinds of messages that carry no marks (`Flow::Unmarked`).
 //! - The write that records the new marks of a restored site also records that the site was restored.
 
 use serde::{Deserialize, Serialize};
@@ -21,9 +20,6 @@ const OWN_MARKS_MAX: usize = 200;
 /// Number of another site's history marks that are remembered. All but the last are needed only for messages
 /// that are still in flight.
 const PEER_MARKS_MAX: usize = 24;
-/// From this format level on, a site's disks cannot be opened by a release that does not support history
-/// marks.
-const LEVEL_OF_MARKS: u16 = 7;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -53,6 +49,7 @@ pub(super) enum Verdict {
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Greeting {
     pub(super) marks: Vec<Mark>,
+    /// The sender's format level, which version 0.4.0 reads.
     pub(super) level: u16,
     /// An age in milliseconds: the sender has all of the receiver's changes that are older than this.
     pub(super) lacks_ms: u64,
@@ -79,10 +76,6 @@ pub(super) struct Theirs {
     pub(super) is_comparison_wanted: bool,
     /// The value of [`Ours::has_settings`] that the other site last reported.
     pub(super) has_settings: bool,
-    /// The other site's format level.
-    pub(super) level: u16,
-    /// Whether the last greeting was answered by a release that does not support history marks.
-    pub(super) is_older: bool,
 }
 
 /// Another site's assessment of this site's history.
@@ -150,14 +143,6 @@ impl Theirs {
         }
         self.marks = last_of(&greeting.marks, PEER_MARKS_MAX);
         self.has_settings = greeting.has_settings;
-        self.level = greeting.level;
-        self.is_older = false;
-    }
-
-    /// Whether the site's format level requires history marks. If such a site runs a release without marks,
-    /// it must have been restored from a backup.
-    pub(super) fn must_have_marks(&self) -> bool {
-        self.level >= LEVEL_OF_MARKS
     }
 }
 

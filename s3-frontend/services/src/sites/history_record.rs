@@ -1,8 +1,7 @@
 //! Reads and updates the record that stores this site's [`History`], and locates this process in that
 //! history.
 //!
-//! The history is stored as an identity record, because older releases preserve identity records that they do
-//! not know.
+//! The history is stored as an identity record.
 
 use super::group::{ATTEMPTS_MAX, Group, record_change};
 use super::history::{History, Mark};

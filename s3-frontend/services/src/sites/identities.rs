@@ -8,7 +8,7 @@ use super::message::Failure;
 use super::state::SiteState;
 use buckets_engine::api::{AccountId, IdentityChange, IdentityRecords, ObjectError, Timestamp};
 use buckets_identity::sites::{self, Fields, SECRET_FIELD};
-use buckets_identity::{DEFAULT_ACCOUNT, RecordChange, account_of_record, account_record, person};
+use buckets_identity::{DEFAULT_ACCOUNT, RecordChange, account_of_record, account_record};
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::server::Shared;
 use bytes::Bytes;
@@ -130,9 +130,6 @@ fn merge(
     let theirs = &item.known;
     if sites::rank(name).is_none() || records.get(name).is_some_and(|record| sites::is_local(name, record)) {
         return Err("this version does not copy it".to_owned());
-    }
-    if person::needs_level(name) && shared.store.topology().level < person::LEVEL {
-        return Err("it needs a later format level: run `bucketsctl upgrade finish` here".to_owned());
     }
     let (mut known, fields) = current(records, name, now)?;
     // Detect that two accounts chose the same access key name at different sites, neither knowing of the

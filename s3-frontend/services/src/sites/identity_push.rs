@@ -37,8 +37,7 @@ fn pushed_to(shared: &Shared, site: &Site, restores: u64) -> Rc<Pushed> {
 }
 
 /// Pushes identity changes to `site`. Returns once that site has merged every change that this node knows, or
-/// has blocked (denied) the identities whose changes it refuses. Also succeeds if `site` runs an older
-/// release that does not accept pushed identities.
+/// has blocked (denied) the identities whose changes it refuses.
 pub(super) async fn push(channel: &Channel<'_>, site: &Site) -> Result<(), Failure> {
     let shared = channel.shared;
     // Unstamped changes that were on disk at startup must get stamps from before the shutdown, not the
@@ -60,15 +59,10 @@ pub(super) async fn push(channel: &Channel<'_>, site: &Site) -> Result<(), Failu
     }
     let names = identities::changed(shared, &records, done.as_ref().map(|(_, done)| &**done)).await;
     for some in names.chunks(NAMES_AT_ONCE) {
-        match Box::pin(push_some(channel, some)).await {
-            Ok(()) => {}
-            // An older release only pulls identities, so stop pushing. The site's status warns about this.
-            Err(failure) if failure.is_unknown_message() => break,
-            Err(failure) => {
-                let failure = Failure::from(failure.why);
-                pushed.failed.replace(Some((shared.env.now(), failure.clone())));
-                return Err(failure);
-            }
+        if let Err(failure) = Box::pin(push_some(channel, some)).await {
+            let failure = Failure::from(failure.why);
+            pushed.failed.replace(Some((shared.env.now(), failure.clone())));
+            return Err(failure);
         }
     }
     pushed.done.replace(Some((version, records)));

@@ -353,7 +353,7 @@ async fn add(shared: &Shared, own: Option<(String, String)>, sites: &[NewSite]) 
 }
 
 /// Fails if another site cannot reach some member of the group, because nothing would be copied between those
-/// two sites, in either direction. A site that does not respond, such as an older build, is skipped:
+/// two sites, in either direction. A site that does not respond is skipped:
 /// `bucketsctl site status` shows its problems.
 pub(crate) async fn check_ways_back(shared: &Shared) -> Result<(), ObjectError> {
     let others = Group::from_shared(shared).map(|group| group.others).unwrap_or_default();

@@ -26,8 +26,6 @@ pub(super) struct Link {
     pub(super) differs_since_unix_ms: Option<u64>,
     /// Why the other site is unreachable, or which of its items cannot be merged.
     pub(super) problems: Vec<String>,
-    /// Whether the other site runs a release in which objects can overtake access changes.
-    pub(super) is_older: bool,
     /// The scope of the next comparison, if one is scheduled.
     pub(super) wanted: Option<Scope>,
     pub(super) running: Option<Comparison>,

@@ -7,9 +7,6 @@ use buckets_engine::api::{ObjectError, RemovedVersion, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The error with which every release responds to a message that it does not know.
-pub(super) const UNKNOWN_MESSAGE: &str = "it runs a version that cannot read the request";
-
 /// The error for a message whose history marks the receiver does not know. The sender must send a greeting
 /// first.
 pub(super) const GREET_FIRST: &str = "one of the sites has just started";
@@ -29,9 +26,9 @@ pub(super) enum Message {
     /// Tells the receiver to join a group, or to add new sites to its group. The response is empty.
     Join(Membership),
     /// Asks whether the receiver can reach its other sites. The response is the reason why it cannot reach
-    /// one, or `None` if it reaches all. The first builds that support sites do not know this message.
+    /// one, or `None` if it reaches all.
     Reach,
-    /// Exchanges history marks. The response is a [`Greeting`]. Older releases do not know this message.
+    /// Exchanges history marks. The response is a [`Greeting`].
     Greet(Greeting),
     /// Announces that the sites with these numbers were removed. The response is empty.
     Removed(BTreeSet<u8>),
@@ -49,9 +46,6 @@ pub(super) enum Message {
     /// Reports identity changes whose stamps the sender has no room to record. The empty response is sent
     /// after the receiver has blocked (denied) these identities.
     Deny(Vec<Item>),
-    /// Asks how far the sender lags behind the receiver. The response is only the largest lag, not the lag by
-    /// bucket. Older releases know this message, but not `BehindByBucket`.
-    Behind,
     /// Asks how far the sender lags behind the receiver. The response is a [`Behind`], or `None` before the
     /// first comparison has finished and while the sender has not caught up after a restore.
     BehindByBucket,
@@ -66,9 +60,7 @@ pub(super) enum Message {
         bucket: NamedBucket,
         key: String,
         about: AboutKey,
-        /// The stamps of the access settings that the receiver must have merged first. Older releases neither
-        /// send nor read this field.
-        #[serde(default)]
+        /// The stamps of the access settings that the receiver must have merged first.
         access: AccessStamps,
     },
 }
@@ -93,7 +85,6 @@ impl Message {
             | Message::Removed(_) => Flow::Unmarked,
             Message::Survey { .. }
             | Message::Items(_)
-            | Message::Behind
             | Message::BehindByBucket
             | Message::Waits { .. }
             | Message::Key { about: AboutKey::Find(_) | AboutKey::Send(_), .. } => Flow::ToSender,
@@ -116,7 +107,6 @@ impl Message {
             | Message::Survey { .. }
             | Message::Items(_)
             | Message::Offer(_)
-            | Message::Behind
             | Message::BehindByBucket
             | Message::Waits { .. }
             | Message::Compare { .. } => true,
@@ -192,11 +182,9 @@ pub(super) struct Membership {
 #[serde(rename_all = "camelCase")]
 pub(super) struct Differences {
     pub(super) is_same: bool,
-    /// Whether the responding node sends and merges access changes before objects. Older releases do not.
-    #[serde(default)]
+    /// Always true. Without this member, version 0.4.0 warns that objects can overtake changes of access.
     pub(super) orders_access: bool,
-    /// Whether the responding node has checked the history marks of the request. Older releases do not.
-    #[serde(default)]
+    /// Always true. Without this member, version 0.4.0 sends a greeting after each survey.
     pub(super) checks_marks: bool,
     /// The names and digests of the items in the groups that differ.
     pub(super) items: Vec<(String, u64)>,
@@ -235,18 +223,12 @@ pub(crate) struct Failure {
     pub(super) is_lasting: bool,
     /// Whether the cause concerns only this bucket or object, and may persist until an operator acts. See
     /// [`super::paused_buckets`].
-    #[serde(default)]
     pub(super) is_refusal: bool,
 }
 
 impl Failure {
     pub(super) fn refusal(why: String) -> Failure {
         Failure { is_refusal: true, ..why.into() }
-    }
-
-    /// Whether the other site runs a release that does not know the message.
-    pub(super) fn is_unknown_message(&self) -> bool {
-        self.why == UNKNOWN_MESSAGE
     }
 }
 

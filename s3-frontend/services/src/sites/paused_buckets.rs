@@ -22,8 +22,7 @@ use buckets_s3_core::server::Shared;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The name prefix of the records of held buckets, followed by `SITE/BUCKET`. These records are kept outside
-/// [`Link`], because an older node would drop them when it rewrites the link.
+/// The name prefix of the records of held buckets, followed by `SITE/BUCKET`.
 const PREFIX: &str = "site-held/";
 /// A bucket is held only after its changes have been refused for this long. Shorter refusals are normal: a
 /// new bucket causes some.

@@ -145,7 +145,7 @@ impl Sender<'_> {
     }
 
     /// Tells the other site to free the parts of a version that no longer exists locally. If the request
-    /// fails, as it does with an older release, the parts expire at that site.
+    /// fails, the parts expire at that site.
     async fn abandon(&self, described: String) {
         self.channel.ask::<()>(&self.message(AboutKey::Abandon(described), &AccessStamps::new())).await.ok();
     }

@@ -3,7 +3,7 @@
 use super::channel::{Channel, MESSAGE_BYTES_MAX, RECEIVER, Seal};
 use super::greeting::{self, MARKS_HEADER};
 use super::group::{Group, Site};
-use super::message::{AboutKey, Differences, Failure, Message, NamedBucket, UNKNOWN_MESSAGE};
+use super::message::{AboutKey, Differences, Failure, Message, NamedBucket};
 use super::send::Sender;
 use super::{anti_entropy, bucket_access, buckets, compare, denials, identity_push, join, status, traffic};
 use base64::Engine;
@@ -54,7 +54,7 @@ pub(crate) async fn serve(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Resu
     call.notes.only_reads.set(message.as_ref().ok().map(Message::only_reads));
     let answer = match (message, sender) {
         _ if is_misdirected => Err("another deployment answers at its URL".into()),
-        (Err(_), _) => Err(UNKNOWN_MESSAGE.into()),
+        (Err(_), _) => Err("it runs a version that cannot read the request".into()),
         (Ok(Message::Describe), _) => {
             join::describe(call).await.map(|found| json!(found)).map_err(Failure::from)
         }
@@ -103,10 +103,6 @@ async fn answer(
                 denials::deny(call, site.number, item).await?;
             }
             Value::Null
-        }
-        Message::Behind => {
-            let behind = status::behind(call, site.number).await?;
-            json!(behind.map(|behind| behind.held_ms.into_values().fold(behind.all_ms, u64::max)))
         }
         Message::BehindByBucket => json!(status::behind(call, site.number).await?),
         Message::Waits { bucket, born } => json!(buckets::waits(call, site.number, &bucket, born).await?),

@@ -29,8 +29,6 @@ pub(crate) struct SiteState {
     /// The state of identity pushes to each site, keyed by the site's access key, which changes when the site
     /// is added again.
     pub(super) pushed: RefCell<HashMap<String, Rc<Pushed>>>,
-    /// When a node of an older release last responded, keyed by site number.
-    pub(super) older_seen: RefCell<HashMap<u8, Instant>>,
     /// The times of the first and the last recent refusal, keyed by site number and bucket name.
     pub(super) refusals: RefCell<HashMap<(u8, String), Range<Instant>>>,
     /// Serializes the worker's stamping of local changes with the merging of other sites' buckets and

@@ -18,8 +18,6 @@ use std::sync::Arc;
 /// A refusal is reported as a problem only after this long, because a new bucket causes brief refusals.
 const PROBLEM_AFTER_MS: u64 = 10_000;
 
-const OLDER_RELEASE: &str = "it runs an older release, so objects can arrive before changes of access, in both directions: upgrade it";
-
 /// Whether this deployment has other sites, as far as this node knows.
 pub(crate) fn is_site(shared: &Shared) -> bool {
     Group::from_shared(shared).is_some()
@@ -132,12 +130,7 @@ pub(crate) async fn status(shared: &Shared) -> Result<Sites, ObjectError> {
                 .map(|running| running.progress.clone())
                 .or_else(|| is_due.then(Default::default)),
             compared_unix_ms: link.compared_unix_ms,
-            warnings: link
-                .is_older
-                .then(|| OLDER_RELEASE.to_owned())
-                .or_else(|| report::warning(shared, site.number))
-                .into_iter()
-                .collect(),
+            warnings: Vec::new(),
             problems: report::problems(shared, &group, site)
                 .iter()
                 .chain(&link.problems)

@@ -31,28 +31,6 @@ use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::server::Shared;
 use bytes::Bytes;
 
-/// The format level from which a catalog may refer to compressed metadata files, and also stores:
-/// - the paths of its tables;
-/// - for each namespace, table and view, the user against whose share of the catalog's space it counts;
-/// - whether a table's folder was empty when the table was created.
-pub(crate) const LEVEL_OF_PATHS: u16 = 11;
-
-/// Whether the deployment has reached [`LEVEL_OF_PATHS`]. A node of an earlier level would drop the new
-/// fields when it writes a catalog.
-pub(crate) fn stores_paths(shared: &Shared) -> bool {
-    shared.store.topology().level >= LEVEL_OF_PATHS
-}
-
-/// Returns the reason why compressed metadata files cannot be used yet, or `None` if they can.
-pub(crate) fn refusal_of_compressed(shared: &Shared) -> Option<String> {
-    (!stores_paths(shared)).then(|| {
-        format!(
-            "A compressed metadata file needs format level {LEVEL_OF_PATHS}: when all nodes and gateways run this version, run `bucketsctl \
-             upgrade finish`."
-        )
-    })
-}
-
 /// Reads the current catalog of a bucket, unless the catalog's version still equals `cached`. A catalog of
 /// zero bytes has no namespaces. Fails if the bucket has a copy of a catalog, but no catalog.
 pub(crate) async fn read(

@@ -9,7 +9,7 @@
 
 use super::files::{self, Purpose};
 use super::uuid_mark::is_marked;
-use super::{COPY_KEY, check_bucket, check_place, copy, parse, refusal_of_compressed, stores_paths};
+use super::{COPY_KEY, check_bucket, check_place, copy, parse};
 use buckets_admin_api::catalogs::{CatalogRestore, CopySource, RestoredCatalog};
 use buckets_engine::api::{BucketInfo, ObjectError, VersionId};
 use buckets_engine::object::catalogs::{CATALOG_BYTES_MAX, CatalogRead, Swap};
@@ -48,9 +48,6 @@ pub(crate) async fn restore(
         Catalog::parse(&text).map_err(|error| refused(format!("The copy is not valid. {error}")))?;
     if version.is_none() && !request.replaces {
         check_no_later_copy(shared, bucket, &catalog).await?;
-    }
-    if !stores_paths(shared) {
-        catalog.forget_paths_and_shares();
     }
     let skipped = check_entries(shared, bucket, &mut catalog, present.as_ref(), is_from_sender).await?;
     if !skipped.is_empty() && !request.skips_damaged {
@@ -175,11 +172,6 @@ async fn check_file(shared: &Shared, bucket: &BucketInfo, entry: &Entry) -> S3Re
     let Some(file) = files::read_of_entry(shared, bucket, entry, Purpose::PARSE_ALONE).await? else {
         return Ok(Err(format!("Its metadata file {} is missing or was changed.", entry.file)));
     };
-    if file.content.is_compressed
-        && let Some(refusal) = refusal_of_compressed(shared)
-    {
-        return Ok(Err(refusal));
-    }
     let bucket = bucket.name.clone();
     let named = entry.clone();
     let check = move |content: &MetadataFile| {

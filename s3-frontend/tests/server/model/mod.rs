@@ -108,47 +108,47 @@ const FOUND: &[(u64, &str)] = &[
     // A second migration skipped keys for which the first migration still had records.
     (
         8,
-        "sites=1 nodes=1 disks=1 partitions=1 level=5 keys=3 sizes=24 day=3600 buckets=plain; migrate:0.5.2.897 migrate:0.1.1.111",
+        "sites=1 nodes=1 disks=1 partitions=1 level=11 keys=3 sizes=24 day=3600 buckets=plain; migrate:0.5.2.897 migrate:0.1.1.111",
     ),
     // A listing during a migration showed the class of a removed tier.
     (
         1,
-        "sites=1 nodes=1 disks=1 partitions=1 level=6 keys=3 sizes=1 day=30 buckets=plain; open-tier:0.0.0.1 migrate:0.0.0.2 put:0.0.0.1 put:0.0.1.2 put:0.0.2.3 remove-tier:0.0.0.1",
+        "sites=1 nodes=1 disks=1 partitions=1 level=11 keys=3 sizes=1 day=30 buckets=plain; open-tier:0.0.0.1 migrate:0.0.0.2 put:0.0.0.1 put:0.0.1.2 put:0.0.2.3 remove-tier:0.0.0.1",
     ),
     // In the next two plans, removing the bucket and starting a migration were refused with the advice to
     // remove an interrupted snapshot, which no listing shows.
     (
         1,
-        "sites=1 nodes=1 disks=1 partitions=1 level=6 keys=3 sizes=1 day=3600 buckets=plain; put:0.0.0.1 crash-soon:0.0.0.609 snapshot:0.0.0.1 remove-bucket:0.0.0.1",
+        "sites=1 nodes=1 disks=1 partitions=1 level=11 keys=3 sizes=1 day=3600 buckets=plain; put:0.0.0.1 crash-soon:0.0.0.609 snapshot:0.0.0.1 remove-bucket:0.0.0.1",
     ),
     (
         1,
-        "sites=1 nodes=1 disks=1 partitions=1 level=6 keys=3 sizes=1 day=3600 buckets=plain; put:0.0.0.1 crash-soon:0.0.0.609 snapshot:0.0.0.1 migrate:0.0.0.1",
+        "sites=1 nodes=1 disks=1 partitions=1 level=11 keys=3 sizes=1 day=3600 buckets=plain; put:0.0.0.1 crash-soon:0.0.0.609 snapshot:0.0.0.1 migrate:0.0.0.1",
     ),
-    // In the next two plans, a site that was restored from a backup did not catch up: once with a tier at
-    // level 6, and once with several nodes.
+    // In the next two plans, a site that was restored from a backup did not catch up: once with a tier,
+    // and once with several nodes.
     (
         1,
-        "sites=2 joined=1 nodes=1 disks=1 partitions=1 level=6 keys=3 sizes=24 queue=1000 day=30 buckets=plain,versioned; open-tier:1.0.0.1 put:1.0.1.1 share-across-tier:1.0.0.1 restore-site:1.0.0.1 share-across-tier:1.1.0.2 restore-site:1.1.0.2 restore-site:0.0.0.3",
+        "sites=2 joined=1 nodes=1 disks=1 partitions=1 level=11 keys=3 sizes=24 queue=1000 day=30 buckets=plain,versioned; open-tier:1.0.0.1 put:1.0.1.1 share-across-tier:1.0.0.1 restore-site:1.0.0.1 share-across-tier:1.1.0.2 restore-site:1.1.0.2 restore-site:0.0.0.3",
     ),
     (
         1,
-        "sites=2 joined=1 nodes=3 disks=1 partitions=2 level=7 keys=3 sizes=6 queue=1000 day=30 buckets=versioned; put:0.0.0.1 put:1.0.1.1 restore-site:1.0.0.4",
+        "sites=2 joined=1 nodes=3 disks=1 partitions=2 level=11 keys=3 sizes=6 queue=1000 day=30 buckets=versioned; put:0.0.0.1 put:1.0.1.1 restore-site:1.0.0.4",
     ),
     // A move that lost the race with a rename kept its loan.
     (
         31551,
-        "sites=1 joined=1 nodes=1 disks=3 partitions=1 level=6 keys=24 sizes=19 queue=1000 skew=0 day=30 pack=0 acls=0 buckets=plain,plain; open-tier:0.2.0.852 transition:0.4.14.461 share-across-tier:0.4.13.57",
+        "sites=1 joined=1 nodes=1 disks=3 partitions=1 level=11 keys=24 sizes=19 queue=1000 skew=0 day=30 pack=0 acls=0 buckets=plain,plain; open-tier:0.2.0.852 transition:0.4.14.461 share-across-tier:0.4.13.57",
     ),
     // A site that starts while it is cut off can remove its tier only after another site has answered.
     (
         1,
-        "sites=2 joined=1 nodes=1 disks=1 partitions=1 level=9 keys=2 sizes=23 queue=1000 day=30 buckets=plain; put:1.0.0.1 settle:1.0.0.1 open-tier:1.0.0.188 share-across-tier:1.0.0.1 isolate-site:1.0.0.1 crash-site:1.0.0.644 remove-tier:1.0.0.1",
+        "sites=2 joined=1 nodes=1 disks=1 partitions=1 level=11 keys=2 sizes=23 queue=1000 day=30 buckets=plain; put:1.0.0.1 settle:1.0.0.1 open-tier:1.0.0.188 share-across-tier:1.0.0.1 isolate-site:1.0.0.1 crash-site:1.0.0.644 remove-tier:1.0.0.1",
     ),
     // A node that had just started refused a user, because it had not yet received the user's policy.
     (
         1081,
-        "sites=1 nodes=3 disks=1 partitions=1 level=9 keys=24 sizes=14 queue=1000 day=30 buckets=plain,plain; open-tier:0.0.11.507 lose-disk:0.4.2.547 switch-policy:0.0.22.516",
+        "sites=1 nodes=3 disks=1 partitions=1 level=11 keys=24 sizes=14 queue=1000 day=30 buckets=plain,plain; open-tier:0.0.11.507 lose-disk:0.4.2.547 switch-policy:0.0.22.516",
     ),
 ];
 

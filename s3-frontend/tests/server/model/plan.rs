@@ -69,10 +69,8 @@ fn draw_setup(seed: u64, random: &mut SimRng, features: &BTreeSet<Feature>) -> S
     if has(Feature::Locks) {
         kinds.extend([BucketKind::Locked; 2]);
     }
-    // Sites need format level 6 and refuse migrations, so runs with upgrades or migrations often join their
-    // sites later.
-    let joins_later =
-        has(Feature::Upgrades) || has(Feature::Migration) && random.one_in(2) || random.one_in(6);
+    // Sites refuse migrations, so runs with migrations often join their sites later.
+    let joins_later = has(Feature::Migration) && random.one_in(2) || random.one_in(6);
     Setup {
         sites,
         joined: usize::from(!joins_later),
@@ -80,7 +78,7 @@ fn draw_setup(seed: u64, random: &mut SimRng, features: &BTreeSet<Feature>) -> S
         disks: if is_cluster { 1 } else { disks_min.max(*random.pick(&[1, 1, 1, 2, 3])) },
         further_cores: *SimRng::new(!seed).pick(&[0, 0, 2, 5]),
         partitions: *random.pick(&[1, 1, 2, 3]),
-        level: if has(Feature::Upgrades) { *random.pick(&[3, 4, 4, 5, 6, 6]) } else { LEVEL_NEWEST.into() },
+        level: if has(Feature::Upgrades) { usize::from(LEVEL_NEWEST) - 1 } else { LEVEL_NEWEST.into() },
         buckets: (0..*random.pick(&[1, 2, 2, 3])).map(|_| *random.pick(&kinds)).collect(),
         keys: *random.pick(&[2, 3, 3, 4, 24]),
         // `sizes` is a bit mask of body sizes. Most features that share data need one of the two largest

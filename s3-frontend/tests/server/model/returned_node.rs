@@ -54,7 +54,7 @@ fn after_missed(seed: u64, change: &Request) -> Run {
 
 /// Like `after_missed`, but calls `begin` just before the change, and also returns its result.
 fn begun_and_missed<T>(seed: u64, begin: impl Fn(&Run) -> T, change: &Request) -> (Run, T) {
-    let setup = "sites=1 nodes=3 disks=1 partitions=1 level=9 day=3600 buckets=plain".parse().unwrap();
+    let setup = "sites=1 nodes=3 disks=1 partitions=1 level=11 day=3600 buckets=plain".parse().unwrap();
     let try_to_miss = |attempt: u64| {
         let mut run = Run::start(seed, &setup, false);
         for name in ["alice", "bob"] {
@@ -92,7 +92,7 @@ fn it_revokes_a_key_that_it_has_not_heard_of() {
 
 #[test]
 fn it_calls_no_key_unknown_before_it_has_loaded_the_keys() {
-    let setup = "sites=1 nodes=3 disks=1 partitions=1 level=9 day=3600 buckets=plain".parse().unwrap();
+    let setup = "sites=1 nodes=3 disks=1 partitions=1 level=11 day=3600 buckets=plain".parse().unwrap();
     sweep(0..2, |seed| {
         let mut run = Run::start(seed, &setup, false);
         send(&run, 0, ROOT, add_user("alice")).expect(200);

@@ -2,7 +2,7 @@
 //! sides permit.
 
 use super::RULES;
-use super::both_ways::{add_buckets_and_targets, errors, one_way, settle, with_targets};
+use super::both_ways::{errors, one_way, settle, with_targets};
 use crate::client::Request;
 use crate::sites::world::World;
 use buckets_env::sim::sweep;
@@ -100,19 +100,6 @@ fn each_copy_ends_with_the_lock_of_its_version_whatever_fails() {
             assert_eq!([0, 1].map(|side| lock(&world, side, &paths[side])), [expected; 2], "seed {seed}");
         }
     });
-}
-
-/// Nodes at format level 9 do not understand the queue entries for lock changes.
-#[test]
-fn a_change_of_a_lock_is_queued_from_format_level_10_on() {
-    for level in [9, 10] {
-        let world = enable_locks(add_buckets_and_targets(World::at_level(0, 2, 10_000, level)));
-        world.put(0, "/bucket?replication", RULES).expect(200);
-        let [original, copy] = copied(&world, "key");
-        hold(&world, 0, &original, true);
-        settle(&world);
-        assert_eq!(lock(&world, 1, &copy), (None, level == 10), "level {level}");
-    }
 }
 
 #[test]

@@ -137,7 +137,6 @@ fn format_node(args: &FormatArgs, path: &Path, out: &mut Output<'_>) -> Result<E
     let plan = plan_cluster(&ClusterFormatRequest { cluster: &cluster, node: &node, force: args.force })?;
     let plan = plan.with_fast_device(args.fast_device.as_deref(), args.force)?;
     plan.check_redundancy(args.fast_device_is_mirrored)?;
-    plan.check_level(plan.topology.level)?;
     let mut report = report(&plan, cluster.coding, cluster.block_checksum, Some(&node));
     report.warnings.extend(cluster.exposure());
     let nothing_to_do = plan.disks.is_empty();

@@ -128,11 +128,6 @@ fn from_token(token: &str) -> Option<AddedDisk> {
 /// `bucketsctl disk prepare`
 pub(super) fn prepare(args: PrepareArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     let directories = Directories::inspect(&args.directories, args.own, args.fast, args.force)?;
-    // Check that the deployment's format level supports the fast device, if one is used. With a cluster file
-    // the check is skipped, because that file records only the level at which the deployment was created.
-    if directories.cluster.is_none() {
-        directories.plan.check_level(directories.plan.topology.level)?;
-    }
     let disks = directories.disks()?;
     format::execute(directories.plan)?;
     out.show(&disks, |out| {
@@ -179,9 +174,6 @@ pub(super) fn add(
         && info.deployment_id != expected
     {
         return Err(CtlError::OtherServer { found: info.deployment_id, expected });
-    }
-    if let Some(directories) = &directories {
-        directories.plan.check_level(info.level.unwrap_or(0))?;
     }
     let known: BTreeSet<String> = info.nodes.into_iter().map(|node| node.name).collect();
     let request = change_of(&client, disks)?;

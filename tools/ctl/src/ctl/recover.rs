@@ -14,7 +14,6 @@ use buckets_admin_api::{LostObjects, ServerInfo, TopologyChange, TopologyMoves};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_engine::object::topology::SALVAGE_THEN_RESTORE;
 use buckets_ring::id::GroupId;
-use buckets_ring::topology::{LEVEL_OF_ROOT_COPIES, LEVEL_OF_SPLITS};
 use buckets_ring::{MemberState, TopologyJson};
 use buckets_tools_node::text::age::unix_ms;
 use buckets_tools_node::verdict::Exit;
@@ -84,8 +83,7 @@ pub(super) fn run(args: RecoverArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
     let RecoverArgs { disks, accept_loss, report, server, change } = args;
     let client = server.connect()?.with_answer_timeout(ANSWER_TIMEOUT);
     let info = client.info()?;
-    let may_give_up = accept_loss && info.level >= Some(LEVEL_OF_SPLITS);
-    let disks = numbers(&client, &info, &disks, may_give_up)?;
+    let disks = numbers(&client, &info, &disks, accept_loss)?;
     if disks.is_empty() {
         wait_until_open(&client, info.generation)?;
         let moves = TopologyMoves { generation: info.generation, ..TopologyMoves::default() };
@@ -93,12 +91,10 @@ pub(super) fn run(args: RecoverArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
     }
     let path = report.unwrap_or_else(|| format!("lost-objects-{}.jsonl", unix_ms() / 1000).into());
     let consequence = if accept_loss { consequence(&info) } else { None };
-    if may_give_up && consequence.is_some() {
+    if consequence.is_some() {
         check_writable(&path).map_err(|error| report_not_written(&path, &error))?;
     }
-    let has_copies = info.level >= Some(LEVEL_OF_ROOT_COPIES);
-    let is_root_lost =
-        accept_loss && has_copies && info.partitions.as_ref().is_some_and(|all| all.is_root_unavailable);
+    let is_root_lost = accept_loss && info.partitions.as_ref().is_some_and(|all| all.is_root_unavailable);
     let root_era = || client.topology().ok().map(|topology| topology.groups.refounded.era);
     let request = TopologyChange::LoseDisks { disks, accept_loss };
     let era_before = root_era();
@@ -122,7 +118,7 @@ pub(super) fn run(args: RecoverArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
         }
         out.flush()?;
     }
-    let lost = if may_give_up && !change.dry_run { client.lost_partitions()? } else { Vec::new() };
+    let lost = if accept_loss && !change.dry_run { client.lost_partitions()? } else { Vec::new() };
     if lost.is_empty() {
         return change.follow(out, &client, &request, &moves, NEXT);
     }
@@ -133,11 +129,7 @@ pub(super) fn run(args: RecoverArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
     }
     let generation = client.give_up_partitions(lost)?.generation;
     wait_until_open(&client, generation)?;
-    let named = if has_copies {
-        report_lost_bodies(&client, &path)
-    } else {
-        Err("it needs format level 5".to_owned())
-    };
+    let named = report_lost_bodies(&client, &path);
     given_up.lost_bodies = named.as_ref().ok().copied();
     given_up.objects += given_up.lost_bodies.unwrap_or(0);
     if change.wait {
@@ -212,15 +204,9 @@ fn is_removed(topology: &TopologyJson, name: &str) -> bool {
 fn consequence(info: &ServerInfo) -> Option<String> {
     let affected =
         info.partitions.as_ref().filter(|partitions| partitions.unavailable > 0)?.unavailable_text();
-    Some(if info.level >= Some(LEVEL_OF_SPLITS) {
-        format!(
-            "{affected}, are unavailable: their objects are given up for good, even if the disks come back"
-        )
-    } else {
-        format!(
-            "{affected}, stay unavailable: to give up their objects, run `bucketsctl upgrade finish`, and repeat this command"
-        )
-    })
+    Some(format!(
+        "{affected}, are unavailable: their objects are given up for good, even if the disks come back"
+    ))
 }
 
 /// Appends the keys of lost partitions to a file, and flushes it. `page` fetches the next page of a
@@ -354,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn the_consequence_depends_on_the_format_level() {
+    fn the_consequence_names_the_unavailable_partitions() {
         let mut info = info([DiskCondition::Ok; 4]);
         assert_eq!(consequence(&info), None);
         info.partitions = Some(PartitionsInfo {
@@ -363,8 +349,6 @@ mod tests {
             unavailable_share: 0.25,
             ..PartitionsInfo::default()
         });
-        assert!(consequence(&info).unwrap().contains("bucketsctl upgrade finish"));
-        info.level = Some(LEVEL_OF_SPLITS);
         let text = consequence(&info).unwrap();
         assert!(
             text.starts_with("2 of 8 partitions, with 25 % of all keys, ") && text.contains("for good"),

@@ -70,7 +70,6 @@ impl EmptyDisks {
                 false,
             )?;
             let plan = plan.with_fast_device(self.fast_device.as_deref(), false)?;
-            plan.check_level(topology.level)?;
             plans.push((disk, plan));
         }
         let cluster_text = self.cluster_text.load_full();

@@ -9,7 +9,6 @@ use crate::text::size::ByteSize;
 use buckets_disk::{fast_folder, use_count_file};
 use buckets_engine::format::bytes_needed_on;
 use buckets_ring::Endpoint;
-use buckets_ring::format::LEVEL_OF_FAST_DEVICES;
 use buckets_ring::topology::TopologyDisk;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -116,22 +115,6 @@ impl FormatPlan {
 
     fn formats(&self, endpoint: &Endpoint) -> bool {
         self.disks.iter().any(|disk| disk.endpoint == *endpoint)
-    }
-
-    /// Fails if the plan uses a fast device, but the deployment's format level `level` does not support fast
-    /// devices.
-    pub fn check_level(&self, level: u16) -> Result<(), FormatDisksError> {
-        if level >= LEVEL_OF_FAST_DEVICES {
-            return Ok(());
-        }
-        let Some(folder) = self.fast_device.clone() else {
-            return Ok(());
-        };
-        let what = format!(
-            "needs format level {LEVEL_OF_FAST_DEVICES}, and the deployment has level {level}; when all nodes and gateways run this version, run \
-             `bucketsctl upgrade finish`"
-        );
-        Err(FormatDisksError::FastDevice { folder, what })
     }
 
     /// Returns warnings for the operator about the plan's fast device.

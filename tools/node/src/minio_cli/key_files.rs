@@ -18,7 +18,6 @@ use buckets_env::Env;
 use buckets_ring::Endpoint;
 use buckets_ring::assembly::Assembly;
 use buckets_ring::id::DiskUuid;
-use buckets_ring::topology::LEVEL_OF_SECOND_COPIES;
 use buckets_rpc::secrets::DeploymentSecrets;
 use buckets_s3::text_file;
 use std::collections::BTreeSet;
@@ -283,8 +282,7 @@ fn copy_missing(disks: &[Endpoint], keeps_second_copy: bool) -> bool {
 fn wanted_copies(map: &NodeMap) -> (Vec<(DiskUuid, PathBuf)>, bool) {
     let in_service = map.disks_of(map.own).filter(|(index, _)| map.in_service(*index));
     let present = in_service.map(|(_, disk)| (disk.uuid, disk.path.clone())).collect();
-    let keeps_second_copy =
-        map.disks_of(map.own).count() == 1 && map.topology().level >= LEVEL_OF_SECOND_COPIES;
+    let keeps_second_copy = map.disks_of(map.own).count() == 1;
     (present, keeps_second_copy)
 }
 

@@ -15,7 +15,6 @@ use buckets_admin_api::{
 use buckets_disk::NOT_DAMAGE;
 use buckets_engine::object::topology::SALVAGE_THEN_RESTORE;
 use buckets_engine::report::work;
-use buckets_ring::topology::{LEVEL_OF_ROOT_COPIES, LEVEL_OF_SPLITS};
 use std::collections::BTreeSet;
 
 /// The protections that wait for `bucketsctl upgrade finish`. Each has the format level that it needs, and
@@ -268,22 +267,17 @@ fn of_unavailable_partitions(info: &ServerInfo) -> Option<Concern> {
         return Some(concern(Severity::Critical, "all partitions are unavailable", detail));
     }
     let disks: Vec<String> = partitions.missing_disks.iter().map(u16::to_string).collect();
-    let upgrade =
-        if info.level < Some(LEVEL_OF_SPLITS) { ", which needs `bucketsctl upgrade finish`" } else { "" };
     let command = format!("bucketsctl recover --accept-loss {}", disks.join(" "));
-    let detail = match (partitions.is_root_unavailable, info.level >= Some(LEVEL_OF_ROOT_COPIES)) {
-        (false, _) => format!(
-            "requests for these keys and all listings fail; bring the disks back, or if they are permanently lost, give up these objects \
-             for good{upgrade}: {command}"
-        ),
-        (true, true) => format!(
+    let detail = if partitions.is_root_unavailable {
+        format!(
             "all requests fail, because these disks also have the buckets and users; bring the disks back, or if they are permanently lost, \
              continue with a copy of the buckets and users, and give up these objects for good: {command}"
-        ),
-        (true, false) => {
-            "all requests fail, because these disks also have the buckets and users; bring the disks back"
-                .to_owned()
-        }
+        )
+    } else {
+        format!(
+            "requests for these keys and all listings fail; bring the disks back, or if they are permanently lost, give up these objects \
+             for good: {command}"
+        )
     };
     Some(concern(Severity::Critical, format!("{}, are unavailable", partitions.unavailable_text()), detail))
 }
@@ -626,8 +620,7 @@ mod tests {
             missing_disks: vec![4, 5, 6],
             ..PartitionsInfo::default()
         };
-        let mut info =
-            ServerInfo { level: Some(LEVEL_OF_SPLITS), partitions: Some(partitions(4)), ..healthy() };
+        let mut info = ServerInfo { partitions: Some(partitions(4)), ..healthy() };
         info.sets[0].failures_tolerated = None;
         let found = of_unavailable_partitions(&info).unwrap();
         assert_eq!(found.title, "4 of 12 partitions, with 33 % of all keys, are unavailable");
@@ -636,8 +629,6 @@ mod tests {
             "{}",
             found.detail
         );
-        info.level = Some(LEVEL_OF_SPLITS - 1);
-        assert!(of_unavailable_partitions(&info).unwrap().detail.contains("bucketsctl upgrade finish"));
         info.partitions = Some(partitions(12));
         assert!(of_unavailable_partitions(&info).unwrap().detail.ends_with(SALVAGE_THEN_RESTORE));
         let damaged = FailingWork {

@@ -128,9 +128,8 @@ impl StoreAdmin {
         let lag = self.store.lock_clock_lag().await;
         let title = format!("the clock of locks and lifecycle rules is {} behind", duration(lag.as_secs()));
         let detail = "this clock stops while the deployment is off, and catches up by 3 hours for each day that the \
-         deployment runs; explicit dates of retentions and rules are delayed by up to this lag; from \
-         format level 10 on, the days of rules and default retentions are delayed only by downtime after \
-         the write";
+         deployment runs; explicit dates of retentions and rules are delayed by up to this lag; the \
+         days of rules and default retentions are delayed only by downtime after the write";
         let hour = Duration::from_millis(self.store.day_ms() / 24);
         (lag >= hour.max(LAG_SHOWN_MIN)).then(|| concern(Severity::Note, title, detail))
     }

@@ -558,7 +558,7 @@ mod tests {
     use buckets_admin_api::ThrottleChange;
     use buckets_ring::id::DeploymentId;
     use buckets_ring::plan::PlaceMove;
-    use buckets_ring::topology::{LEVEL_OF_SPLITS, NodeLabels, TopologySet};
+    use buckets_ring::topology::{NodeLabels, TopologySet};
     use std::ops::Range;
 
     fn added(number: u8) -> AddedDisk {
@@ -592,14 +592,13 @@ mod tests {
         founded_with(coding, (0..nodes).map(|node| sized(node, 60)).collect(), partitions)
     }
 
-    /// Its partitions do not split, so that new disks get their share at once.
     fn founded_with(coding: &str, disks: Vec<AddedDisk>, partitions: u16) -> TopologyJson {
-        TopologyJson { level: LEVEL_OF_SPLITS - 1, ..topology(coding, new_disks(disks).unwrap(), partitions) }
+        topology(coding, new_disks(disks).unwrap(), partitions)
     }
 
     #[test]
     fn disks_that_wait_for_splits_are_shown_with_what_they_get_afterwards() {
-        let before = TopologyJson { level: LEVEL_OF_SPLITS, ..founded("2+2", 4, 4) };
+        let before = founded("2+2", 4, 4);
         let change = Change::AddDisks { set: 0, disks: new_disks(vec![sized(4, 60)]).unwrap() };
         let after = before.after(&change).unwrap();
         assert_eq!(moves_of_change(&after, &stored(4), &BTreeSet::new()).moves, []);
@@ -738,7 +737,7 @@ mod tests {
         let check = |topology: &TopologyJson, gone: &[u16]| check_readable(topology, gone, &BTreeSet::new());
         let add = planned(TopologyChange::AddSet { disks: (4..8).map(added).collect() }, Throttle::default())
             .unwrap();
-        let growing = founded("2+2", 4, 4).after(&add).unwrap();
+        let growing = founded("2+2", 4, 4).after_with_splits(&add, false).unwrap();
         assert_eq!([check(&growing, &[0, 1]), check(&growing, &[4, 5])], [Ok(()), Ok(())]);
         assert!(check(&growing, &[4, 5, 6]).unwrap_err().contains(" 1 of their disks left"));
         // Disk 0 has returned, and those that stood in for it have little of what it has.
@@ -769,7 +768,8 @@ mod tests {
         let request = TopologyChange::AddSet { disks: (4..8).map(added).collect() };
         let change = planned(request, Throttle::default()).unwrap();
         let stored = BTreeMap::from([(DiskUuid::from_bytes([0; 16]), 4000)]);
-        let moves = moves_of_change(&before.after(&change).unwrap(), &stored, &BTreeSet::new());
+        let moves =
+            moves_of_change(&before.after_with_splits(&change, false).unwrap(), &stored, &BTreeSet::new());
         // Two of four partitions move, each with a place on every disk.
         assert_eq!((moves.generation, moves.partitions), (2, 2));
         assert_eq!(moves.moves.iter().map(|moved| moved.places).sum::<u64>(), 8);
@@ -777,12 +777,16 @@ mod tests {
         assert_eq!(of_first.filter_map(|moved| moved.bytes_at_most).sum::<u64>(), 2000);
         // The others have as much, since their chunks belong to the same objects.
         assert!(moves.moves.iter().all(|moved| moved.bytes_at_most == Some(1000 * moved.places)));
-        let unknown = moves_of_change(&before.after(&change).unwrap(), &BTreeMap::new(), &BTreeSet::new());
+        let unknown = moves_of_change(
+            &before.after_with_splits(&change, false).unwrap(),
+            &BTreeMap::new(),
+            &BTreeSet::new(),
+        );
         assert!(unknown.moves.iter().all(|moved| moved.bytes_at_most.is_none()));
         // Each node has one chunk of an object at most, before and after.
         assert_eq!(moves.nodes_may_fail, Some(NodeFailures { reads_and_writes: 1, reads: 2 }));
         assert_eq!(moves_left(&before, &stored).moves, []);
-        let left = moves_left(&before.after(&change).unwrap(), &stored);
+        let left = moves_left(&before.after_with_splits(&change, false).unwrap(), &stored);
         assert_eq!(TopologyMoves { nodes_may_fail: moves.nodes_may_fail, ..left }, moves);
     }
 
@@ -828,7 +832,7 @@ mod tests {
         let add = |gib_before, gib| {
             let disks = (0..4).map(|number| sized(number, gib_before)).collect();
             let change = Change::AddDisks { set: 0, disks: new_disks(vec![sized(4, gib)]).unwrap() };
-            let after = founded_with("1+1", disks, 40).after(&change).unwrap();
+            let after = founded_with("1+1", disks, 40).after_with_splits(&change, false).unwrap();
             let moves = moves_of_change(&after, &stored(4), &BTreeSet::new());
             check_moves(&change, &moves, &after, &spaces(4, 1), &BTreeSet::new())
         };
@@ -844,7 +848,7 @@ mod tests {
         let before = founded_with("2+2", (0..4).map(|number| sized(number, 0)).collect(), 8);
         let lost = before.after(&Change::LoseDisks { disks: vec![3] }).unwrap();
         let change = Change::AddDisks { set: 0, disks: new_disks(vec![sized(4, 20)]).unwrap() };
-        let after = lost.after(&change).unwrap();
+        let after = lost.after_with_splits(&change, false).unwrap();
         let missing = BTreeSet::from([3]);
         let moves = moves_of_change(&after, &stored(3), &missing);
         assert_eq!(moves.moves.iter().filter_map(|moved| moved.bytes_at_most).sum::<u64>(), 30 * GIB);
@@ -866,7 +870,7 @@ mod tests {
             let before = founded("2+2", 4, partitions);
             let disks = new_disks(vec![sized(4, 60)]).unwrap();
             let change = Change::AddDisks { set: 0, disks };
-            outcome(&change, &before, &before.after(&change).unwrap()).unwrap()
+            outcome(&change, &before, &before.after_with_splits(&change, false).unwrap()).unwrap()
         };
         let few = add(4);
         assert_eq!((few.capacity_before, few.capacity_after), (Some(120 * GIB), Some(120 * GIB)));

@@ -15,9 +15,7 @@ use buckets_env::sim::{SimDisk, SimRng};
 use buckets_ring::coding::Coding;
 use buckets_ring::placement::voters;
 use buckets_ring::plan::{Change, PlanError};
-use buckets_ring::topology::{
-    LEVEL_OF_SPLITS, MemberState, NewDisk, NodeLabels, TopologyDisk, TopologyJson, TopologySet,
-};
+use buckets_ring::topology::{MemberState, NewDisk, NodeLabels, TopologyDisk, TopologyJson, TopologySet};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -165,7 +163,7 @@ impl Changes {
             !all.any(|disk| nodes.node_of(disk) == node)
         };
         let added_max =
-            if topology.level < LEVEL_OF_SPLITS { DISKS_ADDED_MAX } else { DISKS_ADDED_WITH_SPLITS_MAX };
+            if nodes.splits_for_new_disks() { DISKS_ADDED_WITH_SPLITS_MAX } else { DISKS_ADDED_MAX };
         let may_add = self.disks_added.get() < added_max;
         match random.below(8) {
             0 if may_add => Change::AddDisks { set, disks: self.format_disk(nodes, node).await },

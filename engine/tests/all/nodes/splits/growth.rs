@@ -4,9 +4,7 @@ use super::{check_all, check_records, one_node, put_all, small_nodes, split};
 use crate::model::nodes::{Nodes, Plan};
 use crate::model::{BUCKET, Content, customer_key, put};
 use crate::nodes::grow::{key, start_load_with};
-use crate::nodes::{
-    list_keys, pages_of, run, run_fixed, run_partition, wait_until, wait_until_complete, with_bucket,
-};
+use crate::nodes::{list_keys, pages_of, run, run_partition, wait_until, wait_until_complete, with_bucket};
 use buckets_engine::api::WriteCondition;
 use buckets_engine::object::get::ObjectReader;
 use buckets_engine::object::store::Store;
@@ -14,7 +12,7 @@ use buckets_env::Env;
 use buckets_env::sim::sweep;
 use buckets_ring::coding::Coding;
 use buckets_ring::plan::Change;
-use buckets_ring::topology::{LEVEL_OF_SPLITS, Splits};
+use buckets_ring::topology::Splits;
 use futures::stream::{self, StreamExt};
 use std::time::Duration;
 
@@ -143,32 +141,15 @@ fn a_partition_with_too_many_versions_splits_by_itself() {
     });
 }
 
-#[test]
-fn partitions_split_only_after_the_format_level_was_raised() {
-    run_fixed(0, small_nodes(), async |_, nodes, env| {
-        let store = with_bucket(nodes, &env).await;
-        put_all(&store, 0).await;
-        let disks = nodes.format_added(0, &["/d2"]).await;
-        store.change_topology(Change::AddDisks { set: 0, disks }).await.unwrap();
-        wait_until_complete(&env, nodes).await;
-        store.change_topology(Change::SplitPartitions { partitions: 3 }).await.unwrap();
-        assert_eq!(store.topology().splits, Splits::default());
-        store.change_topology(Change::RaiseLevel { level: LEVEL_OF_SPLITS }).await.unwrap();
-        split(&store).await;
-        check_all(&nodes.store(&env, 1, 0).await, 0).await;
-    });
-}
-
 /// The test grows to 20 disks, or to `BUCKETS_GROWN_DISKS`. With 400 disks it takes seven simulated minutes,
 /// 11 GB of memory and half an hour of real time.
 #[test]
-fn a_deployment_of_an_earlier_level_grows_set_by_set() {
+fn a_deployment_grows_set_by_set() {
     let goal = std::env::var("BUCKETS_GROWN_DISKS").map_or(20, |disks| disks.parse().unwrap());
     let plan = Plan { disks_per_node: 4, coding: Coding::new(2, 2).unwrap(), ..one_node() };
-    run_fixed(0, plan, async |_, nodes, env| {
+    run(0, plan, async |_, nodes, env| {
         let store = with_bucket(nodes, &env).await;
         put_all(&store, 0).await;
-        store.change_topology(Change::RaiseLevel { level: LEVEL_OF_SPLITS }).await.unwrap();
         let mut count: usize = 4;
         while count < goal {
             let added = (4 * count).min(goal - count);

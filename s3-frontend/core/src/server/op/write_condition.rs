@@ -109,11 +109,7 @@ pub(crate) fn with_newest(call: &Call<'_>, of_etag: WriteCondition) -> WriteCond
             && settings.lower().is_empty()
             && settings.remote().is_none()
     };
-    let is_checked = |_: &&str| {
-        is_replica(call.head)
-            && call.store.orders_replication()
-            && call.look_at_bucket(has_all_versions) == Some(true)
-    };
+    let is_checked = |_: &&str| is_replica(call.head) && call.look_at_bucket(has_all_versions) == Some(true);
     let newest = match call.head.header(IF_NEWEST).filter(is_checked).map(|id| (id, VersionId::parse(id))) {
         Some((NO_VERSION, _)) => None,
         Some((_, Some(VersionId::Id { object, .. }))) => Some(object),

@@ -4,14 +4,11 @@ use super::records;
 use crate::admin::identity_change::with_newest_records;
 use crate::admin::{AdminResult, Refused, read_json};
 use buckets_admin_api::backup::{LAST_BACKUP_RECORD, LastBackup};
-use buckets_engine::api::ObjectError;
 use buckets_identity::RecordChange;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::request_body::RequestBody;
 
-/// The format level that introduced the record of the last backup.
-const LEVEL: u16 = 10;
 const RECORD_BYTES_MAX: usize = 1024;
 
 pub(in crate::admin) fn last_backup(call: &Call<'_>) -> Option<LastBackup> {
@@ -20,10 +17,6 @@ pub(in crate::admin) fn last_backup(call: &Call<'_>) -> Option<LastBackup> {
 
 pub(super) async fn record(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<LastBackup> {
     let mut last: LastBackup = read_json(body, RECORD_BYTES_MAX).await?;
-    if call.store.topology().level < LEVEL {
-        let why = "`info` shows the age of backups only after `bucketsctl upgrade finish`";
-        return Err(ObjectError::Conflict(why.to_owned()).into());
-    }
     // The time is capped at the present, because a time in the future would postpone the alert about an
     // overdue backup.
     last.unix_ms = last.unix_ms.min(call.context.unix_ms);

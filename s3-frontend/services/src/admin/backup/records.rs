@@ -7,13 +7,12 @@
 use super::format::{Record, Stage};
 use crate::admin::declared;
 use crate::admin::migration_records;
-use crate::admin::people;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_admin_api::backup::LAST_BACKUP_RECORD;
 use buckets_engine::api::{IdentityChange, ObjectError, RemoteAccess, RemoteId};
 use buckets_identity::sites::{is_local, mend, rank, sealed_secret};
-use buckets_identity::{AccessKey, Account, RecordChange, Records, User, access_key_record, get, person};
+use buckets_identity::{AccessKey, Account, RecordChange, Records, User, access_key_record, get};
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::server::call::Call;
 use bytes::Bytes;
@@ -243,7 +242,6 @@ pub(super) async fn prepared(
             return Ok(Some(to_json(&Account { quota_bytes: None, quota_objects: None, ..account }).into()));
         }
         (_, "user-quota") => return Ok(None),
-        _ if person::needs_level(&record.name) => people::check_level(call)?,
         (_, "default-encryption") => call.store.check_master_key().await?,
         _ => {}
     }

@@ -17,9 +17,6 @@ use buckets_s3_core::server::call::Call;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-/// The format level that introduced the record of a restore's progress.
-const LEVEL: u16 = 9;
-
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Progress {
@@ -112,7 +109,7 @@ pub(super) async fn perform(
 /// Fails if nothing from the backup may be restored into this deployment, because the deployment's format
 /// level is too low or because the deployment is a site.
 pub(super) fn check_deployment(call: &Call<'_>, source: &Source) -> Result<(), ObjectError> {
-    let needed = source.level.max(LEVEL);
+    let needed = source.level;
     if call.store.topology().level < needed {
         return Err(ObjectError::Conflict(format!(
             "this restore needs format level {needed}: when all nodes run a release with that level, run `bucketsctl upgrade finish`"

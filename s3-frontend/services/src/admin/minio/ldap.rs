@@ -25,10 +25,6 @@ use buckets_s3_core::server::request_body::RequestBody;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The format level that policies on LDAP DNs require. Nodes at earlier levels ignore these policies at
-/// sign-in, which would bypass their Deny statements.
-pub(super) const LEVEL_OF_DN_POLICIES: u16 = 9;
-
 /// Attaches policies to an LDAP user or group, or detaches them. Fails if nothing would change.
 pub(super) async fn associate(call: &Call<'_>, body: &mut RequestBody<'_>, is_attach: bool) -> MinioResult {
     let (text, key) = encrypted_body::read(call, body).await?;
@@ -42,7 +38,6 @@ pub(super) async fn associate(call: &Call<'_>, body: &mut RequestBody<'_>, is_at
     };
     let records = call.access.callers.records();
     if is_attach {
-        check_level(call)?;
         check_exists(&records, DEFAULT_ACCOUNT, policies.iter().map(String::as_str))?;
     }
     let dn = if !is_attach && is_dn(&name) && group_for(&records, DEFAULT_ACCOUNT, &name).is_some() {
@@ -79,15 +74,6 @@ pub(super) async fn associate(call: &Call<'_>, body: &mut RequestBody<'_>, is_at
     }
     let field = if is_attach { "policiesAttached" } else { "policiesDetached" };
     Ok(Answer::encrypted(&json!({ field: changed, "updatedAt": time_text(call.context.unix_ms) }), Some(key)))
-}
-
-fn check_level(call: &Call<'_>) -> MinioResult<()> {
-    if call.store.topology().level >= LEVEL_OF_DN_POLICIES {
-        return Ok(());
-    }
-    Err(CONFLICT.with_message(format!(
-        "Policies of DNs need format level {LEVEL_OF_DN_POLICIES}: when all nodes run this version, run `bucketsctl upgrade finish`."
-    )))
 }
 
 /// Lists the policies of the requested LDAP users and groups, and the users and groups that hold the

@@ -5,8 +5,8 @@
 //! exists.
 
 use super::directory_check::{describe, describe_again, start_pass};
+use super::sender;
 use super::sign_in::with_names_of_keys;
-use super::{check_level, sender};
 use crate::admin::identity_change::{ChangeError, change, with_newest_records};
 use buckets_admin_api::CreatedKey;
 use buckets_engine::api::ObjectError;
@@ -64,7 +64,6 @@ where
     E: From<ChangeError> + From<ObjectError> + From<S3Error>,
 {
     authorize(call, recipient)?;
-    check_level(call)?;
     let profile = match recipient {
         Recipient::InDirectory(name) => found(describe(call, name).await, name)?,
         Recipient::Sender => {

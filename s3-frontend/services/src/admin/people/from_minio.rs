@@ -5,8 +5,8 @@
 //! in MinIO. A key that an administrator has revoked here is never imported again.
 
 use super::creation::check_may_make;
+use super::has_directory;
 use super::sign_in::profile_of;
-use super::{check_level, has_directory};
 use crate::minio_format::service_account::{ServiceAccount, SignOn};
 use buckets_engine::api::ObjectError;
 use buckets_identity::person::{self, DIRECTORY, Profile};
@@ -24,7 +24,6 @@ pub(in crate::admin) async fn person_of(
     let sign_on =
         key.sign_on().ok_or_else(|| left_out("its user is neither in the archive nor the root user here"))?;
     check_may_make(call).map_err(|error| left_out(&error.message))?;
-    check_level(call)?;
     let profile = profile_of(match sign_on {
         SignOn::Directory { .. } if !has_directory(call) => {
             return Err(left_out("its user comes from LDAP, and no directory is configured here"));

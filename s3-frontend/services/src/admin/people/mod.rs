@@ -11,7 +11,6 @@ pub(super) mod sign_in;
 use super::identity_change::{change, with_newest_records};
 use super::{AdminResult, Refused};
 use buckets_admin_api::{Concern, Severity, TopologyChange};
-use buckets_engine::api::ObjectError;
 use buckets_identity::directory::is_dn;
 use buckets_identity::person::{self, LEVEL, LEVEL_OF_DEFAULT_LAPSE, Person};
 use buckets_identity::{AccessKey, Records, get, list};
@@ -31,16 +30,6 @@ pub(super) fn how_to_allow_sign_ins() -> String {
         "first recreate the lost groups and policies that had Deny statements for these users, and then \
          run `bucketsctl policy remove {NO_SIGN_INS_POLICY}`"
     )
-}
-
-pub(super) fn check_level(shared: &Shared) -> Result<(), ObjectError> {
-    if shared.store.topology().level >= LEVEL {
-        return Ok(());
-    }
-    Err(ObjectError::Conflict(format!(
-        "lasting access keys for people of an identity provider need format level {LEVEL}: when all nodes run this version, run \
-         `bucketsctl upgrade finish`"
-    )))
 }
 
 /// Stores the settings for the keys of people that must be in place when the format level is raised. Earlier

@@ -4,7 +4,7 @@
 //! has never had keys. It covers nothing that is issued after the response.
 
 use super::directory_check::describe;
-use super::{check_level, has_directory, named};
+use super::{has_directory, named};
 use crate::admin::identity_change::change;
 use crate::admin::{AdminResult, check_deployment, missing};
 use buckets_engine::api::ObjectError;
@@ -19,7 +19,6 @@ use std::time::Duration;
 /// Revokes the access of the person `name`, and returns the access keys that were removed.
 pub(in crate::admin) async fn revoke(call: &Call<'_>, name: &str) -> AdminResult<Vec<String>> {
     check_deployment(call, Action::RemoveServiceAccount)?;
-    check_level(call)?;
     let profiles = identify(call, name).await?;
     if profiles.is_empty() {
         return Err(missing(format!(

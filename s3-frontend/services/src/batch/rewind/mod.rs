@@ -42,8 +42,6 @@ use history::{History, Version};
 use serde_json::json;
 use std::cell::OnceCell;
 
-/// The format level from which rewinds can be started.
-pub(crate) const LEVEL: u16 = 11;
 /// Unencrypted bodies up to this size, in bytes, are copied, which is cheaper than sharing them with the former
 /// version.
 const COPIED_BYTES_MAX: u64 = 64 << 10;

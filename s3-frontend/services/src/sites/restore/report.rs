@@ -73,8 +73,3 @@ pub(in crate::sites) fn problems(shared: &Shared, group: &Group, site: &Site) ->
     };
     of_ours.into_iter().chain(of_theirs).collect()
 }
-
-pub(in crate::sites) fn warning(shared: &Shared, site: u8) -> Option<String> {
-    let text = "it runs an older release, so it is not detected if either site is restored from a backup: upgrade that site";
-    read(shared).peer(site).theirs.is_older.then(|| text.to_owned())
-}

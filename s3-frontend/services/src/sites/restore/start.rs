@@ -25,7 +25,7 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_millis(200);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a core greets the other sites while its process is unconfirmed. This is a fallback: the root
-/// group's leader greets them immediately, unless the leader runs an older release.
+/// group's leader greets them immediately, but may not have finished.
 const GREETING_INTERVAL: Duration = Duration::from_secs(20);
 const GREETING_TIMEOUT: Duration = Duration::from_secs(3);
 /// For this long after its start, a process tries to finish interrupted changes of bucket settings before it

@@ -3,7 +3,7 @@
 use super::buckets::change;
 use super::migration::begin_request;
 use super::objects::{change_of, put, set_tag, some_key};
-use super::sharing::{has_sharing, some_snapshot};
+use super::sharing::some_snapshot;
 use crate::client::Request;
 use crate::model::history::{Known, Object};
 use crate::model::permissions::{READER, SECRET, check_readers};
@@ -137,7 +137,7 @@ pub fn tag_as_secret(run: &mut Run, target: &Target) -> Option<()> {
 
 /// Sends an admin request for a bucket as a user who lacks the permission, and checks that it is refused.
 pub fn administer_without_right(run: &mut Run, target: &Target) -> Option<()> {
-    (run.state.bucket(target).fork.is_none() && has_sharing(run, target.site)).then_some(())?;
+    run.state.bucket(target).fork.is_none().then_some(())?;
     add_users(run);
     let (user, request) = match run.below(3) {
         0 => (TENANT, snapshots_request(target, json!({ "take": {} }))),

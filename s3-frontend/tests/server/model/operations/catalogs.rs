@@ -10,7 +10,6 @@ use buckets_admin_api::catalogs::{CATALOGS_PATH, COPY_KEY};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const LEVEL_OF_CATALOGS: u16 = 10;
 /// The only site that has a catalog. Catalogs are refused once sites are joined.
 const SITE: usize = 0;
 
@@ -42,12 +41,11 @@ fn create_if_missing(run: &mut Run, target: &Target) -> Option<[Table; 3]> {
         return run.state.tables.clone();
     }
     let is_fork = run.state.bucket(target).fork.is_some();
-    if is_fork || run.state.are_sites_joined || run.sites[SITE].topology().level < LEVEL_OF_CATALOGS {
+    if is_fork || run.state.are_sites_joined {
         let reply = run.try_read(target.site, Caller::Root, &tables::create_namespace(&target.bucket, 0))?;
         assert!(reply.status >= 400, "{target} has got a catalog");
         return None;
     }
-    // Every node must know the format level before a catalog can be created.
     run.become_quiet();
     insist(run, &Request::new("PUT", &format!("/{WAREHOUSE}")), &[200, 409]);
     let padding = *run.random.pick(&[0, 0, 9000, 60_000]);

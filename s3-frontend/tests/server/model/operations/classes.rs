@@ -1,6 +1,5 @@
 //! The tier, and the objects in it.
 
-use super::sharing::has_sharing;
 use crate::client::Request;
 use crate::model::history::current;
 use crate::model::run::{Run, admin, describe};
@@ -23,7 +22,6 @@ fn has_tier(run: &mut Run, site: usize) -> bool {
 
 /// Adds the tier, or stops emptying it so that it accepts objects again.
 pub fn open_tier(run: &mut Run, &Target { site, .. }: &Target) -> Option<()> {
-    has_sharing(run, site).then_some(())?;
     match run.state.sites[site].tier {
         Tier::Open => return None,
         Tier::Emptying => change(run, site, json!({ "stopEmptyingTier": { "name": TIER } })),

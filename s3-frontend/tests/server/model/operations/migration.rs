@@ -1,7 +1,6 @@
 //! Live migrations. The former server uses the same few ids for the versions of all keys, and again in each migration.
 
 use super::objects::delete;
-use super::sharing::has_sharing;
 use crate::client::Request;
 use crate::model::history::{Encryption, History, NULL, Object, Version, current};
 use crate::model::reading::WRITE;
@@ -92,7 +91,7 @@ pub fn migrate(run: &mut Run, target: &Target) -> Option<()> {
         return finish(run, target);
     }
     let is_possible = run.state.bucket(target).fork.is_none() && !run.state.are_sites_joined;
-    (is_possible && has_sharing(run, target.site)).then_some(())?;
+    is_possible.then_some(())?;
     run.become_quiet();
     run.remove_snapshots(target);
     run.remove_versions(target);

@@ -9,17 +9,11 @@ use crate::model::run::{Run, admin, describe, json_of};
 use crate::model::state::{Bucket, Fork, Snapshot, Target};
 use crate::model::writing::Write;
 use buckets_admin_api::{DEDUPLICATION_PATH, KeyChange, SnapshotChanges, SnapshotInfo};
-use buckets_ring::topology::LEVEL_OF_CLASSES;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 const FORKS_MAX: usize = 3;
 const SNAPSHOTS_MAX: usize = 4;
-
-/// Returns whether a site's format level supports snapshots, tiers and migrations.
-pub fn has_sharing(run: &Run, site: usize) -> bool {
-    run.sites[site].topology().level >= LEVEL_OF_CLASSES
-}
 
 pub fn some_snapshot(run: &mut Run, target: &Target) -> Option<Snapshot> {
     let mut snapshots = run.state.bucket(target).snapshots.clone();
@@ -35,9 +29,8 @@ fn note_snapshot(
     reply: Reply,
     racing: &BTreeMap<String, Option<Object>>,
 ) -> Option<()> {
-    let has_sharing = has_sharing(run, target.site);
     let bucket = run.state.bucket(target);
-    let is_possible = bucket.migration.is_none() && has_sharing;
+    let is_possible = bucket.migration.is_none();
     let is_certain = bucket.known.includes(target.site);
     assert!(
         (reply.status == 200) == is_possible || !is_certain,
@@ -197,7 +190,6 @@ pub fn discard_fork(run: &mut Run, target: &Target) -> Option<()> {
 }
 
 pub fn deduplicate(run: &mut Run, target: &Target) -> Option<()> {
-    run.state.used_sites().all(|site| has_sharing(run, site)).then_some(())?;
     let request =
         admin(&format!("{DEDUPLICATION_PATH}?bucket={}", target.bucket), json!(!run.random.one_in(4)));
     change(run, target, &request).map(drop)

@@ -1,7 +1,7 @@
 //! Joins the sites, cuts the links between them, and lets two of them change the same key meanwhile.
 
 use super::sequences::some_of;
-use super::{Action, buckets, catalogs, migration, objects, sharing, topology};
+use super::{Action, buckets, catalogs, migration, objects, sharing};
 use crate::fixture::{ACCESS_KEY, SECRET_KEY};
 use crate::model::deployment::S3_PORT;
 use crate::model::history::{Known, current};
@@ -11,9 +11,6 @@ use crate::sites::world::name_of;
 use buckets_admin_api::{NewSite, SITES_PATH, SiteRequest};
 use serde_json::json;
 
-/// The format level that sites need before they can be joined. Later steps may upgrade each site further.
-const LEVEL_OF_SITES: u16 = 6;
-
 /// Joins the sites, and waits until the first site has copied its data to the others.
 pub fn join(run: &mut Run, target: &Target) -> Option<()> {
     (run.setup.sites > 1 && !run.state.are_sites_joined).then_some(())?;
@@ -21,12 +18,6 @@ pub fn join(run: &mut Run, target: &Target) -> Option<()> {
         migration::finish(run, &bucket);
     }
     run.settle();
-    for site in (0..run.setup.sites)
-        .filter(|site| run.sites[*site].topology().level < LEVEL_OF_SITES)
-        .collect::<Vec<_>>()
-    {
-        topology::raise_level(run, site, LEVEL_OF_SITES);
-    }
     let url = |site: usize| format!("http://{}:{S3_PORT}", run.sites[site].nodes[0].machine.ip());
     let new = |site| NewSite {
         name: name_of(site),

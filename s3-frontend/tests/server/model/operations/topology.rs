@@ -1,7 +1,6 @@
 //! Changes of disks, sets, partitions and the format level. Only the real daemon implements their admin
 //! endpoints, so these operations call the engine directly.
 
-use super::sharing::has_sharing;
 use crate::model::run::Run;
 use crate::model::state::{SET_CLASS, Target};
 use buckets_ring::coding::Coding;
@@ -88,7 +87,7 @@ pub fn remove_set(run: &mut Run, &Target { site, .. }: &Target) -> Option<()> {
 /// Adds a set with a storage class, and sometimes removes it before its partitions have opened.
 pub fn add_class_set(run: &mut Run, &Target { site, .. }: &Target) -> Option<()> {
     let has_had_one = run.sites[site].topology().sets.iter().any(|set| set.class.is_some());
-    (has_sharing(run, site) && !has_had_one).then_some(())?;
+    (!has_had_one).then_some(())?;
     let disks = disks_of_new_set(run, site)?;
     let is_removed = run.random.one_in(3);
     // Sometimes unplugs the new disks, so that the nodes find them only after the faults have ended.
@@ -124,7 +123,7 @@ pub fn pause_jobs(run: &mut Run, &Target { site, .. }: &Target) -> Option<()> {
     Some(())
 }
 
-pub fn raise_level(run: &mut Run, site: usize, level: u16) {
+fn raise_level(run: &mut Run, site: usize, level: u16) {
     run.eventually("the format level is raised", |run| {
         // An earlier, unanswered attempt may have raised the level already.
         if run.sites[site].topology().level >= level {

@@ -239,7 +239,6 @@ pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
     let plans = plans.into_iter().map(|plan| plan.with_fast_device(fast_device.as_deref(), args.force));
     let plans = plans.collect::<Result<Vec<_>, _>>()?;
     plans.iter().try_for_each(|plan| plan.check_redundancy(args.fast.fast_device_is_mirrored))?;
-    plans.iter().try_for_each(|plan| plan.check_level(plan.topology.level))?;
     if let Ok(Running { info, .. }) = &running
         && info.partitions.as_ref().is_some_and(|partitions| partitions.is_root_unavailable)
     {

@@ -16,7 +16,6 @@ use super::transfer::{self, NAMED_MAX, compute, log_differences, summary, unread
 use crate::admin::identity_change::change;
 use crate::admin::minio::answer::{Answer, INVALID_ARGUMENT, MinioResult};
 use crate::admin::minio::for_change;
-use crate::admin::minio::ldap::LEVEL_OF_DN_POLICIES;
 use crate::admin::minio::owner::Owner;
 use crate::admin::minio::users::set_secret_key;
 use crate::admin::people::from_minio;
@@ -352,9 +351,6 @@ fn apply(call: &Call<'_>, edit: &mut Edit<'_>, name: &str, step: &Step<'_>) -> R
                 edit.put_policy(account, name, &wanted.to_string())
             }
         },
-        Step::Group(_) if is_dn(name) && call.store.topology().level < LEVEL_OF_DN_POLICIES => {
-            refusal("Policies of DNs need a later format level: run `bucketsctl upgrade finish`.")
-        }
         Step::Group(wanted) => import_group(edit, account, name, wanted),
         Step::User { wanted, secret_key } => {
             let present = get_of_account::<User>(edit.records(), account, name);

@@ -577,8 +577,13 @@ mod tests {
             (TopologyChange::ReplaceDisk { old: disk(1).uuid, new: disk(5) }, false),
         ] {
             assert!(matches!(grown.after(&change), Err(PlanError::KnownDisk(_))), "{change:?}");
-            let result =
-                change_topology(&mut WriteBatch::new(), &RootState::of_rows(1, false, &[]), &grown, &change);
+            let result = change_topology(
+                &mut WriteBatch::new(),
+                &RootState::of_rows(1, false, &[]),
+                &grown,
+                &Limits::USUAL,
+                &change,
+            );
             assert_eq!(result.is_ok(), is_repeated, "{change:?}");
         }
     }

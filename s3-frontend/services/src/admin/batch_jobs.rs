@@ -1,5 +1,6 @@
 //! The part of the admin API for batch jobs.
 
+use crate::batch::rewind;
 use super::{AdminResult, Refused, check_deployment, missing, read_json};
 use crate::admin::session_key::seal_session;
 use crate::batch::record::{

@@ -1,11 +1,11 @@
 //! The part of the admin API for batch jobs.
 
-use crate::batch::rewind;
 use super::{AdminResult, Refused, check_deployment, missing, read_json};
 use crate::admin::session_key::seal_session;
 use crate::batch::record::{
     JobRecord, NEW_BYTES_MAX, NamedKeys, Position, RewindRecord, add, new_job, update,
 };
+use crate::batch::rewind;
 use buckets_admin_api::{
     BatchAction, BatchJob, BatchJobStatus, BatchRequest, BatchState, BatchTask, ObjectName, Objects, Rewind,
     RewindChanges, RewindRequest,

@@ -1,6 +1,6 @@
 //! Partitions split by themselves when disks are added, and when they are large.
 
-use super::{check_all, check_records, one_node, put_all, small_nodes, };
+use super::{check_all, check_records, one_node, put_all, small_nodes};
 use crate::model::nodes::{Nodes, Plan};
 use crate::model::{BUCKET, Content, customer_key, put};
 use crate::nodes::grow::{key, start_load_with};

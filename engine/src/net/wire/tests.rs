@@ -1147,7 +1147,8 @@ fn all_requests() -> Vec<Request> {
     );
     all.extend(documents.map(Request::Root));
     let client = ClientRead::BACKGROUND;
-    let (disk, chunk) = (513, CHUNK);
+    let disk = 513;
+    let chunk = CHUNK;
     all.extend([
         Request::ChunkReadShared { disk, chunk, block: 1, count: 2, client },
         Request::ChunkReadSlices { disk, chunk, block: 70_000, first: 2, end: 5 },

@@ -11,14 +11,12 @@
 //!   is only out of service or unresponsive, the slice is *in doubt*: it may still be recovered later.
 //! - Nothing is read from a cache, and nothing is put into a cache.
 
-use super::blocks::ask_about_gaps;
 use super::inventory::chunk_sizes;
 use super::slices::read_uncached;
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::map::DiskIndex;
-use crate::net::message::{Block, ChunkId, GapRequest, Refusal, request};
-use crate::records::format_level::LEVEL_OF_SLICES;
+use crate::net::message::{Block, ChunkId, Refusal, request};
 use crate::records::manifest::Part;
 use crate::times;
 use buckets_disk::SLICE_BYTES;
@@ -30,7 +28,6 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 
 const _: () =
     assert!(buckets_disk::BLOCK_BYTES_MAX <= (u32::BITS * SLICE_BYTES) as usize, "a bit for each slice");
@@ -189,8 +186,8 @@ impl<'a> Remains<'a> {
     pub(crate) async fn is_undamaged_on(&self, number: u8, disk: DiskIndex) -> bool {
         let chunk = self.chunk_id(number);
         for block in self.stripes() {
-            let request = GapRequest::Verify { disk, chunk, block, count: 1 };
-            if ask_about_gaps(self.core, disk, request).await.is_err() {
+            let request = request::ChunkVerify { disk, chunk, block, count: 1 };
+            if self.core.ask_owner(disk, request).await.is_err() {
                 return false;
             }
         }
@@ -358,7 +355,7 @@ impl<'a> Remains<'a> {
         block: &mut PartialBlock,
     ) -> bool {
         block.is_on_a_disk = true;
-        if block.len <= SLICE_BYTES || self.core.map.level.load(Ordering::Relaxed) < LEVEL_OF_SLICES {
+        if block.len <= SLICE_BYTES {
             return true;
         }
         for slice in 0..block.len.div_ceil(SLICE_BYTES) {

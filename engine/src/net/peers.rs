@@ -4,8 +4,8 @@
 //! - A request to another node uses a connection of this core. Its result indicates whether the request may
 //!   have been executed.
 //! - On each remote node with many cores, this core has one *partner* core, which forwards its messages. So
-//!   the number of connections grows linearly with the number of cores, not quadratically. Small nodes and
-//!   nodes with older releases receive each message on the core that it is for.
+//!   the number of connections grows linearly with the number of cores, not quadratically. Small nodes
+//!   receive each message on the core that it is for.
 //! - The partner changes only when a node restarts, so the blocks of a chunk stay in order.
 //! - Connections to a partner send hardly any pings while they have no requests. The heartbeats to the node
 //!   replace these pings.
@@ -19,10 +19,7 @@ use crate::health::broken_links::{LinkReport, Reachability};
 use crate::health::slow_nodes::RoundTrips;
 use crate::health::wrong_clocks::Clocks;
 use crate::map::{CoreId, NodeIndex, NodeMap, NodeState};
-use crate::net::message::{
-    Answer, GapRequest, LinkRequest, NodeRequest, PrivateRequest, Refusal, Request, SliceRequest,
-    TypedRequest,
-};
+use crate::net::message::{Answer, Refusal, Request, TypedRequest};
 use crate::net::process_gate::ProcessGate;
 use crate::net::wire::{self, Notice};
 use crate::stats::figures::Totals;
@@ -49,10 +46,6 @@ const NOTICE_BYTES: usize = 1 << 20;
 /// A connection to a partner core, which forwards messages within its node, carries the requests for all
 /// disks of that node. Its limits are therefore this many times the usual limits.
 const PARTNER_LIMITS_FACTOR: usize = 4;
-
-/// Builds whose newest protocol version is lower than this have no start ids, which are the random numbers
-/// that identify each process of a node.
-const START_ID_VERSION_MIN: u16 = 8;
 
 /// Returns the options for both ends of a connection to a partner core, which forwards messages within its
 /// node.
@@ -97,7 +90,7 @@ impl NetworkSetup {
     /// checks the start ids of other processes. A proxy node does not, because a process that it rejected
     /// would never learn of the rejection.
     pub(crate) fn has_gate(&self) -> bool {
-        self.network.listen.is_some() && *self.identity.versions.end() >= START_ID_VERSION_MIN
+        self.network.listen.is_some()
     }
 
     fn gate(&self, env: &Env, map: &Arc<NodeMap>, core: u16) -> Option<Rc<dyn Gate>> {
@@ -162,6 +155,12 @@ fn goes_directly(request: &Request) -> bool {
             | Request::GetSlowCommits
             | Request::MeasureNetwork { .. }
             | Request::RecoverRoot { .. }
+            | Request::AdmitEmptyDisks
+            | Request::GetFigures { .. }
+            | Request::AcceptLoss { .. }
+            | Request::ReloadMasterKeys
+            | Request::GetTransferKey { .. }
+            | Request::ChangeSecret { .. }
     )
 }
 
@@ -270,14 +269,6 @@ impl Nodes {
         if has_heartbeats { None } else { self.partner(to.node) }
     }
 
-    /// Returns whether a node that has just answered a heartbeat can forward messages between its cores.
-    /// Returns `None` if the heartbeat connection to that node is not established.
-    pub(crate) fn can_pass_on(&self, node: NodeIndex) -> Option<bool> {
-        let peers = self.peers.borrow();
-        let known = peers.get(&(CoreId { node, core: 0 }, Traffic::Control))?;
-        known.peer.remote().is_some().then(|| known.peer.passes_on())
-    }
-
     /// Returns whether the last attempt to connect to `node` for heartbeats has failed because the two nodes
     /// have no protocol version in common.
     pub(crate) fn refuses_version(&self, node: NodeIndex) -> bool {
@@ -382,41 +373,14 @@ impl Nodes {
         self.try_ask(to, request, limit).await.map_err(refusal_of)?
     }
 
-    /// Sends a `PrivateRequest` to a core of another node, and returns the answer.
-    pub(crate) async fn send_private(&self, to: CoreId, request: &PrivateRequest, limit: Duration) -> Answer {
-        let to = self.partner_for(to, Traffic::Data).unwrap_or(to);
-        let peer = self.peer(to, Traffic::Data).ok_or(Refusal::Unreachable)?;
-        let answer = peer.request(wire::encode_private(request), limit).await.map_err(refusal_of)?;
-        wire::decode_answer(answer).unwrap_or(Err(Refusal::Unknown))
-    }
-
-    /// Sends a request for slices of a block to a core of another node, and returns the answer.
-    pub(crate) async fn read_slices(&self, to: CoreId, request: &SliceRequest, limit: Duration) -> Answer {
-        let to = self.partner_for(to, Traffic::Data).unwrap_or(to);
-        let peer = self.peer(to, Traffic::Data).ok_or(Refusal::Unreachable)?;
-        let answer = peer.request(self.count_sent(wire::encode_slice_request(request)), limit).await;
-        wire::decode_answer(self.count_received(answer.map_err(refusal_of)?)).unwrap_or(Err(Refusal::Unknown))
-    }
-
-    /// Sends a request about blocks with gaps (slices whose data is lost) to the node of their disk, and
-    /// returns the answer.
-    pub(crate) async fn ask_about_gaps(&self, to: CoreId, request: &GapRequest, limit: Duration) -> Answer {
-        let to = self.partner_for(to, Traffic::Data).unwrap_or(to);
-        let peer = self.peer(to, Traffic::Data).ok_or(Refusal::Unreachable)?;
-        let answer = peer.request(self.count_sent(wire::encode_gap_request(request)), limit).await;
-        wire::decode_answer(answer.map_err(refusal_of)?).unwrap_or(Err(Refusal::Unknown))
-    }
-
-    /// Sends a request that concerns a whole node to core 0 of that node, and returns the answer.
-    pub(crate) async fn send_to_node(
+    /// Sends a request that concerns a whole node to core 0 of that node, and returns its result.
+    pub(crate) async fn ask_node<Q: TypedRequest<Message = Request>>(
         &self,
         node: NodeIndex,
-        request: &NodeRequest,
+        request: Q,
         limit: Duration,
-    ) -> Answer {
-        let peer = self.peer(CoreId { node, core: 0 }, Traffic::Data).ok_or(Refusal::Unreachable)?;
-        let answer = peer.request(wire::encode_for_node(request), limit).await.map_err(refusal_of)?;
-        wire::decode_answer(answer).unwrap_or(Err(Refusal::Unknown))
+    ) -> Result<Q::Result, Refusal> {
+        self.ask(CoreId { node, core: 0 }, request, limit).await
     }
 
     /// Opens a connection on which this process uses a random node id, like a gateway. The remote node
@@ -460,7 +424,7 @@ impl Nodes {
         unreachable: Vec<NodeIndex>,
     ) -> Option<LinkReport> {
         let peer = self.peer(CoreId { node, core: 0 }, Traffic::Control)?;
-        let request = wire::encode_link_request(&LinkRequest::Compare { unreachable });
+        let request = wire::encode_request(&Request::CompareLinks { unreachable });
         wire::decode_link_report(peer.request(request, times::HEARTBEAT_TIMEOUT).await.ok()?).ok()
     }
 

@@ -5,16 +5,15 @@ use super::store::Store;
 use crate::api::ObjectError;
 use crate::disks::{admission, dispensable, kept_chunks};
 use crate::map::{DiskIndex, MappedNode, NodeState, Voters};
-use crate::net::message::{NodeRequest, Refusal};
+use crate::net::message::{Refusal, request};
 use crate::placement::level_sets::missing_for_return;
 use crate::placement::{lost_root, rebalance, recovery, upload_room};
-use crate::records::format_level::LOST_PARTITIONS;
 use crate::stats::report::CheckSpace;
 use crate::times;
 use buckets_ring::id::GroupId;
 use buckets_ring::placement;
 use buckets_ring::plan::{Change as TopologyChange, Rebalancing};
-use buckets_ring::topology::{LEVEL_OF_ROOT_COPIES, TopologyJson};
+use buckets_ring::topology::TopologyJson;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -53,7 +52,6 @@ impl Store {
         match change {
             TopologyChange::LoseDisks { disks } => recovery::lose_disks(&self.core, disks).await?,
             TopologyChange::RefoundPartitions { groups } => {
-                LOST_PARTITIONS.check(&self.topology())?;
                 let lost = self.lost_partitions().await?;
                 if let Some(group) =
                     groups.iter().find(|group| !lost.contains(group) && !self.core.map.has_left(**group))
@@ -81,18 +79,8 @@ impl Store {
             Some((_, node)) if node.state() != NodeState::Up => {
                 refuse("does not answer; start it with its empty disks first")
             }
-            Some((_, node)) if node.newest_level() < NodeRequest::LEVEL => {
-                refuse("runs an older version; run `bucketsctl disk replace` there")
-            }
             Some((index, _)) => {
-                // Before sending the request, check that no object needs the former disks. If the receiving
-                // node runs an older release, its own check only counts the disks.
-                core.watch_all_nodes().await;
-                let disks = admission::empty_disks(&core.map, index);
-                admission::check_chunks(core, &disks).await.map_err(ObjectError::Conflict)?;
-                core.nodes
-                    .send_to_node(index, &NodeRequest::AdmitEmptyDisks, times::ADMISSION_TIMEOUT)
-                    .await?;
+                core.nodes.ask_node(index, request::AdmitEmptyDisks, times::ADMISSION_TIMEOUT).await?;
                 Ok(())
             }
         }
@@ -113,8 +101,8 @@ impl Store {
         let generation = core.map.generation();
         if !kept_chunks::accept_loss(core, disk, generation) {
             let node = core.map.core_of(disk).ok_or(Refusal::Unreachable)?.node;
-            let request = NodeRequest::AcceptLoss { disk, generation };
-            core.nodes.send_to_node(node, &request, times::REQUEST_TIMEOUT).await?;
+            let request = request::AcceptLoss { disk, generation };
+            core.nodes.ask_node(node, request, times::REQUEST_TIMEOUT).await?;
         }
         Ok(())
     }
@@ -132,11 +120,8 @@ impl Store {
 
     /// Bootstraps the root group again if the disks in `lost` held more than half of its voters, and returns
     /// whether it did so. The group's last changes may be lost, so an operator must have accepted that.
-    /// [`Change::LoseDisks`] has to follow. Does nothing before format level 5.
+    /// [`Change::LoseDisks`] has to follow.
     pub async fn refound_root(&self, lost: &[DiskIndex]) -> Result<bool, ObjectError> {
-        if self.topology().level < LEVEL_OF_ROOT_COPIES {
-            return Ok(false);
-        }
         self.check_newly_lost(lost)?;
         lost_root::refound(&self.core, lost).await
     }

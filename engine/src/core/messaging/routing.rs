@@ -12,7 +12,6 @@ use crate::net::message::results::EpochSums;
 use crate::net::message::{
     Answer, Leadership, PartitionOp, ReadFrom, Refusal, Request, RootOp, partition_op, root_op,
 };
-use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::manifest::SHARED_PARTS;
 use crate::stats::counters::count;
 use crate::stats::timings::GroupTime;
@@ -61,6 +60,7 @@ impl Core {
                 request,
                 Request::ChunkRead { .. }
                     | Request::ChunkAppend { .. }
+                    | Request::ChunkAppendWithGaps { .. }
                     | Request::ChunkFinish { .. }
                     | Request::MeasureDisk { .. }
             );
@@ -95,7 +95,10 @@ impl Core {
     /// Sends a request to the core that owns a disk, regardless of the state of the disk.
     pub(in crate::core) async fn send_to_owner(self: &Rc<Self>, disk: DiskIndex, request: Request) -> Answer {
         let mut to = self.map.core_of(disk).ok_or(Refusal::Unreachable)?;
-        let has_blocks = matches!(request, Request::ChunkAppend { .. } | Request::ChunkRead { .. });
+        let has_blocks = matches!(
+            request,
+            Request::ChunkAppend { .. } | Request::ChunkAppendWithGaps { .. } | Request::ChunkRead { .. }
+        );
         if has_blocks && to.node == self.map.own && self.cores_with_disks() < self.cores() {
             // Serve the request on this core: it processes the bytes, and calls the disk's core only for the
             // remaining steps. That takes load off the disk's core. If all cores have disks, there is nothing
@@ -209,15 +212,12 @@ impl Core {
     }
 
     /// Returns the usage totals that a partition stores for the snapshots of `bucket`, or for shared bytes if
-    /// `bucket` is `SHARED_PARTS`. The result is empty below the format level `LEVEL_OF_SHARING`.
+    /// `bucket` is `SHARED_PARTS`.
     pub(crate) async fn sums_in(
         self: &Rc<Self>,
         group: GroupId,
         bucket: BucketId,
     ) -> Result<Vec<EpochSums>, Refusal> {
-        if self.map.topology().level < LEVEL_OF_SHARING {
-            return Ok(Vec::new());
-        }
         self.ask_group(group, partition_op::GetSums { bucket }).await
     }
 

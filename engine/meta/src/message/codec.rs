@@ -494,6 +494,14 @@ mod tests {
             .collect()
     }
 
+    /// The nodes of the last release understand only this exact encoding.
+    #[test]
+    fn the_bytes_of_messages_never_change() {
+        let mut bytes = BytesMut::new();
+        encode_list(&messages(), &mut bytes);
+        assert_eq!(xxhash_rust::xxh3::xxh3_64(&bytes), 0);
+    }
+
     #[test]
     fn every_message_decodes_to_itself() {
         for message in messages() {

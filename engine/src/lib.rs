@@ -5,7 +5,6 @@
 
 pub mod api;
 #[cfg(feature = "bench")]
-#[doc(hidden)]
 pub mod bench;
 mod body;
 mod chunk;
@@ -14,10 +13,8 @@ pub mod digest;
 mod disks;
 pub mod format;
 #[cfg(feature = "fuzz")]
-#[doc(hidden)]
 pub mod fuzz;
 mod health;
-#[doc(hidden)]
 pub mod in_place;
 pub mod limits;
 pub mod map;

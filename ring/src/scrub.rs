@@ -39,7 +39,6 @@ pub struct ScrubJson {
 /// The order in which a scrub verifies chunks. A pass whose progress was stored for a different order starts
 /// over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ScrubOrder {
     /// Chunks are verified in the order of their object ids.
     ById,

@@ -11,7 +11,6 @@
 pub mod connection;
 pub mod frame;
 #[cfg(feature = "fuzz")]
-#[doc(hidden)]
 pub mod fuzz;
 pub mod handshake;
 pub mod limits;

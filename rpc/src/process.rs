@@ -8,7 +8,6 @@ pub type StartId = NonZeroU64;
 
 /// A node's decision on whether to admit a process of another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Verdict {
     /// The process is accepted as the node that it claims to be.
     Accepted = 1,

@@ -4,19 +4,14 @@
 //! `buckets-s3-services`.
 
 #[cfg(feature = "bench")]
-#[doc(hidden)]
 pub use buckets_s3_core::bench;
 #[cfg(feature = "fuzz")]
-#[doc(hidden)]
 pub use buckets_s3_core::fuzz;
 pub use buckets_s3_core::protocol::s3::auth::metrics_token;
 pub use buckets_s3_core::protocol::s3::names::is_bucket_name;
-#[doc(hidden)]
 pub use buckets_s3_core::server::{op::setting_checks, unfinished_buckets};
 pub use buckets_s3_core::{Network, outgoing, parse_lifecycle_xml, write_lifecycle_xml};
-#[doc(hidden)]
 pub use buckets_s3_services::{MinioKeys, TargetKind};
-#[doc(hidden)]
 pub use buckets_s3_services::{
     backup_format, declared_format, decrypt_minio_answer, encrypt_minio_request, minio_format, setting_list,
     terminal_text,

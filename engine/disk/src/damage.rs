@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 
 /// The state of a disk's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Condition {
     /// The disk still has all data that it has acknowledged, as far as can be determined without reading its
     /// tables and chunks.

@@ -245,7 +245,6 @@ pub enum ReplicaError {
 /// Why a replica does not run.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{why}")]
-#[non_exhaustive]
 pub struct NotStarted {
     /// The reason, worded for operators.
     pub why: String,

@@ -42,7 +42,6 @@ mod error;
 mod fence;
 mod flusher;
 #[cfg(feature = "fuzz")]
-#[doc(hidden)]
 pub mod fuzz;
 mod group_commit;
 mod housekeeping;

@@ -554,7 +554,6 @@ pub struct Pins(real::PinnedDirectories);
 
 /// The identity of a directory, which distinguishes it from other directories that have had the same path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DirectoryId {
     /// The number of the directory's device, which may change when the file system is mounted again.
     pub device: u64,

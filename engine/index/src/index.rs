@@ -494,7 +494,6 @@ impl Index {
 
     /// Returns how many tombstones scans have skipped in long runs of tombstones since the index was opened.
     /// Tests use this to bound the cost of scans.
-    #[doc(hidden)]
     pub fn skipped_tombstones(&self) -> u64 {
         self.state.skipped_tombstones.get()
     }

@@ -39,7 +39,6 @@ mod error;
 mod filter;
 mod flush_and_compaction;
 #[cfg(feature = "fuzz")]
-#[doc(hidden)]
 pub mod fuzz;
 mod heads;
 mod index;

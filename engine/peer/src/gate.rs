@@ -25,7 +25,6 @@ pub trait Gate {
 
 /// The process at the other end of a connection.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct PeerProcess {
     /// The node that the remote process claims to be.
     pub node: NodeId,

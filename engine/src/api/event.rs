@@ -190,7 +190,6 @@ impl FormerVersion {
 /// The kind of change that was made to the lock of a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub enum LockEdit {
     /// A retention was set or extended.
     Extension,

@@ -223,7 +223,6 @@ pub trait Remotes: Debug + Send + Sync {
 
 /// How the copy of a body from a `SourceVolume` is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum CopyForm {
     /// The body is copied without being compressed.
     Plain,

@@ -16,7 +16,6 @@ const CACHE_BYTES: usize = 16 << 20;
 
 /// The damage found in a disk's identity, log, indexes and space files. The bytes of its chunks are not read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Findings {
     /// One sentence for each damaged file, without a full stop.
     pub faults: Vec<String>,
@@ -29,7 +28,6 @@ pub struct Findings {
 
 /// Which chunks a disk has lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum LostChunks {
     /// The chunks that were stored in, or listed by, the damaged parts of the disk's files.
     Some,

@@ -45,7 +45,6 @@ enum OnDamage {
 
 /// A version or a delete marker in a [`VersionPage`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct BackupVersion {
     /// The object key.
     pub key: String,
@@ -76,7 +75,6 @@ pub(crate) struct SalvagedVersion {
 
 /// Versions in the order of their keys, the newest of a key first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct VersionPage {
     /// The versions of this page. The list may be empty even though more pages follow.
     pub versions: Vec<BackupVersion>,

@@ -79,7 +79,6 @@ pub enum Swap {
 
 /// A catalog in a listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ListedCatalog {
     /// The bucket that the catalog belongs to. The bucket may have been removed.
     pub bucket: BucketId,

@@ -17,7 +17,6 @@ const PAGE_ENTRIES: usize = 1000;
 /// Counts of the data that new lifecycle rules would remove earlier than the bucket's current rules. Locked
 /// versions are counted, although they would not be removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RemovalPreview {
     /// The data that would be due for removal immediately.
     pub at_once: RemovalCounts,
@@ -29,7 +28,6 @@ pub struct RemovalPreview {
 
 /// The amount of data that lifecycle rules would remove.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RemovalCounts {
     /// Current objects.
     pub objects: u64,

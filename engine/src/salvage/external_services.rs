@@ -34,7 +34,6 @@ const FAILURES_MAX: u32 = 5;
 
 /// The clients with which a salvage reaches other services.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Outside {
     /// The client for tiers and for the source servers of migrations.
     pub remotes: Option<Arc<dyn Remotes>>,

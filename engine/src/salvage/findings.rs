@@ -10,7 +10,6 @@ use std::path::PathBuf;
 
 /// Specifies what a salvage reads.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Request {
     /// The folders of the disks to read.
     pub folders: Vec<PathBuf>,
@@ -51,7 +50,6 @@ pub enum State {
 }
 
 /// A version of an object.
-#[non_exhaustive]
 pub struct SalvagedObject {
     /// The name of the object's bucket, or the bucket's id if the name is lost.
     pub bucket: String,
@@ -78,7 +76,6 @@ pub struct SalvagedObject {
 }
 
 /// A range of keys in which objects may be missing.
-#[non_exhaustive]
 pub struct UnlistedKeys {
     /// The affected bucket, or `None` if any bucket may be affected.
     pub bucket: Option<String>,
@@ -92,7 +89,6 @@ pub struct UnlistedKeys {
 
 /// An item that is missing or altered when a salvage is restored.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Omission {
     /// What happened to the item.
     pub state: Fate,
@@ -148,7 +144,6 @@ impl fmt::Display for Omission {
 /// What happened to the item that an [`Omission`] describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Fate {
     /// The item cannot be read, or may be missing.
     Lost,
@@ -168,7 +163,6 @@ pub enum Fate {
 
 /// Why a salvage could not start, or could not finish.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SalvageError {
     /// No folder can be read as a disk. Contains the fault of each folder.
     #[error("no folder can be read as a disk: {}", .0.join("; "))]

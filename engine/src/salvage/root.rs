@@ -40,7 +40,6 @@ pub struct SalvagedRoot {
 }
 
 /// A record of the root group.
-#[non_exhaustive]
 pub struct SalvagedRecord {
     /// The encoded record, exactly as it was stored.
     pub value: Bytes,
@@ -50,7 +49,6 @@ pub struct SalvagedRecord {
 }
 
 /// A bucket of which the record or some objects were found.
-#[non_exhaustive]
 pub struct SalvagedBucket {
     /// The bucket's metadata. If the bucket's record is lost, the name is the bucket's id, and the owner is
     /// the default account.

@@ -26,7 +26,6 @@ const PAGE_BYTES: usize = 4 << 20;
 
 /// One page of the listing of a bucket's salvaged versions.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct SalvagedPage {
     /// The versions on this page. Empty once the end of the bucket is reached.
     pub versions: Vec<BackupVersion>,

@@ -11,7 +11,6 @@ pub type CollectFigures = Rc<dyn Fn(String) -> LocalBoxFuture<'static, Option<By
 
 /// Totals of a core or a node since its start, kept in addition to [`super::counters::CoreCounters`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct Totals {
     /// Bytes of messages to other nodes.
     pub sent_bytes: u64,

@@ -77,7 +77,6 @@ pub const LAST_BACKUP_RECORD: &str = "backup";
 /// One page of the buckets of all accounts, ordered by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct BucketPage {
     pub deployment_id: String,
     /// The time at the server.
@@ -88,7 +87,6 @@ pub struct BucketPage {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct BackupBucket {
     pub name: String,
     pub id: String,
@@ -102,7 +100,6 @@ pub struct BackupBucket {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct RestoredVersion {
     /// The numbers of the parts that still have to be sent; empty if the version is stored completely.
     pub lacking: Vec<u16>,
@@ -168,7 +165,6 @@ pub struct Rename {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct LastBackup {
     pub generation: String,
     /// When the backup began, by the server's clock.
@@ -181,7 +177,6 @@ pub struct LastBackup {
 /// Requests the enabled access keys, in all accounts, that a backup does not contain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct LaterKeysRequest {
     /// The access keys that the backup contains.
     pub known: Vec<String>,
@@ -192,14 +187,12 @@ pub struct LaterKeysRequest {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct LaterKeys {
     pub keys: Vec<LaterKey>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct LaterKey {
     pub access_key: String,
     /// A human-readable description of the key's owner.

@@ -10,7 +10,6 @@ pub const BUCKET_RIGHTS_PATH: &str = "/buckets/admin/v1/buckets/rights";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct BucketRights {
     /// False only if the sender may upload no object with the prefix.
     pub may_upload: bool,
@@ -25,7 +24,6 @@ pub struct BucketRights {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum PublicAccess {
     None,
     Read,

@@ -19,7 +19,6 @@ pub const FULL_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct CatalogUsage {
     pub bucket: String,
     pub bytes: u64,
@@ -28,7 +27,6 @@ pub struct CatalogUsage {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct CatalogContents {
     /// The tables and views whose metadata files the sender may read, ordered by name.
     pub tables: Vec<CatalogTable>,
@@ -40,7 +38,6 @@ pub struct CatalogContents {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct CatalogTable {
     pub namespace: Vec<String>,
     pub name: String,
@@ -54,7 +51,6 @@ pub struct CatalogTable {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct TableDetails {
     pub format_version: u8,
     pub columns: Vec<TableColumn>,
@@ -65,7 +61,6 @@ pub struct TableDetails {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct TableColumn {
     pub name: String,
     pub type_name: String,
@@ -75,7 +70,6 @@ pub struct TableColumn {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct TableSnapshot {
     /// The snapshot id as a decimal string, because it can be too large for a JavaScript number.
     pub id: String,
@@ -88,7 +82,6 @@ pub struct TableSnapshot {
 /// A request to restore the catalog of a bucket from a copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct CatalogRestore {
     pub from: CopySource,
     /// Whether to replace an existing catalog that differs from the copy in its names or table states. If
@@ -102,7 +95,6 @@ pub struct CatalogRestore {
 /// The copy from which a catalog is restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub enum CopySource {
     /// The current version of the object [`COPY_KEY`].
     #[default]
@@ -117,7 +109,6 @@ pub enum CopySource {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct RestoredCatalog {
     pub namespaces: usize,
     /// The number of restored tables and views.
@@ -132,7 +123,6 @@ pub struct RestoredCatalog {
 /// between its levels, or as a JSON list of its levels.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub enum CatalogDrop {
     /// A table or a view.
     Table(String),
@@ -144,7 +134,6 @@ pub enum CatalogDrop {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct DroppedNames {
     pub namespaces: usize,
     /// The number of dropped tables and views.

@@ -10,7 +10,6 @@ pub const LIFECYCLE_PREVIEW_PATH: &str = "/buckets/admin/v1/buckets/lifecycle-pr
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct LifecyclePreview {
     /// The data that is already due for removal.
     pub at_once: LifecycleRemovals,
@@ -25,7 +24,6 @@ pub struct LifecyclePreview {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct LifecycleRemovals {
     pub objects: u64,
     /// The number of noncurrent versions, excluding delete markers.

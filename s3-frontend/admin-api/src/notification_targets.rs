@@ -19,7 +19,6 @@ pub enum ReleaseEvents {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct NotificationTargetInfo {
     pub name: String,
     /// The ARN by which notification rules refer to the target.
@@ -42,7 +41,6 @@ pub struct NotificationTargetInfo {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
-#[non_exhaustive]
 pub enum NotificationTargetChange {
     /// Adds a target. It replaces any target with the same name, and receives the events that were waiting
     /// for that target. The receiver need not be running yet.

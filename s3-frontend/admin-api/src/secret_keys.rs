@@ -12,7 +12,6 @@ pub const SIGN_OUT_PATH: &str = "/buckets/admin/v1/sign-out";
 // `Debug` is not derived, because the type contains a secret key.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[non_exhaustive]
 pub struct SecretKeyChange {
     pub access_key: String,
     /// The new secret key. Generated if omitted.

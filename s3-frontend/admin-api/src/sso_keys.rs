@@ -12,7 +12,6 @@ pub const OWN_PARAMETER: &str = "own";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct SsoKeys {
     /// Whether new keys can be created.
     pub is_allowed: bool,
@@ -25,7 +24,6 @@ pub struct SsoKeys {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct SsoPerson {
     /// The person's LDAP DN, or `ISSUER/SUBJECT` for OpenID Connect. A person who uses two clients of one
     /// issuer is listed twice.
@@ -42,7 +40,6 @@ pub struct SsoPerson {
 // `Debug` is not derived, because a request can contain a secret key.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
-#[non_exhaustive]
 pub enum SsoKeyRequest {
     /// Sets [`SsoKeys::is_allowed`]. Returns nothing.
     Allow { is_allowed: bool },
@@ -53,6 +50,5 @@ pub enum SsoKeyRequest {
     Revoke { person: String },
     /// Imports a key from its entry in `svcaccts.json` of a MinIO archive. Returns a `bool`: whether anything
     /// has changed.
-    #[doc(hidden)]
     CopyFromMinio { access_key: String, entry: serde_json::Value },
 }

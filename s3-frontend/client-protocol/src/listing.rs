@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 
 /// The element that an [`Entry`] was read from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum EntryKind {
     /// `Contents`, in a listing without versions.
     #[default]
@@ -24,7 +23,6 @@ pub enum EntryKind {
 
 /// An object, a version or a delete marker.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Entry {
     pub key: String,
     /// The version id. Empty in a listing without versions.
@@ -80,7 +78,6 @@ impl Marker {
 /// One page of a listing, in the server's order. That is usually by key, with the newest version of each key
 /// first.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Page {
     pub entries: Vec<Entry>,
     /// The common prefixes of a listing with a delimiter.
@@ -126,7 +123,6 @@ impl Page {
 /// A parsed listing, with its keys decoded. Most clients should use [`Page`], which also rejects a listing
 /// that omits an object's size or the marker of the next page.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Listing {
     /// The name of the root element, such as `ListVersionsResult`.
     pub root: String,

@@ -14,10 +14,8 @@
 #![allow(missing_docs, reason = "names that say everything need no comment")]
 
 #[cfg(feature = "bench")]
-#[doc(hidden)]
 pub mod bench;
 #[cfg(feature = "fuzz")]
-#[doc(hidden)]
 pub mod fuzz;
 #[cfg(test)]
 mod golden;

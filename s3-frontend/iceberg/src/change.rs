@@ -9,7 +9,6 @@ use crate::name::{Kind, Name, Namespace, Properties};
 
 /// One atomic change of a catalog.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Change {
     /// Creates a namespace and any missing ancestors.
     CreateNamespace(Namespace, Properties),
@@ -18,7 +17,6 @@ pub enum Change {
     /// Removes a namespace with all namespaces, tables and views inside it.
     DropNamespaceWithContents(Namespace),
     /// Changes the properties of a namespace.
-    #[non_exhaustive]
     SetProperties {
         /// The namespace.
         namespace: Namespace,
@@ -31,7 +29,6 @@ pub enum Change {
     Replace(Vec<Replacement>),
     /// Removes a table whose folder is deleted afterwards. Applies only if the table still has this entry and
     /// nothing else uses the folder.
-    #[non_exhaustive]
     Purge(Name, Entry),
 }
 
@@ -79,7 +76,6 @@ impl Change {
 
 /// A request to register an existing metadata file as a table or a view.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Registration {
     /// The name of the new table or view.
     pub name: Name,

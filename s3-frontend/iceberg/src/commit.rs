@@ -62,7 +62,6 @@ impl Context {
 
 /// The metadata file that a commit makes.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct NewFile {
     /// The catalog entry that points to the new file.
     pub entry: Entry,

@@ -13,7 +13,6 @@ use uuid::Uuid;
 
 /// Where a table or a view is, and which metadata file is its current one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Entry {
     /// Whether the entry is a table or a view.
     pub kind: Kind,

@@ -8,7 +8,6 @@ use std::io::{self, Read, Write};
 
 /// The content of a metadata file.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct MetadataFile {
     /// The JSON, which is not checked yet.
     pub json: Vec<u8>,

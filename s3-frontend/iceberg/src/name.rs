@@ -11,7 +11,6 @@ pub type Properties = BTreeMap<String, String>;
 
 /// Whether a name refers to a table or a view. A table and a view cannot have the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Kind {
     /// A table.
     Table,
@@ -68,7 +67,6 @@ impl Namespace {
 
 /// The name of a table or a view.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Name {
     /// The namespace that contains the table or view.
     pub namespace: Namespace,

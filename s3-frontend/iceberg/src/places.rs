@@ -13,7 +13,6 @@ use uuid::Uuid;
 /// The locations of a table's files, according to a metadata file. A path is the key of a folder, and the
 /// empty path means the whole bucket.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Places {
     /// The UUID of the table.
     pub uuid: Option<[u8; 16]>,

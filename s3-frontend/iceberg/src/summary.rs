@@ -10,7 +10,6 @@ use crate::view::View;
 
 /// The schema and the snapshots in a metadata file.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Summary {
     /// 1 to 3 for a table, and 1 for a view.
     pub format_version: u8,
@@ -24,7 +23,6 @@ pub struct Summary {
 
 /// A column of a schema.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Column {
     /// The name of the column.
     pub name: String,
@@ -36,7 +34,6 @@ pub struct Column {
 
 /// A snapshot of a table.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct SnapshotSummary {
     /// The snapshot id, which can be too large for a JavaScript number.
     pub id: i64,

@@ -10,7 +10,6 @@ pub use buckets_policy::DIRECTORY_NAMES;
 pub const TYPED_NAME: &str = "ldap:username/typed";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum EntryKind {
     User,
     Group,
@@ -18,7 +17,6 @@ pub enum EntryKind {
 
 /// A user or a group in the LDAP directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DirectoryEntry {
     pub dn: String,
     /// The names and the DNs of a user's groups.

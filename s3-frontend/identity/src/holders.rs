@@ -18,7 +18,6 @@ pub struct Holders {
 /// The identities that have a managed policy, either attached or as a permissions boundary. The names are
 /// sorted.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct PolicyHolders {
     pub users: Vec<Rc<str>>,
     pub groups: Vec<Rc<str>>,

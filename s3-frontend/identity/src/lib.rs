@@ -22,7 +22,6 @@ mod access_key;
 mod account;
 mod account_limit;
 mod caller;
-#[doc(hidden)]
 pub mod claim_rules;
 mod current_claim_rules;
 pub mod directory;
@@ -36,7 +35,6 @@ mod holders;
 mod names;
 mod openid_provider;
 mod permissions;
-#[doc(hidden)]
 pub mod person;
 mod person_changes;
 mod policy;

@@ -17,7 +17,6 @@ impl Edit<'_> {
     /// Creates an access key for a person, and returns it with its secret key. `profile` is stored only if
     /// the person has no record yet, because a profile from a session or an archive may be older than the
     /// record.
-    #[doc(hidden)]
     pub fn create_key_of_person(
         &mut self,
         profile: &Profile,
@@ -52,7 +51,6 @@ impl Edit<'_> {
     /// Updates the stored profile of a known person, unless the stored profile is newer. A profile that is
     /// too large is stored without any rights rather than truncated, because dropping a group or claim could
     /// also drop a denial.
-    #[doc(hidden)]
     pub fn update_person(&mut self, profile: &Profile) -> Result<(), IdentityError> {
         let id = profile.id();
         let Some(mut person) = self.find::<Person>(&id)? else { return Ok(()) };
@@ -77,7 +75,6 @@ impl Edit<'_> {
 
     /// Disables the keys of a person who is no longer in the directory. The keys stay disabled even if the DN
     /// is assigned again.
-    #[doc(hidden)]
     pub fn stop_person(&mut self, id: &str) -> Result<(), IdentityError> {
         let person: Person = self.get(id)?;
         for (access_key, _) in person.access_keys(self.records()).iter().filter(|(_, key)| !key.is_disabled) {
@@ -87,7 +84,6 @@ impl Edit<'_> {
     }
 
     /// Revokes the access of a person who has a record, removes the person's keys, and returns their names.
-    #[doc(hidden)]
     pub fn revoke_person(&mut self, id: &str) -> Result<Vec<String>, IdentityError> {
         let person: Person = self.get(id)?;
         let keys: Vec<String> =
@@ -104,14 +100,12 @@ impl Edit<'_> {
     }
 
     /// Sets whether people from identity providers may create access keys. Existing keys are not affected.
-    #[doc(hidden)]
     pub fn allow_keys_of_people(&mut self, is_allowed: bool) {
         self.change_setting(FORBIDDEN, (!is_allowed).then_some(1));
     }
 
     /// Sets how long the keys of an OpenID Connect user remain valid after a sign-in. `None` means
     /// indefinitely. See [`crate::person::lapse_seconds`].
-    #[doc(hidden)]
     pub fn let_keys_of_people_lapse(&mut self, seconds: Option<u64>) {
         self.change_setting(LAPSE_SECONDS, seconds);
         self.change_setting(NEVER_LAPSE, seconds.is_none().then_some(1));

@@ -330,7 +330,6 @@ thread_local! {
 }
 
 /// Returns how many records this thread has decoded. Tests use the count to bound the cost of requests.
-#[doc(hidden)]
 pub fn records_decoded() -> u64 {
     DECODED.get()
 }

@@ -122,7 +122,6 @@ pub trait IdentityProviders: Debug + Send + Sync {
     fn sign_in(&self, credentials: Credentials, answer: Box<dyn FnOnce(SignInResult) + Send>);
     /// Returns the provider settings from which sessions and long-lived keys derive their rights. With
     /// `None`, sessions and keys keep the rights that they got at sign-in.
-    #[doc(hidden)]
     fn configured(&self) -> Option<ConfiguredProviders> {
         None
     }

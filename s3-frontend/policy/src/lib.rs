@@ -98,7 +98,6 @@ pub use decide::{
 pub use document::Document;
 pub use error::{PolicyError, Problem};
 pub use groups::KNOWN_GROUPS_SUFFIX;
-#[doc(hidden)]
 pub use groups::{GROUPS_FILTER, UNKNOWN_MEMBERSHIPS, groups_filter};
 pub use key::{CLAIMS, ConditionKey, KeyName, SESSION_CLAIMS};
 pub use network::Network;

@@ -7,37 +7,30 @@
 mod admin;
 mod batch;
 mod catalog;
-#[doc(hidden)]
 pub mod declared_format;
 mod events;
 #[cfg(feature = "fuzz")]
-#[doc(hidden)]
 pub mod fuzz;
 #[cfg(test)]
 mod golden;
-#[doc(hidden)]
 pub mod minio_format;
 mod notification_targets;
 mod remotes;
 mod replication;
 mod restored_settings;
 mod server;
-#[doc(hidden)]
 pub mod setting_list;
 mod sharing;
 mod site_reports;
 mod sites;
-#[doc(hidden)]
 pub mod terminal_text;
 mod usage_reports;
 mod warehouse;
 
-#[doc(hidden)]
 pub use admin::backup::format as backup_format;
 pub use admin::minio::encryption::{decrypt_minio_answer, encrypt_minio_request};
 pub use admin::new_disks::decrypt_new_disk_settings;
 pub use admin::verify::answer_verification;
-#[doc(hidden)]
 pub use notification_targets::minio_keys::{MinioKeys, TargetKind};
 pub use server::Server;
 

@@ -50,7 +50,6 @@ impl Server {
     }
 
     /// See [`server::Server::serve_local_clients`].
-    #[doc(hidden)]
     pub fn serve_local_clients(&self, clients: &LocalClients) {
         self.0.serve_local_clients(clients);
     }

@@ -12,7 +12,6 @@ use std::collections::HashSet;
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Findings {
     /// The number of generations, not counting unfinished ones.
     pub generations: usize,

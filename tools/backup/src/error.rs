@@ -3,7 +3,6 @@
 use buckets_client::AdminClientError;
 
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum BackupError {
     /// An error from a request to the deployment that is being backed up or restored.
     #[error(transparent)]

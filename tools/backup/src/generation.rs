@@ -27,7 +27,6 @@ pub(crate) const FORMAT: u32 = 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum State {
     /// The run had none of the problems that `Contents::problems` counts.
     Whole,
@@ -51,7 +50,6 @@ impl State {
 /// How long a generation is kept. A longer period compares as greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Period {
     Seconds(u64),
     Forever,
@@ -74,7 +72,6 @@ impl Period {
 /// Counts of what a generation contains and of what is missing from it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[non_exhaustive]
 pub struct Contents {
     pub buckets: u64,
     /// The number of versions, including delete markers.
@@ -91,7 +88,6 @@ pub struct Contents {
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Generation {
     pub id: String,
     /// When the generation was started, by the server's clock.

@@ -29,7 +29,6 @@ mod cipher;
 mod earlier_generations;
 mod error;
 #[cfg(feature = "fuzz")]
-#[doc(hidden)]
 pub mod fuzz;
 mod generation;
 mod layout;

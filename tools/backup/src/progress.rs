@@ -5,7 +5,6 @@ use rustic_core::{ProgressBars, ProgressType, RusticProgress};
 use std::sync::{Arc, Mutex};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Figures {
     /// The name of the current phase, such as `copying`.
     pub phase: &'static str,

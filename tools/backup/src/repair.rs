@@ -18,7 +18,6 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Repaired {
     /// One message for each damaged file that was set aside.
     pub repaired: Vec<String>,

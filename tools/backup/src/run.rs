@@ -42,7 +42,6 @@ pub struct Job<'a> {
     pub tell: &'a dyn Fn(&str),
 }
 
-#[non_exhaustive]
 pub struct Outcome {
     pub generation: Generation,
     /// The bytes of object bodies that were read from the deployment.

@@ -8,7 +8,6 @@
 mod ca_files;
 mod events;
 #[cfg(feature = "fuzz")]
-#[doc(hidden)]
 pub mod fuzz;
 mod http;
 mod ldap;

@@ -38,7 +38,6 @@ mod files;
 mod folder;
 mod fs_json;
 #[cfg(feature = "fuzz")]
-#[doc(hidden)]
 pub mod fuzz;
 mod inspection;
 mod key;

@@ -28,7 +28,6 @@ pub struct OrderedScrub {
 
 /// The result of one step of an `OrderedScrub`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ScrubbedSpan {
     /// Bytes read from the chunk space. Zero for a step that only scans the chunk table for the next blocks.
     pub bytes: u64,

@@ -16,7 +16,6 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 /// Where the replica of a group runs, as seen from the core of its disk.
-#[non_exhaustive]
 pub enum ReplicaPlace {
     /// The disk has no replica of the group.
     Absent,

@@ -25,7 +25,6 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// The data that can still be read from a disk.
-#[non_exhaustive]
 pub struct SalvagedDisk {
     /// The disk's chunks, together with the disk's identity.
     pub chunks: SalvagedChunks,
@@ -41,7 +40,6 @@ pub struct SalvagedDisk {
 }
 
 /// The data that can still be read from a replica.
-#[non_exhaustive]
 pub struct SalvagedReplica {
     /// The replica's flushed index. The changes in `entries` are not applied to it.
     pub index: SalvagedIndex,

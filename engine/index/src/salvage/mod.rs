@@ -25,7 +25,6 @@ const PAGE_CHANGES_MAX: usize = 256;
 
 /// The most recent readable change of a key.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Row {
     /// The value, or `None` if the key was deleted or was not found.
     pub value: Option<Bytes>,
@@ -35,7 +34,6 @@ pub struct Row {
 
 /// The rows of a short range of keys.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Page {
     /// The rows in the range, including deleted rows.
     pub rows: BTreeMap<Bytes, Row>,

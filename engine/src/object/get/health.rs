@@ -21,7 +21,6 @@ use std::rc::Rc;
 
 /// The options for checking a version.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct HealthCheck {
     /// Whether to also read the chunks. For a packed body, only the version's own bytes of the pack are read.
     pub reads: bool,
@@ -31,7 +30,6 @@ pub struct HealthCheck {
 
 /// The state of one chunk of a version on its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ChunkState {
     /// The disk stores the chunk.
     Present,
@@ -46,7 +44,6 @@ pub enum ChunkState {
 /// The states of the chunks of a version's least healthy part. For a version without chunks, the states of
 /// the replicas of its record.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Health {
     /// The number of chunks that a read needs.
     pub needed: usize,

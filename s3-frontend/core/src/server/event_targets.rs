@@ -11,7 +11,6 @@ pub type Delivered = Result<(), Undelivered>;
 
 /// The address of a target, including its secrets. It is part of the record of a stored target.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TargetAddress {
     /// The target's URL. Its scheme determines the kind of target.
     pub url: String,

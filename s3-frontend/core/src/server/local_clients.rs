@@ -37,7 +37,6 @@ struct Login {
     client: SocketAddr,
 }
 
-#[non_exhaustive]
 pub enum Proof {
     /// A password, which must equal the secret key. If `may_be_of_directory` is set, an unknown access key
     /// results in `LoginDecision::AskDirectory` instead of a rejection, so that the login can be tried
@@ -50,7 +49,6 @@ pub enum Proof {
     SshKey { fingerprint: String, is_trusted: bool },
 }
 
-#[non_exhaustive]
 pub enum LoginDecision {
     Accepted {
         secret_key: String,

@@ -16,7 +16,6 @@ mod early_response;
 pub mod event_rules;
 pub mod event_targets;
 pub(crate) mod form;
-#[doc(hidden)]
 pub mod local_clients;
 pub mod local_headers;
 pub mod logs;

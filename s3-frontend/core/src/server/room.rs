@@ -16,7 +16,6 @@ const AMPLE_BYTES: u64 = 64 << 30;
 
 /// A resource that uploads can exhaust.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum Capacity {
     BucketQuota(BucketId),
     HolderQuota(QuotaHolder),
@@ -24,7 +23,6 @@ pub enum Capacity {
 }
 
 /// The remaining room in one `Capacity`. `u64::MAX` means unlimited.
-#[non_exhaustive]
 pub struct Room {
     pub capacity: Capacity,
     pub bytes: u64,

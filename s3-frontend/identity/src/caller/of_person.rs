@@ -51,7 +51,6 @@ impl Caller {
     /// Combines [`Caller::of_session`] and [`Caller::with_claims`]. If `providers` is given, a session from a
     /// sign-in without a role gets the rights that the current provider configuration grants. Fails if a
     /// revocation, or the removal of the provider, has ended the session.
-    #[doc(hidden)]
     pub fn of_session_with_providers(
         records: &Records,
         session: &Session,
@@ -141,7 +140,6 @@ impl Caller {
 
     /// Returns the profile of a person from an identity provider, as recorded in the caller's session or key.
     /// Returns `None` for all other callers, including roles that such a person has assumed.
-    #[doc(hidden)]
     pub fn profile(&self) -> Option<Profile> {
         profile_of(&self.lineage.of, &self.lineage.claims)
     }

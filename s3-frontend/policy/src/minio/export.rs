@@ -43,7 +43,6 @@ const ADMINISTRATION_OF_BUCKETS: [Action; 17] = [
 
 /// The result of [`export`].
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Exported {
     /// The exported policy, or `None` if no statement is left.
     pub document: Option<Value>,

@@ -30,7 +30,6 @@ pub trait MinioKeys {
 
 /// The type of service that receives a target's events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum TargetKind {
     /// An HTTP endpoint that receives events as POST requests.
     Webhook,

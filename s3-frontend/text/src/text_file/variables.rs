@@ -18,7 +18,6 @@ const SECRET_NAMES: [&str; 3] = ["PASSWORD", "SECRET", "TOKEN"];
 
 /// The parsed content of a file of variables. It does not implement `Debug`, because it contains passwords.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct Variables {
     /// The values by variable name. If a name occurs twice, the last line wins, as in a shell and in MinIO.
     pub values: BTreeMap<String, String>,

@@ -40,7 +40,6 @@ const CONFIG_FILE: &str = "config";
 const OPTIONAL_FOLDERS: &[&str] = &[restic_lock::FOLDER, damage::MARKS_FOLDER, spares::FOLDER];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Access {
     /// Only lists the generations. This takes no lock, so it also works while a backup is running.
     List,
@@ -50,7 +49,6 @@ pub enum Access {
     Create,
 }
 
-#[non_exhaustive]
 pub enum Target {
     Folder(PathBuf),
     Bucket(Box<BucketTarget>),

@@ -12,7 +12,6 @@ const FILE: &str = "minio-history.json";
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct History {
     /// Incremented on each write. If the folders' copies differ, the copy with the highest number wins.
     sequence: u64,

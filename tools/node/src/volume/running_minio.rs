@@ -17,7 +17,6 @@ const FOLDER_VARIABLES: [&str; 3] = ["MINIO_ARGS", "MINIO_VOLUMES", "MINIO_ENDPO
 const FILE_VARIABLES: [&str; 2] = ["MINIO_CONFIG", "MINIO_CONFIG_ENV_FILE"];
 
 /// Whether a MinIO uses one of the drives.
-#[non_exhaustive]
 pub enum DriveUse {
     Unused,
     Used { process: String },

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 /// The names are the keys of MinIO's `--sftp`, with underscores.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-#[non_exhaustive]
 pub struct SftpSection {
     /// Address and port for SFTP clients. Default: `":8022"`.
     pub address: Option<String>,

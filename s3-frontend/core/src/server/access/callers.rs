@@ -99,7 +99,6 @@ impl Callers {
 
     /// Returns the identity provider settings from which the sessions and keys of externally authenticated
     /// people get their permissions. The settings change only with a restart.
-    #[doc(hidden)]
     pub fn providers(&self) -> Option<&ConfiguredProviders> {
         self.providers.as_ref()
     }

@@ -38,7 +38,6 @@ const MEMORY_WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// A request to the catalog.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub struct Request<'a> {
     pub head: &'a Head,
     pub target: &'a Target,

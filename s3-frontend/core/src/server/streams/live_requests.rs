@@ -58,7 +58,6 @@ pub(in crate::server) type WriteRequest = Box<dyn Fn(&LiveRequest) -> Option<Vec
 
 /// When to poll a `LineSource` again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Again {
     /// Immediately, because the source has more lines.
     AtOnce,

@@ -20,7 +20,6 @@ const SHOWN_BUCKETS_MAX: usize = 100;
 
 /// Counts of the completed requests for one operation.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct RequestCounts {
     /// Non-cumulative histogram of the time to first byte. The last element counts the times above all of
     /// [`Self::FIRST_BYTE_BOUNDS_MS`].
@@ -66,7 +65,6 @@ impl RequestCounts {
 /// Counts of the client requests to one node since it started. Operations are keyed by their names in the S3
 /// API.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct RequestFigures {
     pub operations: BTreeMap<String, RequestCounts>,
     /// Request counts, keyed by bucket and then by operation.

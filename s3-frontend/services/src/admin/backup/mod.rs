@@ -14,7 +14,6 @@ mod comparison;
 mod destination;
 mod expiry;
 mod external_services;
-#[doc(hidden)]
 pub mod format;
 mod in_use;
 mod last_backup;

@@ -317,7 +317,7 @@ epoll)
     ;;
 quick)
     # With the features that the tests of the other crates switch on. Otherwise Cargo would build the large crates a second time.
-    crates="$(printf -- '--package %s ' $(quick_list rust)) --features buckets-engine/bench,buckets-s3/bench,buckets-tools-node/fixture"
+    crates="$(printf -- '--package %s ' $(quick_list rust)) --features buckets-engine/bench,buckets-s3-core/bench,buckets-tools-node/fixture"
     e2e_files=$(printf 'tools/tests/e2e/test_%s.py ' $(quick_list e2e))
     prepare install_quick_clients build_and_check_console
     lint_all

@@ -1,6 +1,6 @@
 //! Parsing of request heads and verification of signatures.
 
-use buckets_s3::bench::Heads;
+use buckets_s3_core::bench::Heads;
 use criterion::{Criterion, criterion_group, criterion_main};
 use std::hint::black_box;
 

@@ -152,7 +152,7 @@ mod tests {
                 .all(is_engine)
         );
         assert!(
-            !["s3-frontend/src/lib.rs", "engine/src/api/etag.rs", "/crates/ring/src/lib.rs"]
+            !["s3-frontend/core/src/lib.rs", "engine/src/api/etag.rs", "/crates/ring/src/lib.rs"]
                 .into_iter()
                 .any(is_engine)
         );

@@ -63,9 +63,6 @@ pub struct OtherSite {
     /// Descriptions of what currently cannot be copied in either direction, and why. Empty if there are no
     /// problems.
     pub problems: Vec<String>,
-    /// Issues that need attention even though everything is being copied.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<String>,
 }
 
 impl OtherSite {

@@ -1,6 +1,5 @@
 //! The S3 interface of a node: HTTP and the S3 operations, on top of the storage engine. This crate contains
-//! the request path. `buckets-s3-services` adds the other services, and `buckets-s3` re-exports the stable
-//! public API.
+//! the request path. `buckets-s3-services` adds the other services.
 //!
 //! What must hold:
 //! - An uploaded object is streamed: its body is decoded from the socket into the engine's buffers. Without

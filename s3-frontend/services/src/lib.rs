@@ -4,6 +4,8 @@
 //! What must hold: a plain read or write of an object runs none of this code. The `release` profile therefore
 //! applies little optimization to this crate.
 
+#![allow(missing_docs, reason = "names that say everything need no comment")]
+
 mod admin;
 mod batch;
 mod catalog;

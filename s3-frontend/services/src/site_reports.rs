@@ -93,11 +93,6 @@ fn concerns(site: &OtherSite) -> Vec<Concern> {
     {
         found.push(warning(format!("something cannot be copied to or from the site {name}"), problems));
     }
-    found.extend(
-        site.warnings
-            .iter()
-            .map(|detail| warning(format!("the site {name} needs attention"), detail.clone())),
-    );
     found
 }
 

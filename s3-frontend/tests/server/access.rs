@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use buckets_admin_api::USAGE_HISTORY_PATH;
 use buckets_engine::api::CustomerKey;
 use buckets_env::sim::DiskFaults;
-use buckets_s3::server::{Options, Serves};
+use buckets_s3_core::server::{Options, Serves};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use crate::client::{Client, Request};
 use crate::fixture::{Fixture, with_options};
-use buckets_s3::server::Options;
+use buckets_s3_core::server::Options;
 use std::future::Future;
 
 fn with_domain<F: Future<Output = ()>>(test: impl Fn(Fixture) -> F) {

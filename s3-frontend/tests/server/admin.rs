@@ -2,7 +2,7 @@
 
 use crate::client::Request;
 use crate::fixture::{metrics_request, with_options, with_server};
-use buckets_s3::server::{Options, Serves};
+use buckets_s3_core::server::{Options, Serves};
 use serde_json::{Value, json};
 
 fn json_of(reply: &crate::client::Reply) -> Value {

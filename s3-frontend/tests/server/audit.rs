@@ -5,7 +5,7 @@ use crate::client::{Client, Request};
 use crate::fixture::{ACCESS_KEY, Fixture, SECRET_KEY, VERSIONED, metrics_request, with_options};
 use crate::minio::encrypt;
 use crate::sts::trust;
-use buckets_s3::server::{AuditEntries, AuditEntry, AuditLog, AuditScope, Options};
+use buckets_s3_core::server::{AuditEntries, AuditEntry, AuditLog, AuditScope, Options};
 use serde_json::{Value, json};
 use std::rc::Rc;
 

@@ -4,7 +4,7 @@ use crate::access::{identities, user};
 use crate::client::{Client, Reply, Request, amz_date, hex, hmac};
 use crate::fixture::{ACCESS_KEY, SECRET_KEY, with_bucket, with_options, with_server};
 use crate::sts::allow;
-use buckets_s3::server::Options;
+use buckets_s3_core::server::Options;
 use serde_json::{Value, json};
 use std::time::Duration;
 

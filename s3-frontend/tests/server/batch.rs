@@ -6,7 +6,7 @@ use crate::client::{Client, Reply, Request};
 use crate::fixture::{Fixture, Machines, VERSIONED, with_options};
 use buckets_env::Env;
 use buckets_ring::coding::Coding;
-use buckets_s3::server::{Limits, Options};
+use buckets_s3_core::server::{Limits, Options};
 use serde_json::{Value, json};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};

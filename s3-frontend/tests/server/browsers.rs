@@ -4,7 +4,7 @@ use crate::client::{Request, hex, hmac};
 use crate::fixture::{ACCESS_KEY, Fixture, SECRET_KEY, metrics_request, with_bucket, with_options};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use buckets_s3::server::{ConsoleFiles, Options};
+use buckets_s3_core::server::{ConsoleFiles, Options};
 use std::borrow::Cow;
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use crate::client::Request;
 use crate::fixture::{Machines, with_bucket, with_server};
 use buckets_engine::api::BucketDocument;
 use buckets_ring::coding::Coding;
-use buckets_s3::server::Options;
+use buckets_s3_core::server::Options;
 use futures::future::join;
 
 #[test]

@@ -4,7 +4,7 @@ use crate::access::{anonymous, policy_of, put_policy, user};
 use crate::browsers::{form, signed};
 use crate::client::{Client, Reply, Request};
 use crate::fixture::{DAY, Fixture, VERSIONED, with_options};
-use buckets_s3::server::{Compatibility, Options};
+use buckets_s3_core::server::{Compatibility, Options};
 use serde_json::json;
 
 const BOTH: [Compatibility; 2] = [Compatibility::Aws, Compatibility::Minio];
@@ -247,7 +247,7 @@ fn only_as_minio_a_lifecycle_rule_keeps_the_newest_versions_without_days() {
         root.put("/bucket?lifecycle", lifecycle_of(rule)).await.expect(200);
         let shown = root.get("/bucket?lifecycle").await.expect(200);
         assert_eq!(shown.element("NoncurrentDays"), None);
-        let stored = buckets_s3::parse_lifecycle_xml(&shown.body).unwrap().rules[0].noncurrent.unwrap();
+        let stored = buckets_s3_core::parse_lifecycle_xml(&shown.body).unwrap().rules[0].noncurrent.unwrap();
         assert_eq!((stored.days, stored.newer_kept), (0, Some(2)));
         for size in 1..=5 {
             root.put("/bucket/key", vec![0; size]).await.expect(200);

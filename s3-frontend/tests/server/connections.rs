@@ -2,7 +2,7 @@
 
 use crate::client::Request;
 use crate::fixture::{small_limits, with_bucket, with_options, with_server};
-use buckets_s3::server::{MetricsAccess, MinioOptions, Options};
+use buckets_s3_core::server::{MetricsAccess, MinioOptions, Options};
 use std::io::ErrorKind;
 use std::time::Duration;
 

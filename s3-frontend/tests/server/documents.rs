@@ -3,7 +3,7 @@
 
 use crate::client::{Client, Request};
 use crate::fixture::{small_limits, with_bucket, with_options};
-use buckets_s3::server::{Limits, Options};
+use buckets_s3_core::server::{Limits, Options};
 
 /// A document length that is large enough to count towards the memory limit for documents.
 const LONG: usize = 180 << 10;

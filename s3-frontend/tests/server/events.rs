@@ -3,7 +3,7 @@
 use crate::access::{account, identities, user};
 use crate::client::{Reply, Request};
 use crate::fixture::{DAY, Fixture, with_options};
-use buckets_s3::server::{Delivered, EventTargets, Options, Undelivered};
+use buckets_s3_core::server::{Delivered, EventTargets, Options, Undelivered};
 use futures::future::join;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};

@@ -21,7 +21,8 @@ use buckets_ring::coding::Coding;
 use buckets_ring::format::{BlockChecksum, FormatJson};
 use buckets_ring::id::{DeploymentId, DiskUuid};
 use buckets_ring::topology::{NewDisk, TopologyJson, TopologySet};
-use buckets_s3::server::{Limits, Metrics, NodeAdmin, Options, RootKey, Server, Serves};
+use buckets_s3_core::server::{Limits, Metrics, NodeAdmin, Options, RootKey, Serves};
+use buckets_s3_services::Server;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use std::cell::{Cell, RefCell};
@@ -518,6 +519,6 @@ fn start_engine(machines: &Machines) -> Store {
 
 /// Returns a request for `/metrics` with a token of root.
 pub fn metrics_request() -> String {
-    let token = buckets_s3::metrics_token::create(ACCESS_KEY, SECRET_KEY, i64::MAX);
+    let token = buckets_s3_core::protocol::s3::auth::metrics_token::create(ACCESS_KEY, SECRET_KEY, i64::MAX);
     format!("GET /metrics HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer {token}\r\n\r\n")
 }

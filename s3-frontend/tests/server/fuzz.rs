@@ -13,7 +13,9 @@ use crate::log::Log;
 use crate::logging::{logs, to_bucket};
 use buckets_env::Stream;
 use buckets_env::sim::sweep;
-use buckets_s3::server::{AuditEntry, AuditLog, AuditScope, Compatibility, Limits, Options, Serves, Spans};
+use buckets_s3_core::server::{
+    AuditEntry, AuditLog, AuditScope, Compatibility, Limits, Options, Serves, Spans,
+};
 use mutate::Mutator;
 use serde_json::Value;
 use std::time::Duration;

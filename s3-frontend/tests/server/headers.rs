@@ -6,7 +6,7 @@ use crate::browsers::form;
 use crate::client::{Client, Reply, Request, hex};
 use crate::fixture::{ACCESS_KEY, Fixture, Machines, with_bucket};
 use buckets_ring::coding::Coding;
-use buckets_s3::server::{Compatibility, Options};
+use buckets_s3_core::server::{Compatibility, Options};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 

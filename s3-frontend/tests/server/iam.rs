@@ -5,7 +5,7 @@ use crate::access::{account, identities, policy_of, user};
 use crate::client::{Client, amz_date};
 use crate::fixture::{with_bucket, with_options, with_server};
 use crate::sts::{allow, arn, holder, trust};
-use buckets_s3::server::{Limits, Options};
+use buckets_s3_core::server::{Limits, Options};
 use serde_json::json;
 use std::time::Duration;
 

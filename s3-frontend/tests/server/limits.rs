@@ -3,7 +3,7 @@
 use crate::access::{identities, user};
 use crate::client::{Client, Reply, Request};
 use crate::fixture::{Fixture, metrics_request, with_options};
-use buckets_s3::server::{Limits, Options};
+use buckets_s3_core::server::{Limits, Options};
 use futures::future::{join, join_all};
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -4,7 +4,7 @@ use crate::client::Request;
 use crate::fixture::{ACCESS_KEY, Fixture, SECRET_KEY, with_options};
 use buckets_engine::api::IdentityChange;
 use buckets_policy::Network;
-use buckets_s3::server::Options;
+use buckets_s3_core::server::Options;
 use std::io::Write;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

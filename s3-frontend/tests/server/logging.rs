@@ -4,7 +4,7 @@ use crate::access::{account, tags_of_bucket};
 use crate::client::Request;
 use crate::fixture::{Fixture, with_options};
 use buckets_engine::api::{ListEntry, ListRequest};
-use buckets_s3::server::{Limits, Options};
+use buckets_s3_core::server::{Limits, Options};
 use std::time::Duration;
 
 const EVERY: Duration = Duration::from_secs(60);

@@ -4,7 +4,7 @@ use crate::client::{Client, Request};
 use crate::fixture::{Fixture, Machines, with_bucket};
 
 use buckets_ring::coding::Coding;
-use buckets_s3::server::{Compatibility, Options};
+use buckets_s3_core::server::{Compatibility, Options};
 use std::time::Duration;
 
 const ONE_PART_BYTES: usize = 25 << 20;

@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use buckets_admin_api::Verdict;
 use buckets_env::sim::DiskFaults;
-use buckets_s3::server::{Options, Process, Serves};
+use buckets_s3_core::server::{Options, Process, Serves};
 use futures::future::join;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::hmac;

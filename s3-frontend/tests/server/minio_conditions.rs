@@ -3,7 +3,7 @@
 use crate::access::{put_policy, user};
 use crate::client::{Client, Request};
 use crate::fixture::{Fixture, with_options};
-use buckets_s3::server::{Compatibility, Options};
+use buckets_s3_core::server::{Compatibility, Options};
 use futures::future::join_all;
 use serde_json::json;
 use std::time::Duration;

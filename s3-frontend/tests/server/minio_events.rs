@@ -4,7 +4,7 @@ use crate::access::{account, anonymous, user_with};
 use crate::client::{Client, Request};
 use crate::events::{CHANGE_FEED, Targets, rule};
 use crate::fixture::{ACCESS_KEY, DAY, Fixture, with_options};
-use buckets_s3::server::{Compatibility, Options};
+use buckets_s3_core::server::{Compatibility, Options};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;

@@ -5,7 +5,7 @@ use crate::client::{Client, Reply, Request};
 use crate::fixture::{Fixture, with_options};
 use crate::sts::{allow, holder, trust};
 use buckets_policy::{PolicyKind, minio};
-use buckets_s3::server::{Compatibility, Options};
+use buckets_s3_core::server::{Compatibility, Options};
 use serde_json::{Value, json};
 
 const DAY_SECONDS: u64 = 86_400;

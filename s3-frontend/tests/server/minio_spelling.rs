@@ -6,7 +6,7 @@ use crate::client::{Client, Reply, Request};
 use crate::fixture::{Fixture, Machines, with_bucket, with_options};
 use crate::headers::send_raw;
 use buckets_ring::coding::Coding;
-use buckets_s3::server::{Compatibility, Options};
+use buckets_s3_core::server::{Compatibility, Options};
 use serde_json::json;
 
 fn as_minio() -> Options {

@@ -4,7 +4,7 @@ use crate::client::{Client, Request};
 use crate::fixture::{with_bucket, with_options};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use buckets_s3::server::Options;
+use buckets_s3_core::server::Options;
 use futures::future::join_all;
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use buckets_engine::api::CustomerKey;
 use buckets_env::sim::{DiskFaults, SimDisk};
-use buckets_s3::server::Options;
+use buckets_s3_core::server::Options;
 use serde_json::{Value, json};
 use std::time::Duration;
 

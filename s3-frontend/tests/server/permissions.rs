@@ -5,7 +5,7 @@ use crate::client::Request;
 use crate::fixture::{metrics_request, with_options};
 use crate::replication::{RULES, options_with_target};
 use crate::sts::holder;
-use buckets_s3::server::operation_actions;
+use buckets_s3_core::server::operation_actions;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::fs;

@@ -4,7 +4,7 @@ use crate::access::user_with;
 use crate::client::Request;
 use crate::fixture::with_options;
 use buckets_policy::Network;
-use buckets_s3::server::Options;
+use buckets_s3_core::server::Options;
 use serde_json::{Value, json};
 
 const FOR: &str = "x-forwarded-for";

@@ -5,7 +5,7 @@ use crate::browsers::{form, signed};
 use crate::client::{Reply, Request};
 use crate::fixture::{Fixture, with_bucket, with_server};
 use crate::{batch, multipart};
-use buckets_s3::server::Serves;
+use buckets_s3_core::server::Serves;
 use futures::future::join;
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -4,7 +4,7 @@ use crate::client::Request;
 use crate::fixture::Machines;
 use buckets_env::sim::sweep;
 use buckets_ring::coding::Coding;
-use buckets_s3::server::Options;
+use buckets_s3_core::server::Options;
 
 #[test]
 fn each_rename_is_listed_once_in_pages_and_after_a_crash() {

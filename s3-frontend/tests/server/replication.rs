@@ -12,7 +12,9 @@ use crate::fixture::{DAY, Fixture, Machines, VERSIONED, with_coding, with_option
 use buckets_engine::api::{LockChange, Retention, RetentionMode};
 use buckets_env::sim::Simulation;
 use buckets_ring::coding::Coding;
-use buckets_s3::server::{HttpClient, HttpRequest, HttpResponse, Options, Replication, ReplicationTarget};
+use buckets_s3_core::server::{
+    HttpClient, HttpRequest, HttpResponse, Options, Replication, ReplicationTarget,
+};
 use futures::StreamExt;
 use futures::future::join;
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 use crate::access::{account, user};
 use crate::client::Request;
 use crate::fixture::{small_limits, with_options};
-use buckets_s3::server::Options;
+use buckets_s3_core::server::Options;
 use futures::future::join_all;
 use memchr::memmem;
 use std::time::Duration;

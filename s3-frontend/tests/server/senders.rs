@@ -11,7 +11,7 @@ use buckets_identity::{
     AuthorizationRequest, CLAIMS, Credentials, IdentityProviders, ProviderSettings, SignInError,
     SignInMethods, SignInResult, SignedIn,
 };
-use buckets_s3::server::Options;
+use buckets_s3_core::server::Options;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

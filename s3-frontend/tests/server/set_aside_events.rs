@@ -6,7 +6,7 @@ use crate::fixture::{Fixture, Machines};
 use buckets_admin_api::SET_ASIDE_EVENTS_PATH;
 use buckets_env::sim::{Simulation, sweep};
 use buckets_ring::coding::Coding;
-use buckets_s3::server::{Delivered, EventTargets, Options, Undelivered};
+use buckets_s3_core::server::{Delivered, EventTargets, Options, Undelivered};
 use serde_json::{Value, json};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};

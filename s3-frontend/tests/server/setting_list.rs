@@ -2,7 +2,7 @@
 //! settings to sites, backups, exports and migrations.
 
 use buckets_engine::api::{BucketDocument, BucketFeatures, BucketSettings, NewBucket};
-use buckets_s3::setting_list::{Api, Local, SETTINGS, Short, Stored};
+use buckets_s3_services::setting_list::{Api, Local, SETTINGS, Short, Stored};
 
 /// Returns the settings that a bucket stores in fields rather than in documents. Fails to compile if a bucket
 /// has a field that is not named here. Give a new field a row in `SETTINGS`, or explain why it is not a

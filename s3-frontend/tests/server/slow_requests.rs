@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::fixture::{Fixture, with_coding};
 use buckets_env::sim::DiskFaults;
 use buckets_ring::coding::Coding;
-use buckets_s3::server::Options;
+use buckets_s3_core::server::Options;
 use futures::future::join_all;
 use serde_json::Value;
 use std::cell::RefCell;

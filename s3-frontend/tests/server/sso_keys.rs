@@ -12,7 +12,7 @@ use buckets_identity::{
     AuthorizationRequest, Credentials, IdentityProviders, ProviderSettings, SignInError, SignInMethods,
     SignInResult, SignedIn,
 };
-use buckets_s3::server::Options;
+use buckets_s3_core::server::Options;
 use serde_json::{Map, Value, json};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -4,7 +4,7 @@
 use crate::access::{IDENTITIES, account, identities, policy_of, put_policy, user};
 use crate::client::{Client, Reply, Request, hex, hmac};
 use crate::fixture::{ACCESS_KEY, Fixture, SECRET_KEY, with_server};
-use buckets_s3::server::RootKey;
+use buckets_s3_core::server::RootKey;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;

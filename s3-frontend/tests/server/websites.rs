@@ -2,7 +2,7 @@
 
 use crate::client::{Client, Reply, Request};
 use crate::fixture::{small_limits, with_options, with_server};
-use buckets_s3::server::{Options, Serves};
+use buckets_s3_core::server::{Options, Serves};
 use std::io::Read;
 use std::time::Duration;
 

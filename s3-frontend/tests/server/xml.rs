@@ -3,7 +3,9 @@
 
 use crate::client::{Client, Request};
 use crate::fixture::with_options;
-use buckets_s3::server::{HttpClient, HttpRequest, HttpResponse, Options, Replication, ReplicationTarget};
+use buckets_s3_core::server::{
+    HttpClient, HttpRequest, HttpResponse, Options, Replication, ReplicationTarget,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ use crate::exchange::{Endpoint, Exchange, Requests, Server};
 use crate::measure::{Account, Live, Tally, Verdict};
 use crate::workload::{Picker, Window};
 use buckets_client::stream::ClientStream;
-use buckets_tools::content::Slices;
+use buckets_tools_node::content::Slices;
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};

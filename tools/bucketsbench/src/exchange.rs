@@ -10,8 +10,8 @@ use crate::workload::{ABSENT, Action, Operation, Workload};
 use buckets_client::parser::{Head, Malformed, ResponseParser};
 use buckets_client::sigv4::{SignedParts, Signer, UNSIGNED_PAYLOAD, escape, escape_path};
 use buckets_client::stream::TlsConfig;
-use buckets_tools::content::{Body, Content};
-use buckets_tools::credentials::Credentials;
+use buckets_tools_node::content::{Body, Content};
+use buckets_tools_node::keys::credentials::Credentials;
 use memchr::memmem;
 use std::fmt::{self, Write};
 use std::net::SocketAddr;
@@ -544,7 +544,7 @@ mod tests {
 
     fn body(number: u64) -> Vec<u8> {
         let workload = workload(10);
-        let mut slices = buckets_tools::content::Slices::default();
+        let mut slices = buckets_tools_node::content::Slices::default();
         workload.content.slices(workload.content.body(number, FIRST), 0, 100, &mut slices);
         slices.as_slice().iter().flat_map(|slice| slice.to_vec()).collect()
     }

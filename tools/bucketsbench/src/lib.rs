@@ -18,8 +18,8 @@ mod tests;
 mod upload;
 mod workload;
 
-use buckets_tools::content::Content;
-use buckets_tools::escape::{Escaped, tell};
+use buckets_tools_node::content::Content;
+use buckets_tools_node::text::escape::{Escaped, tell};
 use clap::Parser;
 use engine_host::{EngineError, EngineHost, Order};
 use event_loop::Assignment;

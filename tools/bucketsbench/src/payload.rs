@@ -4,7 +4,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use buckets_tools::content::{Body, Content, Slices};
+use buckets_tools_node::content::{Body, Content, Slices};
 use crc_fast::{CrcAlgorithm, Digest};
 use std::ops::Range;
 

@@ -169,7 +169,7 @@ impl<'a> Progress<'a> {
             let _ = write!(
                 io::stderr(),
                 "\r\x1b[K{} {:>4} s: {} operations/s, {:.1} MB/s, {errors} errors",
-                buckets_tools::escape::line(self.name),
+                buckets_tools_node::text::escape::line(self.name),
                 after.as_secs(),
                 operations - shown_operations,
                 (bytes - shown_bytes) as f64 / 1e6,

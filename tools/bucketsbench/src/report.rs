@@ -292,7 +292,8 @@ fn describe(job: &Job) -> String {
         Flow::PutAround => format!("put, over {} keys", grouped(job.objects)),
         Flow::DeleteOnce => format!("delete, {} keys", grouped(job.objects)),
         Flow::Read { action, range, .. } => {
-            let range = range.map(|range| format!(", ranges of {}", buckets_tools::size::ByteSize(range)));
+            let range =
+                range.map(|range| format!(", ranges of {}", buckets_tools_node::text::size::ByteSize(range)));
             format!("{action}{}, {} keys", range.unwrap_or_default(), grouped(job.objects))
         }
         Flow::List { page_keys } => format!("list, pages of {page_keys} of {} keys", grouped(job.objects)),
@@ -314,8 +315,10 @@ fn describe(job: &Job) -> String {
     let rate = job.rate.map(|rate| format!(", {} requests/s", grouped(rate))).unwrap_or_default();
     let verified = if job.endpoint.verify { ", verified" } else { "" };
     let warmup = job.warmup.as_secs_f64();
-    let parts =
-        job.endpoint.part_bytes.map(|bytes| format!(" in parts of {}", buckets_tools::size::ByteSize(bytes)));
+    let parts = job
+        .endpoint
+        .part_bytes
+        .map(|bytes| format!(" in parts of {}", buckets_tools_node::text::size::ByteSize(bytes)));
     let parts = parts.unwrap_or_default();
     let checksum = if job.endpoint.checksum.is_some() { " with CRC32" } else { "" };
     format!(

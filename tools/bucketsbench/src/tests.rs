@@ -1,7 +1,7 @@
 //! Tests against a small S3 server: requests, counters and the detection of wrong responses.
 
 use super::*;
-use buckets_tools::credentials::{ACCESS_KEY_VARIABLE, Credentials, SECRET_KEY_VARIABLE};
+use buckets_tools_node::keys::credentials::{ACCESS_KEY_VARIABLE, Credentials, SECRET_KEY_VARIABLE};
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::net::{SocketAddr, TcpStream};

@@ -4,7 +4,7 @@
 //! correct. In a mixed workload every key belongs to one connection, so that the correct result of a read
 //! does not depend on other connections.
 
-use buckets_tools::content::{Content, Random};
+use buckets_tools_node::content::{Content, Random};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -15,7 +15,7 @@ use buckets_env::real::{self, StartError};
 use buckets_env::{CoreReceiver, Env};
 use buckets_ring::Endpoint;
 use buckets_ring::assembly::{AssemblyError, assemble};
-use buckets_s3::server::answer_verification;
+use buckets_s3_services::answer_verification;
 use buckets_tools_node::cores::Cores;
 use buckets_tools_node::local_disks::{self, DiskLock, LockError};
 use serde::de::DeserializeOwned;

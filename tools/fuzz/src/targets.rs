@@ -19,13 +19,17 @@ pub struct Target {
 
 /// All targets.
 pub const TARGETS: &[Target] = &[
-    Target { name: "http-head", run: buckets_s3::fuzz::http_head, seeds: heads },
-    Target { name: "query-string", run: buckets_s3::fuzz::query_string, seeds: request_targets },
-    Target { name: "http-chunked", run: buckets_s3::fuzz::http_chunked, seeds: chunked },
-    Target { name: "aws-chunked", run: buckets_s3::fuzz::aws_chunked, seeds: aws_chunked },
-    Target { name: "sigv4", run: buckets_s3::fuzz::sigv4, seeds: heads },
-    Target { name: "xml", run: buckets_s3::fuzz::xml, seeds: documents },
-    Target { name: "tar", run: buckets_s3::fuzz::tar_archive, seeds: buckets_s3::fuzz::tar_archive_seeds },
+    Target { name: "http-head", run: buckets_s3_core::fuzz::http_head, seeds: heads },
+    Target { name: "query-string", run: buckets_s3_core::fuzz::query_string, seeds: request_targets },
+    Target { name: "http-chunked", run: buckets_s3_core::fuzz::http_chunked, seeds: chunked },
+    Target { name: "aws-chunked", run: buckets_s3_core::fuzz::aws_chunked, seeds: aws_chunked },
+    Target { name: "sigv4", run: buckets_s3_core::fuzz::sigv4, seeds: heads },
+    Target { name: "xml", run: buckets_s3_core::fuzz::xml, seeds: documents },
+    Target {
+        name: "tar",
+        run: buckets_s3_core::fuzz::tar_archive,
+        seeds: buckets_s3_core::fuzz::tar_archive_seeds,
+    },
     Target {
         name: "manifests",
         run: buckets_engine::fuzz::manifests,

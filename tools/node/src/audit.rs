@@ -5,7 +5,7 @@
 
 use crate::text::escape::Escaped;
 use buckets_integrations::{IntegrationsError, PostError, Webhook};
-use buckets_s3::server::{AuditEntries, AuditEntry, AuditLog, AuditScope};
+use buckets_s3_core::server::{AuditEntries, AuditEntry, AuditLog, AuditScope};
 use serde::Deserialize;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};

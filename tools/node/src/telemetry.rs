@@ -3,7 +3,7 @@
 //! What must hold: no request waits for the collector. Spans that the collector does not accept are lost.
 
 use buckets_integrations::{IntegrationsError, Webhook};
-use buckets_s3::server::Spans;
+use buckets_s3_core::server::Spans;
 use serde::Deserialize;
 use serde_json::json;
 use std::sync::mpsc::Receiver;

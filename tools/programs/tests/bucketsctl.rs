@@ -215,7 +215,7 @@ fn formatting_a_node_again_changes_nothing() {
     let before = (everything(directory.path()), formats(&directory, 2));
     // Locks a disk as a running node would. Formatting again must succeed even then.
     let disk = directory.path().join("disk1").to_str().unwrap().parse().unwrap();
-    let _lock = buckets_tools::local_disks::DiskLock::acquire(&disk).unwrap();
+    let _lock = buckets_tools_node::local_disks::DiskLock::acquire(&disk).unwrap();
     for force in [&[][..], &["--force"], &["--node", "127.0.0.1:9100"]] {
         let ran = format_cluster(&cluster, force);
         assert_eq!((ran.code, ran.err.as_str()), (0, ""), "{}", ran.out);

@@ -3,8 +3,8 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests, where a panic is the report")]
 
-use buckets_tools::admin_client::{AdminClient, AdminClientError};
-use buckets_tools::credentials::Credentials;
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_tools_node::keys::credentials::Credentials;
 use serde_json::Value;
 use std::fs;
 use std::net::TcpListener;

@@ -27,5 +27,5 @@ def test_cargo_installs_the_last_commit_with_the_console(tmp_path, target_with_d
     environment = releases.build_environment() | {"CARGO_TARGET_DIR": target_with_dependencies, "CARGO_TERM_COLOR": "never"}
     built = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
     assert built.returncode == 0, built.stderr[-5000:]
-    assert "Compiling buckets-engine " in built.stderr and "Compiling buckets-tools " in built.stderr
+    assert "Compiling buckets-engine " in built.stderr and "Compiling buckets-tools-ctl " in built.stderr
     check_installation(tmp_path / "bin", [])

@@ -96,7 +96,6 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
             put(call, &name, present.as_ref(), &settings).await
         }
         NotificationTargetChange::Remove { name } => remove(call, &name).await,
-        _ => invalid("This version does not know the change.".to_owned()),
     }
 }
 

@@ -95,7 +95,6 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         SsoKeyRequest::CopyFromMinio { access_key, entry } => {
             Some(to_json(&copy(call, &access_key, entry).await?))
         }
-        _ => return Err(Code::InvalidRequest.with_message("There is no such request.").into()),
     };
     let client = call.context.client.map(tracing::field::display);
     tracing::info!(by = call.caller_name(), client, change = %shown, "identities were changed");

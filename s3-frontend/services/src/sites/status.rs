@@ -130,7 +130,6 @@ pub(crate) async fn status(shared: &Shared) -> Result<Sites, ObjectError> {
                 .map(|running| running.progress.clone())
                 .or_else(|| is_due.then(Default::default)),
             compared_unix_ms: link.compared_unix_ms,
-            warnings: Vec::new(),
             problems: report::problems(shared, &group, site)
                 .iter()
                 .chain(&link.problems)

@@ -25,7 +25,6 @@ pub(crate) async fn drop_names(
             CatalogDrop::Table(name) => drop_table(shared, bucket, name).await?,
             CatalogDrop::Namespace(name) => drop_namespace(shared, bucket, name).await?,
             CatalogDrop::All => drop_all(shared, bucket).await?,
-            _ => return Err(Code::NotImplemented.into()),
         };
         if let Some(dropped) = dropped {
             return Ok(dropped);

@@ -7,7 +7,7 @@ use crate::fixture::{Machines, VERSIONED};
 use crate::sites::world::World;
 use buckets_env::sim::sweep;
 use buckets_ring::coding::Coding;
-use buckets_s3::server::HttpResponse;
+use buckets_s3_core::server::HttpResponse;
 use serde_json::json;
 use std::sync::Arc;
 

@@ -6,7 +6,7 @@ use crate::access::user_with;
 use crate::client::Request;
 use crate::fixture::{VERSIONED, with_options};
 use buckets_env::sim::sweep;
-use buckets_s3::server::{Compatibility, Options};
+use buckets_s3_core::server::{Compatibility, Options};
 use serde_json::{Value, json};
 
 /// Allows everything but writes below these prefixes.

@@ -6,7 +6,7 @@ use buckets_admin_api::{NewSite, SITES_PATH, SiteRequest, Sites};
 use buckets_env::sim::{SimNode, Simulation};
 use buckets_identity::IdentityProviders;
 use buckets_ring::coding::Coding;
-use buckets_s3::server::{HttpClient, HttpRequest, HttpResponse, Options, Replication};
+use buckets_s3_core::server::{HttpClient, HttpRequest, HttpResponse, Options, Replication};
 use futures::StreamExt;
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::future::{Either, select};

@@ -5,7 +5,7 @@ use super::CtlError;
 use buckets_admin_api::{NEW_DISK_SETTINGS_PATH, NewDiskSettings};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_ring::{Endpoint, TopologyJson};
-use buckets_s3::server::decrypt_new_disk_settings;
+use buckets_s3_services::decrypt_new_disk_settings;
 use buckets_tools_node::format::first_files;
 
 /// Fetches and decrypts the settings for new disks. Returns `None` if the client does not use the root

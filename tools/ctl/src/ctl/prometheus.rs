@@ -6,7 +6,7 @@
 
 use super::{CtlError, Output, ServerArgs};
 use buckets_admin_api::{CreatedKey, IdentityRequest};
-use buckets_s3::metrics_token;
+use buckets_s3_core::protocol::s3::auth::metrics_token;
 use buckets_tools_node::verdict::Exit;
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;

@@ -117,7 +117,7 @@ pub(super) fn of_suspended_versioning(client: &AdminClient, bucket: &str, pause:
     }
     // Errors are ignored, because most buckets have no lifecycle rules and not every user may read them.
     let Ok(document) = get("lifecycle") else { return };
-    let rules = buckets_s3::parse_lifecycle_xml(&document).unwrap_or_default().rules;
+    let rules = buckets_s3_core::parse_lifecycle_xml(&document).unwrap_or_default().rules;
     let expiring: Vec<&str> = rules
         .iter()
         .filter(|rule| {

@@ -299,7 +299,7 @@ fn write_status(out: &mut dyn Write, sites: &Sites) -> io::Result<()> {
         {
             writeln!(out, "the comparison with {name} is {}", compared(comparison))?;
         }
-        for problem in site.problems.iter().chain(&site.warnings) {
+        for problem in &site.problems {
             writeln!(out, "{} {name}: {problem}", terminal::alert())?;
         }
     }

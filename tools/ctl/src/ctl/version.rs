@@ -245,7 +245,7 @@ fn keep(
     let mut changed = with_keep_rule(present.clone(), kept);
     let mut removes = None;
     if changed != present && kept.is_some() {
-        let document = buckets_s3::write_lifecycle_xml(&changed);
+        let document = buckets_s3_core::write_lifecycle_xml(&changed);
         removes = removal_notice::of_lifecycle(client, bucket, &document, pause.unless(is_dry_run));
         // Read the rules again, because someone may have changed other rules during the preview and the
         // pause.
@@ -259,7 +259,7 @@ fn keep(
     if changed.rules.is_empty() {
         client.send("DELETE", &path, &query, b"")?;
     } else {
-        client.send("PUT", &path, &query, &buckets_s3::write_lifecycle_xml(&changed))?;
+        client.send("PUT", &path, &query, &buckets_s3_core::write_lifecycle_xml(&changed))?;
     }
     Ok((changed, removes))
 }
@@ -267,7 +267,7 @@ fn keep(
 /// Fetches the lifecycle rules of the bucket whose URL path is `path`.
 fn lifecycle_of(client: &AdminClient, path: &str) -> Result<Lifecycle, CtlError> {
     match client.send("GET", path, &[("lifecycle", "")], b"") {
-        Ok(document) => buckets_s3::parse_lifecycle_xml(&document).map_err(CtlError::Answer),
+        Ok(document) => buckets_s3_core::parse_lifecycle_xml(&document).map_err(CtlError::Answer),
         Err(AdminClientError::Refused { code, .. }) if code == "NoSuchLifecycleConfiguration" => {
             Ok(Lifecycle::default())
         }

@@ -8,7 +8,7 @@ use crate::text::age::AgeLimit;
 use crate::text::size::ByteSize;
 use buckets_admin_api::FlushMode;
 use buckets_env::real::IoSetting;
-use buckets_s3::server::Compatibility;
+use buckets_s3_core::server::Compatibility;
 use std::path::PathBuf;
 
 /// The flags of `bucketsd`. A flag overrides the same setting of the configuration file.

@@ -18,7 +18,7 @@ use crate::text::toml_file;
 use buckets_admin_api::FlushMode;
 use buckets_env::real::IoSetting;
 use buckets_integrations::{EventsSection, KmsSection, LdapSection, OpenIdSection, ReplicationSection};
-use buckets_s3::server::Compatibility;
+use buckets_s3_core::server::Compatibility;
 use buckets_sftp::SftpSection;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};

@@ -37,8 +37,8 @@ use buckets_integrations::{
     EventsSection, KmsSection, LdapSection, OpenIdSection, ReplicationSection, WhenFull,
 };
 use buckets_ring::Endpoint;
-use buckets_s3::Network;
-use buckets_s3::server::{Compatibility, MinioOptions, Redirects};
+use buckets_s3_core::Network;
+use buckets_s3_core::server::{Compatibility, MinioOptions, Redirects};
 use buckets_sftp::SftpSection;
 use disks::absolute;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};

@@ -2,7 +2,7 @@
 
 use super::error::ConfigError;
 use crate::text::size::ByteSize;
-use buckets_s3::server::{NodeUrl, Redirects, RequestKind};
+use buckets_s3_core::server::{NodeUrl, Redirects, RequestKind};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 

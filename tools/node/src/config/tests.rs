@@ -4,7 +4,7 @@ use super::*;
 use crate::cluster::ClusterFile;
 use crate::fixture::new_disk;
 use buckets_ring::plan::Change;
-use buckets_s3::server::Limits;
+use buckets_s3_core::server::Limits;
 use std::path::Path;
 
 fn home(name: &str) -> Option<String> {

@@ -1,6 +1,6 @@
 //! The built files of the web console (`tools/console`), which are embedded in the executable.
 
-use buckets_s3::server::ConsoleFiles;
+use buckets_s3_core::server::ConsoleFiles;
 use rust_embed::RustEmbed;
 use std::borrow::Cow;
 

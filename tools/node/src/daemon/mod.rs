@@ -62,7 +62,7 @@ use buckets_env::real::StartError;
 use buckets_identity::IdentityProviders;
 use buckets_integrations::{Integrations, IntegrationsError, RemoteClients, Vault, WhenFull};
 use buckets_ring::assembly::{Assembly, AssemblyError};
-use buckets_s3::server::{ConsoleFiles, Limits, Options, RootKey, Serves, Trace};
+use buckets_s3_core::server::{ConsoleFiles, Limits, Options, RootKey, Serves, Trace};
 use buckets_tls::ServedCertificates;
 use certificates::Certificates;
 use cluster_secret::ClusterSecret;

@@ -1,6 +1,6 @@
 //! Records the log's warnings and errors, so that operators can request them through the admin API.
 
-use buckets_s3::server::Trace;
+use buckets_s3_core::server::Trace;
 use std::fmt::{Debug, Write};
 use std::sync::Arc;
 use tracing::field::{Field, Visit};

@@ -7,7 +7,7 @@ use crate::config::{ConfigFile, NodeConfig};
 use crate::keys::credentials::{self, Credentials, CredentialsError, CredentialsSection, Origin};
 use crate::minio_cli;
 use arc_swap::ArcSwap;
-use buckets_s3::server::RootKey;
+use buckets_s3_core::server::RootKey;
 use buckets_text::text_file::placeholder;
 use std::fmt::Display;
 use std::sync::Arc;

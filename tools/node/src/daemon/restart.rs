@@ -1,7 +1,7 @@
 //! Re-executes this program in the same process, so that the parent process does not notice the restart.
 
 use super::shown_settings::Entry;
-use buckets_s3::server::Process;
+use buckets_s3_core::server::Process;
 use signal_hook::iterator::Handle;
 use std::io;
 use std::os::unix::process::CommandExt;

@@ -23,7 +23,7 @@ use arc_swap::ArcSwap;
 use buckets_admin_api::Concern;
 use buckets_client::AdminClient;
 use buckets_ring::Endpoint;
-use buckets_s3::server::{MinioOptions, Options, RootKey, Serves};
+use buckets_s3_core::server::{MinioOptions, Options, RootKey, Serves};
 use buckets_tls::ServedCertificates;
 use signal_hook::iterator::Signals;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -6,7 +6,7 @@ use crate::config::NodeConfig;
 use crate::text::size::ByteSize;
 use buckets_engine::sizing::{CORE_BYTES_MIN, Sizing};
 use buckets_env::{buffer, real};
-use buckets_s3::server::Limits;
+use buckets_s3_core::server::Limits;
 
 /// When memory is low, each list of free buffers keeps at most 1/64 of a core's memory.
 const FREE_BUFFERS_SHARE: usize = 64;

@@ -8,7 +8,7 @@ use buckets_admin_api::NEW_DISK_SETTINGS_PATH;
 use buckets_client::{AdminClient, Trust};
 use buckets_ring::TopologyJson;
 use buckets_ring::endpoint::NodeAddress;
-use buckets_s3::server::decrypt_new_disk_settings;
+use buckets_s3_services::decrypt_new_disk_settings;
 use std::error::Error;
 use std::path::{Path, PathBuf};
 

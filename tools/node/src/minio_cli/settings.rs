@@ -12,7 +12,7 @@ use crate::config::{ConfigFile, HttpsConfig, LogFormat, NodeConfig, is_domain};
 use crate::keys::credentials::{ACCESS_KEY_VARIABLE, Credentials, SECRET_KEY_VARIABLE};
 use crate::keys::https::CertificateFiles;
 use crate::keys::tls::TlsSection;
-use buckets_s3::server::Compatibility;
+use buckets_s3_core::server::Compatibility;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 

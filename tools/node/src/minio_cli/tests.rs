@@ -3,7 +3,7 @@ use super::*;
 use crate::config::LogFormat;
 use crate::local_disks::first_start_mark;
 use buckets_ring::id::DeploymentId;
-use buckets_s3::server::Compatibility;
+use buckets_s3_core::server::Compatibility;
 use std::ffi::OsString;
 use std::fs;
 use std::path::Path;

@@ -100,7 +100,9 @@ fn of_buckets(drives: &Drives) -> Result<Vec<Loss>, String> {
         drives.settings(bucket).map_err(|error| error.to_string())?;
         // Other programs also create folders in a volume, so a folder with an invalid bucket name counts as a
         // loss only if it contains objects.
-        if !buckets_s3::is_bucket_name(bucket) && drives.keys(bucket, "").next().is_some() {
+        if !buckets_s3_core::protocol::s3::names::is_bucket_name(bucket)
+            && drives.keys(bucket, "").next().is_some()
+        {
             let what = format!(
                 "MinIO's bucket {bucket} has a name that no bucket can have here; with MinIO, move its objects to another bucket"
             );

@@ -15,7 +15,7 @@ use buckets_engine::report::{DiskLatency, WaitingEvents};
 use buckets_env::DiskSpace;
 use buckets_env::stalls::Durations;
 use buckets_peer::Tls;
-use buckets_s3::server::metric_header;
+use buckets_s3_core::server::metric_header;
 use buckets_tls::ServedCertificates;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};

@@ -32,7 +32,7 @@ use buckets_peer::Tls;
 use buckets_ring::id::DiskUuid;
 use buckets_ring::plan::Change;
 use buckets_ring::{BlockChecksum, TopologyJson};
-use buckets_s3::server::{NodeAdmin, duration_bounds};
+use buckets_s3_core::server::{NodeAdmin, duration_bounds};
 use buckets_tls::ServedCertificates;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;

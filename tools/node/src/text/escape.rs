@@ -8,7 +8,7 @@
 //! - Escaping does not change the value of a JSON document.
 
 use crate::random;
-use buckets_s3::terminal_text;
+use buckets_s3_services::terminal_text;
 use std::fmt::{self, Display};
 use std::io::{self, Write};
 use std::path::Path;

@@ -1,6 +1,6 @@
-//! Administers a deployment; see `buckets_tools::ctl`.
+//! Administers a deployment; see `buckets_tools_ctl::ctl`.
 
-use buckets_tools::ctl::Cli;
+use buckets_tools_ctl::ctl::Cli;
 use std::io;
 use std::process::ExitCode;
 

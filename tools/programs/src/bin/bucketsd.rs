@@ -1,13 +1,13 @@
-//! The daemon of a node; see `buckets_tools::daemon`.
+//! The daemon of a node; see `buckets_tools_node::daemon`.
 //!
 //! When this executable is invoked as `bucketsctl`, `bucketsbench` or `mc`, it acts as that program. The
 //! programs share most of their code, so a release builds and ships a single file.
 
-use buckets_tools::config::NodeArgs;
-use buckets_tools::ctl;
-use buckets_tools::daemon;
-use buckets_tools::escape::tell;
-use buckets_tools::server::server_arguments;
+use buckets_tools_ctl::ctl;
+use buckets_tools_node::config::NodeArgs;
+use buckets_tools_node::daemon;
+use buckets_tools_node::minio_cli::server_arguments;
+use buckets_tools_node::text::escape::tell;
 use clap::Parser;
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use std::path::PathBuf;

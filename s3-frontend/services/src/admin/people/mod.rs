@@ -12,7 +12,7 @@ use super::identity_change::{change, with_newest_records};
 use super::{AdminResult, Refused};
 use buckets_admin_api::{Concern, Severity, TopologyChange};
 use buckets_identity::directory::is_dn;
-use buckets_identity::person::{self, LEVEL, LEVEL_OF_DEFAULT_LAPSE, Person};
+use buckets_identity::person::{self, LEVEL_OF_DEFAULT_LAPSE, Person};
 use buckets_identity::{AccessKey, Records, get, list};
 use buckets_s3_core::server::Shared;
 use buckets_s3_core::server::call::Call;

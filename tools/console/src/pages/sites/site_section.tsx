@@ -61,11 +61,6 @@ export function SiteSection({ site }: { site: OtherSite }) {
             {problem}
           </Alert>
         ))}
-        {site.warnings?.map(warning => (
-          <Alert key={warning} color="yellow" role="note" p="xs" style={{ overflowWrap: "anywhere" }}>
-            {warning}
-          </Alert>
-        ))}
       </Stack>
       {dialog === "change" && <ChangeSite site={site} onClose={close} />}
       {dialog === "remove" && <RemoveSite name={name} onClose={close} />}

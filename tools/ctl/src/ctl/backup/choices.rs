@@ -10,7 +10,7 @@ use super::target::tell;
 use crate::ctl::CtlError;
 use buckets_client::AdminClient;
 use buckets_identity::access_key_record;
-use buckets_s3::backup_format::{Backup, bucket_item};
+use buckets_s3_services::backup_format::{Backup, bucket_item};
 use std::collections::BTreeSet;
 
 #[derive(Debug, clap::Args)]

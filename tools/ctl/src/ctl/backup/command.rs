@@ -11,7 +11,7 @@ use crate::ctl::{CtlError, Output, ServerArgs};
 use buckets_backup::{
     Access, BackupError, DeletedData, Findings, Generation, Job, Outcome, Period, Repaired, State, back_up,
 };
-use buckets_s3::backup_format::Backup;
+use buckets_s3_services::backup_format::Backup;
 use buckets_tools_node::text::age::{AgeLimit, duration};
 use buckets_tools_node::text::escape;
 use buckets_tools_node::text::size::ByteSize;

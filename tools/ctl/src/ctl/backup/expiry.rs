@@ -13,7 +13,7 @@ use buckets_client::AdminClient;
 use buckets_engine::api::{TAGGING, VersionId};
 use buckets_engine::lifecycle::Lifecycle;
 use buckets_engine::object::sites::SiteVersion;
-use buckets_s3::backup_format::{Bucket, ExpiryAnswer, ExpiryRequest, VersionFacts};
+use buckets_s3_services::backup_format::{Bucket, ExpiryAnswer, ExpiryRequest, VersionFacts};
 use buckets_tools_node::text::age::unix_ms;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,7 +2,7 @@
 
 use crate::ctl::CtlError;
 use buckets_backup::unicode_forms;
-use buckets_s3::backup_format::{Backup, MAGIC};
+use buckets_s3_services::backup_format::{Backup, MAGIC};
 use buckets_text::text_file;
 use std::fmt::Display;
 use std::fs::{self, File};

@@ -21,7 +21,9 @@ use buckets_admin_api::{KeySelection, Objects, PlannedChange};
 use buckets_backup::{Access, Generation, Restore, Restored, Selection};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_engine::lifecycle::Lifecycle;
-use buckets_s3::backup_format::{Answer, Backup, Bucket, BucketRequest, PreparedBucket, Source, Stage, Step};
+use buckets_s3_services::backup_format::{
+    Answer, Backup, Bucket, BucketRequest, PreparedBucket, Source, Stage, Step,
+};
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
 use serde::Serialize;

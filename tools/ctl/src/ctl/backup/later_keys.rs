@@ -6,7 +6,7 @@ use crate::ctl::CtlError;
 use buckets_admin_api::backup::{LATER_KEYS_PATH, LaterKey, LaterKeys, LaterKeysRequest};
 use buckets_client::AdminClient;
 use buckets_identity::access_key_record;
-use buckets_s3::backup_format::Backup;
+use buckets_s3_services::backup_format::Backup;
 
 /// Prints and returns each enabled access key that is not in the backup. With `disables`, the server first
 /// disables these keys, except for the key that `client` uses.

@@ -24,10 +24,10 @@ use buckets_backup::composed;
 use buckets_client::{AdminClient, AdminClientError, retry};
 use buckets_identity::access_key_record;
 use buckets_identity::sites::rank;
-use buckets_s3::backup_format::{
+use buckets_s3_services::backup_format::{
     Answer, Backup, Bucket, ExpiryRequest, FROM_PARAMETER, PATH, Page, Record, Request, Source, Stage, Step,
 };
-use buckets_s3::{decrypt_minio_answer, encrypt_minio_request};
+use buckets_s3_services::{decrypt_minio_answer, encrypt_minio_request};
 use buckets_tools_node::random;
 use buckets_tools_node::text::escape::tell;
 use buckets_tools_node::verdict::Exit;

@@ -3,7 +3,7 @@
 
 use super::target::tell;
 use buckets_identity::{DEFAULT_ACCOUNT, access_key_record};
-use buckets_s3::backup_format::{Fate, Note, bucket_item};
+use buckets_s3_services::backup_format::{Fate, Note, bucket_item};
 use buckets_tools_node::text::escape::shell_word;
 use serde::Serialize;
 use std::io::{self, Write};

@@ -1,7 +1,7 @@
 //! The requests with which a configuration is applied.
 
 use buckets_admin_api::{Compression, ETags, IdentityRequest, Quota, SnapshotSchedule};
-use buckets_s3::setting_list::{Api, SETTINGS};
+use buckets_s3_services::setting_list::{Api, SETTINGS};
 use serde_json::Value;
 
 #[derive(Clone)]

@@ -15,7 +15,7 @@ use buckets_admin_api::{
 };
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError};
-use buckets_s3::setting_list::Extension;
+use buckets_s3_services::setting_list::Extension;
 use buckets_tools_node::verdict::Exit;
 use serde::Serialize;
 use serde_json::{Value, json};

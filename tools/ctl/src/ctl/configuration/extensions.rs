@@ -1,7 +1,7 @@
 //! Bucket settings that are not part of the S3 API, and their fields in a [`Bucket`].
 
 use super::Bucket;
-use buckets_s3::setting_list::{Api, Extension, SETTINGS, Setting};
+use buckets_s3_services::setting_list::{Api, Extension, SETTINGS, Setting};
 
 /// Returns all non-S3 bucket settings, in the order in which they are set.
 pub(super) fn all() -> impl Iterator<Item = (&'static Setting, Extension)> {

@@ -9,7 +9,7 @@ use super::{Configuration, PolicyDialect, aws_json, s3_settings, stored_policies
 use crate::ctl::mc::anonymous::Access;
 use crate::ctl::{bucket_name, read_bytes};
 use buckets_policy::{PolicyKind, minio};
-use buckets_s3::backup_format;
+use buckets_s3_services::backup_format;
 use buckets_text::text_file;
 use serde_json::Value;
 use std::collections::BTreeSet;

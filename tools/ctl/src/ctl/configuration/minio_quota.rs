@@ -3,7 +3,7 @@
 use super::export::get;
 use buckets_admin_api::Quota;
 use buckets_client::{AdminClient, AdminClientError};
-use buckets_s3::minio_format::buckets::parse_quota;
+use buckets_s3_services::minio_format::buckets::parse_quota;
 
 /// Fetches a bucket's quota from MinIO's admin API. Returns `None` if the bucket has no quota.
 pub(super) fn fetch(client: &AdminClient, bucket: &str) -> Result<Option<Quota>, String> {

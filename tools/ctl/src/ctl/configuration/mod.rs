@@ -39,8 +39,8 @@ use buckets_admin_api::{
     Compression, ETags, GroupDefinition, OpenIdProviderDefinition, PolicyDefinition, PublicAccessBlock,
     Quota, RateLimits, RoleDefinition, SnapshotSchedule, UserDefinition,
 };
-use buckets_s3::minio_format::xml;
-use buckets_s3::setting_list::{Api, SETTINGS};
+use buckets_s3_services::minio_format::xml;
+use buckets_s3_services::setting_list::{Api, SETTINGS};
 use given_keys::{GivenKey, Source};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -7,7 +7,7 @@ use super::refused;
 use super::remote::{tolerate, with_retries};
 use crate::ctl::{CtlError, read_text};
 use buckets_client::{AdminClient, AdminClientError, Credentials};
-use buckets_s3::{decrypt_minio_answer, encrypt_minio_request};
+use buckets_s3_services::{decrypt_minio_answer, encrypt_minio_request};
 use buckets_text::date::parse_rfc3339;
 use buckets_text::text_file;
 use serde_json::{Value, json};

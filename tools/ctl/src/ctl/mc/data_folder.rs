@@ -9,7 +9,7 @@ use super::arguments::Arguments;
 use super::refused;
 use crate::ctl::CtlError;
 use buckets_ring::format::SYSTEM_DIR;
-use buckets_s3::is_bucket_name;
+use buckets_s3_core::protocol::s3::names::is_bucket_name;
 use buckets_tools_node::bucket_folders::REQUEST_PREFIX;
 use buckets_tools_node::text::escape::tell;
 use std::path::Path;

@@ -13,7 +13,7 @@ use buckets_admin_api::backup::{BackupBucket, BucketPage};
 use buckets_backup::{Access, Generation, Progress, Repository, SalvageJob, Target, store_salvage};
 use buckets_engine::salvage::{self, Fate, Opened, Reader, Request, SalvagedRoot};
 use buckets_env::real::CoreHandle;
-use buckets_s3::backup_format::Backup;
+use buckets_s3_services::backup_format::Backup;
 use buckets_tools_node::salvage_clients;
 use buckets_tools_node::text::escape::{self, shell_word};
 use buckets_tools_node::text::size::ByteSize;

@@ -4,7 +4,7 @@ use super::{ORIGINS, duration};
 use crate::config::NodeConfig;
 use crate::minio_cli::environment::Environment;
 use crate::minio_cli::error::ServerError;
-use buckets_s3::server::Compatibility;
+use buckets_s3_core::server::Compatibility;
 use buckets_text::HttpUrl;
 use std::time::Duration;
 

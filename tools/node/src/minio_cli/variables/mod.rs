@@ -22,7 +22,7 @@ use super::args::ServerArgs;
 use crate::config::NodeConfig;
 use crate::minio_cli::environment::Environment;
 use crate::minio_cli::error::ServerError;
-use buckets_s3::server::{MetricsAccess, MinioOptions};
+use buckets_s3_core::server::{MetricsAccess, MinioOptions};
 use instance::Instance;
 
 pub(super) const ORIGINS: &str = "MINIO_API_CORS_ALLOW_ORIGIN";

@@ -6,7 +6,7 @@ use crate::config::NodeConfig;
 use crate::minio_cli::environment::{Environment, parse_switch};
 use crate::minio_cli::error::ServerError;
 use buckets_integrations::{EventsSection, check_event_target};
-use buckets_s3::{MinioKeys, TargetKind};
+use buckets_s3_services::{MinioKeys, TargetKind};
 
 /// MinIO's subsystems for the kinds of event targets that Buckets does not support.
 const MISSING_KINDS: [&str; 3] = ["notify_elasticsearch", "notify_mysql", "notify_nsq"];

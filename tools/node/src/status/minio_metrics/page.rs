@@ -3,7 +3,7 @@
 
 use super::route::Route;
 use crate::status::metrics::escaped;
-use buckets_s3::server::metric_header;
+use buckets_s3_core::server::metric_header;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 

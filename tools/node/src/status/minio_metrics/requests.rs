@@ -2,7 +2,7 @@
 
 use super::page::{Names, Samples};
 use buckets_engine::figures::Totals;
-use buckets_s3::server::{RequestCounts, RequestFigures};
+use buckets_s3_core::server::telemetry::tally::{RequestCounts, RequestFigures};
 use std::collections::BTreeMap;
 
 /// Returns MinIO's name for an operation, or `None` if MinIO does not count such requests.

@@ -9,7 +9,7 @@ use super::{Action, Change};
 use crate::ctl::configuration::Configuration;
 use buckets_admin_api::{Definition, GroupDefinition, IdentityRequest};
 use buckets_policy::BUILTIN_POLICIES;
-use buckets_s3::minio_format::widening::Statements;
+use buckets_s3_services::minio_format::widening::Statements;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

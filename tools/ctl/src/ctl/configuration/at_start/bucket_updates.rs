@@ -11,7 +11,7 @@ use crate::ctl::configuration::export::{add_usage, read_setting};
 use crate::ctl::configuration::{Bucket, Configuration, extensions, s3_settings};
 use buckets_client::AdminClient;
 use buckets_client::sigv4::escape_path;
-use buckets_s3::declared_format::Changes;
+use buckets_s3_services::declared_format::Changes;
 use std::collections::BTreeMap;
 
 impl Pass<'_> {

@@ -17,7 +17,7 @@ use crate::ctl::configuration::{Bucket, xml};
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_policy::{Document, PolicyKind};
-use buckets_s3::unfinished_buckets;
+use buckets_s3_core::server::unfinished_buckets;
 use serde_json::{Value, json};
 
 impl Pass<'_> {

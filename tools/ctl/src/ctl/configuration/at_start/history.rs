@@ -13,7 +13,7 @@ use super::parts::Parts;
 use crate::ctl::configuration::{AccountSettings, Configuration, DEFAULT_ACCOUNT};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_policy::{PolicyKind, minio};
-use buckets_s3::declared_format::{Changes, Comparison, ITEMS_MAX, Item, PATH, Request, SECRET_KEY};
+use buckets_s3_services::declared_format::{Changes, Comparison, ITEMS_MAX, Item, PATH, Request, SECRET_KEY};
 use serde::Serialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};

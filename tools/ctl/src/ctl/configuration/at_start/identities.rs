@@ -6,7 +6,7 @@ use super::{Account, Pass, Planned};
 use crate::ctl::configuration::Configuration;
 use crate::ctl::configuration::apply::{Change, definition_differences, key_changes, widened_permissions};
 use buckets_admin_api::{Definition, Identities};
-use buckets_s3::declared_format::Changes;
+use buckets_s3_services::declared_format::Changes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};

@@ -10,8 +10,8 @@ use super::{Account, Pass, Planned, sites, within_limits};
 use crate::ctl::configuration::apply::{Action, Change, key_changes};
 use crate::ctl::configuration::given_keys::GivenKey;
 use buckets_admin_api::{IdentityRequest, KeyInfo};
-use buckets_s3::declared_format::{Changes, Item, Request, SECRET_KEY};
-use buckets_s3::minio_format::widening::Statements;
+use buckets_s3_services::declared_format::{Changes, Item, Request, SECRET_KEY};
+use buckets_s3_services::minio_format::widening::Statements;
 use serde_json::Value;
 
 impl Pass<'_> {

@@ -3,7 +3,7 @@
 //! A part is a field of the item, such as `enabled`, or one entry of a collection, such as `groups/apps` or
 //! `settings/policy`. So a change of one part leaves alone what an operator has done to the other parts.
 
-use buckets_s3::declared_format::{Changes, Form};
+use buckets_s3_services::declared_format::{Changes, Form};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};

@@ -17,8 +17,8 @@ use super::{Outcome, SourceBucket};
 use crate::ctl::CtlError;
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, NotesOf};
-use buckets_s3::minio_format::notification_targets::arns;
-use buckets_s3::setting_list::{Api, Extension, SETTINGS, Setting, When};
+use buckets_s3_services::minio_format::notification_targets::arns;
+use buckets_s3_services::setting_list::{Api, Extension, SETTINGS, Setting, When};
 use serde_json::{Value, json};
 
 /// The name of the only item in the record of a bucket.

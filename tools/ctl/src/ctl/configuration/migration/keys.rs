@@ -10,7 +10,7 @@ use super::applied::Absence;
 use super::run::{KEY, Run, Users, limits_of};
 use buckets_admin_api::{IdentityRequest, KeyInfo, SsoKeyRequest};
 use buckets_client::AdminClientError;
-use buckets_s3::minio_format::users::KeyLimits;
+use buckets_s3_services::minio_format::users::KeyLimits;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The changes of keys in one run, each with the name of its item.

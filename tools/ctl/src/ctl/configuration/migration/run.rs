@@ -12,7 +12,7 @@ use super::changes::make;
 use crate::ctl::CtlError;
 use buckets_admin_api::{Definition, IdentityRequest, KeyInfo, UserInfo};
 use buckets_client::{AdminClient, AdminClientError};
-use buckets_s3::minio_format::users::{Export, KeyLimits};
+use buckets_s3_services::minio_format::users::{Export, KeyLimits};
 use serde::Serialize;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};

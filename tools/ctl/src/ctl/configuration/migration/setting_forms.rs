@@ -7,8 +7,8 @@ use super::super::at_start::comparison::without_defaults;
 use super::super::{Bucket, xml};
 use super::applied::Verdict;
 use buckets_admin_api::Quota;
-use buckets_s3::setting_list::{Api, Extension, Setting};
-use buckets_s3::{parse_lifecycle_xml, write_lifecycle_xml};
+use buckets_s3_core::{parse_lifecycle_xml, write_lifecycle_xml};
+use buckets_s3_services::setting_list::{Api, Extension, Setting};
 use serde_json::{Value, json};
 
 pub(super) const OWNERSHIP: &str = "ownershipControls";

@@ -18,7 +18,8 @@ use buckets_admin_api::{Definition, GroupDefinition, Identities, IdentityRequest
 use buckets_client::{AdminClient, NotesOf};
 use buckets_identity::directory::{is_dn, normalized_dn};
 use buckets_minio_drives::Drives;
-use buckets_s3::minio_format::users::{self, Export, file_name};
+use buckets_s3_services::minio_format::users;
+use buckets_s3_services::minio_format::users::{Export, file_name};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};

@@ -14,7 +14,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// Limit on endpoints in one command or file.
-pub const ENDPOINTS_MAX: usize = 8192;
+pub(crate) const ENDPOINTS_MAX: usize = 8192;
 /// Length limit of an endpoint or pattern.
 const ENDPOINT_BYTES_MAX: usize = 1024;
 const ELLIPSIS: &str = "...";

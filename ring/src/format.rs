@@ -14,7 +14,7 @@ pub const SYSTEM_DIR: &str = ".buckets.sys";
 /// The identity file in [`SYSTEM_DIR`].
 pub const FORMAT_FILE: &str = "format.json";
 /// The version of the binary formats that this build reads and writes.
-pub const FORMAT_VERSION: u32 = 1;
+pub(crate) const FORMAT_VERSION: u32 = 1;
 /// The format version of a disk whose log and indexes are on a separate fast device. Older builds refuse this
 /// version, instead of concluding that the log and indexes are lost.
 const FORMAT_VERSION_WITH_FAST_DEVICE: u32 = 2;

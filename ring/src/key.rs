@@ -65,13 +65,13 @@ impl KeyRanges {
 
     /// Returns the number of partitions after the current round of splits, or `None` if that number exceeds
     /// `u16::MAX`.
-    pub fn after_round(self) -> Option<u16> {
+    pub(crate) fn after_round(self) -> Option<u16> {
         self.round_of(self.count).checked_mul(2)
     }
 
     /// Returns the number that the upper half of `partition` gets when it splits, or `None` if the partition
     /// does not split in the rest of the current round of splits.
-    pub fn upper_half(self, partition: u16) -> Option<u16> {
+    pub(crate) fn upper_half(self, partition: u16) -> Option<u16> {
         let round = self.round_of(self.count);
         (self.next_to_split()..round).contains(&partition).then(|| round.checked_add(partition))?
     }

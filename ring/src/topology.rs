@@ -36,7 +36,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The file's name in the system directory.
 pub const TOPOLOGY_FILE: &str = "topology.json";
 /// Limit on sets, including removed ones.
-pub const SETS_MAX: usize = 4096;
+pub(crate) const SETS_MAX: usize = 4096;
 /// Limit on disks, including removed ones.
 pub const DISKS_MAX: usize = u16::MAX as usize;
 /// The maximum number of places that a partition has for one erasure code.

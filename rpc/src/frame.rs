@@ -33,7 +33,7 @@ pub const HEADER_BYTES: usize = 64;
 /// of a listing.
 pub const HEAD_BYTES_MAX: usize = 8 << 20;
 /// The maximum length of a payload, which carries consecutive blocks of a chunk.
-pub const PAYLOAD_BYTES_MAX: usize = 8 << 20;
+pub(crate) const PAYLOAD_BYTES_MAX: usize = 8 << 20;
 /// If a payload is split into several pieces, each piece except the last has at least this length, which is
 /// one unit of direct I/O.
 pub const PIECE_BYTES_MIN: usize = 4096;

@@ -46,7 +46,7 @@ pub const VERSIONS: RangeInclusive<u16> = LEVEL_OLDEST..=LEVEL_NEWEST;
 /// The length of each side's random nonce, in bytes.
 pub const NONCE_BYTES: usize = 32;
 /// The length of the header that precedes the body of a handshake frame, in bytes.
-pub const HANDSHAKE_HEADER_BYTES: usize = 16;
+pub(crate) const HANDSHAKE_HEADER_BYTES: usize = 16;
 
 const MAGIC: [u8; 4] = *b"BKTH";
 const PROOF_BYTES: usize = 32;

@@ -374,7 +374,7 @@ impl Disk {
 
     /// Writes only the topology file, and its second copy if the disk keeps one. Does not apply the
     /// topology's format level.
-    pub async fn write_topology_file(&self, file: &[u8]) -> std::io::Result<()> {
+    pub(crate) async fn write_topology_file(&self, file: &[u8]) -> std::io::Result<()> {
         second_copies::write_topology(&self.core, file).await
     }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// An event loop iteration or a flush that takes longer than this counts as a stall.
-pub const STALL_AFTER: Duration = Duration::from_millis(10);
+pub(crate) const STALL_AFTER: Duration = Duration::from_millis(10);
 /// The upper bounds of a histogram's buckets, in microseconds. An additional bucket counts all longer
 /// durations.
 const BOUNDS_US: [u64; 12] =
@@ -67,9 +67,9 @@ impl Cause {
     /// system call blocked.
     pub const OFF_CPU: &str = "off CPU";
     /// The core noticed the completion of a flush late, because its event loop was busy.
-    pub const LONG_TURN: &str = "long turn";
+    pub(crate) const LONG_TURN: &str = "long turn";
     /// A flush was slow although the core gave the device little else to do.
-    pub const DEVICE: &str = "device";
+    pub(crate) const DEVICE: &str = "device";
     /// A flush waited for room in the log. This is also the work name of the tasks that add that room.
     pub const LOG_SEGMENT: &str = "next log segment";
 }

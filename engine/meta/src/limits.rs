@@ -11,7 +11,7 @@ pub const KEY_BYTES_MAX: usize = buckets_index::KEY_BYTES_MAX;
 pub const VALUE_BYTES_MAX: usize = buckets_index::VALUE_BYTES_MAX;
 /// The maximum number of voters in a group. A partition's group has min(K + M, 2 M + 1) voters, where K and M
 /// are the numbers of data and parity chunks, each at most 16.
-pub const VOTERS_MAX: usize = 32;
+pub(crate) const VOTERS_MAX: usize = 32;
 
 /// The interval between two Raft ticks of every group. Missed ticks are skipped.
 pub(crate) const TICK: Duration = Duration::from_millis(50);

@@ -356,7 +356,7 @@ impl NodeMap {
     }
 
     /// The identity of a disk, if the number is known.
-    pub fn uuid_of(&self, index: DiskIndex) -> Option<DiskUuid> {
+    pub(crate) fn uuid_of(&self, index: DiskIndex) -> Option<DiskUuid> {
         self.disks.get(usize::from(index)).map(|disk| disk.uuid)
     }
 

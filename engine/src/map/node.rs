@@ -199,7 +199,7 @@ impl MappedNode {
 
     /// Returns whether the node must not lead groups, because it is drained, stopping, slow, or excluded by a
     /// broken link. Known only for the local node.
-    pub fn must_not_lead(&self) -> bool {
+    pub(crate) fn must_not_lead(&self) -> bool {
         self.is_draining()
             || self.ending.load(Ordering::Acquire)
             || self.is_node_slow()

@@ -89,7 +89,7 @@ impl NodeMap {
     /// Counts the voters of a group that are in service. During a move, either the new or the former disk
     /// suffices. If the voters may belong to either of two erasure codes, the more available set of voters is
     /// counted.
-    pub fn voters_in_service(&self, group: GroupId) -> Voters {
+    pub(crate) fn voters_in_service(&self, group: GroupId) -> Voters {
         self.voters_among(group, |disk| self.in_service(disk))
     }
 
@@ -206,7 +206,7 @@ impl Voters {
     }
 
     /// Whether the voters in service can commit.
-    pub fn are_majority(self) -> bool {
+    pub(crate) fn are_majority(self) -> bool {
         self.in_service >= self.majority
     }
 

@@ -16,7 +16,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// Maximum number of messages in a core's queue.
-pub const QUEUED_MESSAGES_MAX: usize = 16_384;
+pub(crate) const QUEUED_MESSAGES_MAX: usize = 16_384;
 /// Maximum number of requests of one core to other cores that have no reply yet. Function calls on other
 /// cores are counted separately, against the same limit.
 const INFLIGHT_REQUESTS_MAX: usize = 8_192;

@@ -163,7 +163,7 @@ impl Store {
     }
 
     /// Returns whether a bucket has a non-empty catalog.
-    pub async fn has_catalog(&self, bucket: BucketId) -> Result<bool, ObjectError> {
+    pub(crate) async fn has_catalog(&self, bucket: BucketId) -> Result<bool, ObjectError> {
         match self.of_catalogs().head("", &bucket.to_string(), None).await {
             Err(ObjectError::NoSuchKey) => Ok(false),
             found => Ok(found?.size > 0),

@@ -55,7 +55,7 @@ impl Store {
     }
 
     /// Returns the site numbers that every bucket should be configured with, as far as this node knows.
-    pub fn site_numbers(&self) -> Option<BucketSites> {
+    pub(crate) fn site_numbers(&self) -> Option<BucketSites> {
         serde_json::from_slice(self.core.root.state.load().identities.get(SITE_NUMBERS_RECORD)?).ok()
     }
 

@@ -9,7 +9,7 @@ use buckets_ring::id::{DeploymentId, DiskUuid, ObjectId};
 use twox_hash::XxHash3_128;
 
 /// Bytes of the longest checksum.
-pub const CHECKSUM_BYTES_MAX: usize = 32;
+pub(crate) const CHECKSUM_BYTES_MAX: usize = 32;
 
 const IDENTITY_BYTES: usize = 16 + 16 + 16 + 4 + 4;
 /// Distinguishes block checksums from other uses of the same hash.

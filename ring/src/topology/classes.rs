@@ -92,7 +92,7 @@ impl TopologyJson {
 
     /// Returns the number that the upper half of `partition` gets when it splits. See
     /// [`KeyRanges::upper_half`].
-    pub fn upper_half(&self, partition: u16) -> Option<u16> {
+    pub(crate) fn upper_half(&self, partition: u16) -> Option<u16> {
         self.key_ranges().upper_half(self.index_of(partition)?).map(|index| self.partition_at(index))
     }
 

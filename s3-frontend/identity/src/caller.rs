@@ -413,7 +413,7 @@ impl Caller {
 
     /// Adds the claims that an identity provider has made about the session's holder, as pairs of condition
     /// key and value. A key with several values appears once per value.
-    pub fn with_claims(mut self, claims: Vec<(String, String)>) -> Caller {
+    pub(crate) fn with_claims(mut self, claims: Vec<(String, String)>) -> Caller {
         self.identity
             .keys
             .extend(condition_keys(claims.iter().map(|(key, value)| (key.as_str(), value.as_str()))));

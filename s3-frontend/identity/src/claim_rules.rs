@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 pub const FACTS: &str = "token-facts";
 /// The maximum size of the claims kept in [`TokenFacts`]. It is small because a session token carries them
 /// with every request.
-pub const CLAIMS_BYTES_MAX: usize = 768;
+pub(crate) const CLAIMS_BYTES_MAX: usize = 768;
 
 pub(crate) const GROUPS_CLAIM: &str = "groups";
 pub(crate) const GROUPS_KEY: &str = "jwt:groups";

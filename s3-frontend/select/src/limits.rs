@@ -2,7 +2,7 @@
 //! sizes and memory for users.
 
 /// The maximum length of the SQL text, as at AWS.
-pub const EXPRESSION_BYTES_MAX: usize = 256 << 10;
+pub(crate) const EXPRESSION_BYTES_MAX: usize = 256 << 10;
 /// The maximum number of tokens (words, numbers and symbols) in the SQL.
 pub(crate) const TOKENS_MAX: usize = 20_000;
 /// The maximum number of operators in the SQL. A chain of operators is parsed into a tree as deep as the

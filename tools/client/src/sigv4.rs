@@ -36,7 +36,12 @@ pub fn sign(request: &Request<'_>, credentials: &Credentials, region: &str, now:
 
 /// Signs a request at the time `now`, but leaves its body unsigned. If the request has `x-amz-trailer`, the
 /// body must have the framing `aws-chunked`.
-pub fn sign_head(request: &Request<'_>, credentials: &Credentials, region: &str, now: Timestamp) -> Signed {
+pub(crate) fn sign_head(
+    request: &Request<'_>,
+    credentials: &Credentials,
+    region: &str,
+    now: Timestamp,
+) -> Signed {
     let has_trailer = request.headers.iter().any(|(name, _)| *name == "x-amz-trailer");
     let payload = if has_trailer { "STREAMING-UNSIGNED-PAYLOAD-TRAILER" } else { UNSIGNED_PAYLOAD };
     sign_with(request, payload, credentials, region, now)

@@ -332,7 +332,7 @@ impl DiskLock {
 
     /// Locks an empty directory that a running server has already locked, because the server's former disk
     /// was there. This lock only excludes other callers of this function.
-    pub fn acquire_beside_server(disk: &Endpoint) -> Result<DiskLock, LockError> {
+    pub(crate) fn acquire_beside_server(disk: &Endpoint) -> Result<DiskLock, LockError> {
         let stand_in = Path::new(disk.path()).join(format!("{PREFLIGHT_PREFIX}replace"));
         // Use `NOFOLLOW`, because root must not follow a symbolic link that the directory's owner has put
         // there.

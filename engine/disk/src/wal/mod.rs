@@ -139,7 +139,7 @@ impl Wal {
 
     /// Checks whether the record `lsn` is durable, without waiting or starting a write. Returns `None` if the
     /// record is not written yet, and an error if the disk was fenced or closed before it was written.
-    pub fn durable_now(&self, lsn: Lsn) -> Option<Result<(), DiskError>> {
+    pub(crate) fn durable_now(&self, lsn: Lsn) -> Option<Result<(), DiskError>> {
         if self.inner.durable.get() >= lsn.0 {
             return Some(Ok(()));
         }

@@ -348,7 +348,7 @@ impl Request {
 
     /// Returns true if serving this request might commit a change, in which case the request must be run to
     /// completion.
-    pub fn must_complete(&self) -> bool {
+    pub(crate) fn must_complete(&self) -> bool {
         match self {
             Request::Partition { op, .. } => !op.is_read(),
             Request::Root(_) | Request::RefoundRoot { .. } | Request::MendPart { .. } => true,
@@ -396,7 +396,7 @@ pub enum ReadFrom {
 
 impl ReadFrom {
     /// Returns `NewestLog` if `without_majority` is set, and `Leader` otherwise.
-    pub fn leader_or_newest_log(without_majority: bool) -> ReadFrom {
+    pub(crate) fn leader_or_newest_log(without_majority: bool) -> ReadFrom {
         if without_majority { ReadFrom::NewestLog } else { ReadFrom::Leader(Vec::new()) }
     }
 }

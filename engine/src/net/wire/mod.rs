@@ -88,12 +88,12 @@ values! {
 }
 
 /// Encodes a request to another node.
-pub fn encode_request(request: &Request) -> Message {
+pub(crate) fn encode_request(request: &Request) -> Message {
     encode(kind::REQUEST, request)
 }
 
 /// Decodes a request of another node.
-pub fn decode_request(message: Message) -> Result<Request, BadField> {
+pub(crate) fn decode_request(message: Message) -> Result<Request, BadField> {
     let request = decode(kind::REQUEST, message);
     match &request {
         // `len` is the length of a block without its padding, so it must not exceed the length of the
@@ -108,12 +108,12 @@ pub fn decode_request(message: Message) -> Result<Request, BadField> {
 }
 
 /// Encodes the reply to another node.
-pub fn encode_answer(answer: &Answer) -> Message {
+pub(crate) fn encode_answer(answer: &Answer) -> Message {
     encode(kind::ANSWER, answer)
 }
 
 /// Decodes the reply of another node.
-pub fn decode_answer(message: Message) -> Result<Answer, BadField> {
+pub(crate) fn decode_answer(message: Message) -> Result<Answer, BadField> {
     decode(kind::ANSWER, message)
 }
 
@@ -127,12 +127,12 @@ pub(crate) fn decode_link_report(message: Message) -> Result<LinkReport, BadFiel
 }
 
 /// Encodes a notice to another node.
-pub fn encode_notice(notice: &Notice) -> Message {
+pub(crate) fn encode_notice(notice: &Notice) -> Message {
     encode(kind::NOTICE, notice)
 }
 
 /// Decodes a notice of another node.
-pub fn decode_notice(message: Message) -> Result<Notice, BadField> {
+pub(crate) fn decode_notice(message: Message) -> Result<Notice, BadField> {
     decode(kind::NOTICE, message)
 }
 

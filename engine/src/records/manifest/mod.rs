@@ -180,7 +180,7 @@ pub struct PackedAt {
 
 impl Manifest {
     /// A delete marker.
-    pub fn delete_marker(object: ObjectId, modified_unix_ms: u64) -> Manifest {
+    pub(crate) fn delete_marker(object: ObjectId, modified_unix_ms: u64) -> Manifest {
         Manifest {
             object,
             order: 0,
@@ -228,7 +228,7 @@ impl Manifest {
     }
 
     /// The version id that clients see; `None` if the bucket was never versioned.
-    pub fn shown_version(&self, versioning: Versioning) -> Option<VersionId> {
+    pub(crate) fn shown_version(&self, versioning: Versioning) -> Option<VersionId> {
         Some(self.version()).filter(|version| *version != VersionId::Null || versioning != Versioning::Off)
     }
 

@@ -178,7 +178,7 @@ impl BodyPart {
     }
 
     /// Returns the length of the part in the plaintext body, in bytes.
-    pub fn body_len(&self) -> u64 {
+    pub(crate) fn body_len(&self) -> u64 {
         match self {
             BodyPart::Own(part) => part.body_len(),
             BodyPart::Borrowed(Borrowed { len, .. }) | BodyPart::Gap(Gap { len, .. }) => *len,
@@ -234,13 +234,13 @@ impl From<Borrowed> for BodyPart {
 
 impl Part {
     /// Returns the length of the part in the plaintext body, in bytes.
-    pub fn body_len(&self) -> u64 {
+    pub(crate) fn body_len(&self) -> u64 {
         self.extent().body_len()
     }
 
     /// Returns the size of the part before encryption, in bytes. For a compressed part, this is the
     /// compressed size.
-    pub fn decrypted_len(&self) -> u64 {
+    pub(crate) fn decrypted_len(&self) -> u64 {
         self.extent().decrypted_len()
     }
 

@@ -26,7 +26,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use std::ops::Range;
 
 /// Whether every node has a copy of this row of the root group.
-pub fn is_on_every_node(row: &[u8]) -> bool {
+pub(crate) fn is_on_every_node(row: &[u8]) -> bool {
     use RowKind::{RootBucket, RootIdentity, RootJob, RootKey, RootTopology};
     matches!(RowKind::from_key(row), Some(RootBucket | RootJob | RootKey | RootTopology | RootIdentity))
 }
@@ -38,19 +38,19 @@ pub fn object(bucket: BucketId, key: &[u8]) -> Bytes {
 
 /// Returns whether `row` is the row of a pack, or [`mark_of_move`]. A batch that contains such a row must
 /// change nothing that clients see, because reads without a majority may ignore the batch.
-pub fn is_of_move(row: &[u8]) -> bool {
+pub(crate) fn is_of_move(row: &[u8]) -> bool {
     RowKind::from_key(row) == Some(RowKind::Object) && parse_bucket(row) == Some(BucketId::PACKS)
 }
 
 /// Returns a marker row key that is never stored. A batch deletes this row to signal that it only moves
 /// chunks of objects: see [`is_of_move`].
-pub fn mark_of_move() -> Bytes {
+pub(crate) fn mark_of_move() -> Bytes {
     object(BucketId::PACKS, b"")
 }
 
 /// Returns the key of a version's `SmallBody` row, which stores an inline body, or queues a small chunked
 /// body for packing.
-pub fn inline_body(bucket: BucketId, key: &[u8], order: impl Into<Order>) -> Bytes {
+pub(crate) fn inline_body(bucket: BucketId, key: &[u8], order: impl Into<Order>) -> Bytes {
     escaped_row(RowKind::SmallBody, bucket, key, &newest_first(order.into()))
 }
 
@@ -66,13 +66,13 @@ pub(crate) fn removal(bucket: BucketId, key: &[u8], order: Order) -> Bytes {
 }
 
 /// Returns the start of the range of noncurrent versions of all keys with this prefix.
-pub fn versions_from(bucket: BucketId, prefix: &[u8]) -> Bytes {
+pub(crate) fn versions_from(bucket: BucketId, prefix: &[u8]) -> Bytes {
     let whole = escaped_row(RowKind::Version, bucket, prefix, &[]);
     whole.slice(..whole.len() - 2)
 }
 
 /// Returns the position after the last noncurrent version of a key.
-pub fn after_versions(bucket: BucketId, key: &[u8]) -> Bytes {
+pub(crate) fn after_versions(bucket: BucketId, key: &[u8]) -> Bytes {
     escaped_row(RowKind::Version, bucket, key, &[0xff; 9])
 }
 
@@ -85,7 +85,7 @@ pub fn parse_version(row: &[u8]) -> Option<(Vec<u8>, u64)> {
 
 /// Converts the row key of a current object to the key that the object would have as a noncurrent version
 /// with this order.
-pub fn version_of_object(row: &[u8], order: impl Into<Order>) -> Bytes {
+pub(crate) fn version_of_object(row: &[u8], order: impl Into<Order>) -> Bytes {
     let (bucket, key) = row.split_at(row.len().min(17));
     let mut out = BytesMut::with_capacity(row.len() + 10);
     out.put_u8(RowKind::Version.byte());
@@ -97,7 +97,7 @@ pub fn version_of_object(row: &[u8], order: impl Into<Order>) -> Bytes {
 
 /// Converts the start of a range of versions, either of one key or of all keys with a prefix, to the
 /// corresponding position among the rows of current objects.
-pub fn object_at(row: &[u8]) -> Bytes {
+pub(crate) fn object_at(row: &[u8]) -> Bytes {
     let (bucket, rest) = row.split_at(row.len().min(17));
     let mut out = BytesMut::with_capacity(row.len());
     out.put_u8(RowKind::Object.byte());
@@ -115,12 +115,12 @@ pub fn object_at(row: &[u8]) -> Bytes {
 }
 
 /// Returns the key of the row that maps the id of a noncurrent version to its order (sequence number).
-pub fn version_order(object: ObjectId) -> Bytes {
+pub(crate) fn version_order(object: ObjectId) -> Bytes {
     of_part(RowKind::VersionOrder, object)
 }
 
 /// Returns the key of the row that records which noncurrent version of a key is the `null` version.
-pub fn null_version(bucket: BucketId, key: &[u8]) -> Bytes {
+pub(crate) fn null_version(bucket: BucketId, key: &[u8]) -> Bytes {
     row(RowKind::NullVersion, bucket, &[key])
 }
 
@@ -130,18 +130,18 @@ pub fn upload(bucket: BucketId, key: &[u8], upload: UploadId) -> Bytes {
 }
 
 /// Returns the position after the last upload to a key.
-pub fn after_uploads(bucket: BucketId, key: &[u8]) -> Bytes {
+pub(crate) fn after_uploads(bucket: BucketId, key: &[u8]) -> Bytes {
     escaped_row(RowKind::Upload, bucket, key, &[0xff; 17])
 }
 
 /// Returns the start of the range of uploads to all keys with this prefix.
-pub fn uploads_from(bucket: BucketId, prefix: &[u8]) -> Bytes {
+pub(crate) fn uploads_from(bucket: BucketId, prefix: &[u8]) -> Bytes {
     let whole = escaped_row(RowKind::Upload, bucket, prefix, &[]);
     whole.slice(..whole.len() - 2)
 }
 
 /// Extracts the S3 key and the upload id from the row key of an upload.
-pub fn parse_upload(row: &[u8]) -> Option<(Vec<u8>, UploadId)> {
+pub(crate) fn parse_upload(row: &[u8]) -> Option<(Vec<u8>, UploadId)> {
     let rest = row.get(17..)?;
     let split = rest.len().checked_sub(16)?;
     let key = unescape(&rest[..split])?;
@@ -149,13 +149,13 @@ pub fn parse_upload(row: &[u8]) -> Option<(Vec<u8>, UploadId)> {
 }
 
 /// Returns a scan position that resumes at part `number` of the upload in `row`. No stored row has this key.
-pub fn within_upload(row: &[u8], number: u16) -> Bytes {
+pub(crate) fn within_upload(row: &[u8], number: u16) -> Bytes {
     Bytes::from([row, &number.to_be_bytes()[..]].concat())
 }
 
 /// Splits a position from `within_upload` into the upload's row key and the part number. Returns `None` for
 /// the plain row key of an upload, because that key is not valid without its last two bytes.
-pub fn parse_within_upload(position: &[u8]) -> Option<(Bytes, u16)> {
+pub(crate) fn parse_within_upload(position: &[u8]) -> Option<(Bytes, u16)> {
     let (row, number) = position.split_last_chunk::<2>()?;
     parse_upload(row).map(|_| (Bytes::copy_from_slice(row), u16::from_be_bytes(*number)))
 }
@@ -166,7 +166,7 @@ pub fn part(bucket: BucketId, upload: UploadId, number: u16) -> Bytes {
 }
 
 /// Extracts the part number from the row key of a part.
-pub fn parse_part(row: &[u8]) -> Option<u16> {
+pub(crate) fn parse_part(row: &[u8]) -> Option<u16> {
     Some(u16::from_be_bytes(row.get(33..)?.try_into().ok()?))
 }
 
@@ -188,12 +188,12 @@ pub fn abandoned(object: ObjectId) -> Bytes {
 
 /// Returns the key of the row that marks a version that may have small parts to join, or parts to rewrite
 /// with more data chunks.
-pub fn to_join(version: ObjectId) -> Bytes {
+pub(crate) fn to_join(version: ObjectId) -> Bytes {
     of_part(RowKind::ToJoin, version)
 }
 
 /// Returns the range of all rows that mark versions with parts to join or to rewrite.
-pub fn all_to_join() -> Range<Bytes> {
+pub(crate) fn all_to_join() -> Range<Bytes> {
     RowKind::ToJoin.all()
 }
 
@@ -204,7 +204,7 @@ pub fn kept(bucket: BucketId, key: &[u8], version: ObjectId) -> Bytes {
 }
 
 /// Extracts the S3 key from the row key of a kept body.
-pub fn parse_kept(row: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn parse_kept(row: &[u8]) -> Option<Vec<u8>> {
     let rest = row.get(17..)?;
     unescape(&rest[..rest.len().checked_sub(16)?])
 }
@@ -220,7 +220,7 @@ pub fn being_renamed(bucket: BucketId, key: &[u8]) -> Bytes {
 }
 
 /// Returns the range of the rows of all renames in progress.
-pub fn all_being_renamed() -> Range<Bytes> {
+pub(crate) fn all_being_renamed() -> Range<Bytes> {
     RowKind::BeingRenamed.all()
 }
 
@@ -231,28 +231,28 @@ pub fn renamed(id: [u8; 16], bucket: BucketId, key: &[u8]) -> Bytes {
 }
 
 /// Returns the range of all `Renamed` rows.
-pub fn all_renamed() -> Range<Bytes> {
+pub(crate) fn all_renamed() -> Range<Bytes> {
     RowKind::Renamed.all()
 }
 
 /// Extracts the bucket from the key of a `Renamed` row.
-pub fn parse_renamed(row: &[u8]) -> Option<BucketId> {
+pub(crate) fn parse_renamed(row: &[u8]) -> Option<BucketId> {
     row.get(17..33).and_then(|id| id.try_into().ok()).map(BucketId::from_bytes)
 }
 
 /// Returns the key of the row that records when an object was renamed, given the rename's [`renamed`] row
 /// key.
-pub fn renamed_at(unix_ms: u64, renamed: &[u8]) -> Bytes {
+pub(crate) fn renamed_at(unix_ms: u64, renamed: &[u8]) -> Bytes {
     RowKind::RenamedAt.row(&[&unix_ms.to_be_bytes(), &renamed[1..]])
 }
 
 /// Extracts the [`renamed`] row key from the key of a `RenamedAt` row.
-pub fn parse_renamed_at(row: &[u8]) -> Option<Bytes> {
+pub(crate) fn parse_renamed_at(row: &[u8]) -> Option<Bytes> {
     row.get(9..).map(|rest| RowKind::Renamed.row(&[rest]))
 }
 
 /// Returns the range of the `RenamedAt` rows from before `unix_ms`, oldest first.
-pub fn renamed_before(unix_ms: u64) -> Range<Bytes> {
+pub(crate) fn renamed_before(unix_ms: u64) -> Range<Bytes> {
     RowKind::RenamedAt.start()..renamed_at(unix_ms, &RowKind::Renamed.start())
 }
 
@@ -263,38 +263,38 @@ pub fn released(pack: ObjectId, version: ObjectId) -> Bytes {
 }
 
 /// Extracts the pack id from the key of a `Released` row.
-pub fn parse_released(row: &[u8]) -> Option<ObjectId> {
+pub(crate) fn parse_released(row: &[u8]) -> Option<ObjectId> {
     row.get(1..17).and_then(|id| id.try_into().ok()).map(ObjectId::from_bytes)
 }
 
 /// Returns the range of all `Released` rows, which record bodies in packs that are no longer needed.
-pub fn all_released() -> Range<Bytes> {
+pub(crate) fn all_released() -> Range<Bytes> {
     RowKind::Released.all()
 }
 
 /// Returns the range of the rows of all bodies that are to be packed.
-pub fn all_small_bodies() -> Range<Bytes> {
+pub(crate) fn all_small_bodies() -> Range<Bytes> {
     RowKind::SmallBody.all()
 }
 
 /// All rows of abandoned parts.
-pub fn all_abandoned() -> Range<Bytes> {
+pub(crate) fn all_abandoned() -> Range<Bytes> {
     RowKind::Abandoned.all()
 }
 
 /// All rows of chunks to remove.
-pub fn all_garbage() -> Range<Bytes> {
+pub(crate) fn all_garbage() -> Range<Bytes> {
     RowKind::Garbage.all()
 }
 
 /// Returns the range of all `Repair` rows, which list chunks to rebuild or to move.
-pub fn all_repairs() -> Range<Bytes> {
+pub(crate) fn all_repairs() -> Range<Bytes> {
     RowKind::Repair.all()
 }
 
 /// Extracts the id from a row key that consists only of a kind and an id, such as the key of a `Garbage`,
 /// `Repair` or `Abandoned` row.
-pub fn parse_part_of(row: &[u8]) -> Option<ObjectId> {
+pub(crate) fn parse_part_of(row: &[u8]) -> Option<ObjectId> {
     row.get(1..).and_then(|id| id.try_into().ok()).map(ObjectId::from_bytes)
 }
 
@@ -308,18 +308,18 @@ pub fn bucket_state(bucket: BucketId) -> Bytes {
 }
 
 /// Returns the bucket id if `row` is the row key of a bucket's state.
-pub fn parse_bucket_state(row: &[u8]) -> Option<BucketId> {
+pub(crate) fn parse_bucket_state(row: &[u8]) -> Option<BucketId> {
     if RowKind::from_key(row) == Some(RowKind::BucketState) { parse_bucket(row) } else { None }
 }
 
 /// Returns the key of the row that indexes an upload in progress by age. `begun_clock_ms` is the partition's
 /// upload clock at the upload's creation, in milliseconds.
-pub fn upload_by_age(begun_clock_ms: u64, upload: UploadId) -> Bytes {
+pub(crate) fn upload_by_age(begun_clock_ms: u64, upload: UploadId) -> Bytes {
     RowKind::UploadByAge.row(&[&begun_clock_ms.to_be_bytes(), upload.as_bytes()])
 }
 
 /// All uploads in progress, oldest first.
-pub fn all_uploads_by_age() -> Range<Bytes> {
+pub(crate) fn all_uploads_by_age() -> Range<Bytes> {
     RowKind::UploadByAge.all()
 }
 
@@ -329,47 +329,47 @@ pub fn completed(upload: UploadId, bucket: BucketId, key: &[u8]) -> Bytes {
 }
 
 /// Returns the range of the rows of completed uploads that were created before `unix_ms`.
-pub fn completed_that_began_before(unix_ms: u64) -> Range<Bytes> {
+pub(crate) fn completed_that_began_before(unix_ms: u64) -> Range<Bytes> {
     // The first 48 bits of an upload id are its creation time.
     let end = UploadId::new(unix_ms, [0; 16]);
     RowKind::CompletedUpload.start()..RowKind::CompletedUpload.row(&[&end.as_bytes()[..6]])
 }
 
 /// Returns the range of the rows of completed uploads that were created at or after `unix_ms`.
-pub fn completed_that_began_since(unix_ms: u64) -> Range<Bytes> {
+pub(crate) fn completed_that_began_since(unix_ms: u64) -> Range<Bytes> {
     completed_that_began_before(unix_ms).end..RowKind::CompletedUpload.end()
 }
 
 /// Returns the key of the row that schedules a check of `key` for expired versions at `unix_ms`.
-pub fn expiry_check(unix_ms: u64, bucket: BucketId, key: &[u8]) -> Bytes {
+pub(crate) fn expiry_check(unix_ms: u64, bucket: BucketId, key: &[u8]) -> Bytes {
     RowKind::ExpiryCheck.row(&[&unix_ms.to_be_bytes(), bucket.as_bytes(), key])
 }
 
 /// Extracts the due time, in Unix milliseconds, from the key of an `ExpiryCheck` row.
-pub fn time_of_expiry_check(row: &[u8]) -> Option<u64> {
+pub(crate) fn time_of_expiry_check(row: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(*row.get(1..)?.first_chunk()?))
 }
 
 /// Extracts the bucket and the S3 key from the key of an `ExpiryCheck` row.
-pub fn parse_expiry_check(row: &[u8]) -> Option<(BucketId, &[u8])> {
+pub(crate) fn parse_expiry_check(row: &[u8]) -> Option<(BucketId, &[u8])> {
     let (bucket, key) = row.get(9..)?.split_first_chunk::<16>()?;
     Some((BucketId::from_bytes(*bucket), key))
 }
 
 /// Returns the range of the `ExpiryCheck` rows that are due before `unix_ms`, earliest first.
-pub fn expiry_checks_before(unix_ms: u64) -> Range<Bytes> {
+pub(crate) fn expiry_checks_before(unix_ms: u64) -> Range<Bytes> {
     let from = |unix_ms: u64| RowKind::ExpiryCheck.row(&[&unix_ms.to_be_bytes()]);
     from(0)..from(unix_ms)
 }
 
 /// Returns the key of the row that records that a bucket's lifecycle rules have changed, so that all its keys
 /// have to be checked.
-pub fn rules_changed(bucket: BucketId) -> Bytes {
+pub(crate) fn rules_changed(bucket: BucketId) -> Bytes {
     row(RowKind::RulesChanged, bucket, &[])
 }
 
 /// Returns the range of all rows that record changed lifecycle rules.
-pub fn all_rules_changed() -> Range<Bytes> {
+pub(crate) fn all_rules_changed() -> Range<Bytes> {
     RowKind::RulesChanged.all()
 }
 
@@ -379,12 +379,12 @@ pub fn event(number: u128) -> Bytes {
 }
 
 /// Extracts the sequence number from the row key of an event.
-pub fn parse_event(row: &[u8]) -> Option<u128> {
+pub(crate) fn parse_event(row: &[u8]) -> Option<u128> {
     row.get(1..)?.try_into().ok().map(u128::from_be_bytes)
 }
 
 /// Returns the range of all event rows, oldest first.
-pub fn all_events() -> Range<Bytes> {
+pub(crate) fn all_events() -> Range<Bytes> {
     RowKind::Event.all()
 }
 
@@ -394,7 +394,7 @@ pub fn notification(target: &str, number: u128) -> Bytes {
 }
 
 /// Extracts the target's name from the row key of a notification.
-pub fn parse_notification(row: &[u8]) -> Option<&str> {
+pub(crate) fn parse_notification(row: &[u8]) -> Option<&str> {
     let end = row.len().checked_sub(17)?;
     std::str::from_utf8(row.get(1..end)?).ok()
 }
@@ -405,27 +405,27 @@ pub fn notifications(target: &str) -> Range<Bytes> {
 }
 
 /// Returns the range of the notifications for all targets.
-pub fn all_notifications() -> Range<Bytes> {
+pub(crate) fn all_notifications() -> Range<Bytes> {
     RowKind::Notification.all()
 }
 
 /// Returns the row key of an entry in a bucket's change feed.
-pub fn feed_entry((bucket, feed): (BucketId, u64), number: u128) -> Bytes {
+pub(crate) fn feed_entry((bucket, feed): (BucketId, u64), number: u128) -> Bytes {
     row(RowKind::FeedEntry, bucket, &[&feed.to_be_bytes(), &number.to_be_bytes()])
 }
 
 /// Extracts the sequence number from the row key of a change feed entry.
-pub fn parse_feed_entry(row: &[u8]) -> Option<u128> {
+pub(crate) fn parse_feed_entry(row: &[u8]) -> Option<u128> {
     row.get(25..)?.try_into().ok().map(u128::from_be_bytes)
 }
 
 /// Returns the range of the change feed entries of all buckets.
-pub fn all_feed_entries() -> Range<Bytes> {
+pub(crate) fn all_feed_entries() -> Range<Bytes> {
     RowKind::FeedEntry.all()
 }
 
 /// Returns the position after the last change feed entry of a bucket.
-pub fn after_feed_entries(bucket: BucketId) -> Bytes {
+pub(crate) fn after_feed_entries(bucket: BucketId) -> Bytes {
     row(RowKind::FeedEntry, bucket, &[&[0xff; 25]])
 }
 
@@ -435,23 +435,23 @@ pub fn usage(bucket: BucketId) -> Bytes {
 }
 
 /// Returns the position after the usage rows of all buckets.
-pub fn after_usages() -> Bytes {
+pub(crate) fn after_usages() -> Bytes {
     RowKind::Usage.end()
 }
 
 /// Returns the key of the row that records that the damaged record of `key` was deleted, while its size is
 /// still included in the bucket's usage.
-pub fn deleted_damage(bucket: BucketId, key: &[u8]) -> Bytes {
+pub(crate) fn deleted_damage(bucket: BucketId, key: &[u8]) -> Bytes {
     row(RowKind::DeletedDamage, bucket, &[key])
 }
 
 /// Returns the range of all rows that record the deletion of a damaged record.
-pub fn all_deleted_damage() -> Range<Bytes> {
+pub(crate) fn all_deleted_damage() -> Range<Bytes> {
     RowKind::DeletedDamage.all()
 }
 
 /// Returns the row key of the partition's lock clock, which determines when locks and objects expire.
-pub fn lock_clock() -> Bytes {
+pub(crate) fn lock_clock() -> Bytes {
     RowKind::LockClock.start()
 }
 
@@ -473,7 +473,7 @@ pub(crate) fn retention_lag(bucket: BucketId, key: &[u8], version: ObjectId) -> 
 }
 
 /// Returns the row key of the partition's upload clock, which determines the age of uploads.
-pub fn upload_clock() -> Bytes {
+pub(crate) fn upload_clock() -> Bytes {
     RowKind::UploadClock.start()
 }
 
@@ -490,7 +490,7 @@ pub fn sealed_bucket(bucket: BucketId) -> Bytes {
 }
 
 /// Returns the range of the rows of all sealed buckets.
-pub fn all_sealed_buckets() -> Range<Bytes> {
+pub(crate) fn all_sealed_buckets() -> Range<Bytes> {
     RowKind::SealedBucket.all()
 }
 
@@ -500,7 +500,7 @@ pub fn parse_bucket(row: &[u8]) -> Option<BucketId> {
 }
 
 /// The prefix of all rows of a kind and bucket.
-pub fn bucket_start(kind: impl Into<u8>, bucket: BucketId) -> Bytes {
+pub(crate) fn bucket_start(kind: impl Into<u8>, bucket: BucketId) -> Bytes {
     Bytes::from([&[kind.into()][..], bucket.as_bytes()].concat())
 }
 
@@ -515,12 +515,12 @@ pub fn root_key() -> Bytes {
 }
 
 /// Returns the key of the first row of the topology in the root group.
-pub fn root_topology() -> Bytes {
+pub(crate) fn root_topology() -> Bytes {
     RowKind::RootTopology.start()
 }
 
 /// Returns the key of the topology row with this index. The row with index 0 is [`root_topology`].
-pub fn root_topology_row(index: usize) -> Bytes {
+pub(crate) fn root_topology_row(index: usize) -> Bytes {
     match index {
         0 => root_topology(),
         _ => RowKind::RootTopology.row(&[&(index as u16).to_be_bytes()]),
@@ -535,7 +535,7 @@ pub fn closed() -> Bytes {
 
 /// Returns the key of the row in which a half of a split stores the sequence number of the last `TakeRows`
 /// request that it has applied.
-pub fn taken_rows() -> Bytes {
+pub(crate) fn taken_rows() -> Bytes {
     RowKind::TakenRows.start()
 }
 
@@ -555,13 +555,13 @@ pub fn parse_key(row: &[u8]) -> Option<(BucketId, Vec<u8>)> {
 }
 
 /// Extracts the upload id from the row key of a part.
-pub fn parse_upload_of_part(row: &[u8]) -> Option<UploadId> {
+pub(crate) fn parse_upload_of_part(row: &[u8]) -> Option<UploadId> {
     row.get(17..33).and_then(|id| id.try_into().ok()).map(UploadId::from_bytes)
 }
 
 /// Returns the key of the row that stores the minimum topology generation that the partition's leader must
 /// know.
-pub fn known_generation() -> Bytes {
+pub(crate) fn known_generation() -> Bytes {
     RowKind::KnownGeneration.start()
 }
 
@@ -576,28 +576,28 @@ pub fn root_job(id: &str) -> Bytes {
 }
 
 /// Returns the row key of an identity record in the root group.
-pub fn root_identity(name: &str) -> Bytes {
+pub(crate) fn root_identity(name: &str) -> Bytes {
     root(RowKind::RootIdentity, name)
 }
 
 /// Returns the row key of the sample of bucket usage that was taken at `unix_ms`, in the root group.
-pub fn root_usage(unix_ms: u64) -> Bytes {
+pub(crate) fn root_usage(unix_ms: u64) -> Bytes {
     RowKind::RootUsage.row(&[&unix_ms.to_be_bytes()])
 }
 
 /// Extracts the time from a row key that [`root_usage`] returned.
-pub fn parse_root_usage(row: &[u8]) -> Option<u64> {
+pub(crate) fn parse_root_usage(row: &[u8]) -> Option<u64> {
     let (kind, unix_ms) = row.split_first()?;
     (*kind == RowKind::RootUsage.byte()).then_some(u64::from_be_bytes(unix_ms.try_into().ok()?))
 }
 
 /// Returns the key of the root group's row that stores when an identity record was last used.
-pub fn root_last_use(name: &str) -> Bytes {
+pub(crate) fn root_last_use(name: &str) -> Bytes {
     root(RowKind::RootLastUse, name)
 }
 
 /// Returns the row key of a bucket's document in the root group.
-pub fn bucket_document(bucket: BucketId, document: u8) -> Bytes {
+pub(crate) fn bucket_document(bucket: BucketId, document: u8) -> Bytes {
     row(RowKind::RootDocument, bucket, &[&[document]])
 }
 
@@ -608,7 +608,7 @@ pub(crate) fn starting_with(start: Bytes) -> Range<Bytes> {
 }
 
 /// The smallest key after all keys with this prefix; `None` if there is none.
-pub fn after_prefix(prefix: &[u8]) -> Option<Bytes> {
+pub(crate) fn after_prefix(prefix: &[u8]) -> Option<Bytes> {
     let last = prefix.iter().rposition(|byte| *byte != 0xff)?;
     let mut end = prefix[..=last].to_vec();
     end[last] += 1;

@@ -192,7 +192,7 @@ impl Shared {
     }
 
     /// A request id that no other request of this deployment is likely to have.
-    pub fn next_request_number(&self) -> u64 {
+    pub(crate) fn next_request_number(&self) -> u64 {
         let number = self.request_number.get().wrapping_add(0x9e37_79b9_7f4a_7c15);
         self.request_number.set(number);
         number

@@ -18,7 +18,7 @@ const CHANGES_QUOTA_FACTOR: u64 = 2;
 /// Rejects an operation that stores something if the quota of the bucket, its creator or its account is
 /// exhausted. `bytes` is the size that the request adds, if known. Copies call this again once they know
 /// their size. The size of a completed multipart upload is also known only later: see [`check_room_for`].
-pub async fn check_quota(call: &Call<'_>, bytes: Option<u64>) -> S3Result<()> {
+pub(crate) async fn check_quota(call: &Call<'_>, bytes: Option<u64>) -> S3Result<()> {
     let is_write = matches!(
         call.operation,
         Operation::PutObject

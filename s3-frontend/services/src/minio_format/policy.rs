@@ -73,7 +73,7 @@ pub fn translate(policy: &Value, kind: PolicyKind<'_>) -> Result<Value, PolicyEr
 /// The first part keeps the original name, and an identity provider's token refers only to that name. So Deny
 /// statements are sorted first: the first part then grants something only if it also contains all Deny
 /// statements.
-pub fn translate_in_parts(policy: &Value) -> Result<Vec<Value>, PolicyError> {
+pub(crate) fn translate_in_parts(policy: &Value) -> Result<Vec<Value>, PolicyError> {
     let translated = translate(policy, PolicyKind::Identity)?;
     let checked = Document::parse(&translated.to_string(), PolicyKind::Identity);
     let is_too_long = checked.is_err_and(|error| matches!(error.problem, Problem::PolicyTooLarge(_)));
@@ -97,7 +97,7 @@ pub fn translate_in_parts(policy: &Value) -> Result<Vec<Value>, PolicyError> {
 
 /// Returns whether the built-in policy `name` allows the same S3 and admin actions as `translated`, or `None`
 /// if there is no such built-in policy.
-pub fn equals_builtin(name: &str, translated: &[Value]) -> Option<bool> {
+pub(crate) fn equals_builtin(name: &str, translated: &[Value]) -> Option<bool> {
     let (_, builtin) = BUILTIN_POLICIES.iter().find(|(known, _)| *known == name)?;
     let builtin: Value = serde_json::from_str(builtin).ok()?;
     Some(matches!(translated, [only] if granted(only).is_some() && granted(only) == granted(&builtin)))

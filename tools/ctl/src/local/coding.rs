@@ -15,7 +15,7 @@ const SET_DISKS_PREFERRED_MAX: usize = 12;
 ///
 /// Returns `None` if no code tolerates the loss of a node. A single-node cluster gets a code that only
 /// tolerates the loss of disks.
-pub fn for_nodes(nodes: usize, disks: usize) -> Option<Coding> {
+pub(crate) fn for_nodes(nodes: usize, disks: usize) -> Option<Coding> {
     let all = nodes * disks;
     let widths =
         |range: std::ops::RangeInclusive<usize>| range.filter(move |width| all.is_multiple_of(*width));

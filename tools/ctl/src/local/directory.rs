@@ -32,11 +32,11 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
-pub const DIRECTORY_DEFAULT: &str = "buckets-local";
-pub const NODES_DEFAULT: usize = 3;
-pub const DISKS_DEFAULT: usize = 4;
-pub const CORES_DEFAULT: usize = 1;
-pub const PORT_DEFAULT: u16 = 9000;
+pub(crate) const DIRECTORY_DEFAULT: &str = "buckets-local";
+pub(crate) const NODES_DEFAULT: usize = 3;
+pub(crate) const DISKS_DEFAULT: usize = 4;
+pub(crate) const CORES_DEFAULT: usize = 1;
+pub(crate) const PORT_DEFAULT: u16 = 9000;
 
 const SETTINGS_FILE: &str = "local.toml";
 pub(crate) const CLUSTER_FILE: &str = "cluster.toml";
@@ -104,7 +104,7 @@ impl LocalNode {
     }
 
     /// Returns the path of the file that contains the node's process id.
-    pub fn pid_file(&self) -> PathBuf {
+    pub(crate) fn pid_file(&self) -> PathBuf {
         self.directory.join(PID_FILE)
     }
 
@@ -159,7 +159,7 @@ impl LocalCluster {
 
     /// Opens the cluster in `directory`, or creates a cluster without formatting its disks. Fails if the
     /// directory contains unrelated files, or a cluster with different settings.
-    pub fn open_or_create(directory: &Path, wanted: &Wanted) -> Result<LocalCluster, LocalError> {
+    pub(crate) fn open_or_create(directory: &Path, wanted: &Wanted) -> Result<LocalCluster, LocalError> {
         if !directory.join(CLUSTER_FILE).exists() {
             create(directory, wanted)?;
         }
@@ -218,7 +218,7 @@ impl LocalCluster {
 
     /// Fails if the cluster's directory or a node's directory contains unrelated files, which must not be
     /// deleted.
-    pub fn check_deletable(&self) -> Result<(), LocalError> {
+    pub(crate) fn check_deletable(&self) -> Result<(), LocalError> {
         let own = |name: &str| {
             [SETTINGS_FILE, CLUSTER_FILE, DISK_FAULTS_FILE].contains(&name)
                 || self.nodes.iter().any(|node| node.directory.ends_with(name))
@@ -366,7 +366,7 @@ fn choose_ports(port: u16, nodes: usize, is_free: impl Fn(u16) -> bool) -> Resul
 /// Finds `nodes` consecutive free S3 ports and returns the first. Meant for clusters that need no well-known
 /// port. The search starts at a port derived from the process id, so that concurrent processes rarely
 /// collide.
-pub fn free_port(nodes: usize) -> Option<u16> {
+pub(crate) fn free_port(nodes: usize) -> Option<u16> {
     // Each process id maps to two port ranges: one for S3 and one for connections between nodes.
     let first = FREE_PORTS.start + (std::process::id() % 100) as u16 * 2 * NODE_PORT_OFFSET;
     let mut ports =

@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 /// File name of the daemon, which is expected in the same directory as the running program.
 const DAEMON: &str = "bucketsd";
 /// Time limit for SIGKILL and SIGSTOP to take effect.
-pub const KILL_MAX: Duration = Duration::from_secs(20);
+pub(crate) const KILL_MAX: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Prefix of the error message that the daemon prints when it exits with an error.
 const ERROR_PREFIX: &str = "bucketsd: ";
@@ -172,7 +172,7 @@ impl NodeProcess {
     }
 
     /// Sends SIGTERM. Also resumes the process, so that it can handle the signal even if it was paused.
-    pub fn terminate(&self) -> Result<(), LocalError> {
+    pub(crate) fn terminate(&self) -> Result<(), LocalError> {
         self.signal(Signal::TERM)?;
         self.signal(Signal::CONT)
     }
@@ -184,7 +184,7 @@ impl NodeProcess {
     }
 
     /// Waits until the process has exited. Returns `false` if it is still running after `time`.
-    pub fn ends_within(&self, time: Duration) -> Result<bool, LocalError> {
+    pub(crate) fn ends_within(&self, time: Duration) -> Result<bool, LocalError> {
         let until = Instant::now() + time;
         loop {
             let left = until.saturating_duration_since(Instant::now());

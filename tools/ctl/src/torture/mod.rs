@@ -520,6 +520,6 @@ impl Run<'_> {
 }
 
 /// Returns the directory to use if the user does not specify one.
-pub fn default_directory(seed: u64) -> PathBuf {
+pub(crate) fn default_directory(seed: u64) -> PathBuf {
     Path::new(&format!("buckets-torture-{seed}")).to_owned()
 }

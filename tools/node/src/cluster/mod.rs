@@ -38,7 +38,7 @@ use std::path::PathBuf;
 /// disk.
 pub(crate) const CLUSTER_FILE: &str = "cluster.toml";
 /// Length of a deployment's secret, in bytes.
-pub const SECRET_BYTES: usize = 32;
+pub(crate) const SECRET_BYTES: usize = 32;
 
 /// The addresses at which nodes listen, keyed by their names in the topology. A node without an entry listens
 /// at its name.

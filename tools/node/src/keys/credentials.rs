@@ -24,7 +24,7 @@ pub const SECRET_KEY_VARIABLE: &str = "BUCKETS_ROOT_SECRET_KEY";
 const CLIENT_ENDPOINT_VARIABLE: &str = "AWS_ENDPOINT_URL";
 /// Name of the file with the root credentials. By default, it is in the user's configuration directory, in
 /// the directory of `--dev`, or, with `bucketsd server`, in a disk's system directory.
-pub const CREDENTIALS_FILE: &str = "credentials.toml";
+pub(crate) const CREDENTIALS_FILE: &str = "credentials.toml";
 
 const SECRET_KEY_BYTES_MIN: usize = 8;
 
@@ -189,7 +189,7 @@ fn of_clients(env: impl Fn(&str) -> Option<String>) -> Option<Credentials> {
 }
 
 /// Like [`find`], but if there are no credentials, generates some and stores them in `file`.
-pub fn find_or_generate(
+pub(crate) fn find_or_generate(
     env: impl Fn(&str) -> Option<String>,
     section: &CredentialsSection,
     file: &Path,

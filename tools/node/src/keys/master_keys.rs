@@ -139,7 +139,7 @@ fn with_stored(key: &GivenKey, stored: Option<&Path>) -> Result<MasterKeys, Mast
 /// Loads the master keys of a node that has none configured, from the file next to its root credentials.
 /// `create_file` works as in [`load`]. Returns `None` if the file is missing and was not created. A node with
 /// a cluster file then derives a key from the cluster secret, and any other node refuses encryption.
-pub fn load_own(
+pub(crate) fn load_own(
     credentials_file: &Path,
     create_file: bool,
 ) -> Result<Option<Arc<GivenMasterKeys>>, MasterKeysError> {

@@ -63,7 +63,7 @@ use std::time::{Duration, UNIX_EPOCH};
 pub const MINIO_DIR: &str = ".minio.sys";
 /// The settings of `mc admin config` that limit access, each paired with its environment variable. These
 /// settings are not imported, so if MinIO has stored one, the first start requires the variable to be set.
-pub const ACCESS_SETTINGS: [(&str, &str); 2] =
+pub(crate) const ACCESS_SETTINGS: [(&str, &str); 2] =
     [("api root_access", "MINIO_API_ROOT_ACCESS"), ("api cors_allow_origin", "MINIO_API_CORS_ALLOW_ORIGIN")];
 
 /// MinIO's files in the folders of this node.
@@ -212,7 +212,7 @@ fn bucket_at(address: &str) -> Option<String> {
 }
 
 /// Returns the path of the file `name` in the system directory of each formatted folder.
-pub fn system_files(folders: &[Endpoint], name: &str) -> Vec<PathBuf> {
+pub(crate) fn system_files(folders: &[Endpoint], name: &str) -> Vec<PathBuf> {
     let formatted = folders.iter().map(system_dir).filter(|system| system.is_dir());
     formatted.map(|system| system.join(name)).collect()
 }

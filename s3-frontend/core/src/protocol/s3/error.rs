@@ -225,7 +225,7 @@ impl S3Error {
 
     /// Creates the error for an S3 feature that this server does not implement.
     #[cold]
-    pub fn not_implemented(what: &str) -> S3Error {
+    pub(crate) fn not_implemented(what: &str) -> S3Error {
         Code::NotImplemented.with_message(format!("{}: {what}", Code::NotImplemented.message()))
     }
 

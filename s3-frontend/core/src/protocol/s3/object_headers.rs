@@ -175,7 +175,7 @@ pub(crate) fn stored_headers(head: &Head, has_class: impl Fn(&str) -> bool) -> S
 }
 
 /// Returns whether the request comes from another deployment's replication.
-pub fn is_replica(head: &Head) -> bool {
+pub(crate) fn is_replica(head: &Head) -> bool {
     head.header(REPLICATION_STATUS) == Some(REPLICA)
 }
 

@@ -54,7 +54,7 @@ pub struct Subject<'a> {
 impl<'a> Call<'a> {
     /// Authorizes a request before its body is read. If the required permissions depend on the body, the
     /// operation is authorized after reading it, with [`Call::authorize`].
-    pub async fn authorize_head(&self) -> S3Result<()> {
+    pub(crate) async fn authorize_head(&self) -> S3Result<()> {
         let is_anonymous = self.caller.is_none();
         match self.operation {
             Operation::Preflight => return Ok(()),

@@ -136,7 +136,7 @@ impl AccessLog {
 
 /// Returns the bucket with this name if access logging is enabled for it. For the name of a snapshot, the
 /// snapshot's bucket is used.
-pub fn logged_bucket(shared: &Shared, name: &str) -> Option<Arc<BucketInfo>> {
+pub(crate) fn logged_bucket(shared: &Shared, name: &str) -> Option<Arc<BucketInfo>> {
     let is_logged = |bucket: &BucketInfo| bucket.document(BucketDocument::Logging).is_some();
     // Few buckets are logged, so `look_at_bucket` checks first without cloning an `Arc` that all cores share.
     match shared.store.look_at_bucket(name, is_logged) {

@@ -76,9 +76,7 @@ impl Group {
     /// Reads the first page of a range, merged from the replicas. The page is marked as damaged unless at
     /// least one replica has intact tables for it.
     async fn page(&self, Range { start, end }: &Range<Bytes>) -> Page {
-        let mut merged = Page::default();
-        merged.is_damaged = true;
-        merged.end = end.clone();
+        let mut merged = Page { is_damaged: true, end: end.clone(), ..Page::default() };
         for replica in &self.replicas {
             let page = replica.index.page(start, &merged.end).await;
             if page.is_complete && replica.is_current {

@@ -105,8 +105,7 @@ fn a_check_finds_damage_in_an_object_that_is_cached_since_its_upload() {
         put(&stores[0], "key", content, WriteCondition::Always).await.unwrap();
         damage_all_chunks(node);
         assert_eq!(bytes_from_disks(&stores[0], "key", content).await, 0);
-        let mut check = HealthCheck::default();
-        check.reads = true;
+        let check = HealthCheck { reads: true, ..HealthCheck::default() };
         let health = stores[0].health(BUCKET, "key", VersionId::Null, check).await.unwrap();
         assert_eq!(health.count(ChunkState::Damaged), 4, "{health:?}");
     });

@@ -198,10 +198,11 @@ fn tell_of_buckets(all: &BucketPage, manifest: &Manifest, tell: &dyn Fn(&str)) {
 /// that fails, the operator gets a message but the run does not fail, because the generation is already
 /// stored.
 fn record(job: &Job<'_>, generation: &Generation) {
-    let mut last = LastBackup::default();
-    last.generation = generation.short_id().to_owned();
-    last.unix_ms = generation.unix_ms;
-    last.left_out = generation.contents.left_out;
+    let last = LastBackup {
+        generation: generation.short_id().to_owned(),
+        unix_ms: generation.unix_ms,
+        left_out: generation.contents.left_out,
+    };
     let body = serde_json::json!(last).to_string();
     let sent: Result<_, AdminClientError> = crate::retry_policy::RetryPolicy::default()
         .ask(|| job.client.send("POST", api::LAST_PATH, &[], body.as_bytes()));

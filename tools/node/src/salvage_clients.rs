@@ -10,8 +10,7 @@ use std::sync::Arc;
 /// Starts the clients for tiers and for the key service. `config` is the node's configuration file, which
 /// specifies where the key service is.
 pub fn start(config: Option<&Path>) -> Result<Outside, Box<dyn Error>> {
-    let mut outside = Outside::default();
-    outside.remotes = Some(Arc::new(RemoteClients::start()?));
+    let mut outside = Outside { remotes: Some(Arc::new(RemoteClients::start()?)), ..Outside::default() };
     if let Some(kms) = config.map(ConfigFile::load).transpose()?.and_then(|file| file.kms) {
         outside.key_service = Some(Arc::new(Vault::start(&kms)?));
     }

@@ -80,12 +80,13 @@ pub(super) async fn contents(call: &Call<'_>) -> AdminResult<CatalogContents> {
             Err(error) if error.code == Code::AccessDenied => continue,
             checked => checked?,
         }
-        let mut table = CatalogTable::default();
-        table.namespace = name.namespace.levels().to_vec();
-        table.name.clone_from(&name.name);
-        table.is_view = entry.kind == Kind::View;
-        table.folder.clone_from(&entry.folder);
-        table.metadata_file.clone_from(&entry.file);
+        let table = CatalogTable {
+            namespace: name.namespace.levels().to_vec(),
+            name: name.name.clone(),
+            is_view: entry.kind == Kind::View,
+            folder: entry.folder.clone(),
+            metadata_file: entry.file.clone(),
+        };
         contents.tables.push(table);
     }
     Ok(contents)
@@ -109,22 +110,20 @@ pub(super) async fn table(call: &Call<'_>) -> AdminResult<TableDetails> {
 }
 
 fn details(summary: Summary) -> TableDetails {
-    let mut details = TableDetails::default();
-    details.format_version = summary.format_version;
+    let mut details = TableDetails { format_version: summary.format_version, ..TableDetails::default() };
     for found in summary.columns {
-        let mut column = TableColumn::default();
-        column.name = found.name;
-        column.type_name = found.type_name;
-        column.is_required = found.is_required;
+        let column =
+            TableColumn { name: found.name, type_name: found.type_name, is_required: found.is_required };
         details.columns.push(column);
     }
     for found in summary.snapshots.into_iter().rev() {
-        let mut snapshot = TableSnapshot::default();
-        snapshot.id = found.id.to_string();
-        snapshot.unix_ms = found.timestamp_ms;
-        snapshot.operation = found.operation;
-        snapshot.rows = found.total_records;
-        snapshot.is_current = summary.current_snapshot_id == Some(found.id);
+        let snapshot = TableSnapshot {
+            id: found.id.to_string(),
+            unix_ms: found.timestamp_ms,
+            operation: found.operation,
+            rows: found.total_records,
+            is_current: summary.current_snapshot_id == Some(found.id),
+        };
         details.snapshots.push(snapshot);
     }
     details

@@ -35,20 +35,21 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         call.check(Action::ListBucketMultipartUploads, subject).await?;
     }
     let counted = call.store.only(bucket.info.id).preview_lifecycle(name, &rules).await?;
-    let mut preview = LifecyclePreview::default();
-    preview.at_once = removals(counted.at_once);
-    preview.later = removals(counted.later);
-    preview.is_partial = counted.is_partial;
-    preview.is_versioned = bucket.info.settings.versioning == Versioning::Enabled;
+    let preview = LifecyclePreview {
+        at_once: removals(counted.at_once),
+        later: removals(counted.later),
+        is_partial: counted.is_partial,
+        is_versioned: bucket.info.settings.versioning == Versioning::Enabled,
+    };
     Ok(preview)
 }
 
 fn removals(counts: RemovalCounts) -> LifecycleRemovals {
-    let mut removals = LifecycleRemovals::default();
-    removals.objects = counts.objects;
-    removals.old_versions = counts.old_versions;
-    removals.uploads = counts.uploads;
-    removals.bytes = counts.bytes;
-    removals.example_key = counts.example_key;
-    removals
+    LifecycleRemovals {
+        objects: counts.objects,
+        old_versions: counts.old_versions,
+        uploads: counts.uploads,
+        bytes: counts.bytes,
+        example_key: counts.example_key,
+    }
 }

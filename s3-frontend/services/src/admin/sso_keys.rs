@@ -41,15 +41,13 @@ pub(super) async fn list_people(call: &Call<'_>) -> AdminResult<SsoKeys> {
     let keys: Vec<_> = people.iter().map(|person| person.access_keys(&records)).collect();
     let counts: Vec<usize> = keys.iter().map(Vec::len).collect();
     let mut infos = key_infos(call, &records, keys.concat()).await.into_iter();
-    let mut answer = SsoKeys::default();
-    answer.is_allowed = person::are_keys_allowed(&records);
+    let mut answer = SsoKeys { is_allowed: person::are_keys_allowed(&records), ..SsoKeys::default() };
     let level = call.store.topology().level;
     answer.lapse_seconds = person::lapse_seconds(&records, level);
     for (person, count) in people.iter().zip(counts).filter(|(_, count)| *count > 0) {
         let labels = ["ldap:username", "jwt:preferred_username", "jwt:email", "jwt:upn", "jwt:name"];
         let label = labels.into_iter().find_map(|key| person.profile.claim(key));
-        let mut shown = SsoPerson::default();
-        shown.name = person.profile.name();
+        let mut shown = SsoPerson { name: person.profile.name(), ..SsoPerson::default() };
         label.unwrap_or(&person.profile.subject).clone_into(&mut shown.known_as);
         shown.updated_unix_ms = person.seen_unix_ms;
         shown.lapses_unix_ms = person.lapses_unix_ms(&records, level);

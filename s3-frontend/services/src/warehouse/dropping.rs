@@ -112,10 +112,7 @@ async fn commit(
 }
 
 fn counts(namespaces: usize, tables: usize) -> DroppedNames {
-    let mut dropped = DroppedNames::default();
-    dropped.namespaces = namespaces;
-    dropped.tables = tables;
-    dropped
+    DroppedNames { namespaces, tables }
 }
 
 fn unknown_outcome() -> S3Error {

@@ -25,9 +25,7 @@ pub(crate) async fn usages(store: &Store) -> Result<Vec<CatalogUsage>, ObjectErr
         return Ok(Vec::new());
     }
     let usages = store.buckets().await?.into_iter().filter_map(|bucket| {
-        let mut usage = CatalogUsage::default();
-        usage.bytes = *lengths.get(&bucket.id)?;
-        usage.bucket.clone_from(&bucket.name);
+        let usage = CatalogUsage { bytes: *lengths.get(&bucket.id)?, bucket: bucket.name.clone() };
         Some(usage)
     });
     Ok(usages.collect())

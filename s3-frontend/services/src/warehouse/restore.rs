@@ -57,10 +57,12 @@ pub(crate) async fn restore(
             skipped[..skipped.len().min(NAMED_MAX)].join(" ")
         )));
     }
-    let mut restored = RestoredCatalog::default();
-    restored.namespaces = catalog.namespaces().count();
-    restored.tables = catalog.entries().count();
-    restored.skipped = skipped;
+    let mut restored = RestoredCatalog {
+        namespaces: catalog.namespaces().count(),
+        tables: catalog.entries().count(),
+        skipped,
+        ..RestoredCatalog::default()
+    };
     let present_counter = present.as_ref().map_or(0, Catalog::counter);
     // The new counter also exceeds the copy's counter, so that a later state always has a higher counter.
     let next_counter = present_counter.max(catalog.counter()).wrapping_add(1);

@@ -266,9 +266,11 @@ impl Run<'_> {
                 ));
                 continue;
             }
-            let mut request = CatalogRestore::default();
-            request.from = CopySource::Text(text.clone());
-            request.skips_damaged = has_all_files;
+            let request = CatalogRestore {
+                from: CopySource::Text(text.clone()),
+                skips_damaged: has_all_files,
+                ..CatalogRestore::default()
+            };
             match self.patience.ask(|| self.client.restore_catalog(bucket, &request)) {
                 Ok(restored) => {
                     for why in &restored.skipped {

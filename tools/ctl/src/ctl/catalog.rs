@@ -150,14 +150,15 @@ fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
             "The catalog of {bucket} will lose the commits and tables that are not in the copy."
         ))?;
     }
-    let mut request = CatalogRestore::default();
-    request.from = args
-        .snapshot
-        .map(CopySource::Snapshot)
-        .or(args.version_id.map(CopySource::Version))
-        .unwrap_or_default();
-    request.replaces = args.replace;
-    request.skips_damaged = args.skip_damaged;
+    let request = CatalogRestore {
+        from: args
+            .snapshot
+            .map(CopySource::Snapshot)
+            .or(args.version_id.map(CopySource::Version))
+            .unwrap_or_default(),
+        replaces: args.replace,
+        skips_damaged: args.skip_damaged,
+    };
     let restored = client.restore_catalog(bucket, &request)?;
     out.show(&restored, |out| {
         restored.skipped.iter().try_for_each(|why| writeln!(out, "left out: {why}"))?;

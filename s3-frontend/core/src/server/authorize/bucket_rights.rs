@@ -16,10 +16,12 @@ impl Call<'_> {
     /// result also includes what public access the bucket allows.
     pub async fn bucket_rights(&self, name: &str, prefix: &str) -> S3Result<BucketRights> {
         let bucket = self.bucket_access(name).await?;
-        let mut rights = BucketRights::default();
-        rights.may_upload = self.may_below(Action::PutObject, &bucket, prefix).await?;
-        rights.may_delete = self.may_below(Action::DeleteObject, &bucket, prefix).await?
-            || self.may_below(Action::DeleteObjectVersion, &bucket, prefix).await?;
+        let mut rights = BucketRights {
+            may_upload: self.may_below(Action::PutObject, &bucket, prefix).await?,
+            may_delete: self.may_below(Action::DeleteObject, &bucket, prefix).await?
+                || self.may_below(Action::DeleteObjectVersion, &bucket, prefix).await?,
+            ..BucketRights::default()
+        };
         let whole = Subject { bucket: name, key: "", version: None, is_new: false };
         let may_know =
             self.decide(&bucket, Action::GetBucketPolicyStatus, whole).await?.decision.is_allowed()

@@ -76,21 +76,24 @@ async fn buckets(call: &Call<'_>) -> Result<BucketPage, ObjectError> {
     let all = call.store.buckets().await?;
     let after = call.query(api::AFTER);
     let rest = &all[all.partition_point(|bucket| Some(bucket.name.as_str()) <= after)..];
-    let mut page = BucketPage::default();
-    page.deployment_id = call.store.deployment_id();
-    page.unix_ms = call.context.unix_ms;
-    page.has_more = rest.len() > PAGE_BUCKETS;
+    let mut page = BucketPage {
+        deployment_id: call.store.deployment_id(),
+        unix_ms: call.context.unix_ms,
+        has_more: rest.len() > PAGE_BUCKETS,
+        ..BucketPage::default()
+    };
     let catalogs = warehouse::reports::usages_in_time(&call.store).await.ok();
     for bucket in rest.iter().take(PAGE_BUCKETS) {
-        let mut listed = BackupBucket::default();
-        listed.name.clone_from(&bucket.name);
-        listed.id = bucket.id.to_string();
-        listed.access = access_hashes(bucket).map(|(_, hash)| format!("{hash:x}.")).collect();
-        listed.is_gateway = bucket.settings.gateway().is_some();
-        listed.snapshots = bucket.settings.sharing.as_ref().map_or(0, |all| all.complete_snapshots().count());
-        listed.may_have_catalog = catalogs
-            .as_ref()
-            .is_none_or(|all| all.binary_search_by(|catalog| catalog.bucket.cmp(&bucket.name)).is_ok());
+        let listed = BackupBucket {
+            name: bucket.name.clone(),
+            id: bucket.id.to_string(),
+            access: access_hashes(bucket).map(|(_, hash)| format!("{hash:x}.")).collect(),
+            is_gateway: bucket.settings.gateway().is_some(),
+            snapshots: bucket.settings.sharing.as_ref().map_or(0, |all| all.complete_snapshots().count()),
+            may_have_catalog: catalogs
+                .as_ref()
+                .is_none_or(|all| all.binary_search_by(|catalog| catalog.bucket.cmp(&bucket.name)).is_ok()),
+        };
         page.buckets.push(listed);
         call.env.yield_if_needed().await;
     }

@@ -178,8 +178,10 @@ impl Walk<'_, '_> {
         deadline: Instant,
     ) -> Result<Checked, ObjectError> {
         let call = self.call;
-        let mut check = HealthCheck::default();
-        check.reads = self.settings.is_deep() && object.size <= READ_BYTES_MAX;
+        let mut check = HealthCheck {
+            reads: self.settings.is_deep() && object.size <= READ_BYTES_MAX,
+            ..HealthCheck::default()
+        };
         let before = call.store.health(bucket, &object.key, version, check).await?;
         let mut after = before.clone();
         check.repairs = !self.settings.dry_run;

@@ -17,9 +17,7 @@ pub(super) fn review(
 ) -> Result<Vec<LaterKey>, CtlError> {
     let prefix = access_key_record("");
     let known = backup.records.iter().filter_map(|record| record.name.strip_prefix(&prefix));
-    let mut request = LaterKeysRequest::default();
-    request.known = known.map(str::to_owned).collect();
-    request.disables = disables;
+    let request = LaterKeysRequest { known: known.map(str::to_owned).collect(), disables };
     let later: LaterKeys = post_encrypted(client, LATER_KEYS_PATH, &request)?;
     for LaterKey { access_key, owner, is_disabled, .. } in &later.keys {
         let fate = match (is_disabled, disables) {

@@ -77,7 +77,7 @@ impl Core {
         let up = self.map.other_nodes().filter(|node| self.map.node(*node).state() == NodeState::Up);
         let requests = up.map(|node| {
             let core = self;
-let request = &request;
+            let request = &request;
             async move {
                 let to = CoreId { node, core: 0 };
                 if let Err(refusal) = core.nodes.send_request(to, request, times::QUESTION_TIMEOUT).await {
@@ -91,6 +91,7 @@ let request = &request;
     /// Updates this node's copy of the root state with every change that was acknowledged before this call.
     /// If the root group has no leader or no majority, the voter with the newest log answers on a best-effort
     /// basis. Each core has only one refresh in flight, and all waiting callers share the next refresh.
+    /// Fails while this node waits until the format level is raised.
     pub(crate) async fn refresh_root(self: &Rc<Self>) -> Result<(), ObjectError> {
         // A request that is already in flight may return a state older than this call, so the caller needs
         // the next request.
@@ -110,7 +111,13 @@ let request = &request;
             self.read_root(|without_majority| root_op::GetNewer { query: query.clone(), without_majority })
                 .await
         };
-        Ok(catch_up(self, ask).await?)
+        catch_up(self, ask).await?;
+        // `set_root` has discarded a state of an old format level. After a success, the caller would conclude
+        // from the empty state that the deployment has no buckets, users or keys.
+        if self.map.awaits_raised_level() {
+            return Err(ObjectError::Unavailable("the format level has to be raised first".into()));
+        }
+        Ok(())
     }
 
     pub(crate) async fn get_document(

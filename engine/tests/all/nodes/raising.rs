@@ -164,3 +164,25 @@ fn without_a_majority_nothing_changes_until_another_node_starts() {
         });
     });
 }
+
+/// A node with `MINIO_KMS_AUTO_ENCRYPTION` refuses to start if the fetched state has no deployment key.
+#[test]
+fn fetching_the_root_state_succeeds_only_once_the_node_has_that_state() {
+    sweep(0..12, |seed| {
+        with_old_disks(seed, 9, async |_, nodes, env| {
+            nodes.start_all();
+            let life = nodes.life(seed as usize % 3).unwrap();
+            while life.started(0).is_none() {
+                env.sleep(Duration::from_millis(5)).await;
+            }
+            let store = life.started(0).unwrap();
+            let began = env.now();
+            // This check fetches the root state whether or not the node is ready.
+            while store.check_may_be_site().await.is_err() {
+                assert!(env.now().since(began) < 6 * NOTICED, "the level is not raised");
+                env.sleep(Duration::from_millis(5)).await;
+            }
+            assert!(store.has_loaded_identities());
+        });
+    });
+}

@@ -133,7 +133,7 @@ impl TopologyJson {
         let is_possible = generation <= self.generation.min(u32::MAX.into()) && era < ERAS_MAX;
         if !self.groups.refounded.is_never() && !is_possible {
             return Err(contradiction(format!(
-                "its root group cannot have begun in generation {generation} and era {era} "
+                "its root group cannot have begun in generation {generation} and era {era}"
             )));
         }
         if let Some(partition) = self.groups.root.iter().find(|partition| usize::from(**partition) >= count) {

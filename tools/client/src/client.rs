@@ -329,6 +329,13 @@ impl AdminClient {
                 " This client sent the host '{sent}', so a proxy has changed the Host header."
             ));
         }
+        // Requests are written from the types of the admin API, so only another release lacks one of their names.
+        if code == "InvalidRequest" && message.starts_with("The JSON is not valid: unknown ") {
+            message = format!(
+                "The node does not know this request, probably because it runs an earlier release than this program; upgrade \
+                 the node first. {message}"
+            );
+        }
         if let Some(origin) = &self.origin
             && matches!(code.as_str(), "InvalidAccessKeyId" | "SignatureDoesNotMatch")
         {
@@ -405,6 +412,16 @@ mod tests {
             let request = IdentityRequest::RemoveKey { access_key: "key".to_owned() };
             assert_eq!(client.change_identities(&request).is_ok(), is_repeated, "{code}");
         }
+    }
+
+    #[test]
+    fn a_request_that_an_earlier_release_does_not_know_names_the_upgrade() {
+        let message = "The JSON is not valid: unknown field `isPath`, there are no fields";
+        let error = serde_json::json!({ "code": "InvalidRequest", "message": message });
+        let refusal = format!("HTTP/1.1 400 Bad Request\r\n\r\n{error}");
+        let (client, _) = serve(&[&refusal]);
+        let shown = users(&client).unwrap_err().to_string();
+        assert!(shown.contains("upgrade the node first") && shown.contains(message), "{shown}");
     }
 
     #[test]

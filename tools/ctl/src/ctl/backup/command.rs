@@ -68,6 +68,12 @@ enum BackupCommand {
 /// Parses the value of `--keep`. Unlimited retention is spelled `forever`, because `never` would read as if
 /// nothing were kept.
 fn keep(text: &str) -> Result<AgeLimit, &'static str> {
+    // In restic, `6m` means six months. A run that read six minutes would remove almost all generations.
+    if text.split(|sign: char| !sign.is_ascii_alphabetic()).any(|unit| unit == "m") {
+        return Err(
+            "m can mean minutes or, as in restic, months; write days, such as 180d, or min for minutes",
+        );
+    }
     match text.parse() {
         _ if text == "forever" => Ok(AgeLimit(None)),
         Ok(AgeLimit(Some(age))) => Ok(AgeLimit(Some(age))),
@@ -258,4 +264,19 @@ fn repair(target: &TargetArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
         }
     })?;
     Ok(if unreadable.is_empty() && losses.is_empty() { Exit::Ok } else { Exit::AtRisk })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn months_of_restic_are_not_taken_for_minutes() {
+        for text in ["6m", "6 m", "1y6m", "6M", "6mo"] {
+            assert!(keep(text).is_err(), "{text}");
+        }
+        for (text, seconds) in [("6min", 360), ("180d", 15_552_000), ("1y", 31_536_000)] {
+            assert_eq!(keep(text).unwrap().0.map(|age| age.as_secs()), Some(seconds), "{text}");
+        }
+    }
 }

@@ -227,12 +227,12 @@ fn durations_and_the_variables_of_bitnami_become_settings() {
         ("MINIO_API_PORT_NUMBER", "81"),
         ("MINIO_CONSOLE_PORT_NUMBER", "82"),
         ("MINIO_DATA_DIR", "/d"),
-        ("MINIO_API_STALE_UPLOADS_EXPIRY", "1.5h30m"),
+        ("MINIO_API_STALE_UPLOADS_EXPIRY", "1h30m"),
     ];
     let (server, config) = configure("", &variables).unwrap();
     assert_eq!(folders(&server), ["/d"]);
     assert_eq!([config.listen.port(), config.console_listen.unwrap().port()], [81, 82]);
-    assert_eq!((config.upload_age_max.unwrap().as_secs(), server.warnings.len()), (7200, 0));
+    assert_eq!((config.upload_age_max.unwrap().as_secs(), server.warnings.len()), (5400, 0));
     let (server, config) = configure("/e --address :1 --upload-age-max 5s", &variables).unwrap();
     assert_eq!(
         (config.listen.port(), config.upload_age_max.unwrap().as_secs(), server.warnings.len()),

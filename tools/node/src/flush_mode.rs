@@ -7,7 +7,7 @@
 //!   another disk may have been offline at that time.
 //! - This module writes nothing when it refuses a start.
 
-use crate::config::NodeConfig;
+use crate::config::{FLUSH_VARIABLE, NodeConfig};
 use crate::format::first_files;
 use crate::local_disks::{self, system_dir};
 use buckets_admin_api::FlushMode;
@@ -16,7 +16,6 @@ use buckets_ring::Endpoint;
 use buckets_ring::assembly::Assembly;
 use std::fs;
 
-const VARIABLE: &str = "BUCKETS_FLUSH";
 /// The placeholder for a boot id that cannot be read.
 const UNKNOWN_BOOT: &str = "unknown";
 
@@ -28,19 +27,6 @@ pub(crate) const AFTER_CRASH: &str =
     "the machine has crashed or restarted before this node had stopped, and writes may not have been flushed";
 pub(crate) const DAMAGE: &str = "objects, buckets and users may be missing, outdated or unreadable, and deleted ones may be back; damaged data gives \
                       errors, never wrong bytes; to be sure, empty the folders and create the data again";
-
-/// Returns the flush mode from the flag, the environment variable or the configuration file, in this order of
-/// precedence. `env` looks up environment variables.
-pub fn wanted(
-    flag: Option<FlushMode>,
-    of_file: Option<FlushMode>,
-    env: impl Fn(&str) -> Option<String>,
-) -> Result<Option<FlushMode>, String> {
-    let text = env(VARIABLE).filter(|text| !text.is_empty());
-    let of_variable =
-        text.map(|text| text.parse().map_err(|why| format!("{VARIABLE}: {why}"))).transpose()?;
-    Ok(flag.or(of_variable).or(of_file))
-}
 
 /// Fails if the background mode is wanted. `other` names the feature of the deployment that is incompatible
 /// with this mode.
@@ -99,7 +85,7 @@ pub(crate) fn decide(config: &NodeConfig, assembly: &Assembly) -> Result<Decisio
     if wanted == Some(FlushMode::Background) && !is_recorded {
         return Err(format!(
             "this deployment flushes every write, and flushing in the background can only be chosen when one is created: remove `--flush`, \
-             {VARIABLE} and the setting `flush`, or start with empty folders"
+             {FLUSH_VARIABLE} and the setting `flush`, or start with empty folders"
         ));
     }
     let mode = wanted.or(is_recorded.then_some(FlushMode::Background));

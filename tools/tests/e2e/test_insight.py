@@ -154,7 +154,7 @@ def test_a_profile_names_what_a_busy_node_does(node, tmp_path):
     graph = pathlib.Path(profile["flameGraph"])
     assert graph == tmp_path / "v1.0.svg" and "run_core" in graph.read_text()
     assert b"run_core" in pathlib.Path(profile["pprof"]).read_bytes()
-    assert refused.returncode == 2 and "1..=60" in refused.stderr
+    assert refused.returncode == 2 and "from 1 to 60 seconds" in refused.stderr
 
 
 @pytest.mark.long

@@ -87,7 +87,7 @@ struct FormattedDisk {
 
 pub(super) fn run(args: FormatArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     let flush =
-        flush_mode::wanted(args.flush, None, |name| std::env::var(name).ok()).map_err(CtlError::Other)?;
+        config::wanted_flush(args.flush, None, |name| std::env::var(name).ok()).map_err(CtlError::Other)?;
     match (&args.cluster, args.ec) {
         (Some(path), _) => {
             flush_mode::refuse_beside(flush, "a cluster file").map_err(CtlError::Other)?;

@@ -7,6 +7,7 @@ mod args;
 mod disks;
 mod error;
 mod file;
+mod flush;
 mod placeholders;
 mod redirects;
 pub(crate) mod sftp;
@@ -18,10 +19,11 @@ pub use disks::at_node;
 pub use disks::{DiskSettings, NodeCluster, directories};
 pub use error::ConfigError;
 pub use file::{ConfigFile, LimitsSection, LogFormat, LogSection, WebsitesSection};
+pub(crate) use flush::FLUSH_VARIABLE;
+pub use flush::wanted_flush;
 pub use redirects::RedirectsSection;
 
 use crate::audit::AuditSection;
-use crate::flush_mode;
 use crate::keys::credentials::{self, CREDENTIALS_FILE, CredentialsSection};
 use crate::keys::https::CertificateFiles;
 use crate::keys::master_keys::{ACCEPT_STORED_VARIABLE, KeySource, MASTER_KEYS_FILE, MASTER_KEYS_VARIABLE};
@@ -419,7 +421,7 @@ impl NodeArgs {
             is_server: false,
             formats_unmounted: self.format_unmounted,
             is_fast_device_mirrored: self.fast_device_is_mirrored,
-            flush: flush_mode::wanted(self.flush, file.flush, &env).map_err(ConfigError::Flush)?,
+            flush: wanted_flush(self.flush, file.flush, &env).map_err(ConfigError::Flush)?,
             admits_empty_disks: admits_empty_disks(file.admit_empty_disks, env(ADMIT_EMPTY_DISKS_VARIABLE))?
                 || self.admit_empty_disks,
             sftp: sftp::with_flags(file.sftp, &self.sftp).map_err(ConfigError::SftpFlag)?,

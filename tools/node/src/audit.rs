@@ -214,7 +214,7 @@ fn send(
             }
             Err(error) => {
                 if !is_waiting {
-                    tracing::warn!(%error, "audit.webhook does not accept lines: they are sent again, and new ones are dropped when too many wait");
+                    tracing::warn!(%error, "audit.webhook does not accept lines: they are sent again, and new ones go to this log when too many wait");
                 }
                 is_waiting = true;
                 std::thread::sleep(RETRY_INTERVAL);
@@ -245,9 +245,8 @@ fn count(lines: &[u8]) -> u64 {
 /// Writes lines that are missing from the audit log to the node's own log, and counts them.
 fn divert(lines: &[u8], entries: &AuditEntries) {
     for line in each_line(lines) {
-        tracing::error!(line = %String::from_utf8_lossy(line), "a line is missing from the audit log");
+        entries.divert(line);
     }
-    entries.count_dropped(count(lines));
 }
 
 /// Writes lines until the log ends.

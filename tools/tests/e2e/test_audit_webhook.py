@@ -3,6 +3,7 @@
 import json
 
 from bucketsd import Bucketsd, free_port, wait_until
+from only_copy import exchange, signed
 from programs import Service
 
 
@@ -53,3 +54,13 @@ def test_lines_that_wait_at_a_stop_go_to_the_log_of_the_node():
             s3.put_object(Bucket="bucket", Key=key, Body=b"x")
         assert node.terminate() == 0
         assert node.log().count("a line is missing from the audit log") == 3 and '"key":"second"' in node.log()
+
+
+def test_lines_that_find_the_queue_full_go_to_the_log_of_the_node():
+    with Bucketsd().configure(f'[audit]\nlog = "all"\nwebhook = "http://127.0.0.1:{free_port()}/"\n') as node:
+        node.format().start().client().create_bucket(Bucket="bucket")
+        request = signed(node, "GET", "/bucket/" + "k" * 1000)
+        while node.metric("buckets_audit_dropped_total") == 0:
+            assert all(status == 404 for _, status, _ in exchange(node, [request] * 2000))
+        list(exchange(node, [signed(node, "GET", "/bucket/last" + "k" * 1000)]))
+        wait_until(lambda: '"key":"lastk' in node.log())

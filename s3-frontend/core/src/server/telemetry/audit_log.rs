@@ -1,6 +1,7 @@
 //! The queue of the audit log: all cores put lines into it, and one thread of the process writes them.
 //!
-//! What must hold: a request never waits for the log. Lines that find the queue full are dropped and counted.
+//! What must hold: a request never waits for the log. Lines that find the queue full are counted, and go to
+//! the node's own log.
 
 use super::metrics::metric_header;
 use std::fmt::Write;
@@ -81,6 +82,9 @@ impl AuditLog {
         let Counters { queued_bytes, queued_bytes_max, .. } = &*self.counters;
         let bytes = line.len();
         let is_full = queued_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > *queued_bytes_max;
+        if is_full {
+            log_missing_line(line.trim_ascii_end());
+        }
         if is_full || self.entries.send(AuditEntry::Line(line)).is_err() {
             queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             self.counters.dropped_total.fetch_add(1, Ordering::Relaxed);
@@ -120,10 +124,15 @@ impl AuditEntries {
         self.counters.is_ending.load(Ordering::Relaxed)
     }
 
-    /// Counts lines that could not be written.
-    pub fn count_dropped(&self, lines: u64) {
-        self.counters.dropped_total.fetch_add(lines, Ordering::Relaxed);
+    /// Counts a line that could not be written, and writes that line to the node's own log.
+    pub fn divert(&self, line: &[u8]) {
+        log_missing_line(line);
+        self.counters.dropped_total.fetch_add(1, Ordering::Relaxed);
     }
+}
+
+fn log_missing_line(line: &[u8]) {
+    tracing::error!(line = %String::from_utf8_lossy(line), "a line is missing from the audit log");
 }
 
 #[cfg(test)]

@@ -499,7 +499,7 @@ mod tests {
     fn the_bytes_of_messages_never_change() {
         let mut bytes = BytesMut::new();
         encode_list(&messages(), &mut bytes);
-        assert_eq!(xxhash_rust::xxh3::xxh3_64(&bytes), 0);
+        assert_eq!(xxhash_rust::xxh3::xxh3_64(&bytes), 13_991_073_201_687_023_530);
     }
 
     #[test]

@@ -220,6 +220,14 @@ def test_the_last_release_and_this_build_share_bodies_and_fail_no_request(releas
         deployment.nodes[0].control("verify", check=True)
 
 
+def in_seconds(state):
+    """Cuts the times of listings to whole seconds, as earlier releases list them."""
+    for listing in (value for value in state.values() if isinstance(value, dict)):
+        for entry in (entry for kind in ("Contents", "Versions", "DeleteMarkers") for entry in listing.get(kind, [])):
+            entry["LastModified"] = entry["LastModified"].replace(microsecond=0)
+    return state
+
+
 @pytest.mark.seconds(3600)
 @pytest.mark.parametrize(("level", "build"), [(OLD_LEVEL, "old_binaries"), (RELEASE_LEVEL, "release")])
 def test_a_backup_of_an_earlier_release_restores_and_is_continued(level, build, request, monkeypatch, tmp_path):
@@ -241,8 +249,8 @@ def test_a_backup_of_an_earlier_release_restores_and_is_continued(level, build, 
         assert node.info()["level"] > RELEASE_LEVEL
         backup.restore(node)
         assert node.terminate() == 0
-        generations.assert_same(generations.seen(node.start()), expected[0])
-        generations.assert_same(generations.seen(node, *tenant), expected[1])
+        generations.assert_same(in_seconds(generations.seen(node.start())), expected[0])
+        generations.assert_same(in_seconds(generations.seen(node, *tenant)), expected[1])
         node.control("verify", check=True)
         backup.make(node)
     assert len(backup.generations()) == 2

@@ -68,7 +68,7 @@ pub(crate) const LEVEL_OF_JUMPS: u16 = 12;
 /// The format level from which the whiteout of a migrated key holds its [`super::manifest::Baseline`].
 pub(crate) const LEVEL_OF_BASELINES: u16 = 12;
 
-/// Covers the rows of notifications that are set aside, and the request that releases these notifications.
+/// The feature of setting notifications aside: their rows, and the request that resends or discards them.
 pub(crate) const SET_ASIDE_EVENTS: Feature = Feature::since(12, "setting events aside");
 
 /// Covers the request that lists the renames which a partition remembers.

@@ -200,7 +200,7 @@ pub struct RecodedSet {
     /// The code of new objects.
     #[cfg_attr(test, ts(as = "crate::typescript::Coding"))]
     pub to: Coding,
-    /// Partitions in which objects may still have the former code.
+    /// The number of partitions in which objects may still have the former erasure code.
     pub partitions: u64,
     /// How many nodes may fail once all objects have the new code. Present only in the response to the
     /// topology change, and only if there are several nodes.

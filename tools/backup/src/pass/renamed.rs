@@ -166,7 +166,7 @@ impl Pass<'_> {
                     contents.bytes = contents.bytes.saturating_sub(line.size);
                 }
             }
-            // Of two files with the same path, the generation gets the one with the later time.
+            // If two files have the same path, the generation gets the file with the later time.
             lists.push(File { modified_unix_ms: Some(round * 1000), ..File::of_bytes(path, kept) });
         }
         lists.sort_unstable_by(|a, b| in_tree_order(&a.path, &b.path));

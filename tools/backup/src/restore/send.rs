@@ -41,7 +41,7 @@ pub(super) enum OfVersion {
     Displaced,
 }
 
-/// What has happened to the current object of the version's key.
+/// What the restore of one version has done to the current object of that version's key.
 pub(super) enum OfCurrent {
     /// The key has the backup's current object, or the version was not the backup's current object.
     Right,

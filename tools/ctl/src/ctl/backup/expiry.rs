@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A request ends with the key that brings it to this many versions.
 const VERSIONS_PER_REQUEST: usize = 500;
-/// Of a key with more versions than this, only the newest and the oldest versions are examined.
+/// If a key has more versions than this limit, only its newest and oldest versions are examined.
 const KEY_VERSIONS_MAX: usize = 500;
 
 /// The ids of lifecycle rules, by the name of their bucket.

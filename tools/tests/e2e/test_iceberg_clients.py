@@ -107,9 +107,10 @@ def test_a_table_is_opened_in_a_fork_only_after_the_tag_that_the_refusal_names(s
     server.control("bucket", "fork", lake, fork, check=True)
     # Every catalog that registers or purges a table begins by loading its metadata file like this.
     in_fork = table.metadata_location.replace(f"s3://{lake}/", f"s3://{fork}/")
-    with pytest.raises(OSError, match="HTTP status 400"):
+    # PyArrow receives an error's document into the buffer for the file. Whether it can parse the document, or reports only the status,
+    # depends on what the rest of that buffer held before.
+    with pytest.raises(OSError, match=f"HTTP status 400|shares-tables-with={lake}"):
         StaticTable.from_metadata(in_fork, catalog.properties)
-    # PyArrow does not show the messages of failed reads.
     with pytest.raises(s3.exceptions.ClientError, match=f"shares-tables-with={lake}"):
         s3.get_object(Bucket=fork, Key=in_fork.removeprefix(f"s3://{fork}/"))
     s3.put_bucket_tagging(Bucket=fork, Tagging={"TagSet": [{"Key": "shares-tables-with", "Value": lake}]})

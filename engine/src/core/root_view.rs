@@ -34,6 +34,8 @@ pub(crate) struct RootView {
     /// Held while `state` is fetched because a heartbeat has reported a newer version, so that heartbeats
     /// from several nodes cause only one fetch.
     pub(crate) fetch_lock: FairLock,
+    /// The newest version of the state that this core has discarded because its format level is too old.
+    discarded_version: Cell<Option<u64>>,
     /// The sequence number of the last refresh that [`Core::refresh_root`] has started.
     refreshes: Cell<u64>,
     /// The sequence number and the result of the last completed refresh.
@@ -51,6 +53,7 @@ impl RootView {
             identity_turns: IdentityTurns::default(),
             era_lock: FairLock::default(),
             fetch_lock: FairLock::default(),
+            discarded_version: Cell::new(None),
             refreshes: Cell::new(0),
             refreshed: RefCell::new((0, Ok(()))),
             refresh_lock: FairLock::default(),
@@ -70,6 +73,12 @@ impl RootView {
 }
 
 impl Core {
+    /// Returns whether this version of the root state is newer than the versions that were already fetched.
+    pub(crate) fn lacks_root_version(&self, version: Option<u64>) -> bool {
+        let discarded = self.root.discarded_version.get().filter(|_| self.map.awaits_raised_level());
+        version > self.root.version().max(discarded)
+    }
+
     /// Sends a change of the root group's state to every node that is up. A node that does not reply in time fetches
     /// the change later.
     pub(crate) async fn publish_root_update(self: &Rc<Self>, update: RootUpdate) {
@@ -157,6 +166,8 @@ impl Core {
             self.root.state.rcu(|held| {
                 if state.is_better_than(held.version, held.is_partial) { state.clone() } else { held.clone() }
             });
+        } else {
+            self.root.discarded_version.update(|discarded| discarded.max(Some(state.version)));
         }
         if let Some(topology) = &state.topology {
             self.map.apply_topology(topology);

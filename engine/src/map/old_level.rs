@@ -91,7 +91,8 @@ impl NodeMap {
                  {in_service} are available: start the missing nodes, or put the missing disks back and restart their nodes. {if_lost}"
             ),
             None => format!(
-                "The level is being raised, which takes a few seconds unless the log names a fault. {if_lost}"
+                "Raising the level takes a few seconds. If it takes longer, start the nodes that are down, because a running node may have \
+                 missed the addition of disks, and read the logs of all nodes. {if_lost}"
             ),
         };
         Some(format!(

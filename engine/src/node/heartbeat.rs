@@ -251,12 +251,12 @@ async fn apply_heartbeat(core: &Rc<Core>, node: NodeIndex, heartbeat: Heartbeat)
 
 /// Fetches the root group's state from a node that has a newer version.
 async fn catch_up_with(core: &Rc<Core>, node: NodeIndex, version: Option<u64>) {
-    if version <= core.root.version() {
+    if !core.lacks_root_version(version) {
         return;
     }
     // After a start all other nodes may have a newer version; one fetch is enough.
     let _one_at_a_time = core.root.fetch_lock.lock().await;
-    if version <= core.root.version() {
+    if !core.lacks_root_version(version) {
         return;
     }
     let ask = async |query| {

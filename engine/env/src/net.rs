@@ -136,6 +136,16 @@ impl Stream {
         }
     }
 
+    /// Makes writes wait while the kernel holds about `bytes` bytes that it could not send yet. By default, the
+    /// kernel buffers several MiB for a peer that does not read.
+    pub fn limit_unsent_bytes(&self, bytes: u32) -> io::Result<()> {
+        match self {
+            Self::Real(s) => s.limit_unsent_bytes(bytes),
+            #[cfg(feature = "sim")]
+            Self::Sim(_) => Ok(()),
+        }
+    }
+
     /// Makes the kernel send keep-alive probes only after the connection has been idle for `idle`. Call this
     /// after [`Stream::keep_alive`], whose timeout for sent data stays in effect.
     pub fn probe_after(&self, idle: Duration) -> io::Result<()> {

@@ -325,6 +325,11 @@ pub trait BodySource {
         None
     }
 
+    /// Returns how much memory the source itself holds while it waits for the client.
+    fn buffer_bytes(&self) -> usize {
+        0
+    }
+
     /// Offers that the caller computes the SHA-256 with which the body is signed. Call this before the first
     /// `fill`. Returns true if the offer is accepted. The body is then not verified until
     /// [`BodySource::verify_sha256`] has succeeded.

@@ -13,6 +13,14 @@ pub(crate) trait BlockStream {
     fn read_ahead(&mut self, _before: usize) -> Option<usize> {
         None
     }
+
+    /// Frees the blocks that were read ahead, and their memory, because the client is slow. The last `unused`
+    /// bytes that the stream has returned are returned again. The stream then reads small pieces, which grow
+    /// until this function is called again. Returns false, and changes nothing, if the stream cannot read
+    /// bytes a second time cheaply.
+    fn release_buffers(&mut self, _unused: usize) -> bool {
+        false
+    }
 }
 
 /// Reads the blocks of a stream as one sequence of bytes.
@@ -34,6 +42,16 @@ impl<S: BlockStream> BlockReader<S> {
     /// See [`BlockStream::read_ahead`].
     pub(crate) fn read_ahead(&mut self, before: usize) -> Option<usize> {
         self.stream.read_ahead(before)
+    }
+
+    /// See [`BlockStream::release_buffers`]. `unused` counts bytes that this reader has returned.
+    pub(crate) fn release_buffers(&mut self, unused: usize) -> bool {
+        let unread = self.block.as_ref().map_or(0, |block| block.len() - self.at);
+        let is_released = self.stream.release_buffers(unused + unread);
+        if is_released {
+            (self.block, self.at) = (None, 0);
+        }
+        is_released
     }
 
     /// Consumes and returns up to `bytes_max` bytes. The result is only empty at the end of the stream.

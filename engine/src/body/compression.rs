@@ -239,6 +239,8 @@ pub(crate) struct DecompressingStream<S> {
     /// The range of the uncompressed body that has yet to be returned.
     wanted: Range<u64>,
     size: u64,
+    /// The stored size of the block that was returned last, with its length field.
+    last_stored_bytes: usize,
 }
 
 impl<S: BlockStream> DecompressingStream<S> {
@@ -275,6 +277,7 @@ impl<S: BlockStream> DecompressingStream<S> {
             number,
             wanted: range,
             size,
+            last_stored_bytes: 0,
         })
     }
 }
@@ -292,6 +295,7 @@ impl<S: BlockStream> BlockStream for DecompressingStream<S> {
             return Err(damaged());
         }
         let stored = self.stored.read_exact(stored_len).await?;
+        self.last_stored_bytes = LENGTH_BYTES as usize + stored_len;
         self.number += 1;
         let end = self.wanted.end.min(start + len as u64);
         let wanted = (self.wanted.start - start) as usize..(end - start) as usize;
@@ -305,6 +309,16 @@ impl<S: BlockStream> BlockStream for DecompressingStream<S> {
 
     fn read_ahead(&mut self, before: usize) -> Option<usize> {
         self.stored.read_ahead(before)
+    }
+
+    /// The `unused` bytes must belong to the last block, which is read and decompressed again.
+    fn release_buffers(&mut self, unused: usize) -> bool {
+        let is_released = self.stored.release_buffers(if unused == 0 { 0 } else { self.last_stored_bytes });
+        if is_released && unused > 0 {
+            self.number -= 1;
+            self.wanted.start -= unused as u64;
+        }
+        is_released
     }
 }
 

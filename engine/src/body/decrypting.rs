@@ -39,13 +39,31 @@ impl<S: BlockStream> DecryptingStream<S> {
         self.stream.read_ahead(before)
     }
 
+    /// See [`BlockStream::release_buffers`]. The packages with the `unused` bytes are read and decrypted again.
+    pub(crate) fn release_buffers(&mut self, unused: usize) -> bool {
+        let start = self.wanted.start - unused as u64;
+        let number = if unused == 0 { self.number } else { start / PACKAGE_BYTES };
+        let stored_bytes: u64 =
+            (number..self.number).map(|number| self.body_bytes_in(number) + TAG_BYTES).sum();
+        let is_released = self.stream.release_buffers(stored_bytes as usize);
+        if is_released {
+            (self.number, self.wanted.start) = (number, start);
+        }
+        is_released
+    }
+
+    /// Returns the number of plaintext bytes in the package `number`.
+    fn body_bytes_in(&self, number: u64) -> u64 {
+        PACKAGE_BYTES.min(self.body_len - number * PACKAGE_BYTES)
+    }
+
     /// Returns the next decrypted bytes, which are never empty, or `None` at the end of the range.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, ObjectError> {
         if self.wanted.is_empty() {
             return Ok(None);
         }
         let start = self.number * PACKAGE_BYTES;
-        let body_bytes = PACKAGE_BYTES.min(self.body_len - start);
+        let body_bytes = self.body_bytes_in(self.number);
         let mut package = self.stream.read_exact((body_bytes + TAG_BYTES) as usize).await?;
         self.key.open(self.number, self.number == self.last, &mut package)?;
         self.number += 1;

@@ -148,6 +148,13 @@ impl BlockStream for StoredStream {
             StoredStream::Remote(_) => None,
         }
     }
+
+    fn release_buffers(&mut self, unused: usize) -> bool {
+        match self {
+            StoredStream::Chunks(stream) => stream.release_buffers(unused),
+            StoredStream::Remote(_) => false,
+        }
+    }
 }
 
 /// A stream over a range of a part's stored bytes in a remote store.

@@ -12,6 +12,7 @@ pub(crate) mod serve;
 mod shared;
 pub(crate) mod shared_flush;
 mod slices;
+mod slow_uploads;
 mod stripes;
 mod write;
 mod write_through;

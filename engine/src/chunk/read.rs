@@ -13,6 +13,8 @@
 //! - While one window (batch) of stripes is being sent, the next window is read, if there is spare memory. If
 //!   few clients are reading, up to [`WINDOWS_AHEAD_MAX`] windows are read ahead, which may belong to the
 //!   following parts.
+//! - For a slow client, the stream can drop all that it has read. It then reads the rest in pieces, each twice
+//!   as long as the piece before it, so the pieces stay about as long as what the client takes at once.
 //! - A read that began before a partition split continues wherever the chunks are. Chunks move with their
 //!   key, but once they are garbage, they stay with the partition that had the key at that time.
 
@@ -47,6 +49,8 @@ use std::time::Duration;
 /// The default size of a window, which is the number of body bytes read at once. While one window is being
 /// sent, the next is read.
 pub(super) const WINDOW_BYTES: u32 = 1 << 20;
+/// The length of the first piece that is read after the stream has released its buffers.
+const FIRST_PIECE_BYTES: u64 = 64 << 10;
 /// The maximum number of windows of one body that are read ahead for a client.
 const WINDOWS_AHEAD_MAX: usize = 4;
 /// The maximum number of windows that are read ahead for background work, and on hard disks, whose windows
@@ -84,7 +88,12 @@ fn slice_of(block: &Block, piece: &Piece) -> Option<BodyBlock> {
 /// Reads a range of a part.
 pub(crate) struct PartStream {
     reader: Rc<PartReader>,
+    /// The bytes of the part that the stream has yet to return.
+    left: Range<u64>,
+    /// The range that is being read: the stream's whole range, or the current piece for a slow client.
     range: Range<u64>,
+    /// The length of the piece after `range`.
+    piece_bytes: u64,
     ready: VecDeque<BodyBlock>,
     /// Memory reserved for `ready`.
     ready_held: Option<Reservation>,
@@ -144,7 +153,9 @@ impl PartStream {
                 .map(Box::new),
             is_short: reader.is_short(&range),
             reader: Rc::new(reader),
+            left: range.clone(),
             range,
+            piece_bytes: FIRST_PIECE_BYTES,
             ready: VecDeque::new(),
             ready_held: None,
             stripes,
@@ -177,6 +188,16 @@ impl PartStream {
         let bytes = self.large_windows.as_deref().map_or(WINDOW_BYTES, |(bytes, _)| *bytes);
         let end = self.stripes.end.min(self.stripes.start + self.reader.stripes_per(bytes));
         self.stripes.start..end
+    }
+
+    /// Continues with the next piece, after all bytes of `range` were returned. A piece ends at a multiple of
+    /// its length, so that two pieces seldom need the same slice or block.
+    fn begin_piece(&mut self) {
+        let end = (self.left.start + 1).next_multiple_of(self.piece_bytes).min(self.left.end);
+        self.range = self.left.start..end;
+        self.piece_bytes *= 2;
+        self.stripes = self.reader.stripes(&self.range);
+        self.is_short = self.reader.is_short(&self.range);
     }
 
     /// Whether this stream reads ahead from its very start, and also beyond its end into the next parts.
@@ -244,10 +265,14 @@ impl BlockStream for PartStream {
     async fn next(&mut self) -> Result<Option<BodyBlock>, ObjectError> {
         loop {
             if let Some(block) = self.ready.pop_front() {
+                self.left.start += block.len() as u64;
                 return Ok(Some(block));
             }
             // The caller has sent all ready blocks, so their memory can be released.
             self.ready_held = None;
+            if self.left.start == self.range.end && !self.left.is_empty() {
+                self.begin_piece();
+            }
             if std::mem::take(&mut self.is_short) && Box::pin(self.queue_slices()).await? {
                 continue;
             }
@@ -285,7 +310,7 @@ impl BlockStream for PartStream {
     }
 
     fn read_ahead(&mut self, before: usize) -> Option<usize> {
-        if !self.reads_far_ahead() {
+        if !self.reads_far_ahead() || self.range.end < self.left.end {
             return None;
         }
         // This range continues a longer read, so it is not read as slices.
@@ -295,6 +320,20 @@ impl BlockStream for PartStream {
         // not take memory that this part needs.
         let windows = before + self.ahead.len();
         (self.stripes.is_empty() && windows < WINDOWS_AHEAD_MAX).then_some(windows)
+    }
+
+    fn release_buffers(&mut self, unused: usize) -> bool {
+        self.left.start -= unused as u64;
+        self.range = self.left.start..self.left.start;
+        self.piece_bytes = FIRST_PIECE_BYTES;
+        self.stripes = 0..0;
+        self.ready.clear();
+        self.ready_held = None;
+        self.ahead.clear();
+        self.large_windows = None;
+        self.is_short = false;
+        self.has_begun = true;
+        true
     }
 }
 

@@ -1,5 +1,6 @@
 //! Reads a body stripe by stripe, directly into the buffers that are encoded, hashed and written.
 
+use super::slow_uploads::StripeMemory;
 use crate::api::{BodyError, BodySource, ObjectError};
 use crate::core::Core;
 use crate::core::budgets::budget::Reservation;
@@ -11,8 +12,6 @@ use std::rc::Rc;
 
 /// The number of bytes to read from the body before yielding to other tasks.
 const FILL_BYTES_MAX: usize = 128 << 10;
-/// A stripe reserves twice its data size: once for the data, and about as much again for parity.
-const COPIES: usize = 2;
 /// The maximum size of a body whose length is not known in advance. It is slightly above 5 GiB, because
 /// encryption makes a body longer.
 const UNKNOWN_BYTES_MAX: u64 = (5 << 30) + (4 << 20);
@@ -61,99 +60,115 @@ impl Stripe {
     }
 }
 
-/// Reads the stripe `numbers.start` of the body, or returns `None` at the end. If the length is known, the
-/// rest of `numbers` is read too, except that the body's last stripe is never combined with other stripes.
-pub(super) async fn fill_stripe(
-    core: &Rc<Core>,
-    layout: StripeLayout,
-    numbers: Range<u32>,
-    offset: u64,
-    length: Option<u64>,
-    body: &mut dyn BodySource,
-    digest: &mut BodyDigest,
-) -> Result<Option<Stripe>, ObjectError> {
-    match length {
-        Some(length) => fill_known(core, layout, numbers, length, body, digest).await,
-        None => match fill_unknown(core, layout, numbers.start, body, digest).await? {
-            Some(stripe) if offset + stripe.body_bytes as u64 > UNKNOWN_BYTES_MAX => {
-                Err(ObjectError::TooLarge)
-            }
-            filled => Ok(filled),
-        },
-    }
+/// Reads the stripes of one body.
+pub(super) struct StripeReader<'a> {
+    pub(super) core: &'a Rc<Core>,
+    /// The length of the body, if it is known.
+    pub(super) length: Option<u64>,
+    pub(super) body: &'a mut dyn BodySource,
+    pub(super) digest: &'a mut BodyDigest,
+    pub(super) memory: StripeMemory,
 }
 
-/// Fills stripes from a body of known length. Each block is read directly to its final position in the
-/// buffer.
-async fn fill_known(
-    core: &Rc<Core>,
-    layout: StripeLayout,
-    numbers: Range<u32>,
-    length: u64,
-    body: &mut dyn BodySource,
-    digest: &mut BodyDigest,
-) -> Result<Option<Stripe>, ObjectError> {
-    let number = numbers.start;
-    let Some(shape) = layout.stripe(length, number) else {
-        expect_end(body).await?;
-        return Ok(None);
-    };
-    // The body's last stripe is written by itself, because it may be shorter.
-    let count = (numbers.end.min(layout.stripes(length) - 1) - number).max(1);
-    let padded_bytes = shape.block_disk_bytes() as usize;
-    let slot_bytes = count as usize * padded_bytes;
-    let held = core.reserve_body_memory(COPIES * usize::from(layout.k()) * slot_bytes, number > 0).await?;
-    let mut data = AlignedBuf::with_len(usize::from(layout.k()) * slot_bytes);
-    for stripe in 0..count as usize {
-        for (chunk, slot) in data.chunks_mut(slot_bytes).enumerate() {
-            let slot = &mut slot[stripe * padded_bytes..][..padded_bytes];
-            let (block, padding) = slot.split_at_mut(shape.body_bytes_in(chunk as u8) as usize);
-            padding.fill(0);
-            if fill_slice(core, block, body, digest).await? < block.len() {
-                return Err(BodyError::Incomplete.into());
-            }
+impl StripeReader<'_> {
+    /// Reads the stripe `numbers.start`, which begins at `offset` in the body, or returns `None` at the end. If
+    /// the length is known and the client is not slow, the rest of `numbers` is read too, except that the
+    /// body's last stripe is never combined with other stripes.
+    pub(super) async fn fill(
+        &mut self,
+        layout: StripeLayout,
+        numbers: Range<u32>,
+        offset: u64,
+    ) -> Result<Option<Stripe>, ObjectError> {
+        match self.length {
+            Some(length) => self.fill_known(layout, numbers, length).await,
+            None => match self.fill_unknown(layout, numbers.start).await? {
+                Some(stripe) if offset + stripe.body_bytes as u64 > UNKNOWN_BYTES_MAX => {
+                    Err(ObjectError::TooLarge)
+                }
+                filled => Ok(filled),
+            },
         }
     }
-    let body_bytes = count * shape.body_bytes;
-    let is_last = shape.body_offset + u64::from(body_bytes) == length;
-    if is_last {
-        // Reading the end also verifies trailers and hashes.
-        expect_end(body).await?;
-    }
-    let body_bytes = body_bytes as usize;
-    let block_bytes = shape.block_bytes as usize;
-    Ok(Some(Stripe { number, count, body_bytes, block_bytes, slot_bytes, data, held, is_last }))
-}
 
-/// Fills a stripe from a body of unknown length. The data is read as a full stripe, and a short last stripe
-/// is then copied into its final layout.
-async fn fill_unknown(
-    core: &Rc<Core>,
-    layout: StripeLayout,
-    number: u32,
-    body: &mut dyn BodySource,
-    digest: &mut BodyDigest,
-) -> Result<Option<Stripe>, ObjectError> {
-    let full_bytes = layout.stripe_bytes() as usize;
-    let held = core.reserve_body_memory(COPIES * full_bytes, number > 0).await?;
-    let mut data = AlignedBuf::with_len(full_bytes);
-    let filled = fill_slice(core, &mut data, body, digest).await?;
-    if filled == 0 {
-        return Ok(None);
+    /// Fills stripes from a body of known length. Each block is read directly to its final position in the
+    /// buffer.
+    async fn fill_known(
+        &mut self,
+        layout: StripeLayout,
+        numbers: Range<u32>,
+        length: u64,
+    ) -> Result<Option<Stripe>, ObjectError> {
+        let StripeReader { core, body, digest, memory, .. } = self;
+        let number = numbers.start;
+        let Some(shape) = layout.stripe(length, number) else {
+            expect_end(*body).await?;
+            return Ok(None);
+        };
+        // The body's last stripe is written by itself, because it may be shorter.
+        let end = if memory.is_slow() { number } else { numbers.end.min(layout.stripes(length) - 1) };
+        let count = (end - number).max(1);
+        let padded_bytes = shape.block_disk_bytes() as usize;
+        let slot_bytes = count as usize * padded_bytes;
+        let data_bytes = usize::from(layout.k()) * slot_bytes;
+        let body_bytes = count * shape.body_bytes;
+        let is_last = shape.body_offset + u64::from(body_bytes) == length;
+        let fill = async {
+            let mut data = AlignedBuf::with_len(data_bytes);
+            for stripe in 0..count as usize {
+                for (chunk, slot) in data.chunks_mut(slot_bytes).enumerate() {
+                    let slot = &mut slot[stripe * padded_bytes..][..padded_bytes];
+                    let (block, padding) = slot.split_at_mut(shape.body_bytes_in(chunk as u8) as usize);
+                    padding.fill(0);
+                    if fill_slice(core, block, *body, digest).await? < block.len() {
+                        return Err(BodyError::Incomplete.into());
+                    }
+                }
+            }
+            if is_last {
+                // Reading the end also verifies trailers and hashes.
+                expect_end(*body).await?;
+            }
+            Ok(data)
+        };
+        let (data, held) = memory.fill(core, number, data_bytes, fill).await?;
+        let body_bytes = body_bytes as usize;
+        let block_bytes = shape.block_bytes as usize;
+        Ok(Some(Stripe { number, count, body_bytes, block_bytes, slot_bytes, data, held, is_last }))
     }
-    let block_bytes = layout.block_bytes_for(filled as u32) as usize;
-    let slot_bytes = block_bytes.next_multiple_of(ALIGNMENT);
-    if filled < full_bytes {
-        let mut laid_out = AlignedBuf::zeroed(usize::from(layout.k()) * slot_bytes);
-        for (block, slot) in data[..filled].chunks(block_bytes).zip(laid_out.chunks_mut(slot_bytes)) {
-            slot[..block.len()].copy_from_slice(block);
+
+    /// Fills a stripe from a body of unknown length. The data is read as a full stripe, and a short last stripe
+    /// is then copied into its final layout.
+    async fn fill_unknown(
+        &mut self,
+        layout: StripeLayout,
+        number: u32,
+    ) -> Result<Option<Stripe>, ObjectError> {
+        let StripeReader { core, body, digest, memory, .. } = self;
+        let full_bytes = layout.stripe_bytes() as usize;
+        let fill = async {
+            let mut data = AlignedBuf::with_len(full_bytes);
+            let filled = fill_slice(core, &mut data, *body, digest).await?;
+            Ok((data, filled))
+        };
+        let ((mut data, filled), held) = memory.fill(core, number, full_bytes, fill).await?;
+        if filled == 0 {
+            return Ok(None);
         }
-        data = laid_out;
+        let block_bytes = layout.block_bytes_for(filled as u32) as usize;
+        let slot_bytes = block_bytes.next_multiple_of(ALIGNMENT);
+        if filled < full_bytes {
+            let mut laid_out = AlignedBuf::zeroed(usize::from(layout.k()) * slot_bytes);
+            for (block, slot) in data[..filled].chunks(block_bytes).zip(laid_out.chunks_mut(slot_bytes)) {
+                slot[..block.len()].copy_from_slice(block);
+            }
+            data = laid_out;
+        }
+        let count = 1;
+        let body_bytes = filled;
+        let is_last = false;
+        Ok(Some(Stripe { number, count, body_bytes, block_bytes, slot_bytes, data, held, is_last }))
     }
-    let count = 1;
-    let body_bytes = filled;
-    let is_last = false;
-    Ok(Some(Stripe { number, count, body_bytes, block_bytes, slot_bytes, data, held, is_last }))
 }
 
 /// Fills `buf` as far as the body goes, and updates the digest while the data is in the CPU cache.

@@ -24,7 +24,8 @@
 
 use super::blocks;
 use super::read::PartStream;
-use super::stripes::{EncodedStripe, Stripe, fill_stripe};
+use super::slow_uploads::StripeMemory;
+use super::stripes::{EncodedStripe, Stripe, StripeReader};
 use super::write_through::{self, NewBlock};
 use crate::api::{BodyBlock, BodyError, BodySource, ObjectError};
 use crate::body::block_reader::{BlockReader, BlockStream};
@@ -366,8 +367,9 @@ impl<'a> PartWriter<'a> {
         let generation = self.core.map.generation();
         let codecs = &self.core.codecs;
         let computes_sha256 = codecs.sha256_lanes.is_some() && body.delegate_sha256();
-        let first =
-            fill_stripe(self.core, self.layout, self.written_at_once(0), 0, length, body, digest).await?;
+        let memory = StripeMemory::new(body);
+        let mut reader = StripeReader { core: self.core, length, body, digest, memory };
+        let first = reader.fill(self.layout, self.written_at_once(0), 0).await?;
         // The topology may have changed while a slow client was sending the first stripe. A move waits only
         // for writes that a disk knows of, and no disk knows of this write yet, so choose the disks again.
         if self.core.map.generation() != generation
@@ -378,7 +380,7 @@ impl<'a> PartWriter<'a> {
             // the manifest.
             *self = PartWriter { cached_bytes_max: self.cached_bytes_max, ..newer };
         }
-        self.md5 = digest.needs_md5().then(|| codecs.md5_lanes.begin(length));
+        self.md5 = reader.digest.needs_md5().then(|| codecs.md5_lanes.begin(length));
         if computes_sha256 {
             self.sha256 = codecs.sha256_lanes.as_ref().map(|lanes| lanes.begin(length));
         }
@@ -406,7 +408,7 @@ impl<'a> PartWriter<'a> {
             let fill = async {
                 // Submit the disk I/O now, so that this stripe is written while the next one is received.
                 core.env.start_disk_io().await;
-                let filled = fill_stripe(core, layout, numbers, size, length, body, digest).await;
+                let filled = reader.fill(layout, numbers, size).await;
                 // Encode immediately, while the data is still in the CPU cache. The disks may need longer to
                 // finish the previous write.
                 filled.map(|stripe| stripe.map(|stripe| stripe.encode(&codec)))
@@ -452,6 +454,7 @@ impl<'a> PartWriter<'a> {
             self.finish(stripes).await?;
         }
         drop(writes);
+        let StripeReader { body, digest, .. } = reader;
         if let Some(sha256) = self.sha256.take() {
             body.verify_sha256(sha256.finish().await.finish())?;
         }

@@ -54,4 +54,11 @@ impl BlockStream for DecryptedPart {
             DecryptedPart::Encrypted(stream) => stream.read_ahead(before),
         }
     }
+
+    fn release_buffers(&mut self, unused: usize) -> bool {
+        match self {
+            DecryptedPart::Plain(stream) => stream.release_buffers(unused),
+            DecryptedPart::Encrypted(stream) => stream.release_buffers(unused),
+        }
+    }
 }

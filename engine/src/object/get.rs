@@ -72,6 +72,12 @@ impl Store {
         self.reader(key, self.find(bucket, key, version, Purpose::ClientRead).await?)
     }
 
+    /// Returns whether this core has so little memory left for bodies that downloads of slow clients should
+    /// call [`BodyStream::release_buffers`].
+    pub fn is_body_memory_scarce(&self) -> bool {
+        self.core.budgets.is_body_memory_scarce()
+    }
+
     /// Like `open`, but opens the source of [`Store::copy`] or [`Store::copy_part`].
     pub async fn open_to_copy(
         &self,

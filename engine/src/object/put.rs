@@ -595,6 +595,10 @@ impl BodySource for Preceded<'_> {
             Ok(n)
         })
     }
+
+    fn buffer_bytes(&self) -> usize {
+        self.head.len() + self.body.buffer_bytes()
+    }
 }
 
 /// Sends `op`, which commits the record of a stored body, to the partition of `owner`. Confirms the body's

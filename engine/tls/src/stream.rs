@@ -197,6 +197,12 @@ impl TlsStream<Stream> {
 
     /// Writes all of the slices, in order.
     pub async fn write_all_vectored(&mut self, data: &[&[u8]]) -> io::Result<()> {
+        self.write_counting(data, &mut 0).await
+    }
+
+    /// Writes all of the slices, and adds the bytes to `accepted` as they are encrypted. If the future is
+    /// dropped, the next write first sends the bytes that were accepted.
+    pub async fn write_counting(&mut self, data: &[&[u8]], accepted: &mut usize) -> io::Result<()> {
         let mut slices = slices(data);
         let mut rest = &mut slices[..];
         loop {
@@ -206,8 +212,13 @@ impl TlsStream<Stream> {
             if rest.is_empty() {
                 return Ok(());
             }
-            seal(&mut self.connection, &mut rest)?;
+            *accepted += seal(&mut self.connection, &mut rest)?;
         }
+    }
+
+    /// Lowers the number of bytes that are encrypted at once, and that therefore wait in memory for the peer.
+    pub fn limit_unsent_bytes(&mut self, bytes: usize) {
+        self.connection.set_buffer_limit(Some(bytes.min(WRITE_BYTES)));
     }
 
     /// Sends the TLS `close_notify` alert, and shuts down the write direction of the stream.
@@ -359,14 +370,14 @@ fn open(connection: &mut Connection, incoming: &mut Incoming, buf: &mut [u8]) ->
     }
 }
 
-/// Encrypts as many bytes as rustls accepts in one call, and removes them from `plain`.
-fn seal(connection: &mut Connection, plain: &mut &mut [IoSlice<'_>]) -> io::Result<()> {
+/// Encrypts as many bytes as rustls accepts in one call, removes them from `plain`, and returns their number.
+fn seal(connection: &mut Connection, plain: &mut &mut [IoSlice<'_>]) -> io::Result<usize> {
     let taken = connection.writer().write_vectored(&plain[..plain.len().min(SLICES_MAX)])?;
     if taken == 0 {
         return Err(io::ErrorKind::WriteZero.into());
     }
     IoSlice::advance_slices(plain, taken);
-    Ok(())
+    Ok(taken)
 }
 
 #[cfg(test)]

@@ -308,6 +308,7 @@ pub fn small_limits() -> Limits {
     Limits {
         connections_max: 4,
         in_flight_max: 2,
+        slow_transfers_max: 0,
         busy_caller_percent_min: 10,
         document_bytes_max: 200 << 10,
         response_bytes_max: 1 << 20,

@@ -11,6 +11,8 @@ use std::time::Duration;
 /// Runs `test` with an object `/bucket/key`.
 fn with_object<F: Future<Output = ()>>(limits: Limits, test: impl Fn(Fixture, Client) -> F) {
     let test = &test;
+    // The tests keep slots busy with uploads whose bodies do not arrive.
+    let limits = Limits { slow_transfers_max: 0, ..limits };
     with_options(0, Options { limits, ..Options::default() }, |fixture| async move {
         let mut root = fixture.client().await;
         root.put("/bucket", "").await.expect(200);
@@ -20,12 +22,12 @@ fn with_object<F: Future<Output = ()>>(limits: Limits, test: impl Fn(Fixture, Cl
 }
 
 /// The head of a PUT whose body of 4 bytes is still to come.
-fn unfinished_put(client: &Client, target: &str) -> Vec<u8> {
+pub fn unfinished_put(client: &Client, target: &str) -> Vec<u8> {
     let request = Request::new("PUT", target).header("content-length", "4").payload("UNSIGNED-PAYLOAD");
     client.sign(&request).head
 }
 
-async fn limit(fixture: &Fixture, of: Value, limits: Value) {
+pub async fn limit(fixture: &Fixture, of: Value, limits: Value) {
     let request = json!({ "limit": { "of": of, "limits": limits } });
     assert_eq!(identities(fixture, request).await, limits);
 }

@@ -56,6 +56,7 @@ mod senders;
 mod set_aside_events;
 mod setting_list;
 mod sites;
+mod slow_clients;
 mod slow_requests;
 mod snapshot_access;
 mod sso_keys;

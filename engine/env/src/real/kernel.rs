@@ -91,13 +91,21 @@ pub(super) fn set_time_to_live_min(socket: &OwnedFd, is_ipv6: bool, least: u8) -
 /// Sets `SO_RCVLOWAT`: the TCP socket becomes readable only when at least `bytes` bytes have arrived, the
 /// stream has ended, or the receive buffer is full. The default is 1.
 pub(super) fn set_receive_low_water(socket: &OwnedFd, bytes: u32) -> io::Result<()> {
+    set_socket_option(socket, libc::SOL_SOCKET, libc::SO_RCVLOWAT, bytes)
+}
+
+/// Sets `TCP_NOTSENT_LOWAT`: the socket accepts no more data while it holds `bytes` bytes that it has not sent
+/// yet. Bytes that were sent and wait for their acknowledgement do not count.
+pub(super) fn set_unsent_bytes_max(socket: &OwnedFd, bytes: u32) -> io::Result<()> {
+    set_socket_option(socket, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, bytes)
+}
+
+fn set_socket_option(socket: &OwnedFd, level: libc::c_int, name: libc::c_int, number: u32) -> io::Result<()> {
     let length = size_of::<u32>() as libc::socklen_t;
-    let value = (&raw const bytes).cast();
+    let value = (&raw const number).cast();
     // SAFETY: the option value is valid during the call, which copies it, and `length` is the size of its
     // type.
-    check(unsafe {
-        libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVLOWAT, value, length)
-    })?;
+    check(unsafe { libc::setsockopt(socket.as_raw_fd(), level, name, value, length) })?;
     Ok(())
 }
 

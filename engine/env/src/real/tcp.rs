@@ -263,6 +263,10 @@ impl RealStream {
         Ok(set_tcp_keepidle(&self.writing.socket, idle)?)
     }
 
+    pub(crate) fn limit_unsent_bytes(&self, bytes: u32) -> io::Result<()> {
+        kernel::set_unsent_bytes_max(&self.writing.socket, bytes)
+    }
+
     pub(crate) fn peer_address(&self) -> io::Result<SocketAddr> {
         match getpeername(&self.writing.socket)? {
             Some(address) => Ok(without_mapping(SocketAddr::try_from(address)?)),

@@ -144,4 +144,8 @@ impl BodySource for EncryptingBody<'_> {
             Ok(count)
         })
     }
+
+    fn buffer_bytes(&self) -> usize {
+        BLOCK_BYTES + PACKAGE_BYTES as usize
+    }
 }

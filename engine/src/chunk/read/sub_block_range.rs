@@ -16,7 +16,10 @@ impl PartStream {
     /// Reads the whole range as slices. Returns false if whole blocks have to be read instead.
     pub(super) async fn queue_slices(&mut self) -> Result<bool, ObjectError> {
         let reader = &self.reader;
-        let held = reader.core.reserve_body_memory(self.window_bytes(), self.has_begun).await?;
+        // The first and the last slice may reach beyond the range.
+        let slices_bytes = (self.range.end - self.range.start) as usize + 2 * SLICE_BYTES as usize;
+        let bytes = self.window_bytes().min(slices_bytes + self.decompressed_bytes);
+        let held = reader.core.reserve_body_memory(bytes, self.has_begun).await?;
         let reads = reader.pieces(self.stripes.clone(), &self.range).map(|piece| reader.read_slices(piece));
         let Ok(pieces) = reader.wait_for(futures::future::try_join_all(reads)).await else {
             return Ok(false);

@@ -19,8 +19,10 @@ use std::time::Duration;
 /// caches. A node with little memory uses a lower minimum.
 const BODY_BYTES_MIN: usize = 64 << 20;
 /// All cores together may use 1/16 of the available memory for bodies, if that exceeds their minimum
-/// (`BODY_BYTES_MIN`). The share is this large because a slow client holds memory for as long as it reads.
+/// (`BODY_BYTES_MIN`).
 const BODY_MEMORY_SHARE: usize = 16;
+/// On a node with ample memory, the stripes that slow clients are sending may use 1/4 of the available memory.
+const SLOW_UPLOAD_SHARE: usize = 4;
 /// The body memory that a copy holds, as a multiple of the stripe size: two stripes being written, with their
 /// parity, and two windows being read.
 ///
@@ -75,6 +77,8 @@ pub(crate) struct Budgets {
     pub(crate) body_bytes: Budget,
     /// The total size of `body_bytes`.
     body_bytes_max: usize,
+    /// Memory for the stripes that slow clients are sending. It is in addition to `body_bytes`.
+    pub(crate) slow_upload_bytes: Budget,
     /// Limits how much of `body_bytes` is held by copies of bodies.
     body_copy_bytes: Budget,
     /// Limits how much of `body_bytes` is held by copies of parts.
@@ -112,9 +116,11 @@ impl Budgets {
         let body_bytes = (available / BODY_MEMORY_SHARE / cores).max(body_bytes_min);
         let large_windows = (hard_disks && sizing.memory_bytes().is_none()).then_some(body_bytes / 2);
         let body_bytes_max = body_bytes + WINDOWS_PER_BODY * large_windows.unwrap_or(0);
+        let ample = if sizing.memory_bytes().is_none() { available } else { 0 };
         Budgets {
             body_bytes: Budget::new(body_bytes_max),
             body_bytes_max,
+            slow_upload_bytes: Budget::new((ample / SLOW_UPLOAD_SHARE / cores).max(body_bytes / 2)),
             large_windows: large_windows.map(Budget::new),
             body_copy_bytes: Budget::new(body_bytes / 2),
             part_copy_bytes: Budget::new(body_bytes / 2),
@@ -140,6 +146,12 @@ impl Budgets {
         Box::new(move |bytes| {
             Some(Box::new([lag_bytes.try_take(bytes)?, body_bytes.take_spare(SenderId::NODE, bytes)?]))
         })
+    }
+
+    /// Returns whether more than half of the memory for bodies is reserved. Transfers of slow clients then
+    /// give their memory back.
+    pub(crate) fn is_body_memory_scarce(&self) -> bool {
+        self.body_bytes_in_use() > self.body_bytes_max / 2
     }
 
     /// The memory that bodies have reserved.

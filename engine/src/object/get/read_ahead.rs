@@ -1,5 +1,5 @@
 //! Starts reading the next parts of a body while the last read windows of the current part are still being
-//! read and sent.
+//! read and sent. Gives up what was read ahead if the client is slow.
 //!
 //! What must hold:
 //! - A body with many parts has no more windows in flight than a body with one part.
@@ -21,9 +21,35 @@ impl Current {
             Current::SmallCompressed { .. } => None,
         }
     }
+
+    /// See [`BlockStream::release_buffers`].
+    fn release_buffers(&mut self, unused: usize) -> bool {
+        match self {
+            Current::Stored(stream) => stream.release_buffers(unused),
+            Current::Compressed(stream) => stream.release_buffers(unused),
+            Current::SmallCompressed { .. } => false,
+        }
+    }
 }
 
 impl BodyStream {
+    /// Frees all that was read ahead, and the memory of the last block, because the client is slow. The caller
+    /// must drop that block, whose last `unused` bytes the stream returns again. Returns false, and changes
+    /// nothing, if the block is not from the deployment's own chunks.
+    pub fn release_buffers(&mut self, unused: usize) -> bool {
+        if !self.current.as_mut().is_some_and(|stream| stream.release_buffers(unused)) {
+            return false;
+        }
+        for segment in &mut self.queue {
+            match segment {
+                Segment::Opened(stream) => _ = stream.release_buffers(0),
+                Segment::EndOfLender { .. } => {}
+                _ => break,
+            }
+        }
+        true
+    }
+
     /// Opens the following parts and starts their read-ahead. `windows` is the number of read windows that
     /// the current part has in flight.
     pub(super) async fn read_next_parts_ahead(&mut self, mut windows: usize) -> Result<(), ObjectError> {

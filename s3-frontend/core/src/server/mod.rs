@@ -36,6 +36,7 @@ pub mod response;
 mod response_writer;
 pub mod room;
 pub mod services;
+mod slow_downloads;
 mod snapshot_names;
 pub mod socket;
 pub mod streams;
@@ -128,6 +129,8 @@ pub struct Shared {
     /// Set if this server balances its connections with the servers of other cores.
     membership: OnceCell<Membership>,
     admission: Admission,
+    /// The number of downloads in progress that have given back their memory at least once.
+    slow_downloads: Cell<usize>,
     turns: Rc<Turns>,
     /// The memory budget for large documents in requests. `response_bytes` is the budget for large responses.
     documents: Pool,
@@ -238,6 +241,7 @@ impl Server {
             services,
             documents: Pool::new(options.limits.document_bytes_max),
             response_bytes: Pool::new(options.limits.response_bytes_max),
+            admission: Admission::new(&options.limits),
             turns: Rc::new(Turns::new(options.limits.busy_caller_percent_min)),
             options,
             access,
@@ -248,7 +252,7 @@ impl Server {
             read_buffers: Rc::default(),
             connections: Cell::new(0),
             membership: OnceCell::new(),
-            admission: Admission::default(),
+            slow_downloads: Cell::new(0),
             archives: Pool::new(streams::tar::STREAMS_MAX),
             live_streams: LiveStreams::default(),
             gzip_streams: GzipStreams::default(),
@@ -429,10 +433,11 @@ impl Shared {
     }
 }
 
-/// Starts a worker that periodically checks the deadlines of all connections.
+/// Starts a worker that periodically checks the deadlines of all connections, and looks for slow transfers.
 fn sweep_deadlines(shared: &Rc<Shared>) {
     shared.start_worker("connection deadlines", Next::After(SWEEP_INTERVAL), async |shared| {
         shared.connection_table.sweep(shared.env.now());
+        admission::free_slots_of_slow_transfers(shared);
         Next::After(SWEEP_INTERVAL)
     });
 }

@@ -249,6 +249,9 @@ pub struct Limits {
     /// Maximum number of requests in progress. Further requests get 503 `SlowDown`. A single caller may use
     /// at most 4/5 of this limit.
     pub in_flight_max: usize,
+    /// Maximum number of further requests that are in progress, but wait for their clients. Beyond this limit,
+    /// such a request counts against `in_flight_max`. The limit on connections may lower this limit.
+    pub slow_transfers_max: usize,
     /// The minimum share of a core, in percent (1 to 100), that callers with many requests still get while
     /// callers with few requests are served first.
     pub busy_caller_percent_min: u32,
@@ -293,6 +296,7 @@ impl Default for Limits {
         Limits {
             connections_max: 8192,
             in_flight_max: 1024,
+            slow_transfers_max: 4096,
             busy_caller_percent_min: 10,
             document_bytes_max: 32 << 20,
             response_bytes_max: 128 << 20,

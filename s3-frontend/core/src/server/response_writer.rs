@@ -1,22 +1,26 @@
 //! Writes a response to its connection.
 
-use super::admission::Throttle;
+use super::admission::{SHORT_RESPONSE_BYTES_MAX, Throttle};
 use super::response::{Response, ResponseBody, StreamedBody};
+use super::slow_downloads::DownloadPace;
 use super::socket::connection_table::{ConnectionState, TableEntry, TimedOut};
-use super::socket::transport::Transport;
+use super::socket::transport::{self, Transport};
 use super::{Shared, early_response};
 use crate::protocol::http::head::{Head, Method};
 use buckets_engine::api::BodyBlock;
 use buckets_engine::object::get::BodyStream;
 use buckets_engine::timings::{Timings, Wait};
 use buckets_env::{Instant, prefetch};
-use futures::future::join;
+use futures::future::{Either, select};
 use std::cell::RefCell;
 use std::pin::pin;
 
 /// Number of bytes at the start of a body that are prefetched into the CPU's caches while the head is
 /// finished and the system call begins.
 const PREFETCHED_BYTES: usize = 4 << 10;
+/// The number of bytes that a download keeps when it gives back its memory. The download reads on once the
+/// client has taken these bytes.
+const KEPT_BYTES: usize = 4 << 10;
 
 /// The error for a response that could not be sent completely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +43,11 @@ pub(super) struct ResponseWriter<'a> {
     /// When the last write ended.
     ended: Option<Instant>,
     sent_bytes: u64,
+    /// The number of bytes that the connection has accepted, including the head and chunk framing.
+    accepted_bytes: usize,
+    /// The body is charged to the bandwidth limits up to this offset, and may be sent up to there from this
+    /// instant on. A write that is interrupted and resumed is therefore not charged twice.
+    charged: (u64, Instant),
 }
 
 impl<'a> ResponseWriter<'a> {
@@ -63,6 +72,8 @@ impl<'a> ResponseWriter<'a> {
             first_byte: None,
             ended,
             sent_bytes: 0,
+            accepted_bytes: 0,
+            charged: (0, Instant(0)),
         }
     }
 
@@ -126,10 +137,10 @@ impl<'a> ResponseWriter<'a> {
                 let head = head.finish();
                 match rest {
                     // The future is boxed so that responses with small objects do not need its memory.
-                    Some(rest) if (first.len() as u64) < length => {
+                    Some(rest) if (first.len() as u64) < length || first.len() > SHORT_RESPONSE_BYTES_MAX => {
                         Box::pin(self.write_blocks(&head, length, first, *rest)).await?;
                     }
-                    // For a body of a single block, `rest` keeps the block's memory reserved until the block
+                    // For a short body of a single block, `rest` keeps the block's memory reserved until the block
                     // has been sent.
                     _ => self.write_parts(&head, &first).await?,
                 }
@@ -141,8 +152,7 @@ impl<'a> ResponseWriter<'a> {
         Ok(head)
     }
 
-    /// Sends an object that consists of several blocks. The next block is read while the current block is
-    /// written.
+    /// Sends an object block by block. The stream reads the next blocks while the current block is written.
     async fn write_blocks(
         &mut self,
         mut head: &[u8],
@@ -150,6 +160,10 @@ impl<'a> ResponseWriter<'a> {
         first: BodyBlock,
         mut blocks: BodyStream,
     ) -> Result<(), SendFailed> {
+        let mut pace = DownloadPace::new(self.shared);
+        if pace.are_many_slow() {
+            self.stream.save_memory();
+        }
         let mut next = Ok(Some(first));
         loop {
             let block = match next {
@@ -162,25 +176,41 @@ impl<'a> ResponseWriter<'a> {
                     return Err(SendFailed);
                 }
             };
-            let is_last = self.sent_bytes + block.len() as u64 >= length;
-            let write = self.write_block(std::mem::take(&mut head), block);
-            let (written, following) = if is_last {
-                // Finish writing the last block before polling the stream again, so that the block's memory
-                // stays reserved until it has been sent.
-                (write.await, blocks.next().await)
-            } else {
-                join(write, blocks.next()).await
-            };
-            written?;
-            next = following;
+            self.write_block(std::mem::take(&mut head), block, &mut blocks, &mut pace).await?;
+            next = blocks.next().await;
         }
         if self.sent_bytes == length { Ok(()) } else { Err(SendFailed) }
     }
 
-    /// Writes a block, and frees it as soon as it has been sent. The block must not be held while the next
-    /// block is awaited, because it may keep a larger buffer alive for which no memory is reserved any more.
-    async fn write_block(&mut self, head: &[u8], block: BodyBlock) -> Result<(), SendFailed> {
-        self.write_parts(head, &block).await
+    /// Writes the block that `blocks` has returned last. If the client is slow and the memory is needed, writes
+    /// only the beginning of the block, and leaves the rest to `blocks`, which reads it again.
+    async fn write_block(
+        &mut self,
+        head: &[u8],
+        block: BodyBlock,
+        blocks: &mut BodyStream,
+        pace: &mut DownloadPace<'_>,
+    ) -> Result<(), SendFailed> {
+        let (sent_before, accepted_before) = (self.sent_bytes, self.accepted_bytes);
+        let began = self.shared.env.now();
+        let write = self.write_parts(head, &block);
+        if let Either::Left((written, _)) = select(pin!(write), pin!(pace.until_memory_is_wanted())).await {
+            return written;
+        }
+        let now = self.shared.env.now();
+        let waits_since = self.ended.unwrap_or(began).max(began).max(self.charged.1);
+        self.timings.borrow_mut().waited(Wait::Send, waits_since.min(now), now);
+        let (head, unsent) = transport::after(head, &block, self.accepted_bytes - accepted_before);
+        self.sent_bytes = sent_before + (block.len() - unsent.len()) as u64;
+        let (kept, unused) = unsent.split_at(unsent.len().min(KEPT_BYTES));
+        if !blocks.release_buffers(unused.len()) {
+            return self.write_parts(head, unsent).await;
+        }
+        let kept = kept.to_vec();
+        drop(block);
+        pace.note_slow();
+        self.stream.save_memory();
+        self.write_parts(head, &kept).await
     }
 
     /// Sends a body with chunked encoding while it is generated.
@@ -235,18 +265,35 @@ impl<'a> ResponseWriter<'a> {
     async fn write_parts(&mut self, mut head: &[u8], mut body: &[u8]) -> Result<(), SendFailed> {
         loop {
             let (part, rest) = body.split_at(body.len().min(self.throttle.part_bytes_max()));
-            let waited = self.throttle.wait_for(&self.shared.env, part.len()).await;
-            if !waited.is_zero() {
-                let now = self.shared.env.now();
-                self.timings.borrow_mut().waited(Wait::RateLimit, now.before(waited), now);
+            if self.throttle.has_limits() {
+                self.wait_for_limits(part.len()).await;
             }
-            // Time spent in throttling does not count against the client's minimum transfer rate.
-            self.started = self.started.map(|started| started.after(waited));
             self.write_now(head, part).await?;
             if rest.is_empty() {
                 return Ok(());
             }
             (head, body) = (&[], rest);
+        }
+    }
+
+    /// Waits until the bandwidth limits allow the next `bytes` bytes of the body.
+    async fn wait_for_limits(&mut self, bytes: usize) {
+        let env = &self.shared.env;
+        let now = env.now();
+        let end = self.sent_bytes + bytes as u64;
+        let (charged_end, allowed_at) = self.charged;
+        if end > charged_end {
+            let from = allowed_at.max(now);
+            let until = now.after(self.throttle.charge(now, end - charged_end)).max(from);
+            self.charged = (end, until);
+            if until > from {
+                self.timings.borrow_mut().waited(Wait::RateLimit, from, until);
+            }
+            // Time spent in throttling does not count against the client's minimum transfer rate.
+            self.started = self.started.map(|started| started.after(until.since(from)));
+        }
+        if self.charged.1 > now {
+            env.sleep(self.charged.1.since(now)).await;
         }
     }
 
@@ -259,14 +306,8 @@ impl<'a> ResponseWriter<'a> {
         // of them are written.
         let latest = started.after(limits.body_allowance(self.sent_bytes + body.len() as u64));
         let deadline = now.after(limits.response_timeout).min(latest);
-        let stream = &mut *self.stream;
         // Pin the future here, because passing it by value would copy it.
-        let write = pin!(async {
-            match (head, body) {
-                ([], only) | (only, []) => stream.write_all(only).await,
-                (head, body) => stream.write_all_vectored(&[head, body]).await,
-            }
-        });
+        let write = pin!(self.stream.write_counting(head, body, &mut self.accepted_bytes));
         let written = self.entry.with_deadline(deadline, ConnectionState::Active, write).await;
         let ended = self.shared.env.now();
         self.timings.borrow_mut().waited(Wait::Send, now, ended);

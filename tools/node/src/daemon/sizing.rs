@@ -18,6 +18,9 @@ const GROWING_SOCKETS_BYTES_MIN: u64 = 1 << 30;
 /// The fixed size of socket buffers when memory is below `GROWING_SOCKETS_BYTES_MIN`. By default, a node
 /// serves 1024 concurrent requests per GiB of memory, so one such buffer per request takes 1/4 of the memory.
 const SOCKET_BUFFER_BYTES: usize = 256 << 10;
+/// A node takes one slow transfer for each 256 KiB of its memory. Such a transfer needs at most half of that,
+/// mostly in the kernel's socket buffers.
+const MEMORY_PER_SLOW_TRANSFER: u64 = 256 << 10;
 
 /// Returns the number of cores and the limits of the engine. Logs each restriction that the machine's limits
 /// cause.
@@ -75,7 +78,10 @@ pub(super) fn limits(sizing: &Sizing, cores: usize) -> Limits {
     // If socket memory is scarce, limit the connections too, because even a connection whose request is
     // refused has socket buffers.
     let connections = if saves_on_sockets(sizing) { 2 * usual.in_flight_max } else { usual.connections_max };
+    let slow_transfers =
+        real::memory_limit().map(|bytes| (bytes / MEMORY_PER_SLOW_TRANSFER) as usize / cores);
     Limits {
+        slow_transfers_max: slow_transfers.unwrap_or(usual.slow_transfers_max),
         connections_max: sizing.of_core(connections, cores),
         in_flight_max: sizing.of_core(usual.in_flight_max, cores),
         document_bytes_max: sizing.of_core(usual.document_bytes_max, cores),

@@ -5,7 +5,7 @@
 //! - A signed request gets one of the core's request slots only after it has been authenticated. An unsigned
 //!   request gets a slot only within the fair share of its client's address.
 //! - Unsigned requests together leave slots free for users, however many addresses they come from.
-//! - A refused request takes no slot.
+//! - A refused request takes no slot, and a transfer that waits for its client gives up its slot.
 //! - Clients that do not read their responses cannot use up the memory.
 //! - Clients that are over a limit and do not back off cannot keep a core busy with refusals.
 
@@ -14,6 +14,7 @@ mod jobs;
 mod pool;
 mod priority;
 mod query_memory;
+mod slots;
 mod turns;
 mod usage;
 
@@ -21,12 +22,14 @@ pub(crate) use buckets_env::SenderId;
 pub(crate) use jobs::JobPermit;
 pub(crate) use pool::{Pool, Taken};
 pub(crate) use query_memory::{Reserved, Turn};
+pub(crate) use slots::RequestSlot;
+pub(super) use slots::free_slots_of_slow_transfers;
 pub(crate) use turns::Turns;
 pub use usage::LimitHolder;
 pub use usage::NodeUsage;
 
-use super::Shared;
 use super::socket::connection_table::{ConnectionState, TrackedConnection};
+use super::{Limits, Shared};
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::route::Operation;
 use adaptive_limit::AdaptiveLimit;
@@ -96,14 +99,25 @@ impl Refusal {
 }
 
 /// The requests in progress on one core.
-#[derive(Default)]
 pub(super) struct Admission {
+    /// The number of request slots that are taken.
     in_progress: Cell<usize>,
     shares: FairShares,
+    /// The places of the requests that have given up their slots because they wait for their clients.
+    slow_transfers: Pool,
     adaptive_limit: RefCell<AdaptiveLimit>,
 }
 
 impl Admission {
+    pub(super) fn new(limits: &Limits) -> Admission {
+        Admission {
+            in_progress: Cell::new(0),
+            shares: FairShares::default(),
+            slow_transfers: slots::slow_transfers(limits),
+            adaptive_limit: RefCell::default(),
+        }
+    }
+
     fn leave(&self, sender: SenderId) {
         self.in_progress.set(self.in_progress.get() - 1);
         self.shares.leave(sender, 1);
@@ -212,6 +226,7 @@ impl<'a> RequestPermit<'a> {
             return Err(refuse(shared, Refusal::FairShare, Code::SlowDown.with_message(message)));
         }
         in_progress.set(in_progress.get() + 1);
+        entry.slot.begin(sender);
         shared.store.sent_by(sender);
         shared.counters().in_flight(true);
         let idle_since = match entry.begin_request() {
@@ -298,7 +313,7 @@ impl<'a> RequestPermit<'a> {
 
 impl Drop for RequestPermit<'_> {
     fn drop(&mut self) {
-        self.shared.admission.leave(self.sender);
+        self.entry.slot.end(&self.shared.admission, self.sender);
         if let Some(since) = self.priority_since {
             self.shared.turns.end_priority(since, self.shared.env.now());
         }
@@ -395,14 +410,22 @@ impl Throttle {
         usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
+    /// Returns whether any limit applies.
+    pub(super) fn has_limits(&self) -> bool {
+        !self.0.is_empty()
+    }
+
+    /// Counts `bytes` bytes against the limits, and returns how long their transfer has to wait.
+    pub(super) fn charge(&self, now: Instant, bytes: u64) -> Duration {
+        self.0.iter().map(|(rate, usage)| usage.bytes.owe(now, bytes, rate.get())).max().unwrap_or_default()
+    }
+
     /// Waits until the limits allow the transfer of `bytes` bytes, and returns the time waited.
     pub async fn wait_for(&self, env: &Env, bytes: usize) -> Duration {
         if self.0.is_empty() || bytes == 0 {
             return Duration::ZERO;
         }
-        let owed =
-            |(rate, usage): &(NonZeroU64, Arc<Usage>)| usage.bytes.owe(env.now(), bytes as u64, rate.get());
-        let wait = self.0.iter().map(owed).max().unwrap_or_default();
+        let wait = self.charge(env.now(), bytes as u64);
         if !wait.is_zero() {
             env.sleep(wait).await;
         }

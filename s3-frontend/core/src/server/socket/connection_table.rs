@@ -8,6 +8,7 @@
 //! - A connection is never evicted while it serves a request that has been admitted.
 //! - An evicted connection serves at most one more request.
 
+use crate::server::admission::RequestSlot;
 use buckets_env::Instant;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -70,6 +71,7 @@ pub struct TrackedConnection {
     evicted: Cell<bool>,
     /// How long the response to the current request is delayed.
     response_delay: Cell<Option<Duration>>,
+    pub(crate) slot: RequestSlot,
 }
 
 impl TrackedConnection {
@@ -83,6 +85,7 @@ impl TrackedConnection {
             idle_since: Cell::new(Some(now)),
             evicted: Cell::new(false),
             response_delay: Cell::new(None),
+            slot: RequestSlot::default(),
         }
     }
 
@@ -198,6 +201,17 @@ impl ConnectionTable {
             }
         }
         self.earliest_deadline.set(earliest);
+    }
+
+    /// Calls `visit` for each connection that waits until its client sends or takes bytes of a request or response.
+    pub(crate) fn for_each_waiting(&self, visit: impl Fn(&TrackedConnection)) {
+        for connection in self.all.borrow().values() {
+            if connection.state.get() == ConnectionState::Active
+                && connection.deadline.get() < Instant(u64::MAX)
+            {
+                visit(connection);
+            }
+        }
     }
 
     /// Evicts the connection that has been idle the longest. Returns false if there is no idle connection to

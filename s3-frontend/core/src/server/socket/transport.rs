@@ -2,7 +2,7 @@
 
 use buckets_env::{DetachedStream, Env, Stream};
 use buckets_tls::{HandshakeFailed, ServedCertificates, TlsStream};
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 
 /// The first byte of a TLS handshake.
@@ -10,6 +10,9 @@ const TLS_HANDSHAKE: u8 = 22;
 /// The response to plain HTTP on an HTTPS port.
 const NOT_HTTPS: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 46\r\nConnection: close\r\n\r\n\
                            This port speaks HTTPS: use an https:// URL.\r\n";
+
+/// The number of unsent bytes that the kernel keeps for a connection that saves memory. TLS keeps as many.
+const FEW_UNSENT_BYTES: u32 = 32 << 10;
 
 /// The connection of a client.
 pub(crate) enum Transport {
@@ -123,11 +126,43 @@ impl Transport {
         }
     }
 
-    /// Writes all slices in `data`, like [`Stream::write_all_vectored`].
-    pub(crate) async fn write_all_vectored(&mut self, data: &[&[u8]]) -> io::Result<()> {
-        match self {
-            Transport::Plain(stream) | Transport::Local(stream, _) => stream.write_all_vectored(data).await,
-            Transport::Tls(stream) => stream.write_all_vectored(data).await,
+    /// Writes all of `head` and then all of `body`, and adds the bytes to `accepted` as they are written. So
+    /// after the future is dropped, the caller can continue with the first byte that was not accepted.
+    pub(crate) async fn write_counting(
+        &mut self,
+        mut head: &[u8],
+        mut body: &[u8],
+        accepted: &mut usize,
+    ) -> io::Result<()> {
+        let stream = match self {
+            Transport::Plain(stream) | Transport::Local(stream, _) => stream,
+            Transport::Tls(stream) => return stream.write_counting(&[head, body], accepted).await,
+        };
+        while !head.is_empty() || !body.is_empty() {
+            let write = stream.write_with(|socket| match (head, body) {
+                ([], only) | (only, []) => socket.write(only),
+                _ => socket.write_vectored(&[IoSlice::new(head), IoSlice::new(body)]),
+            });
+            let written = write.await?;
+            *accepted += written;
+            (head, body) = after(head, body, written);
+        }
+        Ok(())
+    }
+
+    /// From now on, keeps only few unsent bytes in memory for this connection.
+    pub(crate) fn save_memory(&mut self) {
+        let limited = match self {
+            Transport::Plain(stream) => stream.limit_unsent_bytes(FEW_UNSENT_BYTES),
+            Transport::Tls(stream) => {
+                stream.limit_unsent_bytes(FEW_UNSENT_BYTES as usize);
+                stream.stream().limit_unsent_bytes(FEW_UNSENT_BYTES)
+            }
+            // The buffer of a socket pair does not grow.
+            Transport::Local(..) => Ok(()),
+        };
+        if let Err(error) = limited {
+            tracing::debug!(%error, "the unsent bytes of a connection cannot be limited");
         }
     }
 
@@ -147,4 +182,9 @@ impl Transport {
             Transport::Local(_, client) => Ok(*client),
         }
     }
+}
+
+/// Returns what is left of `head` and `body` after the first `count` bytes of both together.
+pub(crate) fn after<'h, 'b>(head: &'h [u8], body: &'b [u8], count: usize) -> (&'h [u8], &'b [u8]) {
+    (&head[count.min(head.len())..], &body[count.saturating_sub(head.len())..])
 }

@@ -74,6 +74,7 @@ pub struct CoreMetrics {
     pub(crate) refused_total: Counter,
     pub(crate) delayed_total: Counter,
     pub(crate) redirects_total: Counter,
+    pub(crate) slow_downloads_total: Counter,
     pub(crate) panics_total: Counter,
     pub(crate) select_scanned_bytes_total: Counter,
     pub(crate) select_failures_total: Counter,
@@ -103,6 +104,7 @@ impl CoreMetrics {
             refused_total: Counter::default(),
             delayed_total: Counter::default(),
             redirects_total: Counter::default(),
+            slow_downloads_total: Counter::default(),
             panics_total: Counter::default(),
             select_scanned_bytes_total: Counter::default(),
             select_failures_total: Counter::default(),
@@ -297,6 +299,11 @@ impl Metrics {
                 "s3_requests_delayed_total",
                 "Requests of busy callers that were delayed because of an overload.",
                 |core| &core.delayed_total,
+            ),
+            (
+                "s3_slow_downloads_total",
+                "Downloads that gave back their buffers because the client read slowly while memory was scarce.",
+                |core| &core.slow_downloads_total,
             ),
             ("s3_redirects_total", "Downloads redirected to the node that has their data.", |core| {
                 &core.redirects_total

@@ -1,0 +1,208 @@
+//! Clients that read or write slowly, or not at all, do not lock out the other requests of their key.
+
+use crate::client::{Client, Request};
+use crate::fixture::{Fixture, Machines, with_options};
+use crate::multipart;
+use buckets_ring::coding::Coding;
+use buckets_s3_core::server::{Limits, Options};
+use futures::future::{join, join_all};
+use std::ops::Range;
+use std::time::Duration;
+
+const MIB: usize = 1 << 20;
+const SLOW_DOWNLOADS: &str = "s3_slow_downloads_total";
+
+/// Returns bytes that differ at each offset, and that compress to about half their size.
+fn content(len: usize) -> Vec<u8> {
+    (0..len as u64).map(|at| (at.wrapping_mul(at).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 60) as u8).collect()
+}
+
+fn with_bucket(coding: Coding, test: impl AsyncFnOnce(&Fixture, Client)) {
+    let mut machines = Machines::new(0, coding);
+    machines.has_master_key = true;
+    let fixture = machines.start(Options::default());
+    machines.run(async {
+        let mut root = fixture.client().await;
+        root.put("/bucket", "").await.expect(200);
+        test(&fixture, root).await;
+    });
+    assert_eq!(fixture.panics(), 0);
+}
+
+/// Checks that a large object is written and read without a wait for memory.
+async fn check_served_promptly(fixture: &Fixture, root: &mut Client) {
+    let began = fixture.env.now();
+    root.put("/bucket/other", content(2 * MIB)).await.expect(200);
+    assert!(root.get("/bucket/other").await.expect(200).body == content(2 * MIB));
+    let took = fixture.env.now().since(began);
+    assert!(took < Duration::from_secs(1), "{took:?}");
+}
+
+/// Starts `count` downloads that read nothing.
+async fn pause_downloads(fixture: &Fixture, target: &str, count: usize) -> Vec<Client> {
+    let mut paused = Vec::new();
+    for _ in 0..count {
+        let mut client = fixture.client().await;
+        client.write(client.sign(&Request::new("GET", target)).head).await;
+        paused.push(client);
+    }
+    fixture.env.sleep(Duration::from_secs(5)).await;
+    paused
+}
+
+/// Downloads a range in pieces of random sizes, with a pause before each piece.
+async fn read_haltingly(fixture: &Fixture, target: &str, range: Range<usize>) -> Vec<u8> {
+    let mut client = fixture.client().await;
+    let bytes = format!("bytes={}-{}", range.start, range.end - 1);
+    let request = Request::new("GET", target).header("range", &bytes).header("connection", "close");
+    client.write(client.sign(&request).head).await;
+    let mut response = Vec::new();
+    loop {
+        fixture.env.sleep(Duration::from_millis(fixture.env.random_u64() % 250)).await;
+        let mut piece = vec![0; 1 + fixture.env.random_u64() as usize % 200_000];
+        match client.stream.read(&mut piece).await.unwrap() {
+            0 => break,
+            count => response.extend_from_slice(&piece[..count]),
+        }
+    }
+    assert!(response.starts_with(b"HTTP/1.1 206"));
+    response.split_off(response.windows(4).position(|end| end == b"\r\n\r\n").unwrap() + 4)
+}
+
+#[test]
+fn paused_downloads_leave_the_memory_to_other_requests_and_go_on_later() {
+    with_bucket(Coding::new(1, 0).unwrap(), async |fixture, mut root| {
+        let film = content(3 * MIB);
+        root.put("/bucket/film", &*film).await.expect(200);
+        let paused = pause_downloads(fixture, "/bucket/film", 150).await;
+        check_served_promptly(fixture, &mut root).await;
+        assert_eq!(fixture.metric(SLOW_DOWNLOADS), 150);
+        for mut client in paused {
+            assert!(client.reply("GET").await.expect(200).body == film);
+        }
+    });
+}
+
+#[test]
+fn a_few_paused_downloads_keep_what_they_have_read() {
+    with_bucket(Coding::new(1, 0).unwrap(), async |fixture, mut root| {
+        root.put("/bucket/film", content(3 * MIB)).await.expect(200);
+        let _paused = pause_downloads(fixture, "/bucket/film", 3).await;
+        assert_eq!(fixture.metric(SLOW_DOWNLOADS), 0);
+    });
+}
+
+#[test]
+fn downloads_that_give_back_their_memory_again_and_again_send_each_byte_once() {
+    for (k, m) in [(1, 0), (3, 1)] {
+        with_bucket(Coding::new(k, m).unwrap(), async |fixture, mut root| {
+            let body = content(7 * MIB + 12_345);
+            let compression = "/buckets/admin/v1/buckets/compression?bucket=bucket";
+            root.post(compression, r#"{"suffixes": [".log"]}"#).await.expect(204);
+            let targets = ["/bucket/plain", "/bucket/plain.log", "/bucket/sealed", "/bucket/sealed.log"];
+            for target in targets {
+                let mut create = Request::new("POST", &format!("{target}?uploads"));
+                if target.contains("sealed") {
+                    create = create.header("x-amz-server-side-encryption", "AES256");
+                }
+                let upload = root.send(create).await.expect(200).element("UploadId").unwrap();
+                let mut etags = Vec::new();
+                for (number, part) in (1..).zip(body.chunks(5 * MIB + 7)) {
+                    let reply =
+                        root.put(&format!("{target}?uploadId={upload}&partNumber={number}"), part).await;
+                    etags.push(reply.expect(200).header("etag").unwrap().to_owned());
+                }
+                let parts = multipart::list(&[(1, &etags[0]), (2, &etags[1])]);
+                root.post(&format!("{target}?uploadId={upload}"), parts).await.expect(200);
+            }
+            let _paused = pause_downloads(fixture, "/bucket/plain", 40).await;
+            let before = fixture.metric(SLOW_DOWNLOADS);
+            let ranges = [0..body.len(), 4 * MIB + 1..6 * MIB + 3];
+            let reads = targets.iter().flat_map(|target| ranges.iter().map(move |range| (target, range)));
+            join_all(reads.map(async |(target, range)| {
+                let read = read_haltingly(fixture, target, range.clone()).await;
+                assert!(read == body[range.clone()], "{target}, {range:?}: {} bytes", read.len());
+            }))
+            .await;
+            assert_eq!(fixture.metric(SLOW_DOWNLOADS), before + 8);
+        });
+    }
+}
+
+#[test]
+fn a_download_that_gives_back_its_memory_is_charged_to_its_limit_once() {
+    with_bucket(Coding::new(1, 0).unwrap(), async |fixture, mut root| {
+        let film = content(3 * MIB);
+        root.put("/bucket/film", &*film).await.expect(200);
+        let _paused = pause_downloads(fixture, "/bucket/film", 40).await;
+        let mut limited = crate::access::user(fixture, "limited", &["readwrite"]).await;
+        let limits = serde_json::json!({ "bytesPerSecond": 256 << 10 });
+        crate::limits::limit(fixture, serde_json::json!({ "user": "limited" }), limits).await;
+        let began = fixture.env.now();
+        assert!(limited.get("/bucket/film").await.expect(200).body == film);
+        let took = fixture.env.now().since(began);
+        assert!((10..13).contains(&took.as_secs()), "{took:?}");
+    });
+}
+
+/// Sends a PUT of `body` at 100 KB a second, and returns the status, or `None` if the connection was closed.
+async fn upload_slowly(fixture: &Fixture, target: &str, body: &[u8]) -> Option<u16> {
+    let mut client = fixture.client().await;
+    let request = Request::new("PUT", target).header("content-length", &body.len().to_string());
+    client.write(client.sign(&request.payload("UNSIGNED-PAYLOAD")).head).await;
+    for piece in body.chunks(20_000) {
+        if client.stream.write_all(piece).await.is_err() {
+            break;
+        }
+        fixture.env.sleep(Duration::from_millis(200)).await;
+    }
+    Some(client.try_reply("PUT").await?.status)
+}
+
+#[test]
+fn slow_uploads_leave_the_memory_to_other_requests() {
+    with_bucket(Coding::new(1, 0).unwrap(), async |fixture, mut root| {
+        let body = content(MIB + 5);
+        let uploads = join_all((0..300).map(async |number| {
+            fixture.env.sleep(Duration::from_millis(10 * number)).await;
+            upload_slowly(fixture, &format!("/bucket/{number}"), &body).await
+        }));
+        let other = async {
+            fixture.env.sleep(Duration::from_secs(5)).await;
+            check_served_promptly(fixture, &mut root).await;
+        };
+        let (statuses, ()) = join(uploads, other).await;
+        // Without the budget for slow uploads, the memory for bodies would suffice for 103 of them.
+        let stored = Vec::from_iter((0..300).filter(|number| statuses[*number] == Some(200)));
+        assert!(stored.len() > 150, "{}", stored.len());
+        assert!(statuses.iter().all(|status| matches!(status, Some(200 | 503) | None)), "{statuses:?}");
+        for number in stored {
+            assert!(root.get(&format!("/bucket/{number}")).await.expect(200).body == body);
+        }
+    });
+}
+
+#[test]
+fn transfers_that_wait_for_their_clients_hold_no_slot_up_to_their_own_limit() {
+    let limits = Limits { in_flight_max: 10, slow_transfers_max: 50, ..Limits::default() };
+    with_options(0, Options { limits, ..Options::default() }, async |fixture| {
+        let mut root = fixture.client().await;
+        root.put("/bucket", "").await.expect(200);
+        let mut waiting = Vec::new();
+        loop {
+            let mut client = fixture.client().await;
+            if client.get("/bucket").await.status == 503 {
+                break;
+            }
+            client.write(crate::limits::unfinished_put(&client, "/bucket/key")).await;
+            waiting.push(client);
+            fixture.env.sleep(Duration::from_millis(200)).await;
+        }
+        assert_eq!(waiting.len(), 40 + 8, "one user gets four fifths of the slow transfers and of the slots");
+        for mut client in waiting {
+            client.write("body").await;
+            client.reply("PUT").await.expect(200);
+        }
+        assert_eq!(root.get("/bucket/key").await.expect(200).text(), "body");
+    });
+}

@@ -16,7 +16,7 @@
 //! cache admits only some of the manifests that were read, because with many millions of manifests, most
 //! would be evicted before their next read anyway. A frequently read manifest is still admitted soon.
 
-use super::cache_budget::{Claim, Kind};
+use super::cache_budget::Claim;
 use crate::api::EncryptionScheme;
 use crate::records::manifest::{Body, BodyPart, ChunkOwner, Manifest, ManifestSummary, SealedKey};
 use crate::records::rows::RowKind;
@@ -35,8 +35,10 @@ use std::sync::Arc;
 
 /// Maximum number of entries of one core.
 const ENTRIES_MAX: usize = 1_000_000;
-/// An entry larger than 1/64 of the cache is not cached, for example a manifest with ten thousand parts.
-const ENTRY_SHARE_MAX: usize = 64;
+/// An entry larger than 1/4 of the cache is not cached. A manifest with 10,000 parts takes about 1.5 MB.
+const ENTRY_SHARE_MAX: usize = 4;
+/// A cache counts as full if less than 1/64 of it is free.
+const FREE_SHARE_MIN: usize = 64;
 /// A full cache admits one in this many manifests. The number is prime, so that alternating kinds of reads,
 /// such as objects and their packs, are each admitted sometimes.
 const ADMISSION_INTERVAL: u8 = 7;
@@ -106,8 +108,9 @@ impl ManifestCache {
 
     pub(crate) fn insert_of_rows(&self, rows: RowsId, row: Bytes, manifest: Arc<Manifest>, now: Instant) {
         let mut cache = self.cache.borrow_mut();
-        cache.grow_for(&row, &manifest);
-        if cache.admit() {
+        let bytes = cost(&row, &manifest);
+        cache.grow_for(bytes);
+        if cache.admit(bytes) {
             cache.insert(rows, row, manifest, now);
         }
     }
@@ -200,23 +203,19 @@ impl Cache {
         Some(entry.manifest.clone())
     }
 
-    /// Tries to claim enough memory for this manifest to be admitted without evicting another entry.
-    fn grow_for(&mut self, row: &Bytes, manifest: &Manifest) {
+    /// Tries to claim enough memory for an entry of `bytes` to be admitted without evicting another entry.
+    fn grow_for(&mut self, bytes: usize) {
         let Some(claim) = &self.claim else { return };
-        let bytes = cost(row, manifest);
-        let with_room = self.bytes + self.bytes.div_ceil(ENTRY_SHARE_MAX - 1);
-        // An entry is cached only if the cache is `ENTRY_SHARE_MAX` times its size. Cap that claim at an even
-        // share, so that one large manifest does not claim much memory that stays empty.
-        let for_size = (bytes * ENTRY_SHARE_MAX).min(claim.budget.even_share(Kind::Manifests));
-        let needed = with_room.max(for_size);
+        let with_room = self.bytes + bytes.max(self.bytes.div_ceil(FREE_SHARE_MIN - 1));
+        let needed = with_room.max(bytes * ENTRY_SHARE_MAX);
         if needed > self.bytes_max {
             self.bytes_max = claim.grow(needed, bytes);
         }
     }
 
-    /// Whether the next manifest is to be cached.
-    fn admit(&mut self) -> bool {
-        let has_room = self.bytes + self.bytes_max / ENTRY_SHARE_MAX <= self.bytes_max;
+    /// Whether the next manifest, whose entry takes `bytes`, is to be cached.
+    fn admit(&mut self, bytes: usize) -> bool {
+        let has_room = self.bytes + bytes.max(self.bytes_max / FREE_SHARE_MIN) <= self.bytes_max;
         if has_room && self.slots.len() < self.entries_max {
             return true;
         }
@@ -342,7 +341,8 @@ impl Hasher for IdentityHasher {
 mod tests {
     use super::*;
     use crate::api::{ETag, ETagKind, ObjectLock};
-    use crate::records::manifest::{FormerPart, PackedAt};
+    use crate::core::caches::cache_budget::{CacheBudget, Kind};
+    use crate::records::manifest::{FormerPart, Gap, PackedAt};
     use crate::records::rows;
     use std::time::Duration;
 
@@ -465,7 +465,7 @@ mod tests {
 
     #[test]
     fn entries_and_bytes_are_bounded() {
-        for (bytes_max, entries_max) in [(BYTES_MAX, 10), (8 << 10, 1000)] {
+        for (bytes_max, entries_max) in [(BYTES_MAX, 10), (4 << 10, 1000)] {
             let mut cache = Cache::new(bytes_max, entries_max);
             for number in 0..500 {
                 // Some are too large to be cached.
@@ -479,6 +479,21 @@ mod tests {
         let mut small = Cache::new(1000, 10);
         small.put("a", 1);
         assert_eq!((small.version("a"), small.bytes), (None, 0));
+    }
+
+    #[test]
+    fn a_manifest_with_ten_thousand_parts_is_cached_and_stays_when_unused_memory_is_returned() {
+        let claim = Rc::new(Claim::new(&CacheBudget::new(Some(64 << 20), 4), 0, Kind::Manifests));
+        let cache = ManifestCache::growing(claim.clone());
+        let part = BodyPart::Gap(Gap { object: ObjectId::from_bytes([2; 16]), number: 1, len: 1 });
+        let large = Manifest { body: Body::of_parts(vec![part; 10_000]), ..Manifest::clone(&manifest(1)) };
+        cache.insert_of_rows(ROWS, row("large"), Arc::new(large), NOW);
+        claim.give_back(claim.publish(cache.bytes()), |bytes| cache.set_bytes_max(bytes));
+        assert_eq!(claim.bytes(), cache.bytes());
+        cache.insert_of_rows(ROWS, row("small"), manifest(2), NOW);
+        let mut cache = cache.cache.borrow_mut();
+        assert_eq!((cache.version("large"), cache.version("small")), (Some(1), Some(2)));
+        cache.check();
     }
 
     #[test]

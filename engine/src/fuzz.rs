@@ -25,9 +25,9 @@ pub fn manifests(data: &[u8]) {
         assert!(ManifestSummary::decode(data).is_ok());
         let listed = ManifestSummary::decode_with_headers(data, |_| true);
         assert_eq!(listed.map(|(_, headers)| headers).as_ref(), Ok(&manifest.headers));
-        // `Manifest::info` does arithmetic on the manifest's lengths, and is called to check that this does
-        // not panic.
+        // These functions do arithmetic on the manifest's lengths, which must not panic.
         manifest.info(Versioning::Off);
+        manifest.uploaded_parts();
     }
     if let Ok(upload) = UploadRecord::decode(data) {
         assert_eq!(UploadRecord::decode(&upload.encode()).as_ref(), Ok(&upload));

@@ -22,6 +22,7 @@ mod remote_s3;
 mod sites;
 mod snapshot;
 mod timestamp;
+mod uploaded_parts;
 mod version_id;
 
 pub use bucket::{
@@ -65,6 +66,7 @@ pub use snapshot::{
     SnapshotKind, SnapshotSchedule, SnapshotUsage,
 };
 pub use timestamp::{Timestamp, is_in_future};
+pub use uploaded_parts::{StoredPart, UploadedParts};
 pub use version_id::VersionId;
 
 use buckets_env::AlignedBytes;
@@ -162,17 +164,6 @@ pub struct IdentityChange {
     pub needs_no_buckets_of: Option<AccountId>,
 }
 
-/// A part of a completed multipart object.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoredPart {
-    /// The part's position in the object, starting at 1.
-    pub number: u16,
-    /// The part's size in bytes.
-    pub size: u64,
-    /// The part's checksum, if any. It uses the same algorithm as the object's checksum.
-    pub checksum: Option<Vec<u8>>,
-}
-
 /// The metadata of an object, as HEAD returns it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectInfo {
@@ -193,8 +184,8 @@ pub struct ObjectInfo {
     /// The checksum with the algorithm that the upload requested, or CRC64NVME by default.
     pub checksum: Option<Checksum>,
     /// The object's parts, in order. Empty if the object was not uploaded in parts, or if its manifest does
-    /// not list the parts, as for a body in a remote store.
-    pub parts: Vec<StoredPart>,
+    /// not list the parts, as for a body in a remote store. Only a read of the object fills in this field.
+    pub parts: UploadedParts,
     /// Identifies this exact state of the object, for use in [`WriteCondition::IfUnchanged`].
     pub seen: SeenVersion,
     /// The restore status, if the object was restored from a tier, or has the class [`INTELLIGENT_TIERING`]

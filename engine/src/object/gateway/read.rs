@@ -39,7 +39,7 @@ pub(super) fn info_of(key: &str, object: &RemoteObject) -> ObjectInfo {
         lock: ObjectLock::default(),
         encryption: None,
         checksum: object.checksum.clone(),
-        parts: Vec::new(),
+        parts: Default::default(),
         seen: SeenVersion { object: id_of(key, &object.token), size: object.size, tagging: 0 },
         warm: None,
     }

@@ -211,7 +211,7 @@ impl Store {
             }
         };
         let Some(body) = body else { return Ok(None) };
-        let mut info = describe(&manifest);
+        let mut info = ObjectInfo { parts: manifest.lazy_parts(), ..describe(&manifest) };
         if class_of(&manifest).is_some() {
             hide_removed_class(&self.core, &mut info.headers);
             if query.purpose == Purpose::ClientRead {

@@ -93,7 +93,7 @@ impl SiteVersion {
 
     /// The metadata that clients see, without the list of parts.
     pub fn info(&self) -> ObjectInfo {
-        ObjectInfo { parts: Vec::new(), ..self.manifest.info(Versioning::Enabled) }
+        self.manifest.info(Versioning::Enabled)
     }
 
     /// The lengths of the version's non-empty parts.

@@ -26,7 +26,7 @@ pub(crate) use whiteout::{Baseline, Fingerprint, Whiteout, fingerprint_of, hash_
 use crate::api::{
     ACL, BucketSettings, Checksum, ChecksumAlgorithm, ChecksumKind, ETag, ETagKind, EncryptionScheme, Epoch,
     ObjectHeaders, ObjectInfo, ObjectLock, Order, PutOutcome, Requester, RestoreStatus, SeenVersion,
-    StoredPart, TAGGING, VersionId, Versioning,
+    StoredPart, TAGGING, UploadedParts, VersionId, Versioning,
 };
 use crate::digest::ChecksumHasher;
 use crate::records::packages;
@@ -34,6 +34,7 @@ use buckets_env::ALIGNMENT;
 use buckets_fields::{BadField, Fields};
 use buckets_ring::id::{BucketId, ObjectId, UploadId};
 use bytes::{BufMut, Bytes, BytesMut};
+use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Chunks shorter than this, in bytes, may take much more space than their data, because blocks are padded to pages.
@@ -242,7 +243,7 @@ impl Manifest {
         SeenVersion { object: self.object, size: self.size, tagging: tagging ^ acl }
     }
 
-    /// The metadata that the front end returns.
+    /// The metadata that the front end returns, with an empty list of parts. See `lazy_parts`.
     pub fn info(&self, versioning: Versioning) -> ObjectInfo {
         ObjectInfo {
             size: self.size,
@@ -253,13 +254,22 @@ impl Manifest {
             lock: self.lock,
             encryption: self.encryption.as_ref().map(|key| key.scheme.clone()),
             checksum: self.checksum.clone(),
-            parts: self.uploaded_parts(),
+            parts: UploadedParts::default(),
             seen: self.seen(),
             warm: (self.sharing.warm_until_unix_ms > 0).then(|| RestoreStatus {
                 until_unix_ms: self.sharing.warm_until_unix_ms,
                 is_on_its_way: self.parts().iter().any(|part| part.remote().is_some()),
             }),
         }
+    }
+
+    /// Returns [`Manifest::uploaded_parts`] as a list that is built only if it is used.
+    pub(crate) fn lazy_parts(self: &Arc<Self>) -> UploadedParts {
+        if self.etag.parts() == 0 {
+            return UploadedParts::default();
+        }
+        let manifest = Arc::clone(self);
+        UploadedParts::lazy(move || manifest.uploaded_parts())
     }
 
     /// Returns the parts in which a client uploaded the body. The list is empty if the body was uploaded in

@@ -63,8 +63,20 @@ fn example_part(at: usize) -> Part {
 fn a_manifest_survives_encoding() {
     let manifest = example();
     assert_eq!(Manifest::decode(&manifest.encode()), Ok(manifest.clone()));
-    assert_eq!(manifest.info(Versioning::Off).parts.len(), 2);
+    assert_eq!(manifest.uploaded_parts().len(), 2);
     assert_eq!(manifest.etag.text(), "abababababababababababababababab-2");
+}
+
+#[test]
+fn the_list_of_parts_is_built_once_and_only_if_it_is_used() {
+    let manifest = Arc::new(example());
+    let info = ObjectInfo { parts: manifest.lazy_parts(), ..manifest.info(Versioning::Off) };
+    let copy = info.clone();
+    // The function that builds the list holds the manifest until it has run.
+    assert_eq!(Arc::strong_count(&manifest), 2);
+    assert_eq!(info.parts.to_vec(), manifest.uploaded_parts());
+    assert_eq!(Arc::strong_count(&manifest), 1);
+    assert_eq!(copy.parts.as_ptr(), info.parts.as_ptr());
 }
 
 #[test]
@@ -192,7 +204,7 @@ fn a_body_keeps_the_checksum_of_its_part_wherever_it_moves() {
     for moved in [&manifest, &inline] {
         assert_eq!(Manifest::decode(&moved.encode()).as_ref(), Ok(moved));
         let part = StoredPart { number: 1, size: 200_000, checksum: Some(vec![2; 32]) };
-        assert_eq!(moved.info(Versioning::Off).parts, [part]);
+        assert_eq!(moved.uploaded_parts(), [part]);
     }
     assert_eq!(v1::move_inline_body(&inline.encode(), to).unwrap().1, manifest.encode());
 }
@@ -214,7 +226,7 @@ fn a_joined_part_is_shown_as_its_former_parts_and_is_not_packed() {
     assert_eq!(Manifest::decode(&manifest.encode()).as_ref(), Ok(&manifest));
     assert!(manifest.encode().windows(10).any(|bytes| bytes == [2, 0, 100, 0, 0, 0, 200, 0, 0, 0]));
     let shown = [(1, 100), (2, 200)].map(|(number, size)| StoredPart { number, size, checksum: None });
-    assert_eq!(manifest.info(Versioning::Off).parts, shown);
+    assert_eq!(manifest.uploaded_parts(), shown);
     assert!(!manifest.is_to_be_packed() && joined(Vec::new()).is_to_be_packed());
     for wrong in [vec![300], vec![100, 199]] {
         assert!(Manifest::decode(&joined(wrong).encode()).is_err());

@@ -120,7 +120,7 @@ impl Replicator<'_> {
     ) -> Result<Attempt, Failure> {
         let mut parts = PartList::default();
         let mut start = 0;
-        for part in &info.parts {
+        for part in info.parts.iter() {
             let range = start..start + part.size;
             start = range.end;
             let names = info.checksum.as_ref().map(|sum| checksum::names(sum.algorithm));

@@ -196,6 +196,7 @@ struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
+    /// Builds the object's list of parts, which can be long. Call this only if the request needs the parts.
     fn new(info: &'a ObjectInfo, remote: Option<&'a RemoteParts>) -> Parts<'a> {
         match remote {
             Some(remote) => Parts { count: remote.count, known: &remote.parts, offset: remote.offset },
@@ -239,8 +240,7 @@ fn describe(
         }
     }
 
-    let parts = Parts::new(info, remote);
-    let requested = requested_range(call, info, parts)?;
+    let requested = requested_range(call, info, remote)?;
     let is_range = requested.is_some();
     let range = requested.unwrap_or(0..info.size);
     // `Content-Range` cannot express an empty range.
@@ -251,12 +251,13 @@ fn describe(
         head.header("Content-Range", &format!("bytes {}-{last}/{}", range.start, info.size));
     }
     object_headers(call, info, visible, &mut head);
-    if call.query("partNumber").is_some() && parts.count > 0 {
-        head.number("x-amz-mp-parts-count", parts.count as u64);
+    let parts = || Parts::new(info, remote);
+    if call.query("partNumber").is_some() && parts().count > 0 {
+        head.number("x-amz-mp-parts-count", parts().count as u64);
     }
     if call.header("x-amz-checksum-mode").is_some_and(|mode| mode.eq_ignore_ascii_case("ENABLED")) {
         let part = call.query("partNumber").and_then(|number| number.parse().ok());
-        let part = part.and_then(|number: u16| parts.known.iter().find(|part| part.number == number));
+        let part = part.and_then(|number: u16| parts().known.iter().find(|part| part.number == number));
         match (part, &info.checksum) {
             (Some(StoredPart { checksum: Some(value), .. }), Some(whole)) => {
                 head.header(checksum::names(whole.algorithm).header, &checksum::encode(value));
@@ -265,7 +266,7 @@ fn describe(
             // The object's checksum is only sent with the whole object, because a client compares it with the
             // bytes that it receives.
             (None, Some(whole)) if range == (0..info.size) => {
-                let count = if parts.count == 0 { parts_in(&info.etag) } else { parts.count };
+                let count = if parts().count == 0 { parts_in(&info.etag) } else { parts().count };
                 checksum_headers(&mut head, Some(whole), count);
             }
             _ => {}
@@ -276,7 +277,11 @@ fn describe(
 
 /// Returns the requested byte range, or `None` if the whole object is requested. The range is empty for an
 /// empty part or object.
-fn requested_range(call: &Call<'_>, info: &ObjectInfo, parts: Parts<'_>) -> S3Result<Option<Range<u64>>> {
+fn requested_range(
+    call: &Call<'_>,
+    info: &ObjectInfo,
+    remote: Option<&RemoteParts>,
+) -> S3Result<Option<Range<u64>>> {
     let range = call.header("range").and_then(ByteRange::parse);
     let is_as_minio = call.options.is_as_minio();
     if range.is_none() && is_as_minio && call.header("range").is_some_and(ByteRange::is_reversed) {
@@ -287,7 +292,7 @@ fn requested_range(call: &Call<'_>, info: &ObjectInfo, parts: Parts<'_>) -> S3Re
             return Err(Code::InvalidRequest
                 .with_message("Cannot specify both Range header and partNumber query parameter"));
         }
-        return part_range(info, parts, part_number(call)?).map(Some);
+        return part_range(info, Parts::new(info, remote), part_number(call)?).map(Some);
     }
     let Some(range) = range else { return Ok(None) };
     let has_changed = |value: &str| !if_range_matches(value, &info.etag, info.modified_unix_ms);
@@ -391,7 +396,7 @@ fn object_headers(call: &Call<'_>, info: &ObjectInfo, visible: VisibleDetails, h
 #[cfg(test)]
 mod tests {
     use super::*;
-    use buckets_engine::api::SeenVersion;
+    use buckets_engine::api::{SeenVersion, UploadedParts};
     use buckets_ring::id::ObjectId;
 
     #[test]
@@ -405,14 +410,14 @@ mod tests {
             lock: ObjectLock::default(),
             encryption: None,
             checksum: None,
-            parts: Vec::new(),
+            parts: UploadedParts::default(),
             warm: None,
             seen: SeenVersion { object: ObjectId::from_bytes([1; 16]), size: 30, tagging: 0 },
         };
         assert_eq!(part_range(&info, Parts::new(&info, None), 1), Ok(0..30));
         assert_eq!(part_range(&info, Parts::new(&info, None), 2).unwrap_err().code, Code::InvalidPartNumber);
         let part = |(number, size)| StoredPart { number, size, checksum: None };
-        info.parts = [(1, 20), (2, 10), (3, 0)].map(part).into();
+        info.parts = UploadedParts::lazy(move || [(1, 20), (2, 10), (3, 0)].map(part).into());
         for (number, expected) in
             [(1, Ok(0..20)), (2, Ok(20..30)), (3, Ok(30..30)), (4, Err(Code::InvalidPartNumber))]
         {

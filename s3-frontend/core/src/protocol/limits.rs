@@ -73,8 +73,9 @@ pub(crate) const CALLERS_MAX: usize = 10_000;
 /// Maximum total size, as text, of the policies of the callers that one core caches: enough for four users
 /// with the longest policies. Once parsed, policies take up to 30 times as much memory.
 pub(crate) const CALLER_POLICIES_BYTES_MAX: usize = 2 << 20;
-/// Maximum number of buckets that one core caches, with their policies and access control lists.
-pub(crate) const BUCKET_POLICIES_MAX: usize = 1000;
+/// Maximum total size of the buckets that one core caches: 1 KiB for each bucket, plus the text of its policy,
+/// its access control list and the other documents that requests need.
+pub(crate) const CACHED_BUCKETS_BYTES_MAX: usize = 8 << 20;
 /// Maximum size of the body of PutBucketPolicy. S3's own limit is 20 KiB, not counting whitespace.
 pub(crate) const BUCKET_POLICY_BYTES_MAX: usize = 64 << 10;
 /// Maximum total size of the fields that precede the file in a POST upload form.

@@ -1,11 +1,11 @@
 //! A core's cache of the notification and replication rules of buckets.
 
 use super::Shared;
+use super::clock_cache::ClockCache;
 use crate::protocol::s3::notification::NotificationRules;
 use buckets_engine::api::{BucketDocument, BucketInfo, DocumentId};
 use buckets_ring::id::BucketId;
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub struct Known {
 pub struct UnreadableRules;
 
 /// The cached rules of the buckets that a core has used recently, with the id of each rules document.
-pub(super) type KnownRules = RefCell<HashMap<BucketId, (Option<DocumentId>, Known)>>;
+pub(super) type KnownRules = RefCell<ClockCache<BucketId, (Option<DocumentId>, Known), KNOWN_MAX>>;
 
 impl Shared {
     /// Returns the notification and replication rules of a bucket. `expected` identifies the rules that were
@@ -71,11 +71,7 @@ impl Shared {
             rules = serde_json::from_slice(&text).map_err(|_| UnreadableRules)?;
         }
         let known = Known { bucket, rules: Rc::new(rules) };
-        let mut all = self.known_rules.borrow_mut();
-        if all.len() >= KNOWN_MAX {
-            all.clear();
-        }
-        all.insert(id, (document, known.clone()));
+        self.known_rules.borrow_mut().insert(id, (document, known.clone()), 1);
         Ok(Some(known))
     }
 }

@@ -6,6 +6,7 @@ mod authenticate;
 pub mod authorize;
 mod balance;
 pub mod call;
+mod clock_cache;
 mod compressed_pages;
 mod connection;
 pub mod console;

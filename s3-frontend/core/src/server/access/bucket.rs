@@ -1,12 +1,13 @@
 //! Parses and caches the configuration documents of a bucket that govern access to it.
 
 use super::acl::Acl;
-use crate::protocol::limits::BUCKET_POLICIES_MAX;
+use crate::protocol::limits::CACHED_BUCKETS_BYTES_MAX;
 use crate::protocol::s3::cors::CorsRules;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::logging::Logging;
 use crate::protocol::s3::tags::Tags;
 use crate::protocol::s3::website::Website;
+use crate::server::clock_cache::ClockCache;
 use buckets_admin_api::{Compression, ETags, Quota};
 use buckets_engine::api::{
     BucketDocument, BucketInfo, CompressionRules, DocumentId, ETagDigest, ObjectError,
@@ -17,7 +18,6 @@ use buckets_identity::{PublicAccessBlock, RateLimits, ResourcePolicy};
 use buckets_policy::{Document, PolicyKind};
 use bytes::Bytes;
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -154,10 +154,16 @@ fn needs_documents(info: &BucketInfo) -> bool {
     info.documents.iter().any(|(document, _)| is_needed(info, *document))
 }
 
+/// The size with which a bucket counts in the cache, in addition to the text of its documents.
+const ENTRY_BYTES: usize = 1 << 10;
+
+/// Buckets with their parsed documents, keyed by name.
+type KnownBuckets = ClockCache<String, Rc<BucketAccess>, CACHED_BUCKETS_BYTES_MAX>;
+
 /// A cache of the buckets that one core has used recently, with their parsed documents.
 pub struct BucketAccessCache {
     store: Store,
-    known: RefCell<HashMap<String, Rc<BucketAccess>>>,
+    known: RefCell<KnownBuckets>,
     /// Held while documents are loaded, so that they are loaded only once however many requests wait for
     /// them.
     reading: FairLock,
@@ -182,10 +188,8 @@ impl BucketAccessCache {
         if needs_documents(&info) {
             Box::pin(self.read(name)).await
         } else {
-            Ok(remember(
-                &mut self.known.borrow_mut(),
-                BucketAccess::without_documents(info, self.compression.clone()),
-            ))
+            let access = BucketAccess::without_documents(info, self.compression.clone());
+            Ok(remember(&mut self.known.borrow_mut(), access, 0))
         }
     }
 
@@ -202,6 +206,7 @@ impl BucketAccessCache {
             }
             let mut access = BucketAccess::without_documents(info.clone(), self.compression.clone());
             let mut is_current = true;
+            let mut text_bytes = 0;
             for (document, id) in &info.documents {
                 if !is_needed(&info, *document) {
                     continue;
@@ -210,7 +215,10 @@ impl BucketAccessCache {
                 // starts over.
                 let text = self.store.document(name, *document).await?;
                 match text.filter(|text| DocumentId::of(text) == *id) {
-                    Some(text) => access.set(*document, &text).map_err(unreadable)?,
+                    Some(text) => {
+                        access.set(*document, &text).map_err(unreadable)?;
+                        text_bytes += text.len();
+                    }
                     None => is_current = false,
                 }
             }
@@ -218,26 +226,20 @@ impl BucketAccessCache {
                 self.store.env().yield_if_needed().await;
                 continue;
             }
-            return Ok(remember(&mut self.known.borrow_mut(), access));
+            return Ok(remember(&mut self.known.borrow_mut(), access, text_bytes));
         }
     }
 }
 
-/// Adds a bucket to the cache. If the cache is full, a bucket without documents is returned without being
-/// cached, and any other bucket first evicts the buckets without documents, because reloading documents costs
-/// requests. If the cache is still full, it is cleared.
-fn remember(known: &mut HashMap<String, Rc<BucketAccess>>, access: BucketAccess) -> Rc<BucketAccess> {
+/// Adds a bucket to the cache. `text_bytes` is the total length of the bucket's parsed documents. A bucket
+/// without documents evicts no other bucket, because reloading documents costs requests.
+fn remember(known: &mut KnownBuckets, access: BucketAccess, text_bytes: usize) -> Rc<BucketAccess> {
     let access = Rc::new(access);
-    if known.len() >= BUCKET_POLICIES_MAX && !known.contains_key(&access.info.name) {
-        if !needs_documents(&access.info) {
-            return access;
-        }
-        known.retain(|_, other| needs_documents(&other.info));
-        if known.len() >= BUCKET_POLICIES_MAX {
-            known.clear();
-        }
+    let name = &access.info.name;
+    let bytes = ENTRY_BYTES + text_bytes;
+    if needs_documents(&access.info) || known.has_room_for(bytes) || known.get(name.as_str()).is_some() {
+        known.insert(name.clone(), access.clone(), bytes);
     }
-    known.insert(access.info.name.clone(), access.clone());
     access
 }
 
@@ -327,9 +329,8 @@ mod tests {
     use buckets_ring::id::BucketId;
 
     #[test]
-    fn buckets_without_documents_make_way_for_others() {
-        let mut known = HashMap::new();
-        let add = |known: &mut HashMap<_, _>, name: String, documents: &[(BucketDocument, DocumentId)]| {
+    fn thousands_of_policies_stay_cached_and_buckets_without_documents_make_way() {
+        let add = |known: &mut KnownBuckets, name: String, documents: &[(BucketDocument, DocumentId)]| {
             let info = BucketInfo {
                 id: BucketId::from_bytes([7; 16]),
                 name,
@@ -339,16 +340,23 @@ mod tests {
                 settings: BucketSettings::default(),
                 documents: documents.to_vec(),
             };
-            remember(known, BucketAccess::without_documents(Arc::new(info), None))
+            remember(known, BucketAccess::without_documents(Arc::new(info), None), 1024 * documents.len())
         };
         let policy = [(BucketDocument::Policy, DocumentId(1))];
-        add(&mut known, "policy".to_owned(), &policy);
-        (0..BUCKET_POLICIES_MAX).for_each(|number| drop(add(&mut known, number.to_string(), &[])));
-        assert_eq!(known.len(), BUCKET_POLICIES_MAX);
+        let mut known = KnownBuckets::default();
+        for number in 0..3000 {
+            add(&mut known, format!("policy-{number}"), &policy);
+        }
+        for number in 0..CACHED_BUCKETS_BYTES_MAX / ENTRY_BYTES {
+            add(&mut known, number.to_string(), &[]);
+        }
+        assert!(!known.has_room_for(ENTRY_BYTES));
+        assert!((0..3000).all(|number| known.get(format!("policy-{number}").as_str()).is_some()));
         // A bucket that has changed takes the place of its former state.
         let changed = add(&mut known, "7".to_owned(), &[]);
-        assert!(Rc::ptr_eq(&known["7"], &changed));
+        assert!(Rc::ptr_eq(known.get("7").unwrap(), &changed));
         add(&mut known, "other".to_owned(), &policy);
-        assert_eq!(known.len(), 2);
+        assert!(known.get("other").is_some() && known.get("0").is_none());
+        assert!((0..3000).all(|number| known.get(format!("policy-{number}").as_str()).is_some()));
     }
 }

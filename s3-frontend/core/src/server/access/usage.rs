@@ -9,6 +9,7 @@
 //!   buckets, and less often if the query is slow.
 //! - After a period without writes the last result may be arbitrarily old, so all writes wait for a new one.
 
+use crate::server::clock_cache::ClockCache;
 use buckets_admin_api::{Quota, QuotaUsage};
 use buckets_engine::api::{AccountId, BucketDocument, BucketInfo, DocumentId, ObjectError, Usage};
 use buckets_engine::object::store::Store;
@@ -61,7 +62,7 @@ pub struct UsageCache {
     buckets: BucketUsages,
     holders: Rc<HolderUsages>,
     /// Parsed bucket quotas, keyed by document id.
-    quotas: RefCell<HashMap<u64, Quota>>,
+    quotas: RefCell<ClockCache<u64, Quota, KNOWN_MAX>>,
 }
 
 impl UsageCache {
@@ -97,12 +98,8 @@ impl UsageCache {
         }
         let text = self.store.document(&bucket.name, BucketDocument::Quota).await.ok()??;
         let quota: Quota = serde_json::from_slice(&text).ok()?;
-        let mut quotas = self.quotas.borrow_mut();
-        if quotas.len() >= KNOWN_MAX {
-            quotas.clear();
-        }
         // The quota may have changed since `id` was read, so the cache key is computed from the loaded text.
-        quotas.insert(DocumentId::of(&text).0, quota);
+        self.quotas.borrow_mut().insert(DocumentId::of(&text).0, quota, 1);
         Some(quota)
     }
 }
@@ -196,7 +193,7 @@ pub(crate) async fn usage_of_holders(store: Store) -> Result<HashMap<QuotaHolder
 /// The cached usage of buckets. Each bucket is queried separately.
 #[derive(Default)]
 struct BucketUsages {
-    known: RefCell<HashMap<BucketId, CachedUsage>>,
+    known: RefCell<ClockCache<BucketId, CachedUsage, KNOWN_MAX>>,
     answered: NotifyAll,
 }
 
@@ -239,11 +236,7 @@ impl BucketUsages {
     }
 
     fn remember(&self, bucket: BucketId, new: CachedUsage) {
-        let mut known = self.known.borrow_mut();
-        if known.len() >= KNOWN_MAX {
-            known.clear();
-        }
-        known.insert(bucket, new);
+        self.known.borrow_mut().insert(bucket, new, 1);
     }
 }
 

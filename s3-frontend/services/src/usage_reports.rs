@@ -27,16 +27,6 @@ const BUCKETS_IN_METRICS_MAX: usize = 1000;
 /// The longest time that each query for metrics waits, for example for a partition without a leader.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns the usage and settings of each bucket on which the caller may perform `action`.
-pub(super) async fn usages(call: &Call<'_>, action: Action) -> S3Result<Vec<BucketUsage>> {
-    let mut usages = Vec::new();
-    for (bucket, usage) in administered_buckets(call, action).await? {
-        usages.push(bucket_usage(call, &bucket, usage).await?);
-        call.env.yield_if_needed().await;
-    }
-    Ok(usages)
-}
-
 /// Returns the buckets on which the caller may perform the admin action `action`, with their usage.
 pub(super) async fn administered_buckets(
     call: &Call<'_>,

@@ -8,6 +8,7 @@ use argon2::{Algorithm, Argon2, Block, Params, Version};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use buckets_admin_api::Verdict;
+use buckets_engine::api::BucketDocument;
 use buckets_env::sim::DiskFaults;
 use buckets_s3_core::server::{Options, Process, Serves};
 use futures::future::join;
@@ -435,6 +436,23 @@ fn administrators_do_not_get_keys_of_the_root_user() {
             admin.client.region = "us-east-1".to_owned();
             admin.client.post(IDENTITIES, remove.clone()).await.expect(status);
         }
+    });
+}
+
+#[test]
+fn the_usage_is_reported_without_loading_the_settings_of_buckets() {
+    with_server(|fixture| async move {
+        let mut root = Admin::root(&fixture).await;
+        root.client.region = "us-east-1".to_owned();
+        root.client.put("/bucket", "").await.expect(200);
+        root.client.put("/bucket/key", "content").await.expect(200);
+        // Every attempt to load this quota fails.
+        let bucket = fixture.store.bucket("bucket").await.unwrap();
+        fixture.store.set_document(&bucket, BucketDocument::Quota, Some("no JSON".into())).await.unwrap();
+        let info = json_of(&root.ask("GET", "info").await.expect(200));
+        assert_eq!(info["usage"]["size"], 7);
+        let usage = json_of(&root.ask("GET", "datausageinfo").await.expect(200));
+        assert_eq!(usage["bucketsSizes"]["bucket"], 7);
     });
 }
 

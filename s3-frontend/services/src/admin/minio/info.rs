@@ -8,11 +8,13 @@ use super::answer::{Answer, MinioResult};
 use super::policies::time_text;
 use crate::notification_targets::{arn, summaries};
 use crate::usage_reports;
-use buckets_admin_api::{BucketUsage, DiskCondition, DiskInfo, NodeCondition, NodeInfo, ServerInfo, SetInfo};
+use buckets_admin_api::{DiskCondition, DiskInfo, NodeCondition, NodeInfo, ServerInfo, SetInfo};
+use buckets_engine::api::{BucketInfo, Usage};
 use buckets_policy::Action;
 use buckets_s3_core::server::call::Call;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// MinIO's backend type number for erasure coding.
@@ -23,9 +25,9 @@ pub(super) async fn info(call: &Call<'_>) -> MinioResult {
     let info = server_info(call, Action::ServerInfo).await?;
     // A failure to get the usage does not fail the request, because the state of nodes and disks matters most
     // when a partition is unavailable.
-    let usages = usage_reports::usages(call, Action::ServerInfo).await;
-    let sum = |name: &str, of: fn(&BucketUsage) -> u64| match &usages {
-        Ok(usages) => json!({ name: usages.iter().map(of).sum::<u64>() }),
+    let usages = usage_reports::administered_buckets(call, Action::ServerInfo).await;
+    let sum = |name: &str, of: fn(&Usage) -> u64| match &usages {
+        Ok(usages) => json!({ name: usages.iter().map(|(_, usage)| of(usage)).sum::<u64>() }),
         Err(error) => json!({ "error": error.message }),
     };
     let disks = || info.disks();
@@ -68,15 +70,15 @@ pub(super) async fn storage(call: &Call<'_>) -> MinioResult {
 pub(super) async fn data_usage(call: &Call<'_>) -> MinioResult {
     let info = server_info(call, Action::DataUsageInfo).await?;
     let space = Space::sum(info.sets.iter().map(Space::of_set));
-    let usages = usage_reports::usages(call, Action::DataUsageInfo).await?;
-    let sum = |of: fn(&BucketUsage) -> u64| usages.iter().map(of).sum::<u64>();
-    let of_bucket = |usage: &BucketUsage| {
+    let usages = usage_reports::administered_buckets(call, Action::DataUsageInfo).await?;
+    let sum = |of: fn(&Usage) -> u64| usages.iter().map(|(_, usage)| of(usage)).sum::<u64>();
+    let of_bucket = |(bucket, usage): &(Arc<BucketInfo>, Usage)| {
         let info = json!({
             "size": usage.bytes,
             "objectsCount": usage.objects,
             "versionsCount": usage.objects + usage.noncurrent_versions,
         });
-        (usage.name.clone(), info)
+        (bucket.name.clone(), info)
     };
     Ok(Answer::json(&json!({
         "lastUpdate": time_text(call.context.unix_ms),
@@ -85,7 +87,7 @@ pub(super) async fn data_usage(call: &Call<'_>) -> MinioResult {
         "objectsTotalSize": sum(|usage| usage.bytes),
         "bucketsCount": usages.len(),
         "bucketsUsageInfo": usages.iter().map(of_bucket).collect::<Map<_, _>>(),
-        "bucketsSizes": usages.iter().map(|usage| (usage.name.as_str(), usage.bytes)).collect::<BTreeMap<_, _>>(),
+        "bucketsSizes": usages.iter().map(|(bucket, usage)| (bucket.name.as_str(), usage.bytes)).collect::<BTreeMap<_, _>>(),
         "objectsReplicationInfo": {},
         "capacity": space.total,
         "freeCapacity": space.total - space.used,

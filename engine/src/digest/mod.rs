@@ -4,12 +4,14 @@
 //! big-endian numbers; FIPS 180-4), so that any client can verify them. An ETag that is derived from a
 //! CRC64NVME is specific to Buckets.
 
+mod crc_combine;
 pub(crate) mod lanes;
 
 use crate::api::{
     Checksum, ChecksumAlgorithm, ChecksumKind, ChecksumRequest, ETag, ETagDigest, ETagKind, ObjectError,
 };
 use buckets_md5::Md5;
+use crc_combine::Polynomial;
 use crc_fast::{CrcAlgorithm, Digest as Crc};
 use sha1::Sha1;
 use sha2::digest::DynDigest;
@@ -252,12 +254,10 @@ pub(crate) fn multipart_checksum(
             values.iter().for_each(|(value, _)| running.update(value));
             running.finish()
         }
+        ChecksumKind::FullObject if values.is_empty() => return None,
         ChecksumKind::FullObject => {
-            let crc = crc(algorithm)?;
-            let combined = values.iter().map(|(value, size)| (number(value), *size)).reduce(
-                |(a, a_size), (b, b_size)| (crc_fast::checksum_combine(crc, a, b, b_size), a_size + b_size),
-            )?;
-            crc_value(algorithm, combined.0)
+            let crcs: Vec<(u64, u64)> = values.iter().map(|(value, size)| (number(value), *size)).collect();
+            crc_value(algorithm, Polynomial::from_algorithm(algorithm)?.combine(&crcs))
         }
     };
     Some(Checksum { algorithm, kind, value })

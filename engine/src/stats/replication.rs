@@ -149,7 +149,14 @@ impl ReplicationCounters {
     /// other buckets.
     pub(crate) fn report(&self, existing: impl Iterator<Item = BucketId>, now: Instant) -> ReplicationReport {
         let mut buckets = self.0.borrow_mut();
-        *buckets = existing.chain([ALL_BUCKETS]).filter_map(|bucket| buckets.remove_entry(&bucket)).collect();
+        let mut unmatched = std::mem::take(&mut *buckets);
+        let mut ids = std::iter::once(ALL_BUCKETS).chain(existing);
+        // Most cores have no counters, and need not go through the buckets.
+        while !unmatched.is_empty()
+            && let Some(id) = ids.next()
+        {
+            buckets.extend(unmatched.remove_entry(&id));
+        }
         let mut report = ReplicationReport::default();
         for (bucket, counters) in buckets.iter() {
             report.0.insert(bucket.to_string(), counters.totals.clone());
@@ -164,5 +171,30 @@ impl ReplicationCounters {
             }
         }
         report
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_stops_going_through_the_buckets_once_all_counters_are_matched() {
+        let now = Instant(0);
+        let id = |number: u8| BucketId::from_bytes([number; 16]);
+        let counters = ReplicationCounters::default();
+        // Returns how many of 100 existing buckets the report has looked at, and how many entries it has.
+        let report = || {
+            let mut visited = 0;
+            let entries = counters.report((1..=100).map(id).inspect(|_| visited += 1), now).0.len();
+            (visited, entries)
+        };
+        assert_eq!(report(), (0, 0));
+        for bucket in [ALL_BUCKETS, id(3), id(200)] {
+            counters.count(bucket, Replicated::Received, Amount::default(), now);
+        }
+        // The first report discards the counters of the bucket that does not exist.
+        assert_eq!(report(), (100, 2));
+        assert_eq!(report(), (3, 2));
     }
 }

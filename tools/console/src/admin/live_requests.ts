@@ -72,7 +72,7 @@ export const NO_FILTER: RequestFilter = { text: "", onlyErrors: false, operation
 
 /** For the nodes, so that rare requests are seen on busy ones, too. */
 export function traceFilter({ text, onlyErrors, slowerThanMs, operation }: RequestFilter): Partial<TraceFilter> {
-  return { errors: onlyErrors, slowMs: slowerThanMs, operation: operation ?? undefined, text };
+  return { errors: onlyErrors, slowMs: slowerThanMs || undefined, operation: operation ?? undefined, text };
 }
 
 export function isError({ status }: LiveRequest): boolean {
@@ -84,7 +84,7 @@ export function matches(request: LiveRequest, filter: RequestFilter): boolean {
   const text = filter.text.trim().toLowerCase();
   return (
     (!filter.onlyErrors || isError(request)) &&
-    (filter.slowerThanMs === undefined || durationUs >= filter.slowerThanMs * 1000) &&
+    (!filter.slowerThanMs || durationUs >= filter.slowerThanMs * 1000) &&
     (!filter.operation || operation === filter.operation) &&
     [`${bucket}/${key}`, caller, client].some(part => part?.toLowerCase().includes(text))
   );

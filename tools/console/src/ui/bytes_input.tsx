@@ -1,29 +1,15 @@
-import { TextInput, type TextInputProps } from "@mantine/core";
-import { useState } from "react";
 import { formatBytes, parseBytes } from "./format";
+import { NumberField, type NumberFieldProps } from "./number_field";
 
-interface BytesInputProps extends Omit<TextInputProps, "value" | "onChange"> {
-  value: number | undefined;
-  onChange: (bytes: number | undefined) => void;
-}
-
-/** A size such as `10 GiB`. An empty field is `undefined`, and text that is no size is `NaN`, which cannot be saved. */
-export function BytesInput({ value, onChange, ...input }: BytesInputProps) {
-  const [typed, setTyped] = useState<string>();
-  const isWrong = Number.isNaN(value);
-  // The value also changes without typing, for example when changes are discarded.
-  const text = typed !== undefined && Object.is(parseBytes(typed), value) ? typed : undefined;
+/** A size such as `10 GiB`. */
+export function BytesInput(props: NumberFieldProps) {
   return (
-    <TextInput
+    <NumberField
       placeholder="For example 10 GiB"
-      {...input}
-      value={text ?? (value === undefined || isWrong ? "" : formatBytes(value))}
-      error={isWrong && "Write a size such as 500 MiB or 10 GiB."}
-      onChange={event => {
-        setTyped(event.currentTarget.value);
-        onChange(parseBytes(event.currentTarget.value));
-      }}
-      onBlur={() => !isWrong && setTyped(undefined)}
+      {...props}
+      parse={parseBytes}
+      format={formatBytes}
+      advice={`Write a size${props.min ? ` of at least ${formatBytes(props.min)},` : ""} such as 500 MiB or 10 GiB.`}
     />
   );
 }

@@ -1,6 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "vitest";
-import { baseName, formatAge, formatBytes, formatDuration, formatMicros, parseBytes, plural } from "./format";
+import {
+  baseName,
+  formatAge,
+  formatBytes,
+  formatDuration,
+  formatMicros,
+  parseBytes,
+  parseCount,
+  plural,
+} from "./format";
 
 test("sizes have three digits at most", () => {
   const table: [number, string][] = [
@@ -43,4 +52,15 @@ test("durations and times are short", () => {
 test("names", () => {
   assert.equal(plural(1, "disk") + plural(1200, "disk"), "1 disk1,200 disks");
   assert.deepEqual(["a/b/c.txt", "a/b/", "x", "/"].map(baseName), ["c.txt", "b", "x", "/"]);
+});
+
+test("a count is read as it was written, or not at all", () => {
+  assert.deepEqual(["7", " 1,000,000 ", "0", " "].map(parseCount), [7, 1_000_000, 0, undefined]);
+  for (const text of ["1.5", "0,5", "0,500", "1.000", "1.5M", "1e3", "-3", "7 8", "0x10"]) {
+    assert.equal(parseCount(text), Number.NaN, text);
+  }
+});
+
+test("a size has no fraction of a byte", () => {
+  assert.deepEqual(["1.5", "0.5 B", "0.5 KiB"].map(parseBytes), [Number.NaN, Number.NaN, 512]);
 });

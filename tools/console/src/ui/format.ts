@@ -20,7 +20,14 @@ export function parseBytes(text: string): number | undefined {
   const found = text.trim().match(/^((?:\d+|\d{1,3}(?:,\d{3})+)(?:\.\d+)?)\s*([KMGTPE]?)(?:i?B)?$/i);
   if (!found) return Number.NaN;
   const power = "KMGTPE".indexOf((found[2] ?? "").toUpperCase() || "-") + 1;
-  return Math.round(Number((found[1] ?? "").replaceAll(",", "")) * 1024 ** power);
+  const number = Number((found[1] ?? "").replaceAll(",", ""));
+  return power === 0 && !Number.isInteger(number) ? Number.NaN : Math.round(number * 1024 ** power);
+}
+
+/** The number of `4096` or `4,096`; undefined for an empty text, and `NaN` if the text is not a whole number. */
+export function parseCount(text: string): number | undefined {
+  if (!text.trim()) return undefined;
+  return /^(\d+|[1-9]\d{0,2}(,\d{3})+)$/.test(text.trim()) ? Number(text.replaceAll(",", "")) : Number.NaN;
 }
 
 const numbers = new Intl.NumberFormat("en");

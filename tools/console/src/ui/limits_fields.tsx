@@ -22,6 +22,7 @@ export function LimitsFields({ limits, onChange }: { limits: RateLimits; onChang
       <BytesInput
         label="Bytes per second"
         placeholder="No limit"
+        min={1}
         value={limits.bytesPerSecond}
         onChange={bytesPerSecond => onChange({ ...limits, bytesPerSecond })}
       />

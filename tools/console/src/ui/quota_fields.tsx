@@ -27,6 +27,7 @@ export function QuotaFields({ quota, usage, onChange }: QuotaFieldsProps) {
         label="Objects and old versions"
         description={usage && `Now ${formatCount(usage.objects)}`}
         placeholder="For example 1,000,000"
+        max={Number.MAX_SAFE_INTEGER}
         value={quota.objects}
         onChange={objects => onChange({ ...quota, objects })}
       />

@@ -142,6 +142,7 @@ function AccountLimits({ account, onClose }: { account: AccountInfo; onClose: ()
       <CountInput
         label="Objects and old versions"
         placeholder="No limit"
+        max={Number.MAX_SAFE_INTEGER}
         value={quota.objects}
         onChange={objects => setLimits({ quota: { ...quota, objects }, limits })}
       />

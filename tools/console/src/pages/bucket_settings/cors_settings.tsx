@@ -53,7 +53,8 @@ export function CorsSettings({ bucket }: { bucket: string }) {
                 />
                 <CountInput
                   label="Remember this for"
-                  suffix=" seconds"
+                  unit="seconds"
+                  min={0}
                   value={rule.maxAgeSeconds}
                   onChange={maxAgeSeconds => setRule({ ...rule, maxAgeSeconds })}
                 />

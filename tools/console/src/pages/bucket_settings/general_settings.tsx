@@ -158,7 +158,6 @@ function ObjectLockSetting({ bucket }: { bucket: string }) {
         }
         if (value) await setDefaultRetention(name, value);
       }}
-      isValid={value => !value || value.count > 0}
     >
       {(value, set, saved) =>
         saved === null ? (
@@ -178,7 +177,9 @@ function ObjectLockSetting({ bucket }: { bucket: string }) {
             <SegmentedControl
               aria-label="Default retention"
               value={value?.mode ?? "none"}
-              onChange={mode => set({ ...(value ?? none), mode: mode as DefaultRetention["mode"] })}
+              onChange={mode =>
+                set(mode === "none" ? none : { ...(value ?? none), mode: mode as DefaultRetention["mode"] })
+              }
               data={[
                 { value: "none", label: "No default" },
                 { value: "GOVERNANCE", label: "Governance" },
@@ -187,12 +188,12 @@ function ObjectLockSetting({ bucket }: { bucket: string }) {
             />
             {value && value.mode !== "none" && (
               <>
-                <Group gap="xs">
+                <Group gap="xs" align="flex-start">
                   <CountInput
                     aria-label="How long"
-                    w={110}
+                    w={150}
                     value={value.count}
-                    onChange={count => set({ ...value, count: count ?? 0 })}
+                    onChange={count => set({ ...value, count: count ?? Number.NaN })}
                   />
                   <Select
                     aria-label="Unit"

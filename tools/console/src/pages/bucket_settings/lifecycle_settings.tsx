@@ -66,34 +66,39 @@ function RuleForm({ rule, onChange }: { rule: LifecycleRule; onChange: (change: 
         value={rule.prefix}
         onChange={event => onChange({ prefix: event.currentTarget.value })}
       />
-      <SimpleGrid cols={{ base: 1, sm: 3 }}>
+      <SimpleGrid cols={{ base: 1, sm: 2 }}>
         <CountInput
           label="Delete objects after"
-          suffix=" days"
+          unit="days"
           value={rule.expireAfterDays}
           disabled={Boolean(rule.expireAt)}
           onChange={expireAfterDays => onChange({ expireAfterDays })}
         />
         <CountInput
-          label="Delete old versions after"
-          suffix=" days"
-          value={rule.expireVersionsAfterDays}
-          onChange={expireVersionsAfterDays =>
-            onChange({ expireVersionsAfterDays, keptVersions: expireVersionsAfterDays && rule.keptVersions })
-          }
-        />
-        <CountInput
           label="Remove incomplete uploads"
-          suffix=" days after their start"
+          unit="days after their start"
           value={rule.abortUploadsAfterDays}
           onChange={abortUploadsAfterDays => onChange({ abortUploadsAfterDays })}
+        />
+        <CountInput
+          label="Delete old versions after"
+          unit="days"
+          placeholder={rule.keptVersions ? "At once" : undefined}
+          value={rule.expireVersionsAfterDays}
+          onChange={expireVersionsAfterDays => onChange({ expireVersionsAfterDays })}
+        />
+        <CountInput
+          label="Keep this many old versions"
+          value={rule.keptVersions}
+          disabled={rule.expireVersionsAfterDays === undefined && rule.keptVersions === undefined}
+          onChange={keptVersions => onChange({ keptVersions })}
         />
       </SimpleGrid>
       <Accordion variant="default" className="plain-accordion">
         <Accordion.Item value="more">
           <Accordion.Control>More conditions and actions</Accordion.Control>
           <Accordion.Panel>
-            <SimpleGrid cols={{ base: 1, sm: 3 }}>
+            <SimpleGrid cols={{ base: 1, sm: 2 }}>
               <TextInput
                 label="Name of the rule"
                 value={rule.id}
@@ -107,12 +112,6 @@ function RuleForm({ rule, onChange }: { rule: LifecycleRule; onChange: (change: 
                   const day = event.currentTarget.value;
                   onChange({ expireAt: day ? `${day}T00:00:00Z` : undefined, expireAfterDays: undefined });
                 }}
-              />
-              <CountInput
-                label="Keep this many old versions"
-                value={rule.keptVersions}
-                disabled={!rule.expireVersionsAfterDays}
-                onChange={keptVersions => onChange({ keptVersions })}
               />
               <BytesInput
                 label="Only objects larger than"

@@ -135,7 +135,7 @@ function RuleForm({ rule, onChange }: { rule: ReplicationRule; onChange: (change
                 description="If several rules have the same target, the highest one counts."
                 min={0}
                 value={rule.priority}
-                onChange={priority => onChange({ priority: priority ?? 0 })}
+                onChange={priority => onChange({ priority: priority ?? Number.NaN })}
               />
             </SimpleGrid>
             <Text size="sm" fw={500} mb={4}>

@@ -137,7 +137,6 @@ function ScheduleSetting({ bucket }: { bucket: string }) {
       what="the schedule"
       load={async name => (await getSnapshots(name)).schedule}
       save={scheduleSnapshots}
-      isValid={schedule => schedule?.keep !== 0}
     >
       {(schedule, set) => (
         <>
@@ -147,7 +146,7 @@ function ScheduleSetting({ bucket }: { bucket: string }) {
             onChange={event => set(event.currentTarget.checked ? DAILY : null)}
           />
           {schedule && (
-            <Group>
+            <Group align="flex-start">
               <Select
                 label="Every"
                 data={[...new Set([...INTERVALS.keys(), schedule.everySeconds])].map(seconds => ({
@@ -161,8 +160,8 @@ function ScheduleSetting({ bucket }: { bucket: string }) {
               <CountInput
                 label="Snapshots to keep"
                 max={400}
-                value={schedule.keep || undefined}
-                onChange={keep => set({ ...schedule, keep: keep ?? 0 })}
+                value={schedule.keep}
+                onChange={keep => set({ ...schedule, keep: keep ?? Number.NaN })}
               />
             </Group>
           )}

@@ -17,7 +17,7 @@ export function TransitionsEditor({ steps, onChange }: TransitionsEditorProps) {
   return (
     <Stack gap="xs" mb="md">
       {steps.map((step, index) => (
-        // biome-ignore lint/suspicious/noArrayIndexKey: steps have no names, and their fields keep no state
+        // biome-ignore lint/suspicious/noArrayIndexKey: steps have no names
         <Group key={index} align="flex-end">
           <TextInput
             label={`Move ${step.isOfOldVersions ? "old versions" : "objects"} to the storage class`}
@@ -26,11 +26,11 @@ export function TransitionsEditor({ steps, onChange }: TransitionsEditorProps) {
           />
           <CountInput
             label="After"
-            suffix=" days"
+            unit="days"
             min={0}
             placeholder={step.at && `on ${step.at.slice(0, 10)}`}
             value={step.afterDays}
-            onChange={afterDays => change(step, { afterDays, at: undefined })}
+            onChange={afterDays => change(step, { afterDays: afterDays ?? Number.NaN, at: undefined })}
           />
           <Button variant="subtle" color="red" onClick={() => onChange(steps.filter(other => other !== step))}>
             Remove this step

@@ -400,10 +400,11 @@ function ThrottleSection({ throttle }: { throttle: Throttle }) {
         <BytesInput
           label="Bytes per second of each node"
           placeholder="No limit"
+          min={1}
           value={limit.value}
           onChange={limit.set}
         />
-        <SaveBar {...limit} isValid={limit.value !== 0} save={save} what="the limit" />
+        <SaveBar {...limit} save={save} what="the limit" />
       </Stack>
     </Section>
   );

@@ -144,10 +144,9 @@ function Filters({ filter, onChange, operations }: FiltersProps) {
         flex="1 1 11rem"
       />
       <CountInput
-        placeholder="Slower than (ms)"
+        placeholder="Slower than"
         aria-label="Slower than, in milliseconds"
-        suffix=" ms"
-        hideControls
+        unit="ms"
         value={filter.slowerThanMs}
         onChange={slowerThanMs => change({ slowerThanMs })}
         flex="0 1 9rem"

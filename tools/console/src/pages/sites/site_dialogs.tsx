@@ -72,6 +72,7 @@ export function ChangeSite({ site, onClose }: { site: OtherSite; onClose: () => 
         label="Limit per second"
         description="What each node here sends to it at most. Empty: no limit."
         placeholder="For example 50 MiB"
+        min={1}
         value={limit}
         onChange={setLimit}
         data-autofocus

@@ -5,7 +5,7 @@ from playwright.sync_api import Page, expect
 
 import test_console
 from test_console_access import enter, show
-from test_console_folders import button
+from test_console_folders import button, check_barriers, contents, put
 
 browser = test_console.browser
 page = test_console.page
@@ -62,3 +62,28 @@ def test_the_days_of_a_lifecycle_rule_are_saved_as_typed(page, server, s3, bucke
     save(page)
     (saved,) = s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"]
     assert saved["NoncurrentVersionExpiration"] == expiry | {"NoncurrentDays": 1000}
+
+
+def test_a_restore_from_a_snapshot_shows_its_dry_run_and_its_result(page, server, s3, bucket):
+    put(s3, bucket, [(key, b"old") for key in ("photos/changed", "photos/deleted", "photos/same")])
+    server.control("snapshot", "create", bucket, "before", check=True)
+    put(s3, bucket, [(key, b"new") for key in ("photos/changed", "photos/added", "photos-2027/new")])
+    s3.delete_object(Bucket=bucket, Key="photos/deleted")
+    before = contents(s3, bucket)
+    open_page(page, server, f"buckets/{bucket}/settings/snapshots")
+    button(page, "Restore").click()
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("to confirm").fill(bucket)
+    expect(dialog.get_by_role("status")).to_contain_text("2 would be deleted")
+    dialog.get_by_label("Only this key or folder").fill("phot")
+    expect(dialog.get_by_role("status")).to_contain_text("0 objects would be restored, 0 would be deleted")
+    expect(button(page, "Restore objects")).to_be_disabled()
+    dialog.get_by_label("Only this key or folder").fill("photos")
+    expect(dialog.get_by_role("status")).to_have_text("2 objects would be restored, 1 would be deleted, 1 already as in the snapshot.")
+    expect(dialog.get_by_role("listitem")).to_have_text(["delete photos/added", "replace photos/changed", "restore photos/deleted"])
+    check_barriers(page)
+    assert contents(s3, bucket) == before
+    button(page, "Restore objects").click()
+    expect(page.get_by_text("2 objects restored, 1 deleted, 1 already as in the snapshot.", exact=True)).to_be_visible()
+    assert contents(s3, bucket) == {"photos/changed": b"old", "photos/deleted": b"old", "photos/same": b"old", "photos-2027/new": b"new"}
+    server.control("snapshot", "remove", bucket, "before", "--yes", check=True)

@@ -216,7 +216,7 @@ export function previewLifecycle(bucket: string, rules: string): Promise<Lifecyc
 /** Restores the next keys. `prefix` names one key and the folder with that name, or is empty for all keys. */
 export function restoreSnapshot(
   bucket: string,
-  range: { snapshot: string; prefix: string; after: string | null },
+  range: { snapshot: string; prefix: string; dryRun: boolean; after: string | null },
 ): Promise<SnapshotChanges> {
   return askSnapshots(bucket, { restore: { ...range, isPath: true } });
 }

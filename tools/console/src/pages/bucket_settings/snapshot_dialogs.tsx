@@ -1,21 +1,20 @@
 import { Text, TextInput } from "@mantine/core";
 import { useState } from "react";
-import { getSnapshots, removeOlderSnapshots, removeSnapshot, restoreSnapshot, takeSnapshot } from "../../admin/client";
+import { getSnapshots, removeOlderSnapshots, removeSnapshot, takeSnapshot } from "../../admin/client";
 import type { SnapshotInfo, SnapshotSchedule } from "../../admin/types";
 import { forkBucket } from "../../s3/buckets";
 import { ActionModal } from "../../ui/action_modal";
 import { checkUnchanged } from "../../ui/draft";
 import { formatDate, plural } from "../../ui/format";
-import { useClosed } from "../../ui/use_closed";
 
-interface DialogProps {
+export interface DialogProps {
   bucket: string;
   snapshot: SnapshotInfo;
   onClose: () => void;
 }
 
 /** The dialog covers the row that was chosen. */
-function Chosen({ snapshot: { name, createdUnixMs } }: { snapshot: SnapshotInfo }) {
+export function Chosen({ snapshot: { name, createdUnixMs } }: { snapshot: SnapshotInfo }) {
   return (
     <Text size="sm" fw={500} style={{ overflowWrap: "anywhere" }}>
       {name || "Without a name"}, taken {formatDate(new Date(createdUnixMs))}
@@ -112,53 +111,6 @@ export function RemoveOlderSnapshots({ bucket, schedule, scheduled, onClose }: R
         From now on, the present schedule alone decides which snapshots stay. Objects that only removed snapshots hold
         are gone for good.
       </Text>
-    </ActionModal>
-  );
-}
-
-export function RestoreSnapshot({ bucket, snapshot, onClose }: DialogProps) {
-  const [prefix, setPrefix] = useState("");
-  const [restored, setRestored] = useState<number>();
-  const isClosed = useClosed();
-  const restore = async () => {
-    let after: string | null = null;
-    let [done, failed, firstFailure] = [0, 0, ""];
-    do {
-      const page = await restoreSnapshot(bucket, { snapshot: snapshot.version, prefix, after });
-      const failures = page.changes.filter(({ error }) => error);
-      firstFailure ||= failures[0] ? `${failures[0].key}: ${failures[0].error}` : "";
-      failed += failures.length;
-      done += page.changes.length - failures.length;
-      setRestored(done);
-      after = page.next;
-    } while (after !== null && !isClosed.current);
-    if (failed > 0) throw new Error(`${plural(failed, "key")} could not be restored, such as ${firstFailure}`);
-  };
-  return (
-    <ActionModal
-      title={`Restore ${bucket} to this snapshot?`}
-      action="Restore objects"
-      isDangerous
-      isStoppable
-      confirmation={bucket}
-      onConfirm={restore}
-      onClose={onClose}
-    >
-      <Chosen snapshot={snapshot} />
-      <Text size="sm">
-        Objects that have changed since are replaced, and those that were added are deleted. To be able to undo it, take
-        another snapshot first.
-      </Text>
-      <TextInput
-        label="Only this key or folder"
-        value={prefix}
-        onChange={event => setPrefix(event.currentTarget.value)}
-      />
-      {restored !== undefined && (
-        <Text size="sm" role="status">
-          {plural(restored, "key")} restored. Closing this dialog stops it.
-        </Text>
-      )}
     </ActionModal>
   );
 }

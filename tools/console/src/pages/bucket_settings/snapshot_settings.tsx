@@ -11,8 +11,9 @@ import { ErrorNotice } from "../../ui/error_notice";
 import { formatBytes, formatDate, formatDuration } from "../../ui/format";
 import { Section } from "../../ui/section";
 import { useIsHidden } from "./hidden_settings";
+import { RestoreSnapshot } from "./restore_snapshot";
 import { Setting } from "./setting";
-import { ForkSnapshot, RemoveOlderSnapshots, RemoveSnapshot, RestoreSnapshot, TakeSnapshot } from "./snapshot_dialogs";
+import { ForkSnapshot, RemoveOlderSnapshots, RemoveSnapshot, TakeSnapshot } from "./snapshot_dialogs";
 
 const INTERVALS = new Map([
   [900, "15 minutes"],

@@ -1,10 +1,13 @@
 """The web console in Chromium: a dialog saves what was typed, loses nothing without a question, and reports what it did."""
 
+import pathlib
+
 import pytest
 from playwright.sync_api import Page, expect
 
 import test_console
-from test_console_access import enter, show
+from bodies import MIB
+from test_console_access import add_user, enter, show
 from test_console_folders import button, check_barriers, contents, put
 
 browser = test_console.browser
@@ -87,3 +90,47 @@ def test_a_restore_from_a_snapshot_shows_its_dry_run_and_its_result(page, server
     expect(page.get_by_text("2 objects restored, 1 deleted, 1 already as in the snapshot.", exact=True)).to_be_visible()
     assert contents(s3, bucket) == {"photos/changed": b"old", "photos/deleted": b"old", "photos/same": b"old", "photos-2027/new": b"new"}
     server.control("snapshot", "remove", bucket, "before", "--yes", check=True)
+
+
+def upload(page: Page, folder: pathlib.Path, files: dict[str, bytes]) -> None:
+    for name, body in files.items():
+        (folder / name).write_bytes(body)
+    page.get_by_label("Files", exact=True).set_input_files([folder / name for name in files])
+
+
+@pytest.mark.parametrize(
+    ("answer", "title", "changed"),
+    [
+        ("Replace", "3 files uploaded", ["a.txt", "b.bin"]),
+        ("Skip", "1 file uploaded, 2 skipped", []),
+        ("Keep both", "3 files uploaded", ["a (3).txt", "b (2).bin"]),
+    ],
+)
+def test_an_upload_asks_once_about_names_that_exist(page, server, s3, bucket, tmp_path, answer, title, changed):
+    old = dict.fromkeys(("a.txt", "a (2).txt", "b.bin"), b"old")
+    put(s3, bucket, old.items())
+    open_page(page, server, f"buckets/{bucket}")
+    files = {"a.txt": b"small", "b.bin": bytes(2 * MIB), "free": b"free"}
+    upload(page, tmp_path, files)
+    uploads = page.get_by_role("region", name="Uploads")
+    expect(uploads.get_by_role("alert")).to_contain_text("“a.txt” and 1 other name exist already")
+    expect(page.get_by_role("link", name="free")).to_be_visible()
+    check_barriers(page)
+    assert contents(s3, bucket) == old | {"free": b"free"}
+    button(page, answer).click()
+    expect(uploads.get_by_role("status")).to_have_text(title)
+    assert contents(s3, bucket) == old | {"free": b"free"} | dict(zip(changed, files.values(), strict=False))
+
+
+@pytest.mark.parametrize("size", [20 * MIB, 33 * MIB])
+def test_a_user_who_may_not_read_is_asked_before_an_upload_replaces(page, server, s3, bucket, tmp_path, size):
+    s3.put_object(Bucket=bucket, Key="video", Body=b"old")
+    enter(page, server, bucket, add_user(server, tmp_path, bucket, ["s3:PutObject", "s3:AbortMultipartUpload"]))
+    show(page, f"buckets/{bucket}")
+    upload(page, tmp_path, {"video": bytes(size)})
+    button(page, "Keep both").click()
+    expect(page.get_by_text("1 file uploaded")).to_be_visible()
+    assert {one["Key"]: one["Size"] for one in s3.list_objects_v2(Bucket=bucket)["Contents"]} == {"video": 3, "video (2)": size}
+    assert "Uploads" not in s3.list_multipart_uploads(Bucket=bucket)
+    server.control("user", "remove", bucket, check=True)
+    server.control("policy", "remove", bucket, check=True)

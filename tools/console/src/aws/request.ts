@@ -55,6 +55,14 @@ export function mayPass(error: unknown): boolean {
   return !(error instanceof ServiceError) || [408, 429, 500, 502, 503, 504].includes(error.status);
 }
 
+/** The header with which a write refuses to replace an object. */
+export const IF_ABSENT = { "if-none-match": "*" };
+
+/** Whether a write with `IF_ABSENT` has failed because an object has its name. */
+export function isNameTaken(error: unknown): boolean {
+  return error instanceof ServiceError && error.condition?.toLowerCase() === "if-none-match";
+}
+
 export interface SignedRequest {
   url: string;
   method: string;

@@ -1,6 +1,6 @@
 /** Copies of objects on the server: a restored version, an object with other metadata, or one with another name. */
 
-import { lateAnswer, ServiceError } from "../aws/request";
+import { IF_ABSENT, lateAnswer, ServiceError } from "../aws/request";
 import { encodePath, encodeQuery } from "../aws/sigv4";
 import { textAt } from "../aws/xml";
 import { currentSession, request } from "../session/session";
@@ -47,8 +47,6 @@ export interface StoredObject extends ObjectName {
   size: number;
   etag: string;
 }
-
-const IF_ABSENT = { "if-none-match": "*" };
 
 /** Copies an object to a name that no other object has. The copy has its metadata and tags, but not its lock, as with CopyObject. */
 export async function copyTo(source: StoredObject, target: ObjectName): Promise<void> {

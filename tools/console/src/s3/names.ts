@@ -40,6 +40,12 @@ export function folderOf(key: string): string {
   return key.slice(0, key.lastIndexOf("/") + 1);
 }
 
+/** `in/a.txt` with the number 2 is `in/a (2).txt`. */
+export function numberedKey(key: string, number: number): string {
+  const folder = folderOf(key);
+  return folder + key.slice(folder.length).replace(/(?<=.)(\.tar)?\.[^.]+$|$/, extension => ` (${number})${extension}`);
+}
+
 /** Throws if the key is empty: the path would be that of the bucket. */
 export function pathOf({ bucket, key }: ObjectName): string {
   if (!key) throw new Error("The name of the object is missing.");

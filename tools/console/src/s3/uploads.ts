@@ -1,15 +1,27 @@
-/** The queue of uploads. They continue while the user looks at other pages. */
+/**
+ * The queue of uploads. They continue while the user looks at other pages.
+ *
+ * What must hold: in a bucket that keeps no versions, an upload replaces an object only if the user has agreed.
+ */
 
 import { md5 } from "@noble/hashes/legacy.js";
 import { bytesToHex } from "@noble/hashes/utils.js";
 import { useSyncExternalStore } from "react";
-import { mayPass, type Signer } from "../aws/request";
+import { IF_ABSENT, isNameTaken, mayPass, type Signer, send } from "../aws/request";
 import { currentSession } from "../session/session";
 import { abortUpload, completeUpload, createUpload, listParts, type MultipartUpload } from "./multipart";
-import { pathOf } from "./names";
+import { numberedKey, pathOf } from "./names";
 import { inParallel } from "./parallel";
 import { persist, sendBody } from "./transfer";
 import { forgetUnfinishedUploads, rememberUpload, unfinishedUpload } from "./unfinished";
+
+export type IfTaken = "replace" | "skip" | "keepBoth";
+
+/** The files that were chosen together. The user is asked once for all of them. */
+export interface Batch {
+  /** What to do with a file whose name is taken. Undefined until the user has answered. */
+  ifTaken?: IfTaken;
+}
 
 export interface Upload {
   id: number;
@@ -18,7 +30,13 @@ export interface Upload {
   bucket: string;
   key: string;
   file: File;
-  state: "waiting" | "running" | "done" | "failed" | "cancelled";
+  batch: Batch;
+  /** Whether an object has been found at `key`. */
+  isTaken: boolean;
+  /** The key that the user chose, and the number that was added to it to keep both files. */
+  renamed?: { from: string; number: number };
+  /** `asking`: the name is taken, and the upload waits for `answerIfTaken`. */
+  state: "waiting" | "running" | "asking" | "done" | "skipped" | "failed" | "cancelled";
   sentBytes: number;
   /** Why it has failed, or why it waits before it tries again. */
   error?: unknown;
@@ -29,6 +47,8 @@ export interface Upload {
 /** Larger files are sent in parts, so that a lost connection costs one part only. */
 const PART_BYTES = 32 * 2 ** 20;
 const PARTS_MAX = 10_000;
+/** The name of a larger file is looked up first, so that the file is not sent in vain. */
+const UNCHECKED_BYTES_MAX = 2 ** 20;
 const UPLOADS_AT_ONCE = 4;
 /** How often components are told about progress. */
 const NOTIFY_INTERVAL_MS = 150;
@@ -61,15 +81,16 @@ export function useUploads(): readonly Upload[] {
   return useSyncExternalStore(subscribe, () => shown);
 }
 
-/** Calls the listener whenever no upload is left, and returns a function that ends this. */
+/** Calls the listener whenever nothing is being sent any more, and returns a function that ends this. */
 export function onUploadsFinished(listener: () => void): () => void {
   finishedListeners.add(listener);
   return () => finishedListeners.delete(listener);
 }
 
 /** Files that are being sent are left out. */
-export function addUploads(bucket: string, chosen: { key: string; file: File }[]) {
+export function addUploads(bucket: string, chosen: { key: string; file: File }[], keepsVersions = false) {
   const session = currentSession();
+  const batch: Batch = { ifTaken: keepsVersions ? "replace" : undefined };
   const isSame = (a: File, b: File) => a.size === b.size && a.lastModified === b.lastModified;
   const isBeingSent = ({ key, file }: { key: string; file: File }) =>
     uploads.some(sent => isPending(sent) && sent.bucket === bucket && sent.key === key && isSame(sent.file, file));
@@ -81,6 +102,8 @@ export function addUploads(bucket: string, chosen: { key: string; file: File }[]
       bucket,
       key,
       file,
+      batch,
+      isTaken: false,
       state: "waiting",
       sentBytes: 0,
       sentParts: new Map(),
@@ -99,7 +122,7 @@ export function addUploads(bucket: string, chosen: { key: string; file: File }[]
 }
 
 export function isPending({ state }: Upload): boolean {
-  return state === "waiting" || state === "running";
+  return state === "waiting" || state === "running" || state === "asking";
 }
 
 export function hasPendingUploads(): boolean {
@@ -148,6 +171,12 @@ export function retryUploads() {
   startWaiting();
 }
 
+export function answerIfTaken(batch: Batch, ifTaken: IfTaken) {
+  batch.ifTaken = ifTaken;
+  for (const upload of uploads) if (upload.batch === batch && upload.state === "asking") upload.state = "waiting";
+  startWaiting();
+}
+
 function startWaiting() {
   for (const upload of uploads) {
     if (running.size >= UPLOADS_AT_ONCE) break;
@@ -162,9 +191,8 @@ async function run(upload: Upload, signal: AbortSignal) {
   upload.state = "running";
   upload.error = undefined;
   try {
-    await (upload.file.size > PART_BYTES ? sendInParts(upload, signal) : sendWhole(upload, signal));
-    upload.state = "done";
-    upload.sentBytes = upload.file.size;
+    upload.state = await store(upload, signal);
+    upload.sentBytes = upload.state === "done" ? upload.file.size : 0;
     upload.error = undefined;
   } catch (error) {
     upload.state = signal.aborted ? "cancelled" : "failed";
@@ -174,7 +202,49 @@ async function run(upload: Upload, signal: AbortSignal) {
   }
   running.delete(upload.id);
   startWaiting();
-  if (!uploads.some(isPending)) for (const listener of finishedListeners) listener();
+  if (running.size === 0) for (const listener of finishedListeners) listener();
+}
+
+async function store(upload: Upload, signal: AbortSignal): Promise<"done" | "asking" | "skipped"> {
+  for (;;) {
+    signal.throwIfAborted();
+    const { ifTaken } = upload.batch;
+    if (upload.isTaken && ifTaken !== "replace") {
+      if (ifTaken === undefined) return "asking";
+      await discardParts(upload);
+      if (ifTaken === "skip") return "skipped";
+      takeNextName(upload);
+    }
+    if (await sendFile(upload, signal, ifTaken === "replace")) return "done";
+    upload.isTaken = true;
+  }
+}
+
+/** Leaves out the names of the other files in the queue. */
+function takeNextName(upload: Upload) {
+  const { from, number } = upload.renamed ?? { from: upload.key, number: 1 };
+  upload.renamed = { from, number: number + 1 };
+  upload.key = numberedKey(from, number + 1);
+  upload.isTaken = false;
+  const hasSameName = (other: Upload) => other.key === upload.key && other.bucket === upload.bucket;
+  if (uploads.some(other => other !== upload && hasSameName(other))) takeNextName(upload);
+}
+
+/** Returns false if the name is taken, and the object may not be replaced. */
+async function sendFile(upload: Upload, signal: AbortSignal, mayReplace: boolean): Promise<boolean> {
+  const { session, file } = upload;
+  if (!mayReplace && file.size > UNCHECKED_BYTES_MAX) {
+    // Not everybody who may upload may read. The condition of the write protects the object in any case.
+    const found = await send(session, { method: "HEAD", path: pathOf(upload), signal }).catch(() => undefined);
+    if (found) return false;
+  }
+  try {
+    await (file.size > PART_BYTES ? sendInParts : sendWhole)(upload, signal, mayReplace ? {} : IF_ABSENT);
+    return true;
+  } catch (error) {
+    if (isNameTaken(error)) return false;
+    throw error;
+  }
 }
 
 function typeOf(upload: Upload) {
@@ -195,8 +265,8 @@ function report(upload: Upload, sentBytes: number) {
   notify();
 }
 
-async function sendWhole(upload: Upload, signal: AbortSignal) {
-  const headers = { "content-type": typeOf(upload) };
+async function sendWhole(upload: Upload, signal: AbortSignal, condition: Record<string, string>) {
+  const headers = { "content-type": typeOf(upload), ...condition };
   const what = { method: "PUT", path: pathOf(upload), body: upload.file, headers } as const;
   await persistFor(upload, signal, () =>
     sendBody(upload.session, what, signal, bytes => {
@@ -205,7 +275,7 @@ async function sendWhole(upload: Upload, signal: AbortSignal) {
   );
 }
 
-async function sendInParts(upload: Upload, signal: AbortSignal) {
+async function sendInParts(upload: Upload, signal: AbortSignal, condition: Record<string, string>) {
   const { file, session } = upload;
   const { multipart, etags } = await persistFor(upload, signal, () => beginParts(upload));
   const partBytes = Math.max(PART_BYTES, Math.ceil(file.size / PARTS_MAX));
@@ -230,7 +300,7 @@ async function sendInParts(upload: Upload, signal: AbortSignal) {
     upload.sentParts.set(number, etag);
     return etag;
   });
-  await persistFor(upload, signal, () => completeUpload(session, multipart, all));
+  await persistFor(upload, signal, () => completeUpload(session, multipart, all, condition));
   rememberUpload(upload, undefined);
 }
 
@@ -264,5 +334,6 @@ async function discardParts(upload: Upload) {
   const uploadId = unfinishedUpload(upload);
   if (!uploadId) return;
   rememberUpload(upload, undefined);
+  upload.sentParts.clear();
   await abortUpload(upload.session, { path: pathOf(upload), uploadId });
 }

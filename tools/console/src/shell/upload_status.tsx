@@ -1,9 +1,11 @@
 import { Button, CloseButton, Group, Paper, Progress, ScrollArea, Text } from "@mantine/core";
 import { useEffect, useRef } from "react";
 import {
+  answerIfTaken,
   cancelUpload,
   cancelUploads,
   clearUploads,
+  type IfTaken,
   isPending,
   onUploadsFinished,
   retryUploads,
@@ -11,7 +13,7 @@ import {
   useUploads,
 } from "../s3/uploads";
 import { messageOf } from "../ui/errors";
-import { baseName, formatBytes, formatDuration, plural } from "../ui/format";
+import { baseName, formatBytes, formatCount, formatDuration, plural } from "../ui/format";
 import { refresh } from "../ui/queries";
 
 const FAILED_SHOWN = 20;
@@ -21,7 +23,7 @@ const SUCCESS_MS = 8000;
 /** The progress of all uploads, in a corner of every page. */
 export function UploadStatus() {
   const all = useUploads();
-  const uploads = all.filter(upload => upload.state !== "cancelled");
+  const uploads = all.filter(upload => upload.state !== "cancelled" && upload.state !== "skipped");
   const isRunning = uploads.some(isPending);
   const rate = useRate(uploads, isRunning);
   useEffect(() => onUploadsFinished(() => void refresh()), []);
@@ -50,10 +52,11 @@ export function UploadStatus() {
   const total = uploads.reduce((sum, upload) => sum + upload.file.size, 0);
   const sent = uploads.reduce((sum, upload) => sum + upload.sentBytes, 0);
   const done = uploads.filter(upload => upload.state === "done").length;
+  const skipped = all.filter(upload => upload.state === "skipped").length;
   const waiting = uploads.find(upload => upload.state === "running" && upload.error);
   const title = isRunning
     ? `Uploading ${plural(uploads.filter(isPending).length, "file")}`
-    : endTitle(done, failed.length);
+    : endTitle(done, skipped, failed.length);
   return (
     <Paper component="section" aria-label="Uploads" withBorder shadow="md" p="md" className="upload-status">
       <Group justify="space-between" wrap="nowrap">
@@ -79,6 +82,7 @@ export function UploadStatus() {
             .map(upload => (
               <RunningUpload key={upload.id} upload={upload} />
             ))}
+          <TakenNames uploads={uploads} />
           {waiting && (
             <Text size="xs" mt={4}>
               {messageOf(waiting.error)} It is tried again.
@@ -120,8 +124,37 @@ function RunningUpload({ upload }: { upload: Upload }) {
   );
 }
 
-function endTitle(done: number, failed: number): string {
+const ANSWERS: [IfTaken, string][] = [
+  ["replace", "Replace"],
+  ["skip", "Skip"],
+  ["keepBoth", "Keep both"],
+];
+
+/** Asks what to do with the files of one batch whose names are taken. The other files are sent meanwhile. */
+function TakenNames({ uploads }: { uploads: readonly Upload[] }) {
+  const first = uploads.find(upload => upload.state === "asking");
+  if (!first) return null;
+  const others = uploads.filter(({ state, batch }) => state === "asking" && batch === first.batch).length - 1;
+  return (
+    <div role="alert">
+      <Text size="sm" fw={500} mt="sm" style={{ overflowWrap: "anywhere" }}>
+        “{first.key}” {others > 0 ? `and ${plural(others, "other name")} exist` : "exists"} already in {first.bucket}.
+      </Text>
+      <Text size="xs">A replaced object cannot be restored. Your answer holds for all files of this upload.</Text>
+      <Group gap="xs" mt="xs">
+        {ANSWERS.map(([ifTaken, label]) => (
+          <Button key={ifTaken} size="compact-sm" variant="default" onClick={() => answerIfTaken(first.batch, ifTaken)}>
+            {label}
+          </Button>
+        ))}
+      </Group>
+    </div>
+  );
+}
+
+function endTitle(done: number, skipped: number, failed: number): string {
   if (failed) return `${plural(failed, "file")} could not be uploaded`;
+  if (skipped) return `${plural(done, "file")} uploaded, ${formatCount(skipped)} skipped`;
   return done ? `${plural(done, "file")} uploaded` : "The upload was cancelled";
 }
 

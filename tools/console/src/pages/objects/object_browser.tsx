@@ -5,6 +5,7 @@ import { useBucketRights } from "../../admin/queries";
 import { goTo, pageLink, replaceRoute, TextLink } from "../../router";
 import { snapshotOfBucket } from "../../s3/names";
 import type { ObjectEntry } from "../../s3/objects";
+import { useVersioning } from "../../s3/queries";
 import { addUploads } from "../../s3/uploads";
 import { EmptyState } from "../../ui/empty_state";
 import { ErrorNotice } from "../../ui/error_notice";
@@ -61,6 +62,7 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
   const snapshot = snapshotOfBucket(bucket);
   const rights = useBucketRights(bucket, prefix);
   const mayUpload = rights.mayUpload && !isPast;
+  const keepsVersions = useVersioning(bucket).data === "enabled";
   const lastToggled = useRef<string>(undefined);
   const [isNaming, setNaming] = useState(false);
 
@@ -76,6 +78,7 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
     addUploads(
       bucket,
       files.map(({ path, file }) => ({ key: prefix + path, file })),
+      keepsVersions,
     );
   const toggle = (entry: Entry, isRange: boolean) => {
     const isAdded = !selected.has(idOf(entry));

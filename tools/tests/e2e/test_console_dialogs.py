@@ -3,7 +3,7 @@
 import pathlib
 
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Locator, Page, expect
 
 import test_console
 from bodies import MIB
@@ -134,3 +134,25 @@ def test_a_user_who_may_not_read_is_asked_before_an_upload_replaces(page, server
     assert "Uploads" not in s3.list_multipart_uploads(Bucket=bucket)
     server.control("user", "remove", bucket, check=True)
     server.control("policy", "remove", bucket, check=True)
+
+
+def open_transfer(page: Page, entry: str, how: str, fields: dict[str, str]) -> Locator:
+    page.get_by_label(f"Select {entry}", exact=True).check()
+    button(page, "Copy or move…").click()
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_text(how, exact=True).first.click()
+    for label, text in fields.items():
+        dialog.get_by_label(label, exact=True).first.fill(text)
+    return dialog
+
+
+def test_a_move_refuses_a_name_with_a_slash(page, server, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="in/report.txt", Body=b"text")
+    open_page(page, server, f"buckets/{bucket}?find=report&below=yes")
+    dialog = open_transfer(page, "in/report.txt", "Move", {"Name": "archive/"})
+    expect(dialog).to_contain_text("A name has no slash.")
+    expect(button(page, "Move")).to_be_disabled()
+    dialog.get_by_label("Name", exact=True).fill("archive")
+    button(page, "Move").click()
+    expect(dialog).to_be_hidden()
+    assert contents(s3, bucket) == {"in/archive": b"text"}

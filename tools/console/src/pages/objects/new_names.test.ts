@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "vitest";
 import type { ObjectEntry } from "../../s3/objects";
-import { folderPrefix, leadsNowhere, newNames } from "./new_names";
+import { folderAndName, folderPrefix, leadsNowhere, newNames } from "./new_names";
 import type { Entry } from "./use_listing";
 
 const folder: Entry = { folder: "in/old/" };
@@ -35,4 +35,10 @@ test("nothing is moved to where it is, or into itself", () => {
   ] as const) {
     assert.equal(leadsNowhere([...entries], newNames([...entries], "in/", to, name)), expected, `${to} ${name}`);
   }
+});
+
+test("the marker of a folder stays a folder, and a name has no slash", () => {
+  const marker: Entry = { object: { key: "in/sub/empty/" } as ObjectEntry };
+  assert.deepEqual(folderAndName(marker), { folder: "in/sub/", name: "empty" });
+  assert.deepEqual(newNames([marker], "in/", "out/", "new"), { from: "in/sub/empty/", to: "out/new/" });
 });

@@ -6,6 +6,7 @@ import { folderOf, type ObjectName } from "../../s3/names";
 import { headObject } from "../../s3/objects";
 import { useVersioning } from "../../s3/queries";
 import { ActionModal } from "../../ui/action_modal";
+import { nameProblem } from "./new_names";
 
 interface RenameObjectProps {
   name: ObjectName;
@@ -21,7 +22,7 @@ export default function RenameObject({ name, onChange, onDone, onClose }: Rename
   const present = key.slice(folder.length);
   const [typed, setTyped] = useState(present);
   const versioning = useVersioning(bucket).data;
-  const hasSlash = typed.includes("/");
+  const problem = nameProblem(typed);
   const rename = async () => {
     await renameObject(bucket, { key, ...(await headObject(name)) }, folder + typed).catch(error => {
       onChange();
@@ -34,14 +35,14 @@ export default function RenameObject({ name, onChange, onDone, onClose }: Rename
     <ActionModal
       title={`Rename ${present}`}
       action="Rename"
-      isDisabled={!typed.trim() || typed === present || hasSlash}
+      isDisabled={typed === present || problem !== undefined}
       onConfirm={rename}
       onClose={onClose}
     >
       <TextInput
         label="New name"
         value={typed}
-        error={hasSlash && "To put it in another folder, use “Copy or move”."}
+        error={problem}
         onChange={event => setTyped(event.currentTarget.value)}
         autoComplete="off"
         data-autofocus

@@ -8,7 +8,7 @@ import { ActionModal } from "../../ui/action_modal";
 import { baseName, plural } from "../../ui/format";
 import { useClosed } from "../../ui/use_closed";
 import { keyOf } from "./arrange";
-import { folderPrefix, leadsNowhere, newNames } from "./new_names";
+import { folderAndName, folderPrefix, leadsNowhere, nameProblem, newNames } from "./new_names";
 import type { Entry } from "./use_listing";
 
 interface TransferEntriesProps {
@@ -28,13 +28,16 @@ export default function TransferEntries(props: TransferEntriesProps) {
   const [single] = entries.length === 1 ? entries : [];
   const [isMove, setMove] = useState(true);
   const [toBucket, setToBucket] = useState(bucket);
-  const [folder, setFolder] = useState(prefix);
-  const [name, setName] = useState(single && keyOf(single).slice(prefix.length).replace(/\/$/, ""));
+  // A search also finds entries in subfolders.
+  const present = single ? folderAndName(single) : { folder: prefix, name: undefined };
+  const [folder, setFolder] = useState(present.folder);
+  const [name, setName] = useState(present.name);
+  const problem = name === undefined ? undefined : nameProblem(name);
   const [done, setDone] = useState<number>();
   const buckets = useBuckets();
   const versioning = useVersioning(bucket);
   const isClosed = useClosed();
-  const { from, to } = newNames(entries, prefix, folderPrefix(folder, prefix), name);
+  const { from, to } = newNames(entries, prefix, folderPrefix(folder, present.folder), name);
   const nowhere = toBucket === bucket ? leadsNowhere(entries, { from, to }) : undefined;
   const participle = isMove ? "moved" : "copied";
 
@@ -59,7 +62,7 @@ export default function TransferEntries(props: TransferEntriesProps) {
       title={`Copy or move ${single ? baseName(keyOf(single)) : plural(entries.length, "entry", "entries")}`}
       action={isMove ? "Move" : "Copy"}
       isStoppable
-      isDisabled={name === "" || Boolean(bucketNameProblem(toBucket)) || nowhere !== undefined}
+      isDisabled={problem !== undefined || Boolean(bucketNameProblem(toBucket)) || nowhere !== undefined}
       onConfirm={() =>
         confirm().catch(error => {
           onChange();
@@ -94,6 +97,7 @@ export default function TransferEntries(props: TransferEntriesProps) {
         <TextInput
           label="Name"
           value={name}
+          error={problem}
           onChange={event => setName(event.currentTarget.value)}
           autoComplete="off"
           data-autofocus

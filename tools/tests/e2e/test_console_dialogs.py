@@ -1,17 +1,21 @@
 """The web console in Chromium: a dialog saves what was typed, loses nothing without a question, and reports what it did."""
 
 import pathlib
+import re
 
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
 import test_console
+import test_console_folders
 from bodies import MIB
+from conftest import empty_bucket
 from test_console_access import add_user, enter, show
 from test_console_folders import button, check_barriers, contents, put
 
 browser = test_console.browser
 page = test_console.page
+versioned = test_console_folders.versioned
 
 
 def open_page(page: Page, server, path: str) -> None:
@@ -156,3 +160,49 @@ def test_a_move_refuses_a_name_with_a_slash(page, server, s3, bucket):
     button(page, "Move").click()
     expect(dialog).to_be_hidden()
     assert contents(s3, bucket) == {"in/archive": b"text"}
+
+
+def test_a_cancelled_copy_continues_when_it_is_repeated(page, server, s3, bucket):
+    originals = {f"in/{number:02}": b"%d" % number for number in range(30)}
+    put(s3, bucket, originals.items())
+    open_page(page, server, f"buckets/{bucket}")
+    held = []
+    page.route("**/out/1*", lambda route: held.append(route))
+    dialog = open_transfer(page, "in", "Copy", {"Name": "out"})
+    button(page, "Copy").click()
+    expect(dialog.get_by_role("status")).to_contain_text("10 objects copied")
+    button(page, "Cancel").click()
+    page.unroute("**/out/1*")
+    assert len(contents(s3, bucket)) < 60
+    open_transfer(page, "in", "Copy", {"Name": "out"})
+    button(page, "Copy").click()
+    expect(page.get_by_text("30 objects copied.", exact=True)).to_be_visible()
+    assert contents(s3, bucket) == originals | {key.replace("in/", "out/"): body for key, body in originals.items()}
+
+
+def test_a_repeated_move_deletes_only_objects_that_have_an_equal_copy(page, server, s3, bucket):
+    target = f"{bucket}-target"
+    s3.create_bucket(Bucket=target)
+    put(s3, bucket, [(f"in/{name}", b"ours") for name in ("body", "copied", "metadata", "new", "tags")])
+    s3.copy_object(Bucket=target, Key="in/copied", CopySource=f"{bucket}/in/copied")
+    s3.put_object(Bucket=target, Key="in/body", Body=b"them")
+    s3.put_object(Bucket=target, Key="in/metadata", Body=b"ours", Metadata={"of": "them"})
+    s3.put_object(Bucket=target, Key="in/tags", Body=b"ours", Tagging="of=them")
+    before = contents(s3, target)
+    open_page(page, server, f"buckets/{bucket}")
+    dialog = open_transfer(page, "in", "Move", {"To the bucket": target, "Folder": ""})
+    button(page, "Move").click()
+    expect(dialog.get_by_role("alert")).to_contain_text("exists already, and is not replaced. This also applies to 2 other names.")
+    assert list(contents(s3, bucket)) == ["in/body", "in/metadata", "in/tags"]
+    assert contents(s3, target) == before | {"in/new": b"ours"}
+    empty_bucket(s3, target)
+    s3.delete_bucket(Bucket=target)
+
+
+def test_an_equal_object_that_is_moved_itself_is_not_taken_for_a_copy(page, server, s3, versioned):
+    put(s3, versioned, [("a/a/x", b"same"), ("a/a/a/x", b"same")])
+    open_page(page, server, f"buckets/{versioned}?prefix=a/")
+    open_transfer(page, "a", "Move", {"Folder": ""})
+    button(page, "Move").click()
+    expect(page.get_by_text(re.compile("exists already|2 objects moved.$")).first).to_be_visible()
+    assert len(contents(s3, versioned)) == 2

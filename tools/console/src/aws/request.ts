@@ -55,6 +55,16 @@ export function mayPass(error: unknown): boolean {
   return !(error instanceof ServiceError) || [408, 429, 500, 502, 503, 504].includes(error.status);
 }
 
+/** The answer, or undefined if the thing does not exist or the user may not see it. */
+export async function unlessHidden<T>(answer: Promise<T>): Promise<T | undefined> {
+  try {
+    return await answer;
+  } catch (error) {
+    if (error instanceof ServiceError && [403, 404].includes(error.status)) return undefined;
+    throw error;
+  }
+}
+
 /** The header with which a write refuses to replace an object. */
 export const IF_ABSENT = { "if-none-match": "*" };
 

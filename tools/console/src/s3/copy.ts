@@ -1,9 +1,10 @@
 /** Copies of objects on the server: a restored version, an object with other metadata, or one with another name. */
 
-import { IF_ABSENT, lateAnswer, ServiceError } from "../aws/request";
+import { IF_ABSENT, lateAnswer, unlessHidden } from "../aws/request";
 import { encodePath, encodeQuery } from "../aws/sigv4";
 import { textAt } from "../aws/xml";
 import { currentSession, request } from "../session/session";
+import { isSame } from "../ui/draft";
 import { abortUpload, completeUpload, createUpload } from "./multipart";
 import { type ObjectName, pathOf } from "./names";
 import { hasNullVersion, headersForCopy, headObject, type ObjectHead } from "./objects";
@@ -61,6 +62,17 @@ export async function copyTo(source: StoredObject, target: ObjectName): Promise<
   lateAnswer(await (await request({ method: "PUT", path: pathOf(target), headers })).text());
 }
 
+/** Whether the object at `target` has the content, the metadata and the tags that `copyTo` would give it. */
+export async function isCopyOf(source: StoredObject, target: ObjectName): Promise<boolean> {
+  const describe = async (name: ObjectName) => {
+    const head = await unlessHidden(headObject(name));
+    if (head?.etag !== source.etag || head.size !== source.size) return undefined;
+    return [head.contentType, head.contentHeaders, head.metadata, (await unlessHidden(getTags(pathOf(name))))?.sort()];
+  };
+  const found = await describe(target);
+  return found !== undefined && isSame(found, await describe(source));
+}
+
 /** All that a new object does not take over from another one by itself. */
 function headersOf({ contentType, metadata, contentHeaders, copyHeaders }: ObjectHead): Record<string, string> {
   const ofMetadata = Object.entries(metadata).map(([name, value]) => [`x-amz-meta-${name}`, value]);
@@ -93,11 +105,7 @@ async function copy(source: ObjectName, head: ObjectHead, changed?: ObjectHead):
 /** The bucket may protect new versions for longer than what is left of the retention of an old one. */
 async function headersOfNewVersion(bucket: string, head: ObjectHead): Promise<Record<string, string>> {
   if (!head.retention) return head.copyHeaders;
-  const byDefault = await getDefaultRetention(bucket).catch(error => {
-    // Not everybody may see it.
-    if (error instanceof ServiceError && error.status === 403) return null;
-    throw error;
-  });
+  const byDefault = (await unlessHidden(getDefaultRetention(bucket))) ?? null;
   return headersForCopy(head.copyHeaders, protectedUntil(byDefault, Date.now()));
 }
 

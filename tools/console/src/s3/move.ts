@@ -1,13 +1,15 @@
 /**
  * Copies or moves objects and folders to other names.
  *
- * What must hold: no other object is replaced, and none is deleted before its copy is there.
+ * What must hold: no other object is replaced, and none is deleted before its copy is there. A transfer that was
+ * interrupted can be repeated, because an equal object at the new name counts as the copy.
  */
 
-import { ServiceError } from "../aws/request";
+import { IF_ABSENT, isNameTaken, ServiceError } from "../aws/request";
 import { encodePath } from "../aws/sigv4";
 import { request } from "../session/session";
-import { copyTo, type StoredObject } from "./copy";
+import { plural } from "../ui/format";
+import { copyTo, isCopyOf, type StoredObject } from "./copy";
 import { type ObjectName, pathOf } from "./names";
 import { deleteObject, hasNullVersion, listBelow, type ObjectEntry } from "./objects";
 import { inParallel } from "./parallel";
@@ -26,30 +28,52 @@ export interface Transfer {
   isCancelled: () => boolean;
 }
 
-/** With everything in the folders, whose names end with a slash. */
+/**
+ * Transfers the objects, and everything in the folders, whose names end with a slash. Objects whose new names are taken stay where they are,
+ * and are reported in an error at the end.
+ */
 export async function transferAll(folders: string[], objects: ObjectEntry[], transfer: Transfer): Promise<void> {
+  const selected = new Set(objects.map(({ key }) => key));
+  const isSource = (key: string) =>
+    transfer.to.bucket === transfer.bucket && (selected.has(key) || folders.some(folder => key.startsWith(folder)));
   // What gets a name in one of the folders, as when `a/a/` becomes `a/`, may be listed there later.
   const arrived = new Set<string>();
-  const transferOnce = (listed: ObjectEntry[]) => {
+  const taken: string[] = [];
+  const isTargetSuspended = await isSuspended(transfer.to.bucket);
+  const transferPage = async (listed: ObjectEntry[]) => {
     const originals = listed.filter(({ key }) => !arrived.has(key));
-    for (const key of originals.map(object => newKey(object, transfer))) {
-      if (transfer.to.bucket === transfer.bucket && folders.some(folder => key.startsWith(folder))) arrived.add(key);
-    }
-    return transferObjects(originals, transfer);
+    await inParallel(originals.length, async number => {
+      const object = originals[number - 1];
+      if (!object || transfer.isCancelled()) return;
+      const source = { bucket: transfer.bucket, key: object.key, size: object.size, etag: object.etag };
+      const target = { bucket: transfer.to.bucket, key: newKey(object, transfer) };
+      const step = { source, target, isTargetSuspended, isTargetSource: isSource(target.key) };
+      if (!(await (transfer.isMove ? move(step) : copy(step)))) return void taken.push(target.key);
+      if (step.isTargetSource) arrived.add(target.key);
+      transfer.onDone();
+    });
   };
-  await transferOnce(objects);
+  await transferPage(objects);
   for (const prefix of folders) {
     for await (const found of listBelow({ bucket: transfer.bucket, prefix })) {
-      await transferOnce(found);
+      await transferPage(found);
       if (transfer.isCancelled()) return;
     }
   }
+  if (taken.length > 0) throw new Error(describeTaken(taken, isTargetSuspended));
+}
+
+function describeTaken([first, ...others]: string[], isTargetSuspended: boolean): string {
+  const how = isTargetSuspended ? "already, perhaps as an old version," : "already,";
+  const more = others.length > 0 ? ` This also applies to ${plural(others.length, "other name")}.` : "";
+  const advice = isTargetSuspended ? " To keep old versions, switch on versioning for the target bucket." : "";
+  return `“${first}” exists ${how} and is not replaced.${more}${advice}`;
 }
 
 /** Gives an object another key in its bucket. */
 export async function renameObject(bucket: string, object: ObjectEntry, key: string): Promise<void> {
   const to = { bucket, prefix: key };
-  await transferObjects([object], {
+  await transferAll([], [object], {
     isMove: true,
     bucket,
     from: object.key,
@@ -63,44 +87,45 @@ function newKey({ key }: ObjectEntry, { from, to }: Transfer): string {
   return to.prefix + key.slice(from.length);
 }
 
-async function transferObjects(objects: ObjectEntry[], transfer: Transfer): Promise<void> {
-  const { isMove, bucket, to, onDone, isCancelled } = transfer;
-  // A move within a bucket begins as a rename, which the server refuses if it would replace an old version.
-  const isRename = isMove && to.bucket === bucket;
-  const replacesNull = !isRename && (await isSuspended(to.bucket));
-  await inParallel(objects.length, async number => {
-    const object = objects[number - 1];
-    if (!object || isCancelled()) return;
-    const source = { bucket, key: object.key, size: object.size, etag: object.etag };
-    const target = { bucket: to.bucket, key: newKey(object, transfer) };
-    // `If-None-Match` does not protect a version behind a delete marker.
-    if (replacesNull && (await hasNullVersion(target))) {
-      throw new Error(
-        `“${target.key}” exists already, perhaps as an old version, and is not replaced. ` +
-          "To keep old versions, switch on versioning for the target bucket.",
-      );
-    }
-    try {
-      await (isMove ? move(source, target) : copyTo(source, target));
-    } catch (error) {
-      const exists = error instanceof ServiceError && error.condition?.toLowerCase() === "if-none-match";
-      throw exists ? new Error(`“${target.key}” exists already, and is not replaced.`) : error;
-    }
-    onDone();
-  });
+interface Step {
+  source: StoredObject;
+  target: ObjectName;
+  isTargetSuspended: boolean;
+  /** Whether the transfer also takes objects from the new name. An object at that name is then no copy, even if it is equal. */
+  isTargetSource: boolean;
 }
 
-async function move(source: StoredObject, target: ObjectName): Promise<void> {
+/** Returns false if another object has the new name. */
+async function copy({ source, target, isTargetSuspended, isTargetSource }: Step): Promise<boolean> {
+  try {
+    // `If-None-Match` does not protect a version behind a delete marker.
+    if (!(isTargetSuspended && (await hasNullVersion(target)))) {
+      await copyTo(source, target);
+      return true;
+    }
+  } catch (error) {
+    if (!isNameTaken(error)) throw error;
+  }
+  return !isTargetSource && (await isCopyOf(source, target));
+}
+
+/** Returns false if another object has the new name. */
+async function move(step: Step): Promise<boolean> {
+  const { source, target } = step;
   if (source.bucket === target.bucket) {
     try {
-      return await rename(source, target);
+      await rename(source, target);
+      return true;
     } catch (error) {
       // Only in buckets that never had versions can objects get another name.
-      if (!(error instanceof ServiceError && error.code === "InvalidBucketState")) throw error;
+      const hasVersions = error instanceof ServiceError && error.code === "InvalidBucketState";
+      if (isNameTaken(error)) return false;
+      if (!hasVersions) throw error;
     }
   }
-  await copyTo(source, target);
+  if (!(await copy(step))) return false;
   await deleteObject({ bucket: source.bucket, key: source.key }, { etag: source.etag });
+  return true;
 }
 
 /** Takes the same time for every size. */
@@ -108,7 +133,7 @@ async function rename(source: StoredObject, target: ObjectName): Promise<void> {
   const headers = {
     "x-amz-rename-source": encodePath(pathOf(source)),
     "x-amz-rename-source-if-match": `"${source.etag}"`,
-    "if-none-match": "*",
+    ...IF_ABSENT,
   };
   await request({ method: "PUT", path: pathOf(target), query: { renameObject: "" }, headers });
 }

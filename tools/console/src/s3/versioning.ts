@@ -1,4 +1,4 @@
-import { ServiceError } from "../aws/request";
+import { unlessHidden } from "../aws/request";
 import { parseXml, s3Document, textAt } from "../aws/xml";
 import { request } from "../session/session";
 import { pathOfBucket } from "./names";
@@ -14,12 +14,7 @@ export async function getVersioning(bucket: string): Promise<Versioning> {
 
 /** While versioning is suspended, each write replaces the version `null`, even if that is not the current one. */
 export async function isSuspended(bucket: string): Promise<boolean> {
-  const versioning = await getVersioning(bucket).catch(error => {
-    // Not everybody may see it.
-    if (error instanceof ServiceError && error.status === 403) return undefined;
-    throw error;
-  });
-  return versioning === "suspended";
+  return (await unlessHidden(getVersioning(bucket))) === "suspended";
 }
 
 export async function setVersioning(bucket: string, isEnabled: boolean): Promise<void> {

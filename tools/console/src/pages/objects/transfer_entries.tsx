@@ -43,6 +43,7 @@ export default function TransferEntries(props: TransferEntriesProps) {
 
   const confirm = async () => {
     let count = 0;
+    setDone(undefined);
     const folders = entries.flatMap(entry => ("folder" in entry ? [entry.folder] : []));
     const objects = entries.flatMap(entry => ("object" in entry ? [entry.object] : []));
     await transferAll(folders, objects, {
@@ -104,7 +105,7 @@ export default function TransferEntries(props: TransferEntriesProps) {
         />
       )}
       <Text size="sm" c="dimmed">
-        Existing objects are not replaced.
+        Existing objects are not replaced. An equal object with the new name counts as the copy.
         {isMove && versioning.data === "enabled" && " Old versions stay where they are."}
         {isMove &&
           versioning.data === "suspended" &&

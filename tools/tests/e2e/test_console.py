@@ -1112,7 +1112,7 @@ def test_objects_are_moved_and_copied_but_never_replaced(page, server, s3, bucke
     page.goto(f"{CONSOLE}#/buckets/{bucket}?prefix=in/&versions=yes")
     page.get_by_label("Select x", exact=True).first.check()
     page.get_by_role("button", name="Restore").click()
-    expect(page.get_by_text("are the current ones again")).to_be_visible()
+    expect(page.get_by_text("1 object restored")).to_be_visible()
     expected["in/x"] = "in/x"
     assert contents() == expected
 
@@ -1212,7 +1212,7 @@ def test_restoring_a_deleted_object_deletes_no_newer_one(page, server, s3, bucke
     page.get_by_label("Select k", exact=True).check()
     s3.put_object(Bucket=bucket, Key="k", Body=b"new")
     page.get_by_role("button", name="Restore").click()
-    expect(page.get_by_text("are the current ones again")).to_be_visible()
+    expect(page.get_by_text("1 object restored")).to_be_visible()
     assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"new"
 
 

@@ -10,7 +10,7 @@ import test_console
 import test_console_folders
 from bodies import MIB
 from conftest import empty_bucket
-from test_console_access import add_user, enter, show
+from test_console_access import add_user, enter, for_everybody, policy_of, show
 from test_console_folders import button, check_barriers, contents, put
 
 browser = test_console.browser
@@ -206,3 +206,38 @@ def test_an_equal_object_that_is_moved_itself_is_not_taken_for_a_copy(page, serv
     button(page, "Move").click()
     expect(page.get_by_text(re.compile("exists already|2 objects moved.$")).first).to_be_visible()
     assert len(contents(s3, versioned)) == 2
+
+
+def delete_all_shown(page: Page, count: int) -> None:
+    expect(page.get_by_text(f"{count} entries", exact=True)).to_be_visible()
+    page.get_by_label("Select all that are loaded").check()
+    button(page, "Delete").click()
+    page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+
+
+def test_undo_warns_of_objects_that_stay_deleted(page, server, s3, versioned):
+    put(s3, versioned, [(key, b"text") for key in ("back", "twice", "in/back", "in/twice")])
+    open_page(page, server, f"buckets/{versioned}")
+    delete_all_shown(page, 3)
+    expect(page.get_by_text("4 objects deleted.", exact=True)).to_be_visible()
+    for key in ("twice", "in/twice"):
+        s3.delete_object(Bucket=versioned, Key=key)
+    button(page, "Undo").click()
+    expect(page.get_by_text("2 objects restored. 2 objects are still deleted")).to_be_visible()
+    assert list(contents(s3, versioned)) == ["back", "in/back"]
+
+
+@pytest.mark.parametrize("folder", ["", "in/"])
+def test_a_deletion_that_partly_fails_can_be_undone(page, server, s3, versioned, folder):
+    put(s3, versioned, [(key, b"text") for key in ("a", f"{folder}b", f"{folder}protected")])
+    denial = for_everybody("s3:DeleteObject", f"{versioned}/{folder}protected", effect="Deny")
+    s3.put_bucket_policy(Bucket=versioned, Policy=policy_of(denial))
+    before = contents(s3, versioned)
+    open_page(page, server, f"buckets/{versioned}")
+    delete_all_shown(page, 2 if folder else 3)
+    expect(page.get_by_text(f"1 object could not be deleted. {folder}protected")).to_be_visible()
+    expect(page.get_by_text("2 objects deleted.", exact=True)).to_be_visible()
+    button(page, "Undo").click()
+    expect(page.get_by_text("2 objects restored.")).to_be_visible()
+    assert contents(s3, versioned) == before
+    s3.delete_bucket_policy(Bucket=versioned)

@@ -3,6 +3,7 @@
 import { ServiceError, type ServiceRequest } from "../aws/request";
 import { childrenOf, numberAt, parseXml, s3Document, textAt, type XmlNode } from "../aws/xml";
 import { request } from "../session/session";
+import { messageOf } from "../ui/errors";
 import { type ObjectName, pathOf, pathOfBucket } from "./names";
 
 export interface ObjectEntry {
@@ -240,8 +241,14 @@ export async function deleteObjects(
   objects: { key: string; versionId?: string }[],
 ): Promise<DeletedObjects> {
   const markers: DeleteMarker[] = [];
-  for (const object of objects.filter(({ key }) => NOT_IN_XML.test(key)))
-    markers.push(...(await deleteObject({ bucket, ...object })));
+  const errors: string[] = [];
+  for (const object of objects.filter(({ key }) => NOT_IN_XML.test(key))) {
+    try {
+      markers.push(...(await deleteObject({ bucket, ...object })));
+    } catch (error) {
+      errors.push(`${object.key}: ${messageOf(error)}`);
+    }
+  }
   const nodes = objects
     .filter(({ key }) => !NOT_IN_XML.test(key))
     .map(
@@ -253,7 +260,7 @@ export async function deleteObjects(
         ],
       ],
     );
-  if (nodes.length === 0) return { markers, errors: [] };
+  if (nodes.length === 0) return { markers, errors };
   const body = s3Document("Delete", nodes);
   const answer = await request({ method: "POST", path: pathOfBucket(bucket), query: { delete: "" }, body });
   const root = parseXml(await answer.text());
@@ -262,7 +269,7 @@ export async function deleteObjects(
     if (!textAt(deleted, "VersionId") && versionId !== "null")
       markers.push({ key: textAt(deleted, "Key") ?? "", versionId });
   }
-  const errors = childrenOf(root, "Error").map(error => `${textAt(error, "Key")}: ${textAt(error, "Message")}`);
+  for (const error of childrenOf(root, "Error")) errors.push(`${textAt(error, "Key")}: ${textAt(error, "Message")}`);
   return { markers, errors };
 }
 

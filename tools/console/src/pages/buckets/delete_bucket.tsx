@@ -31,8 +31,8 @@ export function DeleteBucket({ bucket, onClose }: { bucket: string; onClose: () 
       if (!(isEmptied && error instanceof ServiceError && error.code === "BucketNotEmpty")) throw error;
     }
     await checkNoSnapshots(bucket);
-    const isCancelled = () => isClosed.current;
-    await deleteAll({ bucket, prefix: "", withVersions: true, onProgress: setDeleted, isCancelled });
+    const onDeleted = (count: number) => setDeleted((before = 0) => before + count);
+    await deleteAll({ bucket, prefix: "", withVersions: true }, { onDeleted, isCancelled: () => isClosed.current });
     if (!isClosed.current) await deleteBucket(bucket);
   };
   return (

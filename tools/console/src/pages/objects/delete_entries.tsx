@@ -1,12 +1,18 @@
 import { Checkbox, Text } from "@mantine/core";
+import { notifications } from "@mantine/notifications";
 import { useState } from "react";
-import { deleteAll, deleteMany, withoutReplacedMarkers } from "../../s3/delete_all";
+import { type DeletionProgress, deleteAll, deleteMany, withoutReplacedMarkers } from "../../s3/delete_all";
+import type { DeleteMarker } from "../../s3/objects";
 import { useVersioning } from "../../s3/queries";
 import { ActionModal } from "../../ui/action_modal";
+import { messageOf } from "../../ui/errors";
 import { plural } from "../../ui/format";
 import { useClosed } from "../../ui/use_closed";
 import { offerUndo } from "./undo_deletion";
 import type { Entry } from "./use_listing";
+
+/** More delete markers do not fit in the memory of every browser, so larger deletions have no Undo. */
+const MARKERS_MAX = 100_000;
 
 interface DeleteEntriesProps {
   bucket: string;
@@ -29,22 +35,25 @@ export function DeleteEntries({ bucket, entries, onChange, onDone, onClose }: De
 
   const confirm = async () => {
     let count = 0;
-    let markers = await deleteMany(bucket, await withoutReplacedMarkers(bucket, objects), before => {
-      count = before;
-      setDeleted(count);
-      return !isClosed.current;
-    });
-    for (const prefix of folders) {
-      const before = count;
-      const onProgress = (below: number) => {
-        count = before + below;
+    const markers: DeleteMarker[] = [];
+    const progress: DeletionProgress = {
+      onDeleted: (more, made) => {
+        count += more;
+        if (count <= MARKERS_MAX) markers.push(...made);
         setDeleted(count);
-      };
-      const options = { bucket, prefix, withVersions, onProgress, isCancelled: () => isClosed.current };
-      markers = [...markers, ...(await deleteAll(options))];
+      },
+      isCancelled: () => isClosed.current,
+    };
+    try {
+      await deleteMany(bucket, await withoutReplacedMarkers(bucket, objects), progress);
+      for (const prefix of folders) await deleteAll({ bucket, prefix, withVersions }, progress);
+    } catch (error) {
+      if (count === 0) throw error;
+      // The dialog closes, because a second attempt would add a second delete marker to the deleted objects.
+      notifications.show({ message: messageOf(error), color: "red", autoClose: false });
     }
     onDone();
-    offerUndo(bucket, markers, onChange);
+    if (count <= MARKERS_MAX) offerUndo({ bucket, markers, folders }, onChange);
   };
   const what = [folders.length && plural(folders.length, "folder"), objects.length && plural(objects.length, "object")];
   return (

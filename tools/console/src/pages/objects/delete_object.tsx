@@ -27,7 +27,7 @@ export function DeleteObject({ name, isMarker, onChange, onDone, onClose }: Dele
     const markers = isGone ? [] : await deleteObject(name, { bypassesGovernance });
     onChange();
     onDone?.();
-    offerUndo(name.bucket, markers, onChange);
+    offerUndo({ bucket: name.bucket, markers }, onChange);
   };
   return (
     <ActionModal
@@ -43,7 +43,7 @@ export function DeleteObject({ name, isMarker, onChange, onDone, onClose }: Dele
       </Text>
       <Text size="sm">
         {isMarker
-          ? "This reverts the deletion: the newest remaining version is shown again."
+          ? "This reverts one deletion. Unless there is another, the newest remaining version is shown again."
           : name.versionId
             ? "Only this version is deleted, permanently."
             : versioning.data === "enabled"

@@ -7,6 +7,7 @@ import { Download, FolderInput, Trash2, Undo2, X } from "../../ui/icons";
 import { DeleteEntries } from "./delete_entries";
 import { download, downloadFolder } from "./download";
 import { SelectionSize } from "./selection_size";
+import { reportRestored } from "./undo_deletion";
 import type { Entry } from "./use_listing";
 
 const TransferEntries = lazy(() => import("./transfer_entries"));
@@ -45,10 +46,12 @@ export function SelectionBar({ bucket, prefix, entries, isPast, onChange, onDone
     },
   });
   const restore = useMutation({
-    mutationFn: async () => deleteMany(bucket, await withoutReplacedMarkers(bucket, objects)),
+    mutationFn: async () => {
+      await deleteMany(bucket, await withoutReplacedMarkers(bucket, objects));
+      await reportRestored({ bucket, markers: objects });
+    },
     onSuccess: onDone,
     onError: onChange,
-    meta: { done: "The newest remaining versions are the current ones again." },
   });
   const dialogProps = { bucket, entries, onChange, onDone, onClose: close };
   const button = { size: "compact-sm", variant: "light" } as const;

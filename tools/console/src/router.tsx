@@ -1,6 +1,7 @@
 /** Pages are named by the part of the URL after `#`, such as `#/buckets/photos?prefix=2026/`. */
 
 import { type ComponentProps, useMemo, useSyncExternalStore } from "react";
+import { confirmLeaving, hasUnsavedEdits } from "./ui/unsaved";
 
 export interface Route {
   /** Decoded. */
@@ -29,13 +30,25 @@ export function pageLink(segments: string[], query: Record<string, string | unde
   return `#/${segments.map(encodeURIComponent).join("/")}${search && `?${search}`}`;
 }
 
+/** The address of the page that is shown. While that page has unsaved edits, it stays until the user agrees to leave. */
+let shownHash = "";
+
+function currentHash(): string {
+  if (!hasUnsavedEdits()) shownHash = location.hash;
+  return shownHash;
+}
+
 function subscribe(listener: () => void) {
-  addEventListener("hashchange", listener);
-  return () => removeEventListener("hashchange", listener);
+  const follow = () => {
+    if (location.hash !== shownHash && !confirmLeaving()) history.pushState(null, "", shownHash);
+    listener();
+  };
+  addEventListener("hashchange", follow);
+  return () => removeEventListener("hashchange", follow);
 }
 
 export function useRoute(): Route {
-  const hash = useSyncExternalStore(subscribe, () => location.hash);
+  const hash = useSyncExternalStore(subscribe, currentHash);
   return useMemo(() => parseRoute(hash), [hash]);
 }
 

@@ -2,6 +2,7 @@
 
 import pathlib
 import re
+from collections.abc import Callable
 
 import pytest
 from playwright.sync_api import Locator, Page, expect
@@ -10,6 +11,7 @@ import test_console
 import test_console_folders
 from bodies import MIB
 from conftest import empty_bucket
+from test_console import go
 from test_console_access import add_user, enter, for_everybody, policy_of, show
 from test_console_folders import button, check_barriers, contents, put
 
@@ -241,3 +243,49 @@ def test_a_deletion_that_partly_fails_can_be_undone(page, server, s3, versioned,
     expect(page.get_by_text("2 objects restored.")).to_be_visible()
     assert contents(s3, versioned) == before
     s3.delete_bucket_policy(Bucket=versioned)
+
+
+def answer_question(page: Page, act: Callable[[], object], *, agrees: bool) -> str:
+    """Does something that makes the browser ask a question, and returns the question."""
+    page.once("dialog", lambda question: question.accept() if agrees else question.dismiss())
+    with page.expect_event("dialog") as asked:
+        act()
+    return asked.value.message
+
+
+def test_an_edited_setting_is_only_left_after_a_question(page, server, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="k")
+    open_page(page, server, f"buckets/{bucket}/settings")
+    page.get_by_role("tab", name="Access").click()
+    policy, lifecycle = page.get_by_role("textbox", name="Bucket policy"), page.get_by_role("tab", name="Lifecycle")
+    policy.fill("{}")
+    for leave in (lifecycle.click, lambda: go(page, "Overview"), lambda: page.evaluate("history.back()")):
+        assert "not saved" in answer_question(page, leave, agrees=False)
+        expect(page).to_have_url(re.compile("/settings/access$"))
+        expect(policy).to_have_value("{}")
+    answer_question(page, lifecycle.click, agrees=True)
+    expect(button(page, "Add a rule")).to_be_visible()
+
+    show(page, f"buckets/{bucket}?object=k")
+    page.get_by_role("tab", name="Properties").click()
+    page.get_by_label("Content type").fill("text/html")
+    for leave in (page.get_by_role("tab", name="Preview").click, lambda: page.keyboard.press("Escape")):
+        answer_question(page, leave, agrees=False)
+        expect(page.get_by_label("Content type")).to_have_value("text/html")
+
+
+def test_a_dialog_with_an_edited_policy_is_only_left_after_a_question(page, server, bucket, tmp_path):
+    add_user(server, tmp_path, bucket, ["s3:GetObject"])
+    open_page(page, server, f"access/policies/{bucket}")
+    policy = page.get_by_label("Policy", exact=True)
+    edited = policy.input_value().replace("GetObject", "PutObject")
+    policy.fill(edited)
+    for leave in (lambda: page.mouse.click(20, 100), lambda: show(page, "access/users")):
+        assert "not saved" in answer_question(page, leave, agrees=False)
+        expect(policy).to_have_value(edited)
+    # A question would be dismissed, and the dialog would stay.
+    button(page, "Save").click()
+    expect(page.get_by_role("dialog")).to_be_hidden()
+    assert "PutObject" in server.control("policy", "show", bucket, check=True).stdout
+    server.control("user", "remove", bucket, check=True)
+    server.control("policy", "remove", bucket, check=True)

@@ -14,12 +14,14 @@ import { hasPendingUploads } from "../s3/uploads";
 import type { Session } from "../session/session";
 import { formatDate } from "../ui/format";
 import { ChevronDown, KeyRound, Lock, LogOut, Moon, Sun, SunMoon, UserRound } from "../ui/icons";
+import { confirmLeaving } from "../ui/unsaved";
 import { signOut } from "./sign_out";
 
 const OwnPassword = lazy(() => import("../pages/access/own_password"));
 
 function askToSignOut() {
-  if (!hasPendingUploads() || confirm("This cancels the uploads. Sign out?")) void signOut();
+  if (hasPendingUploads() && !confirm("This cancels the uploads. Sign out?")) return;
+  if (confirmLeaving()) void signOut();
 }
 
 export function AccountMenu({ session }: { session: Session }) {

@@ -2,6 +2,7 @@ import { Button, Group, Modal, Stack, TextInput } from "@mantine/core";
 import { useMutation } from "@tanstack/react-query";
 import { type ReactNode, useEffect, useId, useState } from "react";
 import { ErrorNotice } from "./error_notice";
+import { confirmLeaving, useUnsaved } from "./unsaved";
 import { useReturnFocus } from "./use_return_focus";
 
 /** After this, a dialog can be closed although the server has not answered. */
@@ -32,7 +33,14 @@ export function ActionModal(props: ActionModalProps) {
   const { isStoppable, onConfirm, onClose } = props;
   useReturnFocus();
   const [typed, setTyped] = useState("");
-  const mutation = useMutation({ mutationFn: onConfirm, onSuccess: onClose, meta: { showsError: true } });
+  // Only a long text, such as a policy, is worth a question. Short fields are quickly filled again.
+  const [hasLongText, setLongText] = useState(false);
+  const release = useUnsaved(hasLongText);
+  const close = () => {
+    release();
+    onClose();
+  };
+  const mutation = useMutation({ mutationFn: onConfirm, onSuccess: close, meta: { showsError: true } });
   const formId = useId();
   const [isLate, setLate] = useState(false);
   useEffect(() => {
@@ -43,10 +51,11 @@ export function ActionModal(props: ActionModalProps) {
   const isHeld = mutation.isPending && !isStoppable && !isLate;
   const isBlocked = isDisabled || (confirmation !== undefined && typed !== confirmation);
   return (
-    <Modal opened onClose={() => !isHeld && onClose()} title={title} size={size}>
+    <Modal opened onClose={() => !isHeld && (!hasLongText || confirmLeaving()) && close()} title={title} size={size}>
       <Stack>
         <form
           id={formId}
+          onChange={event => event.target instanceof HTMLTextAreaElement && setLongText(true)}
           onSubmit={event => {
             event.preventDefault();
             if (!isBlocked) mutation.mutate();
@@ -68,7 +77,7 @@ export function ActionModal(props: ActionModalProps) {
         {more}
         {mutation.error && <ErrorNotice error={mutation.error} what="do this" />}
         <Group justify="flex-end" gap="xs">
-          <Button variant="default" onClick={onClose} disabled={isHeld}>
+          <Button variant="default" onClick={close} disabled={isHeld}>
             Cancel
           </Button>
           <Button

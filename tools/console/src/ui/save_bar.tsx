@@ -2,6 +2,7 @@ import { Button, Group, Stack } from "@mantine/core";
 import { useMutation } from "@tanstack/react-query";
 import { hasUnreadableNumber } from "./draft";
 import { ErrorNotice } from "./error_notice";
+import { useUnsaved } from "./unsaved";
 
 interface SaveBarProps {
   /** What would be saved. */
@@ -17,6 +18,7 @@ interface SaveBarProps {
 
 /** Saves or discards the changes of a form. It is only there if there are some. */
 export function SaveBar({ value, isChanged, isValid = true, save, reset, what }: SaveBarProps) {
+  useUnsaved(isChanged);
   const mutation = useMutation({
     mutationFn: async () => {
       await save();

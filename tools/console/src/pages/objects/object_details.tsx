@@ -8,6 +8,7 @@ import { baseName, formatAge, formatBytes } from "../../ui/format";
 import { ChevronLeft, ChevronRight, Download, FolderInput, Pencil, Share2, Trash2 } from "../../ui/icons";
 import { SidePanel } from "../../ui/side_panel";
 import { TabList } from "../../ui/tab_list";
+import { confirmLeaving } from "../../ui/unsaved";
 import { useIsGateway } from "../buckets/bucket_kind";
 import { DeleteObject } from "./delete_object";
 import { download } from "./download";
@@ -114,7 +115,12 @@ export default function ObjectDetails(props: ObjectDetailsProps) {
         )}
       </Group>
       {/* What somebody has typed belongs to one object. */}
-      <Tabs key={`${key} ${versionId}`} value={shown} onChange={setTab} keepMounted={false}>
+      <Tabs
+        key={`${key} ${versionId}`}
+        value={shown}
+        onChange={next => next !== shown && confirmLeaving() && setTab(next)}
+        keepMounted={false}
+      >
         <TabList shown={shown}>
           <Tabs.Tab value="preview">Preview</Tabs.Tab>
           <Tabs.Tab value="query">Query</Tabs.Tab>

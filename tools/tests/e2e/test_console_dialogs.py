@@ -1,5 +1,6 @@
 """The web console in Chromium: a dialog saves what was typed, loses nothing without a question, and reports what it did."""
 
+import json
 import pathlib
 import re
 from collections.abc import Callable
@@ -289,3 +290,28 @@ def test_a_dialog_with_an_edited_policy_is_only_left_after_a_question(page, serv
     assert "PutObject" in server.control("policy", "show", bucket, check=True).stdout
     server.control("user", "remove", bucket, check=True)
     server.control("policy", "remove", bucket, check=True)
+
+
+def test_an_administrator_is_asked_before_losing_their_own_access(page, server, bucket_name):
+    name, other = bucket_name, f"other-{bucket_name}"
+    secret_key = json.loads(server.control("user", "add", name, "--policy", "consoleAdmin", "--json", check=True).stdout)["secretKey"]
+    server.control("user", "add", other, check=True)
+    enter(page, server, name, secret_key)
+
+    def switch(of: str) -> Locator:
+        return page.get_by_role("switch", name=f"{of} is active", exact=True)
+
+    show(page, f"access/users/{name}")
+    page.get_by_role("combobox", name="Policies").press("Backspace")
+    assert f"You are signed in as {name}" in answer_question(page, button(page, "Save").click, agrees=False)
+    button(page, "Discard").click()
+    for section, column in (("keys", "Access key"), ("users", "Name")):
+        show(page, f"access/{section}")
+        expect(page.get_by_role("columnheader").first).to_have_text(column)
+        assert f"You are signed in as {name}" in answer_question(page, switch(name).click, agrees=False)
+    switch(other).click()
+    expect(switch(other)).not_to_be_checked()
+    answer_question(page, switch(name).click, agrees=True)
+    expect(button(page, "Sign in")).to_be_visible()
+    for user in (name, other):
+        server.control("user", "remove", user, check=True)

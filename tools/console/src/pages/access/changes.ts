@@ -3,8 +3,9 @@
 import { askIdentities } from "../../admin/client";
 import type { PolicyHolder } from "../../admin/types";
 import { ServiceError } from "../../aws/request";
+import { requireConsent } from "../../ui/consent";
 
-function difference(before: string[], after: string[]) {
+export function difference(before: string[], after: string[]) {
   return {
     added: after.filter(name => !before.includes(name)),
     removed: before.filter(name => !after.includes(name)),
@@ -33,9 +34,7 @@ export async function setPolicies(
   const { added, removed } = difference(before, after);
   const own = removed.filter(name => !known?.includes(name));
   const exists = known ? "exists" : "may exist";
-  if (own.length && !confirm(`${own.join(", ")} ${exists} only here. Delete it permanently?`)) {
-    throw new Error("Nothing was changed.");
-  }
+  if (own.length) requireConsent(`${own.join(", ")} ${exists} only here. Delete it permanently?`);
   for (const name of added) await askIdentities("attachPolicy", { name, to, isAttached: true });
   for (const name of removed) await removal(askIdentities("attachPolicy", { name, to, isAttached: false }));
 }

@@ -9,10 +9,11 @@ import { ActionModal } from "../../ui/action_modal";
 import { Allowed } from "../../ui/allowed";
 import { EmptyState } from "../../ui/empty_state";
 import { Plus, Users as UsersIcon } from "../../ui/icons";
-import { setPolicies, setUsersOfGroup } from "./changes";
+import { difference, setPolicies, setUsersOfGroup } from "./changes";
 import { ListSection } from "./list_section";
 import { Names } from "./names";
 import { NamesInput } from "./names_input";
+import { confirmOwnLoss } from "./own_access";
 
 export function Groups({ selected }: { selected?: string }) {
   const groups = useGroups();
@@ -80,6 +81,7 @@ export function Groups({ selected }: { selected?: string }) {
           action="Remove group"
           isDangerous
           onConfirm={async () => {
+            confirmOwnLoss({ users: removed.users });
             await setUsersOfGroup(removed.name, removed.users, []);
             await askIdentities("removeGroup", { group: removed.name });
           }}
@@ -102,6 +104,10 @@ function GroupDialog({ group: present, onClose }: { group?: GroupInfo; onClose: 
   const knownUsers = useUsers();
   const knownPolicies = usePolicies();
   const save = async () => {
+    if (group) {
+      const losesPolicy = difference(group.policies, policies).removed.length > 0;
+      confirmOwnLoss({ users: losesPolicy ? group.users : difference(group.users, members).removed });
+    }
     // Creates the group, too.
     if (!group) await askIdentities("addToGroup", { group: name.trim(), users: members });
     const known = knownPolicies.data?.map(policy => policy.name);

@@ -32,6 +32,7 @@ import { KeyRound, Pencil, Plus, Trash2 } from "../../ui/icons";
 import { ChangeSecret } from "./change_secret";
 import { ListSection } from "./list_section";
 import { NewKey } from "./new_key";
+import { confirmOwnLoss } from "./own_access";
 import { useOwnSecret } from "./own_secret";
 import { People, usePeople } from "./people";
 
@@ -128,7 +129,10 @@ export function KeyRow({ info, hasUser, isOfPerson, isOwn }: KeyRowProps) {
   const [isChanging, setChanging] = useState(false);
   const isPassword = accessKey === user;
   const enable = useMutation({
-    mutationFn: (isEnabled: boolean) => askIdentities("enableKey", { accessKey, isEnabled }),
+    mutationFn: (isEnabled: boolean) => {
+      if (!isEnabled) confirmOwnLoss({ accessKey });
+      return askIdentities("enableKey", { accessKey, isEnabled });
+    },
   });
   return (
     <Table.Tr>
@@ -201,7 +205,10 @@ export function KeyRow({ info, hasUser, isOfPerson, isOwn }: KeyRowProps) {
             title={`Remove the access key ${accessKey}?`}
             action="Remove"
             isDangerous
-            onConfirm={() => askIdentities("removeKey", { accessKey })}
+            onConfirm={() => {
+              confirmOwnLoss({ accessKey });
+              return askIdentities("removeKey", { accessKey });
+            }}
             onClose={() => setRemoving(false)}
           >
             <Text size="sm">

@@ -17,9 +17,10 @@ import { SaveBar } from "../../ui/save_bar";
 import { SidePanel } from "../../ui/side_panel";
 import { useDraft } from "../../ui/use_draft";
 import { ChangeSecret } from "./change_secret";
-import { setGroupsOfUser, setPolicies } from "./changes";
+import { difference, setGroupsOfUser, setPolicies } from "./changes";
 import { KeyTable } from "./keys";
 import { NamesInput } from "./names_input";
+import { confirmOwnLoss } from "./own_access";
 
 interface UserDetailsProps {
   user: UserInfo;
@@ -38,6 +39,8 @@ export function UserDetails({ user, onNewKey, onClose }: UserDetailsProps) {
   const { name } = user;
   // Only what was changed here: others may have given or taken rights since.
   const saveRights = async () => {
+    const lost = (list: "policies" | "groups") => difference(rights.start[list], rights.value[list]).removed;
+    if (lost("policies").length > 0 || lost("groups").length > 0) confirmOwnLoss({ users: [name] });
     const known = policies.data?.map(policy => policy.name);
     await setPolicies({ user: name }, rights.start.policies, rights.value.policies, known);
     await setGroupsOfUser(name, rights.start.groups, rights.value.groups);
@@ -131,7 +134,10 @@ export function UserDetails({ user, onNewKey, onClose }: UserDetailsProps) {
           title={`Remove the user ${name}?`}
           action="Remove user"
           isDangerous
-          onConfirm={() => askIdentities("removeUser", { name }).then(onClose)}
+          onConfirm={() => {
+            confirmOwnLoss({ users: [name] });
+            return askIdentities("removeUser", { name }).then(onClose);
+          }}
           onClose={() => setRemoving(false)}
         >
           <Text size="sm">Its access keys stop working at once. Its objects stay.</Text>

@@ -14,6 +14,7 @@ import { ListSection } from "./list_section";
 import { Names } from "./names";
 import { NamesInput } from "./names_input";
 import { NewKey } from "./new_key";
+import { confirmOwnLoss } from "./own_access";
 import { useOwnSecret } from "./own_secret";
 import { readPassword } from "./password";
 import { UserDetails } from "./user_details";
@@ -61,7 +62,10 @@ export function Users({ selected }: { selected?: string }) {
 
 function UserRow({ user }: { user: UserInfo }) {
   const enable = useMutation({
-    mutationFn: (isEnabled: boolean) => askIdentities("enableUser", { name: user.name, isEnabled }),
+    mutationFn: (isEnabled: boolean) => {
+      if (!isEnabled) confirmOwnLoss({ users: [user.name] });
+      return askIdentities("enableUser", { name: user.name, isEnabled });
+    },
   });
   return (
     <Table.Tr>

@@ -14,6 +14,7 @@ import {
 import { useVersioning } from "../../s3/queries";
 import { getVersioning, setVersioning } from "../../s3/versioning";
 import { Allowed } from "../../ui/allowed";
+import { requireConsent } from "../../ui/consent";
 import { CountInput } from "../../ui/count_input";
 import { LimitsFields } from "../../ui/limits_fields";
 import { QuotaFields } from "../../ui/quota_fields";
@@ -153,9 +154,7 @@ function ObjectLockSetting({ bucket }: { bucket: string }) {
       what="the object lock"
       load={getDefaultRetention}
       save={async (name, value) => {
-        if (value?.mode === "COMPLIANCE" && !confirm(`${lockQuestion(value)} Save?`)) {
-          throw new Error("Nothing was changed.");
-        }
+        if (value?.mode === "COMPLIANCE") requireConsent(`${lockQuestion(value)} Save?`);
         if (value) await setDefaultRetention(name, value);
       }}
     >

@@ -1,6 +1,7 @@
 import { Skeleton, Stack } from "@mantine/core";
 import { useQuery } from "@tanstack/react-query";
 import type { ReactNode } from "react";
+import { requireConsent } from "../../ui/consent";
 import { checkUnchanged } from "../../ui/draft";
 import { ErrorNotice } from "../../ui/error_notice";
 import { SaveBar } from "../../ui/save_bar";
@@ -32,7 +33,7 @@ export function Setting<T>(props: SettingProps<T>) {
     await check();
     const warning = await warn?.(bucket, draft.value as T);
     if (warning) {
-      if (!confirm(`${warning}\n\nSave?`)) throw new Error("Nothing was changed.");
+      requireConsent(`${warning}\n\nSave?`);
       // The question may have been open for a long time.
       await check();
     }

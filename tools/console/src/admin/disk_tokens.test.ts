@@ -9,7 +9,7 @@ test("the output of `bucketsctl disk prepare` is read", () => {
     endpoint: "http://node4:9100/mnt/disk1",
     capacityBytes: 4398046511104,
   };
-  assert.deepEqual(parseDiskTokens(`${token}\n${token}\n`), [disk, disk]);
-  for (const wrong of ["", "/mnt/disk1", `${token}\nnext: start bucketsd`])
+  assert.deepEqual(parseDiskTokens(`${token}\n${token}\nnext: start bucketsd\n`), [disk, disk]);
+  for (const wrong of ["", "/mnt/disk1", `${token}\nerror: not empty`, "next: start bucketsd"])
     assert.equal(parseDiskTokens(wrong), undefined);
 });

@@ -13,6 +13,10 @@ test("a correct policy has no problems", () => {
 
 test("a syntax error is found by its line", () => {
   assert.match(checkPolicy('{\n  "Version": "2012-10-17",\n  oops\n}', "identity")[0] ?? "", /line 3/);
+  assert.match(
+    checkPolicy('{\n  "Id": "a,]",\n  "Statement": [{},\n  ]\n}', "identity")[0] ?? "",
+    /line 3 has a comma/,
+  );
 });
 
 test("common mistakes are explained", () => {

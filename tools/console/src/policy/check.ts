@@ -67,12 +67,20 @@ function isOfBucket(resource: string, bucket: string): boolean {
   return path === "*" || path === bucket || path.startsWith(`${bucket}/`) || path.startsWith(`${bucket}*`);
 }
 
-/** Browsers name the position in different ways. */
+/** The position of the first comma before `]` or `}`, outside of strings. */
+function trailingComma(text: string): number | undefined {
+  return [...text.matchAll(/"(?:\\.|[^"\\])*"|,(?=\s*[\]}])/g)].find(([found]) => found === ",")?.index;
+}
+
+/** Browsers name the position in different ways, and Chrome names none for a comma before `]`. */
 function syntaxProblem(text: string, error: unknown): string {
   if (!text.trim()) return "The document is empty.";
+  const lineAt = (position: number) => text.slice(0, position).split("\n").length;
+  const comma = trailingComma(text);
+  if (comma !== undefined) return `This is not valid JSON: line ${lineAt(comma)} has a comma before a closing bracket.`;
   const message = error instanceof Error ? error.message : "";
   const position = message.match(/position (\d+)/)?.[1];
-  const line = message.match(/line (\d+)/)?.[1] ?? (position && text.slice(0, Number(position)).split("\n").length);
+  const line = message.match(/line (\d+)/)?.[1] ?? (position && lineAt(Number(position)));
   return line ? `This is not valid JSON: look at line ${line}.` : "This is not valid JSON.";
 }
 

@@ -318,3 +318,13 @@ def test_a_zip_file_has_more_than_4_gib_and_65535_files(page, server, s3, bucket
         with archive.open("all/large") as large:
             assert all(large.read(len(part)) == part for _ in range(parts))
             assert large.read() == b""
+
+
+def test_a_search_finds_decomposed_names_and_opens_folders(page, server, s3, bucket):
+    decomposed = "docs/reports/cafe\u0301.txt"
+    put(s3, bucket, [(decomposed, b"text"), ("docs/reports/", b"")])
+    open_folder(page, server, bucket, "find=caf\u00e9&below=yes")
+    expect(names(page)).to_have_text([decomposed])
+    page.goto(f"{CONSOLE}#/buckets/{bucket}?find=reports&below=yes")
+    page.get_by_role("link", name="docs/reports/", exact=True).click()
+    expect(page.get_by_role("navigation", name="Folders").get_by_role("link")).to_have_text([bucket, "docs", "reports"])

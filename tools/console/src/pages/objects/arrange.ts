@@ -34,10 +34,11 @@ export function objectBeside(entries: Entry[], isShown: (object: ObjectEntry) =>
   return undefined;
 }
 
-/** Those with the text in their names, in upper or lower case. */
+/** The entries that have the text in their names, in any case and in any Unicode form: macOS writes `é` as two characters. */
 export function findEntries(entries: Entry[], prefix: string, text: string): Entry[] {
-  const wanted = text.toLowerCase();
-  return wanted ? entries.filter(entry => keyOf(entry).slice(prefix.length).toLowerCase().includes(wanted)) : entries;
+  const fold = (name: string) => name.toLowerCase().normalize();
+  const wanted = fold(text);
+  return wanted ? entries.filter(entry => fold(keyOf(entry).slice(prefix.length)).includes(wanted)) : entries;
 }
 
 /** Folders come first. They have names only, so a size or a date does not change their order. */

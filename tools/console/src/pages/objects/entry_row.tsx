@@ -32,9 +32,11 @@ export function EntryRow({ entry, prefix, isSelected, onSelect, link }: EntryRow
   const isFolder = "folder" in entry;
   const key = keyOf(entry);
   const name = isFolder ? baseName(key) : key.slice(prefix.length) || "(this folder)";
-  const Icon = isFolder ? Folder : (ICONS.find(([pattern]) => pattern.test(key))?.[1] ?? File);
-  const target = isFolder
-    ? link({ prefix: key, find: undefined })
+  // A search in subfolders also finds the empty objects that mark folders.
+  const opensFolder = isFolder || (key.endsWith("/") && entry.object.size === 0 && !entry.object.versionId);
+  const Icon = opensFolder ? Folder : (ICONS.find(([pattern]) => pattern.test(key))?.[1] ?? File);
+  const target = opensFolder
+    ? link({ prefix: key, find: undefined, below: undefined })
     : link({ object: key, version: entry.object.versionId });
   return (
     <div
@@ -53,7 +55,7 @@ export function EntryRow({ entry, prefix, isSelected, onSelect, link }: EntryRow
         />
       </span>
       <span role="cell" className="object-name">
-        <Icon size={18} className={isFolder ? "folder-icon" : "dimmed-icon"} />
+        <Icon size={18} className={opensFolder ? "folder-icon" : "dimmed-icon"} />
         <TextLink href={target} className="ellipsis" title={name}>
           {name}
         </TextLink>
@@ -69,10 +71,10 @@ export function EntryRow({ entry, prefix, isSelected, onSelect, link }: EntryRow
         )}
       </span>
       <span role="cell" className="numeric">
-        {!isFolder && !entry.object.isDeleteMarker && formatBytes(entry.object.size)}
+        {!opensFolder && !entry.object.isDeleteMarker && formatBytes(entry.object.size)}
       </span>
       <span role="cell" className="object-modified">
-        {!isFolder && formatDate(entry.object.modified)}
+        {!opensFolder && formatDate(entry.object.modified)}
       </span>
     </div>
   );

@@ -16,6 +16,7 @@ import test_console
 from bodies import MIB
 from server_command import Server
 from test_console import AXE, CONSOLE, WCAG, barriers, go, sign_in
+from test_console_access import enter, show
 from test_damaged_blocks import flip
 
 browser = test_console.browser
@@ -328,3 +329,12 @@ def test_a_search_finds_decomposed_names_and_opens_folders(page, server, s3, buc
     page.goto(f"{CONSOLE}#/buckets/{bucket}?find=reports&below=yes")
     page.get_by_role("link", name="docs/reports/", exact=True).click()
     expect(page.get_by_role("navigation", name="Folders").get_by_role("link")).to_have_text([bucket, "docs", "reports"])
+
+
+def test_a_phone_shows_the_ends_of_long_names(page, server, s3, bucket):
+    put(s3, bucket, [(f"invoice-2026-customer-acme-{month}.pdf", b"") for month in ("january", "february")])
+    page.set_viewport_size({"width": 390, "height": 800})
+    enter(page, server)
+    show(page, f"buckets/{bucket}")
+    for month in ("january", "february"):
+        expect(names(page).get_by_text(f"{month}.pdf")).to_be_in_viewport(ratio=0.99)

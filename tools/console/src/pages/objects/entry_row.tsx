@@ -13,6 +13,9 @@ const ICONS: [pattern: RegExp, icon: LucideIcon][] = [
   [/\.(c|css|csv|go|html?|ini|js|json|log|md|pdf|py|rs|sh|sql|toml|ts|txt|xml|ya?ml)$/i, FileText],
 ];
 
+/** A name that does not fit is shortened in its middle, because similar names often differ only at their ends. */
+const END_LETTERS = 12;
+
 /** Identifies an entry within a listing. */
 export function idOf(entry: Entry): string {
   return "folder" in entry ? entry.folder : `${entry.object.key}\n${entry.object.versionId ?? ""}`;
@@ -32,6 +35,7 @@ export function EntryRow({ entry, prefix, isSelected, onSelect, link }: EntryRow
   const isFolder = "folder" in entry;
   const key = keyOf(entry);
   const name = isFolder ? baseName(key) : key.slice(prefix.length) || "(this folder)";
+  const letters = [...name.matchAll(/\P{M}\p{M}*|\p{M}+/gu)].map(([letter]) => letter);
   // A search in subfolders also finds the empty objects that mark folders.
   const opensFolder = isFolder || (key.endsWith("/") && entry.object.size === 0 && !entry.object.versionId);
   const Icon = opensFolder ? Folder : (ICONS.find(([pattern]) => pattern.test(key))?.[1] ?? File);
@@ -56,8 +60,9 @@ export function EntryRow({ entry, prefix, isSelected, onSelect, link }: EntryRow
       </span>
       <span role="cell" className="object-name">
         <Icon size={18} className={opensFolder ? "folder-icon" : "dimmed-icon"} />
-        <TextLink href={target} className="ellipsis" title={name}>
-          {name}
+        <TextLink href={target} className="shortened-name" title={name} aria-label={name}>
+          <span className="ellipsis">{letters.slice(0, -END_LETTERS).join("")}</span>
+          <span>{letters.slice(-END_LETTERS).join("")}</span>
         </TextLink>
         {!isFolder && entry.object.isDeleteMarker && (
           <Badge size="sm" color="red" variant="light">

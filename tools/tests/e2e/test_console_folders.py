@@ -338,3 +338,17 @@ def test_a_phone_shows_the_ends_of_long_names(page, server, s3, bucket):
     show(page, f"buckets/{bucket}")
     for month in ("january", "february"):
         expect(names(page).get_by_text(f"{month}.pdf")).to_be_in_viewport(ratio=0.99)
+
+
+def test_a_file_that_is_dropped_below_the_list_is_uploaded(page, server, s3, bucket, tmp_path):
+    put(s3, bucket, [("in/old", b"old")])
+    (file := tmp_path / "new").write_bytes(b"new")
+    open_folder(page, server, bucket)
+    page.get_by_role("link", name="in", exact=True).click()
+    expect(names(page)).to_have_text(["old"])
+    devtools = page.context.new_cdp_session(page)
+    drag = {"x": 700, "y": page.viewport_size["height"] - 10, "data": {"items": [], "files": [str(file)], "dragOperationsMask": 1}}
+    for step in ("dragEnter", "dragOver", "drop"):
+        devtools.send("Input.dispatchDragEvent", drag | {"type": step})
+    expect(names(page)).to_have_text(["new", "old"])
+    assert contents(s3, bucket) == {"in/new": b"new", "in/old": b"old"}

@@ -1,5 +1,4 @@
 import { Anchor, Breadcrumbs, Button, Checkbox, Group, Loader, Menu, Switch, Text, TextInput } from "@mantine/core";
-import { notifications } from "@mantine/notifications";
 import { lazy, Suspense, useEffect, useRef, useState } from "react";
 import { useBucketRights } from "../../admin/queries";
 import { goTo, pageLink, replaceRoute, TextLink } from "../../router";
@@ -9,7 +8,7 @@ import { useVersioning } from "../../s3/queries";
 import { addUploads } from "../../s3/uploads";
 import { EmptyState } from "../../ui/empty_state";
 import { ErrorNotice } from "../../ui/error_notice";
-import { formatDate, plural } from "../../ui/format";
+import { formatDate } from "../../ui/format";
 import { ChevronDown, FileUp, FolderOpen, FolderPlus, FolderUp, Search, Upload } from "../../ui/icons";
 import { Page } from "../../ui/page";
 import { Section } from "../../ui/section";
@@ -21,7 +20,8 @@ import { PublicNote } from "../buckets/public_access";
 import { objectBeside } from "./arrange";
 import { CreateFolder } from "./create_folder";
 import { DownloadFolder } from "./download_folder";
-import { chosenFiles, droppedFiles, type NamedFile } from "./dropped_files";
+import { DropArea } from "./drop_area";
+import { chosenFiles, type NamedFile } from "./dropped_files";
 import { EntryRow, idOf } from "./entry_row";
 import { PublicFolderButtons, PublicFolderNote } from "./public_folder";
 import { RewindButton, RewindNote, timeOf } from "./rewind";
@@ -34,7 +34,6 @@ import { useSearch } from "./use_search";
 const ObjectDetails = lazy(() => import("./object_details"));
 
 const ROW_HEIGHT = 44;
-const UNREADABLE_SHOWN = 5;
 
 /**
  * The page's parameters: `prefix` is the folder, `find` a part of names, `object` and `version` what is shown beside the list. With `below`,
@@ -364,36 +363,5 @@ function UploadButton({ onFiles }: { onFiles: (files: NamedFile[]) => void }) {
         </Menu.Dropdown>
       </Menu>
     </>
-  );
-}
-
-/** Without `onFiles`, dropped files are refused. The browser would otherwise leave the page to show them. */
-function DropArea({ onFiles, children }: { onFiles?: (files: NamedFile[]) => void; children: React.ReactNode }) {
-  // Counts the elements that the pointer is over, because each of them has its own events.
-  const [depth, setDepth] = useState(0);
-  const hasFiles = (event: React.DragEvent) => event.dataTransfer.types.includes("Files");
-  return (
-    <section
-      aria-label={onFiles ? "Objects; files can be dropped here" : "The folder"}
-      className="drop-area"
-      data-dropping={(onFiles && depth > 0) || undefined}
-      onDragEnter={event => hasFiles(event) && setDepth(depth + 1)}
-      onDragLeave={event => hasFiles(event) && setDepth(Math.max(0, depth - 1))}
-      onDragOver={event => hasFiles(event) && event.preventDefault()}
-      onDrop={async event => {
-        if (!hasFiles(event)) return;
-        event.preventDefault();
-        setDepth(0);
-        if (!onFiles) return void notifications.show({ message: "You may not upload here.", color: "red" });
-        const { files, unreadable } = await droppedFiles(event.dataTransfer);
-        onFiles(files);
-        if (unreadable.length) {
-          const message = `${plural(unreadable.length, "file or folder", "files and folders")} could not be read: ${unreadable.slice(0, UNREADABLE_SHOWN).join(", ")}`;
-          notifications.show({ message, color: "red", autoClose: false });
-        }
-      }}
-    >
-      {children}
-    </section>
   );
 }

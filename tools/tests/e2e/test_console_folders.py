@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import datetime
+import gzip
 import json
 import pathlib
 import random
@@ -352,3 +353,10 @@ def test_a_file_that_is_dropped_below_the_list_is_uploaded(page, server, s3, buc
         devtools.send("Input.dispatchDragEvent", drag | {"type": step})
     expect(names(page)).to_have_text(["new", "old"])
     assert contents(s3, bucket) == {"in/new": b"new", "in/old": b"old"}
+
+
+def test_compressed_text_has_a_preview(page, server, s3, bucket):
+    text = b"first line\n" + random.randbytes(MIB).hex("\n", 32).encode()
+    s3.put_object(Bucket=bucket, Key="log.txt", Body=gzip.compress(text), ContentEncoding="gzip", ContentType="text/plain")
+    open_folder(page, server, bucket, "object=log.txt")
+    expect(page.get_by_role("dialog")).to_contain_text("The first 256 KiB of the decoded textfirst line")

@@ -191,6 +191,20 @@ export async function readObject(name: ObjectName, bytesMax?: number): Promise<B
   }
 }
 
+/** The first bytes of an object with a `Content-Encoding`, after decoding. Browsers cannot decode a range of such an object. */
+export async function readDecoded(name: ObjectName, bytesMax: number): Promise<Blob> {
+  const reader = (await request({ path: pathOf(name), query: { versionId: name.versionId } })).body?.getReader();
+  const chunks = [];
+  for (let bytes = 0; reader && bytes < bytesMax;) {
+    const { value } = await reader.read();
+    if (!value) break;
+    chunks.push(value);
+    bytes += value.length;
+  }
+  await reader?.cancel();
+  return new Blob(chunks).slice(0, bytesMax);
+}
+
 /** The bytes from `start` to before `end`. Fails if the object is no longer the one with this ETag. */
 export async function readRange(name: ObjectName, etag: string, start: number, end: number): Promise<ArrayBuffer> {
   if (end <= start) return new ArrayBuffer(0);

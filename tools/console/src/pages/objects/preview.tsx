@@ -3,7 +3,7 @@ import { useQuery } from "@tanstack/react-query";
 import { lazy, Suspense, useEffect, useMemo, useState } from "react";
 import { presignRequest } from "../../aws/request";
 import { type ObjectName, pathOf } from "../../s3/names";
-import { type ObjectHead, readObject } from "../../s3/objects";
+import { type ObjectHead, readDecoded, readObject } from "../../s3/objects";
 import { currentSession } from "../../session/session";
 import { EmptyState } from "../../ui/empty_state";
 import { ErrorNotice } from "../../ui/error_notice";
@@ -119,9 +119,13 @@ function PdfPreview({ name, head }: PreviewProps) {
 }
 
 function TextPreview({ name, head, isTable }: PreviewProps & { isTable: boolean }) {
+  const isEncoded = "content-encoding" in head.contentHeaders;
   const text = useQuery({
     queryKey: ["text", name, head.etag],
-    queryFn: async () => decodeText(await (await readObject(name, TEXT_BYTES_MAX)).arrayBuffer()),
+    queryFn: async () => {
+      const first = await (isEncoded ? readDecoded : readObject)(name, TEXT_BYTES_MAX);
+      return { content: decodeText(await first.arrayBuffer()), isFull: first.size === TEXT_BYTES_MAX };
+    },
     staleTime: Infinity,
     gcTime: 0,
     meta: { isFixed: true },
@@ -130,16 +134,16 @@ function TextPreview({ name, head, isTable }: PreviewProps & { isTable: boolean 
   if (text.data === undefined) return <Skeleton h={240} />;
   return (
     <>
-      {head.size > TEXT_BYTES_MAX && (
+      {(isEncoded ? text.data.isFull : head.size > TEXT_BYTES_MAX) && (
         <Text size="xs" c="dimmed" mb="xs">
-          The first {formatBytes(TEXT_BYTES_MAX)} of {formatBytes(head.size)}
+          The first {formatBytes(TEXT_BYTES_MAX)} of {isEncoded ? "the decoded text" : formatBytes(head.size)}
         </Text>
       )}
       {isTable ? (
-        <CsvTable text={text.data} />
+        <CsvTable text={text.data.content} />
       ) : (
         <Code block className="text-preview">
-          {text.data}
+          {text.data.content}
         </Code>
       )}
     </>

@@ -86,7 +86,7 @@
 //! ```
 //!
 //! Requests are signed like those of S3 (AWS Signature Version 4, service `s3`). The policies of the sender must allow them: `admin:*`.
-//! A POST or DELETE with a parameter that is not listed for it is refused.
+//! A POST or DELETE with a parameter that is not listed for it is refused. [`IF_ABSENT_PARAMETER`] names the requests that accept it.
 
 #![allow(missing_docs, reason = "names that say everything need no comment")]
 
@@ -231,3 +231,8 @@ pub use verify::{
     VerifiedRecords, VerifyPlan, VerifyPosition, VerifyRequest, VersionSums, WrongUsage,
 };
 pub use workers::{WORKERS_PATH, Worker, WorkerError, WorkerState, Workers};
+
+/// Query parameter of the requests that add to a group, put a policy, add a target of notifications or
+/// replication, or take a snapshot. With the value `true`, the request fails with status 409 if the name is
+/// taken, and changes nothing.
+pub const IF_ABSENT_PARAMETER: &str = "ifAbsent";

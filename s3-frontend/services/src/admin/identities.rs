@@ -2,15 +2,16 @@
 
 use super::limits::{from_record, limit};
 use super::people::creation::{self, Recipient};
-use super::{AdminResult, Refused, definitions, missing, people, read_json};
+use super::{AdminResult, Refused, definitions, missing, needs_free_name, people, read_json};
 use crate::admin::identity_change::{ChangeError, change, with_newest_records};
 use crate::admin::session_key::seal_session;
 use crate::usage_reports;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_admin_api::{
-    AccountInfo, AccountUsage, CreatedKey, GroupInfo, IdentityRequest, KeyInfo, LimitHolder, PolicyDraft,
-    PolicyHolder, PolicyInfo, PublicAccessBlock, Quota, SessionCredentials, Simulation, UserInfo,
+    AccountInfo, AccountUsage, CreatedKey, GroupInfo, IF_ABSENT_PARAMETER, IdentityRequest, KeyInfo,
+    LimitHolder, PolicyDraft, PolicyHolder, PolicyInfo, PublicAccessBlock, Quota, SessionCredentials,
+    Simulation, UserInfo,
 };
 use buckets_engine::api::AccountId;
 use buckets_identity::person::{self, Person};
@@ -38,7 +39,14 @@ const ROOT_SESSION_SECONDS: u32 = 3600;
 /// Serves an identity request and logs any change that it makes. Returns the JSON of the response, or `None`
 /// for status 204.
 pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Option<Vec<u8>>> {
-    answer_request(call, read_json(body, SMALL_XML_BYTES_MAX).await?).await
+    let request: IdentityRequest = read_json(body, SMALL_XML_BYTES_MAX).await?;
+    if needs_free_name(call)
+        && !matches!(request, IdentityRequest::AddToGroup { .. } | IdentityRequest::PutPolicy { .. })
+    {
+        let message = format!("Only addToGroup and putPolicy accept {IF_ABSENT_PARAMETER}.");
+        return Err(Code::InvalidRequest.with_message(message).into());
+    }
+    answer_request(call, request).await
 }
 
 pub(super) async fn answer_request(
@@ -279,7 +287,8 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
         IdentityRequest::AddToGroup { group, users, .. } => {
             change(call, |edit| {
                 match edit.create_group(account, &group, "/") {
-                    Err(IdentityError { problem: Problem::EntityAlreadyExists, .. }) => {}
+                    Err(IdentityError { problem: Problem::EntityAlreadyExists, .. })
+                        if !needs_free_name(call) => {}
                     created => drop(created?),
                 }
                 users.iter().try_for_each(|user| edit.add_to_group(account, user, &group))
@@ -309,7 +318,12 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
         }
         IdentityRequest::PutPolicy { name, text, .. } => {
             change(call, |edit| {
-                edit.put_policy(account, &name, &call.policy_to_store(&text, PolicyKind::Identity)?)
+                let text = call.policy_to_store(&text, PolicyKind::Identity)?;
+                if needs_free_name(call) {
+                    edit.create_policy(account, &name, "/", &text, "", BTreeMap::new()).map(drop)
+                } else {
+                    edit.put_policy(account, &name, &text)
+                }
             })
             .await?;
         }

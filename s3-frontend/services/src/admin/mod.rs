@@ -50,11 +50,12 @@ pub(crate) use buckets::set_quota_bytes;
 pub(crate) use refusal::Refused;
 pub(crate) use routes::admin;
 
+use buckets_admin_api::IF_ABSENT_PARAMETER;
 use buckets_policy::Action;
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::request_body::RequestBody;
-use refusal::{AdminResult, missing};
+use refusal::{AdminResult, missing, name_taken};
 use serde::de::DeserializeOwned;
 
 /// The maximum size of a request body that changes sets and disks, abandons partitions, or requests a
@@ -66,6 +67,11 @@ const CHANGE_BYTES_MAX: usize = 1 << 20;
 fn check_deployment(call: &Call<'_>, action: Action) -> S3Result<()> {
     call.check_admin(action)?;
     call.check_deployment_admin()
+}
+
+/// Whether the request must fail if the name that it would create is taken.
+fn needs_free_name(call: &Call<'_>) -> bool {
+    call.query(IF_ABSENT_PARAMETER) == Some("true")
 }
 
 async fn read_json<T: DeserializeOwned>(body: &mut RequestBody<'_>, bytes_max: usize) -> S3Result<T> {

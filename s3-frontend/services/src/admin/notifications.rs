@@ -8,7 +8,7 @@
 //!   target. Any event that this check misses stays queued until a target with the same name is added again.
 
 use super::remotes::parse_with_keys;
-use super::{AdminResult, check_deployment, missing};
+use super::{AdminResult, check_deployment, missing, name_taken, needs_free_name};
 use crate::notification_targets::minio_keys::TargetKind;
 use crate::notification_targets::stored::{Settings, StoredTarget};
 use crate::notification_targets::url::{REDACTED, UrlParts, without_secrets};
@@ -86,6 +86,9 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
     match parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)? {
         NotificationTargetChange::Add { name, url, token, is_shared } => {
             let present = newest(call, &name).await?;
+            if present.is_some() && needs_free_name(call) {
+                return Err(name_taken("Target", &name));
+            }
             let mut settings = Settings::new(TargetAddress::new(url, token), is_shared);
             // If a PostgreSQL URL specifies `sslmode`, the mode has the same meaning as in libpq. For a URL
             // without `sslmode`, the server's certificate is verified.

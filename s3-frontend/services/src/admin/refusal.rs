@@ -66,6 +66,12 @@ pub(super) fn missing(message: String) -> Refused {
     ChangeError::Refused(IdentityError { problem: Problem::NoSuchEntity, message }).into()
 }
 
+/// The error for a name that is taken, in the words that IAM uses. `noun` begins the sentence.
+pub(super) fn name_taken(noun: &str, name: &str) -> Refused {
+    let message = format!("{noun} with name {name} already exists.");
+    ChangeError::Refused(IdentityError { problem: Problem::EntityAlreadyExists, message }).into()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,7 +8,7 @@
 //!   versions that name the target refer to that remote bucket.
 
 use super::remotes::parse_with_keys;
-use super::{AdminResult, check_deployment, missing};
+use super::{AdminResult, check_deployment, missing, name_taken, needs_free_name};
 use crate::replication::stored_targets::{StoredTarget, TargetAsWritten, TargetUse};
 use crate::replication::target::RemoteObject;
 use crate::replication::target::configured_target;
@@ -180,6 +180,7 @@ pub(super) async fn add(
     let source_bucket = present.as_ref().map_or(source_bucket, StoredTarget::source_bucket);
     authorize_change(call, source_bucket).await?;
     match &present {
+        Some(_) if needs_free_name(call) => return Err(name_taken("Target", name)),
         Some(present) if !is_same_bucket(&present.location, &location) => {
             return conflict(format!("the target {name} is {}; choose another name", present.location));
         }

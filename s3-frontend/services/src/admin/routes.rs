@@ -203,7 +203,10 @@ fn refuse_unknown_parameters(call: &Call<'_>, path: &str) -> S3Result<()> {
         | api::LIFECYCLE_PREVIEW_PATH
         | api::catalogs::CATALOGS_PATH
         | api::catalogs::DROP_PATH => &["bucket"],
-        api::SNAPSHOTS_PATH => &["bucket", api::REMOVE_OLDER_PARAMETER],
+        api::SNAPSHOTS_PATH => &["bucket", api::REMOVE_OLDER_PARAMETER, api::IF_ABSENT_PARAMETER],
+        api::IDENTITIES_PATH | api::NOTIFICATION_TARGETS_PATH | api::REPLICATION_TARGETS_PATH => {
+            &[api::IF_ABSENT_PARAMETER]
+        }
         api::COMPRESSION_PATH => &["bucket", api::KEEP_PARAMETER],
         unfinished_buckets::PATH => &["bucket"],
         api::MIGRATION_NOTES_PATH => &["bucket", "source"],
@@ -220,7 +223,7 @@ fn refuse_unknown_parameters(call: &Call<'_>, path: &str) -> S3Result<()> {
         if !known.contains(&name) && !name.starts_with("X-Amz-") {
             return Err(Code::InvalidRequest.with_message(format!("{path} has no parameter `{name}`.")));
         }
-        if [api::DRY_RUN_PARAMETER, api::REMOVE_OLDER_PARAMETER].contains(&name)
+        if [api::DRY_RUN_PARAMETER, api::REMOVE_OLDER_PARAMETER, api::IF_ABSENT_PARAMETER].contains(&name)
             && !matches!(value, "true" | "false")
         {
             let message = format!("{name} must be `true` or `false` (found `{value}`).");

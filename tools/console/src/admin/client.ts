@@ -61,6 +61,9 @@ const SHARED_MS = 1000;
 /** The number of keys that a job restores at the same time. */
 const REWIND_PARALLEL = 64;
 
+/** Makes the server refuse a name that is taken. Without this query, the same request would change what has the name. */
+const IF_ABSENT = { ifAbsent: "true" };
+
 /** As the user who is signed in; with a signer, with the lasting key of that user. */
 async function call<T>(path: string, options: Omit<ServiceRequest, "path"> = {}, signer?: Signer): Promise<T> {
   // A node that hangs must not look like one that is well.
@@ -128,8 +131,8 @@ export function changeScrubs(change: ScrubChange): Promise<ScrubChanged> {
 
 export const getNotificationTargets = () => call<NotificationTargetInfo[]>("notification/targets");
 
-export function changeNotificationTarget(change: NotificationTargetChange): Promise<void> {
-  return call("notification/targets", { method: "POST", body: JSON.stringify(change) });
+export function changeNotificationTarget(change: NotificationTargetChange, isNew = false): Promise<void> {
+  return call("notification/targets", { method: "POST", query: isNew ? IF_ABSENT : {}, body: JSON.stringify(change) });
 }
 
 export const getReplicationTargets = () => call<ReplicationTargetInfo[]>("replication/targets");
@@ -137,8 +140,15 @@ export const getReplicationTargets = () => call<ReplicationTargetInfo[]>("replic
 /** A tier or a target of replication. */
 export type NewRemote = { name: string; location: Partial<RemoteLocation>; keys: RemoteKeys };
 
-export function addReplicationTarget(target: NewRemote & { allowsPermanentDeletes: boolean }): Promise<void> {
-  return call("replication/targets", { method: "POST", body: JSON.stringify({ add: target }) });
+export function putReplicationTarget(
+  target: NewRemote & { allowsPermanentDeletes: boolean },
+  isNew: boolean,
+): Promise<void> {
+  return call("replication/targets", {
+    method: "POST",
+    query: isNew ? IF_ABSENT : {},
+    body: JSON.stringify({ add: target }),
+  });
 }
 
 export function addTier(tier: NewRemote): Promise<void> {
@@ -191,11 +201,11 @@ export const getTableDetails = (bucket: string, metadataFile: string) =>
   call<TableDetails>("catalogs/table", { query: { bucket, metadataFile } });
 export const getSnapshots = (bucket: string) => call<Snapshots>("buckets/snapshots", { query: { bucket } });
 
-function askSnapshots<T>(bucket: string, request: object): Promise<T> {
-  return call("buckets/snapshots", { method: "POST", query: { bucket }, body: JSON.stringify(request) });
+function askSnapshots<T>(bucket: string, request: object, query = {}): Promise<T> {
+  return call("buckets/snapshots", { method: "POST", query: { bucket, ...query }, body: JSON.stringify(request) });
 }
 
-export const takeSnapshot = (bucket: string, name: string) => askSnapshots(bucket, { take: { name } });
+export const takeSnapshot = (bucket: string, name: string) => askSnapshots(bucket, { take: { name } }, IF_ABSENT);
 export const removeSnapshot = (bucket: string, snapshot: string) => askSnapshots(bucket, { remove: { snapshot } });
 
 export function scheduleSnapshots(bucket: string, schedule: SnapshotSchedule | null): Promise<void> {
@@ -204,8 +214,7 @@ export function scheduleSnapshots(bucket: string, schedule: SnapshotSchedule | n
 
 /** Sets the schedule, and lets it remove the snapshots that former schedules had promised to keep. */
 export function removeOlderSnapshots(bucket: string, schedule: SnapshotSchedule): Promise<void> {
-  const query = { bucket, removeOlder: "true" };
-  return call("buckets/snapshots", { method: "POST", query, body: JSON.stringify({ schedule }) });
+  return askSnapshots(bucket, { schedule }, { removeOlder: "true" });
 }
 
 /** Changes nothing. `rules` is a lifecycle configuration in S3's XML. */
@@ -258,4 +267,12 @@ export function askIdentities<Name extends keyof IdentityParameters>(
   // All of these requests are a POST, but some only read.
   const signal = /^(list|simulate)/.test(name) ? AbortSignal.timeout(ANSWER_MS_MAX) : undefined;
   return call("identities", { method: "POST", signal, body: JSON.stringify({ [name]: parameters }) }, signer);
+}
+
+/** Creates a group or a policy, and fails if its name is taken. The requests that add users, keys and accounts always do so. */
+export function createIdentity<Name extends "addToGroup" | "putPolicy">(
+  name: Name,
+  parameters: IdentityParameters[Name],
+): Promise<void> {
+  return call("identities", { method: "POST", query: IF_ABSENT, body: JSON.stringify({ [name]: parameters }) });
 }

@@ -1,6 +1,6 @@
 import { Badge, Button, Group, Table, Text, TextInput } from "@mantine/core";
 import { useState } from "react";
-import { askIdentities } from "../../admin/client";
+import { askIdentities, createIdentity } from "../../admin/client";
 import { useGroups, usePolicies, useUsers } from "../../admin/queries";
 import type { GroupInfo } from "../../admin/types";
 import { describePolicy } from "../../policy/describe";
@@ -97,7 +97,7 @@ export function Groups({ selected }: { selected?: string }) {
 /** Creates a group, or changes one. */
 function GroupDialog({ group: present, onClose }: { group?: GroupInfo; onClose: () => void }) {
   // Only what is changed here is saved: others may add and remove users and policies while the dialog is open.
-  const [group] = useState(present);
+  const [group, setGroup] = useState<Pick<GroupInfo, "name" | "users" | "policies"> | undefined>(present);
   const [name, setName] = useState(group?.name ?? "");
   const [members, setMembers] = useState(group?.users ?? []);
   const [policies, setPolicyNames] = useState(group?.policies ?? []);
@@ -107,9 +107,11 @@ function GroupDialog({ group: present, onClose }: { group?: GroupInfo; onClose: 
     if (group) {
       const losesPolicy = difference(group.policies, policies).removed.length > 0;
       confirmOwnLoss({ users: losesPolicy ? group.users : difference(group.users, members).removed });
+    } else {
+      await createIdentity("addToGroup", { group: name.trim(), users: members });
+      // If a policy cannot be attached, the dialog goes on with the group that now exists.
+      setGroup({ name: name.trim(), users: members, policies: [] });
     }
-    // Creates the group, too.
-    if (!group) await askIdentities("addToGroup", { group: name.trim(), users: members });
     const known = knownPolicies.data?.map(policy => policy.name);
     // First, because it may ask.
     await setPolicies({ group: name.trim() }, group?.policies ?? [], policies, known);

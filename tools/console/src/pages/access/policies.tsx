@@ -1,6 +1,6 @@
 import { Badge, Button, Group, Modal, Stack, Table, Text, TextInput, Title } from "@mantine/core";
 import { useState } from "react";
-import { askIdentities } from "../../admin/client";
+import { askIdentities, createIdentity } from "../../admin/client";
 import { useGroups, usePolicies, useUsers } from "../../admin/queries";
 import type { GroupInfo, PolicyInfo, UserInfo } from "../../admin/types";
 import { isJson } from "../../policy/check";
@@ -156,9 +156,9 @@ function PolicyDialog({ policy, onClose }: { policy?: PolicyInfo; onClose: () =>
   const policies = usePolicies();
   const isBroken = !isJson(text);
   const save = async () => {
+    if (!policy) return createIdentity("putPolicy", { name: name.trim(), text });
     const { data } = await policies.refetch({ throwOnError: true });
     const present = data?.find(found => found.name === name.trim());
-    if (!policy && present) throw new Error("There is already a policy with this name.");
     checkUnchanged(start, present?.text);
     await askIdentities("putPolicy", { name: name.trim(), text });
   };

@@ -10,8 +10,6 @@ import { Plus } from "../../ui/icons";
 import { Section } from "../../ui/section";
 import { useFields } from "../../ui/use_fields";
 
-const useTargets = () => useQuery({ queryKey: ["notification targets"], queryFn: getNotificationTargets });
-
 export function NotificationTargets() {
   const may = useMay();
   const [isAdding, setAdding] = useState(false);
@@ -33,7 +31,7 @@ export function NotificationTargets() {
 }
 
 function TargetList() {
-  const { data, error } = useTargets();
+  const { data, error } = useQuery({ queryKey: ["notification targets"], queryFn: getNotificationTargets });
   if (!data) return error && <ErrorNotice error={error} what="see the targets" />;
   if (data.length === 0) return <Text size="sm">There is no target yet.</Text>;
   return (
@@ -96,28 +94,19 @@ function TargetForm({ present, onClose }: { present?: NotificationTargetInfo; on
   const { values, field } = useFields({ name: present?.name ?? "", url: present?.url ?? "", secretKey: "" });
   const { name, url, secretKey } = values;
   const [isShared, setShared] = useState(present?.isShared ?? false);
-  const { data: targets } = useTargets();
-  const [earlier] = useState(targets);
-  const isTaken = !present && earlier?.some(target => target.name === name);
   return (
     <ActionModal
       title={present ? `Change the target ${name}` : "Add a target"}
       action={present ? "Change" : "Add"}
       size="lg"
-      isDisabled={!name || !url || isTaken}
-      onConfirm={() => changeNotificationTarget({ add: { name, url, token: secretKey || null, isShared } })}
+      isDisabled={!name || !url}
+      onConfirm={() => changeNotificationTarget({ add: { name, url, token: secretKey || null, isShared } }, !present)}
       onClose={onClose}
     >
       {present ? (
         <Text size="sm">Enter its password or token again. Waiting events go to the new URL.</Text>
       ) : (
-        <TextInput
-          label="Name of the target"
-          placeholder="orders"
-          error={isTaken && "A target has this name already."}
-          data-autofocus
-          {...field("name")}
-        />
+        <TextInput label="Name of the target" placeholder="orders" data-autofocus {...field("name")} />
       )}
       <TextInput
         label="URL"

@@ -1,9 +1,11 @@
-import { Button, Checkbox, PasswordInput, SimpleGrid, Stack, Text, TextInput } from "@mantine/core";
+import { Button, Checkbox, Group, PasswordInput, SimpleGrid, Stack, Text, TextInput } from "@mantine/core";
 import { useQuery } from "@tanstack/react-query";
 import { useState } from "react";
-import { addReplicationTarget, getReplicationTargets } from "../../admin/client";
+import { getReplicationTargets, putReplicationTarget } from "../../admin/client";
 import { useMay } from "../../admin/queries";
+import type { ReplicationTargetInfo } from "../../admin/types";
 import { ActionModal } from "../../ui/action_modal";
+import { Allowed } from "../../ui/allowed";
 import { ErrorNotice } from "../../ui/error_notice";
 import { Plus } from "../../ui/icons";
 import { Section } from "../../ui/section";
@@ -28,7 +30,7 @@ export function ReplicationTargets() {
       }
     >
       {maySee && <TargetList />}
-      {isAdding && <AddTarget onClose={() => setAdding(false)} />}
+      {isAdding && <TargetForm onClose={() => setAdding(false)} />}
     </Section>
   );
 }
@@ -39,61 +41,95 @@ function TargetList() {
   if (data.length === 0) return <Text size="sm">There is no target yet.</Text>;
   return (
     <Stack component="ul" gap="xs" className="plain-list" style={{ overflowWrap: "anywhere" }}>
-      {data.map(({ name, location, failure }) => (
-        <li key={name}>
-          <Text size="sm">
-            <b>{name}</b>: the bucket {location.bucket} at {location.endpoint}
-          </Text>
-          {failure && (
-            <Text size="sm" c="red">
-              It cannot be used: {failure}
-            </Text>
-          )}
-        </li>
+      {data.map(target => (
+        <Target key={target.name} target={target} />
       ))}
     </Stack>
   );
 }
 
-function AddTarget({ onClose }: { onClose: () => void }) {
-  const { values, field } = useFields({ name: "", endpoint: "", region: "", bucket: "", accessKey: "", secretKey: "" });
+function Target({ target }: { target: ReplicationTargetInfo }) {
+  const { name, location, failure, isConfigured } = target;
+  const [isChanging, setChanging] = useState(false);
+  return (
+    <Group component="li" justify="space-between" gap="xs">
+      <div style={{ flex: "1 1 16rem" }}>
+        <Text size="sm">
+          <b>{name}</b>: the bucket {location.bucket} at {location.endpoint}
+        </Text>
+        {failure && (
+          <Text size="sm" c="red">
+            It cannot be used: {failure}
+          </Text>
+        )}
+      </div>
+      {!isConfigured && (
+        <Allowed to="SetBucketTarget">
+          <Button variant="default" size="xs" aria-label={`Change ${name}`} onClick={() => setChanging(true)}>
+            Change
+          </Button>
+        </Allowed>
+      )}
+      {isChanging && <TargetForm present={target} onClose={() => setChanging(false)} />}
+    </Group>
+  );
+}
+
+/** Adds a target, or replaces the keys of the `present` one, whose name, URL and bucket cannot change. */
+function TargetForm({ present, onClose }: { present?: ReplicationTargetInfo; onClose: () => void }) {
+  const { values, field } = useFields({
+    name: present?.name ?? "",
+    endpoint: present?.location.endpoint ?? "",
+    region: present?.location.region ?? "",
+    bucket: present?.location.bucket ?? "",
+    accessKey: "",
+    secretKey: "",
+  });
+  const isNew = !present;
   const { name, endpoint, region, bucket, accessKey, secretKey } = values;
-  const [allowsPermanentDeletes, setAllowsPermanentDeletes] = useState(false);
-  const add = () =>
-    addReplicationTarget({
-      name,
-      location: { service: "s3", endpoint, region, bucket },
-      keys: { kind: "accessKey", accessKey, secretKey },
-      allowsPermanentDeletes,
-    });
+  const [allowsPermanentDeletes, setAllowsPermanentDeletes] = useState(present?.allowsPermanentDeletes ?? false);
+  const save = () =>
+    putReplicationTarget(
+      {
+        name,
+        location: { service: "s3", endpoint, region, bucket },
+        keys: { kind: "accessKey", accessKey, secretKey },
+        allowsPermanentDeletes,
+      },
+      isNew,
+    );
   return (
     <ActionModal
-      title="Add a target"
-      action="Add"
+      title={isNew ? "Add a target" : `Change the target ${name}`}
+      action={isNew ? "Add" : "Change"}
       size="xl"
       isDisabled={[name, endpoint, bucket, accessKey, secretKey].includes("")}
-      onConfirm={add}
+      onConfirm={save}
       onClose={onClose}
     >
-      <Text size="sm">
-        The server first checks that the keys work. To replace the keys of a target, add it again with the same name,
-        URL and bucket.
-      </Text>
+      <Text size="sm">The server first checks that the keys work.</Text>
       <SimpleGrid cols={{ base: 1, sm: 2 }} style={{ alignItems: "end" }}>
         <TextInput
           label="Name of the target"
           description="Small letters, digits, “-”, “_” and “.”."
           placeholder="photos-backup"
-          data-autofocus
+          data-autofocus={isNew || undefined}
+          disabled={!isNew}
           {...field("name")}
         />
         <TextInput
           label="URL"
           description="Use HTTPS, because objects are sent decrypted."
           placeholder="https://backup.example.com"
+          disabled={!isNew}
           {...field("endpoint")}
         />
-        <TextInput label="Existing bucket" description="It must have versioning." {...field("bucket")} />
+        <TextInput
+          label="Existing bucket"
+          description="It must have versioning."
+          disabled={!isNew}
+          {...field("bucket")}
+        />
         <TextInput label="Region (optional)" placeholder="us-east-1" {...field("region")} />
         <TextInput label="Access key" {...field("accessKey")} />
         <PasswordInput label="Secret key" {...field("secretKey")} />

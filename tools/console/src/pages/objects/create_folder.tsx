@@ -1,5 +1,6 @@
 import { TextInput } from "@mantine/core";
 import { useState } from "react";
+import { IF_ABSENT, isNameTaken } from "../../aws/request";
 import { goTo, pageLink } from "../../router";
 import { pathOf } from "../../s3/names";
 import { request } from "../../session/session";
@@ -13,7 +14,9 @@ export function CreateFolder({ bucket, prefix, onClose }: { bucket: string; pref
     await request({
       method: "PUT",
       path: pathOf({ bucket, key: folder }),
-      headers: { "content-type": "application/x-directory" },
+      headers: { "content-type": "application/x-directory", ...IF_ABSENT },
+    }).catch(error => {
+      throw isNameTaken(error) ? new Error("There is already a folder with this name.") : error;
     });
     setTimeout(() => goTo(pageLink(["buckets", bucket], { prefix: folder })));
   };

@@ -83,7 +83,7 @@ export function ActionModal(props: ActionModalProps) {
           <Button
             type="submit"
             form={formId}
-            color={isDangerous ? "red" : undefined}
+            color={isDangerous ? "red.9" : undefined}
             disabled={isBlocked}
             loading={mutation.isPending}
           >

@@ -96,7 +96,7 @@ def test_a_restore_from_a_snapshot_shows_its_dry_run_and_its_result(page, server
     button(page, "Restore objects").click()
     expect(page.get_by_text("2 objects restored, 1 deleted, 1 already as in the snapshot.", exact=True)).to_be_visible()
     assert contents(s3, bucket) == {"photos/changed": b"old", "photos/deleted": b"old", "photos/same": b"old", "photos-2027/new": b"new"}
-    server.control("snapshot", "remove", bucket, "before", "--yes", check=True)
+    server.control("snapshot", "remove", bucket, "before", check=True)
 
 
 def upload(page: Page, folder: pathlib.Path, files: dict[str, bytes]) -> None:
@@ -165,22 +165,28 @@ def test_a_move_refuses_a_name_with_a_slash(page, server, s3, bucket):
     assert contents(s3, bucket) == {"in/archive": b"text"}
 
 
-def test_a_cancelled_copy_continues_when_it_is_repeated(page, server, s3, bucket):
+@pytest.mark.parametrize("is_versioned", [False, True])
+def test_a_cancelled_copy_continues_when_it_is_repeated(page, server, s3, bucket, is_versioned):
+    if is_versioned:
+        s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     originals = {f"in/{number:02}": b"%d" % number for number in range(30)}
     put(s3, bucket, originals.items())
     open_page(page, server, f"buckets/{bucket}")
-    held = []
-    page.route("**/out/1*", lambda route: held.append(route))
+    # The copies from the eleventh on get no answer.
+    page.route("**/out/1*", lambda route: None)
     dialog = open_transfer(page, "in", "Copy", {"Name": "out"})
     button(page, "Copy").click()
     expect(dialog.get_by_role("status")).to_contain_text("10 objects copied")
     button(page, "Cancel").click()
     page.unroute("**/out/1*")
     assert len(contents(s3, bucket)) < 60
-    open_transfer(page, "in", "Copy", {"Name": "out"})
-    button(page, "Copy").click()
-    expect(page.get_by_text("30 objects copied.", exact=True)).to_be_visible()
-    assert contents(s3, bucket) == originals | {key.replace("in/", "out/"): body for key, body in originals.items()}
+    # In a bucket with versions, a move copies and deletes, and so finds the copies, too.
+    how, done = ("Move", "moved") if is_versioned else ("Copy", "copied")
+    open_transfer(page, "in", how, {"Name": "out"})
+    button(page, how).click()
+    expect(page.get_by_text(f"30 objects {done}.", exact=True)).to_be_visible()
+    copies = {key.replace("in/", "out/"): body for key, body in originals.items()}
+    assert contents(s3, bucket) == (copies if is_versioned else originals | copies)
 
 
 def test_a_repeated_move_deletes_only_objects_that_have_an_equal_copy(page, server, s3, bucket):
@@ -308,10 +314,10 @@ def test_an_administrator_is_asked_before_losing_their_own_access(page, server, 
     for section, column in (("keys", "Access key"), ("users", "Name")):
         show(page, f"access/{section}")
         expect(page.get_by_role("columnheader").first).to_have_text(column)
-        assert f"You are signed in as {name}" in answer_question(page, switch(name).click, agrees=False)
-    switch(other).click()
+        assert f"You are signed in as {name}" in answer_question(page, lambda: switch(name).press("Space"), agrees=False)
+    switch(other).press("Space")
     expect(switch(other)).not_to_be_checked()
-    answer_question(page, switch(name).click, agrees=True)
+    answer_question(page, lambda: switch(name).press("Space"), agrees=True)
     expect(button(page, "Sign in")).to_be_visible()
     for user in (name, other):
         server.control("user", "remove", user, check=True)

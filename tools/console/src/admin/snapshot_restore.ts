@@ -14,6 +14,8 @@ export interface Restored {
   /** The first keys that were changed. */
   changes: ChangedKey[];
   firstFailure?: ChangedKey;
+  /** Whether the totals include the last page. */
+  isComplete: boolean;
 }
 
 /** Yields the totals after each page. The restore stops when the caller asks for no further page. */
@@ -21,7 +23,7 @@ export async function* restorePages(
   bucket: string,
   range: { snapshot: string; prefix: string; dryRun: boolean },
 ): AsyncGenerator<Restored> {
-  let sum: Restored = { restored: 0, deleted: 0, unchanged: 0, failed: 0, changes: [] };
+  let sum: Restored = { restored: 0, deleted: 0, unchanged: 0, failed: 0, changes: [], isComplete: false };
   let after: string | null = null;
   do {
     const page = await restoreSnapshot(bucket, { ...range, after });
@@ -34,6 +36,7 @@ export async function* restorePages(
       failed: sum.failed + page.changes.length - done.length,
       changes: [...sum.changes, ...done].slice(0, KEYS_KEPT_MAX),
       firstFailure: sum.firstFailure ?? page.changes.find(({ error }) => error),
+      isComplete: page.next === null,
     };
     yield sum;
     after = page.next;

@@ -46,12 +46,10 @@ export function RestoreSnapshot({ bucket, snapshot, onClose }: DialogProps) {
       throw error;
     } finally {
       setProgress(undefined);
-      if (sum)
-        notifications.show({
-          message: describeRestored(sum, false),
-          color: sum.failed ? "red" : undefined,
-          autoClose: false,
-        });
+      if (sum) {
+        const message = `${sum.isComplete ? "" : "The restore was stopped before its end. "}${describeRestored(sum, false)}`;
+        notifications.show({ message, color: sum.isComplete && !sum.failed ? "green" : "red", autoClose: false });
+      }
     }
   };
   return (

@@ -29,7 +29,7 @@ test("the newest requests come first and the oldest are dropped", () => {
   assert.equal(watch.requests.length, REQUESTS_MAX);
   assert.equal(watch.requests[0]?.request.key, "last");
   assert.deepEqual(
-    [watch.requests[0]?.number, watch.requests.at(-1)?.number, watch.position],
+    [watch.requests[0]?.number, watch.requests.at(-1)?.number, watch.positions[""]],
     [REQUESTS_MAX + 1, 2, "n1=7"],
   );
 });
@@ -87,4 +87,23 @@ test("callers are named without their account", () => {
     callerName(request(0, { caller })),
   );
   assert.deepEqual(names, ["alice", "root", "anonymous"]);
+});
+
+test("a change of the filter neither drops nor repeats a request", () => {
+  const [early, missed, late] = [request(0), request(1000), request(2000)];
+  const filtered = addAnswer(addAnswer(undefined, answer(early), 0, "all"), answer(late), 2000, "errors");
+  const watch = addAnswer(filtered, answer(missed, late), 3000, "all");
+  assert.deepEqual(
+    watch.requests.map(shown => shown.request),
+    [late, missed, early],
+  );
+  assert.equal(new Set(watch.requests.map(shown => shown.number)).size, 3);
+});
+
+test("the time in which nothing was recorded is remembered until the list is cleared", () => {
+  const first = addAnswer(addAnswer(undefined, answer(), 0), answer(), 9000);
+  assert.equal(first.gap, undefined);
+  const watch = addAnswer(addAnswer(first, answer(), 60_000), answer(), 61_000);
+  assert.deepEqual(watch.gap, { fromUnixMs: 19_000, untilUnixMs: 60_000 });
+  assert.equal(withoutRequests(watch).gap, undefined);
 });

@@ -16,48 +16,51 @@ export interface ShownRequest {
 }
 
 export interface Watch {
-  /** For the next poll. */
-  position?: string;
-  /** Since when there was no gap. */
+  /** The position for the next poll, for each filter as JSON. The nodes keep a separate log for each filter. */
+  positions: Record<string, string>;
+  /** The filter of the last poll, as JSON. */
+  filter: string;
+  /** The last time in which the page did not poll, and the nodes recorded nothing. */
+  gap?: { fromUnixMs: number; untilUnixMs: number };
+  /** Since when there was no gap and no change of the filter. */
   sinceUnixMs: number;
   /** Requests that are missing in the list, because there were too many. */
   lost: number;
   /** Whether some are missing since the answer before the last one. */
   isLosing: boolean;
   answeredUnixMs: number;
-  /** The last answers first. */
+  /** The newest first, whichever filter has found them. */
   requests: ShownRequest[];
 }
 
-export function addAnswer(before: Watch | undefined, answer: LiveRequests, unixMs: number): Watch {
-  const hasGap = !before || unixMs - before.answeredUnixMs > WATCHED_MS;
+const endOf = (request: LiveRequest) => Date.parse(request.time) + request.durationUs / 1000;
+const idOf = ({ node, requestId, time }: LiveRequest) => `${node} ${requestId} ${time}`;
+
+export function addAnswer(before: Watch | undefined, answer: LiveRequests, unixMs: number, filter = ""): Watch {
+  const hasGap = before !== undefined && unixMs - before.answeredUnixMs > WATCHED_MS;
   const known = before?.requests ?? [];
-  const next = (known[0]?.number ?? 0) + 1;
-  const ends = answer.requests.map(request => Date.parse(request.time) + request.durationUs / 1000);
-  const last = ends.reduce((one, other) => Math.max(one, other), 0);
-  const added = answer.requests.map((request, index) => ({
-    number: next + index,
-    endedUnixMs: unixMs - (last - (ends[index] ?? last)),
-    request,
-  }));
+  // The logs of several filters can have the same request.
+  const knownIds = new Set(known.map(({ request }) => idOf(request)));
+  const next = Math.max(0, ...known.map(({ number }) => number)) + 1;
+  const last = answer.requests.reduce((end, request) => Math.max(end, endOf(request)), 0);
+  const added = answer.requests
+    .filter(request => !knownIds.has(idOf(request)))
+    .map((request, index) => ({ number: next + index, endedUnixMs: unixMs - (last - endOf(request)), request }));
+  const all = [...added.reverse(), ...known].sort((one, other) => endOf(other.request) - endOf(one.request));
   return {
-    position: answer.position,
-    sinceUnixMs: hasGap ? unixMs : before.sinceUnixMs,
+    positions: { ...before?.positions, [filter]: answer.position },
+    filter,
+    gap: hasGap ? { fromUnixMs: before.answeredUnixMs + WATCHED_MS, untilUnixMs: unixMs } : before?.gap,
+    sinceUnixMs: !hasGap && before?.filter === filter ? before.sinceUnixMs : unixMs,
     lost: (before?.lost ?? 0) + answer.lost,
     isLosing: answer.lost > 0,
     answeredUnixMs: unixMs,
-    requests: [...added.reverse(), ...known].slice(0, REQUESTS_MAX),
+    requests: all.slice(0, REQUESTS_MAX),
   };
 }
 
 export function withoutRequests(watch: Watch): Watch {
-  return { ...watch, sinceUnixMs: watch.answeredUnixMs, lost: 0, requests: [] };
-}
-
-/** What a new filter begins with: the requests that are known already. The nodes count them by themselves for each filter. */
-export function withFilter(watch: Watch, filter: RequestFilter): Watch {
-  const requests = watch.requests.filter(({ request }) => matches(request, filter));
-  return { ...watch, position: undefined, lost: 0, isLosing: false, requests };
+  return { ...watch, sinceUnixMs: watch.answeredUnixMs, gap: undefined, lost: 0, requests: [] };
 }
 
 export interface RequestFilter {

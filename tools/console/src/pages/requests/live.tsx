@@ -7,7 +7,7 @@ import { CountInput } from "../../ui/count_input";
 import { EmptyState } from "../../ui/empty_state";
 import { ErrorNotice } from "../../ui/error_notice";
 import { Figure } from "../../ui/figure";
-import { formatCount, formatMicros, plural } from "../../ui/format";
+import { formatCount, formatMicros, formatMoment, plural } from "../../ui/format";
 import { Pause, Play, Radio, Search, X } from "../../ui/icons";
 import { Page } from "../../ui/page";
 import { Section } from "../../ui/section";
@@ -86,9 +86,11 @@ export function Live() {
             <Text size="xs" c="dimmed" px="md" py="sm">
               {shown.length < all.length && `${formatCount(shown.length)} of `}
               {plural(all.length, "request")}
-              {isPaused && ", paused"}
+              {isPaused && ", paused"}.
               {watch.lost > 0 &&
-                `. ${formatCount(watch.lost)} more are missing, because there are too many to show. Use the filters, which the nodes apply.`}
+                ` ${formatCount(watch.lost)} more are missing, because there are too many to show. Use the filters, which the nodes apply.`}
+              {watch.gap &&
+                ` No requests were recorded from ${formatMoment(new Date(watch.gap.fromUnixMs))} to ${formatMoment(new Date(watch.gap.untilUnixMs))}, because this page was paused, hidden or disconnected.`}
             </Text>
           </Section>
         </>

@@ -1,37 +1,26 @@
 import { useQuery, useQueryClient } from "@tanstack/react-query";
 import { getLiveRequests } from "../../admin/client";
-import {
-  addAnswer,
-  NO_FILTER,
-  type RequestFilter,
-  traceFilter,
-  type Watch,
-  withFilter,
-  withoutRequests,
-} from "../../admin/live_requests";
+import { addAnswer, type RequestFilter, traceFilter, type Watch, withoutRequests } from "../../admin/live_requests";
 import { unlessRefused } from "../../ui/queries";
 
 const INTERVAL_MS = 1000;
 /** Long enough to look at the slowest ones meanwhile. */
 const KEPT_MS = 5 * 60_000;
 
-const keyOf = (filter: RequestFilter) => ["live requests", filter];
+const queryKey = ["live requests"];
 
 /** Asks every second for the requests since the last answer, and keeps them while the page is open, and a little longer. */
 export function useWatch(isPaused: boolean, filter: RequestFilter) {
   const client = useQueryClient();
-  const queryKey = keyOf(filter);
   const known = () => client.getQueryData<Watch>(queryKey);
   const { data, error, refetch } = useQuery({
     queryKey,
     queryFn: async () => {
-      const answer = await getLiveRequests(traceFilter(filter), known()?.position);
+      const sent = traceFilter(filter);
+      const json = JSON.stringify(sent);
+      const answer = await getLiveRequests(sent, known()?.positions[json]);
       // Read again: the list may have been cleared meanwhile.
-      return addAnswer(known(), answer, Date.now());
-    },
-    initialData: () => {
-      const all = client.getQueryData<Watch>(keyOf(NO_FILTER));
-      return all && withFilter(all, filter);
+      return addAnswer(known(), answer, Date.now(), json);
     },
     enabled: !isPaused,
     refetchInterval: unlessRefused(INTERVAL_MS),

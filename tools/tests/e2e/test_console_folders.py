@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import datetime
+import gzip
 import json
 import pathlib
 import random
@@ -16,6 +17,7 @@ import test_console
 from bodies import MIB
 from server_command import Server
 from test_console import AXE, CONSOLE, WCAG, barriers, go, sign_in
+from test_console_access import enter, show
 from test_damaged_blocks import flip
 
 browser = test_console.browser
@@ -318,3 +320,43 @@ def test_a_zip_file_has_more_than_4_gib_and_65535_files(page, server, s3, bucket
         with archive.open("all/large") as large:
             assert all(large.read(len(part)) == part for _ in range(parts))
             assert large.read() == b""
+
+
+def test_a_search_finds_decomposed_names_and_opens_folders(page, server, s3, bucket):
+    decomposed = "docs/reports/cafe\u0301.txt"
+    put(s3, bucket, [(decomposed, b"text"), ("docs/reports/", b"")])
+    open_folder(page, server, bucket, "find=caf\u00e9&below=yes")
+    expect(names(page)).to_have_text([decomposed])
+    page.goto(f"{CONSOLE}#/buckets/{bucket}?find=reports&below=yes")
+    page.get_by_role("link", name="docs/reports/", exact=True).click()
+    expect(page.get_by_role("navigation", name="Folders").get_by_role("link")).to_have_text([bucket, "docs", "reports"])
+
+
+def test_a_phone_shows_the_ends_of_long_names(page, server, s3, bucket):
+    put(s3, bucket, [(f"invoice-2026-customer-acme-{month}.pdf", b"") for month in ("january", "february")])
+    page.set_viewport_size({"width": 390, "height": 800})
+    enter(page, server)
+    show(page, f"buckets/{bucket}")
+    for month in ("january", "february"):
+        expect(names(page).get_by_text(f"{month}.pdf")).to_be_in_viewport(ratio=0.99)
+
+
+def test_a_file_that_is_dropped_below_the_list_is_uploaded(page, server, s3, bucket, tmp_path):
+    put(s3, bucket, [("in/old", b"old")])
+    (file := tmp_path / "new").write_bytes(b"new")
+    open_folder(page, server, bucket)
+    page.get_by_role("link", name="in", exact=True).click()
+    expect(names(page)).to_have_text(["old"])
+    devtools = page.context.new_cdp_session(page)
+    drag = {"x": 700, "y": page.viewport_size["height"] - 10, "data": {"items": [], "files": [str(file)], "dragOperationsMask": 1}}
+    for step in ("dragEnter", "dragOver", "drop"):
+        devtools.send("Input.dispatchDragEvent", drag | {"type": step})
+    expect(names(page)).to_have_text(["new", "old"])
+    assert contents(s3, bucket) == {"in/new": b"new", "in/old": b"old"}
+
+
+def test_compressed_text_has_a_preview(page, server, s3, bucket):
+    text = b"first line\n" + random.randbytes(MIB).hex("\n", 32).encode()
+    s3.put_object(Bucket=bucket, Key="log.txt", Body=gzip.compress(text), ContentEncoding="gzip", ContentType="text/plain")
+    open_folder(page, server, bucket, "object=log.txt")
+    expect(page.get_by_role("dialog")).to_contain_text("The first 256 KiB of the decoded textfirst line")

@@ -3,6 +3,7 @@
 import { ServiceError, type ServiceRequest } from "../aws/request";
 import { childrenOf, numberAt, parseXml, s3Document, textAt, type XmlNode } from "../aws/xml";
 import { request } from "../session/session";
+import { messageOf } from "../ui/errors";
 import { type ObjectName, pathOf, pathOfBucket } from "./names";
 
 export interface ObjectEntry {
@@ -190,6 +191,20 @@ export async function readObject(name: ObjectName, bytesMax?: number): Promise<B
   }
 }
 
+/** The first bytes of an object with a `Content-Encoding`, after decoding. Browsers cannot decode a range of such an object. */
+export async function readDecoded(name: ObjectName, bytesMax: number): Promise<Blob> {
+  const reader = (await request({ path: pathOf(name), query: { versionId: name.versionId } })).body?.getReader();
+  const chunks = [];
+  for (let bytes = 0; reader && bytes < bytesMax;) {
+    const { value } = await reader.read();
+    if (!value) break;
+    chunks.push(value);
+    bytes += value.length;
+  }
+  await reader?.cancel();
+  return new Blob(chunks).slice(0, bytesMax);
+}
+
 /** The bytes from `start` to before `end`. Fails if the object is no longer the one with this ETag. */
 export async function readRange(name: ObjectName, etag: string, start: number, end: number): Promise<ArrayBuffer> {
   if (end <= start) return new ArrayBuffer(0);
@@ -240,8 +255,14 @@ export async function deleteObjects(
   objects: { key: string; versionId?: string }[],
 ): Promise<DeletedObjects> {
   const markers: DeleteMarker[] = [];
-  for (const object of objects.filter(({ key }) => NOT_IN_XML.test(key)))
-    markers.push(...(await deleteObject({ bucket, ...object })));
+  const errors: string[] = [];
+  for (const object of objects.filter(({ key }) => NOT_IN_XML.test(key))) {
+    try {
+      markers.push(...(await deleteObject({ bucket, ...object })));
+    } catch (error) {
+      errors.push(`${object.key}: ${messageOf(error)}`);
+    }
+  }
   const nodes = objects
     .filter(({ key }) => !NOT_IN_XML.test(key))
     .map(
@@ -253,7 +274,7 @@ export async function deleteObjects(
         ],
       ],
     );
-  if (nodes.length === 0) return { markers, errors: [] };
+  if (nodes.length === 0) return { markers, errors };
   const body = s3Document("Delete", nodes);
   const answer = await request({ method: "POST", path: pathOfBucket(bucket), query: { delete: "" }, body });
   const root = parseXml(await answer.text());
@@ -262,7 +283,7 @@ export async function deleteObjects(
     if (!textAt(deleted, "VersionId") && versionId !== "null")
       markers.push({ key: textAt(deleted, "Key") ?? "", versionId });
   }
-  const errors = childrenOf(root, "Error").map(error => `${textAt(error, "Key")}: ${textAt(error, "Message")}`);
+  for (const error of childrenOf(root, "Error")) errors.push(`${textAt(error, "Key")}: ${textAt(error, "Message")}`);
   return { markers, errors };
 }
 

@@ -14,6 +14,7 @@ import {
 import { useVersioning } from "../../s3/queries";
 import { getVersioning, setVersioning } from "../../s3/versioning";
 import { Allowed } from "../../ui/allowed";
+import { requireConsent } from "../../ui/consent";
 import { CountInput } from "../../ui/count_input";
 import { LimitsFields } from "../../ui/limits_fields";
 import { QuotaFields } from "../../ui/quota_fields";
@@ -153,12 +154,9 @@ function ObjectLockSetting({ bucket }: { bucket: string }) {
       what="the object lock"
       load={getDefaultRetention}
       save={async (name, value) => {
-        if (value?.mode === "COMPLIANCE" && !confirm(`${lockQuestion(value)} Save?`)) {
-          throw new Error("Nothing was changed.");
-        }
+        if (value?.mode === "COMPLIANCE") requireConsent(`${lockQuestion(value)} Save?`);
         if (value) await setDefaultRetention(name, value);
       }}
-      isValid={value => !value || value.count > 0}
     >
       {(value, set, saved) =>
         saved === null ? (
@@ -178,7 +176,9 @@ function ObjectLockSetting({ bucket }: { bucket: string }) {
             <SegmentedControl
               aria-label="Default retention"
               value={value?.mode ?? "none"}
-              onChange={mode => set({ ...(value ?? none), mode: mode as DefaultRetention["mode"] })}
+              onChange={mode =>
+                set(mode === "none" ? none : { ...(value ?? none), mode: mode as DefaultRetention["mode"] })
+              }
               data={[
                 { value: "none", label: "No default" },
                 { value: "GOVERNANCE", label: "Governance" },
@@ -187,12 +187,12 @@ function ObjectLockSetting({ bucket }: { bucket: string }) {
             />
             {value && value.mode !== "none" && (
               <>
-                <Group gap="xs">
+                <Group gap="xs" align="flex-start">
                   <CountInput
                     aria-label="How long"
-                    w={110}
+                    w={150}
                     value={value.count}
-                    onChange={count => set({ ...value, count: count ?? 0 })}
+                    onChange={count => set({ ...value, count: count ?? Number.NaN })}
                   />
                   <Select
                     aria-label="Unit"

@@ -11,8 +11,9 @@ import { ErrorNotice } from "../../ui/error_notice";
 import { formatBytes, formatDate, formatDuration } from "../../ui/format";
 import { Section } from "../../ui/section";
 import { useIsHidden } from "./hidden_settings";
+import { RestoreSnapshot } from "./restore_snapshot";
 import { Setting } from "./setting";
-import { ForkSnapshot, RemoveOlderSnapshots, RemoveSnapshot, RestoreSnapshot, TakeSnapshot } from "./snapshot_dialogs";
+import { ForkSnapshot, RemoveOlderSnapshots, RemoveSnapshot, TakeSnapshot } from "./snapshot_dialogs";
 
 const INTERVALS = new Map([
   [900, "15 minutes"],
@@ -137,7 +138,6 @@ function ScheduleSetting({ bucket }: { bucket: string }) {
       what="the schedule"
       load={async name => (await getSnapshots(name)).schedule}
       save={scheduleSnapshots}
-      isValid={schedule => schedule?.keep !== 0}
     >
       {(schedule, set) => (
         <>
@@ -147,7 +147,7 @@ function ScheduleSetting({ bucket }: { bucket: string }) {
             onChange={event => set(event.currentTarget.checked ? DAILY : null)}
           />
           {schedule && (
-            <Group>
+            <Group align="flex-start">
               <Select
                 label="Every"
                 data={[...new Set([...INTERVALS.keys(), schedule.everySeconds])].map(seconds => ({
@@ -161,8 +161,8 @@ function ScheduleSetting({ bucket }: { bucket: string }) {
               <CountInput
                 label="Snapshots to keep"
                 max={400}
-                value={schedule.keep || undefined}
-                onChange={keep => set({ ...schedule, keep: keep ?? 0 })}
+                value={schedule.keep}
+                onChange={keep => set({ ...schedule, keep: keep ?? Number.NaN })}
               />
             </Group>
           )}

@@ -1,14 +1,14 @@
 import { Anchor, Breadcrumbs, Button, Checkbox, Group, Loader, Menu, Switch, Text, TextInput } from "@mantine/core";
-import { notifications } from "@mantine/notifications";
 import { lazy, Suspense, useEffect, useRef, useState } from "react";
 import { useBucketRights } from "../../admin/queries";
 import { goTo, pageLink, replaceRoute, TextLink } from "../../router";
 import { snapshotOfBucket } from "../../s3/names";
 import type { ObjectEntry } from "../../s3/objects";
+import { useVersioning } from "../../s3/queries";
 import { addUploads } from "../../s3/uploads";
 import { EmptyState } from "../../ui/empty_state";
 import { ErrorNotice } from "../../ui/error_notice";
-import { formatDate, plural } from "../../ui/format";
+import { formatDate } from "../../ui/format";
 import { ChevronDown, FileUp, FolderOpen, FolderPlus, FolderUp, Search, Upload } from "../../ui/icons";
 import { Page } from "../../ui/page";
 import { Section } from "../../ui/section";
@@ -20,7 +20,8 @@ import { PublicNote } from "../buckets/public_access";
 import { objectBeside } from "./arrange";
 import { CreateFolder } from "./create_folder";
 import { DownloadFolder } from "./download_folder";
-import { chosenFiles, droppedFiles, type NamedFile } from "./dropped_files";
+import { DropArea } from "./drop_area";
+import { chosenFiles, type NamedFile } from "./dropped_files";
 import { EntryRow, idOf } from "./entry_row";
 import { PublicFolderButtons, PublicFolderNote } from "./public_folder";
 import { RewindButton, RewindNote, timeOf } from "./rewind";
@@ -33,7 +34,6 @@ import { useSearch } from "./use_search";
 const ObjectDetails = lazy(() => import("./object_details"));
 
 const ROW_HEIGHT = 44;
-const UNREADABLE_SHOWN = 5;
 
 /**
  * The page's parameters: `prefix` is the folder, `find` a part of names, `object` and `version` what is shown beside the list. With `below`,
@@ -61,6 +61,7 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
   const snapshot = snapshotOfBucket(bucket);
   const rights = useBucketRights(bucket, prefix);
   const mayUpload = rights.mayUpload && !isPast;
+  const keepsVersions = useVersioning(bucket).data === "enabled";
   const lastToggled = useRef<string>(undefined);
   const [isNaming, setNaming] = useState(false);
 
@@ -76,6 +77,7 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
     addUploads(
       bucket,
       files.map(({ path, file }) => ({ key: prefix + path, file })),
+      keepsVersions,
     );
   const toggle = (entry: Entry, isRange: boolean) => {
     const isAdded = !selected.has(idOf(entry));
@@ -361,36 +363,5 @@ function UploadButton({ onFiles }: { onFiles: (files: NamedFile[]) => void }) {
         </Menu.Dropdown>
       </Menu>
     </>
-  );
-}
-
-/** Without `onFiles`, dropped files are refused. The browser would otherwise leave the page to show them. */
-function DropArea({ onFiles, children }: { onFiles?: (files: NamedFile[]) => void; children: React.ReactNode }) {
-  // Counts the elements that the pointer is over, because each of them has its own events.
-  const [depth, setDepth] = useState(0);
-  const hasFiles = (event: React.DragEvent) => event.dataTransfer.types.includes("Files");
-  return (
-    <section
-      aria-label={onFiles ? "Objects; files can be dropped here" : "The folder"}
-      className="drop-area"
-      data-dropping={(onFiles && depth > 0) || undefined}
-      onDragEnter={event => hasFiles(event) && setDepth(depth + 1)}
-      onDragLeave={event => hasFiles(event) && setDepth(Math.max(0, depth - 1))}
-      onDragOver={event => hasFiles(event) && event.preventDefault()}
-      onDrop={async event => {
-        if (!hasFiles(event)) return;
-        event.preventDefault();
-        setDepth(0);
-        if (!onFiles) return void notifications.show({ message: "You may not upload here.", color: "red" });
-        const { files, unreadable } = await droppedFiles(event.dataTransfer);
-        onFiles(files);
-        if (unreadable.length) {
-          const message = `${plural(unreadable.length, "file or folder", "files and folders")} could not be read: ${unreadable.slice(0, UNREADABLE_SHOWN).join(", ")}`;
-          notifications.show({ message, color: "red", autoClose: false });
-        }
-      }}
-    >
-      {children}
-    </section>
   );
 }

@@ -8,7 +8,7 @@ import { ActionModal } from "../../ui/action_modal";
 import { baseName, plural } from "../../ui/format";
 import { useClosed } from "../../ui/use_closed";
 import { keyOf } from "./arrange";
-import { folderPrefix, leadsNowhere, newNames } from "./new_names";
+import { folderAndName, folderPrefix, leadsNowhere, nameProblem, newNames } from "./new_names";
 import type { Entry } from "./use_listing";
 
 interface TransferEntriesProps {
@@ -28,18 +28,22 @@ export default function TransferEntries(props: TransferEntriesProps) {
   const [single] = entries.length === 1 ? entries : [];
   const [isMove, setMove] = useState(true);
   const [toBucket, setToBucket] = useState(bucket);
-  const [folder, setFolder] = useState(prefix);
-  const [name, setName] = useState(single && keyOf(single).slice(prefix.length).replace(/\/$/, ""));
+  // A search also finds entries in subfolders.
+  const present = single ? folderAndName(single) : { folder: prefix, name: undefined };
+  const [folder, setFolder] = useState(present.folder);
+  const [name, setName] = useState(present.name);
+  const problem = name === undefined ? undefined : nameProblem(name);
   const [done, setDone] = useState<number>();
   const buckets = useBuckets();
   const versioning = useVersioning(bucket);
   const isClosed = useClosed();
-  const { from, to } = newNames(entries, prefix, folderPrefix(folder, prefix), name);
+  const { from, to } = newNames(entries, prefix, folderPrefix(folder, present.folder), name);
   const nowhere = toBucket === bucket ? leadsNowhere(entries, { from, to }) : undefined;
   const participle = isMove ? "moved" : "copied";
 
   const confirm = async () => {
     let count = 0;
+    setDone(undefined);
     const folders = entries.flatMap(entry => ("folder" in entry ? [entry.folder] : []));
     const objects = entries.flatMap(entry => ("object" in entry ? [entry.object] : []));
     await transferAll(folders, objects, {
@@ -59,7 +63,7 @@ export default function TransferEntries(props: TransferEntriesProps) {
       title={`Copy or move ${single ? baseName(keyOf(single)) : plural(entries.length, "entry", "entries")}`}
       action={isMove ? "Move" : "Copy"}
       isStoppable
-      isDisabled={name === "" || Boolean(bucketNameProblem(toBucket)) || nowhere !== undefined}
+      isDisabled={problem !== undefined || Boolean(bucketNameProblem(toBucket)) || nowhere !== undefined}
       onConfirm={() =>
         confirm().catch(error => {
           onChange();
@@ -94,13 +98,14 @@ export default function TransferEntries(props: TransferEntriesProps) {
         <TextInput
           label="Name"
           value={name}
+          error={problem}
           onChange={event => setName(event.currentTarget.value)}
           autoComplete="off"
           data-autofocus
         />
       )}
       <Text size="sm" c="dimmed">
-        Existing objects are not replaced.
+        Existing objects are not replaced. An equal object with the new name counts as the copy.
         {isMove && versioning.data === "enabled" && " Old versions stay where they are."}
         {isMove &&
           versioning.data === "suspended" &&

@@ -78,8 +78,6 @@ pub(crate) const BODY_MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const MORE_MEMORY_TIMEOUT: Duration = Duration::from_secs(30);
 /// An upload is slow if its next stripe takes longer than this to arrive.
 pub(crate) const SLOW_STRIPE_AFTER: Duration = Duration::from_millis(100);
-/// How long the first stripe of an upload may hold scarce body memory if no further slow upload has room.
-pub(crate) const SLOW_UPLOAD_REFUSED_AFTER: Duration = Duration::from_millis(400);
 /// The maximum time that the bytes of a body wait to be hashed together with those of other bodies. The
 /// hasher also does not wait for another body whose client has sent nothing for this time.
 pub(crate) const HASH_LAG_MAX: Duration = Duration::from_millis(250);

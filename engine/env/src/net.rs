@@ -137,8 +137,8 @@ impl Stream {
     }
 
     /// Makes writes wait while the kernel holds about `bytes` bytes that it could not send yet. By default, the
-    /// kernel buffers several MiB for a peer that does not read.
-    pub fn limit_unsent_bytes(&self, bytes: u32) -> io::Result<()> {
+    /// kernel buffers several MiB for a peer that does not read. `None` restores that default.
+    pub fn limit_unsent_bytes(&self, bytes: Option<u32>) -> io::Result<()> {
         match self {
             Self::Real(s) => s.limit_unsent_bytes(bytes),
             #[cfg(feature = "sim")]

@@ -196,6 +196,10 @@ impl PartStream {
         let end = (self.left.start + 1).next_multiple_of(self.piece_bytes).min(self.left.end);
         self.range = self.left.start..end;
         self.piece_bytes *= 2;
+        self.large_windows = None;
+        let large_windows =
+            self.reader.core.reserve_large_windows(self.reader.part.placement.k, end - self.left.start);
+        self.large_windows = large_windows.map(Box::new);
         self.stripes = self.reader.stripes(&self.range);
         self.is_short = self.reader.is_short(&self.range);
     }

@@ -3,15 +3,13 @@
 //! What must hold:
 //! - While that memory is scarce, an upload whose stripe arrives slowly moves to a separate budget, and stays
 //!   there. It then needs body memory only while a complete stripe is encoded and written.
-//! - If the separate budget is full, only an upload that has written nothing yet is refused.
+//! - If the separate budget is full, the upload keeps its body memory.
 
 use crate::api::{BodySource, ObjectError};
 use crate::core::Core;
 use crate::core::budgets::budget::Reservation;
 use crate::times;
-use buckets_env::SenderId;
 use std::pin::pin;
-use std::time::Duration;
 
 /// A stripe reserves twice its data size: once for the data, and about as much again for parity.
 const COPIES: usize = 2;
@@ -49,19 +47,13 @@ impl StripeMemory {
             held.shrink_to(slow_bytes);
         } else {
             let held = core.reserve_body_memory(COPIES * data_bytes, number > 0).await?;
-            let sender = core.current.sender();
-            let may_refuse = number == 0 && sender != SenderId::NODE;
-            let mut waited = Duration::ZERO;
             while self.of_slow_upload.is_none() {
                 if let Some(filled) = core.env.timeout(times::SLOW_STRIPE_AFTER, fill.as_mut()).await {
                     return Ok((filled?, held));
                 }
-                waited += times::SLOW_STRIPE_AFTER;
                 if core.budgets.is_body_memory_scarce() {
-                    self.of_slow_upload = core.budgets.slow_upload_bytes.try_take_for(sender, slow_bytes);
-                    if !self.is_slow() && may_refuse && waited >= times::SLOW_UPLOAD_REFUSED_AFTER {
-                        return Err(ObjectError::SlowDown);
-                    }
+                    self.of_slow_upload =
+                        core.budgets.slow_upload_bytes.try_take_for(core.current.sender(), slow_bytes);
                 }
             }
         }

@@ -72,10 +72,11 @@ impl Store {
         self.reader(key, self.find(bucket, key, version, Purpose::ClientRead).await?)
     }
 
-    /// Returns whether this core has so little memory left for bodies that downloads of slow clients should
-    /// call [`BodyStream::release_buffers`].
-    pub fn is_body_memory_scarce(&self) -> bool {
-        self.core.budgets.is_body_memory_scarce()
+    /// Returns whether downloads of slow clients should call [`BodyStream::release_buffers`] now. With many
+    /// such downloads, they should even before the memory for bodies is scarce, except on hard disks, where
+    /// each small read costs a seek.
+    pub fn wants_buffers_of_slow_downloads(&self, are_many: bool) -> bool {
+        are_many && !self.core.options.hard_disks || self.core.budgets.is_body_memory_scarce()
     }
 
     /// Like `open`, but opens the source of [`Store::copy`] or [`Store::copy_part`].

@@ -217,8 +217,9 @@ impl TlsStream<Stream> {
     }
 
     /// Lowers the number of bytes that are encrypted at once, and that therefore wait in memory for the peer.
-    pub fn limit_unsent_bytes(&mut self, bytes: usize) {
-        self.connection.set_buffer_limit(Some(bytes.min(WRITE_BYTES)));
+    /// `None` restores the usual number.
+    pub fn limit_unsent_bytes(&mut self, bytes: Option<u32>) {
+        self.connection.set_buffer_limit(Some(bytes.map_or(WRITE_BYTES, |bytes| bytes as usize)));
     }
 
     /// Sends the TLS `close_notify` alert, and shuts down the write direction of the stream.

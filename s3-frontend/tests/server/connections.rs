@@ -147,16 +147,13 @@ fn a_slow_head_times_out() {
         let mut client = fixture.client().await;
         let begun = fixture.env.now();
         // The timeout is for the whole head, not for each byte.
-        for byte in GET_HEALTH.bytes() {
-            if client.stream.write_all(&[byte]).await.is_err() {
-                break;
-            }
+        for byte in GET_HEALTH.bytes().take(5) {
+            client.write([byte]).await;
             fixture.env.sleep(Duration::from_secs(1)).await;
-            if fixture.env.now().since(begun) > Duration::from_secs(8) {
-                break;
-            }
         }
         client.reply("GET").await.expect_error(400, "RequestTimeout");
+        assert!(fixture.env.now().since(begun) < Duration::from_secs(6));
+        fixture.env.sleep(Duration::from_secs(2)).await;
         assert!(client.is_closed().await);
         assert_eq!(fixture.server.connections(), 0);
     });

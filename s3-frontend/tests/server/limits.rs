@@ -212,10 +212,8 @@ fn ranges_that_are_not_read_cannot_use_up_the_memory() {
             unread.push(connection);
         }
         fixture.env.sleep(Duration::from_secs(1)).await;
-        root.send(request.clone()).await.expect_error(503, "SlowDown");
-        drop(unread);
-        fixture.env.sleep(Duration::from_secs(1)).await;
         assert_eq!(root.send(request).await.expect(206).body.len(), BLOCK_BYTES);
+        assert_eq!(fixture.metric("s3_slow_downloads_total"), unread.len() as u64);
     });
 }
 

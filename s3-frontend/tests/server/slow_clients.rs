@@ -115,7 +115,7 @@ fn downloads_that_give_back_their_memory_again_and_again_send_each_byte_once() {
                 let parts = multipart::list(&[(1, &etags[0]), (2, &etags[1])]);
                 root.post(&format!("{target}?uploadId={upload}"), parts).await.expect(200);
             }
-            let _paused = pause_downloads(fixture, "/bucket/plain", 40).await;
+            let _paused = pause_downloads(fixture, "/bucket/plain", 150).await;
             let before = fixture.metric(SLOW_DOWNLOADS);
             let ranges = [0..body.len(), 4 * MIB + 1..6 * MIB + 3];
             let reads = targets.iter().flat_map(|target| ranges.iter().map(move |range| (target, range)));
@@ -134,7 +134,7 @@ fn a_download_that_gives_back_its_memory_is_charged_to_its_limit_once() {
     with_bucket(Coding::new(1, 0).unwrap(), async |fixture, mut root| {
         let film = content(3 * MIB);
         root.put("/bucket/film", &*film).await.expect(200);
-        let _paused = pause_downloads(fixture, "/bucket/film", 40).await;
+        let _paused = pause_downloads(fixture, "/bucket/film", 150).await;
         let mut limited = crate::access::user(fixture, "limited", &["readwrite"]).await;
         let limits = serde_json::json!({ "bytesPerSecond": 256 << 10 });
         crate::limits::limit(fixture, serde_json::json!({ "user": "limited" }), limits).await;
@@ -145,38 +145,34 @@ fn a_download_that_gives_back_its_memory_is_charged_to_its_limit_once() {
     });
 }
 
-/// Sends a PUT of `body` at 100 KB a second, and returns the status, or `None` if the connection was closed.
-async fn upload_slowly(fixture: &Fixture, target: &str, body: &[u8]) -> Option<u16> {
+/// Sends a PUT of `body` at 100 KB a second.
+async fn upload_slowly(fixture: &Fixture, target: &str, body: &[u8]) {
     let mut client = fixture.client().await;
     let request = Request::new("PUT", target).header("content-length", &body.len().to_string());
     client.write(client.sign(&request.payload("UNSIGNED-PAYLOAD")).head).await;
     for piece in body.chunks(20_000) {
-        if client.stream.write_all(piece).await.is_err() {
-            break;
-        }
+        client.write(piece).await;
         fixture.env.sleep(Duration::from_millis(200)).await;
     }
-    Some(client.try_reply("PUT").await?.status)
+    client.reply("PUT").await.expect(200);
 }
 
 #[test]
 fn slow_uploads_leave_the_memory_to_other_requests() {
+    // The memory for bodies alone suffices for 103 uploads of one user.
+    const UPLOADS: u64 = 170;
     with_bucket(Coding::new(1, 0).unwrap(), async |fixture, mut root| {
         let body = content(MIB + 5);
-        let uploads = join_all((0..300).map(async |number| {
+        let uploads = join_all((0..UPLOADS).map(async |number| {
             fixture.env.sleep(Duration::from_millis(10 * number)).await;
-            upload_slowly(fixture, &format!("/bucket/{number}"), &body).await
+            upload_slowly(fixture, &format!("/bucket/{number}"), &body).await;
         }));
         let other = async {
-            fixture.env.sleep(Duration::from_secs(5)).await;
+            fixture.env.sleep(Duration::from_secs(3)).await;
             check_served_promptly(fixture, &mut root).await;
         };
-        let (statuses, ()) = join(uploads, other).await;
-        // Without the budget for slow uploads, the memory for bodies would suffice for 103 of them.
-        let stored = Vec::from_iter((0..300).filter(|number| statuses[*number] == Some(200)));
-        assert!(stored.len() > 150, "{}", stored.len());
-        assert!(statuses.iter().all(|status| matches!(status, Some(200 | 503) | None)), "{statuses:?}");
-        for number in stored {
+        join(uploads, other).await;
+        for number in 0..UPLOADS {
             assert!(root.get(&format!("/bucket/{number}")).await.expect(200).body == body);
         }
     });

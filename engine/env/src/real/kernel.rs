@@ -95,7 +95,7 @@ pub(super) fn set_receive_low_water(socket: &OwnedFd, bytes: u32) -> io::Result<
 }
 
 /// Sets `TCP_NOTSENT_LOWAT`: the socket accepts no more data while it holds `bytes` bytes that it has not sent
-/// yet. Bytes that were sent and wait for their acknowledgement do not count.
+/// yet. Bytes that were sent and wait for their acknowledgement do not count. 0 selects the machine's default.
 pub(super) fn set_unsent_bytes_max(socket: &OwnedFd, bytes: u32) -> io::Result<()> {
     set_socket_option(socket, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, bytes)
 }

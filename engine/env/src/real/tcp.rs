@@ -263,8 +263,8 @@ impl RealStream {
         Ok(set_tcp_keepidle(&self.writing.socket, idle)?)
     }
 
-    pub(crate) fn limit_unsent_bytes(&self, bytes: u32) -> io::Result<()> {
-        kernel::set_unsent_bytes_max(&self.writing.socket, bytes)
+    pub(crate) fn limit_unsent_bytes(&self, bytes: Option<u32>) -> io::Result<()> {
+        kernel::set_unsent_bytes_max(&self.writing.socket, bytes.unwrap_or(0))
     }
 
     pub(crate) fn peer_address(&self) -> io::Result<SocketAddr> {

@@ -111,7 +111,7 @@ impl Budgets {
         let available = usize::try_from(env.available_memory().unwrap_or(0)).unwrap_or(usize::MAX);
         let sized = |usual| sizing.of_core(usual, cores);
         // On a node with little memory, the other budgets shrink first. The minimum for bodies shrinks only
-        // once they are down to half, because each slow client holds some body memory.
+        // once they are down to half, because every large transfer needs body memory.
         let body_bytes_min = sized(2 * BODY_BYTES_MIN).min(BODY_BYTES_MIN);
         let body_bytes = (available / BODY_MEMORY_SHARE / cores).max(body_bytes_min);
         let large_windows = (hard_disks && sizing.memory_bytes().is_none()).then_some(body_bytes / 2);

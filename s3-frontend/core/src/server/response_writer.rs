@@ -160,10 +160,7 @@ impl<'a> ResponseWriter<'a> {
         first: BodyBlock,
         mut blocks: BodyStream,
     ) -> Result<(), SendFailed> {
-        let mut pace = DownloadPace::new(self.shared);
-        if pace.are_many_slow() {
-            self.stream.save_memory();
-        }
+        let mut pace = DownloadPace::begin(self.shared, self.stream);
         let mut next = Ok(Some(first));
         loop {
             let block = match next {
@@ -179,6 +176,7 @@ impl<'a> ResponseWriter<'a> {
             self.write_block(std::mem::take(&mut head), block, &mut blocks, &mut pace).await?;
             next = blocks.next().await;
         }
+        pace.end(self.stream);
         if self.sent_bytes == length { Ok(()) } else { Err(SendFailed) }
     }
 
@@ -208,8 +206,7 @@ impl<'a> ResponseWriter<'a> {
         }
         let kept = kept.to_vec();
         drop(block);
-        pace.note_slow();
-        self.stream.save_memory();
+        pace.note_slow(self.stream);
         self.write_parts(head, &kept).await
     }
 

@@ -118,6 +118,11 @@ impl Admission {
         }
     }
 
+    /// Returns the number of admitted requests of the sender's user, with those that wait for their clients.
+    fn requests_of(&self, sender: SenderId) -> usize {
+        self.shares.taken_by(sender) + self.slow_transfers.taken_by(sender)
+    }
+
     fn leave(&self, sender: SenderId) {
         self.in_progress.set(self.in_progress.get() - 1);
         self.shares.leave(sender, 1);
@@ -132,9 +137,9 @@ impl Admission {
 /// Delays a request if its sender is over the adaptive limit, and returns whether it was delayed. A delayed
 /// request takes no request slot. Its connection may be evicted, which cancels the wait.
 pub(super) async fn pace(shared: &Shared, entry: &TrackedConnection, sender: SenderId) -> bool {
-    let Shared { env, turns, admission: Admission { shares, adaptive_limit, .. }, .. } = shared;
+    let Shared { env, turns, admission: Admission { adaptive_limit, .. }, .. } = shared;
     let now = env.now();
-    let outstanding = |sender| shares.taken_by(sender) + turns.waiting(sender);
+    let outstanding = |sender| shared.admission.requests_of(sender) + turns.waiting(sender);
     let percent_min = shared.options.limits.busy_caller_percent_min.max(OVERLOAD_PERCENT_MIN);
     adaptive_limit.borrow_mut().adapt(now, percent_min, outstanding);
     let delay = adaptive_limit.borrow_mut().delay(sender, now);
@@ -233,7 +238,8 @@ impl<'a> RequestPermit<'a> {
             Some(since) if sender.account == NO_ACCOUNT => Some(since),
             _ => None,
         };
-        let priority_since = shared.turns.begin_priority(&shared.env, sender, || shares.taken_by(sender));
+        let priority_since =
+            shared.turns.begin_priority(&shared.env, sender, || shared.admission.requests_of(sender));
         let mut permit = RequestPermit {
             shared,
             entry,

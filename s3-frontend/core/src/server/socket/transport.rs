@@ -11,9 +11,6 @@ const TLS_HANDSHAKE: u8 = 22;
 const NOT_HTTPS: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 46\r\nConnection: close\r\n\r\n\
                            This port speaks HTTPS: use an https:// URL.\r\n";
 
-/// The number of unsent bytes that the kernel keeps for a connection that saves memory. TLS keeps as many.
-const FEW_UNSENT_BYTES: u32 = 32 << 10;
-
 /// The connection of a client.
 pub(crate) enum Transport {
     Plain(Stream),
@@ -150,13 +147,13 @@ impl Transport {
         Ok(())
     }
 
-    /// From now on, keeps only few unsent bytes in memory for this connection.
-    pub(crate) fn save_memory(&mut self) {
+    /// Limits the unsent bytes that the kernel and TLS each keep in memory. `None` restores the usual limits.
+    pub(crate) fn limit_unsent_bytes(&mut self, bytes: Option<u32>) {
         let limited = match self {
-            Transport::Plain(stream) => stream.limit_unsent_bytes(FEW_UNSENT_BYTES),
+            Transport::Plain(stream) => stream.limit_unsent_bytes(bytes),
             Transport::Tls(stream) => {
-                stream.limit_unsent_bytes(FEW_UNSENT_BYTES as usize);
-                stream.stream().limit_unsent_bytes(FEW_UNSENT_BYTES)
+                stream.limit_unsent_bytes(bytes);
+                stream.stream().limit_unsent_bytes(bytes)
             }
             // The buffer of a socket pair does not grow.
             Transport::Local(..) => Ok(()),

@@ -302,7 +302,7 @@ impl Metrics {
             ),
             (
                 "s3_slow_downloads_total",
-                "Downloads that gave back their buffers because the client read slowly while memory was scarce.",
+                "Downloads that gave back their buffers because the client read slowly.",
                 |core| &core.slow_downloads_total,
             ),
             ("s3_redirects_total", "Downloads redirected to the node that has their data.", |core| {

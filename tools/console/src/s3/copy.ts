@@ -1,6 +1,6 @@
 /** Copies of objects on the server: a restored version, an object with other metadata, or one with another name. */
 
-import { IF_ABSENT, lateAnswer, unlessHidden } from "../aws/request";
+import { IF_ABSENT, lateAnswer, ServiceError, unlessHidden } from "../aws/request";
 import { encodePath, encodeQuery } from "../aws/sigv4";
 import { textAt } from "../aws/xml";
 import { currentSession, request } from "../session/session";
@@ -62,12 +62,22 @@ export async function copyTo(source: StoredObject, target: ObjectName): Promise<
   lateAnswer(await (await request({ method: "PUT", path: pathOf(target), headers })).text());
 }
 
-/** Whether the object at `target` has the content, the metadata and the tags that `copyTo` would give it. */
+/**
+ * Whether the object at `target` has the content, the metadata and the tags that `copyTo` would give it. False if the user cannot read
+ * all of them.
+ */
 export async function isCopyOf(source: StoredObject, target: ObjectName): Promise<boolean> {
   const describe = async (name: ObjectName) => {
-    const head = await unlessHidden(headObject(name));
+    const head = await unlessHidden(headObject(name)).catch(error => {
+      // An object with SSE-C cannot be read without its key.
+      if (error instanceof ServiceError && error.status === 400) return undefined;
+      throw error;
+    });
     if (head?.etag !== source.etag || head.size !== source.size) return undefined;
-    return [head.contentType, head.contentHeaders, head.metadata, (await unlessHidden(getTags(pathOf(name))))?.sort()];
+    // The deletion of the source may be replicated to its replica.
+    if (name === target && head.replication === "REPLICA") return undefined;
+    const tags = await unlessHidden(getTags(pathOf(name)));
+    return tags && [head.contentType, head.contentHeaders, head.metadata, tags.sort()];
   };
   const found = await describe(target);
   return found !== undefined && isSame(found, await describe(source));

@@ -97,16 +97,17 @@ interface Step {
 
 /** Returns false if another object has the new name. */
 async function copy({ source, target, isTargetSuspended, isTargetSource }: Step): Promise<boolean> {
+  const isCopied = async () => !isTargetSource && (await isCopyOf(source, target));
+  // `If-None-Match` does not protect a version behind a delete marker.
+  if (isTargetSuspended && (await hasNullVersion(target)) && !(await isCopied())) return false;
   try {
-    // `If-None-Match` does not protect a version behind a delete marker.
-    if (!(isTargetSuspended && (await hasNullVersion(target)))) {
-      await copyTo(source, target);
-      return true;
-    }
+    // The write is also tried if an equal object is there, so that a target that takes no writes, such as a snapshot, is refused.
+    await copyTo(source, target);
+    return true;
   } catch (error) {
     if (!isNameTaken(error)) throw error;
+    return isCopied();
   }
-  return !isTargetSource && (await isCopyOf(source, target));
 }
 
 /** Returns false if another object has the new name. */

@@ -5,7 +5,7 @@ import { currentSession, endSession, startSession } from "../session/session";
 import { signOut } from "../shell/sign_out";
 import { sessionOf } from "../test_browser";
 import { persist } from "./transfer";
-import { addUploads, retryUploads } from "./uploads";
+import { addUploads, endUploads, retryUploads } from "./uploads";
 
 /** Uploads that have been sent and wait for their answer. */
 const open: SlowRequest[] = [];
@@ -15,6 +15,7 @@ class SlowRequest {
   upload = {};
   signer?: string;
   url?: string;
+  isConditional = false;
   responseText = "";
   onload?: () => void;
   open(_method: string, url: string) {
@@ -26,6 +27,7 @@ class SlowRequest {
   }
   setRequestHeader(name: string, value: string) {
     if (name === "authorization") this.signer = value.match(/Credential=(\w+)/)?.[1];
+    if (name === "if-none-match") this.isConditional = true;
   }
   send() {
     open.push(this);
@@ -73,6 +75,29 @@ test("what has failed can be tried again after more files were added", async () 
   );
   for (const sent of open.splice(0)) sent.succeed();
   await settled();
+});
+
+test.for([
+  [404, [false]],
+  [200, []],
+  [403, []],
+] as const)("if conditions are refused, only a free name is written (HEAD: %i)", async ([status, again]) => {
+  startSession(sessionOf("alice"));
+  vi.stubGlobal("fetch", async () => new Response(null, { status }));
+  addUploads("gateway", [{ key: `name-${status}`, file }]);
+  const [first] = open.splice(0);
+  assert.ok(first?.isConditional);
+  first.responseText = JSON.stringify({ code: "NotImplemented" });
+  first.answer(501);
+  await settled();
+  assert.deepEqual(
+    open.map(({ isConditional }) => isConditional),
+    again,
+  );
+  for (const sent of open.splice(0)) sent.succeed();
+  await settled();
+  await endUploads();
+  vi.unstubAllGlobals();
 });
 
 test("an upload survives minutes without a server, and a refusal ends it at once", async () => {

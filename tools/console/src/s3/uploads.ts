@@ -7,7 +7,7 @@
 import { md5 } from "@noble/hashes/legacy.js";
 import { bytesToHex } from "@noble/hashes/utils.js";
 import { useSyncExternalStore } from "react";
-import { IF_ABSENT, isNameTaken, mayPass, type Signer, send } from "../aws/request";
+import { IF_ABSENT, isNameTaken, mayPass, ServiceError, type Signer, send } from "../aws/request";
 import { currentSession } from "../session/session";
 import { abortUpload, completeUpload, createUpload, listParts, type MultipartUpload } from "./multipart";
 import { numberedKey, pathOf } from "./names";
@@ -232,18 +232,28 @@ function takeNextName(upload: Upload) {
 
 /** Returns false if the name is taken, and the object may not be replaced. */
 async function sendFile(upload: Upload, signal: AbortSignal, mayReplace: boolean): Promise<boolean> {
-  const { session, file } = upload;
-  if (!mayReplace && file.size > UNCHECKED_BYTES_MAX) {
-    // Not everybody who may upload may read. The condition of the write protects the object in any case.
-    const found = await send(session, { method: "HEAD", path: pathOf(upload), signal }).catch(() => undefined);
-    if (found) return false;
-  }
+  const { size } = upload.file;
+  if (!mayReplace && size > UNCHECKED_BYTES_MAX && (await lookUp(upload, signal)) === "taken") return false;
   try {
-    await (file.size > PART_BYTES ? sendInParts : sendWhole)(upload, signal, mayReplace ? {} : IF_ABSENT);
+    await (size > PART_BYTES ? sendInParts : sendWhole)(upload, signal, mayReplace ? {} : IF_ABSENT);
     return true;
   } catch (error) {
     if (isNameTaken(error)) return false;
-    throw error;
+    if (mayReplace || !(error instanceof ServiceError && error.code === "NotImplemented")) throw error;
+    // The store of a gateway bucket may refuse conditions, as Google does for large objects. A lookup then has to do.
+    const name = await lookUp(upload, signal);
+    if (name === "unknown") throw error;
+    return name === "free" && sendFile(upload, signal, true);
+  }
+}
+
+/** Whether an object has the name of the upload. Not everybody who may upload may know that. */
+async function lookUp(upload: Upload, signal: AbortSignal): Promise<"taken" | "free" | "unknown"> {
+  try {
+    await send(upload.session, { method: "HEAD", path: pathOf(upload), signal });
+    return "taken";
+  } catch (error) {
+    return error instanceof ServiceError && error.status === 404 ? "free" : "unknown";
   }
 }
 

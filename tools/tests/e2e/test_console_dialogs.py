@@ -236,6 +236,15 @@ def test_undo_warns_of_objects_that_stay_deleted(page, server, s3, versioned):
     assert list(contents(s3, versioned)) == ["back", "in/back"]
 
 
+def test_undo_counts_an_object_that_the_console_cannot_read(page, server, s3, versioned):
+    s3.put_object(Bucket=versioned, Key="plain")
+    s3.put_object(Bucket=versioned, Key="secret", SSECustomerAlgorithm="AES256", SSECustomerKey="k" * 32)
+    open_page(page, server, f"buckets/{versioned}")
+    delete_all_shown(page, 2)
+    button(page, "Undo").click()
+    expect(page.get_by_text("2 objects restored.", exact=True)).to_be_visible()
+
+
 @pytest.mark.parametrize("folder", ["", "in/"])
 def test_a_deletion_that_partly_fails_can_be_undone(page, server, s3, versioned, folder):
     put(s3, versioned, [(key, b"text") for key in ("a", f"{folder}b", f"{folder}protected")])

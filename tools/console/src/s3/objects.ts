@@ -1,6 +1,6 @@
 /** Objects and their versions. */
 
-import { ServiceError, type ServiceRequest } from "../aws/request";
+import { ServiceError, type ServiceRequest, unlessHidden } from "../aws/request";
 import { childrenOf, numberAt, parseXml, s3Document, textAt, type XmlNode } from "../aws/xml";
 import { request } from "../session/session";
 import { messageOf } from "../ui/errors";
@@ -165,6 +165,12 @@ export async function headObject(name: ObjectName): Promise<ObjectHead> {
     expiration: of("x-amz-expiration"),
     copyHeaders: headersForCopy(Object.fromEntries(headers), Date.now()),
   };
+}
+
+/** Whether the user can see a current object at a key. A listing also shows objects that cannot be read, such as those with SSE-C. */
+export async function hasObject(name: ObjectName): Promise<boolean> {
+  const page = await unlessHidden(listObjects({ bucket: name.bucket, prefix: name.key, maxKeys: 1 }));
+  return page ? page.objects[0]?.key === name.key : (await unlessHidden(headObject(name))) !== undefined;
 }
 
 /** Whether a key has the version `null`, and that is no delete marker. */

@@ -1,9 +1,8 @@
 import { Button, Group, Text } from "@mantine/core";
 import { notifications } from "@mantine/notifications";
 import { useMutation } from "@tanstack/react-query";
-import { unlessHidden } from "../../aws/request";
 import { deleteMany } from "../../s3/delete_all";
-import { headObject, listBelow } from "../../s3/objects";
+import { hasObject, listBelow } from "../../s3/objects";
 import { inParallel } from "../../s3/parallel";
 import { plural } from "../../ui/format";
 
@@ -55,7 +54,7 @@ export async function reportRestored({ bucket, markers, folders = [] }: Deletion
   const unlisted = [...missing].filter(key => !folders.some(folder => key.startsWith(folder)));
   await inParallel(unlisted.length, async number => {
     const key = unlisted[number - 1] ?? "";
-    if (await unlessHidden(headObject({ bucket, key }))) missing.delete(key);
+    if (await hasObject({ bucket, key })) missing.delete(key);
   });
   const restored = `${plural(markers.length - missing.size, "object")} restored.`;
   const [example] = missing;

@@ -64,3 +64,7 @@ test("a count is read as it was written, or not at all", () => {
 test("a size has no fraction of a byte", () => {
   assert.deepEqual(["1.5", "0.5 B", "0.5 KiB"].map(parseBytes), [Number.NaN, Number.NaN, 512]);
 });
+
+test("a decimal comma in a size is not read as a separator of thousands", () => {
+  assert.deepEqual(["0,500 TiB", "1,024 KiB"].map(parseBytes), [Number.NaN, 2 ** 20]);
+});

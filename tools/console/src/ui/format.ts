@@ -17,7 +17,7 @@ export function formatBytes(bytes: number): string {
 /** The number of bytes of `10 GiB`, `500M` or `4,096`; undefined for an empty text, and `NaN` if it is not a size. */
 export function parseBytes(text: string): number | undefined {
   if (!text.trim()) return undefined;
-  const found = text.trim().match(/^((?:\d+|\d{1,3}(?:,\d{3})+)(?:\.\d+)?)\s*([KMGTPE]?)(?:i?B)?$/i);
+  const found = text.trim().match(/^((?:\d+|[1-9]\d{0,2}(?:,\d{3})+)(?:\.\d+)?)\s*([KMGTPE]?)(?:i?B)?$/i);
   if (!found) return Number.NaN;
   const power = "KMGTPE".indexOf((found[2] ?? "").toUpperCase() || "-") + 1;
   const number = Number((found[1] ?? "").replaceAll(",", ""));

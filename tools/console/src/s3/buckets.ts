@@ -1,5 +1,6 @@
 /** Buckets themselves. Their settings are in `settings.ts`. */
 
+import { unlessHidden } from "../aws/request";
 import { childOf, childrenOf, parseXml, textAt } from "../aws/xml";
 import { request } from "../session/session";
 import { pathOfBucket } from "./names";
@@ -15,6 +16,11 @@ export async function listBuckets(): Promise<Bucket[]> {
     name: textAt(found, "Name") ?? "",
     created: new Date(textAt(found, "CreationDate") ?? 0),
   }));
+}
+
+/** Whether a bucket exists that the user may open. This needs no right to list the buckets. */
+export async function hasBucket(name: string): Promise<boolean> {
+  return (await unlessHidden(request({ method: "HEAD", path: pathOfBucket(name) }))) !== undefined;
 }
 
 export async function createBucket(name: string, hasObjectLock: boolean): Promise<void> {

@@ -1,7 +1,7 @@
 import { Switch, TextInput } from "@mantine/core";
 import { useState } from "react";
 import { goTo, pageLink } from "../../router";
-import { createBucket } from "../../s3/buckets";
+import { createBucket, hasBucket } from "../../s3/buckets";
 import { bucketNameProblem } from "../../s3/names";
 import { useBuckets } from "../../s3/queries";
 import { setVersioning } from "../../s3/versioning";
@@ -16,7 +16,9 @@ export function CreateBucket({ onClose }: { onClose: () => void }) {
   const create = async () => {
     // CreateBucket succeeds for a bucket that exists, and its versioning would then be changed.
     const { data } = await buckets.refetch();
-    if (data?.some(bucket => bucket.name === name)) throw new Error("There is already a bucket with this name.");
+    if (data?.some(bucket => bucket.name === name) || (await hasBucket(name))) {
+      throw new Error("There is already a bucket with this name.");
+    }
     await createBucket(name, hasLock);
     // Object lock includes versioning.
     if (isVersioned && !hasLock) await setVersioning(name, true);

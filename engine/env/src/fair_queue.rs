@@ -105,11 +105,6 @@ impl<T> FairQueue<T> {
         self.amounts.free
     }
 
-    /// Returns the amount that the sender's user holds.
-    pub fn taken_by(&self, sender: SenderId) -> usize {
-        self.amounts.shares.taken_by(sender)
-    }
-
     /// Whether a user who holds none of the resource is waiting. Valid after [`FairQueue::serve_next`] has
     /// returned `None`.
     pub fn is_anybody_starving(&self) -> bool {

@@ -75,7 +75,7 @@ impl RootView {
 impl Core {
     /// Returns whether this version of the root state is newer than the versions that were already fetched.
     pub(crate) fn lacks_root_version(&self, version: Option<u64>) -> bool {
-        let discarded = self.root.discarded_version.get().filter(|_| self.map.awaits_raised_level());
+        let discarded = if self.map.awaits_raised_level() { self.root.discarded_version.get() } else { None };
         version > self.root.version().max(discarded)
     }
 

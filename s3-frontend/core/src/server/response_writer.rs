@@ -189,7 +189,8 @@ impl<'a> ResponseWriter<'a> {
         blocks: &mut BodyStream,
         pace: &mut DownloadPace<'_>,
     ) -> Result<(), SendFailed> {
-        let (sent_before, accepted_before) = (self.sent_bytes, self.accepted_bytes);
+        let sent_before = self.sent_bytes;
+        let accepted_before = self.accepted_bytes;
         let began = self.shared.env.now();
         let write = self.write_parts(head, &block);
         if let Either::Left((written, _)) = select(pin!(write), pin!(pace.until_memory_is_wanted())).await {

@@ -22,7 +22,6 @@ pub(crate) use buckets_env::SenderId;
 pub(crate) use jobs::JobPermit;
 pub(crate) use pool::{Pool, Taken};
 pub(crate) use query_memory::{Reserved, Turn};
-pub(crate) use slots::RequestSlot;
 pub(super) use slots::free_slots_of_slow_transfers;
 pub(crate) use turns::Turns;
 pub use usage::LimitHolder;
@@ -35,6 +34,7 @@ use crate::protocol::s3::route::Operation;
 use adaptive_limit::AdaptiveLimit;
 use buckets_env::{Env, FairShares, Instant, NO_ACCOUNT};
 use buckets_identity::{Caller, RateLimits};
+use slots::SlowTransfers;
 use std::cell::{Cell, RefCell};
 use std::hash::Hash;
 use std::net::{IpAddr, SocketAddr};
@@ -103,8 +103,7 @@ pub(super) struct Admission {
     /// The number of request slots that are taken.
     in_progress: Cell<usize>,
     shares: FairShares,
-    /// The places of the requests that have given up their slots because they wait for their clients.
-    slow_transfers: Pool,
+    slow_transfers: SlowTransfers,
     adaptive_limit: RefCell<AdaptiveLimit>,
 }
 
@@ -113,14 +112,9 @@ impl Admission {
         Admission {
             in_progress: Cell::new(0),
             shares: FairShares::default(),
-            slow_transfers: slots::slow_transfers(limits),
+            slow_transfers: SlowTransfers::new(limits),
             adaptive_limit: RefCell::default(),
         }
-    }
-
-    /// Returns the number of admitted requests of the sender's user, with those that wait for their clients.
-    fn requests_of(&self, sender: SenderId) -> usize {
-        self.shares.taken_by(sender) + self.slow_transfers.taken_by(sender)
     }
 
     fn leave(&self, sender: SenderId) {
@@ -231,7 +225,7 @@ impl<'a> RequestPermit<'a> {
             return Err(refuse(shared, Refusal::FairShare, Code::SlowDown.with_message(message)));
         }
         in_progress.set(in_progress.get() + 1);
-        entry.slot.begin(sender);
+        Admission::begin_request(entry, sender);
         shared.store.sent_by(sender);
         shared.counters().in_flight(true);
         let idle_since = match entry.begin_request() {
@@ -319,7 +313,7 @@ impl<'a> RequestPermit<'a> {
 
 impl Drop for RequestPermit<'_> {
     fn drop(&mut self) {
-        self.entry.slot.end(&self.shared.admission, self.sender);
+        self.shared.admission.end_request(self.entry, self.sender);
         if let Some(since) = self.priority_since {
             self.shared.turns.end_priority(since, self.shared.env.now());
         }

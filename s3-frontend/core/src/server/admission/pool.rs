@@ -34,11 +34,6 @@ impl Pool {
         Some(Taken { pool: self.clone(), sender, amount })
     }
 
-    /// Returns the amount that the sender's user holds.
-    pub(super) fn taken_by(&self, sender: SenderId) -> usize {
-        self.queue.borrow().taken_by(sender)
-    }
-
     /// Returns the total amount that all senders hold.
     pub(crate) fn taken(&self) -> usize {
         self.limit - self.queue.borrow().free()

@@ -1,73 +1,72 @@
-//! Frees the request slots of transfers that wait for their clients.
+//! The request slots of a core, and the places of the transfers that have given up their slots because they
+//! wait for their clients.
 //!
 //! What must hold:
 //! - An admitted request holds either a slot or a place among the slow transfers, until it ends.
 //! - Slots and slow transfers together leave connections free, because a connection with an admitted request
 //!   is never evicted.
 
-use super::{Admission, Pool, SenderId, Taken};
+use super::Admission;
+use crate::server::socket::connection_table::{Held, TrackedConnection};
 use crate::server::{Limits, Shared};
+use buckets_env::{FairShares, SenderId};
 use std::cell::Cell;
 
-/// What the admitted request of a connection holds.
-#[derive(Default)]
-pub(crate) struct RequestSlot(Cell<Held>);
-
-#[derive(Default)]
-enum Held {
-    #[default]
-    Nothing,
-    /// `has_waited` is set once a sweep has found the request waiting for its client.
-    Slot {
-        sender: SenderId,
-        has_waited: bool,
-    },
-    SlowTransfer {
-        sender: SenderId,
-        _place: Taken,
-    },
+/// The requests that hold no slot because they wait for their clients.
+pub(super) struct SlowTransfers {
+    free: Cell<usize>,
+    shares: FairShares,
 }
 
-impl RequestSlot {
-    /// Notes that a request of `sender` has taken a slot. If the connection's request acts through a further
-    /// request, only the first of them can become a slow transfer.
-    pub(super) fn begin(&self, sender: SenderId) {
-        self.0.set(match self.0.take() {
-            Held::Nothing => Held::Slot { sender, has_waited: false },
-            held => held,
-        });
+impl SlowTransfers {
+    /// Of the connections that the slots leave free, slow transfers may take three quarters.
+    pub(super) fn new(limits: &Limits) -> SlowTransfers {
+        let without_slot = limits.connections_max.saturating_sub(limits.in_flight_max);
+        let free = Cell::new(limits.slow_transfers_max.min(without_slot / 4 * 3));
+        SlowTransfers { free, shares: FairShares::default() }
+    }
+}
+
+impl Admission {
+    /// Returns the number of admitted requests of the sender's user, with those that wait for their clients.
+    pub(super) fn requests_of(&self, sender: SenderId) -> usize {
+        self.shares.taken_by(sender) + self.slow_transfers.shares.taken_by(sender)
     }
 
-    /// Frees what a request of `sender` holds.
-    pub(super) fn end(&self, admission: &Admission, sender: SenderId) {
-        match self.0.take() {
-            Held::SlowTransfer { sender: holder, .. } if holder == sender => {}
-            Held::Slot { sender: holder, .. } if holder == sender => admission.leave(sender),
-            of_other_request => {
-                self.0.set(of_other_request);
-                admission.leave(sender);
-            }
+    /// Notes that a request of `sender` has taken a slot. If the connection's request acts through a further
+    /// request, only the first of the two can become a slow transfer.
+    pub(super) fn begin_request(connection: &TrackedConnection, sender: SenderId) {
+        if connection.held.get().is_none() {
+            connection.held.set(Some((sender, Held::Slot)));
         }
     }
 
-    fn note_waiting(&self, admission: &Admission) {
-        self.0.set(match self.0.take() {
-            Held::Slot { sender, has_waited: true }
-                if let Some(_place) = admission.slow_transfers.take(sender, 1) =>
-            {
-                admission.leave(sender);
-                Held::SlowTransfer { sender, _place }
-            }
-            Held::Slot { sender, .. } => Held::Slot { sender, has_waited: true },
-            held => held,
-        });
+    /// Frees what a request of `sender` holds.
+    pub(super) fn end_request(&self, connection: &TrackedConnection, sender: SenderId) {
+        let own = connection.held.get().filter(|(holder, _)| *holder == sender);
+        if own.is_some() {
+            connection.held.set(None);
+        }
+        if let Some((_, Held::PlaceOfSlowTransfer)) = own {
+            self.slow_transfers.shares.leave(sender, 1);
+            self.slow_transfers.free.update(|free| free + 1);
+        } else {
+            self.leave(sender);
+        }
     }
-}
 
-/// Returns the places for slow transfers. They leave a quarter of the connections without a slot free.
-pub(super) fn slow_transfers(limits: &Limits) -> Pool {
-    let without_slot = limits.connections_max.saturating_sub(limits.in_flight_max);
-    Pool::new(limits.slow_transfers_max.min(without_slot / 4 * 3))
+    fn note_waiting(&self, connection: &TrackedConnection) {
+        let SlowTransfers { free, shares } = &self.slow_transfers;
+        match connection.held.get() {
+            Some((sender, Held::Slot)) => connection.held.set(Some((sender, Held::SlotAfterWaiting))),
+            Some((sender, Held::SlotAfterWaiting)) if shares.enter(sender, 1, free.get()) => {
+                free.update(|free| free - 1);
+                self.leave(sender);
+                connection.held.set(Some((sender, Held::PlaceOfSlowTransfer)));
+            }
+            _ => {}
+        }
+    }
 }
 
 /// Frees the slot of each request that waits for its client now, and that an earlier call has found waiting,
@@ -75,6 +74,6 @@ pub(super) fn slow_transfers(limits: &Limits) -> Pool {
 pub(in crate::server) fn free_slots_of_slow_transfers(shared: &Shared) {
     let admission = &shared.admission;
     if admission.in_progress.get() > 0 {
-        shared.connection_table.for_each_waiting(|connection| connection.slot.note_waiting(admission));
+        shared.connection_table.for_each_waiting(|connection| admission.note_waiting(connection));
     }
 }

@@ -8,8 +8,7 @@
 //! - A connection is never evicted while it serves a request that has been admitted.
 //! - An evicted connection serves at most one more request.
 
-use crate::server::admission::RequestSlot;
-use buckets_env::Instant;
+use buckets_env::{Instant, SenderId};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -50,6 +49,15 @@ impl ConnectionState {
     }
 }
 
+/// What an admitted request holds of the core's limits on requests.
+#[derive(Clone, Copy)]
+pub(crate) enum Held {
+    Slot,
+    /// A slot, and the request has been found waiting for its client.
+    SlotAfterWaiting,
+    PlaceOfSlowTransfer,
+}
+
 /// The number of eviction candidates that one search returns. They are found in batches because a search
 /// visits all connections.
 const EVICTION_BATCH: usize = 256;
@@ -71,7 +79,8 @@ pub struct TrackedConnection {
     evicted: Cell<bool>,
     /// How long the response to the current request is delayed.
     response_delay: Cell<Option<Duration>>,
-    pub(crate) slot: RequestSlot,
+    /// The sender of the admitted request that is in progress, and what that request holds.
+    pub(crate) held: Cell<Option<(SenderId, Held)>>,
 }
 
 impl TrackedConnection {
@@ -85,7 +94,7 @@ impl TrackedConnection {
             idle_since: Cell::new(Some(now)),
             evicted: Cell::new(false),
             response_delay: Cell::new(None),
-            slot: RequestSlot::default(),
+            held: Cell::new(None),
         }
     }
 

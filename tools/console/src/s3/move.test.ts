@@ -1,11 +1,14 @@
 import assert from "node:assert/strict";
 import { beforeEach, test, vi } from "vitest";
+import { getUsage } from "../admin/client";
+import type { BucketUsage } from "../admin/types";
 import { ServiceError } from "../aws/request";
 import { request } from "../session/session";
 import { transferAll } from "./move";
 import { getTags } from "./tags";
 import { isSuspended } from "./versioning";
 
+vi.mock("../admin/client");
 vi.mock("../session/session");
 vi.mock("./tags");
 vi.mock("./versioning");
@@ -18,6 +21,7 @@ let deleted: string[];
 
 beforeEach(() => {
   deleted = [];
+  vi.mocked(getUsage).mockResolvedValue({ isGateway: false } as BucketUsage);
   vi.mocked(getTags).mockResolvedValue([]);
   vi.mocked(isSuspended).mockResolvedValue(false);
 });
@@ -62,5 +66,16 @@ test("a replica and an object with SSE-C are no copies", async () => {
 test("a move to a bucket that takes no writes deletes nothing, also if versioning is suspended there", async () => {
   vi.mocked(isSuspended).mockResolvedValue(true);
   await assert.rejects(moveOnto(EQUAL, DENIED), DENIED);
+  assert.deepEqual(deleted, []);
+});
+
+test.for(["source", "target"])("a move finds no copy if the %s is or may be a gateway bucket", async gateway => {
+  for (const isKnown of [true, false]) {
+    vi.mocked(getUsage).mockImplementation(async bucket => {
+      if (bucket === gateway && !isKnown) throw DENIED;
+      return { isGateway: bucket === gateway } as BucketUsage;
+    });
+    await assert.rejects(moveOnto(EQUAL), /exists already/);
+  }
   assert.deepEqual(deleted, []);
 });

@@ -2,9 +2,10 @@
  * Copies or moves objects and folders to other names.
  *
  * What must hold: no other object is replaced, and none is deleted before its copy is there. A transfer that was
- * interrupted can be repeated, because an equal object at the new name counts as the copy.
+ * interrupted can be repeated, because an equal object at the new name counts as the copy, unless it may be the source itself.
  */
 
+import { getUsage } from "../admin/client";
 import { IF_ABSENT, isNameTaken, ServiceError } from "../aws/request";
 import { encodePath } from "../aws/sigv4";
 import { request } from "../session/session";
@@ -40,6 +41,7 @@ export async function transferAll(folders: string[], objects: ObjectEntry[], tra
   const arrived = new Set<string>();
   const taken: string[] = [];
   const isTargetSuspended = await isSuspended(transfer.to.bucket);
+  const mayTargetBeSource = transfer.isMove && (await mayShareObjects(transfer.bucket, transfer.to.bucket));
   const transferPage = async (listed: ObjectEntry[]) => {
     const originals = listed.filter(({ key }) => !arrived.has(key));
     await inParallel(originals.length, async number => {
@@ -47,7 +49,7 @@ export async function transferAll(folders: string[], objects: ObjectEntry[], tra
       if (!object || transfer.isCancelled()) return;
       const source = { bucket: transfer.bucket, key: object.key, size: object.size, etag: object.etag };
       const target = { bucket: transfer.to.bucket, key: newKey(object, transfer) };
-      const step = { source, target, isTargetSuspended, isTargetSource: isSource(target.key) };
+      const step = { source, target, isTargetSuspended, mayTargetBeSource, isTargetSource: isSource(target.key) };
       if (!(await (transfer.isMove ? move(step) : copy(step)))) return void taken.push(target.key);
       if (step.isTargetSource) arrived.add(target.key);
       transfer.onDone();
@@ -61,6 +63,13 @@ export async function transferAll(folders: string[], objects: ObjectEntry[], tra
     }
   }
   if (taken.length > 0) throw new Error(describeTaken(taken, isTargetSuspended));
+}
+
+/** A gateway bucket may show the objects of the other bucket. A bucket whose kind cannot be read may be a gateway bucket. */
+async function mayShareObjects(one: string, other: string): Promise<boolean> {
+  if (one === other) return false;
+  const usages = await Promise.all([one, other].map(bucket => getUsage(bucket).catch(() => undefined)));
+  return usages.some(usage => usage?.isGateway ?? true);
 }
 
 function describeTaken([first, ...others]: string[], isTargetSuspended: boolean): string {
@@ -93,11 +102,13 @@ interface Step {
   isTargetSuspended: boolean;
   /** Whether the transfer also takes objects from the new name. An object at that name is then no copy, even if it is equal. */
   isTargetSource: boolean;
+  /** Whether an object at the new name may be the very object that a move deletes. It is then no copy either. */
+  mayTargetBeSource: boolean;
 }
 
 /** Returns false if another object has the new name. */
-async function copy({ source, target, isTargetSuspended, isTargetSource }: Step): Promise<boolean> {
-  const isCopied = async () => !isTargetSource && (await isCopyOf(source, target));
+async function copy({ source, target, isTargetSuspended, isTargetSource, mayTargetBeSource }: Step): Promise<boolean> {
+  const isCopied = async () => !isTargetSource && !mayTargetBeSource && (await isCopyOf(source, target));
   // `If-None-Match` does not protect a version behind a delete marker.
   if (isTargetSuspended && (await hasNullVersion(target)) && !(await isCopied())) return false;
   try {

@@ -105,7 +105,7 @@ export default function TransferEntries(props: TransferEntriesProps) {
         />
       )}
       <Text size="sm" c="dimmed">
-        Existing objects are not replaced. An equal object with the new name counts as the copy.
+        Existing objects are not replaced. An equal object with the new name can count as the copy.
         {isMove && versioning.data === "enabled" && " Old versions stay where they are."}
         {isMove &&
           versioning.data === "suspended" &&

@@ -11,6 +11,7 @@ from playwright.sync_api import Locator, Page, expect
 import test_console
 import test_console_folders
 from bodies import MIB
+from bucketsd import Bucketsd
 from conftest import empty_bucket
 from test_console import go
 from test_console_access import add_user, enter, for_everybody, policy_of, show
@@ -68,10 +69,27 @@ def test_the_days_of_a_lifecycle_rule_are_saved_as_typed(page, server, s3, bucke
     open_page(page, server, f"buckets/{bucket}/settings/lifecycle")
     for text in ("0", "0.5", "-3", "99999999999"):
         expect_refused_number(page, "Delete old versions after", text)
+    type_anew(page, "Delete old versions after", "")
+    expect(page.get_by_text("or also clear “Keep this many old versions”")).to_be_visible()
+    expect(button(page, "Save")).to_be_disabled()
     type_anew(page, "Delete old versions after", "1,000")
     save(page)
     (saved,) = s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"]
     assert saved["NoncurrentVersionExpiration"] == expiry | {"NoncurrentDays": 1000}
+
+
+def test_a_lifecycle_rule_that_is_stored_without_days_can_be_edited(page):
+    rule = {"ID": "old", "Status": "Enabled", "Filter": {"Prefix": ""}, "NoncurrentVersionExpiration": {"NewerNoncurrentVersions": 5}}
+    # With the behavior of AWS, the server refuses such a rule.
+    with Bucketsd(arguments=["--compatibility", "minio"]) as server:
+        s3, bucket = server.format().start().client(), "versions"
+        s3.create_bucket(Bucket=bucket)
+        s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [rule]})
+        open_page(page, server, f"buckets/{bucket}/settings/lifecycle")
+        type_anew(page, "Keep this many old versions", "7")
+        save(page)
+        (saved,) = s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"]
+        assert saved["NoncurrentVersionExpiration"] == {"NewerNoncurrentVersions": 7}
 
 
 def test_a_restore_from_a_snapshot_shows_its_dry_run_and_its_result(page, server, s3, bucket):

@@ -18,6 +18,8 @@ export interface LifecycleRule {
   removesDeleteMarkers: boolean;
   expireVersionsAfterDays?: number;
   keptVersions?: number;
+  /** Set if the rule on the server keeps a number of old versions and has no days for the others. It is not saved. */
+  isStoredWithoutDays?: true;
   abortUploadsAfterDays?: number;
   transitions: Transition[];
 }
@@ -47,7 +49,7 @@ export async function getLifecycle(bucket: string): Promise<LifecycleRule[]> {
 
 function ruleOf(rule: Element): LifecycleRule {
   const all = conditionsOf(rule);
-  return {
+  const read: LifecycleRule = {
     id: textAt(rule, "ID") ?? "",
     isEnabled: textAt(rule, "Status") === "Enabled",
     ...readFilter(rule),
@@ -63,6 +65,7 @@ function ruleOf(rule: Element): LifecycleRule {
       transitionOf,
     ),
   };
+  return deletesVersionsAtOnce(read) ? { ...read, isStoredWithoutDays: true } : read;
 }
 
 function transitionOf(step: Element): Transition {
@@ -127,6 +130,15 @@ function nodeOf(rule: LifecycleRule): XmlNode {
 
 function unlessEmpty(nodes: XmlNode[]): XmlNode[] | undefined {
   return nodes.some(([, content]) => content !== undefined) ? nodes : undefined;
+}
+
+function deletesVersionsAtOnce(rule: LifecycleRule): boolean {
+  return rule.keptVersions !== undefined && rule.expireVersionsAfterDays === undefined;
+}
+
+/** Whether an edit has made the rule delete old versions at once. Whoever clears the days wants to stop the deletion instead. */
+export function lacksVersionDays(rule: LifecycleRule): boolean {
+  return deletesVersionsAtOnce(rule) && !rule.isStoredWithoutDays;
 }
 
 /** Whether the rule does anything. */

@@ -32,7 +32,7 @@ export function NumberField(props: NumberFieldProps & Notation) {
       autoComplete="off"
       {...input}
       value={text ?? (value === undefined || isRefused ? "" : format(value))}
-      error={isRefused && advice}
+      error={isRefused ? advice : input.error}
       onChange={event => {
         setTyped(event.currentTarget.value);
         onChange(read(event.currentTarget.value));

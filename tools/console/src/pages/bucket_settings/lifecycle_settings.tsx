@@ -1,5 +1,13 @@
 import { Accordion, Checkbox, Group, SimpleGrid, Stack, Switch, Text, TextInput } from "@mantine/core";
-import { describeRule, getLifecycle, hasAction, type LifecycleRule, NEW_RULE, setLifecycle } from "../../s3/lifecycle";
+import {
+  describeRule,
+  getLifecycle,
+  hasAction,
+  type LifecycleRule,
+  lacksVersionDays,
+  NEW_RULE,
+  setLifecycle,
+} from "../../s3/lifecycle";
 import { Allowed } from "../../ui/allowed";
 import { BytesInput } from "../../ui/bytes_input";
 import { CountInput } from "../../ui/count_input";
@@ -9,6 +17,9 @@ import { RuleList } from "./rule_list";
 import { Setting } from "./setting";
 import { Tiers } from "./tiers";
 import { TransitionsEditor } from "./transitions_editor";
+
+const DAYS_NEEDED =
+  "Fill in “Delete old versions after”, or also clear “Keep this many old versions”. Otherwise, the other old versions would be deleted at once.";
 
 export function LifecycleSettings({ bucket }: { bucket: string }) {
   return (
@@ -31,7 +42,7 @@ function Rules({ bucket }: { bucket: string }) {
       load={getLifecycle}
       save={setLifecycle}
       warn={lifecycleWarning}
-      isValid={rules => rules.every(hasAction)}
+      isValid={rules => rules.every(hasAction) && !rules.some(lacksVersionDays)}
     >
       {(rules, set) => (
         <RuleList
@@ -83,7 +94,8 @@ function RuleForm({ rule, onChange }: { rule: LifecycleRule; onChange: (change: 
         <CountInput
           label="Delete old versions after"
           unit="days"
-          placeholder={rule.keptVersions ? "At once" : undefined}
+          placeholder={rule.keptVersions && rule.isStoredWithoutDays ? "At once" : undefined}
+          error={lacksVersionDays(rule) && DAYS_NEEDED}
           value={rule.expireVersionsAfterDays}
           onChange={expireVersionsAfterDays => onChange({ expireVersionsAfterDays })}
         />

@@ -147,6 +147,20 @@ def test_an_upload_asks_once_about_names_that_exist(page, server, s3, bucket, tm
     assert contents(s3, bucket) == old | {"free": b"free"} | dict(zip(changed, files.values(), strict=False))
 
 
+def test_an_upload_asks_before_it_replaces_a_version_behind_a_delete_marker(page, server, s3, bucket, tmp_path):
+    s3.put_object(Bucket=bucket, Key="k", Body=b"old")
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    s3.delete_object(Bucket=bucket, Key="k")
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Suspended"})
+    open_page(page, server, f"buckets/{bucket}")
+    upload(page, tmp_path, {"k": b"new"})
+    expect(page.get_by_role("region", name="Uploads").get_by_role("alert")).to_contain_text("perhaps as an old version")
+    button(page, "Keep both").click()
+    expect(page.get_by_text("1 file uploaded")).to_be_visible()
+    assert contents(s3, bucket) == {"k (2)": b"new"}
+    assert s3.get_object(Bucket=bucket, Key="k", VersionId="null")["Body"].read() == b"old"
+
+
 @pytest.mark.parametrize("size", [20 * MIB, 33 * MIB])
 def test_a_user_who_may_not_read_is_asked_before_an_upload_replaces(page, server, s3, bucket, tmp_path, size):
     s3.put_object(Bucket=bucket, Key="video", Body=b"old")

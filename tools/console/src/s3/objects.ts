@@ -174,9 +174,9 @@ export async function hasObject(name: ObjectName): Promise<boolean> {
 }
 
 /** Whether a key has the version `null`, and that is no delete marker. */
-export async function hasNullVersion(name: ObjectName): Promise<boolean> {
+export async function hasNullVersion(name: ObjectName, ask = request): Promise<boolean> {
   try {
-    await request({ method: "HEAD", path: pathOf(name), query: { versionId: "null" } });
+    await ask({ method: "HEAD", path: pathOf(name), query: { versionId: "null" } });
     return true;
   } catch (error) {
     if (error instanceof ServiceError && [404, 405].includes(error.status)) return false;

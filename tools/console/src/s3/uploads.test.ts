@@ -7,6 +7,8 @@ import { sessionOf } from "../test_browser";
 import { persist } from "./transfer";
 import { addUploads, endUploads, retryUploads } from "./uploads";
 
+vi.mock("./versioning", () => ({ isSuspended: async () => true }));
+
 /** Uploads that have been sent and wait for their answer. */
 const open: SlowRequest[] = [];
 
@@ -48,7 +50,7 @@ const settled = () => new Promise(resolve => setTimeout(resolve));
 
 test("an upload belongs to the session that started it", async () => {
   startSession(sessionOf("alice"));
-  addUploads("photos", files);
+  addUploads("photos", files, "off");
   startSession(sessionOf("bob"));
   for (const sent of open.splice(0)) sent.succeed();
   await settled();
@@ -62,10 +64,10 @@ test("an upload belongs to the session that started it", async () => {
 
 test("what has failed can be tried again after more files were added", async () => {
   startSession(sessionOf("alice"));
-  addUploads("photos", files.slice(0, 1));
+  addUploads("photos", files.slice(0, 1), "off");
   for (const sent of open.splice(0)) sent.answer(403);
   await settled();
-  addUploads("photos", files.slice(1, 2));
+  addUploads("photos", files.slice(1, 2), "off");
   for (const sent of open.splice(0)) sent.succeed();
   await settled();
   retryUploads();
@@ -84,7 +86,7 @@ test.for([
 ] as const)("if conditions are refused, only a free name is written (HEAD: %i)", async ([status, again]) => {
   startSession(sessionOf("alice"));
   vi.stubGlobal("fetch", async () => new Response(null, { status }));
-  addUploads("gateway", [{ key: `name-${status}`, file }]);
+  addUploads("gateway", [{ key: `name-${status}`, file }], "off");
   const [first] = open.splice(0);
   assert.ok(first?.isConditional);
   first.responseText = JSON.stringify({ code: "NotImplemented" });
@@ -94,6 +96,27 @@ test.for([
     open.map(({ isConditional }) => isConditional),
     again,
   );
+  for (const sent of open.splice(0)) sent.succeed();
+  await settled();
+  await endUploads();
+  vi.unstubAllGlobals();
+});
+
+test.for([
+  ["suspended", 200, 0],
+  ["suspended", 403, 0],
+  ["suspended", 404, 1],
+  ["suspended", 405, 1],
+  [undefined, 200, 0],
+] as const)("an upload spares the version null (versioning: %s, HEAD: %i)", async ([versioning, status, writes]) => {
+  startSession(sessionOf("alice"));
+  vi.stubGlobal(
+    "fetch",
+    async (url: string) => new Response(null, { status: url.endsWith("?versionId=null") ? status : 404 }),
+  );
+  addUploads("photos", [{ key: "deleted", file }], versioning);
+  await settled();
+  assert.equal(open.length, writes);
   for (const sent of open.splice(0)) sent.succeed();
   await settled();
   await endUploads();
@@ -125,7 +148,7 @@ test("an upload survives minutes without a server, and a refusal ends it at once
 
 test("signing out cancels uploads first", async () => {
   startSession(sessionOf("alice"));
-  addUploads("photos", files);
+  addUploads("photos", files, "off");
   const sent = open.splice(0);
   assert.equal(sent.length, 4);
   await signOut();

@@ -7,13 +7,15 @@
 import { md5 } from "@noble/hashes/legacy.js";
 import { bytesToHex } from "@noble/hashes/utils.js";
 import { useSyncExternalStore } from "react";
-import { IF_ABSENT, isNameTaken, mayPass, ServiceError, type Signer, send } from "../aws/request";
+import { IF_ABSENT, isNameTaken, mayPass, ServiceError, type ServiceRequest, type Signer, send } from "../aws/request";
 import { currentSession } from "../session/session";
 import { abortUpload, completeUpload, createUpload, listParts, type MultipartUpload } from "./multipart";
 import { numberedKey, pathOf } from "./names";
+import { hasNullVersion } from "./objects";
 import { inParallel } from "./parallel";
 import { persist, sendBody } from "./transfer";
 import { forgetUnfinishedUploads, rememberUpload, unfinishedUpload } from "./unfinished";
+import { isSuspended, type Versioning } from "./versioning";
 
 export type IfTaken = "replace" | "skip" | "keepBoth";
 
@@ -21,6 +23,8 @@ export type IfTaken = "replace" | "skip" | "keepBoth";
 export interface Batch {
   /** What to do with a file whose name is taken. Undefined until the user has answered. */
   ifTaken?: IfTaken;
+  /** Whether the versioning of the bucket is suspended. Undefined until that is known. */
+  isSuspended?: boolean;
 }
 
 export interface Upload {
@@ -87,10 +91,13 @@ export function onUploadsFinished(listener: () => void): () => void {
   return () => finishedListeners.delete(listener);
 }
 
-/** Files that are being sent are left out. */
-export function addUploads(bucket: string, chosen: { key: string; file: File }[], keepsVersions = false) {
+/** Files that are being sent are left out. Without `versioning`, the server is asked whether it is suspended. */
+export function addUploads(bucket: string, chosen: { key: string; file: File }[], versioning?: Versioning) {
   const session = currentSession();
-  const batch: Batch = { ifTaken: keepsVersions ? "replace" : undefined };
+  const batch: Batch = {
+    ifTaken: versioning === "enabled" ? "replace" : undefined,
+    isSuspended: versioning && versioning === "suspended",
+  };
   const isSame = (a: File, b: File) => a.size === b.size && a.lastModified === b.lastModified;
   const isBeingSent = ({ key, file }: { key: string; file: File }) =>
     uploads.some(sent => isPending(sent) && sent.bucket === bucket && sent.key === key && isSame(sent.file, file));
@@ -233,6 +240,7 @@ function takeNextName(upload: Upload) {
 /** Returns false if the name is taken, and the object may not be replaced. */
 async function sendFile(upload: Upload, signal: AbortSignal, mayReplace: boolean): Promise<boolean> {
   const { size } = upload.file;
+  if (!mayReplace && upload.batch.isSuspended !== false && (await replacesVersion(upload, signal))) return false;
   if (!mayReplace && size > UNCHECKED_BYTES_MAX && (await lookUp(upload, signal)) === "taken") return false;
   try {
     await (size > PART_BYTES ? sendInParts : sendWhole)(upload, signal, mayReplace ? {} : IF_ABSENT);
@@ -245,6 +253,15 @@ async function sendFile(upload: Upload, signal: AbortSignal, mayReplace: boolean
     if (name === "unknown") throw error;
     return name === "free" && sendFile(upload, signal, true);
   }
+}
+
+/** With suspended versioning, a write replaces the version `null`. `If-None-Match` does not protect it behind a delete marker. */
+function replacesVersion(upload: Upload, signal: AbortSignal): Promise<boolean> {
+  const ask = (what: ServiceRequest) => send(upload.session, { ...what, signal });
+  return persistFor(upload, signal, async () => {
+    upload.batch.isSuspended ??= await isSuspended(upload.bucket, ask);
+    return upload.batch.isSuspended && hasNullVersion(upload, ask);
+  });
 }
 
 /** Whether an object has the name of the upload. Not everybody who may upload may know that. */

@@ -6,15 +6,15 @@ import { pathOfBucket } from "./names";
 /** A bucket that never had versions is `off`; one that had some can only be `suspended`. */
 export type Versioning = "off" | "enabled" | "suspended";
 
-export async function getVersioning(bucket: string): Promise<Versioning> {
-  const root = parseXml(await (await request({ path: pathOfBucket(bucket), query: { versioning: "" } })).text());
+export async function getVersioning(bucket: string, ask = request): Promise<Versioning> {
+  const root = parseXml(await (await ask({ path: pathOfBucket(bucket), query: { versioning: "" } })).text());
   const status = textAt(root, "Status");
   return status === "Enabled" ? "enabled" : status === "Suspended" ? "suspended" : "off";
 }
 
 /** While versioning is suspended, each write replaces the version `null`, even if that is not the current one. */
-export async function isSuspended(bucket: string): Promise<boolean> {
-  return (await unlessHidden(getVersioning(bucket))) === "suspended";
+export async function isSuspended(bucket: string, ask = request): Promise<boolean> {
+  return (await unlessHidden(getVersioning(bucket, ask))) === "suspended";
 }
 
 export async function setVersioning(bucket: string, isEnabled: boolean): Promise<void> {

@@ -138,7 +138,8 @@ function TakenNames({ uploads }: { uploads: readonly Upload[] }) {
   return (
     <div role="alert">
       <Text size="sm" fw={500} mt="sm" style={{ overflowWrap: "anywhere" }}>
-        “{first.key}” {others > 0 ? `and ${plural(others, "other name")} exist` : "exists"} already in {first.bucket}.
+        “{first.key}” {others > 0 ? `and ${plural(others, "other name")} exist` : "exists"} already in {first.bucket}
+        {first.batch.isSuspended && ", perhaps as an old version"}.
       </Text>
       <Text size="xs">A replaced object cannot be restored. Your answer holds for all files of this upload.</Text>
       <Group gap="xs" mt="xs">

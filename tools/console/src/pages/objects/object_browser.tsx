@@ -61,7 +61,7 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
   const snapshot = snapshotOfBucket(bucket);
   const rights = useBucketRights(bucket, prefix);
   const mayUpload = rights.mayUpload && !isPast;
-  const keepsVersions = useVersioning(bucket).data === "enabled";
+  const versioning = useVersioning(bucket).data;
   const lastToggled = useRef<string>(undefined);
   const [isNaming, setNaming] = useState(false);
 
@@ -77,7 +77,7 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
     addUploads(
       bucket,
       files.map(({ path, file }) => ({ key: prefix + path, file })),
-      keepsVersions,
+      versioning,
     );
   const toggle = (entry: Entry, isRange: boolean) => {
     const isAdded = !selected.has(idOf(entry));

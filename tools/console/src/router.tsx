@@ -40,7 +40,8 @@ function currentHash(): string {
 
 function subscribe(listener: () => void) {
   const follow = () => {
-    if (location.hash !== shownHash && !confirmLeaving()) history.pushState(null, "", shownHash);
+    if (location.hash === shownHash || confirmLeaving()) shownHash = location.hash;
+    else history.pushState(null, "", shownHash);
     listener();
   };
   addEventListener("hashchange", follow);

@@ -8,11 +8,9 @@ export function hasUnsavedEdits(): boolean {
   return forms.size > 0;
 }
 
-/** Whether nothing is unsaved, or the user agrees to lose it. The user is asked only once about the same edits. */
+/** Whether nothing is unsaved, or the user agrees to lose it. A form stays protected for as long as it is on the page. */
 export function confirmLeaving(): boolean {
-  if (hasUnsavedEdits() && !confirm("You have changes that are not saved. Discard them?")) return false;
-  forms.clear();
-  return true;
+  return !hasUnsavedEdits() || confirm("You have changes that are not saved. Discard them?");
 }
 
 /** Protects a form while it is edited. Returns a function that ends the protection at once. */

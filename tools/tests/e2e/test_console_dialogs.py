@@ -110,6 +110,14 @@ def test_a_restore_from_a_snapshot_shows_its_dry_run_and_its_result(page, server
     expect(dialog.get_by_role("status")).to_have_text("2 objects would be restored, 1 would be deleted, 1 already as in the snapshot.")
     expect(dialog.get_by_role("listitem")).to_have_text(["delete photos/added", "replace photos/changed", "restore photos/deleted"])
     check_barriers(page)
+    # The restore fails, and so does the dry run that follows it.
+    page.route("**/admin/v1/**", lambda route: route.fulfill(status=400) if route.request.method == "POST" else route.fallback())
+    button(page, "Restore objects").click()
+    expect(dialog.get_by_role("alert")).to_have_count(2)
+    expect(button(page, "Restore objects")).to_be_disabled()
+    expect(dialog.get_by_role("listitem")).to_have_count(0)
+    page.unroute("**/admin/v1/**")
+    dialog.get_by_role("button", name="Try again").click()
     assert contents(s3, bucket) == before
     button(page, "Restore objects").click()
     expect(page.get_by_text("2 objects restored, 1 deleted, 1 already as in the snapshot.", exact=True)).to_be_visible()

@@ -33,7 +33,7 @@ export function RestoreSnapshot({ bucket, snapshot, onClose }: DialogProps) {
     staleTime: Infinity,
     meta: { isFixed: true },
   });
-  const plan = typed === prefix && !dryRun.isFetching ? dryRun.data : undefined;
+  const plan = typed === prefix && !dryRun.isFetching && !dryRun.error ? dryRun.data : undefined;
   const restore = async () => {
     let sum: Restored | undefined;
     try {

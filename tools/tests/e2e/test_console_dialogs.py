@@ -11,6 +11,7 @@ from playwright.sync_api import Locator, Page, expect
 import test_console
 import test_console_folders
 from bodies import MIB
+from bucketsd import Bucketsd
 from conftest import empty_bucket
 from test_console import go
 from test_console_access import add_user, enter, for_everybody, policy_of, show
@@ -68,10 +69,27 @@ def test_the_days_of_a_lifecycle_rule_are_saved_as_typed(page, server, s3, bucke
     open_page(page, server, f"buckets/{bucket}/settings/lifecycle")
     for text in ("0", "0.5", "-3", "99999999999"):
         expect_refused_number(page, "Delete old versions after", text)
+    type_anew(page, "Delete old versions after", "")
+    expect(page.get_by_text("or also clear “Keep this many old versions”")).to_be_visible()
+    expect(button(page, "Save")).to_be_disabled()
     type_anew(page, "Delete old versions after", "1,000")
     save(page)
     (saved,) = s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"]
     assert saved["NoncurrentVersionExpiration"] == expiry | {"NoncurrentDays": 1000}
+
+
+def test_a_lifecycle_rule_that_is_stored_without_days_can_be_edited(page):
+    rule = {"ID": "old", "Status": "Enabled", "Filter": {"Prefix": ""}, "NoncurrentVersionExpiration": {"NewerNoncurrentVersions": 5}}
+    # With the behavior of AWS, the server refuses such a rule.
+    with Bucketsd(arguments=["--compatibility", "minio"]) as server:
+        s3, bucket = server.format().start().client(), "versions"
+        s3.create_bucket(Bucket=bucket)
+        s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [rule]})
+        open_page(page, server, f"buckets/{bucket}/settings/lifecycle")
+        type_anew(page, "Keep this many old versions", "7")
+        save(page)
+        (saved,) = s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"]
+        assert saved["NoncurrentVersionExpiration"] == {"NewerNoncurrentVersions": 7}
 
 
 def test_a_restore_from_a_snapshot_shows_its_dry_run_and_its_result(page, server, s3, bucket):
@@ -92,6 +110,14 @@ def test_a_restore_from_a_snapshot_shows_its_dry_run_and_its_result(page, server
     expect(dialog.get_by_role("status")).to_have_text("2 objects would be restored, 1 would be deleted, 1 already as in the snapshot.")
     expect(dialog.get_by_role("listitem")).to_have_text(["delete photos/added", "replace photos/changed", "restore photos/deleted"])
     check_barriers(page)
+    # The restore fails, and so does the dry run that follows it.
+    page.route("**/admin/v1/**", lambda route: route.fulfill(status=400) if route.request.method == "POST" else route.fallback())
+    button(page, "Restore objects").click()
+    expect(dialog.get_by_role("alert")).to_have_count(2)
+    expect(button(page, "Restore objects")).to_be_disabled()
+    expect(dialog.get_by_role("listitem")).to_have_count(0)
+    page.unroute("**/admin/v1/**")
+    dialog.get_by_role("button", name="Try again").click()
     assert contents(s3, bucket) == before
     button(page, "Restore objects").click()
     expect(page.get_by_text("2 objects restored, 1 deleted, 1 already as in the snapshot.", exact=True)).to_be_visible()
@@ -127,6 +153,20 @@ def test_an_upload_asks_once_about_names_that_exist(page, server, s3, bucket, tm
     button(page, answer).click()
     expect(uploads.get_by_role("status")).to_have_text(title)
     assert contents(s3, bucket) == old | {"free": b"free"} | dict(zip(changed, files.values(), strict=False))
+
+
+def test_an_upload_asks_before_it_replaces_a_version_behind_a_delete_marker(page, server, s3, bucket, tmp_path):
+    s3.put_object(Bucket=bucket, Key="k", Body=b"old")
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    s3.delete_object(Bucket=bucket, Key="k")
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Suspended"})
+    open_page(page, server, f"buckets/{bucket}")
+    upload(page, tmp_path, {"k": b"new"})
+    expect(page.get_by_role("region", name="Uploads").get_by_role("alert")).to_contain_text("perhaps as an old version")
+    button(page, "Keep both").click()
+    expect(page.get_by_text("1 file uploaded")).to_be_visible()
+    assert contents(s3, bucket) == {"k (2)": b"new"}
+    assert s3.get_object(Bucket=bucket, Key="k", VersionId="null")["Body"].read() == b"old"
 
 
 @pytest.mark.parametrize("size", [20 * MIB, 33 * MIB])

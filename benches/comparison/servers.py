@@ -148,7 +148,7 @@ def buckets(binaries: pathlib.Path, name: str = "Buckets", *flags: str) -> Serve
     @contextlib.contextmanager
     def start(home: pathlib.Path, setup: Setup) -> Iterator[Running]:
         if setup.nodes > 1 or setup.one_folder:
-            with run_like_minio([program, "server", *flags], home, setup, "/ready") as running:
+            with run_like_minio([setup.launcher(program, home), "server", *flags], home, setup, "/ready") as running:
                 yield running
             return
         address = f"127.0.0.1:{free_port()}"

@@ -105,7 +105,7 @@ def test_a_new_bucket_changes_none_if_the_buckets_cannot_be_listed(page, server,
     button(page, "Create bucket").click()
     page.route(f"{server.endpoint}/", lambda route: route.fulfill(status=403))
     page.get_by_role("textbox", name="Name", exact=True).fill(bucket)
-    page.get_by_role("switch", name="Versioning").press("Space")
+    page.get_by_role("switch", name="Versioning Keeps").press("Space")
     button(page, "Create").click()
     expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text("There is already a bucket with this name.")
     assert "Status" not in s3.get_bucket_versioning(Bucket=bucket)

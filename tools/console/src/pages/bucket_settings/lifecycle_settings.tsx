@@ -102,7 +102,9 @@ function RuleForm({ rule, onChange }: { rule: LifecycleRule; onChange: (change: 
         <CountInput
           label="Keep this many old versions"
           value={rule.keptVersions}
-          disabled={rule.expireVersionsAfterDays === undefined && rule.keptVersions === undefined}
+          disabled={
+            rule.expireVersionsAfterDays === undefined && rule.keptVersions === undefined && !rule.isStoredWithoutDays
+          }
           onChange={keptVersions => onChange({ keptVersions })}
         />
       </SimpleGrid>

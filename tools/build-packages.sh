@@ -118,7 +118,8 @@ small_memory_option() {
     if [ "$(memory_mib MemTotal)" -lt 6500 ]; then echo "--config=profile.release.package.buckets-engine.codegen-units=16"; fi
 }
 
-# build_programs_with PROFILE [TARGET]: builds bucketsd, and links the names of the other two programs to it.
+# build_programs_with PROFILE [TARGET [SETTINGS]]: builds bucketsd, and links the names of the other two programs to it. SETTINGS is a
+# file with further settings for Cargo.
 build_programs_with() {
     built="${CARGO_TARGET_DIR:-target}/${2:+$2/}$1"
     available=$(memory_mib MemAvailable)
@@ -135,7 +136,7 @@ build_programs_with() {
     pieces=$(small_memory_option)
     MALLOC_CONF=$allocation \
         cargo build --locked --profile "$1" "$(codegen_option)" ${pieces:+"$pieces"} ${2:+--target "$2"} ${at_once:+--jobs "$at_once"} \
-            --package buckets-programs --bin bucketsd &&
+            ${3:+--config "$3"} --package buckets-programs --bin bucketsd &&
         ln -sf bucketsd "$built/bucketsctl" && ln -sf bucketsd "$built/bucketsbench"
 }
 

@@ -5,7 +5,8 @@
 //!   and then runs Raft once, so that the work is batched.
 //! - Ticks are at least [`TICK`] apart, and missed ticks are skipped. A core without replicas stops ticking
 //!   once no served snapshots or reads remain. On an idle core, ticks may be about a second late, but only if
-//!   each of its replicas leads a group without other members.
+//!   each of its replicas leads a group without other members. While all its groups only exchange heartbeats,
+//!   a core ticks once per [`QUIET_TICK`].
 //! - Every queue has a limit. Messages over the limit are dropped, and their senders resend them.
 
 mod flush_queue;
@@ -15,7 +16,7 @@ mod recovery;
 mod snapshot;
 
 use crate::error::{AddReplicaError, AddReplicaErrorKind, ProposeError};
-use crate::limits::{INBOX_MESSAGES_MAX, Options, PROPOSE_TIMEOUT, START_CAMPAIGN_EVERY, TICK};
+use crate::limits::{INBOX_MESSAGES_MAX, Options, PROPOSE_TIMEOUT, QUIET_TICK, START_CAMPAIGN_EVERY, TICK};
 use crate::members::Members;
 use crate::message::{GroupBody, GroupMessage, RaftMessage};
 use crate::payload;
@@ -93,6 +94,10 @@ struct Core {
     due_added: NotifyAll,
     /// Notified when a replica is added or starts to vote.
     replica_started: NotifyAll,
+    /// Whether ticks are being left out, because all replicas are quiet ([`Replica::is_quiet`]).
+    skips_ticks: Cell<bool>,
+    /// Notified when a replica stops being quiet while ticks are being left out.
+    quiet_ended: NotifyAll,
     leader_watchers: RefCell<Vec<LeaderWatcher>>,
     failure_watcher: RefCell<Option<FailureWatcher>>,
     rows_pause: RefCell<Option<RowsPause>>,
@@ -131,6 +136,8 @@ impl GroupHost {
                 due: RefCell::default(),
                 due_added: NotifyAll::default(),
                 replica_started: NotifyAll::default(),
+                skips_ticks: Cell::new(false),
+                quiet_ended: NotifyAll::default(),
                 leader_watchers: RefCell::default(),
                 failure_watcher: RefCell::default(),
                 rows_pause: RefCell::default(),
@@ -608,7 +615,7 @@ impl Core {
         let effects = {
             let mut replica = handle.replica.borrow_mut();
             for (from, RaftMessage(message)) in handle.inbox.borrow_mut().drain(..) {
-                replica.step(from, *message);
+                replica.step(from, *message, now);
             }
             replica.flushed(handle.flushed.get());
             replica.advance(now)
@@ -616,6 +623,9 @@ impl Core {
         // The replica's term is published first, because other cores must see a term before any message of
         // that term is sent.
         self.publish_term(handle, handle.replica.borrow().voter_term());
+        if self.skips_ticks.get() && !handle.replica.borrow().is_quiet() {
+            self.quiet_ended.notify();
+        }
         self.perform(handle, effects);
     }
 
@@ -684,12 +694,24 @@ impl Core {
         self.replicas.borrow().values().all(|handle| handle.replica.borrow().leads_alone())
     }
 
+    /// Whether no replica and no read needs a tick before the next heartbeats are due.
+    fn is_quiet(&self) -> bool {
+        !self.reads.has_rounds()
+            && self.replicas.borrow().values().all(|handle| handle.replica.borrow().is_quiet())
+    }
+
     async fn tick_all(self: Rc<Core>) {
         let mut last = self.env.now();
         loop {
             self.replica_started.until(|| self.needs_ticks().then_some(())).await;
-            if self.may_tick_late() {
+            let may_tick_late = self.may_tick_late();
+            let is_quiet = !may_tick_late && self.is_quiet();
+            if may_tick_late {
                 self.env.sleep_periodic(TICK).await;
+            } else if is_quiet {
+                self.skips_ticks.set(true);
+                self.env.timeout(QUIET_TICK, self.quiet_ended.notified()).await;
+                self.skips_ticks.set(false);
             } else {
                 self.env.sleep(TICK).await;
             }
@@ -698,9 +720,12 @@ impl Core {
                 self.env.sleep(early).await;
                 continue;
             }
-            last = self.env.now();
+            let previous = std::mem::replace(&mut last, self.env.now());
             let replicas: Vec<_> = self.replicas.borrow().values().cloned().collect();
             for handle in replicas {
+                if is_quiet {
+                    handle.replica.borrow_mut().make_up_ticks(previous, self.env.now());
+                }
                 handle.replica.borrow_mut().tick(self.env.now());
                 self.mark_due(&handle);
                 self.fetch_if_wanted(&handle);

@@ -27,6 +27,12 @@ pub(crate) const ELECTION_TIMEOUT_MIN: Duration = TICK.saturating_mul(ELECTION_T
 pub(crate) const ELECTION_TIMEOUT_MAX: Duration = TICK.saturating_mul(ELECTION_TICKS_MAX as u32);
 /// Ticks between two heartbeats.
 pub(crate) const HEARTBEAT_TICKS: usize = 4;
+/// The interval between two ticks of a core whose groups only exchange heartbeats.
+pub(crate) const QUIET_TICK: Duration = TICK.saturating_mul(HEARTBEAT_TICKS as u32);
+/// The most ticks that a follower makes up for after a `QUIET_TICK`, which an idle core may oversleep.
+pub(crate) const SKIPPED_TICKS_MAX: usize = HEARTBEAT_TICKS + 2;
+/// A follower that has not heard from its leader for more than this many ticks needs every tick.
+pub(crate) const QUIET_SILENCE_TICKS_MAX: usize = 2 * HEARTBEAT_TICKS;
 /// The maximum number of unacknowledged append messages to one follower.
 pub(crate) const INFLIGHT_MESSAGES_MAX: usize = 256;
 /// The maximum total size of the uncommitted entries of one leader, in bytes.
@@ -64,6 +70,10 @@ pub(crate) const LOG_POSITION_TIMEOUT: Duration = Duration::from_millis(150);
 
 const _: () = {
     assert!(ELECTION_TICKS_MIN > 2 * HEARTBEAT_TICKS, "one lost heartbeat must not start an election");
+    assert!(
+        QUIET_SILENCE_TICKS_MAX + SKIPPED_TICKS_MAX + 1 < ELECTION_TICKS_MIN,
+        "an election timeout must not end while ticks are left out"
+    );
     assert!(ELECTION_TICKS_MAX > ELECTION_TICKS_MIN + 4, "the timeouts of voters must differ");
     assert!(
         2 * PACED_WAIT_MAX.as_secs() < PROPOSE_TIMEOUT.as_secs(),

@@ -24,6 +24,7 @@ mod last_flushes;
 mod leadership;
 mod membership;
 mod proposals;
+mod quiet;
 mod quorum_loss;
 mod reads;
 mod recovery;
@@ -209,7 +210,7 @@ impl Replica {
     // ---- input ----
 
     /// Processes a Raft message from another replica.
-    pub(crate) fn step(&mut self, from: DiskUuid, message: Message) {
+    pub(crate) fn step(&mut self, from: DiskUuid, message: Message, now: Instant) {
         if !self.is_inactive() && !self.has_members() {
             return self.added_to_group(from, &message);
         }
@@ -273,10 +274,15 @@ impl Replica {
             _ => return,
         }
         let is_flushed = message.get_msg_type() == MessageType::MsgAppendResponse;
+        let is_of_leader =
+            matches!(message.get_msg_type(), MessageType::MsgHeartbeat | MessageType::MsgAppend);
         // Errors are ignored, because Raft returns them for outdated messages.
         let _ = self.node.step(message);
         if is_flushed {
             self.note_last_flush(from);
+        }
+        if is_of_leader && term == self.node.raft.term {
+            self.elections.heard_leader_at = now;
         }
         self.set_election_timeout();
     }

@@ -19,11 +19,20 @@ pub(super) struct Elections {
     pub(super) has_had_leader: bool,
     /// Set when the replica starts to vote, and then reported through [`super::Effects::has_started`].
     pub(super) has_started: bool,
+    /// When a message from the leader last restarted the election timer.
+    pub(super) heard_leader_at: Instant,
 }
 
 impl Elections {
     pub(super) fn new(started: Instant) -> Elections {
-        Elections { count: 0, count_with_leader: 0, started, has_had_leader: false, has_started: false }
+        Elections {
+            count: 0,
+            count_with_leader: 0,
+            started,
+            has_had_leader: false,
+            has_started: false,
+            heard_leader_at: started,
+        }
     }
 }
 

@@ -65,6 +65,26 @@ fn other_disks_lead_the_groups_of_a_failed_disk_at_once() {
     });
 }
 
+/// The cores of an idle cluster leave out most ticks. The seeds crash the node at different times between two
+/// ticks.
+#[test]
+fn an_idle_cluster_keeps_its_leaders_and_replaces_a_lost_one_on_time() {
+    sweep(0..10, |seed| {
+        let cluster = Cluster::new(seed, Layout::new(4, 1, 1, 4));
+        let terms = || -> Option<Vec<u64>> {
+            cluster.groups().map(|group| cluster.leader(group)?.1.leader_term(group)).collect()
+        };
+        cluster.run_for(Duration::from_secs(10));
+        let before = terms().unwrap();
+        cluster.run_for(Duration::from_millis(10_000 + 23 * seed));
+        assert_eq!(terms(), Some(before));
+        cluster.crash(0);
+        cluster.run_for(Duration::from_millis(700));
+        assert_eq!(terms(), None, "an election began early");
+        cluster.until(Duration::from_millis(800), "another leader", || terms().is_some());
+    });
+}
+
 #[test]
 fn leadership_returns_to_the_preferred_disk() {
     sweep(0..5, |seed| {

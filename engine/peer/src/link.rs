@@ -145,9 +145,11 @@ pub(crate) struct Link {
     earlier_deadline: Notify,
     next_timer: Cell<Duration>,
     last_received: Cell<Duration>,
-    /// When this side last sent a request or woke the connection from resting (idle without pings). `None` if
-    /// this side never lets the connection rest.
-    last_request: Cell<Option<Duration>>,
+    /// When this side last sent a request or woke the connection from resting (idle without pings). At first,
+    /// this is the time at which the connection was opened.
+    last_request: Cell<Duration>,
+    /// Whether this side lets the connection rest, which means to stop sending pings.
+    may_rest: Cell<bool>,
     /// Set if data arrives after a gap of at least `silence_max`, which happens when this process was paused.
     /// The peer must have closed the connection during the gap, so its requests have expired and must not be
     /// served.
@@ -190,7 +192,8 @@ impl Link {
             earlier_deadline: Notify::default(),
             next_timer: Cell::new(Duration::ZERO),
             last_received: Cell::new(now(env)),
-            last_request: Cell::new(None),
+            last_request: Cell::new(now(env)),
+            may_rest: Cell::new(false),
             is_stale: Cell::new(false),
             is_doubtful: Cell::new(false),
             is_reset: Cell::new(false),
@@ -203,7 +206,7 @@ impl Link {
 
     /// Allows the connection to rest, which means to stop sending pings, while this side has no requests.
     pub(crate) fn allow_rest(&self) {
-        self.last_request.set(Some(now(&self.env)));
+        self.may_rest.set(true);
     }
 
     fn is_resting(&self) -> bool {
@@ -244,9 +247,7 @@ impl Link {
         if was_resting {
             self.note_end_of_rest();
         }
-        if self.last_request.get().is_some() {
-            self.last_request.set(Some(now(&self.env)));
-        }
+        self.last_request.set(now(&self.env));
         self.output.notify();
         if deadline < self.next_timer.get() {
             self.earlier_deadline.notify();
@@ -262,7 +263,7 @@ impl Link {
         }
         if self.is_resting() && now(&self.env) >= self.last_received.get() + UNCONFIRMED_MAX {
             self.queue(Connection::wake);
-            self.last_request.set(Some(now(&self.env)));
+            self.last_request.set(now(&self.env));
             self.note_end_of_rest();
         }
         self.state.borrow_mut().send_one_way(message)?;
@@ -443,14 +444,14 @@ impl Link {
     /// Sends a ping if one is due, or lets an idle connection rest without pings if that is allowed. Returns
     /// the time of the next check.
     fn ping_or_rest(&self, now: Duration) -> Duration {
+        // Recent requests and responses prove liveness just as pings and pongs do, so they postpone the next
+        // ping.
+        let due = self.last_request.get().min(self.last_received.get()) + PING_INTERVAL;
+        if now < due {
+            return due;
+        }
         let mut state = self.state.borrow_mut();
-        if let Some(last_request) = self.last_request.get() {
-            // Recent requests and responses prove liveness just as pings and pongs do, so they postpone the
-            // next ping.
-            let due = last_request.min(self.last_received.get()) + PING_INTERVAL;
-            if now < due {
-                return due;
-            }
+        if self.may_rest.get() {
             state.rest();
         }
         if !state.is_resting() {

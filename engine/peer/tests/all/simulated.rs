@@ -358,6 +358,22 @@ fn a_paused_server_does_not_serve_what_was_given_up() {
 }
 
 #[test]
+fn requests_and_responses_replace_pings() {
+    const REQUESTS: u64 = 40;
+    let pair = Pair::new(1, 1);
+    let segments = || pair.simulation.network_counts().segments;
+    pair.with_peer(0, async |env, peer| {
+        peer.request(text("hello"), SECOND).await.unwrap();
+        let before = segments();
+        for _ in 0..REQUESTS {
+            env.sleep(300 * MS).await;
+            peer.request(text("hello"), SECOND).await.unwrap();
+        }
+        assert_eq!(segments() - before, 2 * REQUESTS);
+    });
+}
+
+#[test]
 fn a_connection_that_rests_sends_nothing_and_stays_usable() {
     sweep(0..10, |seed| {
         let pair = Pair::new(seed, 1);

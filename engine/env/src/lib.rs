@@ -218,7 +218,7 @@ impl Env {
     }
 
     /// Sleeps between the rounds of a task that polls for work. Like [`Env::sleep`], but on an idle core even
-    /// a short sleep may take 50 ms longer, and about a second longer while the core is resting
+    /// a short sleep may take 250 ms longer, and about a second longer while the core is resting
     /// ([`Env::rest_while`]).
     pub async fn sleep_periodic(&self, duration: Duration) {
         match self {

@@ -3,9 +3,10 @@
 //! What must hold: a sleep never finishes early, and a dropped sleep leaves no waker behind.
 //!
 //! Waking up is the main cost of an idle core. A sleeping core therefore oversleeps the deadline of a long
-//! sleep by up to [`SLACK`], so that periodic tasks run together. While its node rests (is idle), a core
-//! wakes up for periodic sleeps only once per [`REST_INTERVAL`]. A core that is awake finishes every sleep on
-//! time, so the first request after a rest also starts the overdue periodic tasks.
+//! sleep by up to [`SLACK`], and that of a periodic sleep by up to [`PERIODIC_SLACK`], so that tasks run
+//! together. While its node rests (is idle), a core wakes up for periodic sleeps only once per
+//! [`REST_INTERVAL`]. A core that is awake finishes every sleep on time, so the first request after a rest
+//! also starts the overdue periodic tasks.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -17,9 +18,11 @@ use std::time::{Duration, Instant};
 
 /// Sleeps shorter than this wake their core on time. Longer sleeps may finish up to `SLACK` late.
 const LONG_SLEEP_MIN: Duration = Duration::from_millis(100);
-/// How late a long sleep may finish, and also a periodic sleep unless the core is resting. Raft's ticks wake
-/// the cores of a cluster at this interval anyway.
+/// How late a long sleep may finish.
 const SLACK: Duration = Duration::from_millis(50);
+/// How late a periodic sleep may finish, unless the core is resting. Raft's heartbeats wake the idle
+/// cores of a cluster at this interval anyway, so periodic tasks add no wake-ups there.
+const PERIODIC_SLACK: Duration = Duration::from_millis(250);
 /// Interval at which an idle, resting core wakes up for periodic sleeps. It is a little over a second, so
 /// that a task that sleeps for one second is due at every wake-up.
 const REST_INTERVAL: Duration = Duration::from_secs(1).saturating_add(SLACK);
@@ -79,7 +82,7 @@ impl Timers {
             Some(((end, _), _)) => end.saturating_duration_since(now.checked_sub(slack).unwrap_or(now)),
             None => Duration::MAX,
         };
-        let mut periodic = left(&self.periodic, SLACK);
+        let mut periodic = left(&self.periodic, PERIODIC_SLACK);
         if is_resting && let Some(end) = self.rest_ends.get() {
             periodic = periodic.max(end.saturating_duration_since(now));
         }
@@ -183,7 +186,13 @@ mod tests {
     fn periodic_tasks_of_a_resting_core_run_together_once_a_second() {
         assert_eq!(count_steps([50, 250, 500, 1000, 5000], true), (20, [20, 20, 20, 20, 4]));
         let (_, [steps]) = count_steps([500], false);
-        assert_eq!(steps, 39);
+        assert_eq!(steps, 28);
+    }
+
+    #[test]
+    fn periodic_tasks_wake_an_idle_core_at_most_four_times_a_second() {
+        let (wake_ups, _) = count_steps([100, 250, 300, 500, 1000], false);
+        assert!(wake_ups <= 4 * 21, "{wake_ups}");
     }
 
     #[test]
@@ -198,7 +207,7 @@ mod tests {
         timers.fire(now);
         let _periodic = ending(timers.sleep_periodic(LONG_SLEEP_MIN), 100);
         assert_eq!(timers.next(now, true), REST_INTERVAL);
-        assert_eq!(timers.next(now, false), Duration::from_millis(100) + SLACK);
+        assert_eq!(timers.next(now, false), Duration::from_millis(100) + PERIODIC_SLACK);
         let timeout = ending(timers.sleep(LONG_SLEEP_MIN), 300);
         assert_eq!(timers.next(now, true), Duration::from_millis(300) + SLACK);
         drop(timeout);

@@ -278,6 +278,9 @@ pub(crate) const DISK_LATE_AFTER: Duration = Duration::from_secs(1);
 pub(crate) const DISK_UNRESPONSIVE_AFTER: Duration = Duration::from_secs(10);
 /// In a single-node deployment, the disks may go to sleep after they have been unused for this long.
 pub(crate) const DISKS_REST_AFTER: Duration = Duration::from_secs(60);
+/// In a single-node deployment, the cores run their periodic work less often after the disks have been unused
+/// for this long. The time of the last use is stored in whole seconds, so the rest may begin a second sooner.
+pub(crate) const CORES_REST_AFTER: Duration = Duration::from_secs(3);
 /// A disk that has not answered for this long is out of service.
 pub(crate) const DISK_HANGING_AFTER: Duration = Duration::from_secs(60);
 /// If a disk cannot read an index, or one of its tables, for this time, the index counts as lost. A

@@ -7,8 +7,8 @@
 //!   disk is noticed.
 //! - The disks of a cluster never rest, because other nodes must take over from a hanging disk before a
 //!   client has to wait for it.
-//! - The cores rest only while the disks rest and all disks are in service. Periodic work then runs about
-//!   once a second.
+//! - The cores rest much sooner than the disks, but only while all disks are in service. Periodic work then
+//!   runs about once a second. The cores of a cluster never rest.
 
 use crate::core::Core;
 use crate::times;
@@ -29,9 +29,13 @@ impl Core {
 
     /// Whether this is the only node, and its disks were not needed for [`times::DISKS_REST_AFTER`].
     pub(crate) fn do_disks_rest(&self) -> bool {
+        self.is_alone_and_unused_for(times::DISKS_REST_AFTER)
+    }
+
+    fn is_alone_and_unused_for(&self, time: Duration) -> bool {
         let used_at = self.map.own_node().disks_used_at_seconds.load(Ordering::Relaxed);
         let unused = Duration::from_secs(self.clock_seconds().saturating_sub(used_at));
-        unused.min(self.env.now().since(self.started)) >= times::DISKS_REST_AFTER && !self.map.has_others()
+        unused.min(self.env.now().since(self.started)) >= time && !self.map.has_others()
     }
 
     /// Lets this core wake up less often while the disks are idle.
@@ -41,7 +45,8 @@ impl Core {
     }
 
     fn may_rest(&self) -> bool {
-        self.do_disks_rest() && self.map.disks_of(self.map.own).all(|(disk, _)| self.map.in_service(disk))
+        self.is_alone_and_unused_for(times::CORES_REST_AFTER)
+            && self.map.disks_of(self.map.own).all(|(disk, _)| self.map.in_service(disk))
     }
 
     fn clock_seconds(&self) -> u64 {

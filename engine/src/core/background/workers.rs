@@ -24,8 +24,8 @@ use std::time::Duration;
 
 /// When a worker takes its next step.
 pub enum Next {
-    /// After a pause. An idle core lengthens the pause by up to a second, and a node whose disks are sleeping
-    /// (see `idle`) by about one more second.
+    /// After a pause. An idle core lengthens the pause by up to a second, and a core that rests (see
+    /// `idle`) by about one more second.
     After(Duration),
     /// As soon as this future completes.
     When(LocalBoxFuture<'static, ()>),
